@@ -41,6 +41,11 @@ func library(_ name: String, in group: Group, _ dependencies: [Target.Dependency
     swiftSettings: settings)
 }
 
+func harness(_ name: String, _ dependencies: [Target.Dependency]) -> Target {
+  .target(
+    name: name, dependencies: dependencies, path: "Jepsen-lite/\(name)", swiftSettings: settings)
+}
+
 func tool(_ name: String, _ dependencies: [Target.Dependency], path: String? = nil) -> Target {
   .executableTarget(
     name: name, dependencies: dependencies, path: path ?? "Sources/Tools/\(name)",
@@ -118,30 +123,22 @@ let package = Package(
     tool("kvctl", ["KVClient", "KVCommandLine"]),
     tool("kvbench", ["KVClient", "KVCommandLine"]),
     // The harness.
-    .target(
-      name: "JepsenHistory", dependencies: ["KVBase"], path: "Jepsen-lite/JepsenHistory",
-      swiftSettings: settings),
-    .target(
-      name: "JepsenNetwork", dependencies: ["KVBase", "CEpoll"], path: "Jepsen-lite/JepsenNetwork",
-      swiftSettings: settings),
     .target(name: "FaultControl", path: "Jepsen-lite/FaultControl"),
     .target(
       name: "FaultInjector", dependencies: ["FaultControl"], path: "Jepsen-lite/FaultInjector"),
-    .target(
-      name: "JepsenFaults", dependencies: ["KVBase", "FaultControl"],
-      path: "Jepsen-lite/JepsenFaults", swiftSettings: settings),
-    .target(
-      name: "JepsenReport", dependencies: ["JepsenHistory"], path: "Jepsen-lite/JepsenReport",
-      swiftSettings: settings),
-    .target(
-      name: "JepsenLite",
-      dependencies: [
-        "KVClient", "KVCommandLine", "KVSimulator", "JepsenHistory", "JepsenNetwork",
-        "JepsenFaults",
-        "JepsenReport",
-      ],
-      path: "Jepsen-lite/JepsenLite", swiftSettings: settings),
-    tool("jepsen-lite", ["JepsenLite"], path: "Jepsen-lite/jepsen-lite"),
+    harness("JepsenHistory", ["KVBase"]),
+    harness("JepsenNetwork", ["KVBase", "CEpoll"]),
+    harness("JepsenFaults", ["KVBase", "FaultControl"]),
+    harness("JepsenReport", ["JepsenHistory"]),
+    harness("JepsenSupport", ["KVCommandLine", "JepsenHistory"]),
+    harness("JepsenCheck", ["JepsenSupport"]),
+    harness("JepsenSimulation", ["JepsenSupport", "KVSimulator"]),
+    harness("JepsenCluster", ["JepsenSupport", "KVClient", "JepsenNetwork", "JepsenFaults"]),
+    harness("JepsenCrash", ["JepsenCluster"]),
+    harness("JepsenRun", ["JepsenCluster", "JepsenCheck", "JepsenReport"]),
+    tool(
+      "jepsen-lite", ["JepsenRun", "JepsenCrash", "JepsenCheck", "JepsenSimulation"],
+      path: "Jepsen-lite/jepsen-lite"),
     // Tests.
     .executableTarget(
       name: "wire-fuzz", dependencies: ["KVNodeCore"], path: "Tests/Support/Fuzz",
@@ -182,7 +179,7 @@ let package = Package(
     tests("JepsenNetworkTests", in: .harness, ["JepsenNetwork"]),
     tests("JepsenFaultsTests", in: .harness, ["JepsenFaults", "fault-probe", "kvnode", "kvctl"]),
     tests("JepsenReportTests", in: .harness, ["JepsenReport"]),
-    tests("JepsenLiteTests", in: .harness, ["JepsenLite"]),
+    tests("JepsenLiteTests", in: .harness, ["JepsenRun", "JepsenCrash", "JepsenSimulation"]),
   ]
 )
 

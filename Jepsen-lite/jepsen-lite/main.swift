@@ -1,5 +1,9 @@
 import Glibc
-import JepsenLite
+import JepsenCheck
+import JepsenCrash
+import JepsenRun
+import JepsenSimulation
+import JepsenSupport
 
 let usage = """
   usage: jepsen-lite COMMAND [options]; see jepsen-lite COMMAND --help for details
@@ -24,18 +28,18 @@ case "run": exit(await RunCommand.run(remaining).rawValue)
 case "compare": exit(await ComparisonCommand.run(remaining).rawValue)
 case "stage": exit(await StageCommand.run(remaining).rawValue)
 case "replay": exit(await ReplayCommand.run(remaining).rawValue)
-case "judge": exit(JudgeCommand.run(remaining).rawValue)
-case "check": exit(CheckCommand.run(remaining).rawValue)
+case "judge": exit(await JudgeCommand.run(remaining).rawValue)
+case "check": exit(await CheckCommand.run(remaining).rawValue)
 case "sim": exit(await SimulationCommand.run(remaining).rawValue)
 case "self-test": exit(await SelfTestCommand.run(remaining).rawValue)
-case "moves": exit(MovesCommand.run(remaining).rawValue)
-case "gossip": exit(GossipCommand.run(remaining).rawValue)
-case "bench": exit(BenchCommand.run(remaining).rawValue)
+case "moves": exit(await MovesCommand.run(remaining).rawValue)
+case "gossip": exit(await GossipCommand.run(remaining).rawValue)
+case "bench": exit(await BenchCommand.run(remaining).rawValue)
 case "crash": exit(await CrashCommand.run(remaining).rawValue)
 case "--help", "-h":
-  SimulationCommand.show(usage)
+  Terminal.show(usage)
   exit(0)
 case let other:
-  SimulationCommand.printError((other.map { "unknown command \($0)\n" } ?? "") + usage)
+  Terminal.printError((other.map { "unknown command \($0)\n" } ?? "") + usage)
   exit(2)
 }

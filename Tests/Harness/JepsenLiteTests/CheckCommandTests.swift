@@ -1,8 +1,10 @@
 import Foundation
 import JepsenHistory
+import KVCommandLine
 import Testing
 
-@testable import JepsenLite
+@testable import JepsenCheck
+@testable import JepsenSupport
 
 @Suite struct CheckCommandTests {
   /// Judges a history that is in a file for as long.
@@ -40,7 +42,7 @@ import Testing
   @Test func aBadHistoryIsShownWithItsWitness() throws {
     let report = try judge(bad, ["--model", "register", "--seconds=5", "--memory", "100"])
     #expect(report.verdict.status == .violated)
-    #expect(CheckCommand.exitCode(report.verdict.status) == .violated)
+    #expect(HarnessExit(report.verdict.status) == .violated)
     #expect(report.text.contains("VIOLATED"))
   }
 
@@ -53,7 +55,7 @@ import Testing
   func aHistoryWhereNothingIsKnownProvesNothing(_ history: String) throws {
     let report = try judge(history)
     #expect(report.verdict.status == .invalid)
-    #expect(CheckCommand.exitCode(report.verdict.status) == .invalid)
+    #expect(HarnessExit(report.verdict.status) == .invalid)
   }
 
   @Test func noLineIsWiderThanATerminal() throws {
@@ -74,35 +76,49 @@ import Testing
   }
 
   static let wrong: [([String], String)] = [
-    ([], "no history given; pass a file name, or - for standard input"),
-    (["a", "b"], "expected one history file, got 2"),
-    (["a", "--model"], "--model needs a value"),
+    ([], "missing argument FILE; usage: jepsen-lite check FILE [flags]"),
+    (["a", "b"], "unexpected argument 'b'; usage: jepsen-lite check FILE [flags]"),
+    (["a", "--model"], "--model needs a value: --model MODEL"),
     (
       ["a", "--model", "tree"],
-      "unknown model tree; expected one of register, counter, list, set, bank, scan, ids, locks"
+      "invalid value 'tree' for --model: expected one of register, counter, list, set, bank, "
+        + "scan, ids, locks"
     ),
-    (["a", "--failed-cas", "maybe"], "--failed-cas must be observed or ignored, not maybe"),
-    (["a", "--seconds", "nan"], "--seconds needs a number above 0, not nan"),
-    (["a", "--memory", "-1"], "--memory needs a number of megabytes, not -1"),
-    (["a", "--what"], "unknown option --what"),
+    (
+      ["a", "--failed-cas", "maybe"],
+      "invalid value 'maybe' for --failed-cas: expected one of observed, ignored"
+    ),
+    (
+      ["a", "--seconds", "nan"],
+      "invalid value 'nan' for --seconds: expected a number of seconds above 0 and up to 1000000"
+    ),
+    (
+      ["a", "--memory", "-1"],
+      "invalid value '-1' for --memory: expected a number from 1 to 1000000"
+    ),
+    (
+      ["a", "--what"],
+      "unknown flag --what for jepsen-lite check. Run 'jepsen-lite check --help' to list the "
+        + "flags. To pass an argument that starts with a dash, put -- before it"
+    ),
   ]
 
   @Test(arguments: wrong)
   func wrongArgumentsAreSaidInASentence(_ arguments: [String], _ sentence: String) {
-    do throws(CheckArguments.Problem) {
+    do throws(UsageError) {
       _ = try CheckArguments(arguments)
       Issue.record("taken: \(arguments)")
     } catch {
-      #expect(error.text == sentence)
+      #expect(error.description == sentence)
     }
   }
 
   @Test func brokenFilesAreSaidInASentence() throws {
     func sentence(_ file: String) -> String {
-      do throws(CheckInput.Failure) {
+      do throws(UsageError) {
         return "\(try CheckInput.read(file, ReadingOptions()).operations.count) operations"
       } catch {
-        return error.text
+        return error.description
       }
     }
     #expect(

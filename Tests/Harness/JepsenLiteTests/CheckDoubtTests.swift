@@ -1,8 +1,10 @@
 import Foundation
 import JepsenHistory
+import JepsenSupport
+import KVCommandLine
 import Testing
 
-@testable import JepsenLite
+@testable import JepsenCheck
 
 /// What `check` may not say of histories that show nothing, or that are odd.
 @Suite struct CheckDoubtTests {
@@ -42,8 +44,8 @@ import Testing
     do {
       _ = try judge([read], ["--model", model, "--initial", value])
       Issue.record("taken: \(value)")
-    } catch let failure as CheckInput.Failure {
-      #expect(failure.text.hasPrefix(sentence))
+    } catch let failure as UsageError {
+      #expect(failure.description.hasPrefix(sentence))
     }
   }
 
@@ -95,11 +97,11 @@ import Testing
     #expect(text.split(separator: "\n").allSatisfy { $0.count <= 80 })
   }
 
-  @Test func aWitnessThatCanNotBeWrittenLeavesTheVerdict() throws {
+  @Test func aWitnessThatCanNotBeWrittenLeavesTheVerdict() async throws {
     let file = FileManager.default.temporaryDirectory
       .appending(path: "doubt-\(UUID().uuidString).jsonl")
     try Data(line(#""key":"a","op":"read","value":1"#, 0).utf8).write(to: file)
     defer { try? FileManager.default.removeItem(at: file) }
-    #expect(CheckCommand.run([file.path, "--witness", "no/such/folder/file"]) == .violated)
+    #expect(await CheckCommand.run([file.path, "--witness", "no/such/folder/file"]) == .violated)
   }
 }

@@ -1,11 +1,14 @@
+import JepsenCluster
+import JepsenSupport
+import KVCommandLine
 import Testing
 
-@testable import JepsenLite
+@testable import JepsenRun
 
 @Suite struct ComparisonArgumentsTests {
   private func parse(
     _ text: String, file: String? = nil
-  ) throws(RunArguments.Problem) -> ComparisonArguments {
+  ) throws(UsageError) -> ComparisonArguments {
     try ComparisonArguments(
       text.split(separator: " ").map(String.init), now: "now", readFile: { _ in file })
   }
@@ -37,8 +40,8 @@ import Testing
     "--nodes 1", "--nodes 9", "--clients 2", "--nemesis halves,what",
   ])
   func invalidOnesAreRefused(_ text: String) {
-    let problem = #expect(throws: RunArguments.Problem.self) { try parse(text) }
-    #expect(problem?.text.isEmpty == false)
+    let problem = #expect(throws: UsageError.self) { try parse(text) }
+    #expect(problem?.description.isEmpty == false)
   }
 
   /// What is printed as the command that does it again does it again.
@@ -51,8 +54,19 @@ import Testing
     #expect(again.load.faults == parsed.load.faults && again.load.rate == parsed.load.rate)
   }
 
+  @Test func secondsSetTheLengthOfARunWithASchedule() throws {
+    let schedule = "at 5 s: kill n1 for 5 s"
+    let parsed = try parse("--schedule f --seconds 45", file: schedule)
+    #expect(parsed.load.seconds == 45 && parsed.command.contains("--schedule f --seconds 45"))
+    #expect(throws: UsageError.self) { try parse("--schedule f --seconds 7", file: schedule) }
+  }
+
+  @Test func theCommandRepeatsTheTimeoutAndThePrograms() throws {
+    #expect(try parse("--timeout 0.5 --bin there").command.hasSuffix(" --timeout 0.5 --bin there"))
+  }
+
   @Test func helpFitsTheScreen() {
-    for line in ComparisonArguments.help.split(separator: "\n") {
+    for line in ComparisonCommand.help.split(separator: "\n") {
       #expect(line.count <= 80, "\(line)")
     }
   }

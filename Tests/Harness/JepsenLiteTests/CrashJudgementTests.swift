@@ -1,20 +1,21 @@
 import KVBase
-import KVClient
-import KVCommand
+import KVCommandLine
 import Testing
 
-@testable import JepsenLite
+@testable import JepsenCluster
+@testable import JepsenCrash
+@testable import JepsenSupport
 
 /// Each kind of judgement of `jepsen-lite crash` is shown what it must find, and what it must not.
 @Suite struct CrashJudgementTests {
-  private func value(_ ledger: WriterLedger, _ sequence: UInt64, version: UInt64) -> Value {
-    Value(
-      Record(
-        version: LogIndex(version),
-        value: Bytes(Array(ledger.value(sequence, bytes: 40).utf8))))
+  private func value(_ ledger: WriterLedger, _ sequence: UInt64, version: UInt64) -> CallResult {
+    var read = CallResult(.done)
+    read.value = ledger.value(sequence, bytes: 40)
+    read.version = version
+    return read
   }
 
-  private var unknown: KVError { KVError(.unknown, .deadlineExceeded, "no answer") }
+  private let unknown = CallResult(.unknown("no answer"))
 
   /// A client that wrote 1 (acknowledged), 2 (unknown), 3 (unknown) to key 0.
   private func ledger() -> WriterLedger {
@@ -36,7 +37,7 @@ import Testing
 
   @Test func anAcknowledgedWriteThatIsGoneIsFound() {
     var absent = ledger()
-    absent.found(0, nil)
+    absent.found(0, CallResult(.done))
     #expect(absent.violations.count == 1)
     var older = WriterLedger(client: 4, keys: 1, counters: 1)
     for version in [5, 6] as [UInt64] { older.wrote(0, older.nextSequence(), version: version) }
@@ -80,7 +81,7 @@ import Testing
   @Test func refusedCallsAreCountedAndMayNotTakeEffect() {
     var ledger = WriterLedger(client: 4, keys: 1, counters: 1)
     let sequence = ledger.nextSequence()
-    ledger.failed("put", KVError(.rejected, .unavailable, "no quorum"), key: 0)
+    ledger.failed("put", CallResult(.refused("no quorum")), key: 0)
     #expect(ledger.refused == 1)
     ledger.found(0, value(ledger, sequence, version: 3))
     #expect(ledger.violations.count == 1)
@@ -118,8 +119,10 @@ import Testing
   {
     successes.map {
       let at = Instant(nanoseconds: $0.at)
+      var result = CallResult(.done)
+      result.node = $0.node
       return Probe.Operation(
-        target: $0.target, key: 0, isPut: true, start: at, end: at, result: .written(node: $0.node))
+        target: $0.target, key: "k", written: "v", start: at, end: at, result: result)
     }
   }
 
@@ -148,7 +151,7 @@ import Testing
 
   @Test func failedProbesAreNoService() {
     var failed = operations([(0, 90, 1), (0, 500, 2), (0, 950, 2)])
-    failed[1].result = .refused("no leader")
+    failed[1].result.outcome = .refused("no leader")
     #expect(outage(failed, targets: 1).overall == 860)
   }
 
@@ -159,9 +162,9 @@ import Testing
   }
 
   @Test func probeKeysLieInTheirPartitions() {
-    let plan = Probe.Plan(round: 3, partitions: [0, 17, 31], of: 32)
-    #expect(plan.tags.allSatisfy { !$0.isEmpty })
-    #expect(Set(plan.tags).count == 3)
+    let tags = [0, 17, 31].map { Probe.tag(for: $0, of: 32) }
+    #expect(tags.allSatisfy { !$0.isEmpty })
+    #expect(Set(tags).count == 3)
   }
 }
 
@@ -180,7 +183,7 @@ import Testing
     ["--scenario", ""], ["-o", "xml"], ["--no-such"], ["leader-kill"],
   ])
   func invalidArgumentsAreRefusedWithASentence(arguments: [String]) {
-    #expect(throws: CrashArguments.Problem.self) { try CrashArguments(arguments) }
+    #expect(throws: UsageError.self) { try CrashArguments(arguments) }
   }
 
   @Test func verdictsAndTheirExitCodes() {
@@ -190,11 +193,11 @@ import Testing
     bad.violated("a \"quoted\" fault")
     var empty = CrashReport(.killAll)
     empty.proves(nothing: "too few")
-    #expect(CrashVerdict.of([good]).exitCode == .passed)
-    #expect(CrashVerdict.of([good, empty]).exitCode == .invalid)
-    #expect(CrashVerdict.of([good, empty, bad]).exitCode == .violated)
-    #expect(bad.json.contains("\"violations\":[\"a \\\"quoted\\\" fault\"]"))
-    #expect(good.json.contains("\"time_ms\":[1.5,2.5]"))
+    #expect(HarnessExit(CrashReport.verdict(of: [good])) == .passed)
+    #expect(HarnessExit(CrashReport.verdict(of: [good, empty])) == .invalid)
+    #expect(HarnessExit(CrashReport.verdict(of: [good, empty, bad])) == .violated)
+    #expect(bad.json.line.contains("\"violations\":[\"a \\\"quoted\\\" fault\"]"))
+    #expect(good.json.line.contains("\"time_ms\":[1.5,2.5]"))
   }
 
   @Test func textKeepsWithinEightyColumns() {

@@ -1,7 +1,7 @@
 import JepsenHistory
 import KVBase
 
-@testable import JepsenLite
+@testable import JepsenCluster
 
 /// A store in memory that is linearizable, but for the fault that is planted in it.
 final class FakeStore: Sendable {

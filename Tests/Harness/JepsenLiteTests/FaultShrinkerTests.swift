@@ -1,7 +1,8 @@
 import KVSimulator
 import Testing
 
-@testable import JepsenLite
+@testable import JepsenRun
+@testable import JepsenSimulation
 
 @Suite struct FaultShrinkerTests {
   private func selection(_ numbers: some Sequence<Int>) -> FaultSelection {

@@ -2,7 +2,7 @@ import JepsenHistory
 import KVBase
 import Testing
 
-@testable import JepsenLite
+@testable import JepsenRun
 
 @Suite struct MembershipTests {
   private func changes(_ words: String..., schedule: String? = nil) throws -> MemberChanges {

@@ -2,7 +2,8 @@ import Foundation
 import JepsenFaults
 import Testing
 
-@testable import JepsenLite
+@testable import JepsenRun
+@testable import JepsenSupport
 
 @Suite struct NemesisBitsTests {
   @Test func aBitIsSetRightUnlessThePlaceWasWrittenAnew() throws {

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import JepsenLite
+@testable import JepsenRun
 
 @Suite struct NemesisPartitionTests {
   private func links(_ text: String) -> Set<NodeLink> {

@@ -1,6 +1,7 @@
 import Testing
 
-@testable import JepsenLite
+@testable import JepsenCluster
+@testable import JepsenRun
 
 @Suite struct NemesisProofTests {
   /// A clock that an earlier fault has left shifted shows nothing of this one.

@@ -1,6 +1,6 @@
 import Testing
 
-@testable import JepsenLite
+@testable import JepsenRun
 
 @Suite struct NemesisScheduleTests {
   private static let five = ClusterCapabilities(

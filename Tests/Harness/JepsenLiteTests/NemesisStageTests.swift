@@ -5,7 +5,10 @@ import JepsenNetwork
 import KVBase
 import Testing
 
-@testable import JepsenLite
+@testable import JepsenCluster
+@testable import JepsenCrash
+@testable import JepsenRun
+@testable import JepsenSupport
 
 /// A system whose nodes only sleep.
 private struct Sleepers: SystemUnderTest {

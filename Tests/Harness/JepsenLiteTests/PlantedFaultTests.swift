@@ -1,8 +1,9 @@
+import JepsenSupport
 import KVBase
 import KVSimulator
 import Testing
 
-@testable import JepsenLite
+@testable import JepsenSimulation
 
 /// `jepsen-lite sim` with a planted fault.
 @Suite(.enabled(if: FaultPlanting.isAvailable)) struct PlantedFaultTests {

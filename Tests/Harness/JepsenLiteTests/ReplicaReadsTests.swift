@@ -1,7 +1,8 @@
 import JepsenHistory
 import Testing
 
-@testable import JepsenLite
+@testable import JepsenCluster
+@testable import JepsenRun
 
 @Suite struct ReplicaReadsTests {
   private func answer(_ value: String?) -> CallResult? {

@@ -2,15 +2,18 @@ import Foundation
 import Glibc
 import JepsenHistory
 import KVBase
+import KVCommandLine
 import Testing
 
-@testable import JepsenLite
+@testable import JepsenCluster
+@testable import JepsenRun
+@testable import JepsenSupport
 
 @Suite struct RunCommandTests {
   private func parse(
     _ arguments: String, file: String? = nil
-  ) -> Result<RunArguments, RunArguments.Problem> {
-    do throws(RunArguments.Problem) {
+  ) -> Result<RunArguments, UsageError> {
+    do throws(UsageError) {
       let words = arguments.split(separator: " ").map(String.init)
       return .success(try RunArguments(words) { _ in file })
     } catch {
@@ -54,7 +57,9 @@ import Testing
         Issue.record("\(entry.name) was taken")
         continue
       }
-      #expect(problem.text.contains("rely on consensus") && problem.text.contains("--mode cp"))
+      #expect(
+        problem.description.contains("rely on consensus")
+          && problem.description.contains("--mode cp"))
     }
   }
 
@@ -76,7 +81,7 @@ import Testing
       Issue.record("\(arguments) was taken")
       return
     }
-    #expect(!problem.text.isEmpty && problem.text.split(separator: "\n").count == 1)
+    #expect(!problem.description.isEmpty && problem.description.split(separator: "\n").count == 1)
   }
 
   @Test func aFileGivesWhatTheCommandLineDoesNot() throws {
@@ -96,7 +101,7 @@ import Testing
         Issue.record("\(bad) was taken")
         continue
       }
-      #expect(problem.text.contains("line 2 of f"), "\(problem.text)")
+      #expect(problem.description.contains("f, line 2"), "\(problem.description)")
     }
   }
 
@@ -107,7 +112,7 @@ import Testing
   }
 
   @Test func helpFitsTheScreen() {
-    let text = RunHelp.text(nemeses: NemesisCatalog.all)
+    let text = RunCommand.help
     for line in text.split(separator: "\n") { #expect(line.count <= 80, "\(line)") }
     for entry in WorkloadCatalog.all { #expect(text.contains("  \(entry.name) ")) }
     for nemesis in NemesisCatalog.all { #expect(text.contains("  \(nemesis.name) ")) }
@@ -281,9 +286,9 @@ import Testing
 
   @Test func sentencesAreWrapped() {
     let names = NemesisCatalog.all.map(\.name).joined(separator: ", ")
-    let text = RunCommand.wrapped("choose among \(names)\nsecond line")
+    let text = Terminal.wrapped("choose among \(names)\nsecond line")
     #expect(text.replacing("\n", with: " ") == "choose among \(names) second line")
     #expect(text.split(separator: "\n").allSatisfy { $0.count <= 80 })
-    #expect(RunCommand.wrapped("short") == "short")
+    #expect(Terminal.wrapped("short") == "short")
   }
 }

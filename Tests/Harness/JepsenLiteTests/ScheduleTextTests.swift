@@ -1,7 +1,7 @@
 import Foundation
 import Testing
 
-@testable import JepsenLite
+@testable import JepsenRun
 
 @Suite struct ScheduleTextTests {
   private static let five = ClusterCapabilities(

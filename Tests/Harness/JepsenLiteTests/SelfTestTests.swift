@@ -1,9 +1,12 @@
 import Foundation
+import JepsenSupport
 import KVBase
+import KVCommandLine
 import KVSimulator
 import Testing
 
-@testable import JepsenLite
+@testable import JepsenRun
+@testable import JepsenSimulation
 
 @Suite struct SelfTestTests {
   private let fault = SelfTestFault(
@@ -67,7 +70,7 @@ import Testing
       ["--build", "--bin", "there"], ["--tries", "0"],
     ]
     for words in invalid {
-      #expect(throws: SelfTestArguments.Problem.self) { try SelfTestArguments(words) }
+      #expect(throws: UsageError.self) { try SelfTestArguments(words) }
     }
   }
 

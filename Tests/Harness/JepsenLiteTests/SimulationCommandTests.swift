@@ -1,16 +1,18 @@
 import Foundation
+import JepsenSupport
+import KVCommandLine
 import KVSimulator
 import Testing
 
-@testable import JepsenLite
+@testable import JepsenSimulation
 
 @Suite struct SimulationCommandTests {
   private func problem(_ arguments: String) -> String? {
-    do throws(SimulationArguments.Problem) {
+    do throws(UsageError) {
       _ = try SimulationArguments(arguments.split(separator: " ").map(String.init))
       return nil
     } catch {
-      return error.text
+      return error.description
     }
   }
 

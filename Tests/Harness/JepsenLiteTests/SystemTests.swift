@@ -4,7 +4,7 @@ import KVCommandLine
 import KVWire
 import Testing
 
-@testable import JepsenLite
+@testable import JepsenCluster
 
 @Suite struct SystemTests {
   // MARK: Answers, base 64, HTTP

@@ -2,7 +2,9 @@ import JepsenHistory
 import KVBase
 import Testing
 
-@testable import JepsenLite
+@testable import JepsenCluster
+@testable import JepsenRun
+@testable import JepsenSupport
 
 /// On a store in memory. One after the other: the clients of each keep the machine busy.
 @Suite(.serialized) struct WorkloadTests {

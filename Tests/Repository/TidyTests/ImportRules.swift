@@ -100,7 +100,7 @@ enum Imports {
   }
 
   private static let heads = [
-    "library(", "tool(", "tests(", ".target(", ".executableTarget(", ".testTarget(",
+    "library(", "harness(", "tool(", "tests(", ".target(", ".executableTarget(", ".testTarget(",
     ".systemLibrary(",
   ]
 

@@ -36,14 +36,13 @@ enum Layers {
     ("FaultControl", []),
     ("JepsenFaults", ["KVBase", "FaultControl"]),
     ("JepsenReport", ["JepsenHistory"]),
-    (
-      "JepsenLite",
-      [
-        "KVClient", "KVCommandLine", "KVSimulator", "JepsenHistory", "JepsenNetwork",
-        "JepsenFaults", "JepsenReport",
-      ]
-    ),
-    ("jepsen-lite", ["JepsenLite"]),
+    ("JepsenSupport", ["KVCommandLine", "JepsenHistory"]),
+    ("JepsenCheck", ["JepsenSupport"]),
+    ("JepsenSimulation", ["JepsenSupport", "KVSimulator"]),
+    ("JepsenCluster", ["JepsenSupport", "KVClient", "JepsenNetwork", "JepsenFaults"]),
+    ("JepsenCrash", ["JepsenCluster"]),
+    ("JepsenRun", ["JepsenCluster", "JepsenCheck", "JepsenReport"]),
+    ("jepsen-lite", ["JepsenRun", "JepsenCrash", "JepsenCheck", "JepsenSimulation"]),
   ]
 
   /// Modules that decide and therefore read nothing from the machine: no Foundation, C library,
@@ -58,7 +57,8 @@ enum Layers {
 
   /// Modules that call the system: files, sockets, threads, signals.
   static let system: Set<String> = [
-    "KVBase", "KVRocks", "KVFiles", "KVLoop", "KVServer", "KVClient", "KVCommandLine", "JepsenLite",
+    "KVBase", "KVRocks", "KVFiles", "KVLoop", "KVServer", "KVClient", "KVCommandLine",
+    "JepsenSupport", "JepsenCheck", "JepsenSimulation", "JepsenCluster", "JepsenCrash", "JepsenRun",
     "JepsenHistory", "JepsenNetwork", "JepsenFaults", "JepsenReport",
     "kvnode", "kvctl", "kvbench", "jepsen-lite",
   ]

@@ -77,7 +77,7 @@ import Testing
   }
 
   @Test func aCallFromAnotherModuleCounts() {
-    let caller = ("Jepsen-lite/JepsenLite/Planted.swift", "import KVRaft\nlet x = probe()\n_ = x")
+    let caller = ("Jepsen-lite/JepsenRun/Planted.swift", "import KVRaft\nlet x = probe()\n_ = x")
     #expect(Callers.findings(index((Self.path, "func probe() {}"), caller)) == [])
   }
 
@@ -129,8 +129,8 @@ import Testing
           library("KVRaft", ["KVBase"]),
           library("KVWire", ["KVRaft"]),
           .target(
-            name: "JepsenLite", dependencies: ["KVRaft", "KVWire"],
-            path: "Jepsen-lite/JepsenLite", swiftSettings: settings),
+            name: "JepsenRun", dependencies: ["KVRaft", "KVWire"],
+            path: "Jepsen-lite/JepsenRun", swiftSettings: settings),
           tool("kvctl", ["KVWire"]),
           tests("KVRaftTests", ["KVRaft", "kvctl"]),
         ]
@@ -139,7 +139,7 @@ import Testing
       ("Sources/Base/KVBase/A.swift", "import CXXHash"),
       ("Sources/Algorithms/KVRaft/A.swift", "import KVBase"),
       ("Sources/Network/KVWire/A.swift", "import KVBase"),
-      ("Jepsen-lite/JepsenLite/A.swift", "import KVWire"),
+      ("Jepsen-lite/JepsenRun/A.swift", "import KVWire"),
       ("Sources/Tools/kvctl/A.swift", "import KVWire"),
       ("Tests/Algorithms/KVRaftTests/A.swift", "@testable import KVRaft"),
     ].map { SourceFile(path: $0, text: $1) }

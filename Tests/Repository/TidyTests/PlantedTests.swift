@@ -37,7 +37,7 @@ import Testing
   }
 
   @Test func theHarnessIsHeldToo() {
-    let path = "Jepsen-lite/JepsenLite/Planted.swift"
+    let path = "Jepsen-lite/JepsenSimulation/Planted.swift"
     #expect(Layers.findings(file("import KVServer\n", path)).count == 1)
     #expect(Layers.findings(file("import KVSimulator\n", path)).isEmpty)
   }

@@ -13,7 +13,12 @@ package struct ParsedArguments: Sendable, Equatable {
 extension CommandSpec {
   /// Parses a command line. Flags may be written as `--name value`, `--name=value` or `-n value`.
   /// Everything after `--` is positional. A negative number is not treated as a flag.
-  package func parse(_ arguments: [String]) throws(UsageError) -> ParsedArguments {
+  ///
+  /// - Parameter lastValueWins: Whether a flag that does not repeat may be given again, which
+  ///   replaces its value.
+  package func parse(_ arguments: [String], lastValueWins: Bool = false) throws(UsageError)
+    -> ParsedArguments
+  {
     var parsed = ParsedArguments()
     var remaining = arguments[...]
     while let argument = remaining.popFirst() {
@@ -29,7 +34,7 @@ extension CommandSpec {
         parsed.positionals.append(argument)
         continue
       }
-      try apply(argument, &remaining, into: &parsed)
+      try apply(argument, &remaining, lastValueWins, into: &parsed)
     }
     try check(parsed.positionals)
     return parsed
@@ -41,7 +46,8 @@ extension CommandSpec {
   }
 
   private func apply(
-    _ argument: String, _ remaining: inout ArraySlice<String>, into parsed: inout ParsedArguments
+    _ argument: String, _ remaining: inout ArraySlice<String>, _ lastValueWins: Bool,
+    into parsed: inout ParsedArguments
   ) throws(UsageError) {
     let equals = argument.firstIndex(of: "=")
     let written = String(argument[..<(equals ?? argument.endIndex)])
@@ -62,7 +68,8 @@ extension CommandSpec {
       throw UsageError("--\(flag.name) needs a value: --\(flag.name) \(value)")
     }
     if parsed.flags[flag.name] != nil, !flag.repeats {
-      throw UsageError("--\(flag.name) may be given only once")
+      guard lastValueWins else { throw UsageError("--\(flag.name) may be given only once") }
+      parsed.flags[flag.name] = nil
     }
     parsed.flags[flag.name, default: []].append(given)
   }

@@ -76,7 +76,7 @@ package enum TextLayout {
   }
 
   /// Lays out a heading with its description starting at column 30.
-  static func item(_ heading: String, _ text: String) -> [String] {
+  package static func item(_ heading: String, _ text: String) -> [String] {
     let body = wrapped(text, width: 80, indent: 30)
     guard let first = body.first else { return [heading] }
     guard heading.count <= 28 else { return [heading] + body }

@@ -26,6 +26,12 @@ package struct Settings: Sendable {
     /// Has more than one element only if the flag repeats.
     package var values: [String]
     package var origin: Origin
+
+    package init(name: String, values: [String], origin: Origin) {
+      self.name = name
+      self.values = values
+      self.origin = origin
+    }
   }
 
   package let command: String
@@ -76,6 +82,24 @@ package struct Settings: Sendable {
     all = settings
   }
 
+  /// Resolves the settings of a command that has no environment variables. A flag that is not on
+  /// the command line takes its last entry in `stored`, or otherwise its default.
+  package init(_ spec: CommandSpec, _ arguments: ParsedArguments, stored: [Setting] = []) {
+    command = spec.name
+    positionals = arguments.positionals
+    all = spec.flags.map { flag in
+      let name = flag.name
+      if let given = arguments.flags[name] {
+        return Setting(name: name, values: given, origin: .flag)
+      }
+      if let setting = stored.last(where: { $0.name == name }) { return setting }
+      guard let value = flag.defaultValue else {
+        return Setting(name: name, values: [], origin: .unset)
+      }
+      return Setting(name: name, values: [value], origin: .defaultValue)
+    }
+  }
+
   /// Returns the environment variable for a flag, such as `KVNODE_DATA_DIR` for `data-dir`.
   package static func variable(_ name: String, prefix: String) -> String {
     prefix + name.uppercased().map { $0 == "-" ? "_" : String($0) }.joined()
@@ -113,7 +137,7 @@ package struct Settings: Sendable {
     return found
   }
 
-  private static func trim(_ text: Substring) -> Substring {
+  package static func trim(_ text: Substring) -> Substring {
     var text = text
     while let first = text.first, first.isWhitespace { text.removeFirst() }
     while let last = text.last, last.isWhitespace { text.removeLast() }

@@ -1,0 +1,111 @@
+internal import JepsenHistory
+package import JepsenSupport
+package import KVCommandLine
+
+/// `jepsen-lite check`: checks a recorded history and prints the verdict.
+package enum CheckCommand: HarnessCommand {
+  package static let acceptsHelpAsValue = true
+  package static let spec = CommandSpec(
+    "jepsen-lite check", "check a recorded history",
+    examples: [("jepsen-lite check history.jsonl", "infer the model and check the history")],
+    positionals: [Positional("FILE", "a recorded history; - reads standard input")],
+    flags: [
+      Flag(
+        "model", value: "MODEL",
+        "register, list, set, counter, bank, scan, ids or locks (default: inferred from the "
+          + "operations)"
+      ),
+      Flag(
+        "initial", value: "VALUE",
+        "initial value of every register or counter, or a JSON map of a bank's initial account "
+          + "balances (default: absent; 0 for a counter)"
+      ),
+      Flag(
+        "failed-cas", value: "HOW",
+        "observed: a failed cas saw a different value; ignored: a failed cas carries no "
+          + "information (default: observed for json, ignored for edn; a cas that failed with an "
+          + "error is always ignored)"
+      ),
+      Flag(
+        "format", value: "FORMAT",
+        "json (kvstore's JSON lines) or edn (Jepsen's format) (default: detected from the first "
+          + "bytes)"
+      ),
+      Flag("independent", "edn only: every value is a [key value] vector"),
+      Flag(
+        "lease", value: "SECONDS",
+        "locks only: time after which another process may take a held lock (default: never)"),
+      Flag("no-overdraft", "bank only: balances must never be negative"),
+      Flag("seconds", value: "N", default: "60", "time limit for the check"),
+      Flag("memory", value: "MB", default: "2048", "memory limit for the check"),
+      Flag("witness", value: "FILE", "write a violation's operations to FILE as JSON lines"),
+      Flag("output", short: "o", value: "FORM", default: "text", "text or json"),
+    ],
+    notes: [
+      "exit codes: 0 passed, 1 violated, 2 usage error or unreadable file, 3 unknown, 4 invalid "
+        + "(the history proves nothing)"
+    ])
+
+  package static func execute(_ words: [String]) throws -> HarnessExit {
+    let arguments = try CheckArguments(words)
+    let report = try makeReport(arguments)
+    Terminal.show(arguments.isJSON ? report.json : report.text)
+    if let file = arguments.witnessFile, let witness = report.verdict.witness {
+      do throws(UsageError) {
+        try CheckInput.write(witness.operations.map { $0.jsonLine + "\n" }.joined(), to: file)
+        Terminal.printError(
+          "wrote the witness to \(file); to check it again, pass it to jepsen-lite check")
+      } catch {
+        // The exit code reports the verdict, so a failure to write the witness file does not change
+        // it.
+        Terminal.printError("jepsen-lite check: \(error)")
+      }
+    }
+    return HarnessExit(report.verdict.status)
+  }
+
+  static func makeReport(_ arguments: CheckArguments) throws(UsageError) -> CheckReport {
+    let clock = RunClock()
+    let recorded = try CheckInput.read(arguments.file, arguments.readingOptions)
+    let read = clock.now
+    let model = arguments.model ?? LinearizabilityChecker.Model.inferred(in: recorded.operations)
+    let initial = try initial(arguments, recorded.operations, model)
+    let started = clock.now
+    let decided = CheckDecision.decide(
+      recorded.operations, model, initial: initial, arguments)
+    let decision = clock.now - started
+    return CheckReport(
+      file: arguments.file, recorded: recorded, readNanoseconds: read, model: model,
+      isModelGiven: arguments.model != nil,
+      verdict: CheckDecision.invalidatingIfVacuous(decided, recorded.operations, model),
+      decisionNanoseconds: decision)
+  }
+
+  private static func initial(
+    _ arguments: CheckArguments, _ history: [HistoryOperation],
+    _ model: LinearizabilityChecker.Model
+  ) throws(UsageError) -> HistoryValue? {
+    guard let text = arguments.initial else { return nil }
+    let value: HistoryValue?
+    do throws(HistoryProblem) {
+      value = try HistoryValue.typed(text, like: history)
+    } catch {
+      throw UsageError("invalid --initial value: \(error.text); pass text, a number or JSON")
+    }
+    guard let value else { return nil }
+    switch (model, value) {
+    case (.register, _), (.bank, .map): return value
+    case (.counter, _) where value.integer != nil: return value
+    case (.counter, _):
+      throw UsageError("--initial must be an integer for a counter, not \(text)")
+    case (.bank, _):
+      throw UsageError(
+        "--initial must be a map of balances for a bank, such as {\"a\":10,\"b\":10},"
+          + " not \(text)")
+    case (.list, _), (.set, _), (.scan, _), (.ids, _), (.locks, _):
+      throw UsageError(
+        "--initial applies only to registers, counters and banks; the \(model.rawValue)"
+          + " model starts empty, so record any initial contents as operations")
+    }
+  }
+}

@@ -1,0 +1,77 @@
+internal import Glibc
+package import JepsenHistory
+package import KVCommandLine
+
+/// Reads a history from a file or from standard input, in chunks.
+package enum CheckInput {
+  private static let chunkBytes = 1 << 20
+
+  package static func read(
+    _ file: String, _ options: ReadingOptions
+  ) throws(UsageError) -> RecordedHistory {
+    let descriptor = try open(file)
+    defer { if descriptor != STDIN_FILENO { close(descriptor) } }
+    var reader = HistoryReader(options)
+    do throws(HistoryProblem) {
+      var buffer = [UInt8](repeating: 0, count: chunkBytes)
+      while true {
+        let count = unsafe Glibc.read(descriptor, &buffer, buffer.count)
+        if count < 0 && errno == EINTR { continue }
+        guard count >= 0 else {
+          throw HistoryProblem(line: 0, text: reason())
+        }
+        if count == 0 { break }
+        try reader.feed(count == buffer.count ? buffer : Array(buffer[..<count]))
+      }
+      return try reader.finish()
+    } catch {
+      if error.line == 0 { throw UsageError("cannot read \(name(file)): \(error.text)") }
+      let advice =
+        options.format == nil && error.line == 1 && error.column == 1
+        ? ", or specify the format with --format" : ""
+      throw UsageError("invalid history in \(name(file)): \(error); fix that line\(advice)")
+    }
+  }
+
+  static func name(_ file: String) -> String { file == "-" ? "standard input" : file }
+
+  private static func open(_ file: String) throws(UsageError) -> Int32 {
+    if file == "-" { return STDIN_FILENO }
+    let descriptor = unsafe Glibc.open(file, O_RDONLY | O_CLOEXEC)
+    guard descriptor >= 0 else {
+      throw UsageError(
+        "cannot open \(file): \(reason()); pass a history file, or - for standard input")
+    }
+    var information = stat()
+    guard unsafe fstat(descriptor, &information) == 0,
+      information.st_mode & S_IFMT != S_IFDIR
+    else {
+      close(descriptor)
+      throw UsageError(
+        "\(file) is a directory; pass the history file in it, such as \(file)/history.jsonl")
+    }
+    return descriptor
+  }
+
+  static func write(_ text: String, to file: String) throws(UsageError) {
+    let descriptor = unsafe Glibc.open(file, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o644)
+    guard descriptor >= 0 else {
+      throw UsageError("cannot write \(file): \(reason()); pass another file to --witness")
+    }
+    defer { close(descriptor) }
+    var remaining = Array(text.utf8)[...]
+    while !remaining.isEmpty {
+      let count = unsafe remaining.withUnsafeBytes {
+        unsafe Glibc.write(descriptor, $0.baseAddress, $0.count)
+      }
+      guard count > 0 else {
+        throw UsageError("cannot write \(file): \(reason()); pass another file to --witness")
+      }
+      remaining = remaining.dropFirst(count)
+    }
+  }
+
+  private static func reason() -> String {
+    unsafe strerror(errno).map { unsafe String(cString: $0) } ?? "error \(errno)"
+  }
+}

@@ -1,0 +1,252 @@
+internal import Glibc
+package import JepsenSupport
+package import KVBase
+internal import KVClient
+internal import KVCommand
+package import KVWire
+
+/// `kvnode` as the system under test: builds the nodes' command lines, creates clients, and checks
+/// the nodes' status reports.
+package final class KVSystem: SystemUnderTest {
+  /// Settings for the nodes, apart from their addresses, and for their clients.
+  package struct Settings: Hashable, Sendable {
+    /// Directory that contains `kvnode`. `nil` means the directory of this executable.
+    package var bin: String?
+    /// `read-index` or `lease`.
+    package var reads = "read-index"
+    /// Amount of log retained for lagging followers, such as `1MiB`. `nil` uses the node's default.
+    package var logKeep: String?
+    /// Name of a planted fault to enable. Requires a build that includes planted faults.
+    package var plant: String?
+    /// The keyspaces that clients use. The first is the default for clients that do not specify
+    /// one.
+    package var keyspaces = [KVKeyspace.defaultKeyspace]
+    /// Whether successive calls to an ap keyspace use different coordinators. Otherwise the client
+    /// library chooses.
+    package var rotatesCoordinators = true
+    /// The soft and hard limit on open files, for the nodes that should have a low one.
+    package var fileLimits: [Int: Int] = [:]
+
+    package init() {}
+  }
+
+  package let nodes: Int
+  package let settings: Settings
+  private let program: String
+  private let members: KVMembers
+  private let version = Locked("")
+
+  /// Throws if the `kvnode` executable is not found.
+  package init(nodes: Int, settings: Settings = Settings()) throws(SystemProblem) {
+    self.nodes = nodes
+    self.settings = settings
+    members = KVMembers(founders: nodes)
+    program = (settings.bin ?? Scratch.executableDirectory) + "/kvnode"
+    guard unsafe access(program, X_OK) == 0 else {
+      throw SystemProblem("executable \(program) not found: specify its directory with --bin")
+    }
+  }
+
+  package var name: String {
+    let version = version.withLock { $0 }
+    return version.isEmpty ? "kvnode" : "kvnode \(version)"
+  }
+  package var memberControl: (any MemberControl)? { members }
+  package var hasDirectedPorts: Bool { true }
+  package var hasFramedLinks: Bool { true }
+  /// False if all keyspaces under test are ap keyspaces, which have no leaders.
+  package var hasLeaders: Bool { settings.keyspaces.contains { $0.level == nil } }
+  /// Only the write-ahead log counts as client data in a power loss. Unflushed state is rebuilt
+  /// from the log, and many other files are only diagnostics.
+  package func holdsData(_ file: String) -> Bool { file.hasPrefix("log/") }
+
+  package func expectedExits(under fault: FatalFault) -> [ExpectedExit] {
+    switch fault {
+    case .failedSync: [ExpectedExit(code: 1, message: "Input/output error")]
+    case .fullDisk: [ExpectedExit(code: 1, message: "No space left on device")]
+    // Which message appears depends on which file was corrupted.
+    case .flippedBits:
+      ["can't start: ", "stopped: "].map { ExpectedExit(code: 1, message: $0) }
+    }
+  }
+
+  /// Treats a crash or a fatal error as a violation: a running node must keep running, and a
+  /// starting node must recover its own data, even after a power loss. The exception is a port that
+  /// another process has taken, which is not the node's fault.
+  package func isViolation(ending status: ExitStatus, saying words: String) -> Bool {
+    if status.isTrap { return true }
+    guard status == .code(1) else { return false }
+    return !words.contains("ddress already in use")
+  }
+
+  /// The replication factor.
+  private var replicationFactor: Int { min(nodes, nodes > 3 ? 7 : 3) }
+
+  // MARK: Startup
+
+  package func launch(_ node: Int, _ layout: Layout) -> Launch {
+    members.listen(on: layout.clientPorts)
+    // Each directed link goes through its own proxy.
+    func proxy(to other: Int) -> String { "127.0.0.1:\(layout.links[node - 1][other - 1])" }
+    let proxies = (1...layout.nodes).filter { $0 != node }.map { "\($0)=\(proxy(to: $0))" }
+    var command = [
+      program, "--id", "\(node)", "--peer-address", proxies.joined(separator: ","),
+      "--listen", "127.0.0.1:\(layout.clientPorts[node - 1])",
+      "--data-dir", layout.directory(of: node),
+      "--events", layout.events(of: node), "--linearizable-reads", settings.reads,
+    ]
+    if members.isJoiner(node), let contact = members.numbers.first(where: { $0 != node }) {
+      command += ["--join", proxy(to: contact)]
+    } else {
+      let peers = (1...nodes).map { "\($0)=127.0.0.1:\(layout.peerPorts[$0 - 1])" }
+      command += ["--peers", peers.joined(separator: ",")]
+      // Raise the replication factor with the cluster size. Otherwise most faults would hit no
+      // replica of most keys.
+      if nodes > 3 { command += ["--replication", "\(replicationFactor)"] }
+    }
+    if let keep = settings.logKeep { command += ["--log-keep", keep] }
+    if let limit = settings.fileLimits[node] {
+      command = ["/bin/sh", "-c", "ulimit -n \(limit) && exec \"$@\"", "sh"] + command
+    }
+    let environment = settings.plant.map { ["KVNODE_PLANT": $0] } ?? [:]
+    return Launch(command: command, environment: environment)
+  }
+
+  package func prepare() async throws {
+    for keyspace in settings.keyspaces where keyspace != .defaultKeyspace {
+      try await members.admin().createKeyspace(keyspace.name, mode: keyspace.mode)
+    }
+  }
+
+  package func connect(client number: Int, _ layout: Layout) async throws -> any SystemClient {
+    try connect(client: number, to: settings.keyspaces[0], layout)
+  }
+
+  /// Creates a client for `keyspace`. If `localNode` is given, the client is co-located with that
+  /// node (numbered from 1) and can reach only the nodes that `localNode` can reach.
+  package func connect(
+    client number: Int, to keyspace: KVKeyspace, beside localNode: Int? = nil, _ layout: Layout
+  ) throws -> any SystemClient {
+    let ports = localNode.map { layout.localClientLinks[$0 - 1] } ?? layout.clientLinks
+    guard keyspace.level != nil else {
+      return KVSystemClient(try Client(ports: ports), keyspace: keyspace.name)
+    }
+    guard settings.rotatesCoordinators else {
+      return KVAPClient([try Client(ports: ports)], keyspace) { _ in nil }
+    }
+    return KVAPClient(
+      try (1...ports.count).map { try Client(reaching: $0, of: ports) }, keyspace,
+      startingAt: number, beside: localNode
+    ) { [members] in members.holders(of: $0) }
+  }
+
+  // MARK: Queries
+
+  /// Returns the current members' status reports in node order, and the members that did not
+  /// respond.
+  @concurrent
+  package func reports(
+    within timeout: TimeAmount = HarnessLimits.report
+  ) async -> (all: [NodeReport], silent: [Int]) {
+    let asked = members.numbers
+    var found: [Int: NodeReport] = [:]
+    await withTaskGroup(of: (Int, NodeReport?).self) { group in
+      for node in asked {
+        group.addTask { (node, await self.members.report(of: node, within: timeout)) }
+      }
+      for await (node, report) in group { found[node] = report }
+    }
+    if let some = found.values.first { version.withLock { $0 = some.version } }
+    return (asked.compactMap { found[$0] }, asked.filter { found[$0] == nil })
+  }
+
+  /// Returns the nodes of each group according to the cluster map, with the preferred leader first.
+  /// The result is empty if the map cannot be read.
+  package func replicaSets() async -> [[NodeID]] {
+    await members.map()?.replicaSets.map(\.nodes) ?? []
+  }
+
+  package func leader(of key: String) async -> Int? {
+    if members.group(of: key) == nil { _ = await members.map() }
+    guard let group = members.group(of: key) else { return nil }
+    var newest: (term: Term, node: NodeID)?
+    for report in await reports(within: HarnessLimits.quickReport).all {
+      guard let found = report.groups.first(where: { $0.group == group }), found.role == .leader
+      else { continue }
+      // An isolated leader may still report itself as leader, so trust the highest term.
+      if newest.map({ $0.term < found.term }) ?? true { newest = (found.term, report.node) }
+    }
+    return newest.map { Int($0.node.rawValue) }
+  }
+
+  package func healthProblem() async -> String? {
+    let before = await reports()
+    if let node = before.silent.first { return "node \(node) does not respond" }
+    if let problem = KVReports(before.all).leaderProblem { return problem }
+    if let problem = APReports(before.all).quarantine { return problem }
+    // After a short wait, every replica must have applied the entries that were already committed.
+    let committed = KVReports(before.all).committed
+    try? await Task.sleep(for: HarnessLimits.poll)
+    let after = await reports()
+    if let node = after.silent.first { return "node \(node) stopped responding" }
+    for report in after.all {
+      for group in report.groups {
+        let target = committed[group.group] ?? .zero
+        guard group.applied < target else { continue }
+        return "node \(report.node.rawValue) has applied only \(group.applied.rawValue) of the "
+          + "\(target.rawValue) committed entries of group \(group.group.rawValue)"
+      }
+    }
+    return await members.view()?.isStable ?? false ? nil : "replicas are still moving"
+  }
+
+  package func inspect(_ layout: Layout) async -> [Inspection] {
+    var found = await inspectRaftReplicas()
+    var events = KVEvents()
+    // Include nodes that have been removed, because they may have been leaders in earlier terms.
+    for node in 1...layout.nodes where node <= nodes || members.isJoiner(node) {
+      events.read(layout.events(of: node), node: node)
+    }
+    if settings.keyspaces.contains(where: { $0.level != nil }) {
+      found.append(await inspectAPReplicas())
+    }
+    return found + events.inspections
+  }
+
+  private func inspectRaftReplicas() async -> [Inspection] {
+    let deadline = ContinuousClock.now + HarnessLimits.convergence
+    while true {
+      let (reports, silent) = await reports()
+      let all = KVReports(reports, copies: replicationFactor)
+      let placed = all.placement(await replicaSets())
+      let isLast = ContinuousClock.now >= deadline
+      if silent.isEmpty, all.hasUnequalDigests || (all.hasConverged && placed.isPassed) || isLast {
+        return [all.convergence, all.agreement, placed]
+      }
+      if isLast {
+        let text =
+          "can't compare the replicas: \(nodeList(silent)) did not report an applied index"
+        return [Inspection("all replicas equal", isPassed: false, couldCheck: false, text: text)]
+      }
+      try? await Task.sleep(for: HarnessLimits.convergencePoll)
+    }
+  }
+
+  private func inspectAPReplicas() async -> Inspection {
+    let deadline = ContinuousClock.now + HarnessLimits.convergence
+    while true {
+      let found = APReports(await reports().all).inspection(of: members.numbers.count)
+      if found.isPassed || ContinuousClock.now >= deadline { return found }
+      try? await Task.sleep(for: HarnessLimits.convergencePoll)
+    }
+  }
+
+  /// Closes the connections for status requests. The next request opens new ones.
+  package func close() async { await members.close() }
+}
+
+/// An error that prevents a system from being tested, with a message for the user.
+package struct SystemProblem: Error, Hashable, Sendable, CustomStringConvertible {
+  package var description: String
+  package init(_ description: String) { self.description = description }
+}

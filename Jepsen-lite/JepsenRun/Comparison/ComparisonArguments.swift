@@ -1,0 +1,168 @@
+internal import JepsenCluster
+internal import JepsenSupport
+internal import KVBase
+internal import KVCommandLine
+
+/// Command-line arguments of `jepsen-lite compare`.
+struct ComparisonArguments {
+  /// The keyspaces that can be compared, with their column names in the report.
+  static let known: [(name: String, keyspace: KVKeyspace, text: String)] = [
+    ("cp", .defaultKeyspace, "a cp keyspace: linearizable"),
+    ("quorum", KVKeyspace("quorum", level: .quorum), "an ap keyspace at level quorum"),
+    ("one", KVKeyspace("one", level: .one), "an ap keyspace at level one; last write wins"),
+    (
+      "siblings", KVKeyspace("siblings", level: .one, keepsSiblings: true),
+      "an ap keyspace at level one; concurrent writes are kept as siblings"
+    ),
+    ("all", KVKeyspace("all", level: .all), "an ap keyspace at level all"),
+  ]
+
+  /// Length of the fault-free periods before and after the `--partition` fault, which is the
+  /// default.
+  static let faultFreeSeconds = 10
+
+  /// The load that is applied to each keyspace, in the form of `jepsen-lite run` arguments.
+  var load: RunArguments
+  var partition: [[Int]]?
+  /// The nemeses given with `--nemesis`.
+  var requestedNemeses: [String] = []
+  /// Duration of the network partition or of the nemesis phase.
+  let faultSeconds: Int
+  let columns: [(name: String, keyspace: KVKeyspace, text: String)]
+
+  init(_ arguments: [String], now: String, readFile: (String) -> String?) throws(UsageError) {
+    let settings = try ComparisonCommand.spec.settings(arguments)
+    if let text = settings.text("partition") { partition = try Self.groups(text) }
+    faultSeconds = try settings.number("seconds", 1...86_400)
+    columns = try Self.columns(settings.text("levels") ?? "")
+    var run = ["--workload=shop", "--out=comparison-\(now)"]
+    var shared = [
+      "schedule", "nemesis", "rate", "clients", "nodes", "timeout", "seed", "out", "bin", "force",
+    ]
+    if settings.has("schedule"), settings.isExplicit("seconds") { shared.append("seconds") }
+    for name in shared {
+      if let value = settings.text(name) { run.append("--\(name)=\(value)") }
+    }
+    load = try RunArguments(run, readFile: readFile)
+    if !settings.has("clients") { load.clients = 2 * load.nodes }
+    guard load.clients >= load.nodes else {
+      throw UsageError("--clients must be at least \(load.nodes): each node needs a client")
+    }
+    guard load.nodes <= Self.maximumNodes else {
+      throw UsageError(
+        "compare supports at most \(Self.maximumNodes) nodes, because it stores a replica "
+          + "of every key on every node")
+    }
+    let ways = [
+      partition != nil, load.schedule != nil, load.nemeses != ["none"] && load.schedule == nil,
+    ]
+    guard ways.count(where: \.self) <= 1 else {
+      throw UsageError("use only one of --partition, --schedule and --nemesis")
+    }
+    if load.schedule == nil {
+      if load.nemeses == ["none"] { try usePartition() } else { try useNemeses() }
+    }
+  }
+
+  private static let maximumNodes = 7
+
+  /// Converts the nemeses to a fixed fault schedule. The schedule depends only on the arguments and
+  /// never waits for the cluster, so every keyspace and every repetition sees the same faults.
+  private mutating func useNemeses() throws(UsageError) {
+    requestedNemeses = load.nemeses
+    load.nemeses = [NemesisCatalog.schedule]
+    load.seconds = Double(faultSeconds)
+    let abilities = ClusterCapabilities(
+      nodes: load.nodes, hasFramedLinks: true, usesFaultLibrary: true)
+    let problem =
+      NemesisCatalog.problem(requestedNemeses, abilities)
+      ?? FaultSchedule.problem(requestedNemeses, seconds: load.seconds)
+    if let problem { throw UsageError(problem) }
+    let rounds = FaultSchedule.make(
+      requestedNemeses, milliseconds: faultSeconds * 1000, seed: load.seed, abilities)
+    load.faults = rounds.flatMap(\.plans).map { plan in
+      ScheduledFault(
+        startMilliseconds: plan.startMilliseconds, lengthMilliseconds: plan.lengthMilliseconds,
+        action: plan.action, seed: plan.seed)
+    }
+  }
+
+  /// Parses the value of `--partition`, such as `n3` or `n1,n2/n3`.
+  private static func groups(_ text: String) throws(UsageError) -> [[Int]] {
+    do throws(FaultSchedule.Problem) {
+      return text.contains("/")
+        ? try NetworkPartition.groups(text[...]) : [try NodeChoice.nodes(text[...])]
+    } catch {
+      throw UsageError("--partition: \(error.text)")
+    }
+  }
+
+  private static func columns(
+    _ text: String
+  ) throws(UsageError) -> [(name: String, keyspace: KVKeyspace, text: String)] {
+    let names = text.split(separator: ",").map(String.init)
+    if let strange = names.first(where: { name in !known.contains { $0.name == name } }) {
+      let all = known.dropFirst().map(\.name).joined(separator: ", ")
+      throw UsageError("unknown level '\(strange)': choose from \(all)")
+    }
+    return known.filter { $0.name == "cp" || names.contains($0.name) }
+  }
+
+  /// Converts the network partition to a schedule with a fault-free period before and after it.
+  private mutating func usePartition() throws(UsageError) {
+    guard load.nodes > 1 else {
+      throw UsageError("a network partition needs more than one node: use --nodes 3")
+    }
+    var groups = partition ?? [[load.nodes]]
+    if groups.count == 1 {
+      let rest = (1...load.nodes).filter { !groups[0].contains($0) }
+      groups = [rest, groups[0]]
+    }
+    let strange = groups.flatMap(\.self).first { !(1...load.nodes).contains($0) }
+    guard strange == nil, groups.allSatisfy({ !$0.isEmpty }) else {
+      throw UsageError(
+        strange.map { "--partition: no node n\($0) in a cluster of \(load.nodes) nodes" }
+          ?? "--partition lists all nodes: leave at least one for the other side")
+    }
+    partition = groups
+    load.nemeses = [NemesisCatalog.schedule]
+    load.faults = [
+      ScheduledFault(
+        startMilliseconds: Self.faultFreeSeconds * 1000, lengthMilliseconds: faultSeconds * 1000,
+        action: .partition(.groups(groups)))
+    ]
+    load.seconds = Double(2 * Self.faultFreeSeconds + faultSeconds)
+  }
+
+  /// The command line that repeats this comparison, without `--out` and `--force`.
+  var command: String {
+    var words = ["jepsen-lite compare"]
+    if let partition {
+      words.append(
+        "--partition \(NetworkPartition.groups(partition).scheduleText) --seconds \(faultSeconds)")
+    } else if let schedule = load.schedule {
+      words.append("--schedule \(schedule) --seconds \(Int(load.seconds))")
+    } else {
+      words.append("--nemesis \(requestedNemeses.joined(separator: ",")) --seconds \(faultSeconds)")
+    }
+    let levels = columns.count > 1 ? Array(columns.dropFirst()) : columns
+    words.append("--levels \(levels.map(\.name).joined(separator: ","))")
+    words.append("--rate \(load.rate) --clients \(load.clients) --nodes \(load.nodes)")
+    words.append("--seed \(load.seed)")
+    if let timeout = load.timeoutFlag { words.append(timeout) }
+    if let bin = load.bin { words.append("--bin \(bin)") }
+    return words.joined(separator: " ")
+  }
+
+  /// Returns the `jepsen-lite run` arguments that describe one keyspace's load and faults, so that
+  /// the keyspace's history can be checked like that of an ordinary run.
+  func asRun(_ keyspace: KVKeyspace) -> RunArguments {
+    var run = load
+    run.mode = keyspace.level == nil ? .cp : .ap
+    run.level = keyspace.level ?? .quorum
+    run.keepsSiblings = keyspace.keepsSiblings
+    // The injected faults are stored as a schedule file in the keyspace's output directory.
+    run.schedule = load.faults.isEmpty ? nil : StoredRun.schedule
+    return run
+  }
+}

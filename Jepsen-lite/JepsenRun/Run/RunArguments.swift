@@ -1,0 +1,231 @@
+internal import JepsenCluster
+internal import JepsenSupport
+internal import KVBase
+internal import KVCommandLine
+
+/// Command-line arguments of `jepsen-lite run`.
+struct RunArguments: Hashable, Sendable {
+  enum System: String, Hashable, Sendable, CaseIterable { case kvnode, etcd }
+  enum Mode: String, Hashable, Sendable, CaseIterable { case cp, ap }
+
+  let workload: String
+  var nemeses: [String]
+  /// The sides of the network partition for the `partition` nemesis.
+  var groups: [[Int]]?
+  /// Path of a schedule file, which is used instead of nemeses.
+  var schedule: String?
+  /// The explicitly scheduled faults, such as those from the schedule file.
+  var faults: [ScheduledFault] = []
+  var seconds: Double
+  /// Target rate of workload steps per second across all clients. A step consists of one or a few
+  /// operations. 0 means no limit.
+  let rate: Int
+  var clients: Int
+  let nodes: Int
+  let seed: UInt64
+  var out: String
+  let system: System
+  let bin: String?
+  let reads: String
+  /// Mode of the keyspace that the clients use. `level` applies only to an ap keyspace.
+  var mode: Mode
+  var level: QuorumLevel
+  var keepsSiblings: Bool
+  let logKeep: String?
+  let keys: Int?
+  let timeoutMilliseconds: Int
+  /// Minimum completed operations per second for a valid run. `nil` means a fifth of `rate`, or 10
+  /// if the rate is unlimited.
+  let minimumRate: Double?
+  let plant: String?
+  let keepsData: Bool
+  /// Whether to overwrite an earlier run in the output directory.
+  var replacesRun: Bool
+
+  /// - Parameter readFile: Returns the contents of a file, or `nil` if it cannot be read.
+  init(_ arguments: [String], readFile: (String) -> String?) throws(UsageError) {
+    let parsed = try RunCommand.spec.parse(arguments, lastValueWins: true)
+    var stored: [Settings.Setting] = []
+    for path in parsed.flags["config"] ?? [] {
+      guard let text = readFile(path) else {
+        throw UsageError("can't read the config file \(path)")
+      }
+      stored += try Self.settings(inFile: text, path: path)
+    }
+    let settings = Settings(RunCommand.spec, parsed, stored: stored)
+    workload = try settings.word("workload", among: WorkloadCatalog.all.map(\.name))
+    nemeses = settings.texts("nemesis")
+    schedule = settings.text("schedule")
+    seconds = try settings.number("seconds", 1...86_400)
+    rate = try settings.number("rate", 0...1_000_000)
+    clients = try settings.number("clients", 1...256)
+    nodes = try settings.number("nodes", 1...9)
+    seed = try settings.number("seed", 0...UInt64(Int.max))
+    out = settings.text("out") ?? ""
+    system = try settings.choice("system") ?? .kvnode
+    bin = settings.text("bin")
+    reads = try settings.word("reads", among: ["read-index", "lease"])
+    mode = try settings.choice("mode") ?? .cp
+    level = try settings.choice("level", APFlags.levels) ?? .quorum
+    keepsSiblings = try settings.word("conflict", among: ["lww", "siblings"]) == "siblings"
+    logKeep = settings.text("log-keep")
+    keys = try settings.integer("keys", in: 1...100_000)
+    let timeout: Double = try settings.number("timeout", 0.05...60)
+    timeoutMilliseconds = Int(timeout * 1000)
+    minimumRate = settings.has("min-rate") ? try settings.number("min-rate", 0...1e6) : nil
+    plant = settings.text("plant")
+    keepsData = settings.text("keep-data") == "true"
+    replacesRun = settings.isOn("force")
+    do throws(FaultSchedule.Problem) {
+      if let text = settings.text("groups") { groups = try NetworkPartition.groups(text[...]) }
+    } catch {
+      throw UsageError("--groups: \(error.text)")
+    }
+    if let schedule { try read(schedule, readFile, isLengthGiven: parsed.flags["seconds"] != nil) }
+    try validate(given: Array(parsed.flags.keys))
+  }
+
+  /// Checks the combination of settings. `given` lists the flags on the command line.
+  private func validate(given: [String]) throws(UsageError) {
+    guard !out.isEmpty else { throw UsageError("--out is missing: specify an output directory") }
+    if system == .etcd {
+      guard bin != nil else {
+        throw UsageError("--system etcd needs --bin, the directory of the etcd executable")
+      }
+      for flag in ["reads", "log-keep", "plant", "mode", "level", "conflict"]
+      where given.contains(flag) {
+        throw UsageError("--\(flag) applies only to kvnode, not to --system etcd")
+      }
+    }
+    if let groups {
+      guard nemeses.contains(NemesisCatalog.partition) else {
+        throw UsageError("--groups requires --nemesis partition")
+      }
+      guard groups.flatMap(\.self).allSatisfy((1...nodes).contains) else {
+        throw UsageError("--groups names an unknown node: the cluster has \(nodes) nodes")
+      }
+    }
+    if let problem = problemWithMode(given) { throw UsageError(problem) }
+  }
+
+  /// Reads the schedule file. Without `--seconds`, the load continues for a while after the last
+  /// fault.
+  private mutating func read(
+    _ schedule: String, _ readFile: (String) -> String?, isLengthGiven: Bool
+  ) throws(UsageError) {
+    guard let text = readFile(schedule) else {
+      throw UsageError("can't read the schedule \(schedule)")
+    }
+    guard nemeses == ["none"] else {
+      throw UsageError("--schedule and --nemesis can't be combined: omit --nemesis")
+    }
+    do throws(FaultSchedule.Problem) {
+      faults = try FaultSchedule.parse(text)
+    } catch {
+      throw UsageError("\(schedule): \(error.text)")
+    }
+    let end = Double(faults.map(\.endMilliseconds).max() ?? 0) / 1000
+    if !isLengthGiven { seconds = (end + Self.secondsAfterSchedule).rounded(.up) }
+    // A run with membership changes extends the load automatically, so any length is accepted.
+    guard seconds > end || faults.contains(where: { $0.action.change != nil }) else {
+      throw UsageError(
+        "the run is too short for its last fault, which ends at \(Self.short(end)) s: "
+          + "increase --seconds")
+    }
+    nemeses = [NemesisCatalog.schedule]
+  }
+
+  private static let secondsAfterSchedule = 10.0
+
+  /// Returns an error message if the workload or a flag does not apply to the keyspace's mode.
+  private func problemWithMode(_ given: [String]) -> String? {
+    guard mode == .ap else {
+      let flag = ["level", "conflict"].first { given.contains($0) }
+      return flag.map { "--\($0) requires --mode ap" }
+    }
+    guard WorkloadCatalog.named(workload)?.makeForAP != nil else {
+      let fitting = WorkloadCatalog.all.filter { $0.makeForAP != nil }.map(\.name)
+      return "the workload \(workload) and its checks rely on consensus, which an ap keyspace does "
+        + "not provide: use --mode cp, or one of the workloads \(fitting.joined(separator: ", "))"
+    }
+    guard !keepsSiblings || ["set", "shop"].contains(workload) else {
+      return "the workload \(workload) does not handle siblings: use --conflict siblings only with "
+        + "the workloads set and shop"
+    }
+    return nil
+  }
+
+  /// Reads the `flag = value` lines of a config file. Unlike in the files of the other tools, a
+  /// comment may follow a value, quotes are part of the value, and a flag may be set again.
+  private static func settings(inFile text: String, path: String) throws(UsageError) -> [Settings
+    .Setting]
+  {
+    var found: [Settings.Setting] = []
+    for (index, raw) in text.split(separator: "\n", omittingEmptySubsequences: false).enumerated() {
+      let line = Settings.trim(raw.prefix { $0 != "#" })
+      if line.isEmpty { continue }
+      let origin = Settings.Origin.file(path: path, line: index + 1)
+      let parts = line.split(separator: "=", maxSplits: 1).map { String(Settings.trim($0)) }
+      guard parts.count == 2 else {
+        throw UsageError("\(origin): invalid line '\(line)': expected 'flag = value'")
+      }
+      guard RunCommand.spec.flags.contains(where: { $0.name == parts[0] && $0.isSetting }) else {
+        throw UsageError("\(origin): unknown setting '\(parts[0])'")
+      }
+      found.append(Settings.Setting(name: parts[0], values: [parts[1]], origin: origin))
+    }
+    return found
+  }
+
+  // MARK: Derived settings
+
+  /// A run that completes fewer operations per second than this is invalid.
+  var requiredRate: Double { minimumRate ?? (rate == 0 ? 10 : Double(rate) / 5) }
+
+  /// The nemeses that inject faults, excluding those that only change membership.
+  var faultNemeses: [String] {
+    if !faults.isEmpty, faults.allSatisfy({ $0.action.change != nil }) { return [] }
+    return nemeses.filter { $0 != "none" && !MemberChanges.isNemesis($0) }
+  }
+
+  /// The keyspace that clients use.
+  var keyspace: KVKeyspace {
+    mode == .ap ? KVKeyspace("ap", level: level, keepsSiblings: keepsSiblings) : .defaultKeyspace
+  }
+
+  /// The command line that repeats this run.
+  var command: String {
+    var words = [
+      "jepsen-lite run", "--workload \(workload)",
+      schedule.map { "--schedule \($0)" } ?? "--nemesis \(nemeses.joined(separator: ","))",
+      "--seconds \(Self.short(seconds))", "--rate \(rate)", "--clients \(clients)",
+      "--nodes \(nodes)", "--seed \(seed)",
+    ]
+    if system != .kvnode { words.append("--system \(system.rawValue)") }
+    if let bin { words.append("--bin \(bin)") }
+    if let groups { words.append("--groups \(NetworkPartition.groups(groups).scheduleText)") }
+    if mode == .ap { words.append("--mode ap --level \(level.name)") }
+    if keepsSiblings { words.append("--conflict siblings") }
+    if reads != "read-index" { words.append("--reads \(reads)") }
+    if let logKeep { words.append("--log-keep \(logKeep)") }
+    if let keys { words.append("--keys \(keys)") }
+    if let timeoutFlag { words.append(timeoutFlag) }
+    if let minimumRate { words.append("--min-rate \(Self.short(minimumRate))") }
+    if let plant { words.append("--plant \(plant)") }
+    if keepsData { words.append("--keep-data") }
+    words.append("--out \(out)")
+    return words.joined(separator: " ")
+  }
+
+  /// The `--timeout` flag for a printed command line, or `nil` if the timeout is the default.
+  var timeoutFlag: String? {
+    let seconds = Self.short(Double(timeoutMilliseconds) / 1000)
+    return seconds == Self.defaultTimeout ? nil : "--timeout \(seconds)"
+  }
+
+  static let defaultTimeout = "2"
+
+  private static func short(_ number: Double) -> String {
+    number == number.rounded() && abs(number) < 1e15 ? String(Int(number)) : String(number)
+  }
+}

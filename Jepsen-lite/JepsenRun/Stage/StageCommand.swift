@@ -1,0 +1,90 @@
+internal import JepsenCluster
+package import JepsenSupport
+package import KVCommandLine
+
+/// `jepsen-lite stage`: runs a local cluster into which the user injects faults interactively.
+package enum StageCommand: HarnessCommand {
+  package static let spec = CommandSpec(
+    "jepsen-lite stage",
+    "start a local cluster with a proxy on each link, and inject faults interactively",
+    examples: [("jepsen-lite stage --nodes 5", "start five nodes in ./stage")],
+    flags: [
+      Flag("nodes", value: "N", default: "3", "number of nodes"),
+      Flag(
+        "out", value: "DIR", default: "stage",
+        "directory for data and logs; files from an earlier run of this command are overwritten"),
+      Flag("bin", value: "DIR", "directory of kvnode and kvctl (default: that of jepsen-lite)"),
+    ],
+    notes: [
+      "Reads commands from the prompt and from the named pipe DIR/orders. The script DIR/n1 runs "
+        + "kvctl on n1's side of any network partition; DIR/n2 and so on do the same for the "
+        + "other nodes."
+    ])
+
+  package static var help: String {
+    let commands = ConsoleCommand.overview.split(separator: "\n").map { "  \($0)\n" }
+    return spec.help(environmentPrefix: nil) + "\ncommands:\n" + commands.joined()
+  }
+
+  package static func execute(_ arguments: [String]) async throws -> HarnessExit {
+    let flags = try spec.settings(arguments)
+    let out = flags.text("out") ?? ""
+    var settings = KVSystem.Settings()
+    settings.bin = flags.text("bin")
+    let system = try KVSystem(nodes: try flags.number("nodes", 1...9), settings: settings)
+    guard !CommandReader.hasReader(pipe: "\(out)/orders") else {
+      throw UsageError(
+        "jepsen-lite stage is already running in \(out): stop it first"
+          + " (echo quit >\(out)/orders), or choose another --out")
+    }
+    // Overwrite only the output of an earlier `jepsen-lite stage`, never the results of a run.
+    let earlier = Scratch.read("\(out)/\(StoredRun.file)")
+    let folder = try RunFolder(
+      out, command: "jepsen-lite stage --nodes \(system.nodes)",
+      replacing: earlier.hasPrefix("jepsen-lite stage"), advice: "")
+    return await serve(system, folder, bin: settings.bin ?? Scratch.executableDirectory)
+  }
+
+  private static func serve(
+    _ system: KVSystem, _ folder: RunFolder, bin: String
+  ) async -> HarnessExit {
+    let cluster: LocalCluster
+    do {
+      cluster = try LocalCluster.prepare(
+        folder: folder.path, system: system.nodes, hasDirectedPorts: true, hasFramedLinks: true,
+        hasSeparatePeerPorts: false, usesFaultLibrary: false, hasLocalClients: true)
+    } catch {
+      Terminal.printError(Terminal.wrapped("\(error)"))
+      return .invalid
+    }
+    Interrupt.install()
+    var code = HarnessExit.passed
+    do {
+      Terminal.show("starting \(system.nodes) nodes")
+      try await cluster.start(system)
+      var console = ClusterConsole(cluster: cluster, system: system)
+      try console.writeClientScripts(in: folder, bin: bin)
+      Terminal.show(welcome(folder, system.nodes))
+      let commands = try CommandReader(pipe: folder.file("orders"))
+      await console.run(commands)
+      commands.close()
+    } catch {
+      Terminal.printError(Terminal.wrapped("\(error)"))
+      code = .invalid
+    }
+    await cluster.shutDown()
+    await system.close()
+    return code
+  }
+
+  private static func welcome(_ folder: RunFolder, _ nodes: Int) -> String {
+    let path = folder.path.contains("/") ? folder.path : "./\(folder.path)"
+    return """
+      All \(nodes) nodes are ready. In another terminal, run kvctl through a node's script:
+        \(path)/n1 put color blue
+        \(path)/n\(nodes) get color
+      Type commands here, or send them with: echo 'cut n\(nodes)' > \(path)/orders
+      'help' lists the commands; 'quit' stops the nodes.
+      """
+  }
+}

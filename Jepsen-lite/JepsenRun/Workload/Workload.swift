@@ -1,0 +1,135 @@
+internal import JepsenCluster
+internal import JepsenHistory
+
+/// Defines the operations that clients perform and the checks that the resulting history must pass.
+protocol Workload: Sendable {
+  /// One of the workload's keys. A nemesis that targets the leader hits the leader of this key's
+  /// group, or a random node if the system has no leaders.
+  var hotKey: String { get }
+
+  /// Writes the initial data before the load starts. These writes are recorded in the history too.
+  func prepare(_ caller: Caller) async
+
+  /// Runs one step of one client, consisting of one or a few operations.
+  func step(_ caller: Caller) async
+
+  /// Does the final reads after the cluster has healed, so that the checks can detect lost writes.
+  func finish(_ caller: Caller, _ history: [HistoryOperation]) async
+
+  /// The checks to run on the history.
+  var checks: [Check] { get }
+
+  /// The kinds of operation that the workload performs. A run is valid only if each kind has some
+  /// successes.
+  var kinds: [HistoryOperation.Kind] { get }
+}
+
+extension Workload {
+  func prepare(_ caller: Caller) async {}
+}
+
+/// A check that can be run on a history.
+enum Check: Hashable, Sendable {
+  case linearizable(LinearizabilityChecker.Model)
+  /// Checks scans key by key: whether a scan returned a key must be consistent with that key's
+  /// writes and deletes.
+  case scans
+  /// Each workflow's changes took effect completely or not at all.
+  case workflows
+  /// Checks locks and their fencing tokens. A guarded record must reject a write whose token is
+  /// lower than that of an earlier write. Other clients may break a lock once `lease` has passed
+  /// since the lock was requested.
+  case fencing(lease: Duration)
+  case noLostWrites
+  /// Checks linearizability although it is not guaranteed. A violation does not fail the run.
+  case ifLinearizable(LinearizabilityChecker.Model)
+  /// Counts lost writes without failing the run, for modes that are allowed to lose writes.
+  case overriddenWrites
+  /// Counts lost set additions, for modes that are allowed to lose them. Losses fail the run only
+  /// if a set ends up empty despite acknowledged additions.
+  case lostAdditions
+  /// Measures how stale the reads of sets were.
+  case setStaleness
+  case noResurrection
+  case readYourWrites
+  case monotonicReads
+  case sessionOrder
+  case staleness
+  /// Applies another check to a subset of the keys.
+  indirect case of(KeyPart, Check)
+  /// Checks that no read returns a value that was overwritten more than this long before the read
+  /// started.
+  case maximumAge(Duration)
+}
+
+/// A named workload in `WorkloadCatalog`.
+struct WorkloadEntry: Sendable {
+  var name: String
+  var text: String
+  let make: @Sendable (_ keys: Int?) -> any Workload
+  /// Creates the workload for an ap keyspace. `nil` if the workload or its checks rely on
+  /// consensus.
+  var makeForAP: (@Sendable (_ keys: Int?, KVKeyspace) -> any Workload)?
+}
+
+enum WorkloadCatalog {
+  static let all: [WorkloadEntry] = [
+    WorkloadEntry(
+      name: "register", text: "read, write and compare-and-set on hot and cold keys",
+      make: { RegisterWorkload(keys: $0) },
+      makeForAP: { RegisterWorkload(keys: $0, level: $1.level) }),
+    WorkloadEntry(name: "list", text: "append to lists, and read them") {
+      ListWorkload(keys: $0 ?? 3)
+    },
+    WorkloadEntry(
+      name: "set", text: "add elements to sets, and read them",
+      make: { SetWorkload(keys: $0 ?? 3) }, makeForAP: { SetWorkload(keys: $0 ?? 10, in: $1) }),
+    WorkloadEntry(
+      name: "shop", text: "registers and sets together, as used by `compare`",
+      make: { ShopWorkload(keys: $0) }, makeForAP: { ShopWorkload(keys: $0, in: $1) }),
+    WorkloadEntry(name: "counter", text: "increment counters and read them") {
+      CounterWorkload(keys: $0 ?? 4)
+    },
+    WorkloadEntry(name: "bank", text: "transfer money between accounts and read the balances") {
+      BankWorkload(banks: $0 ?? 4)
+    },
+    WorkloadEntry(name: "transfers", text: "sagas that transfer money across partitions") {
+      TransferWorkload(accounts: max(2, $0 ?? 16))
+    },
+    WorkloadEntry(name: "orders", text: "sagas that reserve stock, create an order and pay") {
+      OrderWorkload(items: $0 ?? 6)
+    },
+    WorkloadEntry(name: "ids", text: "generate unique IDs from counters") {
+      IDWorkload(keys: $0 ?? 2)
+    },
+    WorkloadEntry(name: "locks", text: "write records guarded by locks with fencing tokens") {
+      LockWorkload(keys: $0 ?? 4)
+    },
+    WorkloadEntry(name: "scan", text: "scan a prefix while keys are created and deleted") {
+      ScanWorkload(keys: $0 ?? 3)
+    },
+    WorkloadEntry(
+      name: "session", text: "session reads: check read-your-writes and monotonic reads",
+      make: { SessionWorkload(keys: $0 ?? 8) },
+      makeForAP: { SessionWorkload(keys: $0 ?? 8, level: $1.level) }),
+    WorkloadEntry(
+      name: "stale", text: "measure how far stale reads lag behind writes",
+      make: { StaleWorkload(keys: $0 ?? 8) },
+      makeForAP: { StaleWorkload(keys: $0 ?? 8, level: $1.level) }),
+    WorkloadEntry(name: "max-age", text: "reads that may be at most one second stale") {
+      MaximumAgeWorkload(keys: $0 ?? 8)
+    },
+  ]
+
+  static func named(_ name: String) -> WorkloadEntry? { all.first { $0.name == name } }
+
+  /// Creates the workload named in `arguments`, in the variant for the keyspace's mode. The name
+  /// must already have been validated.
+  static func make(for arguments: RunArguments) -> any Workload {
+    guard let entry = named(arguments.workload) else {
+      preconditionFailure("unknown workload \(arguments.workload)")
+    }
+    let forAP = arguments.mode == .ap ? entry.makeForAP : nil
+    return forAP?(arguments.keys, arguments.keyspace) ?? entry.make(arguments.keys)
+  }
+}

@@ -1,0 +1,106 @@
+internal import JepsenSupport
+internal import KVCommandLine
+internal import KVSimulator
+
+/// The parsed arguments of `jepsen-lite sim`.
+struct SimulationArguments: Sendable {
+  var seeds: ClosedRange<UInt64> = 1...20
+  var seconds: UInt64 = 60
+  var profile = "cp"
+  /// Number of nodes; `nil` uses the profile's.
+  var nodes: Int?
+  var jobs = 2
+  var plant: String?
+  var isReplay = false
+  /// The subset of the planned faults to inject (`--faults`). Only valid with `--replay`.
+  var faults: FaultSelection?
+  /// A nonzero value keeps the fault plan but changes the run's other random choices (`--variant`).
+  /// Only valid with `--replay`.
+  var variant: UInt64 = 0
+  var isTraced = false
+  var continuesAfterViolation = false
+  var showsPlan = false
+  var endsAtFirst = false
+  var mayShrink = true
+
+  /// Whether to shrink a failing run's faults. False with `--no-shrink` or `--go-on`, if the
+  /// options ask to inspect one specific run, or if the profile has no fault plan.
+  var shrinks: Bool {
+    mayShrink && !isTraced && !showsPlan && !continuesAfterViolation && faults == nil
+      && variant == 0 && !hasNoPlan
+  }
+
+  /// Whether the profile runs without nodes, and therefore without a fault plan.
+  var hasNoPlan: Bool { profile == SagaRulesRun.profile }
+
+  init() {}
+
+  init(_ arguments: [String]) throws(UsageError) {
+    let settings = try SimulationCommand.spec.settings(arguments)
+    seeds = try settings.value("seeds", expected: "a range such as 1..100", Self.range)
+    seconds = try settings.number("seconds", 1...UInt64.max)
+    profile = try settings.value(
+      "profile", expected: "one of " + SimulationProfile.names.joined(separator: ", ")
+    ) {
+      SimulationProfile.named($0) == nil ? nil : $0
+    }
+    nodes = try settings.choice("nodes", [("3", 3), ("5", 5)])
+    jobs = Int(clamping: try settings.number("jobs", 1...UInt64.max))
+    plant = settings.text("plant")
+    variant = try settings.number("variant", 0...UInt64.max)
+    isTraced = settings.isOn("trace")
+    continuesAfterViolation = settings.isOn("go-on")
+    showsPlan = settings.isOn("plan")
+    endsAtFirst = settings.isOn("first")
+    mayShrink = !settings.isOn("no-shrink")
+    if settings.has("faults") {
+      let expected =
+        "'none' or ascending fault numbers such as 3,7,12; write 7:120 to inject fault 7 for 120 ms"
+      faults = try settings.value("faults", expected: expected) { FaultSelection(parsing: $0) }
+    }
+    if let seed = try settings.integer("replay", in: 0...UInt64.max) {
+      isReplay = true
+      // Both flags select the seeds, so the later one overrides the other.
+      let last = arguments.last { $0.hasPrefix("--seeds") || $0.hasPrefix("--replay") }
+      if last?.hasPrefix("--replay") == true { seeds = seed...seed }
+      if !settings.isExplicit("jobs") { jobs = 1 }
+    }
+    if isTraced || showsPlan || faults != nil || variant > 0, !isReplay {
+      throw UsageError("--trace, --plan, --faults and --variant require --replay SEED")
+    }
+    if isTraced || showsPlan || faults != nil || variant > 0, hasNoPlan {
+      throw UsageError("profile \(profile) simulates no nodes, so it has no trace or fault plan")
+    }
+  }
+
+  private static func range(_ value: String) -> ClosedRange<UInt64>? {
+    let ends = value.split(separator: ".", omittingEmptySubsequences: true).map { UInt64($0) }
+    let isRange = value.contains("..") && ends.count == 2
+    guard isRange || (ends.count == 1 && !value.contains(".")), let first = ends.first ?? nil,
+      let last = ends.last ?? nil, first <= last
+    else { return nil }
+    return first...last
+  }
+
+  static var profileLines: [String] {
+    SimulationProfile.names.map { name in
+      let space = String(repeating: " ", count: max(1, 13 - name.utf8.count))
+      return name + space + SimulationProfile.text(of: name)
+    }
+  }
+
+  /// Returns the command line that replays `seed`. If `seed` is `nil`, the line ends after
+  /// `--replay` so that the caller can append a seed.
+  func replayCommand(
+    seed: UInt64?, faults: FaultSelection? = nil, variant: UInt64 = 0
+  ) -> String {
+    var command = "jepsen-lite sim --seconds \(seconds) --profile \(profile)"
+    if let nodes { command += " --nodes \(nodes)" }
+    if let plant { command += " --plant \(plant)" }
+    if let faults { command += " --faults \(faults.text)" }
+    if variant > 0 { command += " --variant \(variant)" }
+    command += " --replay "
+    if let seed { command += String(seed) }
+    return command
+  }
+}

@@ -1,0 +1,161 @@
+internal import JepsenSupport
+internal import KVSimulator
+
+/// The combined results of many simulation runs.
+struct SimulationSummary: Sendable {
+  private(set) var runs = 0
+  private(set) var violated: [UInt64] = []
+  private(set) var undecided: [UInt64] = []
+  private(set) var simulatedNanoseconds: UInt64 = 0
+  private(set) var counts = SimulationCounts()
+  private(set) var faults = [FaultCount](
+    repeating: FaultCount(), count: FaultKind.allCases.count)
+  private var slowestRecovery: UInt64 = 0
+  private var changesMembers = false
+  private var abortsMoves = false
+
+  init() {}
+
+  /// After this many operations, a profile with nodes should have compacted a log and, if faults
+  /// were injected, installed a snapshot. Otherwise the runs are reported as invalid.
+  private static let operationsThatFillALog: UInt64 = 10_000
+  /// Number of injections of one fault kind from which at least a third must have taken effect.
+  /// Otherwise the runs are invalid. A fault kind that never took effect makes them invalid after
+  /// only five injections.
+  ///
+  /// The required share is low because some faults often do nothing: they wait for an election that
+  /// does not happen, or target a leader when there is none.
+  private static let minimumFaultSample: UInt64 = 12
+  /// Minimum number of attempts of one operation kind before its success rate is checked. The runs
+  /// are invalid if fewer than one attempt in `triesPerSuccess` succeeded.
+  private static let minimumOperationSample: UInt64 = 40
+  private static let triesPerSuccess: UInt64 = 20
+
+  /// The kinds of operation that the clients of these runs issue.
+  private var kinds = OperationKind.allCases
+
+  mutating func add(_ report: SimulationReport) {
+    kinds = OperationKind.issued(in: report.profile)
+    abortsMoves = SimulationProfile.named(report.profile)?.interferesWithMoves ?? false
+    changesMembers = SimulationProfile.named(report.profile)?.changesMembers ?? false
+    runs += 1
+    if !report.violations.isEmpty { violated.append(report.seed) }
+    if !report.undecided.isEmpty { undecided.append(report.seed) }
+    simulatedNanoseconds += report.simulatedNanoseconds
+    slowestRecovery = max(slowestRecovery, report.recoveryNanoseconds)
+    for kind in faults.indices {
+      faults[kind].injected += report.faults[kind].injected
+      faults[kind].effective += report.faults[kind].effective
+    }
+    counts.add(report.counts)
+  }
+
+  /// Reasons why these runs are invalid as a test, such as too few definite outcomes or a kind of
+  /// fault that never took effect.
+  var problems: [String] {
+    var found: [String] = []
+    let answered = counts.definite + counts.unknown + counts.refusals
+    if counts.definite * 2 < answered || counts.definite < UInt64(runs) * 20 {
+      found.append(
+        "too few operations had a definite outcome: \(counts.definite) of \(answered)")
+    }
+    if counts.definite >= Self.operationsThatFillALog, !kinds.isEmpty {
+      // If no log was compacted, the runs tested neither recovery from a compacted log nor
+      // snapshots.
+      if counts.compactions == 0 {
+        found.append("compaction is untested: none occurred in \(counts.definite) operations")
+      } else if counts.snapshotsInstalled == 0, faults.contains(where: { $0.injected > 0 }) {
+        // A snapshot is expected only with faults, because otherwise no follower falls behind.
+        found.append("snapshots are untested: none was installed in \(counts.definite) operations")
+      }
+    }
+    // Require at least one membership change per two runs.
+    if changesMembers, counts.memberChanges * 2 < UInt64(runs) {
+      found.append("too few membership changes: \(counts.memberChanges) in \(runs) runs")
+    }
+    if abortsMoves, counts.runsWithAborts < UInt64(runs / 4) {
+      found.append(
+        "too few runs tested an aborted replica move: \(counts.runsWithAborts) of \(runs)")
+    }
+    if kinds.contains(.saga), counts.sagas["completed", default: 0] == 0 {
+      found.append("no saga was completed")
+    }
+    for kind in kinds {
+      let count = counts.kinds[kind.index]
+      // Check each kind of operation separately. Otherwise many successful reads could hide that
+      // almost all writes failed.
+      if count.tried >= Self.minimumOperationSample,
+        count.succeeded * Self.triesPerSuccess < count.tried
+      {
+        found.append(
+          "only \(count.succeeded) of \(count.tried) \(kind.rawValue) operations succeeded")
+      }
+      if counts.definite >= Self.operationsThatFillALog, count.tried == 0 {
+        found.append("no \(kind.rawValue) operation was tried")
+      }
+    }
+    for kind in FaultKind.allCases {
+      let count = faults[kind.index]
+      if count.injected >= 5, count.effective == 0 {
+        found.append(
+          "fault \(kind.rawValue) was injected \(count.injected) times and never took effect")
+      } else if count.injected >= Self.minimumFaultSample, count.effective * 3 < count.injected {
+        found.append(
+          "fault \(kind.rawValue) was injected \(count.injected) times but took effect only "
+            + "\(count.effective) times")
+      }
+    }
+    return found
+  }
+
+  func lines(realSeconds: Double) -> [String] {
+    let simulated = Double(simulatedNanoseconds) / 1e9
+    var lines = [
+      "\(runs) runs, \(Tenths.text(simulated)) simulated seconds "
+        + "in \(Tenths.text(realSeconds)) "
+        + "real seconds (\(Tenths.text(simulated / max(realSeconds, 1e-9)))x real time)"
+    ]
+    if !counts.sagas.isEmpty {
+      let sagas = counts.sagas.sorted { $0.key < $1.key }.map { "\($0.key) \($0.value)" }
+      lines.append("sagas: " + sagas.joined(separator: ", "))
+    }
+    // A profile without clients has no nodes either, so the remaining lines do not apply.
+    guard !kinds.isEmpty else { return lines }
+    lines += [
+      "operations: \(counts.operations), definite \(counts.definite), refused "
+        + "\(counts.refusals), unknown \(counts.unknown)",
+      "checked: \(counts.entriesChecked) log entries, \(counts.elections) elections, "
+        + "\(counts.readsChecked) reads, \(counts.duplicatesSuppressed) deduplicated retries, "
+        + "\(counts.leaseReads) lease reads, \(counts.statesCompared) states compared",
+      "succeeded: "
+        + OperationKind.allCases.map {
+          "\($0.rawValue) \(counts.kinds[$0.index].succeeded)/\(counts.kinds[$0.index].tried)"
+        }.joined(separator: ", "),
+      "nodes: \(counts.starts) starts, \(counts.cleanShutdowns) clean shutdowns, "
+        + "\(counts.snapshotsInstalled) snapshots installed in \(counts.snapshotChunks) chunks, "
+        + "\(counts.compactions) compactions, \(counts.logReads) log reads",
+    ]
+    let net = counts.network
+    lines.append(
+      "network: \(net.sent) frames, \(net.lost) lost, \(net.duplicated) duplicated, "
+        + "\(net.reordered) reordered, \(net.held) queued on blocked links, "
+        + "\(net.delayed) delayed, \(net.lostWithConnection) lost with their connection; "
+        + "connections: \(net.connectionsBroken) broken, \(net.halfOpened) half-open")
+    let disk = counts.disk
+    lines.append(
+      "disks: \(disk.syncs) syncs, \(disk.slowSyncs) slow, \(disk.failedSyncs) failed; "
+        + "\(disk.flushes) flushes; \(disk.batchesLost) power losses discarded "
+        + "\(disk.bytesLost) unsynced log bytes; "
+        + "\(disk.stateBatchesLost) unflushed state machine batches were lost")
+    let done = FaultKind.allCases.filter { faults[$0.index].injected > 0 }
+    if !done.isEmpty {
+      lines.append(
+        "faults (took effect/injected): "
+          + done.map {
+            "\($0.rawValue) \(faults[$0.index].effective)/\(faults[$0.index].injected)"
+          }.joined(separator: ", "))
+      lines.append("slowest recovery: \(Tenths.text(Double(slowestRecovery) / 1e9)) s")
+    }
+    return lines
+  }
+}
