@@ -300,10 +300,10 @@ final class BankModel: SearchModel {
   }
 
   /// Returns true for a transfer in a history without writes, because balances are sums. If
-  /// negative balances are forbidden, the amount must also be non-negative. A transfer that is
-  /// legal now yields the same balances whether it precedes or follows another transfer.
+  /// negative balances are forbidden, no transfer commutes: it can take the funds that another
+  /// transfer needs.
   func commutes(_ action: Int) -> Bool {
-    guard !hasWrites, case .transfer(_, _, let amount) = actions[action] else { return false }
-    return allowsNegative || amount >= 0
+    guard allowsNegative, !hasWrites, case .transfer = actions[action] else { return false }
+    return true
   }
 }

@@ -226,6 +226,20 @@ private func compare(
         ], .bank) == .violated)
   }
 
+  /// The transfer that returns first is legal at once, but the other two are legal only before it.
+  @Test func aTransferThatReturnsFirstMayTakeEffectLast() {
+    var checker = LinearizabilityChecker()
+    checker.allowsNegativeBalances = false
+    checker.initial = balances(2, 0)
+    let history = [
+      operation(.transfer, transfer("a", "b", 1), 0, 3),
+      operation(.transfer, transfer("a", "b", 2), 1, 4),
+      operation(.transfer, transfer("b", "a", 2), 2, 5),
+      operation(.read, balances(1, 1), 6, 7),
+    ]
+    #expect(checker.check(history, model: .bank).status == .passed)
+  }
+
   @Test func negativeBalanceIsCaught() {
     var checker = LinearizabilityChecker()
     let history = [operation(.read, balances(-1, 5), 0, 1)]
