@@ -10,7 +10,9 @@ struct Recovery {
   /// members or addresses get the most time. Runs with sagas and an ap keyspace also get extra
   /// time, because conflicting sagas must finish before their ap writes can converge.
   static func limit(_ profile: SimulationProfile) -> UInt64 {
-    if profile.changesMembers { return 60_000_000_000 }
+    // A receiver keeps an interrupted snapshot for 60 s by its own clock, and a transfer may be
+    // interrupted just as the faults end.
+    if profile.changesMembers { return 65_000_000_000 }
     if profile.changesAddresses { return AddressOperator.discoveryLimit }
     return profile.apSettings != nil && profile.workload.hasSagas ? 14_000_000_000 : 8_000_000_000
   }
