@@ -50,11 +50,12 @@ enum CounterBounds {
       // A counter that overflows 64 bits may wrap around, so leave this operation to the search.
       guard low >= Int128(Int64.min), high <= Int128(Int64.max) else { continue }
       if Int128(seen) < low || Int128(seen) > high {
-        let cause =
-          Int128(seen) < low
-          ? ended[..<must].filter { $0.delta > 0 } + started[..<may].filter { $0.delta < 0 }
-          : started[..<may].filter { $0.delta > 0 } + ended[..<must].filter { $0.delta < 0 }
-        return (number, Array(Set(cause.map(\.step) + [number])).sorted())
+        let (rising, falling) =
+          Int128(seen) < low ? (ended[..<must], started[..<may]) : (started[..<may], ended[..<must])
+        var cause: Set<Int> = [number]
+        for add in rising where add.delta > 0 { cause.insert(add.step) }
+        for add in falling where add.delta < 0 { cause.insert(add.step) }
+        return (number, cause.sorted())
       }
     }
     return nil
