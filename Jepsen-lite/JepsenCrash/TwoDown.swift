@@ -128,12 +128,19 @@ enum TwoDown {
         report.addLine("error message for \(name): \(last.message)")
         report.fact("\(name)_sentence", .text(last.message))
       }
-      if !error.message.contains("quorum") || !error.message.contains("retry") {
-        report.violated(
-          "round \(round): the UNAVAILABLE error must contain the words 'quorum' and 'retry', "
-            + "but it is: \(error.message)")
+      if let problem = problem(withMessageOf: error) {
+        report.violated("round \(round): \(problem)")
       }
     }
+  }
+
+  /// Checks that the error names its cause and a remedy. A put that was in flight during the kill
+  /// can have an unknown outcome, and its remedy is then to read the key.
+  static func problem(withMessageOf error: KVError) -> String? {
+    let remedy = error.outcome == .unknown ? "read the key" : "retry"
+    if error.message.contains("quorum"), error.message.contains(remedy) { return nil }
+    return
+      "the UNAVAILABLE error must contain 'quorum' and '\(remedy)', but it is: \(error.message)"
   }
 
   private static func readStale(_ client: Client, _ report: inout CrashReport) async -> Int {

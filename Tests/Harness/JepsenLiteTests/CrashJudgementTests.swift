@@ -1,4 +1,5 @@
 import KVBase
+import KVClient
 import KVCommandLine
 import Testing
 
@@ -85,6 +86,15 @@ import Testing
     #expect(ledger.refused == 1)
     ledger.found(0, value(ledger, sequence, version: 3))
     #expect(ledger.violations.count == 1)
+  }
+
+  @Test func theRemedyForALostQuorumDependsOnTheOutcome() {
+    let (retry, read) = ("no quorum; retry", "no quorum; read the key before repeating the write")
+    #expect(TwoDown.problem(withMessageOf: KVError(.rejected, .unavailable, retry)) == nil)
+    #expect(TwoDown.problem(withMessageOf: KVError(.unknown, .unavailable, read)) == nil)
+    #expect(TwoDown.problem(withMessageOf: KVError(.rejected, .unavailable, read)) != nil)
+    #expect(TwoDown.problem(withMessageOf: KVError(.unknown, .unavailable, retry)) != nil)
+    #expect(TwoDown.problem(withMessageOf: KVError(.rejected, .unavailable, "retry")) != nil)
   }
 
   // MARK: Counters
