@@ -1,5 +1,6 @@
 internal import Glibc
 package import JepsenHistory
+internal import JepsenSupport
 package import KVCommandLine
 
 /// Reads a history from a file or from standard input, in chunks.
@@ -54,20 +55,8 @@ package enum CheckInput {
   }
 
   static func write(_ text: String, to file: String) throws(UsageError) {
-    let descriptor = unsafe Glibc.open(file, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o644)
-    guard descriptor >= 0 else {
+    guard Scratch.write(text, to: file) else {
       throw UsageError("cannot write \(file): \(reason()); pass another file to --witness")
-    }
-    defer { close(descriptor) }
-    var remaining = Array(text.utf8)[...]
-    while !remaining.isEmpty {
-      let count = unsafe remaining.withUnsafeBytes {
-        unsafe Glibc.write(descriptor, $0.baseAddress, $0.count)
-      }
-      guard count > 0 else {
-        throw UsageError("cannot write \(file): \(reason()); pass another file to --witness")
-      }
-      remaining = remaining.dropFirst(count)
     }
   }
 

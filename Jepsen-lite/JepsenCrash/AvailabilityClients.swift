@@ -12,12 +12,6 @@ final class AvailabilityClients {
     var established: [UInt64] = []
     var fresh: [UInt64] = []
     var failures: [String] = []
-
-    mutating func add(_ other: Results) {
-      established += other.established
-      fresh += other.fresh
-      failures += other.failures
-    }
   }
 
   private final class State: Sendable {
@@ -37,38 +31,27 @@ final class AvailabilityClients {
 
   func start() throws {
     let established = try Client(endpoints: [endpoint])
-    tasks.append(Self.runEstablishedClient(established, keys, state))
-    tasks.append(Self.runNewClients(endpoint, keys, state))
-  }
-
-  private static func runEstablishedClient(
-    _ client: Client, _ keys: [String], _ state: State
-  ) -> Task<Void, Never> {
-    Task.detached {
-      var turn = 0
-      while !state.isOver.isSet {
-        await serve(client, keys[turn % keys.count], state, isFresh: false)
-        turn += 1
-        try? await Task.sleep(for: .milliseconds(10))
-      }
-      await client.close()
+    repeatForEachKey(pause: .milliseconds(10)) { [state] key in
+      await Self.serve(established, key, state, isFresh: false)
+    }
+    repeatForEachKey(pause: .milliseconds(100)) { [state, endpoint] key in
+      guard let fresh = try? Client(endpoints: [endpoint]) else { return }
+      await Self.serve(fresh, key, state, isFresh: true)
+      await fresh.close()
     }
   }
 
-  private static func runNewClients(
-    _ endpoint: String, _ keys: [String], _ state: State
-  ) -> Task<Void, Never> {
-    Task.detached {
+  private func repeatForEachKey(pause: Duration, _ body: @escaping @Sendable (String) async -> Void)
+  {
+    let task = Task.detached { [state, keys] in
       var turn = 0
       while !state.isOver.isSet {
-        if let fresh = try? Client(endpoints: [endpoint]) {
-          await serve(fresh, keys[turn % keys.count], state, isFresh: true)
-          await fresh.close()
-        }
+        await body(keys[turn % keys.count])
         turn += 1
-        try? await Task.sleep(for: .milliseconds(100))
+        try? await Task.sleep(for: pause)
       }
     }
+    tasks.append(task)
   }
 
   private static func serve(

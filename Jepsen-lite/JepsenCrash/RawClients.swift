@@ -10,35 +10,16 @@ struct RawClients: Sendable {
   struct Responses: Sendable {
     var replies: [Reply?]
 
-    func count(_ isWanted: (Reply) -> Bool) -> Int {
-      replies.count { $0.map(isWanted) ?? false }
-    }
-
     var written: Int {
-      count {
-        if case .applied(let result, _) = $0, case .effective = result.conclusion {
-          true
-        } else {
-          false
-        }
-      }
+      conclusions.count { if case .effective = $0 { true } else { false } }
     }
     /// Number of commands whose client session was refused when their log entry was applied.
-    var refusedApplied: Int {
-      count {
-        if case .applied(let result, _) = $0, result.conclusion == .sessionRefused {
-          true
-        } else {
-          false
-        }
-      }
-    }
+    var refusedApplied: Int { conclusions.count { $0 == .sessionRefused } }
     /// Number of commands that were rejected before they were proposed, because the timestamp in
     /// their client ID was too far in the future.
-    var refusedUnstarted: Int {
-      count {
-        if case .failed(let failure) = $0, failure.reason == .createdAhead { true } else { false }
-      }
+    var refusedUnstarted: Int { replies.count(where: RawClients.isFinal) - conclusions.count }
+    private var conclusions: [Conclusion] {
+      replies.compactMap { if case .applied(let result, _) = $0 { result.conclusion } else { nil } }
     }
     var other: Int { replies.count - written - refusedApplied - refusedUnstarted }
   }

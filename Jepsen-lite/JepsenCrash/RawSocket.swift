@@ -65,17 +65,13 @@ struct RawSocket: ~Copyable {
   /// Reads until the peer closes the connection or the timeout expires.
   func readToEnd(within milliseconds: Int) -> (bytes: [UInt8], ending: Ending) {
     var bytes: [UInt8] = []
-    var piece = [UInt8](repeating: 0, count: 4096)
-    let clock = ContinuousClock()
-    let deadline = clock.now + .milliseconds(milliseconds)
+    let deadline = ContinuousClock.now + .milliseconds(milliseconds)
     while true {
-      let left = (deadline - clock.now) / .milliseconds(1)
+      let left = (deadline - .now) / .milliseconds(1)
       guard left > 0 else { return (bytes, .stillOpen) }
-      var request = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
-      guard unsafe poll(&request, 1, Int32(left.rounded(.up))) > 0 else { continue }
-      let count = unsafe recv(descriptor, &piece, piece.count, 0)
-      guard count > 0 else { return (bytes, .closed) }
-      bytes += piece[..<count]
+      guard let piece = receive(within: Int32(left.rounded(.up))) else { continue }
+      guard !piece.isEmpty else { return (bytes, .closed) }
+      bytes += piece
     }
   }
 }
