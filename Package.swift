@@ -107,8 +107,11 @@ let package = Package(
     library("KVState", in: .storage, ["KVCommand", "KVLeaderless", "KVSaga"]),
     // Layer 4.
     library("KVClientCore", in: .client, ["KVLink", "KVPlacement"]),
-    library(
-      "KVNodeCore", in: .node, ["KVLink", "KVLog", "KVState", "KVRaft", "KVMoves", "KVGossip"]),
+    library("KVNodeContract", in: .node, ["KVWire", "KVLog", "KVState", "KVRaft"]),
+    library("KVHost", in: .node, ["KVNodeContract", "KVLink", "KVGossip", "KVMoves"]),
+    library("KVCPEngine", in: .node, ["KVNodeContract", "KVMoves"]),
+    library("KVAPEngine", in: .node, ["KVNodeContract"]),
+    library("KVNodeCore", in: .node, ["KVHost", "KVCPEngine", "KVAPEngine"]),
     library("KVRocks", in: .storage, ["KVState", "CRocksDB"]),
     library("KVFiles", in: .storage, ["KVLog"]),
     library("KVLoop", in: .network, ["KVBase", "CLibUV"]),

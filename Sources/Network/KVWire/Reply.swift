@@ -22,6 +22,23 @@ package enum Reply: Sendable {
   case health(HealthReport)
   case repair(RepairStep)
   case failed(Failure)
+
+  /// The size of the keys and values in the reply, plus an allowance for its other fields.
+  package var approximateSize: Int {
+    let (header, perRecord) = (64, 16)
+    switch self {
+    case .read(.record(let record), _): return header + (record?.value.count ?? 0)
+    case .read(.records(let records), _):
+      return records.reduce(header) { $0 + perRecord + ($1?.value.count ?? 0) }
+    case .read(.page(let records, _), _):
+      return records.reduce(header) { $0 + perRecord + $1.key.count + $1.record.value.count }
+    case .values(let found, _): return header + found.encodedSize
+    case .valuesOfKeys(let found, _): return found.reduce(header) { $0 + $1.encodedSize }
+    case .keyPage(let keys, _, _):
+      return keys.reduce(header) { $0 + $1.key.count + $1.found.encodedSize }
+    case .read, .applied, .stored, .map, .status, .health, .repair, .failed: return header
+    }
+  }
 }
 
 extension Reply {

@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVNodeContract
 internal import KVNodeCore
 
 /// The core with its pending outputs. The driver's parts use it to pass results to the core and to

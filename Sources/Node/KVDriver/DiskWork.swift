@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVLog
+internal import KVNodeContract
 internal import KVNodeCore
 internal import KVState
 

@@ -1,5 +1,6 @@
 package import KVBase
 package import KVLog
+package import KVNodeContract
 package import KVNodeCore
 
 /// Executes the work that was queued for the log thread during its previous sync. All of the writes

@@ -1,5 +1,6 @@
 package import KVBase
 package import KVLog
+package import KVNodeContract
 package import KVNodeCore
 package import KVState
 internal import KVWire
@@ -30,6 +31,8 @@ package final class NodeDriver<Store: StateStore, Log: LogStore> {
   private let turnLength: TimeAmount
   /// A cleared output buffer, kept so that its capacity is reused.
   private var spareOutputs = NodeOutputs()
+  /// The buffer in which each reply is encoded. It is empty between replies.
+  private var replyWriter = ByteWriter()
   package private(set) var hasStopped = false
 
   /// Creates the core from `recovery`. The caller must keep `io` and `observer` alive.
@@ -76,7 +79,7 @@ package final class NodeDriver<Store: StateStore, Log: LogStore> {
     if case .closed(let connection, _, _) = input { drained(connection) }
   }
 
-  /// Must be called at least every `NodeCore.tickInterval`.
+  /// Must be called at least every `NodeConfiguration.tickInterval`.
   package func tick(_ gauges: NodeGauges) {
     guard !hasStopped else { return }
     // A client that reads none of its replies would otherwise hold its reads forever.
@@ -173,11 +176,12 @@ package final class NodeDriver<Store: StateStore, Log: LogStore> {
     outputs.peerFrames.forEach { connection, writer, range in
       _ = io.send(.peer, stream: 0, writer, range, on: connection)
     }
-    for reply in outputs.replies {
+    for (caller, reply) in outputs.replies {
+      reply.encode(into: &replyWriter)
       let isCongested = io.send(
-        .response, stream: reply.stream, outputs.replyBytes, reply.start..<reply.end,
-        on: reply.connection)
-      if isCongested { reads.queue.congested(reply.connection, now: now) }
+        .response, stream: caller.stream, replyWriter, 0..<replyWriter.count, on: caller.connection)
+      replyWriter.removeAll()
+      if isCongested { reads.queue.congested(caller.connection, now: now) }
     }
     for action in outputs.connections { execute(action) }
     for datagram in outputs.datagrams { io.send(datagram) }

@@ -1,5 +1,5 @@
 package import KVBase
-package import KVNodeCore
+package import KVNodeContract
 package import KVState
 package import KVWire
 

@@ -1,6 +1,7 @@
 package import KVBase
 package import KVLog
-package import KVNodeCore
+package import KVNodeContract
+internal import KVNodeCore
 package import KVState
 
 /// The small files of a data directory. The driver writes them in background jobs, and each call

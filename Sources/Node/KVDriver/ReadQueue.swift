@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVCommand
 internal import KVLeaderless
+internal import KVNodeContract
 internal import KVNodeCore
 
 /// Reads that are deferred because a resource is exhausted. A read waits if this event loop

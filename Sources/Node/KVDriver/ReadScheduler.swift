@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVCommand
 internal import KVLeaderless
+internal import KVNodeContract
 internal import KVNodeCore
 internal import KVState
 
@@ -38,7 +39,7 @@ final class ReadScheduler<Store: StateStore> {
 
   /// Starts a read if there is room for its reply, and defers it otherwise.
   func begin(_ read: ReadQueue.Read) throws(StorageError) {
-    guard runner.outputs.replyBytes.count < limits.turnReplyBytes else {
+    guard runner.outputs.replyBytes < limits.turnReplyBytes else {
       return queue.holdForNextTurn(read)
     }
     guard !queue.holdIfCongested(read) else { return }

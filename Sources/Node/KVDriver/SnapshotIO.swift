@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVNodeContract
 internal import KVNodeCore
 internal import KVState
 

@@ -1,26 +1,10 @@
+package import KVAPEngine
 package import KVBase
-
-/// An ap replica's progress in a replica move, as reported to the leader of the meta group.
-package struct APMoveProgress: Hashable, Sendable {
-  /// The version (epoch) of the replica set that this replica has adopted. The replica ignores
-  /// coordinators that use an older version.
-  package var joined: Epoch
-  /// An upper bound on the timestamps of the writes that this replica accepted from coordinators
-  /// that used an older replica set.
-  package var since: HybridTime
-  /// The replica's stable time, up to which all replicas are known to agree.
-  package var stable: HybridTime
-
-  package init(joined: Epoch, since: HybridTime, stable: HybridTime) {
-    self.joined = joined
-    self.since = since
-    self.stable = stable
-  }
-}
+package import KVNodeContract
 
 /// A progress report on a replica move. Replicas resend it to the leader of the meta group until
 /// the cluster map reflects it.
-package struct MoveReport: Hashable, Sendable {
+package struct MoveReport: PeerEncodable, Hashable, Sendable {
   package enum Fact: Hashable, Sendable {
     /// The Raft group has reached the move's target configuration.
     case concluded
@@ -46,9 +30,11 @@ package struct MoveReport: Hashable, Sendable {
     self.fact = fact
   }
 
+  package var envelope: PeerEnvelope { PeerEnvelope(service: .move, from: from, to: to) }
+
   /// Encoding: u8 kind (1: concluded, 2: ap progress), u32 group, u32 move number. Kind 2 continues
   /// with the three fields of `APMoveProgress` as u64.
-  func encode(into writer: inout ByteWriter) {
+  package func encode(into writer: inout ByteWriter) {
     func head(_ kind: UInt8) {
       writer.append(kind)
       writer.append(group.rawValue)

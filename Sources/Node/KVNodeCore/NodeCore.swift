@@ -1,6 +1,10 @@
+internal import KVAPEngine
 package import KVBase
+internal import KVCPEngine
 package import KVCommand
 internal import KVGossip
+internal import KVHost
+package import KVNodeContract
 internal import KVState
 internal import KVWire
 
@@ -8,19 +12,16 @@ internal import KVWire
 /// simulator run this same code.
 ///
 /// A node has two parts. The `Host` owns everything that exists once per node: links, membership,
-/// log writes and maintenance. The `Shard` owns the per-worker state: request router, engines and
-/// timers. The parts do not reference each other. This type routes each input to the right part,
+/// log writes and maintenance. The `Shard` owns the per-worker state: the request router and the
+/// engines. The parts do not reference each other. This type routes each input to the right part,
 /// passes the host's decisions to the shard as `ShardInput`s, and passes the shard's status to the
 /// host.
 ///
 /// The driver calls `step` with each input and the current time. At the end of every event loop
 /// iteration (a "turn") it calls `finishTurn`, executes the outputs, and clears them. It delivers
-/// `tick` at least every `NodeCore.tickInterval`. Anything that depends on a durable write (a vote,
-/// an acknowledgement, a reply) is held in the core until the driver reports `persisted`.
+/// `tick` at least every `NodeConfiguration.tickInterval`. Anything that depends on a durable write
+/// (a vote, an acknowledgement, a reply) is held in the core until the driver reports `persisted`.
 package struct NodeCore: Sendable {
-  /// The longest intended interval between two `tick` inputs. A busy driver may be late.
-  package static var tickInterval: TimeAmount { .milliseconds(10) }
-
   private var host: Host
   private var shard: Shard
   private let node: NodeID
@@ -45,7 +46,7 @@ package struct NodeCore: Sendable {
       configuration, recovery: recovery, map: map, random: random.fork(), now: now.instant)
     host = Host(
       configuration, recovery: recovery, map: map, random: random, now: now.instant)
-    host.update(shard.bootstrapState)
+    host.update(shard.cp.bootstrapState)
   }
 
   // MARK: Inputs
@@ -53,7 +54,7 @@ package struct NodeCore: Sendable {
   package mutating func step(_ input: NodeInput, now: Now, into outputs: inout NodeOutputs) {
     // Refresh the bootstrap state first, because this input may send a HELLO, which reports that
     // state.
-    if host.bootstrapState != .active { host.update(shard.bootstrapState) }
+    if host.bootstrapState != .active { host.update(shard.cp.bootstrapState) }
     switch input {
     case .tick(let gauges):
       // Give the host the latest applied cluster map first. `metaStatus` tells the host how recent
@@ -61,9 +62,7 @@ package struct NodeCore: Sendable {
       // so that copy must be equally recent.
       updateMap(now: now, &outputs)
       host.tick(gauges, meta: shard.metaStatus(now: now.instant), now: now, &shardInputs, &outputs)
-      #if PlantedFaults
-        if plantedFault == .gossipDecidesOwnership { disownMembersDown(now: now.instant) }
-      #endif
+      if PlantedFault.gossipDecidesOwnership.isPlanted { disownMembersDown(now: now.instant) }
       deliverShardInputs(now: now, &outputs)
       if host.isAdmitted { shard.tick(now: now, &outputs) }
     case .accepted(let connection, let remote):
@@ -71,6 +70,8 @@ package struct NodeCore: Sendable {
     case .opened(let connection): host.opened(connection, now: now.instant, &outputs)
     case .frame(let connection, let frame):
       receive(frame, on: connection, now: now, &outputs)
+    case .request(let request, let caller): serve(request, from: caller, now: now, &outputs)
+    case .cancel(let caller): shard.cancel(caller, &outputs)
     case .progressed(let connection): host.progressed(connection, now: now.instant)
     case .unreadable(let connection, let error):
       host.unreadable(connection, error, now: now.instant, &shardInputs, &outputs)
@@ -115,12 +116,12 @@ package struct NodeCore: Sendable {
       host.validate(hello, on: connection, mapAsOf: asOf, now: now.instant, &shardInputs, &outputs)
     case .request:
       let caller = Caller(connection: connection, stream: frame.stream)
-      switch shard.request(frame.payload, caller: caller, now: now, &outputs) {
-      case nil: return
-      case .map: outputs.reply(caller, .map(clusterView))
-      case .status: outputs.reply(caller, .status(report(now: now)))
-      case .health: outputs.reply(caller, .health(health))
+      do throws(Failure) {
+        serve(try Request(framePayload: frame.payload), from: caller, now: now, &outputs)
+      } catch {
+        outputs.fail(caller, error)
       }
+    case .cancel: shard.cancel(Caller(connection: connection, stream: frame.stream), &outputs)
     case .gossip:
       do throws(WireError) {
         try host.receive(gossip: frame.payload, by: .link, now: now, &shardInputs, &outputs)
@@ -134,6 +135,17 @@ package struct NodeCore: Sendable {
       } catch {
         host.unreadable(connection, error, now: now.instant, &shardInputs, &outputs)
       }
+    }
+  }
+
+  private mutating func serve(
+    _ request: Request, from caller: Caller, now: Now, _ outputs: inout NodeOutputs
+  ) {
+    switch shard.request(request, caller: caller, now: now, &outputs) {
+    case nil: return
+    case .map: outputs.reply(caller, .map(clusterView))
+    case .status: outputs.reply(caller, .status(report(now: now)))
+    case .health: outputs.reply(caller, .health(health))
     }
   }
 
@@ -180,14 +192,14 @@ package struct NodeCore: Sendable {
   package var hasLeft: Bool { host.hasLeft }
 
   var clusterView: ClusterView {
-    ClusterView(map: host.map, leaders: shard.leaders(of: host.map.replicaSets.count))
+    ClusterView(map: host.map, leaders: shard.cp.leaders(of: host.map.replicaSets.count))
   }
 
   var health: HealthReport {
     HealthReport(
       node: node,
-      groupsWithLeader: host.holdsPartitions ? UInt32(shard.groupsWithLeader) : 0,
-      groups: UInt32(shard.groupCount), isShuttingDown: host.isShuttingDown,
+      groupsWithLeader: host.holdsPartitions ? UInt32(shard.cp.groupsWithLeader) : 0,
+      groups: UInt32(shard.cp.groupCount), isShuttingDown: host.isShuttingDown,
       waitsFor: host.waitsFor)
   }
 
@@ -198,18 +210,19 @@ package struct NodeCore: Sendable {
       logBytes: UInt64(max(0, host.gauges.logRetainedBytes)),
       stateBytes: UInt64(max(0, host.gauges.disk.stateBytes)),
       clientConnections: UInt32(clamping: host.clientCount), load: host.gauges.load,
-      groups: shard.groupReports,
+      groups: shard.cp.groupReports,
       peers: host.peerReports(now: now.instant), waitsFor: host.waitsFor,
-      apReport: shard.apReport(now: now),
+      apReport: shard.ap.report(now: now),
       replicas: ReplicaReport(
         partitionBytes: host.gauges.disk.partitionBytes, freeBytes: host.gauges.disk.freeBytes,
-        receivedBytes: shard.receivedBytes, bytesPerSecond: UInt64(host.transferRate.bytesPerSecond)
+        receivedBytes: shard.receiveBudget.receivedBytes,
+        bytesPerSecond: UInt64(host.transferBytesPerSecond)
       ))
   }
 
   /// Bytes of values that ap reads hold while they wait for other replicas. At
   /// `Limits.apReadBytes`, the driver should defer the reads that have `ReadingClient.isHeld` set.
-  package var heldReadBytes: Int { shard.heldReadBytes }
+  package var heldReadBytes: Int { shard.ap.heldReadBytes }
 
   /// The node's current cluster map.
   package var map: ClusterMap { host.map }
@@ -226,7 +239,7 @@ package struct NodeCore: Sendable {
 
   /// Describes memory and counters that ap operations still hold, or `nil` if there are none.
   /// Simulations use it to find leaks: it must be `nil` when no operation is in progress.
-  package var heldAPResources: String? { shard.leftOver }
+  package var heldAPResources: String? { shard.ap.leakedResources }
 
   /// Traps if any component's invariants are violated. Too expensive to run in every event loop
   /// iteration of a real node.
@@ -237,23 +250,13 @@ package struct NodeCore: Sendable {
     host.brokenLinkInvariant(now: now, isAfterTick: isAfterTick)
   }
 
-  #if PlantedFaults
-    private var plantedFault: PlantedFault?
-
-    private mutating func disownMembersDown(now: Instant) {
-      let down = members(thatAre: .down, now: now)
-      var map = host.map
-      for at in map.replicaSets.indices {
-        map.replicaSets[at].voters.removeAll { down.contains($0.node) }
-      }
-      shardInputs.append(.map(map))
+  /// Planted fault: removes the replicas of nodes that gossip reports as down from the map.
+  private mutating func disownMembersDown(now: Instant) {
+    let down = members(thatAre: .down, now: now)
+    var map = host.map
+    for at in map.replicaSets.indices {
+      map.replicaSets[at].voters.removeAll { down.contains($0.node) }
     }
-
-    /// Enables a planted fault in this node and all of its components.
-    package mutating func plant(_ fault: PlantedFault) {
-      plantedFault = fault
-      shard.plant(fault)
-      host.plant(fault)
-    }
-  #endif
+    shardInputs.append(.map(map))
+  }
 }

@@ -1,12 +1,13 @@
 package import KVBase
 package import KVLeaderless
+package import KVNodeContract
 package import KVState
 package import KVWire
 
 /// An input from a node's driver to its core. Both drivers, the server and the simulator, use this
 /// type. The core's requests to the driver are in `NodeOutputs`.
 package enum NodeInput: Sendable {
-  /// A timer tick, due at least every `NodeCore.tickInterval`.
+  /// A timer tick, due at least every `NodeConfiguration.tickInterval`.
   case tick(NodeGauges)
   /// An inbound connection was accepted from the given address.
   case accepted(ConnectionID, from: String)
@@ -14,6 +15,12 @@ package enum NodeInput: Sendable {
   case opened(ConnectionID)
   /// A frame arrived. The driver must not modify its payload afterward.
   case frame(ConnectionID, Frame)
+  /// A request from a protocol front end that manages its own connections. It gets exactly one
+  /// entry in `NodeOutputs.replies`. The case is indirect so that it does not enlarge every input.
+  indirect case request(Request, from: Caller)
+  /// Cancels a request. A read that is still waiting fails with the status `cancelled`. Any other
+  /// request continues and gets its normal reply.
+  case cancel(Caller)
   /// Part of a frame arrived, or the other side consumed part of the data sent to it.
   case progressed(ConnectionID)
   /// The received bytes are not a valid frame.
@@ -47,50 +54,4 @@ package enum NodeInput: Sendable {
   /// Starts a graceful shutdown. The node rejects new work, transfers its leaderships, and finishes
   /// work in progress until `NodeCore.isDrained` is true.
   case shutdown
-}
-
-/// The result of a snapshot transfer step that the driver has executed.
-package enum SnapshotStep: Sendable {
-  /// The snapshot is open. The status describes its contents.
-  case opened(GroupStatus)
-  /// A chunk of the snapshot and the cursor of the next chunk. `next` is `nil` for the last chunk.
-  case chunk(Bytes, next: Bytes?)
-  /// An installation step completed. `problem` is the reason if the chunk was rejected, otherwise
-  /// `nil`.
-  case stepDone(problem: String?)
-  /// The installation has ended. With a status, the snapshot is complete and durable. `nil` means
-  /// that the snapshot was incomplete.
-  case installed(GroupStatus?)
-}
-
-/// Measurements that the driver passes to the core with every tick.
-package struct NodeGauges: Sendable {
-  package var logRetainedBytes: Int
-  /// Bytes written to the log since the node started.
-  package var logWrittenBytes: UInt64
-  package var disk: DiskUsage
-  /// Whether the state store is about to throttle writes.
-  package var isUnderPressure: Bool
-  /// Event loop utilization, 0 to 1000.
-  package var load: UInt16
-
-  package init(
-    logRetainedBytes: Int = 0, logWrittenBytes: UInt64 = 0, disk: DiskUsage = DiskUsage(),
-    isUnderPressure: Bool = false, load: UInt16 = 0
-  ) {
-    self.logRetainedBytes = logRetainedBytes
-    self.logWrittenBytes = logWrittenBytes
-    self.disk = disk
-    self.isUnderPressure = isUnderPressure
-    self.load = load
-  }
-}
-
-/// Disk space used by the state store, and free space; see `ReplicaReport`.
-package struct DiskUsage: Sendable {
-  package var stateBytes = 0
-  package var partitionBytes: [UInt64] = []
-  package var freeBytes: UInt64 = 0
-
-  package init() {}
 }

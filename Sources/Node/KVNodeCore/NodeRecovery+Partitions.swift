@@ -1,6 +1,7 @@
 package import KVBase
 internal import KVLeaderless
 package import KVLog
+internal import KVNodeContract
 package import KVState
 
 extension NodeRecovery {
@@ -16,11 +17,12 @@ extension NodeRecovery {
       while let from = next {
         let replay = try log.replay(.ap(partition), from: from, maxBytes: Limits.logWriteBytes)
         next = replay.next
-        let batches = try replay.records.map { (record) throws(StorageError) in
+        var batches = try replay.records.map { (record) throws(StorageError) in
           try Self.entries(record, of: partition)
         }
-        let request = APApplyRequest(
-          partition: partition, batches: Self.replayed(batches, by: states), end: next ?? log.end)
+        // The entries were validated when they were appended and must not be validated again.
+        if PlantedFault.fenceJudgedAtReplay.isPlanted { batches = Self.revalidated(batches) }
+        let request = APApplyRequest(partition: partition, batches: batches, end: next ?? log.end)
         status = try states.apply([request], tier: .all).results.last ?? status
       }
       status.keyspaces = try states.keyspaces(of: partition)
@@ -28,33 +30,21 @@ extension NodeRecovery {
     }
   }
 
-  /// Returns the batches to replay, unchanged. Their entries were validated when they were appended
-  /// and must not be validated again.
-  private static func replayed<Store>(
-    _ batches: [APEntries], by states: APStates<Store>
-  ) -> [APEntries] {
-    #if PlantedFaults
-      if states.plantedFault == .fenceJudgedAtReplay { return revalidated(batches) }
-    #endif
-    return batches
-  }
-
-  #if PlantedFaults
-    private static func revalidated(_ batches: [APEntries]) -> [APEntries] {
-      var fence = HybridTime.zero
-      for case .fence(let through) in batches.flatMap(\.entries) { fence = max(fence, through) }
-      return batches.map { batch in
-        var batch = batch
-        for at in batch.entries.indices {
-          guard case .update(let keyed, _, _) = batch.entries[at], keyed.record.latest <= fence
-          else { continue }
-          // Replace the update with a no-op, because positions within the batch must not change.
-          batch.entries[at] = .fence(.zero)
-        }
-        return batch
+  /// Planted fault: drops the updates at or below the highest write fence in the batches.
+  private static func revalidated(_ batches: [APEntries]) -> [APEntries] {
+    var fence = HybridTime.zero
+    for case .fence(let through) in batches.flatMap(\.entries) { fence = max(fence, through) }
+    return batches.map { batch in
+      var batch = batch
+      for at in batch.entries.indices {
+        guard case .update(let keyed, _, _) = batch.entries[at], keyed.record.latest <= fence
+        else { continue }
+        // Replace the update with a no-op, because positions within the batch must not change.
+        batch.entries[at] = .fence(.zero)
       }
+      return batch
     }
-  #endif
+  }
 
   private static func entries(
     _ record: PositionedRecord, of partition: PartitionID

@@ -1,8 +1,9 @@
 package import KVBase
+package import KVNodeContract
 
 /// Carries a saga log entry to the current leader of a group, or a step in an ap keyspace to one of
 /// the group's replicas. Delivery is unreliable, so the sender retries.
-package struct SagaEnvelope: Hashable, Sendable {
+package struct SagaEnvelope: PeerEncodable, Hashable, Sendable {
   package var from: ReplicaID
   package var to: ReplicaID
   package var group: GroupID
@@ -20,8 +21,10 @@ package struct SagaEnvelope: Hashable, Sendable {
     self.entry = entry
   }
 
+  package var envelope: PeerEnvelope { PeerEnvelope(service: .saga, from: from, to: to) }
+
   /// Encoding: u8 kind 1, u32 group, u8 hops, then the entry with a u32 length.
-  func encode(into writer: inout ByteWriter) {
+  package func encode(into writer: inout ByteWriter) {
     writer.append(UInt8(1))
     writer.append(group.rawValue)
     writer.append(hops)

@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVCommand
+internal import KVNodeContract
 internal import KVNodeCore
 
 /// Finds which bootstrap flag has changed since the data directory was created, for an error

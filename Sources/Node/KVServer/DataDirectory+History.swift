@@ -1,7 +1,7 @@
 package import KVBase
 internal import KVDriver
 package import KVFiles
-package import KVNodeCore
+package import KVNodeContract
 
 extension DataDirectory: DirectoryFiles {
   /// Maximum size of the `history` file, in bytes. A valid `DirectoryHistory` is always smaller.

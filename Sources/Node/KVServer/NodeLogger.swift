@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVFiles
 internal import KVLoop
+internal import KVNodeContract
 internal import KVNodeCore
 
 /// Writes the node's log lines and its events file, each on a thread of its own.

@@ -5,6 +5,7 @@ internal import KVDriver
 internal import KVFiles
 internal import KVLog
 internal import KVLoop
+internal import KVNodeContract
 internal import KVNodeCore
 internal import KVRocks
 internal import KVState

@@ -1,5 +1,5 @@
 package import KVCommand
-package import KVNodeCore
+package import KVNodeContract
 
 /// The settings of `kvnode`: the core's configuration plus the settings that only the server needs.
 package struct ServerConfiguration: Sendable {

@@ -1,7 +1,7 @@
 internal import KVBase
 internal import KVDriver
 internal import KVLoop
-internal import KVNodeCore
+internal import KVNodeContract
 internal import KVWire
 
 /// The server's sockets, threads and clock, as the driver uses them. It is used only on the event

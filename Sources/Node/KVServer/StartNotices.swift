@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVCommand
 internal import KVFiles
+internal import KVNodeContract
 internal import KVNodeCore
 
 /// Startup warnings about configurations that are valid but may be unintended.

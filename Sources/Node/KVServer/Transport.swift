@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVDriver
 internal import KVLoop
+internal import KVNodeContract
 internal import KVNodeCore
 internal import KVWire
 

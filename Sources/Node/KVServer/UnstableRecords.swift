@@ -2,6 +2,7 @@ package import KVBase
 internal import KVCommand
 internal import KVFiles
 package import KVLeaderless
+internal import KVNodeContract
 internal import KVNodeCore
 internal import KVRocks
 internal import KVState

@@ -4,6 +4,7 @@ internal import KVDriver
 internal import KVFiles
 internal import KVLog
 internal import KVLoop
+internal import KVNodeContract
 internal import KVNodeCore
 internal import KVRocks
 internal import KVState
@@ -69,7 +70,7 @@ actor Worker {
     receiveDatagrams(on: listen)
     loop.onTurnEnd = { [weak self] in self?.assumeIsolated { $0.endTurn() } }
     let timer = LoopTimer(loop: loop) { [weak self] in self?.assumeIsolated { $0.tick() } }
-    let interval = NodeCore.tickInterval
+    let interval = NodeConfiguration.tickInterval
     timer.start(after: interval, every: interval)
     self.timer = timer
     nextTurn = LoopTimer(loop: loop) {}

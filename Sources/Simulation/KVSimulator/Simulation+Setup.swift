@@ -3,6 +3,7 @@ import KVClientCore
 import KVCommand
 import KVDriver
 import KVLog
+internal import KVNodeContract
 import KVNodeCore
 import KVRaft
 import KVState

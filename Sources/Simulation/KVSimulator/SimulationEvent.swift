@@ -1,5 +1,6 @@
 import KVBase
 import KVDriver
+internal import KVNodeContract
 import KVNodeCore
 
 /// An event in the scheduler's queue. A `Life` identifies one process of a node, from startup until

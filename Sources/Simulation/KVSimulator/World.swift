@@ -1,4 +1,5 @@
 import KVBase
+internal import KVNodeContract
 import KVNodeCore
 
 /// The state shared by all components of a run: time, the network and the observer.

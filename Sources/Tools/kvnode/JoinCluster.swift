@@ -3,6 +3,7 @@ import KVBase
 import KVClient
 import KVClientCore
 import KVCommand
+internal import KVNodeContract
 import KVNodeCore
 import KVServer
 import KVWire

@@ -1,7 +1,7 @@
 import Glibc
 import KVBase
 import KVCommandLine
-import KVNodeCore
+internal import KVNodeContract
 import KVServer
 
 /// The entry point of `kvnode`. Reads the settings and serves until it receives a stop signal.

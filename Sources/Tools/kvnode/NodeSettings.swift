@@ -2,6 +2,7 @@ import KVBase
 import KVCommand
 import KVCommandLine
 import KVFiles
+internal import KVNodeContract
 import KVNodeCore
 import KVServer
 

@@ -2,6 +2,7 @@ import Foundation
 import KVBase
 import KVFiles
 import KVLog
+import KVNodeContract
 import KVNodeCore
 import Testing
 

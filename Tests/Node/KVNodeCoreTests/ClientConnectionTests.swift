@@ -4,6 +4,7 @@ import KVDriver
 import KVWire
 import Testing
 
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// Connections that clients open to a node: which of them it serves.

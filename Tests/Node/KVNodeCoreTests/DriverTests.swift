@@ -1,6 +1,7 @@
 import KVBase
 import KVCommand
 import KVDriver
+import KVNodeContract
 import KVNodeCore
 import KVState
 import KVWire

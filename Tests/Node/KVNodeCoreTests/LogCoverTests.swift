@@ -1,8 +1,9 @@
 import KVBase
 import Testing
 
+@testable import KVHost
 @testable import KVLog
-@testable import KVNodeCore
+@testable import KVNodeContract
 
 /// A node that writes nothing for a while closes its log, once.
 @Suite struct LogCoverTests {

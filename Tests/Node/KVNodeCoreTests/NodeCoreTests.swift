@@ -6,6 +6,7 @@ import KVState
 import KVWire
 import Testing
 
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 @Suite struct NodeCoreTests {

@@ -4,6 +4,7 @@ import KVRaft
 import KVWire
 import Testing
 
+@testable import KVCPEngine
 @testable import KVNodeCore
 
 /// The bytes of every peer message, as `Tests/Golden/peer-messages.txt` records them.

@@ -2,6 +2,8 @@ import KVBase
 import KVRaft
 import Testing
 
+@testable import KVCPEngine
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 @Suite struct PeerMessageTests {
@@ -90,7 +92,7 @@ import Testing
   /// The frames that a turn sends on one connection.
   private static func payloads(_ messages: [PeerMessage]) -> [Bytes] {
     var frames = PeerFrames()
-    for message in messages { frames.append(.group(message), on: ConnectionID(1)) }
+    for message in messages { frames.append(message, on: ConnectionID(1)) }
     var payloads: [Bytes] = []
     frames.forEach { _, writer, range in payloads.append(Bytes(Array(writer.bytes[range]))) }
     return payloads

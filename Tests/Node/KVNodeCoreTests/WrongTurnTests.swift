@@ -3,6 +3,7 @@ import KVCommand
 import KVWire
 import Testing
 
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// What a node answers a client that was routed by another map.

@@ -3,6 +3,7 @@ import KVBase
 import KVCommand
 import KVFiles
 import KVLog
+import KVNodeContract
 import KVNodeCore
 import KVState
 import Testing

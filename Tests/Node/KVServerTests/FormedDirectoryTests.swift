@@ -2,6 +2,7 @@ import Foundation
 import KVBase
 import KVCommand
 import KVFiles
+import KVNodeContract
 import KVNodeCore
 import KVState
 import Testing

@@ -9,6 +9,7 @@ import KVState
 import KVWire
 import Testing
 
+@testable import KVNodeContract
 @testable import KVNodeCore
 @testable import KVServer
 

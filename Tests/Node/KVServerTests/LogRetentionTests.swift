@@ -2,6 +2,7 @@ import Foundation
 import KVBase
 import KVCommand
 import KVLeaderless
+import KVNodeContract
 import KVNodeCore
 import Testing
 

@@ -2,6 +2,7 @@ import KVBase
 import KVDriver
 import KVFiles
 import KVLog
+import KVNodeContract
 import KVNodeCore
 import Testing
 

@@ -16,10 +16,11 @@ enum Layers {
     ("KVLog", ["KVBase"]),
     ("KVState", ["KVCommand", "KVLeaderless", "KVSaga"]),
     ("KVClientCore", ["KVLink", "KVPlacement"]),
-    (
-      "KVNodeCore",
-      ["KVLink", "KVLog", "KVState", "KVRaft", "KVGossip", "KVMoves", "KVLeaderless", "KVSaga"]
-    ),
+    ("KVNodeContract", ["KVWire", "KVLog", "KVState", "KVRaft"]),
+    ("KVHost", ["KVNodeContract", "KVLink", "KVGossip", "KVMoves"]),
+    ("KVCPEngine", ["KVNodeContract", "KVMoves"]),
+    ("KVAPEngine", ["KVNodeContract"]),
+    ("KVNodeCore", ["KVHost", "KVCPEngine", "KVAPEngine"]),
     ("KVRocks", ["KVState", "CRocksDB"]),
     ("KVFiles", ["KVLog"]),
     ("KVLoop", ["KVBase", "CLibUV"]),
@@ -49,6 +50,7 @@ enum Layers {
   /// lock or thread.
   static let cores: Set<String> = [
     "KVCommand", "KVRaft", "KVGossip", "KVPlacement", "KVLeaderless", "KVSaga", "KVLink",
+    "KVNodeContract", "KVHost", "KVCPEngine", "KVAPEngine",
     "KVMoves", "KVClientCore", "KVNodeCore",
   ]
 

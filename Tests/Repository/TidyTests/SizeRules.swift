@@ -9,11 +9,9 @@ enum Sizes {
   static let longFiles: [String: String] = [
     "Sources/Storage/KVState/Apply/BatchApplier.swift":
       "every kind of entry in one place; what each does is decided by its parts",
-    "Sources/Node/KVNodeCore/RaftGroup/RaftGroup.swift":
+    "Sources/Node/KVCPEngine/Group/RaftGroup.swift":
       "every input of an engine in one place; what each means is decided by its parts",
-    "Sources/Node/KVNodeCore/Shard/Shard.swift":
-      "every input of a shard in one place; the engines and the ap plane decide",
-    "Sources/Node/KVNodeCore/AP/APReplica.swift":
+    "Sources/Node/KVAPEngine/APReplica.swift":
       "every input of an engine in one place; what each means is decided by its parts",
   ]
 

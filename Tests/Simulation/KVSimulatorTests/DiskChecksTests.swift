@@ -1,4 +1,5 @@
 import KVBase
+import KVCPEngine
 import KVLog
 import KVNodeCore
 import KVRaft

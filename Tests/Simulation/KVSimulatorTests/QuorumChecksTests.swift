@@ -1,3 +1,4 @@
+import KVAPEngine
 import KVBase
 import KVLeaderless
 import KVNodeCore

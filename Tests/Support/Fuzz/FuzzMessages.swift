@@ -1,7 +1,10 @@
+import KVAPEngine
 import KVBase
+import KVCPEngine
 import KVCommand
 import KVLeaderless
 import KVLog
+import KVNodeContract
 import KVNodeCore
 import KVRaft
 import KVState

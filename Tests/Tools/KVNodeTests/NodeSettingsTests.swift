@@ -3,6 +3,7 @@ import KVBase
 import KVCommand
 import KVCommandLine
 import KVFiles
+import KVNodeContract
 import KVNodeCore
 import KVRocks
 import KVState

@@ -1,3 +1,4 @@
+internal import KVAPEngine
 internal import KVBase
 internal import KVCommand
 
@@ -12,9 +13,6 @@ struct MoveLedger: Sendable {
   }
 
   private var entries: [Entry] = []
-  #if PlantedFaults
-    var plantedFault: PlantedFault?
-  #endif
 
   /// Records a report. Returns the command to propose if the report alone concludes a move.
   mutating func receive(_ report: MoveReport) -> MetaCommand? {
@@ -51,13 +49,8 @@ struct MoveLedger: Sendable {
       guard let move = set.move, move.stage != .ready else { continue }
       let group = GroupID(UInt32(at))
       let reported = entries.filter { $0.group == group }
-      #if PlantedFaults
-        if plantedFault == .joinerNotFilled {
-          commands.append(.advanceMove(group, number: move.number, to: .ready))
-          continue
-        }
-      #endif
-      if let stage = Self.stage(after: move, of: set, map.members, reported) {
+      let next = Self.stage(after: move, of: set, map.members, reported)
+      if let stage = PlantedFault.joinerNotFilled.isPlanted ? .ready : next {
         commands.append(.advanceMove(group, number: move.number, to: stage))
       }
     }

@@ -1,5 +1,8 @@
+internal import KVAPEngine
 internal import KVBase
+internal import KVCPEngine
 internal import KVCommand
+internal import KVNodeContract
 internal import KVPlacement
 internal import KVSaga
 internal import KVWire
@@ -12,7 +15,7 @@ struct RequestRouter: Sendable {
     case map
     case status
     case health
-    case engine(GroupID, EngineRequest)
+    case engine(GroupID, CPRequest)
     case partition(PartitionID, APRequest)
     case refused(Failure)
     /// There is no cluster map yet; the reply is `notServing`.
@@ -102,12 +105,12 @@ struct RequestRouter: Sendable {
     switch command.body {
     case .meta(.createKeyspace(let name, _, let quorum)):
       if let problem = KeyspaceDescriptor.problem(withName: name) ?? quorum.problem {
-        return .refused(Self.malformed(problem))
+        return .refused(Refusals.malformed(problem))
       }
     case .meta(let command) where !command.isInternal: break
     case .endSession:
       guard let group = request.group else {
-        return .refused(Self.malformed("an end-session request must specify its group"))
+        return .refused(Refusals.malformed("an end-session request must specify its group"))
       }
       return .engine(group, .mutate(encoded))
     default:
@@ -123,23 +126,23 @@ struct RequestRouter: Sendable {
   /// key.
   private func problem(withSaga id: Bytes, _ mutation: KeyMutation) -> Failure? {
     guard id.count <= Limits.sagaIDBytes else {
-      return Self.malformed("saga ID is too long: the limit is \(Limits.sagaIDBytes) bytes")
+      return Refusals.malformed("saga ID is too long: the limit is \(Limits.sagaIDBytes) bytes")
     }
     guard case .put(let put) = mutation, put.condition == .always else {
-      return Self.malformed("invalid saga request: it must be sent as an unconditional put")
+      return Refusals.malformed("invalid saga request: it must be sent as an unconditional put")
     }
     let request: SagaRequest
     do throws(WireError) {
       request = try SagaRequest(decoding: put.value)
     } catch {
-      return Self.malformed("cannot decode the saga request: \(error)")
+      return Refusals.malformed("cannot decode the saga request: \(error)")
     }
     guard case .start(let plan) = request else { return nil }
     for step in plan.steps {
       // A step in the sagas keyspace could overwrite saga records, which a node must be able to
       // decode when it starts.
       guard step.keyspace != .sagas else {
-        return Self.malformed("saga steps cannot use the internal keyspace that stores sagas")
+        return Refusals.malformed("saga steps cannot use the internal keyspace that stores sagas")
       }
       if let failure = problem(withKeyspace: step.keyspace) { return failure }
       let keyspace = map.keyspace(step.keyspace)
@@ -152,7 +155,7 @@ struct RequestRouter: Sendable {
         return Refusals.wrongMode("saga steps cannot use a keyspace that keeps siblings")
       }
     }
-    return plan.problem.map { Self.malformed("step \($0.step + 1) \($0.text)") }
+    return plan.problem.map { Refusals.malformed("step \($0.step + 1) \($0.text)") }
   }
 
   private func problem(withKeyspace id: KeyspaceID) -> Failure? {
@@ -181,14 +184,16 @@ struct RequestRouter: Sendable {
     switch command {
     case .get(_, let key): group = self.group(of: key)
     case .multiGet(_, let keys):
-      guard let first = keys.first else { return .refused(Self.malformed("no keys were given")) }
+      guard let first = keys.first else {
+        return .refused(Refusals.malformed("no keys were given"))
+      }
       group = self.group(of: first)
       guard keys.allSatisfy({ self.group(of: $0) == group }) else {
-        return .refused(Self.malformed("all keys of a request must be in the same partition"))
+        return .refused(Refusals.malformed("all keys of a request must be in the same partition"))
       }
     case .scan:
       guard let named = request.group, named != .meta else {
-        return .refused(Self.malformed("a scan must specify its group"))
+        return .refused(Refusals.malformed("a scan must specify its group"))
       }
       group = named
     case .pending(let plain):
@@ -200,7 +205,7 @@ struct RequestRouter: Sendable {
     }
     if let keyspace = map.keyspace(command.keyspace), keyspace.mode == .ap {
       guard let partition = group.partition else {
-        return .refused(Self.malformed("a read of an ap keyspace must target a partition"))
+        return .refused(Refusals.malformed("a read of an ap keyspace must target a partition"))
       }
       return apRoute.read(keyspace, command, request, partition: partition, now: now)
     }
@@ -214,7 +219,7 @@ struct RequestRouter: Sendable {
   private func route(_ command: RepairCommand, _ request: Request, now: Instant) -> Route {
     if let failure = problem(withKeyspace: command.keyspace) { return .refused(failure) }
     guard let partition = request.group?.partition else {
-      return .refused(Self.malformed("a repair request must specify the partition to repair"))
+      return .refused(Refusals.malformed("a repair request must specify the partition to repair"))
     }
     guard let keyspace = map.keyspace(command.keyspace), keyspace.mode == .ap else {
       return .refused(Refusals.wrongMode(RepairCommand.cpKeyspaceMessage))
@@ -222,23 +227,19 @@ struct RequestRouter: Sendable {
     return apRoute.repair(keyspace, command, request, partition: partition, now: now)
   }
 
-  static func malformed(_ text: String) -> Failure {
-    Failure(.invalidArgument, .malformed, notStarted: true, text)
-  }
-
   // MARK: Errors
 
   /// Returns an error if the node cannot start the request, for reasons that apply to any group.
   /// `successor` is the group's current leader, which is reported if this node is shutting down.
   func refusal(
-    of group: GroupID, _ request: Request, successor: NodeID?, _ context: borrowing ShardContext
+    of group: GroupID, _ request: Request, successor: NodeID?, isShuttingDown: Bool
   ) -> Failure? {
     if request.deadline == .zero {
       return Failure(
         .deadlineExceeded, .expired, notStarted: true,
         "deadline expired before the request was started")
     }
-    if context.isShuttingDown, request.consistency != .stale {
+    if isShuttingDown, request.consistency != .stale {
       return Refusals.shuttingDown(node, leader: successor == node ? nil : successor)
     }
     if !isAdmitted { return notServing }

@@ -1,3 +1,4 @@
+internal import KVAPEngine
 import KVBase
 import KVLeaderless
 import KVNodeCore

@@ -1,6 +1,5 @@
 internal import JepsenHistory
 import KVBase
-import KVNodeCore
 
 /// Observes a run from outside the cores. Holds the event trace, the counters, the checks and the
 /// violations that they found.

@@ -1,4 +1,5 @@
 import KVBase
+internal import KVCPEngine
 import KVLog
 import KVNodeCore
 import KVRaft

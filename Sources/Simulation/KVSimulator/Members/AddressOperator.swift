@@ -1,5 +1,6 @@
 import KVBase
 import KVCommand
+internal import KVNodeContract
 import KVNodeCore
 
 /// Moves the nodes to new addresses, one at a time.
@@ -35,7 +36,8 @@ struct AddressOperator {
   private var next: SimulatedNode { nodes[changes % nodes.count] }
 
   mutating func act(_ world: World) {
-    world.schedule(.addressOperatorStep, at: world.time + NodeCore.tickInterval.nanoseconds)
+    world.schedule(
+      .addressOperatorStep, at: world.time + NodeConfiguration.tickInterval.nanoseconds)
     if foreign != nil {
       foreign?.step(.tick(NodeGauges()), world)
       if world.time >= changedAt + Self.foreignStay { startAtNewAddress(world) }

@@ -1,4 +1,5 @@
 import KVBase
+internal import KVNodeContract
 import KVNodeCore
 import KVState
 import KVWire

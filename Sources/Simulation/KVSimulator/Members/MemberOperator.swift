@@ -1,6 +1,7 @@
 import KVBase
 import KVCommand
 import KVMoves
+internal import KVNodeContract
 import KVNodeCore
 
 /// Simulates an operator who adds nodes, removes nodes and replaces disks during the load and the

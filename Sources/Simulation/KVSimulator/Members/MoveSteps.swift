@@ -1,6 +1,7 @@
 import KVBase
 import KVLeaderless
 import KVLog
+internal import KVNodeContract
 import KVNodeCore
 
 /// Records the steps of a membership change, at which `MoveCrashSweep` later injects crashes.

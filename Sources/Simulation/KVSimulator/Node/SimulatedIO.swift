@@ -1,5 +1,6 @@
 import KVBase
 import KVDriver
+internal import KVNodeContract
 import KVNodeCore
 import KVWire
 

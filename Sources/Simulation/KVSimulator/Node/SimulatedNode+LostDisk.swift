@@ -1,5 +1,6 @@
 import KVBase
 import KVLog
+internal import KVNodeContract
 import KVNodeCore
 import KVState
 

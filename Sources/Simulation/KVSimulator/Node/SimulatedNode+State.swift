@@ -2,6 +2,7 @@ import KVBase
 import KVCommand
 import KVLeaderless
 import KVLog
+internal import KVNodeContract
 import KVNodeCore
 import KVState
 

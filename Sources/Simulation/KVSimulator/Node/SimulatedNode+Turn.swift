@@ -1,6 +1,7 @@
 import KVBase
 import KVDriver
 import KVLog
+internal import KVNodeContract
 import KVNodeCore
 import KVState
 
@@ -40,7 +41,7 @@ extension SimulatedNode: DriverObserver {
       runTurn()
       checkDeadlines(now: now(world.time).instant)
     }
-    world.schedule(.tick(life), at: world.time + NodeCore.tickInterval.nanoseconds)
+    world.schedule(.tick(life), at: world.time + NodeConfiguration.tickInterval.nanoseconds)
   }
 
   func syncDone() {

@@ -3,6 +3,7 @@ import KVCommand
 import KVDriver
 import KVLeaderless
 import KVLog
+internal import KVNodeContract
 import KVNodeCore
 import KVState
 
@@ -149,7 +150,7 @@ final class SimulatedNode {
     world.record(
       7, UInt64(index), UInt64(process.life), "\(id) starts (life \(process.life))")
     world.schedule(
-      .tick(life), at: world.time + random.below(NodeCore.tickInterval.nanoseconds))
+      .tick(life), at: world.time + random.below(NodeConfiguration.tickInterval.nanoseconds))
   }
 
   /// Creates the driver of a new process.

@@ -1,4 +1,7 @@
+internal import KVAPEngine
 import KVBase
+internal import KVCPEngine
+internal import KVNodeContract
 import KVNodeCore
 import KVRaft
 import KVSaga

@@ -1,7 +1,7 @@
 import KVBase
 import Testing
 
-@testable import KVNodeCore
+@testable import KVAPEngine
 
 @Suite struct ClockRoundsTests {
   private func begin(_ rounds: inout ClockRounds) throws -> UInt64 {

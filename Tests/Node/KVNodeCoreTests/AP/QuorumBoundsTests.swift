@@ -5,6 +5,9 @@ import KVState
 import KVWire
 import Testing
 
+@testable import KVAPEngine
+@testable import KVDriver
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// What the ap plane of a node takes on, and what it holds back, is bounded.
@@ -287,7 +290,7 @@ import Testing
       body: .multiGet(names), settings: APSettings(), level: .quorum,
       deadline: Instant(nanoseconds: 9), terms: .none)
     let own = ReplicaID(node: NodeID(1))
-    let caller = Caller(connection: ConnectionID(1), stream: 1)
+    let caller = Requester.client(Caller(connection: ConnectionID(1), stream: 1))
     var usage = ReadUsage()
     let asked = reads.begin(
       request, own, caller: caller, needed: 2, now: .zero, &usage)

@@ -5,6 +5,7 @@ import KVState
 import KVWire
 import Testing
 
+@testable import KVAPEngine
 @testable import KVNodeCore
 
 /// Nodes whose wall clocks are wrong, as seen by clients of ap keyspaces.

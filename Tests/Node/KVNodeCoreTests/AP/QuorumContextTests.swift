@@ -5,6 +5,7 @@ import KVState
 import KVWire
 import Testing
 
+@testable import KVAPEngine
 @testable import KVNodeCore
 
 /// Writes to `siblings` keyspaces with the context of a read at another replica.

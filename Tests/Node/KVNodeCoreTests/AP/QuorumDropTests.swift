@@ -5,6 +5,7 @@ import KVState
 import KVWire
 import Testing
 
+@testable import KVAPEngine
 @testable import KVNodeCore
 
 /// Ap keyspaces that are dropped leave nothing on any node, whenever it hears of that.

@@ -5,6 +5,9 @@ import KVState
 import KVWire
 import Testing
 
+@testable import KVAPEngine
+@testable import KVCPEngine
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// What a replica that was away is owed. Another one is away when it comes back: so there is no
@@ -69,10 +72,8 @@ import Testing
   @Test func aLookUpThatHasNoRoomIsBegunAnew() throws {
     var random = SeededRandom(seed: 1)
     var node = APSharedState(ceiling: .zero, latest: .zero, &random)
-    var context = ShardContext(
-      node: NodeID(1), linearizableReads: .readIndex, electionTimeout: .milliseconds(300),
-      backlogLimit: Limits.backlogBytes, snapshots: SnapshotBudget(firstTransfer: 1))
-    context.peers.set(replica.node, ConnectionID(1), isRefusing: false, now: time(0))
+    var host = NodeStatus(ShardBench.configuration)
+    host.peers.set(replica.node, ConnectionID(1), isRefusing: false, now: time(0))
     var status = APStatus(partition: PartitionID(0))
     status.hints = [backlog]
     let voters = [ReplicaID(node: NodeID(1)), replica]
@@ -85,10 +86,10 @@ import Testing
     let open = outputs.apReads.map(\.number)
     outputs = NodeOutputs()
     let now = Now(instant: time(10), wallMilliseconds: 1_700_000_000_000)
-    owing.tick(now: now, &node, &context, &outputs)
+    owing.tick(now: now, &node, host, &outputs)
     #expect(outputs.apReads.isEmpty)
     for number in open { _ = node.finish(number) }
-    owing.tick(now: now, &node, &context, &outputs)
+    owing.tick(now: now, &node, host, &outputs)
     #expect(outputs.apReads.count == 1)
   }
 

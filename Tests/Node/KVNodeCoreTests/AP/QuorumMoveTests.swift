@@ -5,6 +5,8 @@ import KVState
 import KVWire
 import Testing
 
+@testable import KVAPEngine
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// How the ap replicas of a partition move: which quorums count, when the next stage may begin, and

@@ -5,6 +5,8 @@ import KVState
 import KVWire
 import Testing
 
+@testable import KVAPEngine
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// How replicas of ap keyspaces become equal where hints and rounds do not suffice, and what nodes

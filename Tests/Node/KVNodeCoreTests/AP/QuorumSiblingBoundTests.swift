@@ -5,6 +5,8 @@ import KVState
 import KVWire
 import Testing
 
+@testable import KVAPEngine
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// How much the values of one key of a `siblings` keyspace may be together, however they came
@@ -182,7 +184,7 @@ import Testing
       deadline: .distantFuture, terms: .none)
     var scan = ScanOperation(
       request: request, range: range, keysOnly: false, needed: 2, quorumEpoch: Epoch(1),
-      caller: Caller(connection: ConnectionID(1), stream: 1), startedAt: .zero)
+      caller: Requester.client(Caller(connection: ConnectionID(1), stream: 1)), startedAt: .zero)
     let (first, second) = (ReplicaID(node: NodeID(1)), ReplicaID(node: NodeID(2)))
     let set = try #require(
       QuorumSet(ReplicaSet(epoch: Epoch(1), voters: [first, second]), own: NodeID(1)))

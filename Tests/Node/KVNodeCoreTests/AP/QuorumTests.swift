@@ -5,6 +5,7 @@ import KVState
 import KVWire
 import Testing
 
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// Keyspaces of mode ap, through whole nodes over a perfect network but for what a test cuts.

@@ -4,6 +4,7 @@ import KVLeaderless
 import KVWire
 import Testing
 
+@testable import KVAPEngine
 @testable import KVNodeCore
 
 /// The accumulator of answers to one read.

@@ -2,6 +2,7 @@ import KVBase
 import KVLeaderless
 import Testing
 
+@testable import KVAPEngine
 @testable import KVNodeCore
 
 /// The driver of rounds by itself.

@@ -4,6 +4,8 @@ import KVLeaderless
 import KVWire
 import Testing
 
+@testable import KVAPEngine
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// How the pages of several replicas become one.
@@ -36,7 +38,8 @@ import Testing
       deadline: Instant(nanoseconds: 9), terms: .none)
     var scan = ScanOperation(
       request: request, range: range, keysOnly: false, needed: 2, quorumEpoch: Epoch(1),
-      caller: Caller(connection: ConnectionID(1), stream: 1), startedAt: Instant(nanoseconds: 1))
+      caller: Requester.client(Caller(connection: ConnectionID(1), stream: 1)),
+      startedAt: Instant(nanoseconds: 1))
     scan.add(page(1, Array(keys[..<2]), "new", version: 2000, more: true))
     #expect(scan.result(at: HybridTime(milliseconds: 3000), set) == nil)
     scan.add(page(2, keys, "old", version: 1000, more: false))

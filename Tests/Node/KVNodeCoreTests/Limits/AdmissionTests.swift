@@ -6,6 +6,7 @@ import KVState
 import KVWire
 import Testing
 
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// Who may let a blank node in, where a member has lost its disk meanwhile: none of the writes that

@@ -3,6 +3,8 @@ import KVLog
 import KVRaft
 import Testing
 
+@testable import KVCPEngine
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// What the followers of a node have to apply is bounded for each group, and for all together.
@@ -36,16 +38,17 @@ import Testing
   }
 
   @Test func theNodesBoundHoldsWhereNoGroupHasReachedItsOwn() {
-    var context = ShardContext(
-      node: NodeID(1), linearizableReads: .readIndex, electionTimeout: .milliseconds(300),
-      backlogLimit: Limits.backlogBytes, snapshots: SnapshotBudget(firstTransfer: 1))
+    let host = NodeStatus(ShardBench.configuration)
+    var shared = CPSharedState(
+      linearizableReads: .readIndex, snapshots: SnapshotBudget(firstTransfer: 1))
     let each: UInt64 = 6
     let groups = UInt32(Limits.nodeBacklogBytes >> 20) / UInt32(each) + 1
     var full: [UInt32] = []
     var backlogs: [FollowerBacklog] = []
     for group in 1...groups {
       var backlog = FollowerBacklog()
-      if backlog.condition(follower(group, holding: each), &context).contains(.refusesEntries) {
+      if backlog.condition(follower(group, holding: each), host, &shared).contains(.refusesEntries)
+      {
         full.append(group)
       }
       backlogs.append(backlog)
@@ -53,11 +56,12 @@ import Testing
     #expect(full == [groups])
     // One that holds little goes on.
     var idle = FollowerBacklog()
-    #expect(idle.condition(follower(groups + 1, holding: 0), &context).isEmpty)
+    #expect(idle.condition(follower(groups + 1, holding: 0), host, &shared).isEmpty)
     // Another one leaves: there is room again.
-    backlogs[0].close(&context)
+    backlogs[0].close(&shared)
     let last = backlogs.count - 1
-    #expect(backlogs[last].condition(follower(groups, holding: each), &context) == .refusesEntries)
-    #expect(backlogs[last].condition(follower(groups, holding: 1), &context).isEmpty)
+    #expect(
+      backlogs[last].condition(follower(groups, holding: each), host, &shared) == .refusesEntries)
+    #expect(backlogs[last].condition(follower(groups, holding: 1), host, &shared).isEmpty)
   }
 }

@@ -5,6 +5,7 @@ import KVRaft
 import KVWire
 import Testing
 
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// What a node holds for its log is bounded for the node, however many groups it has.

@@ -4,6 +4,7 @@ import KVWire
 import Testing
 
 @testable import KVDriver
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// A node whose disk and state can't keep up holds no more than its bound, whatever clients send:

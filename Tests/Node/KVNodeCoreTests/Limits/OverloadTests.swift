@@ -3,6 +3,9 @@ import KVCommand
 import KVWire
 import Testing
 
+@testable import KVAPEngine
+@testable import KVHost
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// A majority that is slow is not reported as one that is missing: callers keep their deadlines.

@@ -2,6 +2,7 @@ import KVBase
 import KVWire
 import Testing
 
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// The state store is about to slow its writers down: nothing is given to it until it has caught
@@ -27,7 +28,7 @@ import Testing
     for _ in 0..<3 {
       let (asked, _) = bench.endTurn()
       #expect(asked.applies.isEmpty)
-      if let reply = try asked.answers()[refused] { expectOverloaded(reply) }
+      if let reply = asked.answers()[refused] { expectOverloaded(reply) }
       let report = try #require(bench.report)
       #expect(report.commit == report.last && report.applied < report.commit)
       bench.tick()
@@ -37,7 +38,7 @@ import Testing
     let (asked, _) = bench.endTurn()
     #expect(asked.applies.count == 1)
     bench.shard.applied(asked.applies.map(ShardBench.result), now: bench.now, &bench.outputs)
-    guard case .applied? = try bench.endTurn().asked.answers()[waiting] else {
+    guard case .applied? = bench.endTurn().asked.answers()[waiting] else {
       Issue.record("the put was not answered")
       return
     }

@@ -4,6 +4,8 @@ import KVRaft
 import KVWire
 import Testing
 
+@testable import KVCPEngine
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// Reads that wait are bounded in what they hold, and go with whoever asked.

@@ -3,6 +3,7 @@ import KVCommand
 import Testing
 
 @testable import KVDriver
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// Reads of clients that wait for room.

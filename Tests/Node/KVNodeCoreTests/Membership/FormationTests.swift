@@ -6,6 +6,8 @@ import KVState
 import KVWire
 import Testing
 
+@testable import KVHost
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// A cluster that is cut off while it is being formed, and disks that are lost meanwhile.

@@ -4,6 +4,8 @@ import KVRaft
 import KVWire
 import Testing
 
+@testable import KVCPEngine
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// What is asked of a replica that its group has removed, and what a message may not do to one.
@@ -34,7 +36,7 @@ import Testing
   @Test func aReadThatWaitsAtAReplicaThatHasLeftItsGroupIsAnswered() throws {
     var bench = try follower()
     let waiting = bench.get(.session, after: LogIndex(100))
-    #expect(try bench.endTurn().asked.answers().isEmpty)
+    #expect(bench.endTurn().asked.answers().isEmpty)
     let both = [ShardBench.own, ShardBench.other]
     let entries = [
       entry(1, GroupConfiguration(voters: [ShardBench.other], outgoing: both)),
@@ -45,18 +47,18 @@ import Testing
     try bench.receive(.raft(.append(append)), term: Term(2))
     // Not before it is certain: what is not committed may be rolled back.
     let (asked, batch) = bench.endTurn()
-    #expect(try asked.answers().isEmpty)
+    #expect(asked.answers().isEmpty)
     bench.persisted(batch)
     _ = bench.endTurn()
     let committed = RaftMessage.AppendRequest(
       previousIndex: LogIndex(2), previousTerm: Term(2), commit: LogIndex(2), round: 2,
       entries: [])
     try bench.receive(.raft(.append(committed)), term: Term(2))
-    var answers = try bench.endTurn().asked.answers()
+    var answers = bench.endTurn().asked.answers()
     try expectNotReplica(answers[waiting])
     // Nor does a later one wait.
     let late = bench.get(.session, after: LogIndex(100))
-    answers = try bench.endTurn().asked.answers()
+    answers = bench.endTurn().asked.answers()
     try expectNotReplica(answers[late])
   }
 

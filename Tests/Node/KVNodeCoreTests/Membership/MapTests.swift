@@ -6,6 +6,7 @@ import KVState
 import KVWire
 import Testing
 
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// The map is an input: how a cluster is formed, who gets the map, and what a later start reads of

@@ -3,6 +3,8 @@ import KVCommand
 import KVWire
 import Testing
 
+@testable import KVHost
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// Whom a node talks with.

@@ -4,6 +4,8 @@ import KVMoves
 import KVWire
 import Testing
 
+@testable import KVAPEngine
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// What an operator says about moves and leaders, carried out by whole nodes.

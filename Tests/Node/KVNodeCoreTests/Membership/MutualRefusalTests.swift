@@ -4,7 +4,9 @@ import KVLog
 import KVWire
 import Testing
 
+@testable import KVHost
 @testable import KVLink
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// The whole cluster was restored from copies, and node 3 then starts on the directory that it had

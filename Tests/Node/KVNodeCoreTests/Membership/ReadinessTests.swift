@@ -6,6 +6,8 @@ import KVState
 import KVWire
 import Testing
 
+@testable import KVHost
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// Nodes on their way into a cluster, and those that come back into one.

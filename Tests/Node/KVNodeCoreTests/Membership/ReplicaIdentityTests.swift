@@ -3,6 +3,8 @@ import KVLog
 import KVState
 import Testing
 
+@testable import KVCPEngine
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// A new replica catches up through configurations that name an earlier replica of its node. A

@@ -7,6 +7,8 @@ import KVState
 import KVWire
 import Testing
 
+@testable import KVCPEngine
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// Slots of a shard are handles with a generation: what comes late for a replica that has gone
@@ -47,8 +49,8 @@ import Testing
     let proposed = bench.put()
     let ticketed = bench.get()
     let indexed = bench.get(.session, after: LogIndex(100))
-    bench.give(.removeReplica(group))
-    var answers = try bench.endTurn().asked.answers()
+    bench.remove(group)
+    var answers = bench.endTurn().asked.answers()
     // What was proposed may yet take effect; of a read nothing was done.
     for (stream, notStarted) in [(proposed, false), (ticketed, true), (indexed, true)] {
       guard case .failed(let failure)? = answers[stream] else {
@@ -61,7 +63,7 @@ import Testing
     // The state that this one was to be read from is about to go, or has gone.
     bench.shard.readDone(
       number, AppliedRead(.record(nil), at: LogIndex(1)), &bench.outputs)
-    answers = try bench.endTurn().asked.answers()
+    answers = bench.endTurn().asked.answers()
     guard case .failed(let failure)? = answers[opened] else {
       Issue.record("a read of a removed replica: \(String(describing: answers[opened]))")
       return
@@ -70,7 +72,7 @@ import Testing
     #expect(bench.shard.isDrained)
     // Later ones are told where the group is.
     let late = bench.get(.stale)
-    guard case .failed(let turn)? = try bench.endTurn().asked.answers()[late] else {
+    guard case .failed(let turn)? = bench.endTurn().asked.answers()[late] else {
       Issue.record("served without a replica")
       return
     }
@@ -81,7 +83,7 @@ import Testing
     var bench = ShardBench()
     bench.give(.addReplica(group, ShardBench.own, ShardBench.alone))
     bench.lead()
-    bench.give(.removeReplica(group))
+    bench.remove(group)
     let (asked, batch) = bench.endTurn()
     #expect(try #require(batch).records.contains { isRecord($0, "removed") })
     #expect(asked.removals.isEmpty)
@@ -96,7 +98,7 @@ import Testing
     var bench = ShardBench()
     bench.give(.addReplica(group, ShardBench.own, ShardBench.alone))
     bench.lead()
-    bench.give(.removeReplica(group))
+    bench.remove(group)
     let (_, removal) = bench.endTurn()
     bench.give(.addReplica(group, ShardBench.own, ShardBench.alone))
     let (asked, _) = bench.endTurn()
@@ -120,7 +122,7 @@ import Testing
     let (_, writing) = bench.endTurn()
     #expect(try #require(writing).records.count == 1)
 
-    bench.give(.removeReplica(group))
+    bench.remove(group)
     bench.give(.addReplica(group, ShardBench.own, ShardBench.alone))
     let (made, own) = bench.endTurn()
     #expect(made.creations.count == 1)
@@ -160,7 +162,7 @@ import Testing
       order = asked.logReads.first
     }
     let read = try #require(order)
-    bench.give(.removeReplica(group))
+    bench.remove(group)
     bench.give(.addReplica(group, ShardBench.own, ShardBench.alone))
     _ = bench.endTurn()
     let entries = (1...2).map {
@@ -252,7 +254,7 @@ import Testing
       Issue.record("the offer was not taken")
       return
     }
-    bench.give(.removeReplica(group))
+    bench.remove(group)
     bench.give(.addReplica(group, ShardBench.own, pair))
     let (made, _) = bench.endTurn()
     #expect(try #require(made.creations.first).generation > generation)
@@ -286,7 +288,7 @@ import Testing
       if isOpen {
         bench.shard.snapshotStep(transfer, .opened(status), now: bench.now, &bench.outputs)
       }
-      bench.give(.removeReplica(group))
+      bench.remove(group)
       var closed = bench.endTurn().asked.snapshots.compactMap { order -> TransferID? in
         if case .close(let id) = order { id } else { nil }
       }
@@ -311,7 +313,7 @@ import Testing
     let read = try #require(bench.endTurn().asked.reads.first)
     bench.shard.readDone(
       read.number, AppliedRead(.record(nil), at: LogIndex(77)), &bench.outputs)
-    guard case .read(_, let receipt)? = try bench.endTurn().asked.answers()[stream] else {
+    guard case .read(_, let receipt)? = bench.endTurn().asked.answers()[stream] else {
       Issue.record("no answer")
       return
     }

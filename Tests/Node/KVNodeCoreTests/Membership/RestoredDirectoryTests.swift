@@ -5,6 +5,8 @@ import KVState
 import KVWire
 import Testing
 
+@testable import KVHost
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// Data directories that are older copies, run twice, or were given up while they run.

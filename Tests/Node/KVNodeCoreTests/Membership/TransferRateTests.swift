@@ -3,6 +3,9 @@ import KVState
 import KVWire
 import Testing
 
+@testable import KVCPEngine
+@testable import KVHost
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// How much of snapshots a node reads and sends in a tick.

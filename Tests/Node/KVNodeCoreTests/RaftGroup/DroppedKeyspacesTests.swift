@@ -4,6 +4,9 @@ import KVState
 import KVWire
 import Testing
 
+@testable import KVCPEngine
+@testable import KVHost
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// Keyspaces that come and go leave nothing behind.

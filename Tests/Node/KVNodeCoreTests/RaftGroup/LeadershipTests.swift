@@ -4,6 +4,8 @@ import KVRaft
 import KVWire
 import Testing
 
+@testable import KVCPEngine
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// How leadership goes from one node to another, and to whom it does not go.

@@ -4,6 +4,7 @@ import KVLog
 import KVWire
 import Testing
 
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// A node that makes no progress hands over, and a follower that can't apply says so.

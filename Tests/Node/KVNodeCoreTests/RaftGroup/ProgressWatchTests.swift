@@ -2,6 +2,9 @@ import KVBase
 import KVRaft
 import Testing
 
+@testable import KVCPEngine
+@testable import KVHost
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// A leader whose disk stores nothing while its followers commit: a core of three replicas, in

@@ -5,6 +5,9 @@ import KVRaft
 import KVWire
 import Testing
 
+@testable import KVCPEngine
+@testable import KVHost
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// What of a group's log is kept for others when its state is durable.

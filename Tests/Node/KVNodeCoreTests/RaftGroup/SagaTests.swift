@@ -6,6 +6,8 @@ import KVState
 import KVWire
 import Testing
 
+@testable import KVAPEngine
+@testable import KVCPEngine
 @testable import KVNodeCore
 
 /// What a node does for sagas beside the rules.
@@ -68,12 +70,6 @@ import Testing
     }
   }
 
-  private static func context() -> ShardContext {
-    ShardContext(
-      node: NodeID(1), linearizableReads: .readIndex, electionTimeout: .milliseconds(300),
-      backlogLimit: Limits.backlogBytes, snapshots: SnapshotBudget(firstTransfer: 1))
-  }
-
   private static func updates(_ record: SagaRecord) -> SagaUpdates {
     var updates = SagaUpdates()
     updates.isFullState = true
@@ -85,19 +81,19 @@ import Testing
     var step = SagaOperation(.default, "a", .add(delta: 1), role: .compensatable)
     step.timeoutMilliseconds = 300
     let record = Self.record(step)
-    var context = Self.context()
+    var outbox: [SagaOutboxEntry] = []
     var driver = SagaDriver()
     driver.applied(
-      Self.updates(record), of: Self.home, through: LogIndex(1), now: .zero, &context)
-    #expect(context.sagaOutbox.count == 1)
+      Self.updates(record), of: Self.home, through: LogIndex(1), now: .zero, &outbox)
+    #expect(outbox.count == 1)
     for (milliseconds, isAbandoned) in [(250, false), (600, true)] as [(UInt64, Bool)] {
-      context.sagaOutbox = []
+      outbox = []
       driver.send(
-        of: Self.home, applied: LogIndex(1), now: .zero + .milliseconds(milliseconds), &context)
-      let isTimedOut = context.sagaOutbox.contains {
+        of: Self.home, applied: LogIndex(1), now: .zero + .milliseconds(milliseconds), &outbox)
+      let isTimedOut = outbox.contains {
         $0.entry == .timedOut(record.run, record.id, number: 0, attempt: 0)
       }
-      #expect(isTimedOut == isAbandoned && !context.sagaOutbox.isEmpty, "\(milliseconds) ms")
+      #expect(isTimedOut == isAbandoned && !outbox.isEmpty, "\(milliseconds) ms")
     }
   }
 
@@ -109,15 +105,15 @@ import Testing
     var record = Self.record(step)
     record.handleStepResponse(0, attempt: 0, .refused(.outOfBounds(current: 1)))
     record.handleStepResponse(0, attempt: 1, .refused(.outOfBounds(current: 1)))
-    var context = Self.context()
+    var outbox: [SagaOutboxEntry] = []
     var driver = SagaDriver()
     driver.applied(
-      Self.updates(record), of: Self.home, through: LogIndex(1), now: .zero, &context)
-    #expect(context.sagaOutbox.isEmpty)
-    driver.send(of: Self.home, applied: LogIndex(1), now: .zero + .milliseconds(990), &context)
-    #expect(context.sagaOutbox.isEmpty)
-    driver.send(of: Self.home, applied: LogIndex(1), now: .zero + .milliseconds(3001), &context)
-    #expect(context.sagaOutbox.count == 1)
+      Self.updates(record), of: Self.home, through: LogIndex(1), now: .zero, &outbox)
+    #expect(outbox.isEmpty)
+    driver.send(of: Self.home, applied: LogIndex(1), now: .zero + .milliseconds(990), &outbox)
+    #expect(outbox.isEmpty)
+    driver.send(of: Self.home, applied: LogIndex(1), now: .zero + .milliseconds(3001), &outbox)
+    #expect(outbox.count == 1)
   }
 
   /// A group that remembers steps asks their home after a while, less often where that did not
@@ -159,7 +155,7 @@ import Testing
     let keyspace = KeyspaceDescriptor(id: .default, name: "carts", mode: .ap)
     var writes = SagaWrites()
     let begun = writes.begin(message, in: keyspace, stable: HybridTime(9), now: .zero)
-    let (request, caller) = try #require(begun)
+    let (request, step) = try #require(begun)
     guard case .read = request.body else {
       Issue.record("\(request.body)")
       return
@@ -172,7 +168,7 @@ import Testing
       level: .one, node: NodeID(1), partition: PartitionID(0), version: Self.version(9),
       clock: HybridTime(9), responders: [])
     let reply = Reply.values(FoundValues(values: values, context: Bytes()), receipt)
-    let (answer, late) = (writes.finish(caller.stream, reply), writes.finish(caller.stream, reply))
+    let (answer, late) = (writes.finish(step, reply), writes.finish(step, reply))
     #expect(answer?.body == expected && late == nil)
   }
 

@@ -5,6 +5,8 @@ import KVState
 import KVWire
 import Testing
 
+@testable import KVHost
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// What a replica knows after a snapshot has taken the place of its log and state.

@@ -5,6 +5,9 @@ import KVState
 import KVWire
 import Testing
 
+@testable import KVAPEngine
+@testable import KVCPEngine
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// A snapshot on its way to a follower when another term begins.

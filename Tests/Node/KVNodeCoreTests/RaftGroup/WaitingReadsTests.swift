@@ -4,6 +4,8 @@ import KVRaft
 import KVWire
 import Testing
 
+@testable import KVCPEngine
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// Reads that wait have a deadline each, and come in any order of deadlines.

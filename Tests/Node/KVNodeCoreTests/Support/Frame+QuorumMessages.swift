@@ -1,6 +1,8 @@
 import KVBase
 import KVWire
 
+@testable import KVAPEngine
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 extension APMessage.Body {

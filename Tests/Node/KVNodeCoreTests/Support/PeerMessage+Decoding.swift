@@ -1,5 +1,7 @@
 import KVBase
 
+@testable import KVCPEngine
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 extension PeerMessage {

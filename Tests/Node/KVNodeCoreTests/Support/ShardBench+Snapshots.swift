@@ -5,6 +5,8 @@ import KVState
 import KVWire
 import Testing
 
+@testable import KVCPEngine
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// Snapshots of group 1, sent and received by hand.

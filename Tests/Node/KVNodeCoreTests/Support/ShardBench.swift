@@ -7,6 +7,9 @@ import KVState
 import KVWire
 import Testing
 
+@testable import KVCPEngine
+@testable import KVHost
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// A shard of node 1 alone, whose replicas come and go as inputs. Nothing is carried out unless the
@@ -46,6 +49,8 @@ struct ShardBench {
     preconditionFailure("no key of \(group)")
   }
 
+  mutating func remove(_ group: GroupID) { shard.removeReplica(group, &outputs) }
+
   mutating func give(_ input: ShardInput) { shard.step(input, now: now, &outputs) }
 
   /// What the turn asked for, and its log batch.
@@ -69,10 +74,8 @@ struct ShardBench {
   /// Sends a request; its stream.
   mutating func request(_ request: Request) -> UInt32 {
     nextStream += 1
-    var writer = ByteWriter()
-    request.encode(into: &writer)
     let caller = Caller(connection: ConnectionID(1), stream: nextStream)
-    let question = shard.request(writer.take(), caller: caller, now: now, &outputs)
+    let question = shard.request(request, caller: caller, now: now, &outputs)
     #expect(question == nil)
     return nextStream
   }
@@ -105,7 +108,7 @@ struct ShardBench {
     try shard.peerFrame(from: NodeID(2), writer.take(), now: now, &outputs)
   }
 
-  var report: NodeReport.Group? { shard.groupReports.first { $0.group == GroupID(1) } }
+  var report: NodeReport.Group? { shard.cp.groupReports.first { $0.group == GroupID(1) } }
 
   /// Lets time pass until the only voter of group 1 leads and has applied what it has; everything
   /// is carried out as soon as it is asked for.
@@ -133,12 +136,8 @@ struct ShardBench {
 }
 
 extension NodeOutputs {
-  func answers() throws -> [UInt32: KVWire.Reply] {
-    let bytes = Bytes(replyBytes.bytes)
-    return Dictionary(
-      uniqueKeysWithValues: try replies.map {
-        ($0.stream, try KVWire.Reply(decoding: bytes[$0.start..<$0.end]))
-      })
+  func answers() -> [UInt32: Reply] {
+    Dictionary(uniqueKeysWithValues: replies.map { ($0.caller.stream, $0.reply) })
   }
 
   func messages() throws -> [PeerMessage] {

@@ -5,7 +5,7 @@ import KVRaft
 import KVState
 import Testing
 
-@testable import KVNodeCore
+@testable import KVHost
 
 /// Nodes of a cluster whose forming was cut off.
 extension TestCluster {

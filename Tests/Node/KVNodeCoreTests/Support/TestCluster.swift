@@ -6,6 +6,7 @@ import KVRaft
 import KVState
 import KVWire
 
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// Transports between nodes: in order, and without delay.

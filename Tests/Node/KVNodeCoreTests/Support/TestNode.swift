@@ -6,6 +6,7 @@ import KVState
 import KVWire
 
 @testable import KVDriver
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// The ap work that a test holds back, as a slow disk would.

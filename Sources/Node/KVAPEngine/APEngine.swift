@@ -1,0 +1,393 @@
+package import KVBase
+package import KVCommand
+package import KVLeaderless
+package import KVNodeContract
+package import KVSaga
+package import KVState
+package import KVWire
+
+/// The ap side of a shard. It owns the shard's ap replicas and their shared state, including the
+/// node's hybrid clock, and routes each input to the replica of its partition.
+package struct APEngine: Sendable {
+  /// Interval between queries for the other nodes' clocks while no write is waiting for them.
+  private static let clockQueryInterval = TimeAmount.seconds(1)
+  /// Interval between clock queries while a write is waiting, in case a query was lost.
+  private static let clockRetryInterval = TimeAmount.milliseconds(100)
+
+  /// Indexed by partition. `nil` if this node has no replica of the partition.
+  private var replicas: [APReplica?] = []
+  /// Each partition's status as read from disk at startup, or as it was when its replica was
+  /// removed. Used to open the partition's replica once a cluster map assigns the partition to this
+  /// node.
+  private var recovered: [APStatus]
+  private var node: APSharedState
+  private var random: SeededRandom
+  /// Partitions that received an input in this event loop iteration.
+  private var dirty: [Int] = []
+  private var rotation = 0
+  /// The keyspaces and dropped keyspace IDs of the last cluster map. `dropped` is `nil` until the
+  /// first map arrives.
+  private var keyspaces: [KeyspaceDescriptor] = []
+  private var dropped: KeyspaceIDSet?
+  private var clocksQueriedAt: Instant?
+  private var monitor = APMonitor()
+  private let hintBounds: HintBounds
+  private var sagaWrites = SagaWrites()
+
+  package init(_ recovered: [APStatus], hintKeepBytes: Int, random: SeededRandom) {
+    hintBounds = HintBounds(bytes: hintKeepBytes)
+    self.recovered = recovered
+    self.random = random
+    node = APSharedState(
+      ceiling: recovered.map(\.ceiling).max() ?? .zero,
+      latest: recovered.map(\.latest).max() ?? .zero, &self.random)
+  }
+
+  /// Whether there is an ap keyspace or an ap replica move. If not, clocks need not be compared.
+  private var isUsed = false
+
+  package var isDrained: Bool { node.isIdle && replicas.allSatisfy { $0?.isDrained ?? true } }
+
+  package mutating func update(_ map: ClusterMap, own: NodeID) {
+    node.isAlone = map.members.allSatisfy { $0.node == own }
+    while replicas.count < map.partitions { replicas.append(nil) }
+    for at in 0..<map.partitions {
+      let partition = PartitionID(UInt16(at))
+      let set = map.replicaSet(of: GroupID(partition: partition))
+        .flatMap { QuorumSet($0, members: map.members, own: own) }
+      guard let set else {
+        replicas[at]?.leave()
+        continue
+      }
+      guard replicas[at] == nil else {
+        replicas[at]?.update(set, &random)
+        continue
+      }
+      let status =
+        recovered.first { $0.partition == partition } ?? APStatus(partition: partition)
+      replicas[at] = APReplica(status, set, since: node.clock.time, &random)
+      // The replica can still have records of a dropped keyspace if the node crashed after storing
+      // the cluster map but before the `dropKeyspace` entry was durable. Drop them now.
+      for gone in status.keyspaces where map.dropped.contains(gone) {
+        touch(at)
+        replicas[at]?.drop(gone)
+      }
+    }
+    // Also drop keyspaces that this node never saw in a cluster map, because other coordinators may
+    // have written to them on this node.
+    for gone in map.dropped.subtracting(dropped ?? map.dropped, limit: .max)
+    where keyspaces.first(where: { $0.id == gone })?.mode != .cp {
+      for at in replicas.indices where replicas[at] != nil {
+        touch(at)
+        replicas[at]?.drop(gone)
+      }
+    }
+    keyspaces = map.keyspaces
+    node.keyspaces = keyspaces.filter { $0.mode == .ap }.map(\.id)
+    isUsed =
+      !node.keyspaces.isEmpty
+      || map.replicaSets.contains { ($0.move?.stage ?? .ready) != .ready }
+    dropped = map.dropped
+  }
+
+  private mutating func touch(_ at: Int) {
+    if !dirty.contains(at) { dirty.append(at) }
+  }
+
+  // MARK: Inputs
+
+  /// Starts a client request. Returns false if this node has no replica that can serve it.
+  package mutating func request(
+    _ request: APRequest, of partition: PartitionID, caller: Caller, now: Now, _ host: NodeStatus,
+    _ outputs: inout NodeOutputs
+  ) -> Bool {
+    begin(request, of: partition, caller: .client(caller), now: now, host, &outputs)
+  }
+
+  /// Executes a saga step on the local replica; `takeSagaResponses` returns the result. The step
+  /// may be dropped. Returns false if this node has no replica of the partition.
+  package mutating func execute(
+    _ step: SagaMessage, in keyspace: KeyspaceDescriptor, of partition: PartitionID, now: Now,
+    _ host: NodeStatus, _ outputs: inout NodeOutputs
+  ) -> Bool {
+    let at = Int(partition.rawValue)
+    guard at < replicas.count, let stable = replicas[at]?.stable else { return false }
+    if let (request, number) = sagaWrites.begin(
+      step, in: keyspace, stable: stable, now: now.instant)
+    {
+      _ = begin(request, of: partition, caller: .sagaStep(number), now: now, host, &outputs)
+    }
+    return true
+  }
+
+  package var hasFinishedSagaSteps: Bool { !node.sagaReplies.isEmpty }
+
+  /// Returns the responses to the coordinators of the saga steps that have finished.
+  package mutating func takeSagaResponses() -> [SagaResponse] {
+    defer { node.sagaReplies.removeAll() }
+    return node.sagaReplies.compactMap { sagaWrites.finish($0.step, $0.reply) }
+  }
+
+  /// Fails the caller's read if it is still in progress.
+  package mutating func cancel(_ caller: Caller, _ outputs: inout NodeOutputs) {
+    for at in replicas.indices where replicas[at]?.cancelRead(of: caller, &node) ?? false {
+      outputs.fail(caller, Refusals.cancelled)
+    }
+  }
+
+  private mutating func begin(
+    _ request: APRequest, of partition: PartitionID, caller: Requester, now: Now,
+    _ host: NodeStatus, _ outputs: inout NodeOutputs
+  ) -> Bool {
+    let now = node.corrected(now)
+    let at = Int(partition.rawValue)
+    guard at < replicas.count, replicas[at] != nil else { return false }
+    touch(at)
+    return replicas[at]?.request(request, caller: caller, now: now, &node, host, &outputs)
+      ?? false
+  }
+
+  package mutating func message(
+    _ message: APMessage, now: Now, _ host: NodeStatus, _ incoming: inout ReceiveBudget,
+    _ outputs: inout NodeOutputs
+  ) {
+    let now = node.corrected(now)
+    let at = Int(message.partition.rawValue)
+    if case .pageAnswer = message.body, at < replicas.count,
+      replicas[at]?.receivePage(message, now: now, &node, host, &incoming, &outputs) ?? false
+    {
+      return touch(at)
+    }
+    deliver(message, now: now, host, &outputs)
+  }
+
+  private mutating func deliver(
+    _ message: APMessage, now: Now, _ host: NodeStatus, _ outputs: inout NodeOutputs
+  ) {
+    let at = Int(message.partition.rawValue)
+    guard at < replicas.count else { return }
+    touch(at)
+    replicas[at]?.message(message, now: now, &node, host, &outputs)
+  }
+
+  package mutating func message(
+    _ message: ClockMessage, now: Now, _ host: NodeStatus, _ outputs: inout NodeOutputs
+  ) {
+    let uncorrectedWallClock = now.wallMilliseconds
+    let now = node.corrected(now)
+    let peer = message.from.node
+    switch message.body {
+    case .request(let round):
+      let time = node.clock.current(physical: now.wallMilliseconds)
+      send(.response(round: round, time, physical: uncorrectedWallClock), to: peer, host, &outputs)
+    case .response(let round, let time, let physical):
+      if let start = node.clockRounds.start(of: round) {
+        node.offsets.recordMeasurement(
+          peer, physical: physical, sent: start, received: now.instant)
+      }
+      let waiting = replicas.indices.filter { replicas[$0]?.awaitsClocks ?? false }
+      guard !waiting.isEmpty, node.clock.observe(time, physical: now.wallMilliseconds),
+        node.clockRounds.recordResponse(round, by: peer)
+      else { return }
+      for at in waiting { touch(at) }
+    }
+  }
+
+  private func send(
+    _ body: ClockMessage.Body, to peer: NodeID, _ host: NodeStatus, _ outputs: inout NodeOutputs
+  ) {
+    guard let connection = host.peers.connection(to: peer) else { return }
+    outputs.peerFrames.append(
+      ClockMessage(from: host.node, to: peer, body), on: connection)
+  }
+
+  package mutating func persisted(
+    _ partition: PartitionID, _ sequence: UInt64, end: LogPosition,
+    _ outputs: inout NodeOutputs
+  ) {
+    let at = Int(partition.rawValue)
+    guard at < replicas.count else { return }
+    replicas[at]?.persisted(sequence, end: end, &node, &outputs)
+  }
+
+  package mutating func applied(
+    _ results: [APStatus], now: Now, _ host: NodeStatus, _ outputs: inout NodeOutputs
+  ) {
+    let now = node.corrected(now)
+    for status in results {
+      let at = Int(status.partition.rawValue)
+      guard at < replicas.count else { continue }
+      touch(at)
+      replicas[at]?.applied(status, now: now, &node, host, &outputs)
+    }
+  }
+
+  package mutating func queryCompleted(
+    _ number: UInt64, _ answer: APQueryResponse, now: Now, _ host: NodeStatus,
+    _ outputs: inout NodeOutputs
+  ) {
+    let now = node.corrected(now)
+    guard let query = node.finish(number) else { return }
+    let at = Int(query.partition.rawValue)
+    guard at < replicas.count else { return }
+    touch(at)
+    replicas[at]?.queryCompleted(query.purpose, answer, now: now, &node, host, &outputs)
+  }
+
+  // MARK: Moves
+
+  /// Returns the progress of each local replica whose partition's ap data is being moved.
+  package mutating func moveProgress(now: Now) -> [(PartitionID, ReplicaID, APMoveProgress)] {
+    let now = node.corrected(now)
+    return replicas.indices.compactMap { at in
+      replicas[at]?.moveProgress(now: now, &node).map {
+        (PartitionID(UInt16(at)), $0.0, $0.1)
+      }
+    }
+  }
+
+  /// Deletes the local data of partitions that have moved to other nodes. `map` must include every
+  /// change that was committed before this node started.
+  package mutating func clearMovedPartitions(_ map: ClusterMap, own: NodeID) {
+    for status in recovered where !status.isBlank {
+      let at = Int(status.partition.rawValue)
+      guard at < replicas.count, replicas[at] == nil else { continue }
+      replicas[at] = APReplica(
+        status, QuorumSet(left: own), since: node.clock.time, &random)
+      replicas[at]?.leave()
+    }
+    for at in replicas.indices where replicas[at]?.hasLeft ?? false {
+      touch(at)
+      let set = map.replicaSet(of: GroupID(partition: PartitionID(UInt16(at))))
+      replicas[at]?.clear(asOf: set?.epochWithout(own) ?? map.epoch)
+      guard let left = replicas[at], left.isCleared, left.isDrained else { continue }
+      // Keep the status, in case the partition later moves back to this node.
+      recovered.removeAll { $0.partition == left.partition }
+      recovered.append(left.status)
+      left.releaseResources(&node)
+      replicas[at] = nil
+    }
+  }
+
+  // MARK: Status reporting
+
+  /// Bytes of values that pending reads hold while they wait for other replicas.
+  package var heldReadBytes: Int { node.reads.heldBytes }
+
+  /// Describes resource counters that are not zero. See `APSharedState.leakedResources`.
+  package var leakedResources: String? {
+    guard let at = replicas.firstIndex(where: { $0?.hasLeakedSiblings ?? false }) else {
+      return node.leakedResources
+    }
+    return "partition \(at) still counts sibling writes as pending"
+  }
+
+  package func report(now: Now) -> APReport {
+    var report = APReport()
+    let time = HybridTime(milliseconds: now.wallMilliseconds)
+    for replica in replicas.compactMap({ $0 }) {
+      report.tombstones += UInt64(replica.status.tombstones)
+      report.stableLagMilliseconds = max(report.stableLagMilliseconds, replica.lag(now: time))
+      for hint in replica.status.hints { report.add(hint, now: time) }
+    }
+    report.hints.sort { $0.node < $1.node }
+    report.alarms = replicas.reduce(0) { $0 + ($1?.alarms ?? 0) }
+    report.quarantine = node.offsets.quarantineReason(now: now) ?? ""
+    return report
+  }
+
+  /// Periodically drops hints that exceed their limits and logs conditions that need attention.
+  private mutating func runChecks(now: Now, _ host: NodeStatus, _ outputs: inout NodeOutputs) {
+    let time = HybridTime(milliseconds: now.wallMilliseconds)
+    let hinted = replicas.compactMap { $0 }.flatMap { replica in
+      replica.status.hints.map { HintBounds.Excess(partition: replica.partition, backlog: $0) }
+    }
+    for excess in hintBounds.excess(hinted, now: time) {
+      let at = Int(excess.partition.rawValue)
+      touch(at)
+      replicas[at]?.dropHints(for: excess.backlog.replica)
+      // If hinted handoff is disabled, dropping hints is routine and needs no warning.
+      if hintBounds.bytes > 0 { outputs.events.append(.note(.warning, excess.message)) }
+    }
+    let last = replicas.compactMap { $0 }.max { $0.lag(now: time) < $1.lag(now: time) }
+    let progress = last.map {
+      APMonitor.PartitionLag(
+        partition: $0.partition, milliseconds: $0.lag(now: time),
+        reachability: host.peers.describe($0.set.replicas, own: host.node, now: now.instant))
+    }
+    monitor.observe(report(now: now), progress, now: now.instant, &outputs.events)
+  }
+
+  // MARK: Timers and event loop iterations
+
+  /// Whether to query the other nodes' clocks now. A new connection triggers a query immediately,
+  /// because a node that has just started has no clock measurements.
+  private func areClocksDue(_ peers: borrowing PeerTable, now: Instant) -> Bool {
+    guard let clocksQueriedAt else { return true }
+    let isAwaited = replicas.contains { $0?.awaitsClocks ?? false }
+    let pause = isAwaited ? Self.clockRetryInterval : Self.clockQueryInterval
+    return now - clocksQueriedAt >= pause || peers.lastUp >= clocksQueriedAt
+  }
+
+  package mutating func tick(now: Now, _ host: NodeStatus, _ outputs: inout NodeOutputs) {
+    let now = node.corrected(now)
+    for at in replicas.indices where replicas[at]?.hasPendingWork ?? false {
+      touch(at)
+      replicas[at]?.tickPending(now: now, &node, host, &outputs)
+    }
+    guard isUsed else { return }
+    if monitor.isDue(now: now.instant) { runChecks(now: now, host, &outputs) }
+    if areClocksDue(host.peers, now: now.instant) {
+      clocksQueriedAt = now.instant
+      _ = node.clockRounds.requestRound()
+    }
+    for at in replicas.indices where replicas[at]?.hasWork(host.peers, now: now.instant) ?? false {
+      touch(at)
+      replicas[at]?.tick(now: now, &node, host, &outputs)
+    }
+  }
+
+  package mutating func finishTurn(
+    now: Now, _ host: NodeStatus, _ log: inout LogBatch, _ outputs: inout NodeOutputs
+  ) {
+    let now = node.corrected(now)
+    deliverLocal(now: now, host, &outputs)
+    rotateBlockedWriters()
+    for at in dirty { replicas[at]?.finishTurn(now: now, &node, host, &outputs) }
+    deliverLocal(now: now, host, &outputs)
+    if isUsed, let ceiling = node.clock.ceilingDue(physical: now.wallMilliseconds),
+      let at = replicas.firstIndex(where: { $0 != nil })
+    {
+      touch(at)
+      replicas[at]?.raise(ceiling: ceiling)
+    }
+    for at in dirty { replicas[at]?.flush(into: &log) }
+    dirty.removeAll(keepingCapacity: true)
+    if let round = node.clockRounds.next(now: now.instant) {
+      for peer in host.peers.peers {
+        send(.request(round: round), to: peer.node, host, &outputs)
+      }
+    }
+  }
+
+  /// Rotates which partition sends first when writes are blocked by backpressure. Otherwise one
+  /// partition could keep taking all the capacity that becomes free.
+  private mutating func rotateBlockedWriters() {
+    guard node.hasBlockedWrite else { return }
+    node.hasBlockedWrite = false
+    rotation += 1
+    let waiting = replicas.indices.filter { replicas[$0]?.awaitsClocks ?? false }
+    guard !waiting.isEmpty else { return }
+    let start = rotation % waiting.count
+    dirty = waiting[start...] + waiting[..<start] + dirty.filter { !waiting.contains($0) }
+  }
+
+  /// Delivers the messages that local replicas have sent to themselves.
+  private mutating func deliverLocal(now: Now, _ host: NodeStatus, _ outputs: inout NodeOutputs) {
+    while !node.localMessages.isEmpty {
+      let messages = node.localMessages
+      node.localMessages.removeAll(keepingCapacity: true)
+      for message in messages { deliver(message, now: now, host, &outputs) }
+    }
+  }
+}

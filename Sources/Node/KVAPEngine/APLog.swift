@@ -1,0 +1,225 @@
+internal import KVBase
+internal import KVLeaderless
+internal import KVLog
+internal import KVNodeContract
+internal import KVState
+
+/// Tracks the entries that an ap replica appends to the node's log, and the actions that wait for
+/// those entries.
+///
+/// The entries of one flush form one data record with the next sequence number, or several records
+/// if they exceed `Limits.applyBytes`. When a record is durable, its entries are passed to the
+/// state machine. When they have been applied, their `DeferredAction`s run. An acknowledged write
+/// therefore survives a crash and is visible to subsequent reads. The exception is a write that is
+/// acknowledged early (`isEarly`), which a crash can lose.
+struct APLog: Sendable {
+  /// An action to run when an entry is durable and applied.
+  enum DeferredAction: Sendable {
+    /// Send a message to a replica.
+    case send(APMessage.Body, to: ReplicaID)
+    /// Report that the coordinator has stored its own copy of a write.
+    case stored(operation: UInt64)
+    /// Run a query against the replica's state.
+    case query(APQuery, QueryPurpose, of: NodeOutputs.ReadingClient? = nil)
+    /// Report that a page of the initial copy is stored, so that the next page can be requested.
+    case copied
+    /// Tell the replica that drives the anti-entropy round (possibly this one) that the write fence
+    /// is durable: updates at or below `through` are now rejected.
+    case fenced(round: UInt64, through: HybridTime, to: ReplicaID)
+  }
+
+  private struct EntryBuffer: Sendable {
+    var entries: [APEntry] = []
+    var writer = ByteWriter()
+    /// Whether to flush these entries in this event loop iteration. If not, they may be buffered
+    /// until the next tick.
+    var isAwaited = false
+  }
+
+  /// If more bytes than this are buffered, they are written to the log without waiting for the next
+  /// tick.
+  private static let maxBufferedBytes = 64 << 10
+
+  private let partition: PartitionID
+  /// Sequence number of the last data record.
+  private var sequence: UInt64
+  /// Sequence number of the last record that the state machine has applied.
+  private var applied: UInt64
+  /// Sequence number of the last log record that contains an early-acknowledged write (one
+  /// acknowledged before it was synced). Reads wait until this record is applied.
+  private var acknowledgedEarly: UInt64 = 0
+  private var buffer = EntryBuffer()
+  /// Completed records of this event loop iteration that have not been added to the log batch yet.
+  private var closed: [(sequence: UInt64, payload: Bytes)] = []
+  /// Records that are not yet durable, in sequence order.
+  private var undurable: [(entries: APEntries, bytes: Int)] = []
+  /// Durable records that the state machine has not applied yet, in sequence order.
+  private var backlog: [(sequence: UInt64, bytes: Int)] = []
+  /// Total size of the records in `backlog`, in bytes.
+  private(set) var backlogBytes = 0
+  /// Appended upper bounds for the hybrid clock that are not yet durable, in sequence order.
+  private var ceilings: [(sequence: UInt64, time: HybridTime)] = []
+  /// Actions that wait for a record to be applied, in sequence order.
+  private var deferred: [(sequence: UInt64, promise: DeferredAction)] = []
+
+  /// All replicas agree up to `stable`, and updates from coordinators at or below `fence` are
+  /// rejected. Both change when their entry is appended, not when it is applied, so that every
+  /// later entry is validated against the new values.
+  private(set) var stable: HybridTime
+  private(set) var fence: HybridTime
+
+  init(_ status: APStatus) {
+    partition = status.partition
+    sequence = status.sequence
+    applied = status.sequence
+    stable = status.stable
+    fence = status.fence
+  }
+
+  var isEmpty: Bool { buffer.entries.isEmpty && undurable.isEmpty && deferred.isEmpty }
+  /// Whether every appended entry has been applied.
+  var isApplied: Bool { buffer.entries.isEmpty && applied == sequence }
+
+  // MARK: Appending
+
+  /// Appends an entry, optionally with an action to run once the entry is durable and applied.
+  ///
+  /// - Parameter isEarly: The entry is acknowledged before it is durable, so nothing waits for its
+  ///   sync.
+  mutating func append(
+    _ entry: APEntry, then deferredAction: DeferredAction? = nil, isEarly: Bool = false
+  ) {
+    switch entry {
+    case .fence(let through): fence = max(fence, through)
+    case .commit(let through): stable = max(stable, through)
+    case .clear: (stable, fence) = (.zero, .zero)
+    default: break
+    }
+    let end = buffer.writer.count
+    encode(entry)
+    if buffer.writer.count > Limits.applyBytes, !buffer.entries.isEmpty {
+      // Move the entry to a new record, because the log rejects records larger than
+      // `Limits.logDataBytes`.
+      buffer.writer.truncate(to: end)
+      closeRecord()
+      encode(entry)
+    }
+    buffer.entries.append(entry)
+    if let deferredAction { deferred.append((sequence + 1, deferredAction)) }
+    if isEarly { acknowledgedEarly = sequence + 1 } else { buffer.isAwaited = true }
+    if case .ceiling(let time) = entry { ceilings.append((sequence + 1, time)) }
+  }
+
+  private mutating func encode(_ entry: APEntry) {
+    if buffer.entries.isEmpty {
+      APEntries.encodeHead(sequence: sequence + 1, into: &buffer.writer)
+    }
+    APEntries.encode(entry, into: &buffer.writer)
+  }
+
+  private mutating func closeRecord() {
+    sequence += 1
+    let payload = buffer.writer.take()
+    let entries = APEntries(sequence: sequence, entries: buffer.entries)
+    undurable.append((entries, payload.count))
+    closed.append((sequence, payload))
+    buffer.entries = []
+    buffer.isAwaited = false
+  }
+
+  /// Orders a read after all acknowledged writes. Returns the action if it can run now. Otherwise
+  /// defers it until those writes are applied, and returns `nil`.
+  mutating func whenReadable(_ deferredAction: DeferredAction) -> DeferredAction? {
+    guard acknowledgedEarly > applied else { return deferredAction }
+    deferred.append((max(acknowledgedEarly, deferred.last?.sequence ?? 0), deferredAction))
+    buffer.isAwaited = true
+    return nil
+  }
+
+  /// Returns the action if all appended entries are already applied. Otherwise defers it until the
+  /// last of them is applied, and returns `nil`.
+  mutating func whenApplied(_ deferredAction: DeferredAction) -> DeferredAction? {
+    if isApplied { return deferredAction }
+    deferred.append((buffer.entries.isEmpty ? sequence : sequence + 1, deferredAction))
+    buffer.isAwaited = true
+    return nil
+  }
+
+  /// Whether any entries are buffered. They stay buffered until the next tick at the latest.
+  var hasBufferedEntries: Bool { !buffer.entries.isEmpty }
+
+  /// Called on each tick, so that buffered entries are flushed in this event loop iteration.
+  mutating func requestFlush() { if hasBufferedEntries { buffer.isAwaited = true } }
+
+  /// Moves the buffered entries into the log batch. Writes that were acknowledged early stay
+  /// buffered until the next tick so that they share a sync, unless something waits for one of the
+  /// entries or the buffer is full.
+  mutating func flush(into log: inout LogBatch) {
+    guard !buffer.entries.isEmpty,
+      buffer.isAwaited || !closed.isEmpty || buffer.writer.count > Self.maxBufferedBytes
+    else { return }
+    closeRecord()
+    for record in closed {
+      log.append(.data(.ap, partition, record.payload))
+      log.append(
+        LogBatch.Completion(
+          replica: .none, kind: .partition(partition, sequence: record.sequence)))
+    }
+    closed.removeAll()
+  }
+
+  // MARK: Persist and apply notifications
+
+  /// Marks the records up to `sequence` as durable, and returns them for the state machine to
+  /// apply.
+  mutating func persisted(_ sequence: UInt64) -> [APEntries] {
+    let count = undurable.prefix { $0.entries.sequence <= sequence }.count
+    defer { undurable.removeFirst(count) }
+    for record in undurable[..<count] {
+      backlog.append((record.entries.sequence, record.bytes))
+      backlogBytes += record.bytes
+    }
+    return undurable[..<count].map(\.entries)
+  }
+
+  /// Returns the highest new ceiling (upper bound for the hybrid clock) in the durable records up
+  /// to `sequence`, or `nil` if there is none.
+  ///
+  /// A ceiling is usable as soon as it is durable, because a restarting node finds it in the log.
+  /// Waiting until the entry is applied could take much longer, because applying may have to read
+  /// records from disk.
+  mutating func takeCeiling(through sequence: UInt64) -> HybridTime? {
+    let durable = ceilings.prefix { $0.sequence <= sequence }
+    defer { ceilings.removeFirst(durable.count) }
+    return durable.last?.time
+  }
+
+  /// Marks the records up to `sequence` as applied, and returns the deferred actions that can now
+  /// run.
+  mutating func applied(_ sequence: UInt64) -> [DeferredAction] {
+    applied = max(applied, sequence)
+    let done = backlog.prefix { $0.sequence <= applied }
+    backlogBytes -= done.reduce(0) { $0 + $1.bytes }
+    backlog.removeFirst(done.count)
+    let count = deferred.prefix { $0.sequence <= applied }.count
+    guard count > 0 else { return [] }
+    defer { deferred.removeFirst(count) }
+    return deferred[..<count].map(\.promise)
+  }
+}
+
+extension NodeOutputs {
+  /// Queues durable entries to be applied, combining them into one request per partition.
+  ///
+  /// Once a request is applied, the log up to `end` may be discarded. If one sync produced several
+  /// requests for a partition, applying the first would release log records that the later requests
+  /// have not applied yet.
+  mutating func apply(_ batches: [APEntries], of partition: PartitionID, end: LogPosition) {
+    if let at = apApplies.firstIndex(where: { $0.partition == partition }) {
+      apApplies[at].batches += batches
+      apApplies[at].end = end
+    } else {
+      apApplies.append(APApplyRequest(partition: partition, batches: batches, end: end))
+    }
+  }
+}

@@ -1,0 +1,103 @@
+internal import KVBase
+internal import KVWire
+
+/// The errors returned to clients for failed requests to ap keyspaces.
+enum APRefusals {
+  /// Too few replicas are reachable for the consistency level, or too few responded to a read in
+  /// time. `state` describes which replicas are reachable.
+  static func tooFewReplicas(_ partition: PartitionID, _ state: String, _ level: Consistency)
+    -> Failure
+  {
+    // If level `all` cannot be met, `quorum` may still be available.
+    let weaker = level == .all ? "quorum or one" : "one"
+    return Failure(
+      .unavailable, .noQuorum, notStarted: true,
+      "not enough replicas of partition \(partition.rawValue) for level \(level.name) (\(state)): "
+        + "nothing was changed; retry, or use level \(weaker) (kvctl: --consistency)",
+      retryAfter: .milliseconds(200))
+  }
+
+  /// The write was sent but too few replicas acknowledged it. It may still take effect on all
+  /// replicas.
+  static func levelNotMet(_ partition: PartitionID, _ stored: Int, _ needed: Int) -> Failure {
+    Failure(
+      .deadlineExceeded, .none, notStarted: false,
+      "only \(stored) of the \(needed) required replicas of partition \(partition.rawValue) "
+        + "acknowledged the write in time; the write may still take effect")
+  }
+
+  static func notStarted(_ partition: PartitionID) -> Failure {
+    Failure(
+      .unavailable, .noQuorum, notStarted: true,
+      "timed out waiting for a quorum of partition \(partition.rawValue): nothing was changed",
+      retryAfter: .milliseconds(50))
+  }
+
+  static func noPeerForRepair(_ partition: PartitionID, _ state: String) -> Failure {
+    Failure(
+      .unavailable, .noQuorum, notStarted: true,
+      "cannot repair partition \(partition.rawValue): no other replica is reachable (\(state)); "
+        + "start the other nodes",
+      retryAfter: .milliseconds(200))
+  }
+
+  static func repairTimedOut(_ partition: PartitionID, _ silent: [ReplicaID]) -> Failure {
+    Failure(
+      .unavailable, .none, notStarted: true,
+      "repair of partition \(partition.rawValue) timed out waiting for a response from nodes "
+        + "\(silent.map { "\($0.node)" }.joined(separator: ", ")); retry",
+      retryAfter: .milliseconds(200))
+  }
+
+  static func clockAhead(_ node: NodeID) -> Failure {
+    Failure(
+      .failedPrecondition, .clock, notStarted: true,
+      "clock skew: the latest timestamp that the client has seen is more than one second ahead of "
+        + "the clock of node \(node.rawValue); synchronize the nodes' clocks",
+      retryAfter: .seconds(1))
+  }
+
+  static func clockNotValidated(_ node: NodeID) -> Failure {
+    Failure(
+      .unavailable, .starting, notStarted: true,
+      "node \(node.rawValue) is still checking its clock against the other nodes; "
+        + "retry", retryAfter: .milliseconds(50))
+  }
+
+  static func quarantined(_ node: NodeID, _ reason: String) -> Failure {
+    Failure(
+      .unavailable, .clock, notStarted: true,
+      "clock skew: node \(node.rawValue) refuses ap writes: \(reason)", retryAfter: .seconds(1))
+  }
+
+  static let badContext = Failure(
+    .invalidArgument, .malformed, notStarted: true,
+    "invalid context: the causal context of this write was not returned by a read of this key; "
+      + "read the key again and use the returned context")
+
+  /// `limit` is the maximum total size of a key's siblings, in bytes.
+  static func tooManySiblings(_ count: Int, _ limit: Int) -> Failure {
+    Failure(
+      .resourceExhausted, .none, notStarted: true,
+      "sibling limit reached: this write would add sibling number \(count + 1) to the key "
+        + "(limits: \(Limits.siblings) siblings, \(size(limit)) in total); read the key and write "
+        + "with the returned context")
+  }
+
+  /// With many replicas, the size limit for a sibling can be lower than the general value limit.
+  static func siblingTooLong(_ bytes: Int, _ limit: Int, _ replicas: Int) -> Failure {
+    Failure(
+      .invalidArgument, .malformed, notStarted: true,
+      "value too large: \(bytes) bytes; the limit in a siblings keyspace with \(replicas) replicas "
+        + "is \(size(limit))")
+  }
+
+  private static func size(_ bytes: Int) -> String {
+    bytes >= 1 << 20 ? "\(bytes >> 20) MiB" : "\(bytes >> 10) KiB"
+  }
+
+  static let valuesTooLarge = Failure(
+    .resourceExhausted, .none, notStarted: true,
+    "multi-get result too large: the values exceed \(Limits.multiGetBytes >> 20) MiB; request "
+      + "fewer keys")
+}

@@ -1,0 +1,81 @@
+package import KVBase
+internal import KVCommand
+package import KVLeaderless
+internal import KVNodeContract
+package import KVWire
+
+/// The origin of a request, which determines where its reply goes.
+enum Requester: Equatable, Sendable {
+  case client(Caller)
+  /// A saga step, by its number in `SagaWrites`.
+  case sagaStep(UInt32)
+
+  /// Describes the client to the driver, which schedules state queries by connection.
+  func readingClient(isHeld: Bool) -> NodeOutputs.ReadingClient? {
+    guard case .client(let caller) = self else { return nil }
+    return NodeOutputs.ReadingClient(connection: caller.connection, isHeld: isHeld)
+  }
+}
+
+/// A client request for an ap partition, already validated against the cluster map.
+package struct APRequest: Sendable {
+  package enum Body: Sendable {
+    /// A put, or a delete if the value is `nil`.
+    case write(KeyName, Bytes?)
+    case read(KeyName)
+    case multiGet([KeyName])
+    case scan(RecordRange, keysOnly: Bool)
+    case repair(RepairCommand)
+  }
+
+  var body: Body
+  var settings: APSettings
+  /// The consistency level: `one`, `quorum`, `all`, or `session` (reads only).
+  var level: Consistency
+  /// The time at which the request times out.
+  var deadline: Instant
+  var terms: APRequestOptions
+  var versioning = Versioning.assign
+
+  package init(
+    body: Body, settings: APSettings, level: Consistency, deadline: Instant, terms: APRequestOptions
+  ) {
+    self.body = body
+    self.settings = settings
+    self.level = level
+    self.deadline = deadline
+    self.terms = terms
+  }
+
+  /// How a write gets its version.
+  enum Versioning: Sendable {
+    /// The coordinator assigns a version and sends the write.
+    case assign
+    /// The coordinator assigns a version and returns it to the caller without sending the write.
+    case reserve
+    /// The write uses a version that was reserved earlier, possibly by another coordinator. The
+    /// write may already have been sent once.
+    case preassigned(Version)
+  }
+}
+
+extension Consistency {
+  /// Returns how many of `replicas` replicas must respond at this consistency level.
+  func needed(of replicas: Int) -> Int {
+    switch self {
+    case .quorum, .linearizable: QuorumLevel.quorum.count(of: replicas)
+    case .all: QuorumLevel.all.count(of: replicas)
+    case .one, .session, .stale: QuorumLevel.one.count(of: replicas)
+    }
+  }
+}
+
+extension QuorumLevel {
+  package var consistency: Consistency {
+    switch self {
+    case .one: .one
+    case .quorum: .quorum
+    case .all: .all
+    }
+  }
+}

@@ -1,0 +1,122 @@
+internal import KVBase
+internal import KVCommand
+internal import KVLeaderless
+internal import KVNodeContract
+internal import KVState
+internal import KVWire
+
+/// A replica's membership in its partition. Tracks the current replica set and its epoch, and
+/// performs this replica's steps in a replica move.
+struct ReplicaMembership: Sendable {
+  private(set) var set: QuorumSet
+  /// Whether the partition has moved off this node. Operations in progress finish, and then the
+  /// local data is deleted.
+  private(set) var hasLeft = false
+  private var member = MoveMember()
+  private var copy: ReplicaCopy
+  /// Rate limiting of the initial copy. `ticket` determines when `ReceiveBudget` allows the request
+  /// for the next page. `isCopyDelayed` is set while that request is being held back.
+  private var ticket = ReceiveBudget.Ticket()
+  private var isCopyDelayed = false
+
+  init(_ set: QuorumSet, _ random: inout SeededRandom) {
+    self.set = set
+    copy = ReplicaCopy(for: set.epoch, &random)
+  }
+
+  /// Replaces the replica set with the one from a new cluster map. Returns true if the set has a
+  /// different epoch, which happens when replicas change or when a move is announced. Also returns
+  /// true if this replica had left the partition and is now back.
+  mutating func update(_ set: QuorumSet, _ random: inout SeededRandom) -> Bool {
+    defer {
+      self.set = set
+      hasLeft = false
+    }
+    guard set.epoch != self.set.epoch || hasLeft else { return false }
+    copy = ReplicaCopy(for: set.epoch, &random)
+    return true
+  }
+
+  mutating func leave() { hasLeft = true }
+
+  // MARK: Accepting requests
+
+  /// Whether the node's cluster map is older than the replica set epoch in the replica's log. This
+  /// can happen after a crash.
+  private func hasStaleMap(_ status: APStatus) -> Bool { status.joined > set.epoch }
+
+  func serves(_ status: APStatus) -> Bool { !hasLeft && !set.isCopying && !hasStaleMap(status) }
+
+  /// Whether the replica should process `message`. Pages of the initial copy bypass this check (see
+  /// `receivePage`).
+  ///
+  /// The replica ignores all messages while it is copying or its cluster map is stale. It also
+  /// ignores requests after it has left the partition, and requests with an outdated epoch.
+  func accepts(_ message: APMessage, _ status: APStatus) -> Bool {
+    guard message.body.isRequest else { return !set.isCopying && !hasStaleMap(status) }
+    return serves(status) && (message.epoch >= status.joined || PlantedFault.epochIgnored.isPlanted)
+  }
+
+  /// Whether a replica move can explain that the sender completed an anti-entropy round without
+  /// this replica. During a move, the others may have switched to the new replica set before this
+  /// replica learned of the change.
+  func isExplainedByMove(_ message: APMessage) -> Bool {
+    message.epoch > set.epoch || set.isJoint || hasLeft
+  }
+
+  // MARK: Moves
+
+  /// Whether a replica move requires this replica to copy data or to record a new epoch.
+  func hasWork(_ status: APStatus) -> Bool {
+    set.isCopying || MoveMember.isDue(set, joined: status.joined)
+  }
+
+  mutating func tick(
+    _ status: APStatus, _ keyspaces: [KeyspaceID], _ host: NodeStatus, now: Instant
+  ) -> [ReplicaAction] {
+    guard set.isCopying else {
+      let epoch = member.join(set, joined: status.joined, now: now)
+      return epoch.map { [.append(.join($0), then: nil)] } ?? []
+    }
+    // Skip the copy if it was completed before a restart, and pause it under storage pressure.
+    guard status.joined < set.epoch, !host.isUnderPressure, !host.isLogFull else { return [] }
+    if isCopyDelayed { return pageStored(keyspaces, host, now: now) }
+    let reached = set.others.filter { host.peers.connection(to: $0.node) != nil }
+    return copy.tick(keyspaces, reached, now: now)
+  }
+
+  /// Handles a page of data that a new replica has requested for its initial copy, and returns the
+  /// resulting actions. Returns `nil` if `message` is not the awaited page.
+  mutating func receivePage(
+    _ message: APMessage, now: Now, _ node: inout APSharedState, _ budget: inout ReceiveBudget
+  ) -> [ReplicaAction]? {
+    guard case .pageAnswer(let operation, let records, let more) = message.body,
+      copy.awaits(operation)
+    else { return nil }
+    // Drop the page if any of its timestamps is too far ahead of the local clock. It will be
+    // requested again.
+    for time in [message.clock] + records.map(\.record.latest)
+    where !node.clock.observe(time, physical: now.wallMilliseconds) { return [] }
+    ticket = budget.received(records.reduce(0) { $0 + $1.size })
+    return copy.pageReceived(records, more: more, stable: message.stable, clock: message.clock)
+  }
+
+  /// Continues the copy after a page has been written, unless storage pressure or the rate limit
+  /// requires a delay.
+  mutating func pageStored(_ keyspaces: [KeyspaceID], _ host: NodeStatus, now: Instant)
+    -> [ReplicaAction]
+  {
+    let isDue = host.receiveBudget.isDue(ticket)
+    isCopyDelayed = host.isUnderPressure || !isDue
+    return isCopyDelayed ? [] : copy.pageStored(keyspaces, now: now)
+  }
+
+  /// Returns the progress to report to the meta group's leader. Returns `nil` if the replica is not
+  /// taking part in a move, or if the move has reached the stage `ready`.
+  mutating func moveProgress(
+    _ status: APStatus, clock: HybridTime
+  ) -> (ReplicaID, APMoveProgress)? {
+    guard !hasLeft, let stage = set.stage, stage != .ready else { return nil }
+    return (set.own, member.progress(status, clock: clock))
+  }
+}

@@ -1,0 +1,88 @@
+internal import KVBase
+internal import KVLeaderless
+internal import KVNodeContract
+internal import KVWire
+
+/// The conditions that a write must meet before it gets its version and is sent: clock readings
+/// from a quorum, an available timestamp, and enough replicas with spare capacity.
+enum WriteReadiness {
+  /// Returns a write's first phase after any sibling count. It needs no clock query at level `one`,
+  /// with a reserved version, or if this replica is the only one and so forms a quorum by itself.
+  static func firstPhase(
+    _ request: APRequest, _ set: QuorumSet, _ node: inout APSharedState
+  ) -> WriteOperation.Phase {
+    if case .preassigned = request.versioning { return .awaitsTime }
+    return request.level == .one || set.count == 1 || PlantedFault.writeWithoutClocks.isPlanted
+      ? .awaitsTime : .awaitsClocks(round: node.clockRounds.requestRound())
+  }
+
+  /// Returns the version for the write, or `nil` if the clock cannot provide it yet.
+  static func version(
+    for request: APRequest, now: Now, _ set: QuorumSet, _ node: inout APSharedState
+  ) -> Version? {
+    if case .preassigned(let version) = request.versioning {
+      return node.clock.observe(version.time, physical: now.wallMilliseconds) ? version : nil
+    }
+    return node.clock.assignTimestamp(physical: now.wallMilliseconds).map {
+      Version(time: $0, replica: set.own)
+    }
+  }
+
+  /// Returns the replicas that can be sent an update now, including this one.
+  static func availableReplicas(
+    in set: QuorumSet, _ peers: borrowing PeerTable, _ node: borrowing APSharedState
+  ) -> [ReplicaID] {
+    var replicas = [set.own]
+    for replica in set.others where isAvailable(replica, peers, node) { replicas.append(replica) }
+    return replicas
+  }
+
+  static func isAvailable(
+    _ replica: ReplicaID, _ peers: borrowing PeerTable, _ node: borrowing APSharedState
+  ) -> Bool {
+    peers.connection(to: replica.node) != nil && !node.isBusy(replica.node)
+  }
+
+  static func isReady(
+    _ phase: WriteOperation.Phase, _ set: QuorumSet, _ rounds: borrowing ClockRounds
+  ) -> Bool {
+    switch phase {
+    case .awaitsClocks(let round):
+      var answered = [set.own]
+      for other in set.others where rounds.hasResponded(round, other.node) {
+        answered.append(other)
+      }
+      return set.isMet(.quorum, by: answered)
+    case .awaitsTime: return true
+    case .counting, .sent: return false
+    }
+  }
+
+  // MARK: Request validation
+
+  /// Returns an error if the write adds a sibling and either the value is too large or the node has
+  /// no capacity to count the existing siblings.
+  static func refusal(
+    ofSibling value: Bytes?, _ request: APRequest, _ set: QuorumSet,
+    _ node: borrowing APSharedState, _ host: NodeStatus
+  ) -> Failure? {
+    guard WriteOperation.addsSibling(request, value) else { return nil }
+    let bytes = value?.count ?? 0
+    let limit = Limits.siblingBytes(ofReplicas: set.count)
+    guard bytes <= limit else { return APRefusals.siblingTooLong(bytes, limit, set.count) }
+    return node.hasRoomForReads ? nil : host.overloaded("reads")
+  }
+
+  /// Decodes and validates the client's causal context. Returns `nil` if the request has none.
+  static func context(
+    of request: APRequest, _ name: KeyName, now: Now, _ node: inout APSharedState
+  ) throws(Failure) -> VersionContext? {
+    guard let encoded = request.terms.context, !encoded.isEmpty else { return nil }
+    guard let decoded = try? VersionContext(decoding: encoded, for: name),
+      decoded.latest <= node.clock.read(physical: now.wallMilliseconds)
+    else { throw APRefusals.badContext }
+    // A write must supersede only the versions that its client has seen.
+    guard PlantedFault.contextCoversUnseen.isPlanted else { return decoded }
+    return VersionContext(live: decoded.live, seen: decoded.seen, floor: node.clock.time)
+  }
+}

@@ -1,0 +1,33 @@
+internal import KVBase
+internal import KVNodeContract
+
+/// Limits the bytes that a node's groups dispatch for applying in one event loop iteration. After a
+/// stall, every group may have a large backlog. The excess waits for the next iteration, first
+/// come, first served, so that iterations stay short and heartbeats are sent between them.
+struct ApplyBudget: Sendable {
+  private var bytesLeft = Limits.applyTurnBytes
+  /// Replicas that found the budget exhausted in this iteration.
+  private var waiting: [ReplicaHandle] = []
+
+  /// Returns how many bytes of entries the replica may apply in this event loop iteration. Returns
+  /// `nil` if the budget is exhausted; the replica is then scheduled again in the next iteration.
+  mutating func room(for replica: ReplicaHandle) -> Int? {
+    guard bytesLeft > 0 else {
+      waiting.append(replica)
+      return nil
+    }
+    return min(bytesLeft, Limits.applyBytes)
+  }
+
+  mutating func spend(_ entries: [LogEntry]) {
+    for position in entries.indices { bytesLeft -= entries[position].encodedSize }
+  }
+
+  /// Resets the budget at the end of an iteration. Returns the replicas to schedule in the next
+  /// one.
+  mutating func turnEnded() -> [ReplicaHandle] {
+    bytesLeft = Limits.applyTurnBytes
+    defer { waiting.removeAll(keepingCapacity: true) }
+    return waiting
+  }
+}

@@ -1,0 +1,368 @@
+package import KVBase
+package import KVCommand
+internal import KVLog
+internal import KVMoves
+package import KVNodeContract
+internal import KVRaft
+package import KVState
+package import KVWire
+
+/// The cp side of a shard. It owns the shard's Raft groups, their timers and their shared limits,
+/// and routes each input to the replica of its group.
+///
+/// A replica that receives an input is marked `dirty`. At the end of the event loop iteration,
+/// `finishTurn` lets each dirty replica write its entries, start its heartbeat round for reads and
+/// dispatch entries for applying. One iteration therefore normally produces one log write and one
+/// frame per peer for all groups together.
+package struct CPEngine: Sendable {
+  private var table = ReplicaTable()
+  private var shared: CPSharedState
+  private var random: SeededRandom
+  private let raftSettings: RaftSettings
+  /// Table indexes of the replicas that need a `finishTurn` call.
+  private var dirty: [Int] = []
+  private var isDirty: [Bool] = []
+  private var timers = GroupTimers()
+
+  /// `firstTransfer` must be random; see `SnapshotBudget`.
+  package init(
+    _ configuration: NodeConfiguration, recovery: NodeRecovery, partitions: Int,
+    firstTransfer: UInt64, random: SeededRandom, now: Instant
+  ) {
+    self.random = random
+    raftSettings = configuration.raft.shared(by: partitions + 1)
+    shared = CPSharedState(
+      linearizableReads: configuration.linearizableReads,
+      snapshots: SnapshotBudget(firstTransfer: firstTransfer))
+    for left in recovery.orphanedStates { table.note(left.generation, of: left.group) }
+    for recovered in recovery.groups {
+      add(recovered, id: recovered.identity(on: configuration.node), now: now)
+    }
+  }
+
+  private mutating func add(
+    _ recovered: NodeRecovery.Group, id: ReplicaID, isDurable: Bool = true, now: Instant
+  ) {
+    let log = recovered.log
+    let raft = RaftCore(
+      group: recovered.group, id: id, settings: raftSettings,
+      recovery: RaftRecovery(
+        hardState: log.hardState, baseIndex: log.baseIndex, baseTerm: log.baseTerm,
+        lastIndex: log.lastIndex, termRuns: log.termRuns, configurations: log.configurations,
+        appliedIndex: recovered.status.appliedIndex,
+        logTimeMilliseconds: recovered.status.logTimeMilliseconds),
+      random: random.fork(), now: now)
+    let handle = table.nextHandle
+    table.add(RaftGroup(recovered, raft: raft, handle: handle, isDurable: isDurable))
+    while isDirty.count <= Int(handle.slot) { isDirty.append(false) }
+    timers.add(Int(handle.slot))
+    markDirty(Int(handle.slot))
+  }
+
+  private mutating func markDirty(_ slot: Int) {
+    guard !isDirty[slot] else { return }
+    isDirty[slot] = true
+    dirty.append(slot)
+  }
+
+  /// Marks the replica at a table index as dirty, and returns that index.
+  private mutating func touch(_ slot: Int?) -> Int? {
+    if let slot { markDirty(slot) }
+    return slot
+  }
+
+  // MARK: Requests
+
+  /// Starts a client's request, which gets one reply, now or later. A waiting read gets no reply if
+  /// its connection closes. Returns false if this node has no replica of the group.
+  package mutating func request(
+    _ request: CPRequest, of group: GroupID, caller: Caller, now: Now, _ host: NodeStatus,
+    _ outputs: inout NodeOutputs
+  ) -> Bool {
+    guard let slot = touch(table.slot(of: group)) else { return false }
+    table[slot].request(request, caller: caller, now: now, host, &shared, &outputs)
+    return true
+  }
+
+  /// Fails the caller's read if it is waiting for a heartbeat round or an index.
+  package mutating func cancel(_ caller: Caller, _ outputs: inout NodeOutputs) {
+    guard shared.readBudget.isHeld(by: caller.connection) else { return }
+    for slot in table.live { table[slot].cancel(caller, &shared, &outputs) }
+  }
+
+  /// Discards the waiting reads of a closed client connection.
+  package mutating func clientDisconnected(_ connection: ConnectionID) {
+    guard shared.readBudget.isHeld(by: connection) else { return }
+    for slot in table.live { table[slot].clientDisconnected(connection, &shared) }
+  }
+
+  /// Proposes an internal command if this node leads the group. The command may be dropped.
+  package mutating func propose(_ body: CommandBody, to group: GroupID, now: Now) {
+    guard let slot = touch(table.slot(of: group)) else { return }
+    _ = table[slot].proposeInternal(body, now: now)
+  }
+
+  /// Handles a message from another replica. An error is a protocol violation.
+  package mutating func message(
+    _ message: PeerMessage, now: Now, _ host: NodeStatus, _ incoming: inout ReceiveBudget,
+    _ outputs: inout NodeOutputs
+  ) throws(WireError) {
+    guard let slot = touch(table.slot(of: message.group)) else { return }
+    try table[slot].message(message, now: now, host, &shared, &incoming, &outputs)
+  }
+
+  // MARK: Completions
+
+  /// Handles a durable log write. Returns the cluster map if the write installed a new one.
+  package mutating func persisted(
+    _ completion: LogBatch.Completion, now: Now, _ host: NodeStatus, _ outputs: inout NodeOutputs
+  ) -> ClusterMap? {
+    // Delete a removed group's state, unless a new replica of the group has been added meanwhile.
+    if case .removed(let group) = completion.kind, table.slot(of: group) == nil {
+      outputs.removals.append(group)
+    }
+    guard let slot = touch(table.slot(of: completion.replica)) else { return nil }
+    return table[slot].persisted(completion.kind, now: now, host, &shared, &outputs)
+  }
+
+  /// Handles applied entries, and appends the saga messages that they cause to `outbox`. Returns
+  /// the cluster map if the entries changed it.
+  package mutating func applied(
+    _ result: ApplyResult, now: Now, _ host: NodeStatus, _ outbox: inout [SagaOutboxEntry],
+    _ outputs: inout NodeOutputs
+  ) -> ClusterMap? {
+    guard let slot = touch(table.slot(of: result.group)) else { return nil }
+    return table[slot].applied(result, now: now, host, &shared, &outbox, &outputs)
+  }
+
+  package mutating func readDone(
+    _ number: UInt64, _ found: AppliedRead?, own: NodeID, _ outputs: inout NodeOutputs
+  ) {
+    guard let read = shared.reads.finish(number) else { return }
+    shared.readBudget.release(read.bytes, of: read.caller.connection)
+    // If the replica was removed during the read, the result may be empty or come from the state of
+    // a newer replica of the group. Fail the read in that case.
+    guard let found, table.slot(of: read.replica) != nil else {
+      return outputs.fail(read.caller, Refusals.removed(read.receipt.group, own))
+    }
+    // Report the index that was actually read, which may have advanced since the read was issued. A
+    // session that has seen those entries must not later read older state on another replica.
+    var receipt = read.receipt
+    receipt.index = found.index
+    outputs.reply(read.caller, .read(found.result, receipt))
+  }
+
+  package mutating func logRead(
+    _ number: UInt64, _ entries: [LogEntry]?, now: Now, _ host: NodeStatus,
+    _ outputs: inout NodeOutputs
+  ) {
+    guard let read = shared.logReads.finish(number), let slot = touch(table.slot(of: read.replica))
+    else { return }
+    table[slot].logRead(number, read, entries, now: now, host, &shared, &outputs)
+  }
+
+  package mutating func snapshotStep(
+    _ id: TransferID, _ step: SnapshotStep, now: Now, _ host: NodeStatus, _ log: inout LogBatch,
+    _ outputs: inout NodeOutputs
+  ) {
+    guard let owner = shared.snapshots.owner(of: id), let slot = touch(table.slot(of: owner)) else {
+      if case .opened = step { outputs.snapshots.append(.close(id)) }
+      return
+    }
+    table[slot].snapshotStep(id, step, now: now, host, &shared, &log, &outputs)
+  }
+
+  // MARK: Adding and removing replicas
+
+  /// Creates an empty replica of a group of which this node has none.
+  package mutating func createReplica(
+    _ group: GroupID, _ id: ReplicaID, _ set: ReplicaSet, _ map: ClusterMap, now: Instant,
+    _ host: NodeStatus, _ log: inout LogBatch, _ outputs: inout NodeOutputs
+  ) {
+    let configuration = GroupConfiguration(voters: set.voters, learners: set.learners)
+    let generation = table.nextGeneration(of: group)
+    let meta = group == .meta ? map : nil
+    // The record that initializes the replica's log must precede all of its other log records.
+    log.append(
+      .reset(group, generation: generation, index: .zero, term: .zero, configuration: configuration)
+    )
+    outputs.creations.append(
+      NodeOutputs.Creation(
+        group: group, generation: generation, configuration: configuration, map: meta))
+    let handle = table.nextHandle
+    log.append(LogBatch.Completion(replica: handle, kind: .created))
+    let new = NodeRecovery.Group(
+      new: group, generation: generation, configuration: configuration, map: meta)
+    add(new, id: id, isDurable: false, now: now)
+    setPreferredLeader(Int(handle.slot), map, host)
+  }
+
+  package mutating func campaignIfNew(_ group: GroupID, now: Instant) {
+    if let slot = touch(table.slot(of: group)) { table[slot].campaignIfNew(now: now) }
+  }
+
+  package mutating func removeReplica(
+    _ group: GroupID, _ host: NodeStatus, _ log: inout LogBatch, _ outputs: inout NodeOutputs
+  ) {
+    guard let slot = table.slot(of: group) else { return }
+    let handle = table[slot].handle
+    table[slot].close(host, &shared, &outputs)
+    shared.snapshots.closed(of: handle)
+    timers.remove(slot)
+    table.remove(slot)
+    // Drop pending compactions, because a future replica of this group will have a different log.
+    outputs.compactions.removeAll { $0.group == group }
+    log.append(.removed(group))
+    log.append(LogBatch.Completion(replica: handle, kind: .removed(group)))
+  }
+
+  /// Advances the move of a group that this node leads. Returns true if the move is complete.
+  package mutating func advanceMove(
+    _ move: ReplicaMove, of group: GroupID, now: Now, _ host: NodeStatus,
+    _ outputs: inout NodeOutputs
+  ) -> Bool {
+    guard let slot = touch(table.slot(of: group)) else { return false }
+    return table[slot].advanceMove(move, now: now, host, &shared, &outputs)
+  }
+
+  // MARK: Maintenance
+
+  /// A maintenance task for every replica. `ShardInput` describes each.
+  package enum Duty: Sendable {
+    /// The node refuses connections.
+    case nodeUnreachable(NodeID)
+    case stepDown, transferLeadership, checkProgress, shedLeadership
+  }
+
+  package mutating func perform(
+    _ duty: Duty, now: Now, _ host: NodeStatus, _ outputs: inout NodeOutputs
+  ) {
+    for slot in table.live {
+      markDirty(slot)
+      switch duty {
+      case .nodeUnreachable(let node):
+        table[slot].nodeUnreachable(node, now: now, host, &shared, &outputs)
+      case .stepDown: table[slot].stepDown(now: now, host, &shared, &outputs)
+      case .transferLeadership: table[slot].transferToSuccessor(now: now, host, &shared, &outputs)
+      case .checkProgress: table[slot].checkProgress(now: now, host, &shared, &outputs)
+      case .shedLeadership: table[slot].shedLeadership(now: now, host, &shared, &outputs)
+      }
+    }
+  }
+
+  package mutating func setPreferredLeaders(_ map: ClusterMap, _ host: NodeStatus) {
+    for slot in table.live { setPreferredLeader(slot, map, host) }
+  }
+
+  private mutating func setPreferredLeader(_ slot: Int, _ map: ClusterMap, _ host: NodeStatus) {
+    let node = map.nextLeader(
+      of: table[slot].group, after: host.node, avoiding: host.peers.suspected)
+    table[slot].setPreferredLeader(node)
+  }
+
+  /// Transfers the leadership of at most `limit` groups to their preferred nodes.
+  package mutating func balance(
+    _ limit: Int, now: Now, _ host: NodeStatus, _ outputs: inout NodeOutputs
+  ) {
+    var started = 0
+    for slot in table.live where started < limit {
+      guard table[slot].balance(now: now, host, &shared, &outputs) else { continue }
+      markDirty(slot)
+      started += 1
+    }
+  }
+
+  package mutating func dropRecords(of dropped: KeyspaceIDSet, now: Now) {
+    for slot in table.live where table[slot].group != .meta {
+      if table[slot].dropRecords(dropped, now: now) { markDirty(slot) }
+    }
+  }
+
+  package mutating func compact(
+    _ flushed: [FlushedGroup], now: Instant, _ host: NodeStatus, _ outputs: inout NodeOutputs
+  ) {
+    for flushed in flushed {
+      guard let slot = table.slot(of: flushed.group) else { continue }
+      table[slot].compact(flushed, host, now: now, &outputs)
+    }
+  }
+
+  /// Allows `bytes` of snapshot data to be sent until the next refill.
+  package mutating func refillSnapshotBudget(_ bytes: Int) { shared.snapshots.refill(bytes) }
+
+  // MARK: Ticks and event loop iterations
+
+  /// Runs the timers that are due, and appends the saga messages to resend to `outbox`.
+  package mutating func tick(
+    now: Now, _ host: NodeStatus, _ outbox: inout [SagaOutboxEntry], _ outputs: inout NodeOutputs
+  ) {
+    for slot in table.live where table[slot].mayApply() { markDirty(slot) }
+    while let slot = touch(timers.popDue(now.instant)) {
+      table[slot].tick(now: now, host, &shared, &outbox, &outputs)
+    }
+  }
+
+  /// Emits the pending writes and messages of the dirty replicas. It may run more than once in an
+  /// event loop iteration.
+  package mutating func finishTurn(
+    now: Now, _ host: NodeStatus, _ log: inout LogBatch, _ outputs: inout NodeOutputs
+  ) {
+    // Finishing one replica marks no other replica dirty, so one pass is enough.
+    for slot in dirty {
+      isDirty[slot] = false
+      // The replica may have been removed during this iteration.
+      guard table.isLive(slot) else { continue }
+      timers.rearm(slot, table[slot].finishTurn(now: now, host, &shared, &log, &outputs))
+    }
+    dirty.removeAll(keepingCapacity: true)
+  }
+
+  /// Renews the apply budget for the next event loop iteration.
+  package mutating func turnEnded() {
+    for replica in shared.applyBudget.turnEnded() { _ = touch(table.slot(of: replica)) }
+  }
+
+  // MARK: Status
+
+  /// Returns the ID of this node's replica of the group, or `nil` if it has none.
+  package func replica(of group: GroupID) -> ReplicaID? {
+    table.slot(of: group).map { table[$0].identity.id }
+  }
+  package func leader(of group: GroupID) -> NodeID? {
+    table.slot(of: group).flatMap { table[$0].leader }
+  }
+  package func leads(_ group: GroupID) -> Bool {
+    table.slot(of: group).map { table[$0].isLeader } ?? false
+  }
+  package var ledGroups: [GroupID] {
+    table.live.filter { table[$0].isLeader }.map { table[$0].group }
+  }
+  /// Whether the entries that are proposed but not yet applied have reached the node's limit.
+  package var isUncommittedFull: Bool { shared.uncommitted.isFull }
+
+  package mutating func metaStatus(now: Instant) -> MetaStatus {
+    guard let slot = table.slot(of: .meta) else { return MetaStatus() }
+    return table[slot].status(now: now)
+  }
+
+  /// How far this node's meta group replica has bootstrapped, as reported in the HELLO handshake.
+  package var bootstrapState: Hello.BootstrapState {
+    table.slot(of: .meta).map { table[$0].bootstrapState } ?? .empty
+  }
+
+  /// Whether no read or proposal is open, and no leadership is left that a peer could take over.
+  package func isDrained(hasPeers: Bool) -> Bool {
+    shared.reads.isEmpty
+      && !table.live.contains { table[$0].hasOpenProposals || table[$0].isLeader && hasPeers }
+  }
+
+  package func leaders(of groups: Int) -> [NodeID] { table.leaders(of: groups) }
+  package var groupReports: [NodeReport.Group] { table.live.map { table[$0].report } }
+  package var groupCount: Int { table.live.reduce(0) { count, _ in count + 1 } }
+  package var groupsWithLeader: Int {
+    table.live.reduce(0) { $0 + (table[$1].leader == nil ? 0 : 1) }
+  }
+  package mutating func checkInvariants() {
+    for slot in table.live { table[slot].checkInvariants() }
+  }
+}

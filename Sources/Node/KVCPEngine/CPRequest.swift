@@ -1,0 +1,28 @@
+package import KVBase
+package import KVCommand
+package import KVWire
+
+/// A request that the router passes to the cp engine.
+package enum CPRequest: Sendable {
+  /// An encoded command, exactly as the client sent it.
+  case mutate(Bytes)
+  case read(ReadCommand, ReadConstraints)
+}
+
+/// The consistency level and limits of a read.
+package struct ReadConstraints: Sendable {
+  var level: Consistency
+  /// The read fails if it is still waiting for a heartbeat round or an index at this time.
+  var deadline: Instant
+  /// For session reads: the index that must be applied first.
+  var after: LogIndex?
+  /// For stale reads: the maximum acceptable age of the state.
+  var maximumAge: TimeAmount?
+
+  package init(level: Consistency, deadline: Instant, after: LogIndex?, maximumAge: TimeAmount?) {
+    self.level = level
+    self.deadline = deadline
+    self.after = after
+    self.maximumAge = maximumAge
+  }
+}

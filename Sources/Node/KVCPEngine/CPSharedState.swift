@@ -1,0 +1,43 @@
+internal import KVBase
+internal import KVNodeContract
+
+/// What the Raft groups of one engine share: limits that apply to all of them together, and the
+/// tables of reads that the driver is executing.
+struct CPSharedState: Sendable {
+  let linearizableReads: NodeConfiguration.LinearizableReads
+  /// Total bytes of entries received from leaders but not yet applied, over all local replicas.
+  var backlogBytes = 0
+  var uncommitted = UncommittedBytes()
+  var applyBudget = ApplyBudget()
+  var readBudget = ReadBudget()
+  var reads = OpenReads()
+  var logReads = OpenLogReads()
+  var snapshots: SnapshotBudget
+}
+
+/// The log reads that the driver is executing, by number.
+struct OpenLogReads: Sendable {
+  enum Purpose: Sendable {
+    /// The read is for a follower that needs entries that are no longer in memory.
+    case replicate
+    case apply(through: LogIndex)
+  }
+
+  struct Read: Sendable {
+    var replica: ReplicaHandle
+    var from: LogIndex
+    var purpose: Purpose
+  }
+
+  private var nextNumber: UInt64 = 0
+  /// Never iterated, because dictionary order is not deterministic.
+  private var open: [UInt64: Read] = [:]
+
+  mutating func begin(_ read: Read) -> UInt64 {
+    nextNumber += 1
+    open[nextNumber] = read
+    return nextNumber
+  }
+
+  mutating func finish(_ number: UInt64) -> Read? { open.removeValue(forKey: number) }
+}

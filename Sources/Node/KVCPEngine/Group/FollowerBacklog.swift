@@ -1,0 +1,58 @@
+internal import KVBase
+internal import KVNodeContract
+internal import KVRaft
+
+/// Checks a replica's apply backlog against the per-group and per-node limits, and derives the
+/// `FollowerCondition` that the replica reports to its leader.
+struct FollowerBacklog: Sendable {
+  /// This replica's contribution to the node's total backlog, in bytes.
+  private var counted = 0
+  /// Whether the replica refuses new entries because of its apply backlog. Once the committed part
+  /// of the backlog has exceeded the limit, it must fall to half the limit before entries are
+  /// accepted again.
+  private var isFull = false
+
+  mutating func condition(
+    _ raft: borrowing RaftCore, _ host: NodeStatus, _ shared: inout CPSharedState
+  ) -> FollowerCondition {
+    let bytes = raft.backlogBytes
+    shared.backlogBytes += bytes - counted
+    counted = bytes
+    let limit = host.backlogLimit
+    let small = min(Limits.smallBacklogBytes, limit / 2)
+    // Computing the committed part scans the whole backlog, so skip it if the backlog is small.
+    let mayBeFull = bytes >= small
+    let committed = mayBeFull ? raft.committedBacklogBytes : 0
+    let isNodeFull = shared.backlogBytes > Limits.nodeBacklogBytes
+    let bound = isFull ? limit / 2 : limit
+    isFull = committed > bound || isNodeFull && committed >= small
+    if PlantedFault.backlogUnbounded.isPlanted { isFull = false }
+    var condition: FollowerCondition = isFull ? .refusesEntries : []
+    if host.isDiskStalled || host.isUnderPressure { condition.insert(.unhealthy) }
+    return condition
+  }
+
+  /// Subtracts this replica's backlog from the node's total when the replica is removed.
+  mutating func close(_ shared: inout CPSharedState) {
+    shared.backlogBytes -= counted
+    counted = 0
+  }
+}
+
+/// Makes an unhealthy replica let others campaign first, because a replica that cannot store or
+/// apply committed entries would be a poor leader. It still campaigns if no other leader emerges,
+/// unless its disk is stalled.
+enum Candidacy {
+  /// How long an unhealthy replica delays its campaign, in election timeouts.
+  private static let campaignDelay: UInt64 = 8
+
+  /// Returns whether the Raft core's timers may run. They never run while the disk is stalled,
+  /// because they could cause a log write. If committed entries are not yet durable or the state
+  /// store is under pressure, they run only on the leader or after a long time without a leader.
+  static func mayTick(_ raft: borrowing RaftCore, _ host: NodeStatus, now: Instant) -> Bool {
+    guard !host.isDiskStalled else { return false }
+    guard raft.role != .leader, host.isUnderPressure || raft.stableIndex < raft.commitIndex
+    else { return true }
+    return raft.timeWithoutQuorum(now: now) >= host.electionTimeout * campaignDelay
+  }
+}

@@ -1,0 +1,61 @@
+internal import KVBase
+internal import KVNodeContract
+internal import KVRaft
+
+/// Decides how much of a group's log may be compacted. An entry may be discarded once the flushed
+/// state includes it, unless a follower may need it. A limited window of recent entries is retained
+/// for lagging followers. The entries that follow a snapshot are retained for its receiver, within
+/// a separate limit.
+enum LogRetention {
+  /// Returns the highest index through which the log may be compacted.
+  static func lastUnneeded(
+    _ flushed: FlushedGroup, applied: LogIndex, forTransfers needed: LogIndex?,
+    _ raft: borrowing RaftCore, _ host: NodeStatus, now: Instant
+  ) -> LogIndex {
+    var through = min(flushed.index, applied)
+    if PlantedFault.compactedPastFlush.isPlanted { through = applied }
+    if let first = flushed.firstForFollowers {
+      through = min(through, lastUnneededByFollowers(before: first, raft, host, now: now))
+    }
+    if let needed, let first = flushed.firstForTransfers {
+      through = min(through, max(needed, first.previous))
+    }
+    // After a restart, a replica learns its own ID from the configurations in its log. So compact
+    // only up to an index whose configuration includes this replica.
+    return raft.isMember(at: through) ? through : raft.baseIndex
+  }
+
+  /// Returns whether the group holds old entries that it cannot compact, because it has no leader
+  /// to commit or replace them. "Old" means older than the entries retained for lagging followers.
+  ///
+  /// Such entries must be rewritten at the end of the log that all groups on the node share.
+  /// Otherwise they would keep everything that the other groups write meanwhile on disk.
+  static func isStranded(
+    _ flushed: FlushedGroup, _ raft: borrowing RaftCore, _ host: NodeStatus, now: Instant
+  ) -> Bool {
+    raft.baseIndex.next < flushed.firstForFollowers ?? raft.lastIndex.next
+      && raft.timeWithoutQuorum(now: now) >= host.electionTimeout
+  }
+
+  /// Returns the highest index that can be compacted without hurting a lagging follower. Entries
+  /// before `first` are never retained for followers.
+  ///
+  /// The leader knows which entries its live followers lack. Other voters do not, so they keep
+  /// everything from `first` on. Otherwise a lagging follower would need a snapshot after a change
+  /// of leader.
+  private static func lastUnneededByFollowers(
+    before first: LogIndex, _ raft: borrowing RaftCore, _ host: NodeStatus, now: Instant
+  ) -> LogIndex {
+    guard raft.role == .leader else {
+      return raft.role == .learner ? raft.lastIndex : first.previous
+    }
+    var last = raft.lastIndex
+    for follower in raft.progress {
+      guard let heard = follower.lastContact, now - heard < host.electionTimeout * 2 else {
+        continue
+      }
+      last = min(last, max(follower.match, first.previous))
+    }
+    return last
+  }
+}

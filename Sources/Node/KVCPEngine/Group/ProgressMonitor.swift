@@ -1,0 +1,121 @@
+internal import KVBase
+internal import KVNodeContract
+internal import KVRaft
+
+/// Detects that a log index, such as the commit index, has stopped advancing although work is
+/// waiting for it.
+private struct StallDetector: Sendable {
+  private var timeout: AdaptiveTimeout
+  private var index = LogIndex.zero
+  private var since = Instant.zero
+
+  init(_ timeout: AdaptiveTimeout) { self.timeout = timeout }
+
+  /// Restarts the timer at the start of a term, so that earlier time does not count.
+  mutating func restart(now: Instant) { since = now }
+
+  /// Records the current index. Returns true if it has been stalled for longer than the timeout.
+  mutating func isStalled(at index: LogIndex, isWaitedFor: Bool, now: Instant) -> Bool {
+    if index != self.index {
+      if index > self.index { timeout.stepDone(after: now - since, now: now) }
+      self.index = index
+      since = now
+    } else if !isWaitedFor {
+      since = now
+    }
+    return now - since > timeout.limit
+  }
+
+  mutating func timedOut(now: Instant) {
+    timeout.expired()
+    since = now
+  }
+}
+
+/// Detects that one log index trails another for too long, such as the durable index behind the
+/// commit index. It samples the leading index and measures how long the trailing index takes to
+/// reach the sample. This detects lag even if the trailing index keeps advancing.
+private struct LagDetector: Sendable {
+  private var timeout: AdaptiveTimeout
+  private var index = LogIndex.zero
+  /// The leading index's value at time `since`, which the trailing index has to reach.
+  private var goal = LogIndex.zero
+  private var since = Instant.zero
+
+  init(_ timeout: AdaptiveTimeout) { self.timeout = timeout }
+
+  /// Restarts the timer at the start of a term, so that earlier time does not count.
+  mutating func restart(now: Instant) { since = now }
+
+  /// Records both indexes. Returns true if `index` has been behind for longer than the timeout.
+  mutating func isLagging(at index: LogIndex, behind leading: LogIndex, now: Instant) -> Bool {
+    if index >= goal {
+      if index > self.index { timeout.stepDone(after: now - since, now: now) }
+      self.index = index
+      goal = leading
+      since = now
+    }
+    return now - since > timeout.limit
+  }
+
+  mutating func timedOut(now: Instant) {
+    timeout.expired()
+    since = now
+  }
+}
+
+/// Makes a leader step down if it is alive but makes no progress. Three conditions are monitored:
+///
+/// - The commit index is stalled although there are entries to commit: the followers respond but do
+///   not store them. Stepping down gives the waiting clients a response. The condition does not
+///   apply while no majority accepts entries, or while a responsive voter is receiving a snapshot.
+///   No other leader could do better then, and a new term would restart the snapshot transfer.
+/// - The leader's last durable entry lags behind the commit index: its disk is stalled or slower
+///   than the followers' disks, and its clients wait for that disk.
+/// - The applied index is stalled although there are entries to apply.
+///
+/// The last two conditions apply only if a healthy successor exists. A group's only voter never
+/// steps down. All nodes may be equally slow, so a timeout doubles each time it expires, up to a
+/// maximum (`AdaptiveTimeout`).
+struct ProgressMonitor: Sendable {
+  private static let commitLimit = TimeAmount.seconds(2)
+
+  private var commit = StallDetector(AdaptiveTimeout(from: commitLimit, to: .seconds(10)))
+  private var stable = LagDetector(AdaptiveTimeout(from: .seconds(1), to: .seconds(10)))
+  private var applied = StallDetector(AdaptiveTimeout(from: .seconds(2), to: .seconds(10)))
+
+  mutating func leadershipBegan(now: Instant) {
+    commit.restart(now: now)
+    stable.restart(now: now)
+    applied.restart(now: now)
+  }
+
+  /// Returns whether the leader must step down. Must be called in every role, because progress as a
+  /// follower also adapts the timeouts.
+  mutating func mustStepDown(
+    _ raft: borrowing RaftCore, applied index: LogIndex, hasHealthySuccessor: Bool, now: Instant
+  ) -> Bool {
+    let isCommitDue =
+      raft.lastIndex > raft.commitIndex && raft.majorityAcceptsEntries
+      && !Self.isSendingSnapshot(raft, now: now)
+    let commits = !commit.isStalled(at: raft.commitIndex, isWaitedFor: isCommitDue, now: now)
+    let stores = !stable.isLagging(at: raft.stableIndex, behind: raft.commitIndex, now: now)
+    let applies = !applied.isStalled(
+      at: index, isWaitedFor: index < min(raft.commitIndex, raft.stableIndex), now: now)
+    guard raft.role == .leader, raft.configuration.voters.count > 1 else { return false }
+    if !commits { commit.timedOut(now: now) }
+    guard hasHealthySuccessor else { return !commits }
+    if !stores { stable.timedOut(now: now) }
+    if !applies { applied.timedOut(now: now) }
+    return !commits || !stores || !applies
+  }
+
+  /// Returns whether a snapshot is being sent to a responsive voter. That voter may be needed for a
+  /// majority.
+  private static func isSendingSnapshot(_ raft: borrowing RaftCore, now: Instant) -> Bool {
+    for peer in raft.progress where !peer.isLearner && peer.state == .snapshot {
+      if let contact = peer.lastContact, now - contact < commitLimit { return true }
+    }
+    return false
+  }
+}

@@ -1,0 +1,139 @@
+internal import KVBase
+internal import KVCommand
+internal import KVNodeContract
+internal import KVRaft
+internal import KVWire
+
+/// The errors that a group returns when it cannot serve a request.
+extension Refusals {
+  /// Returns the error for a request to a replica that is not the leader or is giving up
+  /// leadership. It names the leader if another node is known to lead, and otherwise gives the
+  /// cause.
+  ///
+  /// A long election alone is not reported as "no quorum", because clients give up early if all
+  /// replicas report that. Under load, an election may be slow just because votes queue behind
+  /// other log writes.
+  static func notLeader(
+    of group: GroupID, _ raft: borrowing RaftCore, now: Instant, _ host: NodeStatus
+  ) -> Failure {
+    let name = name(of: group)
+    if let leader = raft.leader, leader.node != host.node {
+      return Failure(
+        .unavailable, .notLeader, notStarted: true,
+        "not the leader: node \(leader.node.rawValue) leads \(name)", leader: leader.node)
+    }
+    if host.isShuttingDown { return shuttingDown(host.node) }
+    if raft.isRemoved { return removed(group, host.node) }
+    let timeout = host.electionTimeout * 2
+    guard raft.timeWithoutQuorum(now: now) >= timeout else {
+      return Failure(
+        .unavailable, .noLeader, notStarted: true, "\(name) is electing a leader; retry",
+        retryAfter: .milliseconds(20))
+    }
+    let configuration = raft.configuration
+    let sets = [configuration.voters] + (configuration.isJoint ? [configuration.outgoing] : [])
+    let lacking = sets.first {
+      !host.peers.reachesMajority(of: $0, own: host.node, after: now.earlier(by: timeout))
+    }
+    let reachable = host.peers.describe(
+      lacking ?? configuration.voters, own: host.node, now: now)
+    guard lacking != nil else {
+      return Failure(
+        .unavailable, .noLeader, notStarted: true,
+        "\(name) has had no leader for \(raft.timeWithoutQuorum(now: now)) (\(reachable)): retry; "
+          + "if this persists, check the node logs for slow disks", retryAfter: .milliseconds(50))
+    }
+    return Failure(
+      .unavailable, .noQuorum, notStarted: true,
+      "no quorum for \(name) (\(reachable)): retry, or read with --consistency stale",
+      retryAfter: .milliseconds(200))
+  }
+
+  static func followersAreFull(of group: GroupID) -> Failure {
+    Failure(
+      .resourceExhausted, .overloaded, notStarted: true,
+      "\(name(of: group)) is overloaded: too many replicas have a full apply backlog; retry later",
+      retryAfter: .milliseconds(50))
+  }
+
+  /// Returns an error if the command's client ID has a creation timestamp too far in the future.
+  /// After a client's session is evicted, unknown clients created no later than that client are
+  /// rejected. With a timestamp in the future, that would include every client with a correct
+  /// clock.
+  ///
+  /// An existing session normally passes this check. Some leader admitted the session by its own
+  /// clock and stamped the log entry with at least that time. The current leader uses that
+  /// timestamp if its own clock is behind. However, after a restart it may not know the timestamp
+  /// until it has applied that entry.
+  static func createdAhead(
+    _ command: Bytes, in raft: borrowing RaftCore, now: Now, _ host: NodeStatus
+  ) -> Failure? {
+    let created = Command.createdMilliseconds(inEncoded: command)
+    let present = max(now.wallMilliseconds, raft.logTimeMilliseconds)
+    guard created > present, created - present > Limits.creationAheadMilliseconds else {
+      return nil
+    }
+    if PlantedFault.creationTimeUnchecked.isPlanted { return nil }
+    return Failure(
+      .failedPrecondition, .createdAhead, notStarted: true,
+      "client clock is ahead: the creation time in the client ID is \(created - present) ms ahead "
+        + "of the time on node \(host.node.rawValue); correct the clock on the client's machine",
+      renewAt: present)
+  }
+
+  static func leadershipLost(of group: GroupID, _ raft: borrowing RaftCore, _ host: NodeStatus)
+    -> Failure
+  {
+    let leader = raft.leader?.node
+    return Failure(
+      .unavailable, .leadershipLost, notStarted: false,
+      "node \(host.node.rawValue) lost leadership of \(name(of: group)) before the command was "
+        + "committed; the command may still take effect",
+      leader: leader == host.node ? nil : leader)
+  }
+
+  static func tooOld(age: TimeAmount?, limit: TimeAmount, node: NodeID) -> Failure {
+    let reason =
+      age.map {
+        "the data on node \(node.rawValue) may be \($0) old, but the maximum age is \(limit); "
+          + "raise or omit --max-age"
+      } ?? "the data on node \(node.rawValue) has an unknown age, because the node has not heard "
+      + "from a leader since it started; omit --max-age, or retry once there is a leader"
+    return Failure(.unavailable, .tooOld, notStarted: true, "replica is too stale: \(reason)")
+  }
+
+  static func readLevel(_ level: Consistency) -> Failure {
+    wrongMode(level.refusal(in: .cp, isWrite: false))
+  }
+
+  static func unconfirmed(_ group: GroupID, _ node: NodeID) -> Failure {
+    Failure(
+      .deadlineExceeded, .expired, notStarted: true,
+      "read timed out: no majority confirmed that node \(node.rawValue) leads \(name(of: group))")
+  }
+
+  static func notApplied(
+    _ group: GroupID, applied: LogIndex, required: LogIndex, _ node: NodeID
+  ) -> Failure {
+    Failure(
+      .deadlineExceeded, .expired, notStarted: true,
+      "read timed out waiting for entry \(required) of \(name(of: group)): node \(node.rawValue) "
+        + "has applied only through entry \(applied)")
+  }
+
+  static func beyondLog(
+    _ group: GroupID, last: LogIndex, required: LogIndex, _ node: NodeID
+  ) -> Failure {
+    Failure(
+      .outOfRange, .malformed, notStarted: true,
+      "entry \(required) of \(name(of: group)) does not exist: the leader's log on "
+        + "node \(node.rawValue) ends at entry \(last); set --after to an index from a receipt "
+        + "that this cluster issued")
+  }
+
+  static func removed(_ group: GroupID, _ node: NodeID, leader: NodeID? = nil) -> Failure {
+    Failure(
+      .unavailable, .notReplica, notStarted: true,
+      "node \(node.rawValue) no longer holds a replica of \(name(of: group))", leader: leader)
+  }
+}

@@ -1,0 +1,155 @@
+internal import KVBase
+internal import KVSaga
+internal import KVState
+
+/// Drives the sagas that a group coordinates, while this replica is the group's leader. It sends
+/// each saga's pending messages to the participants and resends them until the response is applied.
+///
+/// All messages are derived from the saga records, so a new leader continues where the old one
+/// stopped. A new leader starts only when it applies the first entry of a term, normally its own,
+/// because that reports all unfinished sagas. If it started earlier, it would tell participants
+/// that sagas unknown to it have ended.
+struct SagaDriver: Sendable {
+  private struct Live: Sendable {
+    var record: SagaRecord
+    var sendAt: Instant
+    /// How many times the saga's current messages have been sent.
+    var sends = 0
+    /// When the saga's current messages first became due on this leader. The step's timeout counts
+    /// from this time.
+    var since: Instant
+  }
+
+  private static let firstPause = TimeAmount.milliseconds(200)
+  private static let doublings = 4
+  private static let longestRetryMilliseconds: UInt64 = 60_000
+
+  /// The unfinished sagas, sorted by ID; `nil` until this leader knows all of them.
+  private var known: [Live]?
+  private var reminders = SagaReminders()
+  private var nextSend = Instant.distantFuture
+  var nextDeadline: Instant { min(nextSend, reminders.nextDeadline) }
+
+  mutating func leadershipEnded() {
+    known = nil
+    nextSend = .distantFuture
+    reminders = SagaReminders()
+  }
+
+  /// Handles the saga updates from applying the entries through `index`.
+  mutating func applied(
+    _ updates: SagaUpdates, of group: GroupID, through index: LogIndex, now: Instant,
+    _ outbox: inout [SagaOutboxEntry]
+  ) {
+    for response in updates.responses { outbox.append(SagaOutboxEntry(to: response)) }
+    reminders.applied(updates, now: now)
+    if PlantedFault.sagasJudgedEarly.isPlanted, known == nil { known = [] }
+    guard var live = updates.isFullState ? [] : known else { return }
+    // Drop the second reference so that `live` is mutated in place instead of copied.
+    known = nil
+    for record in updates.records { Self.set(record, in: &live, now: now) }
+    known = live
+    send(of: group, applied: index, now: now, &outbox)
+    guard !updates.reminders.isEmpty else { return }
+    let unfinished = (known ?? []).map(\.record.run.index)
+    // A participant has asked which sagas have ended. A watermark covers all ended sagas only if it
+    // lists every unfinished one, so list them all. On ordinary messages the list is limited.
+    let watermark = SagaWatermark(live: unfinished, applied: index, limit: unfinished.count)
+    for other in updates.reminders {
+      outbox.append(
+        SagaOutboxEntry(destination: .group(other), entry: .ended(coordinator: group, watermark)))
+    }
+  }
+
+  private static func set(_ record: SagaRecord, in live: inout [Live], now: Instant) {
+    let at = live.firstIndex { $0.record.id >= record.id } ?? live.endIndex
+    let isKnown = at < live.endIndex && live[at].record.id == record.id
+    if record.outcome != nil {
+      if isKnown { live.remove(at: at) }
+      return
+    }
+    let begin = now + pause(before: record)
+    let new = Live(record: record, sendAt: begin, since: begin)
+    if isKnown { live[at] = new } else { live.insert(new, at: at) }
+  }
+
+  /// Returns the delay before a saga's current step is first sent.
+  ///
+  /// A saga that restarts after a conflict with another saga's write intent waits for a random
+  /// time, whose upper bound grows with each restart up to a maximum. The oldest waiting saga
+  /// retries sooner, because no other saga can take the key before it. A rejected step waits as its
+  /// retry policy specifies, with ±50% jitter.
+  private static func pause(before record: SagaRecord) -> TimeAmount {
+    guard case .running(let running) = record.state, !running.isCancelling else { return .zero }
+    let step = record.operations[running.step]
+    if running.attempt > 0, running.attempt <= UInt32(step.retries), running.version == nil {
+      let pause = UInt64(step.retryMilliseconds) << UInt64(min(running.attempt - 1, 16))
+      let mean = min(pause, longestRetryMilliseconds)
+      return .milliseconds(mean / 2 + jitter(record, UInt64(running.attempt), below: mean + 1))
+    }
+    guard record.runs > 1, running.step == 0, running.attempt == 0 else { return .zero }
+    var doublings = record.runs
+    if case .died(_, isNext: true) = record.cause { doublings = max(0, record.runs - 30) }
+    let longest = UInt64(10) << UInt64(min(doublings, 7))
+    return .milliseconds(1 + jitter(record, 0, below: longest))
+  }
+
+  /// Returns a pseudo-random number below `limit`, seeded by the saga's current run and `number`.
+  private static func jitter(_ record: SagaRecord, _ number: UInt64, below limit: UInt64) -> UInt64
+  {
+    var random = SeededRandom(seed: record.run.index.rawValue &* 64 &+ number)
+    return random.below(limit)
+  }
+
+  /// Sends the saga messages and the reminders (see `SagaReminders`) that are due.
+  mutating func send(
+    of group: GroupID, applied: LogIndex, now: Instant, _ outbox: inout [SagaOutboxEntry]
+  ) {
+    for coordinator in reminders.take(now: now) {
+      outbox.append(
+        SagaOutboxEntry(destination: .group(coordinator), entry: .reminder(group)))
+    }
+    nextSend = .distantFuture
+    guard var live = known, !live.isEmpty else { return }
+    // Drop the second reference so that `live` is mutated in place instead of copied.
+    known = nil
+    if live.contains(where: { $0.sendAt <= now }) {
+      let watermark = SagaWatermark(live: live.map(\.record.run.index), applied: applied)
+      for at in live.indices where live[at].sendAt <= now {
+        Self.send(&live[at], watermark, now: now, &outbox)
+      }
+    }
+    for at in live.indices {
+      nextSend = min(nextSend, live[at].sendAt)
+    }
+    known = live
+  }
+
+  private static func send(
+    _ live: inout Live, _ watermark: SagaWatermark, now: Instant, _ outbox: inout [SagaOutboxEntry]
+  ) {
+    let record = live.record
+    let pause = firstPause * (1 << min(live.sends, doublings))
+    let late = jitter(record, UInt64(live.sends), below: pause.nanoseconds / 4)
+    live.sendAt = now + pause + TimeAmount(nanoseconds: late)
+    live.sends += 1
+    for message in record.messages {
+      outbox.append(
+        SagaOutboxEntry(
+          destination: .key(message.operation.key), entry: .message(message, watermark)))
+    }
+    guard case .running(let running) = record.state, !running.isCancelling,
+      record.operations[running.step].role != .retriable
+    else { return }
+    let end =
+      live.since + .milliseconds(UInt64(record.operations[running.step].timeoutMilliseconds))
+    guard now >= end else {
+      live.sendAt = min(live.sendAt, end)
+      return
+    }
+    let entry = SagaEntry.timedOut(
+      record.run, record.id, number: running.step, attempt: running.attempt)
+    outbox.append(
+      SagaOutboxEntry(destination: .group(record.run.coordinator), entry: entry))
+  }
+}

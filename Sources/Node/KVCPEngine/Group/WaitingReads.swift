@@ -1,0 +1,164 @@
+internal import KVBase
+internal import KVCommand
+internal import KVNodeContract
+internal import KVRaft
+internal import KVWire
+
+/// A read that is waiting for a majority to confirm leadership, or for a log index to be applied.
+struct PendingRead: Sendable {
+  var caller: Caller
+  var command: ReadCommand
+  var served: Receipt.Served
+  /// The read fails if it is still waiting at this time.
+  var deadline: Instant
+  /// The minimum index that must be applied, regardless of the read index from the heartbeat round.
+  var required = LogIndex.zero
+  /// Bytes charged to the read budget until the read completes.
+  var bytes = 0
+}
+
+/// The reads of one group that cannot be served yet. A linearizable read without a lease first
+/// waits for a majority to confirm a heartbeat round, and then for the state to apply the round's
+/// read index (Raft dissertation §6.4). A session read normally waits only for its index.
+///
+/// A read's keys are slices of its connection's receive buffer. Most reads wait less than a
+/// millisecond for their round, so copying the keys is not worth the cost. The keys are copied
+/// (detached) only if a read waits for an index, or if the queue for rounds has stayed non-empty
+/// for `longestAttachment`.
+struct WaitingReads: Sendable {
+  static let longestAttachment = TimeAmount.milliseconds(50)
+
+  private var ticketed = RingQueue<(ticket: ReadTicket, read: PendingRead)>(
+    limit: Limits.waitingReads)
+  private var indexed: [(index: LogIndex, read: PendingRead)] = []
+  /// An upper bound on the number of queued reads whose keys still point into a connection's
+  /// receive buffer. They are the newest reads in the queue.
+  private var attached = 0
+  /// The time at which waiting reads must copy their keys, so that they stop retaining their
+  /// connections' receive buffers.
+  private var detachAt = Instant.distantFuture
+  /// A lower bound on the deadlines of all waiting reads.
+  private var earliestDeadline = Instant.distantFuture
+
+  var waitsForIndex: Bool { !indexed.isEmpty }
+  var ticketCount: Int { ticketed.count }
+  /// The earliest time at which `GroupReads.tick` may have work to do.
+  var nextDeadline: Instant { min(earliestDeadline, detachAt) }
+
+  /// Queues a read until a majority has confirmed leadership for it. Returns false if the queue is
+  /// full.
+  mutating func wait(for ticket: ReadTicket, _ read: PendingRead, now: Instant) -> Bool {
+    guard ticketed.append((ticket, read)) else { return false }
+    if attached == 0 { detachAt = now + Self.longestAttachment }
+    attached += 1
+    earliestDeadline = min(earliestDeadline, read.deadline)
+    return true
+  }
+
+  /// Queues a read until `index` is applied. Returns false if the queue is full.
+  mutating func wait(for index: LogIndex, _ read: PendingRead) -> Bool {
+    guard indexed.count < Limits.waitingReads else { return false }
+    var read = read
+    read.command = read.command.detached()
+    indexed.append((index, read))
+    earliestDeadline = min(earliestDeadline, read.deadline)
+    return true
+  }
+
+  /// Copies the keys of waiting reads out of their connections' receive buffers, so that the
+  /// buffers can be freed. Does nothing before `detachAt`.
+  mutating func detach(now: Instant) {
+    guard now >= detachAt else { return }
+    for position in max(0, ticketed.count - attached)..<ticketed.count {
+      ticketed[position].read.command = ticketed[position].read.command.detached()
+    }
+    attached = 0
+    detachAt = .distantFuture
+  }
+
+  /// Removes and returns the oldest read, if leadership has been confirmed for it. Leadership is
+  /// confirmed for all reads up to and including `ticket`.
+  mutating func popConfirmed(through ticket: ReadTicket) -> PendingRead? {
+    guard let first = ticketed.first, first.ticket <= ticket else { return nil }
+    return popTicketed()
+  }
+
+  /// Removes and returns the oldest read that is waiting for leadership to be confirmed.
+  mutating func popTicketed() -> PendingRead? {
+    guard let first = ticketed.popFirst() else { return nil }
+    if ticketed.isEmpty {
+      attached = 0
+      detachAt = .distantFuture
+    }
+    return first.read
+  }
+
+  /// Removes and returns any read that waits for an index, whether or not the index is applied.
+  mutating func popIndexed() -> PendingRead? { indexed.popLast()?.read }
+
+  mutating func removeAll() -> [PendingRead] {
+    var all = indexed.map(\.read)
+    indexed.removeAll()
+    while let read = popTicketed() { all.append(read) }
+    return all
+  }
+
+  /// Removes and returns the reads of a connection.
+  mutating func removeAll(of connection: ConnectionID) -> [PendingRead] {
+    var removed = takeTicketed { $0.caller.connection == connection }
+    for (_, read) in indexed where read.caller.connection == connection { removed.append(read) }
+    indexed.removeAll { $0.read.caller.connection == connection }
+    return removed
+  }
+
+  /// Removes and returns the caller's read. The others keep their order.
+  mutating func remove(_ caller: Caller) -> PendingRead? {
+    if let at = indexed.firstIndex(where: { $0.read.caller == caller }) {
+      return indexed.remove(at: at).read
+    }
+    guard let at = (0..<ticketed.count).first(where: { ticketed[$0].read.caller == caller })
+    else { return nil }
+    // Close the gap from the front, because clients tend to cancel their oldest reads.
+    let read = ticketed[at].read
+    for position in (0..<at).reversed() { ticketed[position + 1] = ticketed[position] }
+    _ = popTicketed()
+    return read
+  }
+
+  /// Removes and returns the matching reads among those that wait for leadership to be confirmed.
+  /// The others keep their order.
+  private mutating func takeTicketed(_ matches: (PendingRead) -> Bool) -> [PendingRead] {
+    var removed: [PendingRead] = []
+    for _ in 0..<ticketed.count {
+      guard let first = ticketed.popFirst() else { break }
+      if matches(first.read) { removed.append(first.read) } else { ticketed.append(first) }
+    }
+    attached = min(attached, ticketed.count)
+    return removed
+  }
+
+  /// Removes and returns the reads whose index is applied, in arrival order.
+  mutating func removeServable(applied: LogIndex) -> [PendingRead] {
+    guard indexed.contains(where: { $0.index <= applied }) else { return [] }
+    let servable = indexed.filter { $0.index <= applied }.map(\.read)
+    indexed.removeAll { $0.index <= applied }
+    return servable
+  }
+
+  /// Removes and returns the reads whose deadline has passed: those that no majority confirmed, and
+  /// those whose index was not applied. None of them was executed.
+  mutating func removeExpired(
+    now: Instant
+  ) -> (unconfirmed: [PendingRead], behind: [(index: LogIndex, read: PendingRead)]) {
+    guard now >= earliestDeadline else { return ([], []) }
+    let unconfirmed = takeTicketed { $0.deadline <= now }
+    let behind = indexed.filter { $0.read.deadline <= now }
+    indexed.removeAll { $0.read.deadline <= now }
+    earliestDeadline = .distantFuture
+    for position in 0..<ticketed.count {
+      earliestDeadline = min(earliestDeadline, ticketed[position].read.deadline)
+    }
+    for (_, read) in indexed { earliestDeadline = min(earliestDeadline, read.deadline) }
+    return (unconfirmed, behind)
+  }
+}

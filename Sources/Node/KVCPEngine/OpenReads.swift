@@ -1,0 +1,47 @@
+internal import KVBase
+internal import KVNodeContract
+internal import KVWire
+
+/// The table of state store reads in progress. Each read is identified by a number that combines
+/// its array index with the count of earlier uses of that index. A duplicate completion therefore
+/// cannot complete a later read that has reused the index.
+struct OpenReads: Sendable {
+  struct Read: Sendable {
+    var replica: ReplicaHandle
+    var caller: Caller
+    var receipt: Receipt
+    /// Bytes charged to the read budget until the read completes.
+    var bytes: Int
+  }
+
+  private struct Slot: Sendable {
+    var uses: UInt32 = 0
+    var read: Read?
+  }
+
+  private var slots: [Slot] = []
+  private var free: [UInt32] = []
+
+  var isEmpty: Bool { free.count == slots.count }
+  var isFull: Bool { slots.count - free.count >= Limits.openReads }
+
+  mutating func begin(_ read: Read) -> UInt64 {
+    if free.isEmpty {
+      free.append(UInt32(slots.count))
+      slots.append(Slot())
+    }
+    let at = free.removeLast()
+    slots[Int(at)].read = read
+    return UInt64(slots[Int(at)].uses) << 32 | UInt64(at)
+  }
+
+  mutating func finish(_ number: UInt64) -> Read? {
+    let at = Int(number & 0xFFFF_FFFF)
+    guard at < slots.count, slots[at].uses == UInt32(number >> 32), let read = slots[at].read
+    else { return nil }
+    slots[at].read = nil
+    slots[at].uses &+= 1
+    free.append(UInt32(at))
+    return read
+  }
+}

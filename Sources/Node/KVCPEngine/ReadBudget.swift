@@ -1,0 +1,51 @@
+internal import KVBase
+internal import KVCommand
+internal import KVNodeContract
+
+/// Limits the memory that pending cp reads hold, per node and per connection. A read is charged
+/// from its request until its reply, whether it waits for a heartbeat round, an index or a read
+/// thread.
+///
+/// A waiting read stops retaining its connection's receive buffer after about
+/// `WaitingReads.longestAttachment`, so the charged bytes approximate the memory actually held.
+struct ReadBudget: Sendable {
+  /// Bytes charged per read in addition to its keys, for its queue slots and its caller.
+  private static let overhead = 256
+
+  private var bytes = 0
+  /// Bytes held per connection. Never iterated, because dictionary order is not deterministic.
+  private var connections: [ConnectionID: Int] = [:]
+
+  /// Returns the bytes to charge for a read.
+  static func cost(of command: ReadCommand) -> Int {
+    switch command {
+    case .get(_, let key): overhead + key.count
+    case .multiGet(_, let keys): keys.reduce(overhead) { $0 + $1.count + 32 }
+    case .scan(let scan): overhead + scan.from.count + (scan.to?.count ?? 0)
+    case .pending(let read): cost(of: read)
+    }
+  }
+
+  /// Charges a read. Returns false if that would exceed the node's or the connection's limit. The
+  /// connection's limit does not apply if the connection has no other pending read.
+  mutating func reserve(_ cost: Int, for connection: ConnectionID) -> Bool {
+    guard bytes + cost <= Limits.heldReadBytes else { return false }
+    let held = connections[connection, default: 0]
+    guard held == 0 || held + cost <= Limits.connectionReadBytes else { return false }
+    connections[connection] = held + cost
+    bytes += cost
+    return true
+  }
+
+  mutating func release(_ cost: Int, of connection: ConnectionID) {
+    bytes -= cost
+    let left = connections[connection, default: 0] - cost
+    precondition(
+      left >= 0 && bytes >= 0,
+      "read budget underflow: released \(cost) bytes for connection \(connection), which had "
+        + "reserved \(left + cost) bytes")
+    connections[connection] = left == 0 ? nil : left
+  }
+
+  func isHeld(by connection: ConnectionID) -> Bool { connections[connection] != nil }
+}

@@ -1,0 +1,275 @@
+internal import KVBase
+internal import KVNodeContract
+internal import KVRaft
+internal import KVState
+
+/// The snapshots that a leader is sending to its followers, at most one per follower.
+///
+/// The follower requests each chunk by position, and one chunk is in flight at a time. Stale and
+/// duplicate chunks are recognized by their sequence number and transfer ID. If no response
+/// arrives, the sender repeats the offer, and the follower replies with its position. The phases of
+/// a transfer are `opening` (the snapshot is being opened), `offered` (waiting for the follower's
+/// position) and `sending` (chunks are read and sent). The follower reports when the transfer is
+/// complete.
+///
+/// **Pausing.** A transfer is paused if this replica is no longer the leader of the transfer's
+/// term, or if the follower has been silent for `silenceLimit`. Nothing is sent while it is paused,
+/// but the snapshot stays open for `pauseLimit`, and the log after it is retained. If the node
+/// already has `Limits.pausedSnapshots` paused transfers, the transfer ends instead.
+///
+/// The Raft core may request a snapshot for the same follower during the pause, in any term. The
+/// open snapshot is then offered again, and the follower reports how much it has already received.
+/// This is safe because a snapshot is committed state and does not depend on the leader.
+struct SnapshotSenders: Sendable {
+  private enum Phase: Sendable, Hashable {
+    case opening
+    case offered
+    case sending
+  }
+
+  private struct Transfer: Sendable {
+    let id: TransferID
+    let to: ReplicaID
+    /// The term in which the snapshot was last offered.
+    var term: Term
+    var phase = Phase.opening
+    var index = LogIndex.zero
+    var snapshotTerm = Term.zero
+    var reader = SnapshotChunkReader()
+    var lastContact: Instant
+    var lastSent: Instant
+    /// Whether a chunk is waiting for the next tick's byte budget.
+    var isDelayed = false
+    /// A chunk read that is postponed until the rate limit allows it. The previous chunk was read
+    /// only to skip past it. `after` is that chunk's size in bytes, which must be charged first.
+    var delayedRead: (cursor: Bytes, after: Int)?
+    var pausedAt: Instant?
+  }
+
+  /// The result of a transfer, for the Raft core. `index` is the snapshot's last index, or `nil` if
+  /// the transfer failed.
+  struct Ended: Sendable {
+    var to: ReplicaID
+    var index: LogIndex?
+  }
+
+  /// The offer is repeated if an offer or a chunk gets no response for this long.
+  private static let resendInterval = TimeAmount.milliseconds(500)
+  private static let silenceLimit = TimeAmount.seconds(10)
+  static let pauseLimit = TimeAmount.seconds(30)
+
+  private var transfers: [Transfer] = []
+
+  var isEmpty: Bool { transfers.isEmpty }
+  var ids: [TransferID] { transfers.map(\.id) }
+  /// The lowest last index of the snapshots that are in flight or paused; `nil` if there are none.
+  /// A follower will need the log entries after this index once it has installed the snapshot.
+  var lowestInFlightIndex: LogIndex? {
+    transfers.filter { $0.phase != .opening }.map(\.index).min()
+  }
+
+  func isSending(to follower: ReplicaID) -> Bool {
+    transfers.contains { $0.to == follower && $0.pausedAt == nil }
+  }
+
+  /// Starts a transfer. There must be no other transfer to `follower`.
+  mutating func begin(_ id: TransferID, to follower: ReplicaID, term: Term, now: Instant) {
+    transfers.append(
+      Transfer(id: id, to: follower, term: term, lastContact: now, lastSent: now))
+  }
+
+  /// Resumes a paused transfer to the follower. Returns false if there is none. `base` is the index
+  /// through which the log has been compacted. If the snapshot ends before `base`, the follower
+  /// could not catch up from the log, so this closes the snapshot and also returns false.
+  mutating func resume(
+    to follower: ReplicaID, term: Term, base: LogIndex, from own: ReplicaIdentity, now: Instant,
+    _ host: NodeStatus, _ budget: inout SnapshotBudget, _ outputs: inout NodeOutputs
+  ) -> Bool {
+    guard let at = transfers.firstIndex(where: { $0.to == follower }) else { return false }
+    let isOpening = transfers[at].phase == .opening
+    guard isOpening || transfers[at].index >= base else {
+      _ = end(at, succeeded: false, &budget, &outputs)
+      return false
+    }
+    budget.resumed(transfers[at].id)
+    transfers[at].pausedAt = nil
+    transfers[at].term = term
+    transfers[at].lastContact = now
+    if !isOpening { offer(at, from: own, now: now, host, &outputs) }
+    return true
+  }
+
+  /// Handles a snapshot that the driver has opened. Returns false if the transfer has already
+  /// ended.
+  mutating func opened(
+    _ id: TransferID, _ status: GroupStatus, from own: ReplicaIdentity, now: Instant,
+    _ host: NodeStatus, _ outputs: inout NodeOutputs
+  ) -> Bool {
+    guard let at = transfers.firstIndex(where: { $0.id == id }) else { return false }
+    transfers[at].phase = .offered
+    transfers[at].index = status.appliedIndex
+    transfers[at].snapshotTerm = status.appliedTerm
+    if transfers[at].pausedAt == nil { offer(at, from: own, now: now, host, &outputs) }
+    return true
+  }
+
+  private mutating func offer(
+    _ at: Int, from own: ReplicaIdentity, now: Instant, _ host: NodeStatus,
+    _ outputs: inout NodeOutputs
+  ) {
+    transfers[at].phase = .offered
+    transfers[at].lastSent = now
+    let transfer = transfers[at]
+    host.send(
+      .snapshot(
+        .offer(
+          transfer: transfer.id.rawValue, index: transfer.index, term: transfer.snapshotTerm)),
+      term: transfer.term, from: own, to: transfer.to, &outputs)
+  }
+
+  /// Handles the follower's request for the chunk at `position`.
+  mutating func requested(
+    _ id: UInt64, _ position: SnapshotPosition, by follower: ReplicaID, from own: ReplicaIdentity,
+    now: Instant, _ host: NodeStatus, _ budget: inout SnapshotBudget, _ outputs: inout NodeOutputs
+  ) {
+    guard let at = find(id, follower), transfers[at].pausedAt == nil else { return }
+    transfers[at].lastContact = now
+    let isFirst = transfers[at].phase == .offered
+    transfers[at].phase = .sending
+    let step =
+      isFirst
+      ? transfers[at].reader.begin(at: position) : transfers[at].reader.request(position)
+    execute(step, at, from: own, now: now, host, &budget, &outputs)
+  }
+
+  /// Handles a chunk that the driver has read.
+  mutating func read(
+    _ id: TransferID, _ bytes: Bytes, next: Bytes?, from own: ReplicaIdentity, now: Instant,
+    _ host: NodeStatus, _ budget: inout SnapshotBudget, _ outputs: inout NodeOutputs
+  ) {
+    guard let at = transfers.firstIndex(where: { $0.id == id }) else { return }
+    let step = transfers[at].reader.read(bytes, next: next)
+    // The chunk was read only to reach the point at which the follower resumes, and is not sent.
+    // Charge it to the rate limit anyway, because there may be thousands of such chunks.
+    if case .read(let cursor) = step, !budget.trySpend(bytes.count) {
+      transfers[at].delayedRead = (cursor, bytes.count)
+      return
+    }
+    execute(step, at, from: own, now: now, host, &budget, &outputs)
+  }
+
+  private mutating func execute(
+    _ step: SnapshotChunkReader.Step, _ at: Int, from own: ReplicaIdentity, now: Instant,
+    _ host: NodeStatus, _ budget: inout SnapshotBudget, _ outputs: inout NodeOutputs
+  ) {
+    switch step {
+    case .none: return
+    case .read(let cursor):
+      outputs.snapshots.append(
+        .read(transfers[at].id, cursor: cursor, maxBytes: Limits.snapshotChunkBytes))
+    case .send(let chunk): send(chunk, at, from: own, now: now, host, &budget, &outputs)
+    }
+  }
+
+  /// Sends a chunk if this tick's byte budget allows it. Otherwise `tick` sends it later.
+  private mutating func send(
+    _ chunk: SnapshotChunkReader.Chunk, _ at: Int, from own: ReplicaIdentity, now: Instant,
+    _ host: NodeStatus, _ budget: inout SnapshotBudget, _ outputs: inout NodeOutputs
+  ) {
+    guard transfers[at].phase == .sending, transfers[at].pausedAt == nil else { return }
+    transfers[at].isDelayed = !budget.trySpend(chunk.bytes.count)
+    guard !transfers[at].isDelayed else { return }
+    transfers[at].lastSent = now
+    let transfer = transfers[at]
+    host.send(
+      .snapshot(
+        .chunk(
+          transfer: transfer.id.rawValue, sequence: chunk.position.sequence, isLast: chunk.isLast,
+          bytes: chunk.bytes)), term: transfer.term, from: own, to: transfer.to, &outputs)
+  }
+
+  /// Ends a transfer after the follower has reported that it installed or abandoned the snapshot.
+  mutating func finished(
+    _ id: UInt64, succeeded: Bool, by follower: ReplicaID, _ budget: inout SnapshotBudget,
+    _ outputs: inout NodeOutputs
+  ) -> Ended? {
+    guard let at = find(id, follower) else { return nil }
+    return end(at, succeeded: succeeded, &budget, &outputs)
+  }
+
+  /// Pauses the transfers that belong to an earlier leadership. `term` is the term in which this
+  /// replica is now the leader. If it is `nil`, the replica is not the leader and all transfers are
+  /// paused.
+  mutating func updateLeaderTerm(
+    in term: Term?, now: Instant, _ budget: inout SnapshotBudget, _ outputs: inout NodeOutputs
+  ) {
+    for at in transfers.indices.reversed()
+    where transfers[at].pausedAt == nil && transfers[at].term != term {
+      pause(at, now: now, &budget, &outputs)
+    }
+  }
+
+  /// Continues rate-limited transfers, repeats offers that got no response, and closes snapshots
+  /// that have been paused for too long. Also pauses or ends the transfers to silent followers, and
+  /// returns those followers.
+  mutating func tick(
+    from own: ReplicaIdentity, now: Instant, _ host: NodeStatus, _ budget: inout SnapshotBudget,
+    _ outputs: inout NodeOutputs
+  ) -> [ReplicaID] {
+    var silent: [ReplicaID] = []
+    for at in transfers.indices.reversed() {
+      if let pausedAt = transfers[at].pausedAt {
+        if now - pausedAt > Self.pauseLimit {
+          _ = end(at, succeeded: false, &budget, &outputs)
+        }
+        continue
+      }
+      if now - transfers[at].lastContact > Self.silenceLimit {
+        silent.append(transfers[at].to)
+        pause(at, now: now, &budget, &outputs)
+        continue
+      }
+      if let (cursor, bytes) = transfers[at].delayedRead, budget.trySpend(bytes) {
+        transfers[at].delayedRead = nil
+        execute(.read(cursor: cursor), at, from: own, now: now, host, &budget, &outputs)
+      }
+      if transfers[at].isDelayed, let chunk = transfers[at].reader.wantedChunk {
+        send(chunk, at, from: own, now: now, host, &budget, &outputs)
+      } else if transfers[at].phase != .opening,
+        now - transfers[at].lastSent > Self.resendInterval
+      {
+        // Nothing was sent for a while, perhaps because a message was lost or the requested chunk
+        // is still being read. Repeat the offer. The follower then requests the chunk that it needs
+        // now, even if it has restarted the transfer.
+        offer(at, from: own, now: now, host, &outputs)
+      }
+    }
+    return silent
+  }
+
+  private mutating func pause(
+    _ at: Int, now: Instant, _ budget: inout SnapshotBudget, _ outputs: inout NodeOutputs
+  ) {
+    guard budget.tryPause(transfers[at].id) else {
+      _ = end(at, succeeded: false, &budget, &outputs)
+      return
+    }
+    transfers[at].pausedAt = now
+    transfers[at].isDelayed = false
+  }
+
+  private mutating func end(
+    _ at: Int, succeeded: Bool, _ budget: inout SnapshotBudget, _ outputs: inout NodeOutputs
+  ) -> Ended {
+    let transfer = transfers.remove(at: at)
+    outputs.snapshots.append(.close(transfer.id))
+    budget.closed(transfer.id)
+    return Ended(to: transfer.to, index: succeeded ? transfer.index : nil)
+  }
+
+  private func find(_ id: UInt64, _ follower: ReplicaID) -> Int? {
+    transfers.firstIndex {
+      $0.id.rawValue == id && $0.to == follower && $0.phase != .opening
+    }
+  }
+}

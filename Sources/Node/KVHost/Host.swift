@@ -1,0 +1,351 @@
+package import KVBase
+package import KVCommand
+package import KVGossip
+internal import KVLink
+internal import KVLog
+package import KVNodeContract
+internal import KVPlacement
+internal import KVRaft
+package import KVWire
+
+/// The part of a node's core that exists once, regardless of the number of shards. It routes inputs
+/// to its parts: the links to peers and clients, membership, readiness, gossip, the log and
+/// periodic maintenance.
+///
+/// `NodeCore` calls the host for the inputs that concern these parts, such as ticks, connection
+/// events and completed log writes. The results of applies, reads and snapshot steps go directly to
+/// the shard. The host passes its decisions to the shard as `ShardInput`s.
+package struct Host: Sendable {
+  /// Time after the start of a shutdown at which clients are asked to disconnect, even if the
+  /// replicas still have work. Other nodes can keep this node busy indefinitely, and clients should
+  /// be gone before the driver stops the node regardless.
+  private static let drainTimeout = TimeAmount.seconds(5)
+
+  private let configuration: NodeConfiguration
+  private var membership: Membership
+  private var links: NodeLinks
+  private var readiness: Readiness
+  private var members: MemberMonitor
+  private var maintenance: Maintenance
+  private var log: NodeLog
+  private var transferRate = TransferRate()
+  package private(set) var gauges = NodeGauges()
+  private var shutdownAt: Instant?
+  private var hasStarted = false
+
+  package init(
+    _ configuration: NodeConfiguration, recovery: NodeRecovery, map: ClusterMap,
+    random: SeededRandom, now: Instant
+  ) {
+    var random = random
+    self.configuration = configuration
+    membership = Membership(configuration, isBlank: recovery.isBlank, map: map)
+    links = NodeLinks(configuration, random: random.fork())
+    readiness = Readiness(configuration, recovery: recovery)
+    maintenance = Maintenance(configuration, random: random.fork(), now: now)
+    members = MemberMonitor(configuration, random: random)
+    log = NodeLog(configuration)
+  }
+
+  package var isAdmitted: Bool {
+    readiness.bootstrap.isAdmitted && readiness.participation.runsReplicas
+  }
+  package var isShuttingDown: Bool { shutdownAt != nil }
+  package var haveClientsLeft: Bool { links.inbound.haveClientsLeft }
+  package var hasLeft: Bool { readiness.participation.hasLeft }
+  package var history: DirectoryHistory { links.rollbacks.history }
+  package var holdsPartitions: Bool { readiness.bootstrap.holdsPartitions }
+  /// How far this node is in bootstrapping. Once the value is `active`, no input changes it.
+  package var bootstrapState: Hello.BootstrapState { membership.bootstrapState }
+  package mutating func update(_ bootstrapState: Hello.BootstrapState) {
+    membership.update(bootstrapState)
+  }
+  package var map: ClusterMap { membership.map }
+  package var transferBytesPerSecond: Int { transferRate.bytesPerSecond }
+  package var clusterID: UInt64 { membership.clusterID }
+  package var clientCount: Int { links.inbound.clientCount }
+  /// Removes and returns one client connection that has closed, or `nil` if all have been reported.
+  package mutating func nextEndedClient() -> ConnectionID? { links.nextEndedClient() }
+  package func peerReports(now: Instant) -> [NodeReport.Peer] {
+    links.peers.reports(now: now, wiped: membership.wiped).map {
+      var report = $0
+      report.member = members.report(of: $0.node, now: now)
+      return report
+    }
+  }
+  /// Why the node cannot serve requests, according to `StartupMonitor`. Empty if that has no
+  /// reason.
+  package var waitsFor: String { readiness.waitsFor }
+  package func brokenLinkInvariant(now: Instant, isAfterTick: Bool) -> String? {
+    links.peers.brokenInvariant(now: now, isAfterTick: isAfterTick)
+      ?? links.inbound.brokenInvariant(now: now, isAfterTick: isAfterTick)
+  }
+
+  // MARK: Timers
+
+  package mutating func tick(
+    _ gauges: NodeGauges, meta: MetaStatus, now: Now, _ shardInputs: inout [ShardInput],
+    _ outputs: inout NodeOutputs
+  ) {
+    if !hasStarted {
+      hasStarted = true
+      setPeers(now: now.instant, &shardInputs, &outputs)
+      if isAdmitted { shardInputs.append(.admitted) }
+    }
+    if let reason = readiness.participation.exitReason(now: now.instant) { outputs.fatal = reason }
+    readiness.startIfReady(links.peers, now: now.instant, &shardInputs)
+    if gauges.isUnderPressure != self.gauges.isUnderPressure {
+      shardInputs.append(.pressure(gauges.isUnderPressure))
+    }
+    self.gauges = gauges
+    maintenance.tick(isUnderPressure: gauges.isUnderPressure, now: now.instant)
+    for change in links.tick(hello: membership.hello, now: now.instant, &outputs) {
+      apply(change, now: now.instant, &shardInputs, &outputs)
+    }
+    if let verifiable = membership.unverifiedPeers.takeChange(mapAsOf: meta.currentAsOf) {
+      links.hangUp(on: verifiable, now: now.instant, &outputs)
+      setPeers(now: now.instant, &shardInputs, &outputs)
+    }
+    guard readiness.participation.runsReplicas else { return }
+    let news = members.tick(load: gauges.load, now: now, links.peers, &outputs)
+    apply(news, now: now.instant, &shardInputs, &outputs)
+    if let peer = readiness.tick(
+      links.peers, isBootstrapped: map.isBootstrapped, now: now.instant, &shardInputs, &outputs)
+    {
+      links.dialAgain(peer, hello: membership.hello, now: now.instant, &shardInputs, &outputs)
+    }
+    guard readiness.bootstrap.isAdmitted else { return }
+    if !links.peers.nodes.isEmpty, let isStalled = log.checkDisk(now: now.instant, &outputs) {
+      shardInputs.append(.diskStalled(isStalled))
+    }
+    log.sealIfDue(now: now.instant, &outputs)
+    let budget = transferRate.tick(
+      limit: map.transferBytesPerSecond, oldestWrite: log.oldestWrite,
+      fastestWrite: log.fastestWrite ?? .zero,
+      isUnderPressure: gauges.isUnderPressure, now: now.instant)
+    shardInputs.append(.budget(budget))
+    guard maintenance.isDue(now: now.instant) else { return }
+    shardInputs.append(.suspected(links.peers.nodes.filter { members.isSuspected($0) }))
+    // A fenced node (one that is banned from the cluster) only gives up its leaderships. It skips
+    // the remaining maintenance, because the contents of its data directory must not change.
+    guard !readiness.participation.isFenced else {
+      return shardInputs.append(.transferAllLeadership)
+    }
+    membership.saveClusterID(&outputs)
+    maintenance.run(
+      meta, map, links.peers, &readiness, isShuttingDown: isShuttingDown, now: now.instant,
+      &shardInputs)
+    log.flushIfDue(gauges, now: now.instant, &outputs)
+  }
+
+  /// Updates the set of peers from `Membership.others`. Addresses learned through gossip take
+  /// precedence over those in the cluster map.
+  private mutating func setPeers(
+    now: Instant, _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
+  ) {
+    members.set(membership, now: now)
+    let gone = links.setPeers(
+      members.addressed(membership.others), hello: membership.hello, now: now, &shardInputs,
+      &outputs)
+    for node in gone { readiness.peerRemoved(node) }
+  }
+
+  // MARK: Log
+
+  package var mayWrite: Bool { log.mayWrite }
+
+  package mutating func write(_ batch: LogBatch, now: Instant, _ outputs: inout NodeOutputs) {
+    log.write(batch, now: now, &outputs)
+  }
+
+  package mutating func nextPersisted(through number: UInt64, now: Instant) -> FinishedWrite? {
+    log.nextPersisted(through: number, now: now)
+  }
+
+  package mutating func logIsDurable(
+    to end: LogPosition, now: Instant, _ outputs: inout NodeOutputs
+  ) {
+    links.reportPosition(end, atOnce: isShuttingDown, now: now, &outputs)
+  }
+
+  package mutating func historySaved() { links.historySaved() }
+
+  package mutating func stateFlushed(_ groups: [FlushedGroup], _ shardInputs: inout [ShardInput]) {
+    log.stateFlushed(groups, gauges, &shardInputs)
+  }
+
+  // MARK: Cluster map
+
+  /// Called when the local meta group replica has applied a new version of the cluster map.
+  package mutating func mapApplied(
+    _ map: ClusterMap, now: Instant, _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
+  ) {
+    let own = configuration.node
+    if map.member(own)?.lostDirectoryIDs.contains(configuration.directoryID) ?? false {
+      fence((Membership.replaced(own).message, .declaredLost), now: now, &shardInputs)
+    }
+    guard !readiness.participation.isFenced else { return }
+    log.mapChanged(from: membership.map, to: map, now: now)
+    membership.update(map)
+    membership.saveClusterID(&outputs)
+    readiness.mapChanged()
+    shardInputs.append(.map(map))
+    setPeers(now: now, &shardInputs, &outputs)
+    for member in map.members {
+      let change = links.closeIfLost(member, hello: membership.hello, now: now, &outputs)
+      apply(change, now: now, &shardInputs, &outputs)
+    }
+  }
+
+  // MARK: Gossip
+
+  /// Handles a gossip datagram. One that cannot be decoded is ignored, because it is foreign or was
+  /// corrupted in transit.
+  package mutating func receive(
+    datagram: Bytes, now: Now, _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
+  ) {
+    try? receive(gossip: datagram, by: .datagram, now: now, &shardInputs, &outputs)
+  }
+
+  package mutating func receive(
+    gossip: Bytes, by transport: GossipOutputs.Transport, now: Now,
+    _ shardInputs: inout [ShardInput],
+    _ outputs: inout NodeOutputs
+  ) throws(WireError) {
+    // Do not gossip before peers have accepted this node. It may be running on a copy of a data
+    // directory, and must not advertise its address in place of the original's.
+    guard readiness.participation.runsReplicas else { return }
+    let news = try members.receive(gossip, by: transport, now: now, links.peers, &outputs)
+    apply(news, now: now.instant, &shardInputs, &outputs)
+  }
+
+  package mutating func gossipNumberSaved(_ number: UInt64) { members.gossipNumberSaved(number) }
+
+  /// Acts on gossip changes: updates the addresses of peers that moved, and dials peers that came
+  /// back up, subject to rate limits.
+  private mutating func apply(
+    _ news: GossipChanges, now: Instant, _ shardInputs: inout [ShardInput],
+    _ outputs: inout NodeOutputs
+  ) {
+    if !news.moved.isEmpty { setPeers(now: now, &shardInputs, &outputs) }
+    for node in news.appeared {
+      links.appeared(node, hello: membership.hello, now: now, &outputs)
+    }
+  }
+
+  // MARK: Links
+
+  package mutating func accepted(_ connection: ConnectionID, from remote: String, now: Instant) {
+    links.accepted(connection, from: remote, now: now)
+  }
+
+  package mutating func opened(
+    _ connection: ConnectionID, now: Instant, _ outputs: inout NodeOutputs
+  ) {
+    links.opened(connection, hello: membership.hello, now: now, &outputs)
+  }
+
+  package mutating func progressed(_ connection: ConnectionID, now: Instant) {
+    links.progressed(connection, now: now)
+  }
+
+  /// Handles a received frame. Link-level frames are consumed. For other frames, the result is the
+  /// delivery target.
+  package mutating func receive(
+    _ frame: Frame, on connection: ConnectionID, now: Instant, _ shardInputs: inout [ShardInput],
+    _ outputs: inout NodeOutputs
+  ) -> Delivery {
+    guard links.peers.owns(connection) else {
+      return links.receive(frame, inbound: connection, now: now, &shardInputs, &outputs)
+    }
+    let change = links.receive(
+      frame, outbound: connection, hello: membership.hello, now: now, &shardInputs, &outputs)
+    apply(change, now: now, &shardInputs, &outputs)
+    return .none
+  }
+
+  package mutating func validate(
+    _ hello: Hello, on connection: ConnectionID, mapAsOf: Instant?, now: Instant,
+    _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
+  ) {
+    let change = links.validate(
+      hello, on: connection, &membership, readiness.participation, mapAsOf: mapAsOf, now: now,
+      &outputs)
+    apply(change, now: now, &shardInputs, &outputs)
+  }
+
+  package mutating func unreadable(
+    _ connection: ConnectionID, _ error: WireError, now: Instant, _ shardInputs: inout [ShardInput],
+    _ outputs: inout NodeOutputs
+  ) {
+    let change = links.unreadable(connection, error, hello: membership.hello, now: now, &outputs)
+    apply(change, now: now, &shardInputs, &outputs)
+  }
+
+  package mutating func closed(
+    _ connection: ConnectionID, isRefused: Bool, because: String?, now: Instant,
+    _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
+  ) {
+    let change = links.closed(
+      connection, isRefused: isRefused, hello: membership.hello, now: now, &outputs)
+    apply(change, because: because, now: now, &shardInputs, &outputs)
+  }
+
+  package mutating func makeRoom(now: Instant, _ outputs: inout NodeOutputs) -> Bool {
+    links.makeRoom(now: now, &outputs)
+  }
+
+  private mutating func apply(
+    _ change: PeerDirectory.Change, because: String? = nil, now: Instant,
+    _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
+  ) {
+    switch change {
+    case .none: return
+    case .validate(let node, let hello):
+      let decision = links.validate(hello, dialed: node, membership, now: now, &outputs)
+      apply(decision, now: now, &shardInputs, &outputs)
+    case .up(let node, let connection, let state):
+      shardInputs.append(.peer(node, connection, isRefusing: false))
+      readiness.linkOpened(to: node, state, now: now, &outputs)
+    case .down(let node, let end):
+      shardInputs.append(.peer(node, nil, isRefusing: end.cause == .refused))
+      let end = MutualRefusal.resolve(end, from: node, membership, links.rollbacks)
+      let ban = readiness.linkEnded(
+        to: node, at: links.peers.address(of: node), end, because: because, membership, &outputs)
+      if let ban { fence(ban, now: now, &shardInputs) }
+    }
+    readiness.startIfReady(links.peers, now: now, &shardInputs)
+  }
+
+  // MARK: Stopping
+
+  private mutating func fence(_ ban: Readiness.Ban, now: Instant, _ shardInputs: inout [ShardInput])
+  {
+    let reason = readiness.fence(ban, knowsCluster: clusterID != 0, now: now, &shardInputs)
+    if let reason { links.recordBan(reason, now: now) }
+  }
+
+  /// Asks clients to disconnect if the node is about to exit. That is the case if the node is
+  /// fenced (banned from the cluster), or if it is shutting down and has either finished its work
+  /// or exceeded `drainTimeout`.
+  ///
+  /// - Parameter areReplicasDrained: The node is shutting down and its replicas have no work left.
+  package mutating func dismissClientsIfDue(
+    areReplicasDrained: Bool, now: Instant, _ outputs: inout NodeOutputs
+  ) {
+    let isOverdue = shutdownAt.map { now - $0 >= Self.drainTimeout } ?? false
+    guard readiness.participation.isFenced || areReplicasDrained || isOverdue else { return }
+    links.dismissClients(now: now, &outputs)
+  }
+
+  package mutating func beginShutdown(
+    now: Instant, _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
+  ) {
+    guard !isShuttingDown else { return }
+    members.stop(links.peers, &outputs)
+    links.reportPosition(atOnce: true, now: now, &outputs)
+    shutdownAt = now
+    shardInputs.append(.shutdown)
+    shardInputs.append(.transferAllLeadership)
+  }
+}

@@ -1,0 +1,266 @@
+package import KVBase
+internal import KVLink
+internal import KVNodeContract
+package import KVWire
+
+/// Where a received frame has to be delivered.
+package enum Delivery: Sendable {
+  case none
+  case validate(Hello)
+  case request
+  case cancel
+  case peer(NodeID)
+  case gossip
+  /// A frame for the `RollbackDetector`: a PONG, or a POSITION frame with the peer's durable log
+  /// length.
+  case report(NodeID, directoryID: UInt64)
+}
+
+/// The connections that clients and other nodes have opened to this node.
+struct InboundLinks: Sendable {
+  private enum Party: Sendable, Hashable {
+    case unknown
+    case client
+    case node(NodeID, directoryID: UInt64)
+  }
+
+  private struct Inbound: Sendable {
+    var link: Link
+    var party = Party.unknown
+    /// The remote address, for log messages.
+    let remote: String
+    let since: Instant
+
+    /// Passes the frame to the link. Also returns who is on the other side, so that each frame
+    /// needs only one dictionary lookup.
+    mutating func receive(_ frame: Frame, now: Instant) -> (action: LinkAction, party: Party) {
+      (link.receive(frame.type, frame.payload, now: now), party)
+    }
+
+    /// Ticks the link if its deadline has passed, and returns `nil` otherwise.
+    mutating func tickIfDue(now: Instant) -> LinkAction? {
+      guard let due = link.nextDeadline, due <= now else { return nil }
+      return link.tick(now: now)
+    }
+  }
+
+  private static let dismissalTimeout = TimeAmount.seconds(1)
+
+  private let clientLimit: Int
+  private let node: NodeID
+  /// All inbound links. Dictionary order is not deterministic, so sort the keys before iterating.
+  private var links: [ConnectionID: Inbound] = [:]
+  /// The connections that need timer ticks, in order of acceptance. Only client connections that
+  /// have completed HELLO are left out.
+  private var timedConnections: [ConnectionID] = []
+  private(set) var clientCount = 0
+  private var endedClients: [ConnectionID] = []
+  /// When the remaining clients will be disconnected by force, or `nil` if clients have not been
+  /// asked to disconnect.
+  private var dismissalEndsAt: Instant?
+
+  init(node: NodeID, clientLimit: Int) {
+    self.node = node
+    self.clientLimit = clientLimit
+  }
+
+  /// Describes the first violated link invariant, or `nil` if all hold.
+  func brokenInvariant(now: Instant, isAfterTick: Bool) -> String? {
+    for connection in links.keys.sorted(by: { $0.rawValue < $1.rawValue }) {
+      guard let inbound = links[connection] else { continue }
+      if let broken = inbound.link.brokenInvariant(now: now, isAfterTick: isAfterTick) {
+        return "inbound link from \(inbound.remote): \(broken)"
+      }
+    }
+    return nil
+  }
+
+  /// Returns the connections from `node` whose accepted HELLO had the given data directory ID.
+  func connections(of node: NodeID, directoryID: UInt64) -> [ConnectionID] {
+    timedConnections.filter { links[$0]?.party == .node(node, directoryID: directoryID) }
+  }
+
+  mutating func nextEndedClient() -> ConnectionID? { endedClients.popLast() }
+
+  /// Whether all clients have disconnected after `dismissClients`.
+  var haveClientsLeft: Bool { dismissalEndsAt != nil && clientCount == 0 }
+
+  private var clients: [ConnectionID] {
+    links.keys.sorted(by: { $0.rawValue < $1.rawValue }).filter { links[$0]?.party == .client }
+  }
+
+  // MARK: Events
+
+  mutating func accepted(_ connection: ConnectionID, from remote: String, now: Instant) {
+    links[connection] = Inbound(link: Link(acceptedAt: now), remote: remote, since: now)
+    timedConnections.append(connection)
+  }
+
+  mutating func progressed(_ connection: ConnectionID, now: Instant) {
+    links[connection]?.link.progressed(now: now)
+  }
+
+  mutating func receive(
+    _ frame: Frame, on connection: ConnectionID, now: Instant, _ outputs: inout NodeOutputs
+  ) -> Delivery {
+    // Mutate the link in place by index, because access by key would copy it to the heap.
+    guard let at = links.index(forKey: connection) else { return .none }
+    let (action, party) = links.values[at].receive(frame, now: now)
+    if frame.type == .pong || frame.type == .position, case .node(let node, let directoryID) = party
+    {
+      return .report(node, directoryID: directoryID)
+    }
+    switch action {
+    case .deliver:
+      switch party {
+      case .client: return frame.type == .cancel ? .cancel : .request
+      case .node(let node, _): return frame.type == .gossip ? .gossip : .peer(node)
+      case .unknown: return .none
+      }
+    case .validate(let hello): return .validate(hello)
+    case .sendPong:
+      outputs.sendPong(to: frame, on: connection)
+    default: execute(action, connection, now: now, &outputs)
+    }
+    return .none
+  }
+
+  /// Accepts a HELLO, or rejects it if there is a `problem` or no room for a client. Returns true
+  /// if the client or node was accepted.
+  mutating func decide(
+    _ connection: ConnectionID, _ hello: Hello, _ problem: Goaway?, own: Hello, now: Instant,
+    _ outputs: inout NodeOutputs
+  ) -> Bool {
+    let problem = problem ?? (hello.role == .client ? refusalOfClient : nil)
+    if let problem {
+      let action = links[connection]?.link.refuse(problem, now: now) ?? .none
+      execute(action, connection, now: now, &outputs)
+      return false
+    }
+    let isNode = hello.role == .node
+    guard case .sendHello? = links[connection]?.link.accept(isMonitored: isNode, now: now) else {
+      return false
+    }
+    links[connection]?.party = isNode ? .node(hello.node, directoryID: hello.directoryID) : .client
+    if !isNode {
+      clientCount += 1
+      timedConnections.removeAll { $0 == connection }
+    }
+    outputs.send(own, on: connection)
+    return true
+  }
+
+  private var shuttingDown: Goaway { Goaway(.shuttingDown, Refusals.shuttingDown(node).message) }
+
+  private var refusalOfClient: Goaway? {
+    if dismissalEndsAt != nil { return shuttingDown }
+    guard clientCount >= clientLimit else { return nil }
+    return Goaway(
+      .tooManyClients,
+      "client limit reached: node \(node.rawValue) serves \(clientLimit) clients and has no file "
+        + "descriptors for more: raise its limit of open files, or use fewer connections")
+  }
+
+  /// Handles bytes that are not a valid frame, or a frame whose payload cannot be decoded.
+  mutating func unreadable(
+    _ connection: ConnectionID, _ error: WireError, now: Instant, _ outputs: inout NodeOutputs
+  ) {
+    let action = links[connection]?.link.protocolViolation(error, now: now) ?? .none
+    execute(action, connection, now: now, &outputs)
+  }
+
+  mutating func closed(_ connection: ConnectionID, now: Instant, _ outputs: inout NodeOutputs) {
+    let action = links[connection]?.link.closed(isRefused: false, now: now) ?? .none
+    execute(action, connection, now: now, &outputs)
+  }
+
+  mutating func tick(now: Instant, _ outputs: inout NodeOutputs) {
+    if let dismissalEndsAt, now >= dismissalEndsAt {
+      for client in clients { hangUp(client, now: now, &outputs) }
+    }
+    // This iterates over a copy of `timedConnections`, from which closed connections are removed
+    // along the way. Check that each link still exists.
+    for connection in timedConnections {
+      guard let at = links.index(forKey: connection),
+        let action = links.values[at].tickIfDue(now: now)
+      else { continue }
+      execute(action, connection, now: now, &outputs)
+    }
+  }
+
+  /// Makes room when the connection limit is reached, by closing the oldest connection that has not
+  /// sent HELLO. Very new connections are spared, because in a burst of connections their HELLOs
+  /// have not been read yet. Returns true if a connection was closed.
+  mutating func makeRoom(now: Instant, _ outputs: inout NodeOutputs) -> Bool {
+    guard let oldest = timedConnections.first(where: { links[$0]?.party == .unknown }),
+      let since = links[oldest]?.since, now - since >= Limits.helloTimeoutWhenFull
+    else { return false }
+    hangUp(oldest, now: now, &outputs)
+    return true
+  }
+
+  /// Closes the connections from these nodes, so that they reconnect and their HELLO is validated
+  /// again.
+  mutating func hangUp(on nodes: [NodeID], now: Instant, _ outputs: inout NodeOutputs) {
+    for connection in timedConnections {
+      guard case .node(let node, _)? = links[connection]?.party, nodes.contains(node) else {
+        continue
+      }
+      hangUp(connection, now: now, &outputs)
+    }
+  }
+
+  /// Asks all clients to disconnect because the node is about to exit. Clients close their
+  /// connections after they receive their pending replies. If the node closed first, an ap write in
+  /// flight could not be resent and its outcome would be unknown.
+  mutating func dismissClients(now: Instant, _ outputs: inout NodeOutputs) {
+    guard dismissalEndsAt == nil else { return }
+    dismissalEndsAt = now + Self.dismissalTimeout
+    let goaway = shuttingDown
+    for client in clients {
+      let action = links[client]?.link.leave(goaway, now: now) ?? .none
+      execute(action, client, now: now, &outputs)
+    }
+  }
+
+  private mutating func hangUp(
+    _ connection: ConnectionID, now: Instant, _ outputs: inout NodeOutputs
+  ) {
+    let action = links[connection]?.link.hangUp(now: now) ?? .none
+    execute(action, connection, now: now, &outputs)
+  }
+
+  private mutating func execute(
+    _ action: LinkAction, _ connection: ConnectionID, now: Instant, _ outputs: inout NodeOutputs
+  ) {
+    switch action {
+    case .end(let end): self.end(connection, end, &outputs)
+    case .sendPing: outputs.sendPing(on: connection)
+    case .sendGoaway(let goaway): outputs.send(goaway, on: connection)
+    case .drain:
+      // Do not wait for unanswered requests, because the other side is disconnecting.
+      let action = links[connection]?.link.drained(now: now) ?? .none
+      execute(action, connection, now: now, &outputs)
+    case .none, .open, .sendHello, .validate, .deliver, .sendPong: break
+    }
+  }
+
+  private mutating func end(
+    _ connection: ConnectionID, _ end: LinkEnd, _ outputs: inout NodeOutputs
+  ) {
+    guard let ended = links.removeValue(forKey: connection) else { return }
+    if ended.party == .client {
+      clientCount -= 1
+      endedClients.append(connection)
+    } else {
+      timedConnections.removeAll { $0 == connection }
+    }
+    switch end.transport {
+    case .gone: break
+    case .close: outputs.connections.append(.close(connection))
+    case .closeAfter(let goaway):
+      outputs.close(connection, saying: goaway)
+      outputs.events.append(.connectionRefused(remote: ended.remote, goaway.message))
+    }
+  }
+}

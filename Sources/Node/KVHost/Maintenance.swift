@@ -1,0 +1,56 @@
+internal import KVBase
+internal import KVCommand
+internal import KVNodeContract
+
+/// Schedules the periodic maintenance pass, which balances leaderships, performs the duties of the
+/// meta group's leader, and reconciles the node's replicas with the cluster map.
+struct Maintenance: Sendable {
+  private static let interval = TimeAmount.milliseconds(100)
+  /// Maximum number of leaderships transferred to their preferred nodes per pass.
+  private static let transfersPerPass = 4
+
+  private let configuration: NodeConfiguration
+  private let startedAt: Instant
+  private var nextPass: Instant
+  private var duties: MetaDuties
+  private var pressure = PressureMonitor()
+
+  init(_ configuration: NodeConfiguration, random: SeededRandom, now: Instant) {
+    self.configuration = configuration
+    (startedAt, nextPass) = (now, now)
+    duties = MetaDuties(random: random)
+  }
+
+  mutating func tick(isUnderPressure: Bool, now: Instant) {
+    pressure.tick(isUnderPressure: isUnderPressure, now: now)
+  }
+
+  /// Returns true if a pass should run, and schedules the next one.
+  mutating func isDue(now: Instant) -> Bool {
+    guard now >= nextPass else { return false }
+    nextPass = now + Self.interval
+    return true
+  }
+
+  mutating func run(
+    _ meta: MetaStatus, _ map: ClusterMap, _ peers: borrowing PeerDirectory,
+    _ readiness: inout Readiness, isShuttingDown: Bool, now: Instant,
+    _ shardInputs: inout [ShardInput]
+  ) {
+    shardInputs.append(
+      isShuttingDown ? .transferAllLeadership : .balance(transfers: Self.transfersPerPass))
+    shardInputs.append(.checkProgress)
+    if pressure.isSustained(now: now), !isShuttingDown { shardInputs.append(.shedLeadership) }
+    if !meta.leads { duties.leadershipEnded() }
+    if meta.leads, meta.isIdle, !isShuttingDown {
+      let command = duties.next(map, peers, own: configuration, now: now)
+      if let command { shardInputs.append(.propose(command)) }
+    }
+    // Act only on a cluster map that is known to be current since this process started. After a
+    // crash, the map on disk may still list replicas that have since left this node.
+    let isCurrent = meta.currentAsOf.map { $0 >= startedAt } ?? false
+    if isCurrent { readiness.makeReplicas(map, &shardInputs) }
+    shardInputs.append(.reconcileWithMap(isCurrent: isCurrent))
+    shardInputs.append(.dropRecords)
+  }
+}

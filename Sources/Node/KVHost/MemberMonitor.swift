@@ -1,0 +1,109 @@
+internal import KVBase
+internal import KVGossip
+internal import KVNodeContract
+internal import KVWire
+
+/// Connects the gossip failure detector (`GossipCore`) to the node's transports: UDP datagrams and
+/// the links to other nodes.
+struct MemberMonitor: Sendable {
+  private var core: GossipCore
+  private var gossipOutputs = GossipOutputs()
+  /// Nodes for which the warning about lost datagrams has already been logged.
+  private var warnedNodes: [NodeID] = []
+
+  init(_ configuration: NodeConfiguration, random: SeededRandom) {
+    core = GossipCore(
+      node: configuration.node, directoryID: configuration.directoryID,
+      address: configuration.address, software: configuration.software,
+      incarnation: configuration.incarnation, random: random)
+  }
+
+  /// Returns the failure detector's view of `node`.
+  func report(of node: NodeID, now: Instant) -> MemberReport {
+    var report = MemberReport()
+    guard let status = core.status(of: node) else { return report }
+    report.liveness = status.liveness
+    report.sinceMilliseconds = (now - status.since).milliseconds
+    report.load = status.load
+    report.clockAheadMilliseconds = status.clockAheadMilliseconds
+    report.roundTripMicroseconds = UInt32(clamping: status.roundTrip.microseconds)
+    report.losesDatagrams = status.losesDatagrams
+    return report
+  }
+
+  func isSuspected(_ node: NodeID) -> Bool {
+    core.status(of: node).map { $0.liveness != .up && $0.liveness != .unknown } ?? false
+  }
+
+  /// Replaces each node's address with the failure detector's address for it, if there is one.
+  /// Gossip may know a newer address than the cluster map.
+  func addressed(
+    _ others: [(node: NodeID, address: String)]
+  ) -> [(node: NodeID, address: String)] {
+    others.map { ($0.node, core.address(of: $0.node) ?? $0.address) }
+  }
+
+  mutating func set(_ membership: Membership, now: Instant) {
+    core.set(clusterID: membership.gossipID, membership.gossipMembers, now: now)
+  }
+
+  mutating func gossipNumberSaved(_ number: UInt64) { core.persisted(incarnation: number) }
+
+  mutating func tick(
+    load: UInt16, now: Now, _ peers: borrowing PeerDirectory, _ outputs: inout NodeOutputs
+  ) -> GossipChanges {
+    core.tick(now: now, load: load, into: &gossipOutputs)
+    return drainOutputs(peers, &outputs)
+  }
+
+  mutating func receive(
+    _ payload: Bytes, by transport: GossipOutputs.Transport, now: Now,
+    _ peers: borrowing PeerDirectory, _ outputs: inout NodeOutputs
+  ) throws(WireError) -> GossipChanges {
+    try core.receive(payload, by: transport, now: now, into: &gossipOutputs)
+    return drainOutputs(peers, &outputs)
+  }
+
+  mutating func stop(_ peers: borrowing PeerDirectory, _ outputs: inout NodeOutputs) {
+    core.stop(into: &gossipOutputs)
+    _ = drainOutputs(peers, &outputs)
+  }
+
+  private mutating func drainOutputs(
+    _ peers: borrowing PeerDirectory, _ outputs: inout NodeOutputs
+  ) -> GossipChanges {
+    for message in gossipOutputs.messages {
+      switch message.transport {
+      case .datagram:
+        outputs.datagrams.append(
+          NodeOutputs.Datagram(
+            to: message.to, address: message.address, payload: message.payload))
+      case .link:
+        guard let connection = peers.connection(to: message.to) else { continue }
+        outputs.sendGossip(message.payload, on: connection)
+      }
+    }
+    if let number = gossipOutputs.incarnation { outputs.incarnation = number }
+    for node in gossipOutputs.losingDatagrams where !warnedNodes.contains(node) {
+      warnedNodes.append(node)
+      outputs.events.append(
+        .note(
+          .warning,
+          "UDP datagrams to or from node \(node.rawValue) are lost, so the node responds only over "
+            + "TCP: allow UDP traffic to and from the address \(core.address(of: node) ?? "-")"))
+    }
+    let news = GossipChanges(
+      appeared: gossipOutputs.changes.filter { $0.liveness == .up }.map(\.node),
+      moved: gossipOutputs.moved)
+    gossipOutputs.removeAll()
+    return news
+  }
+}
+
+/// Changes found by the failure detector that affect the links to peers.
+struct GossipChanges: Sendable {
+  /// Nodes whose state has changed to up.
+  var appeared: [NodeID]
+  /// Nodes whose address has changed.
+  var moved: [NodeID]
+}

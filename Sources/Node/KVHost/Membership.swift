@@ -1,0 +1,276 @@
+internal import KVBase
+internal import KVCommand
+internal import KVGossip
+internal import KVNodeContract
+internal import KVWire
+
+/// This node's view of cluster membership: its own identity and the cluster map. Validates the
+/// HELLO of other nodes and clients against that view.
+struct Membership: Sendable {
+  private let configuration: NodeConfiguration
+  private(set) var bootstrapState: Hello.BootstrapState
+  private(set) var map: ClusterMap
+  private var hasSavedClusterID = false
+  /// Nodes that have asked for admission, with their data directory ID and the time of their first
+  /// request. There is at most one entry per node.
+  private var applicants: [(node: NodeID, directoryID: UInt64, since: Instant)] = []
+  /// Members whose last HELLO was rejected because their data directory differs from the one in the
+  /// cluster map.
+  private(set) var wiped: [NodeID] = []
+  var unverifiedPeers = UnverifiedPeers()
+  /// Whether this node is leaving the cluster and other nodes have all of its data. Based on the
+  /// last cluster map that still listed this node.
+  private(set) var hasMovedAllData = false
+
+  init(_ configuration: NodeConfiguration, isBlank: Bool, map: ClusterMap) {
+    self.configuration = configuration
+    bootstrapState = isBlank ? .empty : .active
+    self.map = map
+  }
+
+  /// The cluster ID, or 0 if it is not known yet.
+  var clusterID: UInt64 {
+    if map.clusterID != 0 { return map.clusterID }
+    return configuration.clusterID != 0
+      ? configuration.clusterID : configuration.joining?.clusterID ?? 0
+  }
+  /// The nodes to keep a link to. They come from the cluster map once the cluster is bootstrapped,
+  /// and from the startup configuration before that. Provisionally accepted nodes
+  /// (`unverifiedPeers`) are included.
+  var others: [(node: NodeID, address: String)] {
+    var all =
+      map.isBootstrapped
+      ? map.members.map { (node: $0.node, address: $0.address) }
+      : configuration.members.map { (node: $0.node, address: $0.address) }
+    for peer in unverifiedPeers.all where !all.contains(where: { $0.node == peer.node }) {
+      all.append((node: peer.node, address: peer.address))
+    }
+    return all.filter { $0.node != configuration.node }.map { member in
+      let given = configuration.peerAddresses.first { $0.node == member.node }
+      return (member.node, given?.address ?? member.address)
+    }
+  }
+
+  /// The cluster ID that the failure detector uses, or 0 until the cluster is bootstrapped.
+  var gossipID: UInt64 { map.isBootstrapped ? map.clusterID : 0 }
+  /// The other members, in the form that the failure detector needs.
+  var gossipMembers: [GossipMember] {
+    map.members.filter { $0.node != configuration.node }.map { member in
+      let given = configuration.peerAddresses.first { $0.node == member.node }
+      let seed = configuration.members.first { $0.node == member.node }
+      return GossipMember(
+        node: member.node, directoryID: member.directoryID,
+        address: given?.address ?? member.address, isAddressFixed: given != nil,
+        seed: seed?.address ?? "")
+    }
+  }
+
+  /// The HELLO that this node sends on every connection.
+  var hello: Hello {
+    var hello = Hello(
+      role: .node, clusterID: clusterID, creationDigest: configuration.creationDigest,
+      node: configuration.node, directoryID: configuration.directoryID, isEmptyNode: false,
+      software: configuration.software, address: configuration.address)
+    hello.bootstrapState = bootstrapState
+    if configuration.joining != nil { hello.features |= Hello.joins }
+    hello.starts = configuration.history.starts
+    if hello.starts.count > 0 { hello.features |= Hello.comparesStarts }
+    return hello
+  }
+
+  mutating func update(_ new: ClusterMap) {
+    map = new
+    guard let own = new.member(configuration.node) else { return }
+    hasMovedAllData =
+      own.isLeaving
+      && new.replicaSets.dropFirst().allSatisfy { set in
+        set.move?.replica(on: own.node) == nil
+          && (set.replica(on: own.node) == nil || set.move?.stage == .ready)
+      }
+  }
+
+  mutating func update(_ new: Hello.BootstrapState) { bootstrapState = new }
+
+  /// Requests that the cluster ID from the cluster map be written to the identity file. Does so at
+  /// most once per process.
+  mutating func saveClusterID(_ outputs: inout NodeOutputs) {
+    guard !hasSavedClusterID, map.clusterID != 0, configuration.clusterID == 0 else { return }
+    hasSavedClusterID = true
+    outputs.clusterID = map.clusterID
+  }
+
+  // MARK: Validating HELLO
+
+  /// Returns the GOAWAY that rejects a client's HELLO, or `nil` to accept it.
+  func problem(withClient hello: Hello) -> Goaway? {
+    guard !isOfAnotherCluster(hello) else {
+      return Goaway(
+        .wrongCluster, "wrong cluster: this node is not in the cluster that the client expects")
+    }
+    return nil
+  }
+
+  /// Validates the HELLO of a node that this node dialed as `expected`. Returns the GOAWAY that
+  /// rejects it, or `nil` to accept it. By replying with HELLO instead of GOAWAY, that node has
+  /// already accepted this node.
+  func problem(withDialed hello: Hello, expected: NodeID) -> Goaway? {
+    guard hello.role == .node, hello.node == expected else {
+      return Goaway(
+        .wrongNode,
+        "wrong node at this address: expected node \(expected.rawValue), but node "
+          + "\(hello.node.rawValue) responded: check the addresses in --peers")
+    }
+    let problem = problem(withNode: hello)
+    return problem?.reason == .notAMember && unverifiedPeers.contains(hello) ? nil : problem
+  }
+
+  /// Validates the HELLO of a node that dialed this node. Returns the GOAWAY that rejects it, or
+  /// `nil` to accept it. `BootstrapProtocol` explains when a node with an empty data directory is
+  /// admitted.
+  ///
+  /// - Parameter mapAsOf: The local cluster map includes everything that was committed at this
+  ///   time.
+  mutating func problem(withDialing hello: Hello, mapAsOf: Instant?, now: Instant) -> Goaway? {
+    var problem = problem(withNode: hello)
+    // The node may have joined through a cluster map that is newer than the local one.
+    let mayHaveJoined =
+      problem?.reason == .notAMember && !isReplaced(hello)
+      || problem?.reason == .wipedDisk && hello.features & Hello.joins != 0
+    if mayHaveJoined || problem == nil && isMissingJoin(hello) {
+      let since = recordApplicant(hello, now: now)
+      if let mapAsOf, mapAsOf >= since {
+        if problem == nil { problem = mustJoin(hello) }
+      } else if hello.bootstrapState == .active, hello.clusterID != 0, !unverifiedPeers.isFull {
+        unverifiedPeers.admit(hello, now: now)
+        problem = nil
+      } else {
+        problem = retryLater(hello, "is a member")
+      }
+    }
+    wiped.removeAll { $0 == hello.node }
+    if problem?.reason == .wipedDisk { wiped.append(hello.node) }
+    if let problem { return problem }
+    guard hello.isEmptyNode, bootstrapState == .active else { return nil }
+    // A registered data directory stays registered until it is declared lost or its node is
+    // removed, so the local map need not be current.
+    if map.member(hello.node)?.directoryID == hello.directoryID { return nil }
+    let since = recordApplicant(hello, now: now)
+    if map.isBootstrapped, let mapAsOf, mapAsOf >= since { return nil }
+    return retryLater(hello, "was a member before")
+  }
+
+  private func retryLater(_ hello: Hello, _ subject: String) -> Goaway {
+    Goaway(
+      .cannotValidateYet,
+      "node \(configuration.node.rawValue) can't yet verify whether node "
+        + "\(hello.node.rawValue) \(subject): waiting for the leader of the meta group")
+  }
+
+  private func mustJoin(_ hello: Hello) -> Goaway {
+    Goaway(
+      .wipedDisk,
+      "node \(hello.node.rawValue) has a new data directory, but the cluster already exists: "
+        + "\(DirectoryAdvice.joins)")
+  }
+
+  /// Whether the sender has a new disk in an existing cluster but was started without `--join`.
+  /// Such a node has not fetched the cluster map, so it does not know which replicas to create.
+  private func isMissingJoin(_ hello: Hello) -> Bool {
+    guard hello.isEmptyNode, let member = map.member(hello.node) else { return false }
+    return member.firstMove > 0 && member.directoryID != hello.directoryID
+      && hello.features & Hello.joins == 0
+  }
+
+  /// Whether the node's data directory was declared lost. No later cluster map can reverse that.
+  private func isReplaced(_ hello: Hello) -> Bool {
+    map.member(hello.node)?.lostDirectoryIDs.contains(hello.directoryID) ?? false
+  }
+
+  /// Records the admission request and returns when this node first saw that data directory.
+  private mutating func recordApplicant(_ hello: Hello, now: Instant) -> Instant {
+    if let known = applicants.first(where: { $0.node == hello.node }),
+      known.directoryID == hello.directoryID
+    {
+      return known.since
+    }
+    applicants.removeAll { $0.node == hello.node }
+    if applicants.count >= Limits.nodes { applicants.removeFirst() }
+    applicants.append((hello.node, hello.directoryID, now))
+    return now
+  }
+
+  private func problem(withNode hello: Hello) -> Goaway? {
+    guard hello.node != configuration.node else {
+      return Goaway(.wrongNode, "duplicate node ID: two nodes have the ID \(hello.node.rawValue)")
+    }
+    // Check the cluster ID before the member list, because each cluster has its own list.
+    guard !isOfAnotherCluster(hello) else {
+      return Goaway(
+        .wrongCluster,
+        "nodes \(hello.node.rawValue) and \(configuration.node.rawValue) belong to different "
+          + "clusters: \(DirectoryAdvice.otherCluster)")
+    }
+    let isMember =
+      map.isBootstrapped
+      ? map.member(hello.node) != nil
+      : configuration.members.contains { $0.node == hello.node }
+    guard isMember else { return notAMember(hello) }
+    // Compare the hashes of the bootstrap settings only until both nodes know their cluster ID.
+    // From then on the cluster ID decides.
+    guard
+      hello.clusterID != 0 && clusterID != 0
+        || hello.creationDigest == configuration.creationDigest
+    else {
+      return Goaway(
+        .creationDiffers,
+        "nodes \(hello.node.rawValue) and \(configuration.node.rawValue) were started with "
+          + "different --peers ids, --zones, --partitions, --replication or --mode: use the same "
+          + "values on all nodes")
+    }
+    if isReplaced(hello) { return Self.replaced(hello.node) }
+    // Compare data directory IDs only if the sender is not `active` yet. An active sender was
+    // already admitted with its current disk, and the local cluster map may be older than that
+    // admission.
+    if hello.bootstrapState != .active, let member = map.member(hello.node),
+      member.directoryID != 0,
+      member.directoryID != hello.directoryID, !PlantedFault.lostDiskAdmitted.isPlanted
+    {
+      return Goaway(
+        .wipedDisk,
+        "data directory mismatch: the cluster has a different data directory registered for node "
+          + "\(hello.node.rawValue): \(DirectoryAdvice.lostDisk)")
+    }
+    return nil
+  }
+
+  static func replaced(_ node: NodeID) -> Goaway {
+    Goaway(
+      .notAMember,
+      "this data directory of node \(node.rawValue) was declared lost: "
+        + "\(DirectoryAdvice.replaced)")
+  }
+
+  private func notAMember(_ hello: Hello) -> Goaway {
+    let node = hello.node
+    guard map.isBootstrapped else {
+      return Goaway(
+        .creationDiffers,
+        "node \(node.rawValue) is not in the --peers of node \(configuration.node.rawValue): "
+          + "give all nodes the same --peers")
+    }
+    let members = map.members.map { "\($0.node.rawValue)" }.joined(separator: ", ")
+    // The sender is not in the map. If it has taken part in this cluster, it is a former member
+    // whose data has moved to other nodes.
+    let hasLeft = hello.bootstrapState == .active && hello.clusterID == clusterID
+    return Goaway(
+      .notAMember,
+      "node \(node.rawValue) \(hasLeft ? "has left" : "is not a member of") the cluster of node "
+        + "\(configuration.node.rawValue), which has nodes \(members): "
+        + "\(DirectoryAdvice.notAMember)")
+  }
+
+  private func isOfAnotherCluster(_ hello: Hello) -> Bool {
+    if PlantedFault.clustersMerged.isPlanted { return false }
+    return hello.clusterID != 0 && clusterID != 0 && hello.clusterID != clusterID
+  }
+}

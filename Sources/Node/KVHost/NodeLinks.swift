@@ -1,0 +1,227 @@
+internal import KVBase
+internal import KVCommand
+internal import KVNodeContract
+internal import KVWire
+
+/// The links of a node in both directions. Routes each connection event to the outbound or inbound
+/// link, and accepts a HELLO only if both `Membership` and the `RollbackDetector` do. A change in
+/// the state of an outbound link is returned for the host to act on.
+struct NodeLinks: Sendable {
+  typealias Change = PeerDirectory.Change
+
+  private(set) var peers: PeerDirectory
+  private(set) var inbound: InboundLinks
+  private(set) var rollbacks: RollbackDetector
+  private var positions = PositionReports()
+
+  init(_ configuration: NodeConfiguration, random: SeededRandom) {
+    peers = PeerDirectory(random: random)
+    inbound = InboundLinks(node: configuration.node, clientLimit: configuration.clientLimit)
+    rollbacks = RollbackDetector(configuration.history)
+  }
+
+  mutating func tick(hello: Hello, now: Instant, _ outputs: inout NodeOutputs) -> [Change] {
+    rollbacks.saveIfDue(now: now, &outputs)
+    positions.send(to: peers, atOnce: false, now: now, &outputs)
+    inbound.tick(now: now, &outputs)
+    return peers.tick(hello: hello, now: now, &outputs)
+  }
+
+  // MARK: Connection events
+
+  mutating func accepted(_ connection: ConnectionID, from remote: String, now: Instant) {
+    inbound.accepted(connection, from: remote, now: now)
+  }
+
+  mutating func opened(
+    _ connection: ConnectionID, hello: Hello, now: Instant, _ outputs: inout NodeOutputs
+  ) {
+    peers.opened(connection, hello: hello, now: now, &outputs)
+  }
+
+  mutating func progressed(_ connection: ConnectionID, now: Instant) {
+    if !peers.progressed(connection, now: now) { inbound.progressed(connection, now: now) }
+  }
+
+  mutating func receive(
+    _ frame: Frame, inbound connection: ConnectionID, now: Instant,
+    _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
+  ) -> Delivery {
+    let delivery = inbound.receive(frame, on: connection, now: now, &outputs)
+    if case .report(let node, let directoryID) = delivery {
+      rollbacks.receive(frame, from: node, directoryID: directoryID, now: now)
+      shardInputs.append(.peerContact(node))
+    }
+    return delivery
+  }
+
+  mutating func receive(
+    _ frame: Frame, outbound connection: ConnectionID, hello: Hello, now: Instant,
+    _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
+  ) -> Change {
+    if let node = peers.node(at: connection) { shardInputs.append(.peerContact(node)) }
+    return peers.receive(frame, on: connection, hello: hello, now: now, &outputs)
+  }
+
+  mutating func unreadable(
+    _ connection: ConnectionID, _ error: WireError, hello: Hello, now: Instant,
+    _ outputs: inout NodeOutputs
+  ) -> Change {
+    guard peers.owns(connection) else {
+      inbound.unreadable(connection, error, now: now, &outputs)
+      return .none
+    }
+    return peers.unreadable(connection, error, hello: hello, now: now, &outputs)
+  }
+
+  mutating func closed(
+    _ connection: ConnectionID, isRefused: Bool, hello: Hello, now: Instant,
+    _ outputs: inout NodeOutputs
+  ) -> Change {
+    guard peers.owns(connection) else {
+      inbound.closed(connection, now: now, &outputs)
+      return .none
+    }
+    return peers.closed(connection, isRefused: isRefused, hello: hello, now: now, &outputs)
+  }
+
+  // MARK: Validating HELLO
+
+  /// Validates the HELLO on an inbound connection, then accepts or rejects the connection.
+  ///
+  /// - Parameter mapAsOf: The local cluster map includes everything that was committed at this
+  ///   time; `nil` if unknown.
+  mutating func validate(
+    _ hello: Hello, on connection: ConnectionID, _ membership: inout Membership,
+    _ participation: borrowing Participation, mapAsOf: Instant?, now: Instant,
+    _ outputs: inout NodeOutputs
+  ) -> Change {
+    let own = membership.hello
+    var change = Change.none
+    var problem =
+      switch hello.role {
+      case .client: membership.problem(withClient: hello)
+      case .node: membership.problem(withDialing: hello, mapAsOf: mapAsOf, now: now)
+      }
+    if problem == nil, hello.role == .node {
+      (problem, change) = checkForRollback(hello, own: own, now: now, &outputs)
+    }
+    if problem?.reason.isFinal == true, !MutualRefusal.hasMajority(membership, peers, participation)
+    {
+      problem?.unconfirmedSender = own
+    }
+    let isAccepted = inbound.decide(connection, hello, problem, own: own, now: now, &outputs)
+    if isAccepted, hello.role == .node { peers.appeared(hello, hello: own, now: now, &outputs) }
+    return change
+  }
+
+  /// Validates the HELLO with which `node` responded on the outbound link, then accepts or rejects
+  /// the link.
+  mutating func validate(
+    _ hello: Hello, dialed node: NodeID, _ membership: borrowing Membership, now: Instant,
+    _ outputs: inout NodeOutputs
+  ) -> Change {
+    let own = membership.hello
+    // The outbound link is not established yet, so the rollback check cannot change it.
+    let problem =
+      membership.problem(withDialed: hello, expected: node)
+      ?? checkForRollback(hello, own: own, now: now, &outputs).problem
+    let change = peers.decide(node, hello, problem, own: own, now: now, &outputs)
+    if case .up = change { positions.linkOpened(peers, now: now, &outputs) }
+    return change
+  }
+
+  /// Checks a member's data directory for a rollback or a duplicate. Returns the GOAWAY that
+  /// rejects the member, if any. Closes the links to the member's previous process.
+  private mutating func checkForRollback(
+    _ hello: Hello, own: Hello, now: Instant, _ outputs: inout NodeOutputs
+  ) -> (problem: Goaway?, change: Change) {
+    let open = inbound.connections(of: hello.node, directoryID: hello.directoryID)
+    switch rollbacks.validate(hello, open: open, now: now, &outputs) {
+    case .refused(let problem): return (problem, .none)
+    case .restarted: return (nil, closeLinks(of: hello.node, hello: own, now: now, &outputs))
+    case .known: return (nil, .none)
+    }
+  }
+
+  // MARK: Rollback detection
+
+  /// Reports the durable log length to peers. `end` is the new length, if it has changed.
+  mutating func reportPosition(
+    _ end: LogPosition = .zero, atOnce: Bool, now: Instant, _ outputs: inout NodeOutputs
+  ) {
+    positions.persisted(end)
+    positions.send(to: peers, atOnce: atOnce, now: now, &outputs)
+  }
+
+  mutating func historySaved() { rollbacks.saved() }
+  mutating func recordBan(_ reason: String, now: Instant) {
+    rollbacks.fence(because: reason, now: now)
+  }
+
+  // MARK: Clients
+
+  mutating func nextEndedClient() -> ConnectionID? { inbound.nextEndedClient() }
+  mutating func makeRoom(now: Instant, _ outputs: inout NodeOutputs) -> Bool {
+    inbound.makeRoom(now: now, &outputs)
+  }
+  mutating func dismissClients(now: Instant, _ outputs: inout NodeOutputs) {
+    inbound.dismissClients(now: now, &outputs)
+  }
+
+  // MARK: Peers
+
+  mutating func hangUp(on nodes: [NodeID], now: Instant, _ outputs: inout NodeOutputs) {
+    inbound.hangUp(on: nodes, now: now, &outputs)
+  }
+
+  mutating func appeared(_ node: NodeID, hello: Hello, now: Instant, _ outputs: inout NodeOutputs) {
+    peers.appeared(node, hello: hello, now: now, &outputs)
+  }
+
+  /// Reconnects to `node` in order to exchange HELLO again, so no disconnect event is logged.
+  mutating func dialAgain(
+    _ node: NodeID, hello: Hello, now: Instant, _ shardInputs: inout [ShardInput],
+    _ outputs: inout NodeOutputs
+  ) {
+    guard case .down = peers.dialAgain(node, hello: hello, now: now, &outputs) else { return }
+    shardInputs.append(.peer(node, nil, isRefusing: false))
+  }
+
+  /// Replaces the set of peers, and returns the removed ones.
+  mutating func setPeers(
+    _ others: [(node: NodeID, address: String)], hello: Hello, now: Instant,
+    _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
+  ) -> [NodeID] {
+    let before = peers.nodes
+    let gone = peers.set(others, hello: hello, now: now, &outputs)
+    // Close the connections from removed nodes. If such a node reconnects, its HELLO is rejected
+    // once the local cluster map is known to be current.
+    inbound.hangUp(on: gone, now: now, &outputs)
+    for node in gone { shardInputs.append(.peerRemoved(node)) }
+    for node in peers.nodes where !before.contains(node) {
+      shardInputs.append(.peer(node, nil, isRefusing: false))
+    }
+    return gone
+  }
+
+  /// Disconnects `member` if it still runs on a data directory that was declared lost. It finds out
+  /// when it reconnects and is rejected.
+  mutating func closeIfLost(
+    _ member: MemberRecord, hello: Hello, now: Instant, _ outputs: inout NodeOutputs
+  ) -> Change {
+    let isLinked = member.lostDirectoryIDs.contains {
+      !inbound.connections(of: member.node, directoryID: $0).isEmpty
+    }
+    return isLinked ? closeLinks(of: member.node, hello: hello, now: now, &outputs) : .none
+  }
+
+  /// Closes the established links to and from `node`. If the outbound link was established, it is
+  /// dialed again immediately.
+  private mutating func closeLinks(
+    of node: NodeID, hello: Hello, now: Instant, _ outputs: inout NodeOutputs
+  ) -> Change {
+    inbound.hangUp(on: [node], now: now, &outputs)
+    return peers.dialAgain(node, hello: hello, now: now, &outputs)
+  }
+}

@@ -1,0 +1,75 @@
+internal import KVBase
+internal import KVLink
+internal import KVNodeContract
+
+/// Describes why a node cannot serve requests, at startup or later. The description appears in the
+/// log, in `status` and `health`, and in errors to rejected clients. It is logged after a short
+/// delay, and again only if it changes.
+struct StartupMonitor: Sendable {
+  /// Delay before the reason is logged. Nodes that start together connect within this time, so
+  /// shorter waits are not logged.
+  private static let logDelay = TimeAmount.seconds(1)
+
+  /// The reason why the node cannot serve, or empty if there is none.
+  private(set) var text = ""
+  /// Whether `text` may be outdated, so that `update` must be called.
+  private(set) var isStale = true
+  private var logged = ""
+  private var logAt: Instant?
+  private var problems = PeerProblems()
+
+  mutating func mayHaveChanged() { isStale = true }
+
+  /// Recomputes `text` and returns true if it changed. `others` is the number of peers, and
+  /// `unreachable` lists those without a link.
+  mutating func update(
+    isAdmitted: Bool, isBootstrapped: Bool, unreachable: [NodeID], others: Int, now: Instant
+  ) -> Bool {
+    isStale = false
+    let new = waitReason(
+      isAdmitted: isAdmitted, isBootstrapped: isBootstrapped, unreachable: unreachable,
+      others: others)
+    guard new != text else { return false }
+    text = new
+    if logAt == nil { logAt = now + Self.logDelay }
+    return true
+  }
+
+  private func waitReason(
+    isAdmitted: Bool, isBootstrapped: Bool, unreachable: [NodeID], others: Int
+  ) -> String {
+    let reason: String
+    if !isAdmitted {
+      reason = "this node is new and must contact enough peers before it can participate"
+    } else if !isBootstrapped, unreachable.isEmpty {
+      reason = "the cluster is bootstrapping"
+    } else if !isBootstrapped {
+      reason = "waiting for a majority of the nodes to bootstrap the cluster"
+    } else if unreachable.count * 2 >= others + 1 {
+      reason = "waiting for a majority of the nodes to become reachable"
+    } else {
+      return ""
+    }
+    return unreachable.isEmpty
+      ? reason : "\(reason); no connection to these nodes: \(problems.describe(unreachable))"
+  }
+
+  /// Records why the link to `node` ended. Returns a warning to log, or `nil` for a network
+  /// failure, a deliberate hang-up or a repeated cause.
+  mutating func ended(
+    _ end: LinkEnd, _ node: NodeID, at address: String, because: String?
+  ) -> String? {
+    problems.ended(end, node, at: address, because: because)
+  }
+
+  /// Forgets why `node` was unreachable, because it is now connected or has left the cluster.
+  mutating func clear(_ node: NodeID) { problems.clear(node) }
+
+  mutating func tick(now: Instant, _ outputs: inout NodeOutputs) {
+    guard let due = logAt, now >= due else { return }
+    logAt = nil
+    guard text != logged else { return }
+    logged = text
+    outputs.events.append(.note(.info, text.isEmpty ? "no longer waiting for other nodes" : text))
+  }
+}

@@ -1,0 +1,108 @@
+package import KVBase
+package import KVCommand
+package import KVRaft
+
+/// The startup configuration of a node. `members`, `partitions`, `replication` and `defaultMode`
+/// define a new cluster. Once it is bootstrapped, the cluster map is authoritative, and the
+/// addresses in `members` serve only as gossip seeds.
+package struct NodeConfiguration: Sendable {
+  package struct Member: Hashable, Sendable {
+    package var node: NodeID
+    /// The member's address as `host:port`.
+    package var address: String
+    package var zone: String
+
+    package init(node: NodeID, address: String, zone: String = "") {
+      self.node = node
+      self.address = address
+      self.zone = zone
+    }
+  }
+
+  /// Describes the existing cluster that this node joins, as read from that cluster's map.
+  package struct Joining: Hashable, Sendable {
+    package var clusterID: UInt64
+    /// The ID that the cluster map assigns to this node's replica of the meta group.
+    package var replica: ReplicaID
+
+    package init(clusterID: UInt64, replica: ReplicaID) {
+      self.clusterID = clusterID
+      self.replica = replica
+    }
+  }
+
+  package enum LinearizableReads: UInt8, Sendable { case readIndex, lease }
+
+  /// The longest intended interval between two `tick` inputs. A busy driver may be late.
+  package static var tickInterval: TimeAmount { .milliseconds(10) }
+
+  package var node: NodeID
+  /// The members of the cluster to bootstrap, including this node, sorted by ID.
+  package var members: [Member]
+  /// Set if this is a new node that joins an existing cluster. `members` then lists that cluster's
+  /// members.
+  package var joining: Joining?
+  package var partitions: Int = 32
+  package var replication: Int = 3
+  package var defaultMode: KeyspaceMode = .cp
+  /// The settings of the keyspace `default` if its mode is ap.
+  package var defaultAPSettings = APSettings()
+  package var linearizableReads: LinearizableReads = .readIndex
+  package var raft = RaftSettings()
+  /// A random ID that is generated when the data directory is created.
+  package var directoryID: UInt64
+  /// The cluster ID from the data directory's identity file, or 0 if it is not known yet.
+  package var clusterID: UInt64 = 0
+  /// The highest gossip incarnation number that the node may have used. See
+  /// `NodeOutputs.incarnation`.
+  package var incarnation: UInt64 = 0
+  /// The data that rollback detection keeps in the data directory. It already includes the start of
+  /// this process, and has been saved durably.
+  package var history = DirectoryHistory()
+  /// The address that this node advertises to other nodes.
+  package var address: String
+  /// The `creationDigest` that is stored in the data directory, or `nil` to compute it from the
+  /// settings. A node that joins an existing cluster stores the cluster ID instead of a hash.
+  package var recordedDigest: UInt64?
+  package var software: String = ""
+  /// Addresses at which this node reaches specific peers. They override all other sources of
+  /// addresses.
+  package var peerAddresses: [(node: NodeID, address: String)] = []
+  /// Maximum number of client connections. Further clients are refused.
+  package var clientLimit: Int = 4096
+  /// The state store is flushed after this many bytes have been written to the log since the last
+  /// flush.
+  package var flushBytes: Int = 32 << 20
+  /// Bytes of log retained for lagging followers. A follower that lags further may need a snapshot.
+  package var logKeepBytes: Int = 64 << 20
+  /// Maximum bytes of hints stored for an unreachable node. Above this, repair is left to
+  /// anti-entropy.
+  package var hintKeepBytes: Int = Limits.hintBytes
+  /// Maximum bytes of unapplied entries before a follower or an ap replica stops accepting more. A
+  /// follower counts only committed entries. Only the simulator lowers the limit.
+  package var backlogBytes: Int = Limits.backlogBytes
+
+  package init(node: NodeID, members: [Member], directoryID: UInt64) {
+    self.node = node
+    self.members = members.sorted { $0.node < $1.node }
+    self.directoryID = directoryID
+    address = members.first { $0.node == node }?.address ?? ""
+  }
+
+  /// A hash of the settings that define a new cluster: node IDs, zones, partitions, replication and
+  /// mode, but not addresses. `recordedDigest` overrides it. Two nodes compare digests until both
+  /// know their cluster ID.
+  package var creationDigest: UInt64 {
+    if let recordedDigest { return recordedDigest }
+    var writer = ByteWriter()
+    writer.append(UInt8(1))
+    writer.append(UInt32(partitions))
+    writer.append(UInt32(replication))
+    writer.append(defaultMode.rawValue)
+    for member in members {
+      writer.append(member.node.rawValue)
+      writer.append(short: member.zone)
+    }
+    return XXH3.hash(writer.take())
+  }
+}

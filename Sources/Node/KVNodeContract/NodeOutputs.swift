@@ -1,0 +1,267 @@
+package import KVBase
+package import KVCommand
+package import KVLeaderless
+package import KVLog
+package import KVState
+package import KVWire
+
+/// The actions that a `NodeCore` requests from its driver. Results come back as `NodeInput`s.
+///
+/// The driver executes the actions in this order:
+/// 1. Persists.
+/// 2. Link frames, peer frames and replies (never reordered within a connection), then connection
+///    actions.
+/// 3. Removals, then creations, then snapshots. This order ensures that a group starts empty if it
+///    is removed and added again in one event loop iteration. A newly created or installed copy of
+///    a group's state must also exist before step 4 uses it.
+/// 4. Applies, then reads.
+/// 5. Everything else, in any order.
+package struct NodeOutputs: Sendable {
+  /// Append these records to the log as one batch, sync, then report `persisted(number)`. Several
+  /// persists may share one sync. Numbers are consecutive.
+  package struct Persist: Sendable {
+    package var number: UInt64
+    package var records: [LogRecord]
+    /// The encoded size of the records. At most `Limits.logWriteBytes`, unless there is only one
+    /// record.
+    package var bytes: Int
+
+    package init(number: UInt64, records: [LogRecord], bytes: Int) {
+      self.number = number
+      self.records = records
+      self.bytes = bytes
+    }
+  }
+
+  /// A link-level control frame, such as HELLO, PING, PONG or GOAWAY.
+  package struct LinkFrame: Sendable {
+    package var connection: ConnectionID
+    package var type: FrameType
+    package var stream: UInt32
+    package var payload: Bytes
+
+    package init(connection: ConnectionID, type: FrameType, stream: UInt32, payload: Bytes) {
+      self.connection = connection
+      self.type = type
+      self.stream = stream
+      self.payload = payload
+    }
+  }
+
+  /// A UDP datagram to send. Delivery is not guaranteed.
+  package struct Datagram: Sendable {
+    package var to: NodeID
+    /// The destination as `host:port`.
+    package var address: String
+    package var payload: Bytes
+
+    package init(to: NodeID, address: String, payload: Bytes) {
+      self.to = to
+      self.address = address
+      self.payload = payload
+    }
+  }
+
+  /// An action on a connection. After the core closes a connection, the driver reports no further
+  /// events for it.
+  package enum ConnectionAction: Sendable {
+    /// Connect to `host:port`. Report `opened` on success and `closed` on failure.
+    case open(ConnectionID, address: String)
+    /// Close the connection, or cancel the attempt to open it.
+    case close(ConnectionID)
+    /// Close the connection after its pending output has been sent, or after a short timeout.
+    case closeWhenSent(ConnectionID)
+  }
+
+  /// Create the empty state of a new replica. The driver sends no response.
+  package struct Creation: Sendable {
+    package var group: GroupID
+    package var generation: Generation
+    package var configuration: GroupConfiguration
+    /// The initial cluster map if this is the meta group, otherwise `nil`.
+    package var map: ClusterMap?
+
+    package init(
+      group: GroupID, generation: Generation, configuration: GroupConfiguration, map: ClusterMap?
+    ) {
+      self.group = group
+      self.generation = generation
+      self.configuration = configuration
+      self.map = map
+    }
+  }
+
+  /// Read from the group's state, then report `readDone(number, …)`.
+  package struct Read: Sendable {
+    package var number: UInt64
+    package var group: GroupID
+    package var command: ReadCommand
+    /// The connection of the client that waits for the result.
+    package var connection: ConnectionID
+
+    package init(number: UInt64, group: GroupID, command: ReadCommand, connection: ConnectionID) {
+      self.number = number
+      self.group = group
+      self.command = command
+      self.connection = connection
+    }
+  }
+
+  /// Query the state of an ap replica, then report `apRead(number, …)`.
+  package struct APRead: Sendable {
+    package var number: UInt64
+    package var partition: PartitionID
+    package var query: APQuery
+    /// Set if the query is part of a client's read that this node coordinates.
+    package var client: ReadingClient?
+    package var connection: ConnectionID? { client?.connection }
+
+    package init(number: UInt64, partition: PartitionID, query: APQuery, client: ReadingClient?) {
+      self.number = number
+      self.partition = partition
+      self.query = query
+      self.client = client
+    }
+  }
+
+  /// The client that waits for the result of an ap state query.
+  package struct ReadingClient: Sendable {
+    package var connection: ConnectionID
+    /// Whether the query is subject to `Limits.apReadBytes`. True for the first queries of a read
+    /// that needs several replicas, because their results are held until those replicas respond.
+    package var isHeld: Bool
+
+    package init(connection: ConnectionID, isHeld: Bool) {
+      self.connection = connection
+      self.isHeld = isHeld
+    }
+  }
+
+  /// Read entries from the log, then report `logRead(number, …)`.
+  package struct LogRead: Sendable {
+    package var number: UInt64
+    package var group: GroupID
+    package var from: LogIndex
+    package var through: LogIndex
+    package var maxBytes: Int
+
+    package init(number: UInt64, group: GroupID, from: LogIndex, through: LogIndex, maxBytes: Int) {
+      self.number = number
+      self.group = group
+      self.from = from
+      self.through = through
+      self.maxBytes = maxBytes
+    }
+  }
+
+  /// A snapshot operation. The driver reports its result as a `SnapshotStep`.
+  package enum Snapshot: Sendable {
+    /// Open a snapshot of the group's state. Response: `opened`.
+    case open(TransferID, GroupID)
+    /// Read one chunk of the snapshot. Response: `chunk`.
+    case read(TransferID, cursor: Bytes, maxBytes: Int)
+    /// Release the snapshot. No response.
+    case close(TransferID)
+    /// Start installing a snapshot. Response: `stepDone`.
+    case beginInstall(TransferID, GroupID, Generation)
+    /// Install one chunk. Response: `stepDone`.
+    case installChunk(TransferID, GroupID, Generation, Bytes)
+    /// Verify that the snapshot is complete and make it durable. Response: `installed`.
+    case finishInstall(TransferID, GroupID, Generation)
+    /// Replace the group's state with the installed snapshot from now on. No response.
+    case activate(GroupID, Generation)
+    /// Abort the installation of a snapshot and delete its partial data. No response.
+    case abandonInstall(GroupID, Generation)
+  }
+
+  package var persists: [Persist] = []
+  /// Replies to clients. The driver encodes them for the protocol that each client speaks.
+  package var replies: [(caller: Caller, reply: Reply)] = []
+  /// The approximate encoded size of `replies`. See `DriverLimits.turnReplyBytes`.
+  package var replyBytes = 0
+  package var frames: [LinkFrame] = []
+  package var connections: [ConnectionAction] = []
+  package var datagrams: [Datagram] = []
+  /// The payloads of PEER frames.
+  package var peerFrames = PeerFrames()
+  package var creations: [Creation] = []
+  /// Delete the state of these groups, whose replicas were removed from this node. No response.
+  package var removals: [GroupID] = []
+  /// Apply these entries, then report `applied`.
+  package var applies: [ApplyRequest] = []
+  package var reads: [Read] = []
+  /// Apply these entries to the ap replicas, then report `apApplied`.
+  package var apApplies: [APApplyRequest] = []
+  package var apReads: [APRead] = []
+  package var logReads: [LogRead] = []
+  package var snapshots: [Snapshot] = []
+  /// Compact each group's log through the given index.
+  package var compactions: [(group: GroupID, through: LogIndex)] = []
+  /// These groups must keep old entries, which prevents reuse of the shared log's segments. After
+  /// the compactions, copy those entries to the end of the log (`LogStore.rewrite`). No response.
+  package var rewrites: [GroupID] = []
+  /// Seal the log by appending empty batches that record the last write as durable. Skip this if
+  /// more has been written in the meantime. No response.
+  package var sealsLog = false
+  /// Flush the state store, then report `stateFlushed`.
+  package var flushState = false
+  /// The node has learned its cluster ID. Write the ID to the identity file.
+  package var clusterID: UInt64?
+  /// Make this gossip incarnation number durable, then report `gossipNumberSaved`. It becomes
+  /// `NodeConfiguration.incarnation` at the next start.
+  package var incarnation: UInt64?
+  /// Save this rollback detection data durably, then report `historySaved`. It becomes
+  /// `NodeConfiguration.history` when the node next starts.
+  package var history: DirectoryHistory?
+  package var events: [NodeEvent] = []
+  /// If set, the node must stop. The text gives the reason and any remedy.
+  package var fatal: String?
+
+  package init() {}
+
+  package mutating func reply(_ caller: Caller, _ reply: Reply) {
+    replyBytes += reply.approximateSize
+    replies.append((caller, reply))
+  }
+
+  package mutating func fail(_ caller: Caller, _ failure: Failure) {
+    reply(caller, .failed(failure))
+  }
+
+  package var isEmpty: Bool {
+    persists.isEmpty && replies.isEmpty && frames.isEmpty && connections.isEmpty
+      && peerFrames.isEmpty && creations.isEmpty && removals.isEmpty
+      && applies.isEmpty && reads.isEmpty && apApplies.isEmpty && apReads.isEmpty
+      && logReads.isEmpty && snapshots.isEmpty && compactions.isEmpty && rewrites.isEmpty
+      && !sealsLog && !flushState
+      && datagrams.isEmpty && incarnation == nil && clusterID == nil && events.isEmpty
+      && history == nil && fatal == nil
+  }
+
+  package mutating func removeAll() {
+    persists.empty()
+    replies.empty()
+    replyBytes = 0
+    frames.empty()
+    connections.empty()
+    datagrams.empty()
+    peerFrames.removeAll()
+    creations.empty()
+    removals.empty()
+    applies.empty()
+    reads.empty()
+    apApplies.empty()
+    apReads.empty()
+    logReads.empty()
+    snapshots.empty()
+    compactions.empty()
+    rewrites.empty()
+    sealsLog = false
+    flushState = false
+    clusterID = nil
+    incarnation = nil
+    history = nil
+    events.empty()
+    fatal = nil
+  }
+}

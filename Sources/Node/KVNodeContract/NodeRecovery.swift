@@ -1,0 +1,48 @@
+package import KVBase
+package import KVLog
+package import KVState
+
+/// The state that a node recovered from disk: the log and the state machine status of each group
+/// that it has a replica of. The driver loads this before it creates the core.
+package struct NodeRecovery: Sendable {
+  package struct Group: Sendable {
+    package var group: GroupID
+    package var log: RecoveredLog
+    package var status: GroupStatus
+
+    package init(group: GroupID, log: RecoveredLog, status: GroupStatus) {
+      self.group = group
+      self.log = log
+      self.status = status
+    }
+  }
+
+  /// The recovered Raft groups, sorted by group ID.
+  package var groups: [Group]
+  /// The ap replicas, after the whole log has been applied to them.
+  package var partitions: [APStatus]
+  /// State that was found on disk for groups that the log does not know, and was deleted at
+  /// startup; see `StateMachines.removeOrphanedState`.
+  package var orphanedStates: [OrphanedState] = []
+
+  package init(groups: [Group], partitions: [APStatus] = []) {
+    self.groups = groups
+    self.partitions = partitions
+  }
+
+  /// Combines the logs in `LogStore.recovered` with each group's state, which the driver loads in
+  /// `open`.
+  package init(
+    _ recovered: [(group: GroupID, log: RecoveredLog)],
+    open: (GroupID, RecoveredLog) throws(StorageError) -> GroupStatus
+  ) throws(StorageError) {
+    groups = []
+    partitions = []
+    for (group, log) in recovered {
+      groups.append(Group(group: group, log: log, status: try open(group, log)))
+    }
+  }
+
+  /// Whether the node holds no replica, because it is new or its disk was lost.
+  package var isBlank: Bool { groups.isEmpty }
+}

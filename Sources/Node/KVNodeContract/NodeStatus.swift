@@ -1,0 +1,36 @@
+package import KVBase
+internal import KVRaft
+package import KVWire
+
+/// What an engine knows about its node. The shard keeps it up to date and lends it to the engines
+/// with every input. Engines only read it.
+package struct NodeStatus: Sendable {
+  package let node: NodeID
+  package let electionTimeout: TimeAmount
+  /// The apply backlog limit of one replica, in bytes; see `Limits.backlogBytes`.
+  package let backlogLimit: Int
+
+  package var peers = PeerTable()
+  package var isUnderPressure = false
+  package var isDiskStalled = false
+  package var isShuttingDown = false
+  /// Whether the log records that are waiting to become durable have reached their memory limit.
+  package var isLogFull = false
+  /// The receive budget as of its last refill, which determines the tickets that are due.
+  package var receiveBudget = ReceiveBudget()
+
+  package init(_ configuration: NodeConfiguration) {
+    node = configuration.node
+    electionTimeout = configuration.raft.electionTimeout
+    backlogLimit = configuration.backlogBytes
+  }
+
+  /// Returns the error for an overloaded component. `what` names the component, such as "state
+  /// store".
+  package func overloaded(_ what: String) -> Failure {
+    Failure(
+      .resourceExhausted, .overloaded, notStarted: true,
+      "node \(node.rawValue) is overloaded (\(what)); retry later",
+      retryAfter: .milliseconds(50))
+  }
+}

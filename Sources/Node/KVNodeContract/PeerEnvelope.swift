@@ -1,0 +1,64 @@
+package import KVBase
+
+/// The component of the receiving node that a peer message is addressed to.
+package enum PeerService: UInt8, Sendable {
+  case raft = 1
+  case ap = 2
+  case clock = 3
+  case saga = 4
+  case move = 5
+}
+
+/// The header that consecutive messages in a PEER frame share, so that it is encoded only once: u8
+/// service, u64 sender, u64 recipient.
+package struct PeerEnvelope: Hashable, Sendable {
+  /// The byte that introduces an envelope. No message has kind 0, so a decoder can tell the two
+  /// apart.
+  package static let marker: UInt8 = 0
+
+  package var service: PeerService
+  package var from: ReplicaID
+  package var to: ReplicaID
+
+  /// Appends the envelope, unless it equals the previous message's envelope.
+  fileprivate func encode(after last: inout PeerEnvelope?, into writer: inout ByteWriter) {
+    guard last != self else { return }
+    writer.append(Self.marker)
+    writer.append(service.rawValue)
+    writer.append(from.rawValue)
+    writer.append(to.rawValue)
+    last = self
+  }
+
+  package init(service: PeerService, from: ReplicaID, to: ReplicaID) {
+    self.service = service
+    self.from = from
+    self.to = to
+  }
+
+  package init(from reader: inout ByteReader) throws(WireError) {
+    let raw = try reader.read(UInt8.self)
+    guard let service = PeerService(rawValue: raw) else {
+      throw .unknownValue(what: "peer message service", value: UInt64(raw))
+    }
+    self.service = service
+    from = ReplicaID(rawValue: try reader.read(UInt64.self))
+    to = ReplicaID(rawValue: try reader.read(UInt64.self))
+  }
+}
+
+/// A message that can be sent in a PEER frame.
+package protocol PeerEncodable {
+  var envelope: PeerEnvelope { get }
+  /// Appends the message without its envelope.
+  func encode(into writer: inout ByteWriter)
+}
+
+extension PeerEncodable {
+  /// Appends the encoded message. `last` holds the envelope of the previous message in the frame,
+  /// which is not repeated if it is the same. `last` is then updated.
+  package func encode(after last: inout PeerEnvelope?, into writer: inout ByteWriter) {
+    envelope.encode(after: &last, into: &writer)
+    encode(into: &writer)
+  }
+}

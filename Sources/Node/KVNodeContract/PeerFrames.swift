@@ -1,0 +1,79 @@
+package import KVBase
+
+/// The payloads of the PEER frames to send in one event loop iteration. The messages of all groups
+/// to the same node share one frame, or several if one would be too long. Fields that consecutive
+/// messages have in common are encoded once per frame. The buffers are reused across iterations.
+package struct PeerFrames: Sendable {
+  private struct Lane: Sendable {
+    var connection: ConnectionID
+    var writer = ByteWriter()
+    /// The end offset of every frame except the last.
+    var boundaries: [Int] = []
+    /// The header of the last message, if the next message may reuse it instead of repeating it.
+    var envelope: PeerEnvelope?
+
+    mutating func append(_ message: some PeerEncodable) {
+      let mark = writer.count
+      message.encode(after: &envelope, into: &writer)
+      let start = boundaries.last ?? 0
+      guard writer.count - start > Limits.peerFrameBytes, mark > start else { return }
+      // The message makes this frame too long, so encode it again in a new frame. The first message
+      // of a frame needs a full header.
+      boundaries.append(mark)
+      writer.truncate(to: mark)
+      envelope = nil
+      message.encode(after: &envelope, into: &writer)
+    }
+
+    mutating func removeAll() {
+      writer.removeAll()
+      boundaries.empty()
+      envelope = nil
+    }
+  }
+
+  private var lanes: [Lane] = []
+
+  init() {}
+
+  package var isEmpty: Bool { lanes.allSatisfy { $0.writer.count == 0 } }
+
+  package mutating func append(_ message: some PeerEncodable, on connection: ConnectionID) {
+    lanes[lane(of: connection)].append(message)
+  }
+
+  /// Returns the index of the connection's output buffer, reusing an empty buffer if possible. A
+  /// linear search suffices because there are few nodes.
+  private mutating func lane(of connection: ConnectionID) -> Int {
+    var unused: Int?
+    for at in lanes.indices {
+      if lanes[at].connection == connection { return at }
+      if lanes[at].writer.count == 0 { unused = at }
+    }
+    guard let unused else {
+      lanes.append(Lane(connection: connection))
+      return lanes.count - 1
+    }
+    lanes[unused].connection = connection
+    return unused
+  }
+
+  /// Calls `body` for every frame, in the order in which the frames must be sent on each
+  /// connection.
+  package func forEach(
+    _ body: (_ on: ConnectionID, _ writer: ByteWriter, _ range: Range<Int>) -> Void
+  ) {
+    for lane in lanes where lane.writer.count > 0 {
+      var start = 0
+      for end in lane.boundaries {
+        body(lane.connection, lane.writer, start..<end)
+        start = end
+      }
+      body(lane.connection, lane.writer, start..<lane.writer.count)
+    }
+  }
+
+  mutating func removeAll() {
+    for at in lanes.indices where lanes[at].writer.count > 0 { lanes[at].removeAll() }
+  }
+}

@@ -1,0 +1,28 @@
+package import KVBase
+package import KVWire
+
+/// The errors that several parts of a node return when they cannot serve a request.
+package enum Refusals {
+  package static func name(of group: GroupID) -> String {
+    group.partition.map { "partition \($0.rawValue)" } ?? "the meta group"
+  }
+
+  package static func shuttingDown(_ node: NodeID, leader: NodeID? = nil) -> Failure {
+    Failure(
+      .unavailable, .shuttingDown, notStarted: true, "node \(node.rawValue) is shutting down",
+      leader: leader, retryAfter: .milliseconds(5))
+  }
+
+  /// Returns the error for a request that the keyspace's mode does not support. `problem` is the
+  /// error message.
+  package static func wrongMode(_ problem: String) -> Failure {
+    Failure(.invalidArgument, .wrongMode, notStarted: true, problem)
+  }
+
+  package static func malformed(_ text: String) -> Failure {
+    Failure(.invalidArgument, .malformed, notStarted: true, text)
+  }
+
+  package static let cancelled = Failure(
+    .cancelled, .none, notStarted: true, "the read was cancelled by the client")
+}

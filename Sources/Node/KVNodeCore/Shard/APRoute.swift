@@ -1,0 +1,85 @@
+internal import KVAPEngine
+internal import KVBase
+internal import KVCommand
+internal import KVLeaderless
+internal import KVNodeContract
+internal import KVWire
+
+/// Checks that a request uses an operation and a consistency level that ap keyspaces support, and
+/// converts it to an `APRequest`.
+struct APRoute: Sendable {
+  /// A delete supersedes only the versions in its context, so without a context it has no effect.
+  private static let deleteWithoutContext =
+    "a delete in a siblings keyspace requires a context, or it would delete nothing; read the key"
+    + " and pass the returned context"
+
+  /// Timeout for requests that specify no deadline.
+  let readTimeout: TimeAmount
+
+  func write(
+    _ keyspace: KeyspaceDescriptor, _ key: Bytes, _ mutation: KeyMutation, _ request: Request,
+    partition: PartitionID, now: Instant
+  ) -> RequestRouter.Route {
+    if let problem = mutation.problemWithoutConsensus { return refuse(problem) }
+    let value: Bytes?
+    switch mutation {
+    case .put(let put): value = put.value
+    default: value = nil
+    }
+    let level = level(of: request, keyspace)
+    if let problem = level.problem(in: .ap, isWrite: true) { return refuse(problem) }
+    if value == nil, keyspace.apSettings.conflict == .siblings,
+      request.apOptions?.context?.isEmpty ?? true
+    {
+      return refuse(Self.deleteWithoutContext)
+    }
+    return .partition(
+      partition,
+      apRequest(.write(KeyName(keyspace.id, key), value), keyspace, level, request, now: now))
+  }
+
+  func read(
+    _ keyspace: KeyspaceDescriptor, _ command: ReadCommand, _ request: Request,
+    partition: PartitionID, now: Instant
+  ) -> RequestRouter.Route {
+    let level = level(of: request, keyspace)
+    if let problem = level.problem(in: .ap, isWrite: false) { return refuse(problem) }
+    let body: APRequest.Body
+    switch command {
+    case .get(_, let key): body = .read(KeyName(keyspace.id, key))
+    case .multiGet(_, let keys): body = .multiGet(keys.map { KeyName(keyspace.id, $0) })
+    case .scan(let scan):
+      let range = RecordRange(
+        keyspace.id, from: scan.from, to: scan.to, descending: scan.descending,
+        limit: scan.limit)
+      body = .scan(range, keysOnly: scan.keysOnly)
+    case .pending(let plain):
+      return read(keyspace, plain, request, partition: partition, now: now)
+    }
+    return .partition(partition, apRequest(body, keyspace, level, request, now: now))
+  }
+
+  func repair(
+    _ keyspace: KeyspaceDescriptor, _ command: RepairCommand, _ request: Request,
+    partition: PartitionID, now: Instant
+  ) -> RequestRouter.Route {
+    .partition(partition, apRequest(.repair(command), keyspace, .one, request, now: now))
+  }
+
+  private func level(of request: Request, _ keyspace: KeyspaceDescriptor) -> Consistency {
+    request.consistency ?? keyspace.apSettings.level.consistency
+  }
+
+  private func apRequest(
+    _ body: APRequest.Body, _ keyspace: KeyspaceDescriptor, _ level: Consistency,
+    _ request: Request, now: Instant
+  ) -> APRequest {
+    APRequest(
+      body: body, settings: keyspace.apSettings, level: level,
+      deadline: now + (request.deadline ?? readTimeout), terms: request.apOptions ?? .none)
+  }
+
+  private func refuse(_ problem: String) -> RequestRouter.Route {
+    .refused(Refusals.wrongMode(problem))
+  }
+}

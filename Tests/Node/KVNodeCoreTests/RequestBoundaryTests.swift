@@ -1,0 +1,131 @@
+import KVBase
+import KVCommand
+import KVLeaderless
+import KVWire
+import Testing
+
+@testable import KVNodeContract
+@testable import KVNodeCore
+
+/// Typed requests, cancellation and unknown methods.
+@Suite struct RequestBoundaryTests {
+  private static let client = ConnectionID(1)
+
+  private func cancel(_ cluster: TestCluster, _ stream: UInt32, at node: Int) throws {
+    let frame = Frame(type: .cancel, stream: stream, payload: Bytes())
+    try cluster.nodes[node].give(.frame(Self.client, frame), cluster.now)
+  }
+
+  private func expectCancelled(_ replies: [Reply]) throws {
+    #expect(replies.count == 1)
+    let failure = try QuorumTests.failure(replies.first)
+    #expect(failure.code == .cancelled && failure.notStarted)
+  }
+
+  private func cpCluster() throws -> (TestCluster, leader: Int) {
+    let cluster = try TestCluster(partitions: 1)
+    try cluster.run(milliseconds: 1500)
+    return (cluster, try #require(cluster.leader(of: "a")))
+  }
+
+  @Test func aTypedRequestNeedsNoLinkAndCanBeCancelled() throws {
+    let (cluster, leader) = try cpCluster()
+    var (core, outputs) = (cluster.nodes[leader].core, NodeOutputs())
+    let first = Caller(connection: ConnectionID(500), stream: 1)
+    let second = Caller(connection: ConnectionID(501), stream: 1)
+    core.step(.request(cluster.get("a"), from: first), now: cluster.now, into: &outputs)
+    core.step(.request(Request(.health), from: second), now: cluster.now, into: &outputs)
+    // The same stream number on another connection is another request.
+    core.step(.cancel(second), now: cluster.now, into: &outputs)
+    #expect(outputs.replies.map(\.caller) == [second])
+    core.step(.cancel(first), now: cluster.now, into: &outputs)
+    #expect(outputs.replies.map(\.caller) == [second, first])
+    try expectCancelled(outputs.replies.dropFirst().map(\.reply))
+  }
+
+  @Test func cancellingAReadThatWaitsForAMajorityKeepsTheOthersInOrder() throws {
+    let (cluster, leader) = try cpCluster()
+    cluster.loses = { _, _, _ in true }
+    let sent = try QuorumTests.send(
+      cluster, Array(repeating: cluster.get("a"), count: 4), at: leader)
+    try cancel(cluster, sent[2], at: leader)
+    try cancel(cluster, sent[2], at: leader)
+    try cluster.run(milliseconds: 10)
+    cluster.loses = { _, _, _ in false }
+    try cluster.run(milliseconds: 300)
+    try expectCancelled(QuorumTests.replies(cluster, [sent[2]], at: leader))
+    let served = cluster.nodes[leader].replies.filter {
+      if case .read = $0.reply { true } else { false }
+    }
+    #expect(served.map(\.stream) == [sent[0], sent[1], sent[3]])
+  }
+
+  @Test func cancellingAReadThatWaitsForAnIndexFreesItsBudget() throws {
+    let (cluster, leader) = try cpCluster()
+    let follower = (leader + 1) % 3
+    var read = cluster.get(Bytes([UInt8](repeating: 65, count: Limits.keyBytes)), .session)
+    read.after = LogIndex(1_000_000)
+    // Together these reads exceed the connection's budget.
+    for _ in 0...Limits.connectionReadBytes / Limits.keyBytes {
+      let sent = try QuorumTests.send(cluster, [read], at: follower)
+      try cancel(cluster, sent[0], at: follower)
+      try expectCancelled(QuorumTests.replies(cluster, sent, at: follower))
+      cluster.nodes[follower].replies = []
+    }
+    try cluster.run(milliseconds: 2000)
+    #expect(cluster.nodes[follower].replies.isEmpty)
+  }
+
+  @Test(arguments: 0..<3) func cancellingAnAPReadFreesItsValues(kind: Int) throws {
+    let (cluster, carts) = try QuorumTests.cluster(partitions: 1)
+    let keys = QuorumTests.keys(cluster, of: 0, 40)
+    _ = try QuorumTests.receipt(
+      try QuorumTests.put(cluster, carts, "milk", at: 0, .all, key: keys[0]))
+    let scan = ScanCommand(
+      keyspace: carts, from: Bytes(), to: nil, descending: false, keysOnly: false, limit: 10)
+    let commands: [ReadCommand] = [
+      .get(keyspace: carts, key: keys[0]), .multiGet(keyspace: carts, keys: keys), .scan(scan),
+    ]
+    let read = Request(.read(commands[kind]), consistency: .quorum, group: GroupID(1))
+    cluster.loses = { _, _, _ in true }
+    let sent = try QuorumTests.send(cluster, [read, read], at: 0)
+    let held = cluster.nodes[0].core.heldReadBytes
+    try cancel(cluster, sent[0], at: 0)
+    #expect(held > 0 && cluster.nodes[0].core.heldReadBytes == held / 2)
+    cluster.loses = { _, _, _ in false }
+    try cluster.run(milliseconds: 3000)
+    try expectCancelled(QuorumTests.replies(cluster, [sent[0]], at: 0))
+    let other = try #require(QuorumTests.replies(cluster, [sent[1]], at: 0).first)
+    if case .failed(let failure) = other { Issue.record("the other read failed: \(failure)") }
+    #expect(cluster.nodes[0].core.heldAPResources == nil)
+  }
+
+  @Test func aWriteIsNotCancelledAndOtherStreamsAreIgnored() throws {
+    let (cluster, carts) = try QuorumTests.cluster()
+    let leader = try #require(cluster.leader(of: "a"))
+    let apPut = cluster.mutation(.mutate(keyspace: carts, key: "a", .put(value: "1")))
+    let sent = try QuorumTests.send(cluster, [cluster.put("a", "1"), apPut], at: leader)
+    #expect(QuorumTests.replies(cluster, sent, at: leader).isEmpty)
+    // The streams are cancelled once in progress and once finished. Stream 999 was never used.
+    for _ in 0..<2 {
+      for stream in sent + [999] { try cancel(cluster, stream, at: leader) }
+      try cluster.run(milliseconds: 100)
+    }
+    let replies = QuorumTests.replies(cluster, sent + [999], at: leader)
+    #expect(replies.count == 2)
+    for case .failed(let failure) in replies { Issue.record("a write failed: \(failure)") }
+  }
+
+  @Test(
+    arguments: [
+      ([0x77, 0x77, 0], StatusCode.unimplemented), ([0x01, 0x01, 0], .invalidArgument),
+      ([0x77], .invalidArgument),
+    ] as [([UInt8], StatusCode)])
+  func onlyAnUnknownMethodIsUnimplemented(payload: [UInt8], code: StatusCode) throws {
+    let cluster = try TestCluster(nodes: 1)
+    try cluster.send(0, stream: 99, Bytes(payload))
+    let failure = try QuorumTests.failure(QuorumTests.replies(cluster, [99], at: 0).first)
+    #expect(failure.code == code && failure.notStarted)
+    #expect(try cluster.ask(0, Request(.health)) != nil)
+  }
+}
