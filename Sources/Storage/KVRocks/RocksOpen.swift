@@ -4,6 +4,7 @@ internal import KVBase
 extension DatabaseHandle {
   /// Opens the database in the directory `path`, creating it if necessary.
   static func open(_ path: String, _ options: RocksOptions) throws(StorageError) -> DatabaseHandle {
+    try RocksManifest.check(in: path)
     do {
       return try open(path, options, compresses: options.compresses)
     } catch {

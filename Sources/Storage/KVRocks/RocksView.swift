@@ -65,8 +65,8 @@ package final class RocksView: StateView, @unchecked Sendable {
 /// - If a file is damaged, the scan's own iterator fails at the same block before it reaches the
 ///   key. This iterator must move first, so that the scan's cannot pass on a cached copy of the
 ///   block that is evicted in between.
-/// - A transient error, such as `EMFILE`, may hit this iterator only. It comes from a system call on
-///   this thread, so it sets `errno`, and no further key is confirmed. A harmless `errno` costs
+/// - A transient error, such as `EMFILE`, may hit this iterator only. It comes from a system call
+///   on this thread, so it sets `errno`, and no further key is confirmed. A harmless `errno` costs
 ///   only time.
 private struct LiveKeys: ~Copyable {
   private let iterator: RocksIterator

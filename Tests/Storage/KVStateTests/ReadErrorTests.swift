@@ -161,6 +161,44 @@ import Testing
     expectScanToFail(store, descending: false, with: "Corruption")
   }
 
+  /// Closes a store after a flush. Returns its MANIFEST and the offset of the flush's record.
+  private func manifestAfterAFlush() throws -> (file: URL, bytes: Data, record: Int) {
+    do {
+      let store = try open()
+      try store.put(key(0), value(0))
+      try store.flush()
+    }
+    let current = try Data(contentsOf: directory.appendingPathComponent("CURRENT"))
+    let file = directory.appendingPathComponent(String(decoding: current.dropLast(), as: UTF8.self))
+    let bytes = try Data(contentsOf: file)
+    let records = sequence(first: 0) { at -> Int? in
+      let next = at + 7 + Int(bytes[at + 4]) + 256 * Int(bytes[at + 5])
+      return next < bytes.count ? next : nil
+    }
+    // Only the record of a new file contains a key.
+    let inRecord = try #require(bytes.range(of: Data(key(0).array))).lowerBound
+    return (file, bytes, try #require(records.filter { $0 < inRecord }.last))
+  }
+
+  @Test func everyFlippedBitInTheHeaderOfAManifestRecordFailsTheOpen() throws {
+    let (file, bytes, record) = try manifestAfterAFlush()
+    for bit in 0..<7 * 8 {
+      var damaged = bytes
+      damaged[record + bit / 8] ^= 1 << (bit % 8)
+      try damaged.write(to: file)
+      try #require(throws: StorageError.self, "bit \(bit)") { _ = try open() }
+    }
+    try bytes.write(to: file)
+    #expect(try open().get(key(0), tier: .all) == .value(value(0)))
+  }
+
+  @Test(arguments: [3, 7, 20])
+  func aTornManifestRecordIsNotDamage(writtenBytes: Int) throws {
+    let (file, bytes, record) = try manifestAfterAFlush()
+    try bytes.prefix(record + writtenBytes).write(to: file)
+    #expect(try open().get(key(0), tier: .all) == .absent)
+  }
+
   @Test func mayContainIsFalseForARangeWithoutRows() throws {
     let store = try filledStore()
     #expect(try !store.mayContain(from: "l", to: "z", tier: .memory))
