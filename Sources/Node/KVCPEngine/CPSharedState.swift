@@ -1,8 +1,8 @@
 internal import KVBase
 internal import KVNodeContract
 
-/// What the Raft groups of one engine share: limits that apply to all of them together, and the
-/// tables of reads that the driver is executing.
+/// State shared by the Raft groups of one engine: limits that apply to all of them together, and
+/// the tables of reads that the driver is executing.
 struct CPSharedState: Sendable {
   let linearizableReads: NodeConfiguration.LinearizableReads
   /// Total bytes of entries received from leaders but not yet applied, over all local replicas.

@@ -4,7 +4,7 @@ internal import KVCPEngine
 internal import KVCommand
 internal import KVNodeContract
 
-/// Carries out this node's part of the replica moves in the cluster map. It creates and removes cp
+/// Executes this node's part of the replica moves in the cluster map. It creates and removes cp
 /// replicas, and reports the progress of both engines to the meta group's leader. On that leader,
 /// it proposes the next stage of each move.
 struct MoveCoordinator: Sendable {

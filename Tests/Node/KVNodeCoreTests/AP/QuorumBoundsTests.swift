@@ -6,7 +6,6 @@ import KVWire
 import Testing
 
 @testable import KVAPEngine
-@testable import KVDriver
 @testable import KVNodeContract
 @testable import KVNodeCore
 
