@@ -3,7 +3,7 @@
 enum SelfTestCatalogue {
   static let all: [SelfTestFault] =
     elections + commit + disk + members + reads + state + links
-    + apKeyspaces + moves + sagas
+    + apKeyspaces + moves + sagas + driver
 
   private static let elections = [
     SelfTestFault(
@@ -387,5 +387,14 @@ enum SelfTestCatalogue {
       "idStartsAnew",
       "a duplicate start request runs a saga again after the saga's record is purged",
       [.simulation(profile: "saga-rules")]),
+  ]
+
+  private static let driver = [
+    SelfTestFault(
+      "diskReadsUnbounded", "client reads from disk start at once, however many are running",
+      [.simulation(profile: "cp")]),
+    SelfTestFault(
+      "lookupOutlivesState", "entries that waited for a lookup are applied to a replaced state",
+      [.simulation(profile: "snapshot")]),
   ]
 }

@@ -5,14 +5,14 @@ internal import KVState
 /// Applies cp and ap entries. Entries are applied on the event loop if the records that they need
 /// are in memory. Otherwise the entry and the later entries of its replica wait until a background
 /// job has read those records (`ParkedApply`, `ParkedAPApply`).
-final class ApplyScheduler<Store: StateStore> {
-  private let runner: CoreRunner
-  private let machines: StateMachines<Store>
-  private let apStates: APStates<Store>
+final class ApplyScheduler<IO: NodeIO> {
+  private let runner: CoreRunner<IO>
+  private let machines: StateMachines<IO.Store>
+  private let apStates: APStates<IO.Store>
   private(set) var lookups: ApplyLookups
 
   init(
-    _ runner: CoreRunner, _ machines: StateMachines<Store>, _ apStates: APStates<Store>,
+    _ runner: CoreRunner<IO>, _ machines: StateMachines<IO.Store>, _ apStates: APStates<IO.Store>,
     limits: DriverLimits
   ) {
     self.runner = runner
@@ -25,7 +25,7 @@ final class ApplyScheduler<Store: StateStore> {
 
   func apply(_ requests: [ApplyRequest]) throws(StorageError) {
     let outcome = try machines.applyInMemory(requests)
-    try runner.observer?.didApply(requests, outcome.results)
+    try runner.io.didApply(requests, outcome.results)
     if !outcome.results.isEmpty { runner.step(.applied(outcome.results)) }
     for parked in outcome.parked { lookups.append(parked) }
     while let parked = lookups.next() {
@@ -50,7 +50,7 @@ final class ApplyScheduler<Store: StateStore> {
   /// An empty list still starts the maintenance steps that are due.
   func apply(ap requests: [APApplyRequest]) throws(StorageError) {
     let outcome = try apStates.apply(requests, tier: .memory)
-    try runner.observer?.didApply(requests, outcome.results)
+    try runner.io.didApply(requests, outcome.results)
     if !outcome.results.isEmpty { runner.step(.apApplied(outcome.results)) }
     for parked in outcome.parked {
       runner.inBackground(.apLookup) { [machines] () throws(StorageError) in

@@ -4,18 +4,16 @@ internal import KVNodeCore
 
 /// The core with its pending outputs. The driver's parts use it to pass results to the core and to
 /// start background jobs.
-final class CoreRunner {
+final class CoreRunner<IO: NodeIO> {
   var core: NodeCore
   var outputs = NodeOutputs()
   /// Whether `finishTurn` must run, usually because the core has received an input.
   var needsTurn = true
-  unowned let io: any NodeIO
-  weak var observer: (any DriverObserver)?
+  unowned let io: IO
 
-  init(_ core: NodeCore, io: any NodeIO, observer: (any DriverObserver)?) {
+  init(_ core: NodeCore, io: IO) {
     self.core = core
     self.io = io
-    self.observer = observer
   }
 
   func step(_ input: NodeInput) {
@@ -34,7 +32,6 @@ final class CoreRunner {
 }
 
 private final class Job<Value>: BackgroundJob {
-  let kind: JobKind
   private var work: (() throws(StorageError) -> Value)?
   private let next: (Value) throws(StorageError) -> Void
   private var result: Result<Value, StorageError>?
@@ -43,17 +40,17 @@ private final class Job<Value>: BackgroundJob {
     kind: JobKind, work: @escaping () throws(StorageError) -> Value,
     next: @escaping (Value) throws(StorageError) -> Void
   ) {
-    self.kind = kind
     self.work = work
     self.next = next
+    super.init(kind: kind)
   }
 
-  func run() {
+  override func run() {
     // Release the closure on this thread, because it may pin a view of the store.
     result = work.take().map { Result(catching: $0) }
   }
 
-  func finish() throws(StorageError) {
+  override func finish() throws(StorageError) {
     guard let result = result.take() else {
       preconditionFailure("a \(kind) job was completed twice or before it had run")
     }

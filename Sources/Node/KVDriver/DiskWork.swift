@@ -6,11 +6,11 @@ internal import KVState
 
 /// Starts the background jobs that need no admission control, because the core has only a few of
 /// them in flight: log reads, flushes of the state, and writes of the data directory's small files.
-struct DiskWork<Store: StateStore, Log: LogStore> {
-  let runner: CoreRunner
+struct DiskWork<IO: NodeIO> {
+  let runner: CoreRunner<IO>
   let configuration: NodeConfiguration
-  let stores: NodeStores<Store, Log>
-  let files: any DirectoryFiles
+  let stores: NodeStores<IO.Store, IO.Log>
+  let files: IO.Files
 
   func read(_ read: NodeOutputs.LogRead) {
     runner.inBackground(.logRead) { [log = stores.log] () throws(StorageError) -> [LogEntry]? in

@@ -1,8 +1,7 @@
 package import KVBase
-package import KVLog
 package import KVNodeContract
 package import KVNodeCore
-package import KVState
+internal import KVState
 internal import KVWire
 
 /// Runs a `NodeCore`: passes inputs to it and executes its outputs, in the order that `NodeOutputs`
@@ -21,13 +20,13 @@ internal import KVWire
 /// | `DiskWork` | reads the log, flushes the state and writes the small files |
 ///
 /// After a storage error the memory may be ahead of the disk, so the driver stops at once.
-package final class NodeDriver<Store: StateStore, Log: LogStore> {
-  let runner: CoreRunner
-  private let machines: StateMachines<Store>
-  private let reads: ReadScheduler<Store>
-  let applies: ApplyScheduler<Store>
-  private let snapshots: SnapshotIO<Store>
-  private let disk: DiskWork<Store, Log>
+package final class NodeDriver<IO: NodeIO> {
+  let runner: CoreRunner<IO>
+  private let machines: StateMachines<IO.Store>
+  private let reads: ReadScheduler<IO>
+  let applies: ApplyScheduler<IO>
+  private let snapshots: SnapshotIO<IO>
+  private let disk: DiskWork<IO>
   private let turnLength: TimeAmount
   /// A cleared output buffer, kept so that its capacity is reused.
   private var spareOutputs = NodeOutputs()
@@ -35,15 +34,15 @@ package final class NodeDriver<Store: StateStore, Log: LogStore> {
   private var replyWriter = ByteWriter()
   package private(set) var hasStopped = false
 
-  /// Creates the core from `recovery`. The caller must keep `io` and `observer` alive.
+  /// Creates the core from `recovery`. The caller must keep `io` alive.
   package init(
-    configuration: NodeConfiguration, recovery: NodeRecovery, stores: NodeStores<Store, Log>,
-    files: any DirectoryFiles, io: any NodeIO, random: SeededRandom,
-    limits: DriverLimits = DriverLimits(), observer: (any DriverObserver)? = nil
+    configuration: NodeConfiguration, recovery: NodeRecovery, stores: NodeStores<IO.Store, IO.Log>,
+    files: IO.Files, io: IO, random: SeededRandom,
+    limits: DriverLimits = DriverLimits()
   ) {
     let core = NodeCore(
       configuration: configuration, recovery: recovery, random: random, now: io.now)
-    runner = CoreRunner(core, io: io, observer: observer)
+    runner = CoreRunner(core, io: io)
     machines = stores.machines
     reads = ReadScheduler(runner, stores.machines, stores.apStates, limits: limits)
     applies = ApplyScheduler(runner, stores.machines, stores.apStates, limits: limits)
@@ -100,7 +99,7 @@ package final class NodeDriver<Store: StateStore, Log: LogStore> {
     orStop(reads.resume)
   }
 
-  package func complete(_ job: any BackgroundJob) { orStop(job.finish) }
+  package func complete(_ job: BackgroundJob) { orStop(job.finish) }
 
   /// Called when the connection limit is reached and another connection arrives. Returns true if an
   /// existing connection was closed to make room.
@@ -142,7 +141,7 @@ package final class NodeDriver<Store: StateStore, Log: LogStore> {
   }
 
   private func execute(_ outputs: inout NodeOutputs, now: Now) throws(StorageError) {
-    try runner.observer?.willExecute(&outputs, now: now)
+    try runner.io.willExecute(&outputs, now: now)
     let io = runner.io
     for persist in outputs.persists { io.enqueue(.persist(persist)) }
     if outputs.sealsLog, outputs.persists.isEmpty { io.enqueue(.seal) }
@@ -164,7 +163,7 @@ package final class NodeDriver<Store: StateStore, Log: LogStore> {
     if let reason = outputs.fatal { stop(.requestedByCore(reason)) }
   }
 
-  private func send(_ outputs: borrowing NodeOutputs, through io: any NodeIO, now: Instant) {
+  private func send(_ outputs: borrowing NodeOutputs, through io: IO, now: Instant) {
     for frame in outputs.frames {
       // The core sends PING when the peer has been silent. The peer may just be busy receiving a
       // large backlog, so count any data that it has consumed as a sign that it is alive.

@@ -1,4 +1,5 @@
 package import KVBase
+package import KVLog
 package import KVNodeContract
 package import KVState
 package import KVWire
@@ -6,7 +7,11 @@ package import KVWire
 /// The I/O that a `NodeDriver` needs besides its stores. The server implements it with sockets and
 /// threads, the simulator with scheduled events, and tests with arrays. An implementation makes no
 /// decisions about the order or the admission of work.
-package protocol NodeIO: NodeTransport, BackgroundExecutor {
+package protocol NodeIO: NodeTransport, BackgroundExecutor, DriverObserver {
+  associatedtype Store: StateStore
+  associatedtype Log: LogStore
+  associatedtype Files: DirectoryFiles
+
   var now: Now { get }
   /// Queues work for the log thread, which executes it with a `LogWriter`. After each sync, the
   /// event loop must pass `NodeInput.persisted` to the driver.
@@ -40,16 +45,19 @@ package protocol NodeTransport: AnyObject {
 
 package protocol BackgroundExecutor: AnyObject {
   /// Calls `job.run()` outside the event loop, and then `NodeDriver.complete(job)` on it.
-  func submit(_ job: any BackgroundJob)
+  func submit(_ job: BackgroundJob)
 }
 
-/// Work that may wait for a file.
-package protocol BackgroundJob: AnyObject {
-  var kind: JobKind { get }
+/// Work that may wait for a file. A subclass holds the work and its result.
+package class BackgroundJob {
+  package let kind: JobKind
+
+  init(kind: JobKind) { self.kind = kind }
+
   /// Does the blocking part. May be called on any thread, but only once.
-  func run()
-  /// Passes the result on. Only `NodeDriver.complete` calls this.
-  func finish() throws(StorageError)
+  package func run() {}
+  /// Passes the result on.
+  func finish() throws(StorageError) {}
 }
 
 /// Tells the executor which threads should run a job. Jobs of the kinds `flush`, `file` and
@@ -69,7 +77,7 @@ package enum JobKind: Sendable, CaseIterable {
   case pageRead, apScan
 }
 
-/// Lets simulations and tests watch a driver. The server has no observer.
+/// Lets simulations and tests watch a driver. By default, these methods do nothing.
 package protocol DriverObserver: AnyObject {
   /// Called before the driver executes `outputs`, which the observer may change to inject a fault.
   func willExecute(_ outputs: inout NodeOutputs, now: Now) throws(StorageError)
@@ -78,4 +86,11 @@ package protocol DriverObserver: AnyObject {
   func didApply(_ requests: [APApplyRequest], _ results: [APStatus]) throws(StorageError)
   /// Called after the driver has started or completed a snapshot operation.
   func didExecute(_ operation: NodeOutputs.Snapshot) throws(StorageError)
+}
+
+extension DriverObserver {
+  package func willExecute(_: inout NodeOutputs, now _: Now) {}
+  package func didApply(_: [ApplyRequest], _: [ApplyResult]) {}
+  package func didApply(_: [APApplyRequest], _: [APStatus]) {}
+  package func didExecute(_: NodeOutputs.Snapshot) {}
 }

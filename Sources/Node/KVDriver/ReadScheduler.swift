@@ -8,15 +8,15 @@ internal import KVState
 /// Executes the core's cp and ap reads. A read is served on the event loop if its data is in
 /// memory, and otherwise by a background job. It waits in a `ReadQueue` while a resource is
 /// exhausted.
-final class ReadScheduler<Store: StateStore> {
-  private let runner: CoreRunner
-  private let machines: StateMachines<Store>
-  private let apStates: APStates<Store>
+final class ReadScheduler<IO: NodeIO> {
+  private let runner: CoreRunner<IO>
+  private let machines: StateMachines<IO.Store>
+  private let apStates: APStates<IO.Store>
   private let limits: DriverLimits
   var queue: ReadQueue
 
   init(
-    _ runner: CoreRunner, _ machines: StateMachines<Store>, _ apStates: APStates<Store>,
+    _ runner: CoreRunner<IO>, _ machines: StateMachines<IO.Store>, _ apStates: APStates<IO.Store>,
     limits: DriverLimits
   ) {
     self.runner = runner

@@ -4,14 +4,14 @@ internal import KVNodeCore
 internal import KVState
 
 /// Reads snapshots for other nodes and installs snapshots received from them.
-final class SnapshotIO<Store: StateStore> {
-  private let runner: CoreRunner
-  private let machines: StateMachines<Store>
-  private var readers: [TransferID: SnapshotReader<Store.View>] = [:]
+final class SnapshotIO<IO: NodeIO> {
+  private let runner: CoreRunner<IO>
+  private let machines: StateMachines<IO.Store>
+  private var readers: [TransferID: SnapshotReader<IO.Store.View>] = [:]
   /// Snapshots that are installed but not yet activated.
   private var prepared: [GroupID: PreparedGeneration] = [:]
 
-  init(_ runner: CoreRunner, _ machines: StateMachines<Store>) {
+  init(_ runner: CoreRunner<IO>, _ machines: StateMachines<IO.Store>) {
     self.runner = runner
     self.machines = machines
   }
@@ -48,7 +48,7 @@ final class SnapshotIO<Store: StateStore> {
       if prepared[group]?.generation == generation { prepared[group] = nil }
       try machines.abandonInstall(group, generation: generation)
     }
-    try runner.observer?.didExecute(operation)
+    try runner.io.didExecute(operation)
   }
 
   /// Discards the group's unfinished snapshot installation. A background job deletes its file, so
@@ -76,7 +76,7 @@ final class SnapshotIO<Store: StateStore> {
   private func install(
     _ chunk: Bytes, _ transfer: TransferID, _ group: GroupID, _ generation: Generation
   ) throws(StorageError) {
-    let rows: PendingRows<Store.Loader>?
+    let rows: PendingRows<IO.Store.Loader>?
     do throws(StorageError) {
       rows = try machines.acceptChunk(group, generation: generation, chunk: chunk)
     } catch .damaged(let problem) {

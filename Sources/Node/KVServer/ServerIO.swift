@@ -1,12 +1,19 @@
 internal import KVBase
 internal import KVDriver
+internal import KVFiles
+internal import KVLog
 internal import KVLoop
 internal import KVNodeContract
+internal import KVRocks
 internal import KVWire
 
 /// The server's sockets, threads and clock, as the driver uses them. It is used only on the event
 /// loop thread.
 final class ServerIO: NodeIO {
+  typealias Store = RocksStore
+  typealias Log = FileLog
+  typealias Files = DataDirectory
+
   /// The worker that owns this object. It is set before the node starts.
   weak var worker: Worker?
   var logger: NodeLogger
@@ -22,7 +29,7 @@ final class ServerIO: NodeIO {
   func log(_ event: NodeEvent, at now: Now) { logger.log(event, at: now) }
   func stop(_ reason: StopReason) { worker?.assumeIsolated { $0.stop(for: reason) } }
 
-  func submit(_ job: any BackgroundJob) {
+  func submit(_ job: BackgroundJob) {
     // The job goes to the background thread and back, so only one thread uses it at a time.
     let handed = Unchecked(job)
     worker?.inBackground(threads.pool(for: job.kind)) {

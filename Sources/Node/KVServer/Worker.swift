@@ -15,7 +15,7 @@ actor Worker {
   nonisolated let loop: EventLoop
   nonisolated var unownedExecutor: UnownedSerialExecutor { unsafe loop.asUnownedSerialExecutor() }
 
-  let driver: NodeDriver<RocksStore, FileLog>
+  let driver: NodeDriver<ServerIO>
   let io: ServerIO
   private let configuration: ServerConfiguration
   private let stores: OpenedStores

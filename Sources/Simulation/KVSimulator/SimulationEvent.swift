@@ -10,7 +10,7 @@ enum SimulationEvent {
   case turn(SimulatedNode.Life)
   case tick(SimulatedNode.Life)
   case syncDone(SimulatedNode.Life)
-  case jobRuns(SimulatedNode.Life, any BackgroundJob, endsAt: UInt64)
+  case jobRuns(SimulatedNode.Life, BackgroundJob, endsAt: UInt64)
   case input(SimulatedNode.Life, LoopInput)
   case start(node: Int)
   case powerLoss(SimulatedNode.Life)
@@ -33,7 +33,7 @@ enum LoopInput {
   /// A timer tick. The load measurements that a tick passes to the node's core are taken when the
   /// tick is delivered, not when it is queued.
   case tick
-  case completed(any BackgroundJob)
+  case completed(BackgroundJob)
   /// A congested connection has sent its backlog.
   case drained(ConnectionID)
 }

@@ -75,7 +75,7 @@ extension StateMachines {
     max(0, (installs[group]?.bytes ?? 0) - batchedSnapshotBytes)
   }
 
-  /// Accepts a snapshot chunk and writes it immediately, which may block on file I/O.
+  /// For tests: accepts a snapshot chunk and writes it at once, which the driver does in two steps.
   package func installChunk(_ group: GroupID, generation: Generation, chunk: Bytes)
     throws(StorageError)
   {
@@ -114,7 +114,7 @@ extension StateMachines {
     return nil
   }
 
-  /// For tests: calls `sealInstall`, then ingests and flushes, which the drivers do later or on
+  /// For tests: calls `sealInstall`, then ingests and flushes, which the driver does later or on
   /// another thread.
   package func finishInstall(
     _ group: GroupID, generation: Generation
@@ -176,7 +176,7 @@ extension StateMachines {
     try load(group, generation, from: store.makeView()).map { PreparedGeneration(state: $0) }
   }
 
-  /// For tests and the simulator: calls `prepareActivation` and activates the result immediately.
+  /// For tests: calls `prepareActivation` and activates the result immediately.
   package func activate(_ group: GroupID, generation: Generation) throws(StorageError) {
     guard let prepared = try prepareActivation(group, generation: generation) else {
       throw .misuse(

@@ -1,12 +1,19 @@
 import KVBase
 import KVDriver
-internal import KVNodeContract
+internal import KVLog
+import KVLog
+import KVNodeContract
 import KVNodeCore
+import KVState
 import KVWire
 
 /// The I/O of one simulated process. It turns the driver's requests into network traffic and
 /// scheduled events.
 final class SimulatedIO: NodeIO {
+  typealias Store = MemoryState
+  typealias Log = MemoryLog
+  typealias Files = SimulatedFiles
+
   private unowned let node: SimulatedNode
   private let world: World
   /// When the single thread for flushes and small files, and the one for snapshots, become idle.
@@ -33,11 +40,29 @@ final class SimulatedIO: NodeIO {
     }
   }
 
+  // MARK: Observing the driver
+
+  func willExecute(_ outputs: inout NodeOutputs, now: Now) throws(StorageError) {
+    try node.willExecute(&outputs, now: now)
+  }
+
+  func didApply(_ requests: [ApplyRequest], _ results: [ApplyResult]) throws(StorageError) {
+    try node.didApply(requests, results)
+  }
+
+  func didApply(_ requests: [APApplyRequest], _ results: [APStatus]) throws(StorageError) {
+    try node.didApply(requests, results)
+  }
+
+  func didExecute(_ operation: NodeOutputs.Snapshot) throws(StorageError) {
+    try node.didExecute(operation)
+  }
+
   // MARK: Background jobs
 
   /// Runs the job at a random moment between its start and its end. The event loop can therefore
   /// act both before the job has had its effect and before the job's result arrives.
-  func submit(_ job: any BackgroundJob) {
+  func submit(_ job: BackgroundJob) {
     if let problem = bounds.started(job.kind) { world.violate(.memory, "\(node.id) \(problem)") }
     let start: UInt64
     let end: UInt64
@@ -62,7 +87,7 @@ final class SimulatedIO: NodeIO {
       .jobRuns(node.life, job, endsAt: end), at: unstuck + node.random.below(end - unstuck))
   }
 
-  func ended(_ job: any BackgroundJob) { bounds.ended(job.kind) }
+  func ended(_ job: BackgroundJob) { bounds.ended(job.kind) }
 
   // MARK: Transport
 

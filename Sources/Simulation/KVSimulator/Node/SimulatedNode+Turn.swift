@@ -1,13 +1,12 @@
 import KVBase
 import KVDriver
-import KVLog
 internal import KVNodeContract
 import KVNodeCore
 import KVState
 
 /// A node's event loop. Each iteration ("turn") passes all queued inputs to the driver and then
 /// ends the driver's turn.
-extension SimulatedNode: DriverObserver {
+extension SimulatedNode {
   private static let maximumRounds = 1000
   /// The cores' invariant checks scan all of their state, which is too slow to do in every event
   /// loop iteration.
@@ -61,7 +60,7 @@ extension SimulatedNode: DriverObserver {
     }
   }
 
-  func run(_ job: any BackgroundJob, endsAt: UInt64) {
+  func run(_ job: BackgroundJob, endsAt: UInt64) {
     FaultPlanting.with(plant, job.run)
     world.schedule(.input(life, .completed(job)), at: endsAt)
   }
@@ -127,7 +126,7 @@ extension SimulatedNode: DriverObserver {
   }
 
   private func deliver(
-    _ input: LoopInput, to driver: NodeDriver<MemoryState, MemoryLog>, _ io: SimulatedIO
+    _ input: LoopInput, to driver: NodeDriver<SimulatedIO>, _ io: SimulatedIO
   ) {
     switch input {
     case .tick:

@@ -158,8 +158,7 @@ final class SimulatedNode {
     let io = SimulatedIO(self)
     let driver = NodeDriver(
       configuration: configuration, recovery: recovery, stores: state.stores(with: log.store),
-      files: SimulatedFiles(node: self), io: io, random: random.fork(), limits: limits,
-      observer: self)
+      files: SimulatedFiles(node: self), io: io, random: random.fork(), limits: limits)
     // Simulated snapshots are small. Lower the threshold so that they exercise both write batches
     // and file ingestion.
     state.machines.batchedSnapshotBytes = world.options.profile.snapshotChunkBytes

@@ -1,13 +1,11 @@
 import KVCommand
 import KVDriver
-import KVLog
 import KVNodeCore
-import KVState
 
 /// A node's process. Its driver, core and queued inputs are lost when it ends.
 struct SimulatedProcess {
   /// The node's driver and its I/O, or `nil` while the process is not running.
-  private(set) var running: (driver: NodeDriver<MemoryState, MemoryLog>, io: SimulatedIO)?
+  private(set) var running: (driver: NodeDriver<SimulatedIO>, io: SimulatedIO)?
   /// Number of times that the process has been started.
   private(set) var life: UInt32 = 0
   private(set) var isPaused = false
@@ -24,7 +22,7 @@ struct SimulatedProcess {
 
   mutating func beginLife() { life += 1 }
 
-  mutating func run(_ driver: NodeDriver<MemoryState, MemoryLog>, _ io: SimulatedIO) {
+  mutating func run(_ driver: NodeDriver<SimulatedIO>, _ io: SimulatedIO) {
     running = (driver, io)
   }
 

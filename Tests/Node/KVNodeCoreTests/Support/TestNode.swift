@@ -19,12 +19,12 @@ struct QuorumHolds {
   var readsOf: Bytes?
   /// Bytes of entries that were passed to the state.
   var appliedBytes = 0
-  fileprivate var jobs: [any BackgroundJob] = []
+  fileprivate var jobs: [BackgroundJob] = []
   fileprivate var answers: [NodeInput] = []
 }
 
-/// A `NodeDriver` on in-memory stores. Its I/O completes at once unless a test holds it back, and it
-/// records everything that it sends.
+/// A `NodeDriver` on in-memory stores. Its I/O completes at once unless a test holds it back, and
+/// it records everything that it sends.
 final class TestNode {
   let configuration: NodeConfiguration
   let log: MemoryLog
@@ -32,10 +32,10 @@ final class TestNode {
   /// The state of the ap replicas, in the same store.
   let quorums: APStates<MemoryState>
   var quorumHolds = QuorumHolds()
-  private var started: NodeDriver<MemoryState, MemoryLog>?
+  private var started: NodeDriver<TestNode>?
   private(set) var now: Now
   private var logWork: [LogWriter.Work] = []
-  private var jobs: [any BackgroundJob] = []
+  private var jobs: [BackgroundJob] = []
   private var failure: (any Error)?
   /// Log writes are not done while this is set.
   var isDiskStuck = false
@@ -58,7 +58,7 @@ final class TestNode {
   /// No record is in memory: what applies need is read from files, and held back while this is set.
   var holdsLookups = false
   /// The lookups that have read their records and are held back.
-  private(set) var lookedUp: [any BackgroundJob] = []
+  private(set) var lookedUp: [BackgroundJob] = []
   var frames: [(connection: ConnectionID, frame: Frame)] = []
   var connections: [NodeOutputs.ConnectionAction] = []
   var replies: [(stream: UInt32, reply: Reply)] = []
@@ -95,11 +95,11 @@ final class TestNode {
     started = NodeDriver(
       configuration: configuration, recovery: try stores.recover(), stores: stores,
       files: TestFiles(node: self), io: self,
-      random: SeededRandom(seed: UInt64(configuration.node.rawValue)), observer: self)
+      random: SeededRandom(seed: UInt64(configuration.node.rawValue)))
     driver.start()
   }
 
-  var driver: NodeDriver<MemoryState, MemoryLog> {
+  var driver: NodeDriver<TestNode> {
     guard let started else { preconditionFailure("the driver is used before it is created") }
     return started
   }
@@ -158,7 +158,7 @@ final class TestNode {
     persist.records.reduce(0) { $0 + LogRecordCodec.encodedSize($1) }
   }
 
-  private func run(_ job: any BackgroundJob) {
+  private func run(_ job: BackgroundJob) {
     if job.kind == .apLookup, quorumHolds.lookups { return quorumHolds.jobs.append(job) }
     job.run()
     if job.kind == .applyLookup, holdsLookups { return lookedUp.append(job) }
@@ -221,6 +221,10 @@ final class TestNode {
 }
 
 extension TestNode: NodeIO {
+  typealias Store = MemoryState
+  typealias Log = MemoryLog
+  typealias Files = TestFiles
+
   func enqueue(_ work: LogWriter.Work) {
     logWork.append(work)
     guard case .persist(let persist) = work else { return }
@@ -228,7 +232,7 @@ extension TestNode: NodeIO {
     persistSizes.append(Self.size(of: persist))
   }
 
-  func submit(_ job: any BackgroundJob) { jobs.append(job) }
+  func submit(_ job: BackgroundJob) { jobs.append(job) }
 
   func send(_ frame: NodeOutputs.LinkFrame) {
     if frame.type == .goaway { sentAway.append(frame.connection) }
@@ -296,8 +300,6 @@ extension TestNode: DriverObserver {
     }
   }
 
-  func didApply(_: [ApplyRequest], _: [ApplyResult]) {}
-
   func didApply(_ requests: [APApplyRequest], _: [APStatus]) {
     for entries in requests.flatMap(\.batches) {
       var writer = ByteWriter()
@@ -313,7 +315,7 @@ extension TestNode: DriverObserver {
   }
 }
 
-private struct TestFiles: DirectoryFiles {
+struct TestFiles: DirectoryFiles {
   unowned let node: TestNode
 
   func save(clusterID: UInt64) { node.clusterID = clusterID }
