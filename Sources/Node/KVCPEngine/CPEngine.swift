@@ -87,19 +87,19 @@ package struct CPEngine: Sendable {
   /// Fails the caller's read if it is waiting for a heartbeat round or an index.
   package mutating func cancel(_ caller: Caller, _ outputs: inout NodeOutputs) {
     guard shared.readBudget.isHeld(by: caller.connection) else { return }
-    for slot in table.live { table[slot].cancel(caller, &shared, &outputs) }
+    for slot in table.live { table[slot].reads.cancel(caller, &shared, &outputs) }
   }
 
   /// Discards the waiting reads of a closed client connection.
   package mutating func clientDisconnected(_ connection: ConnectionID) {
     guard shared.readBudget.isHeld(by: connection) else { return }
-    for slot in table.live { table[slot].clientDisconnected(connection, &shared) }
+    for slot in table.live { table[slot].reads.remove(of: connection, &shared) }
   }
 
   /// Proposes an internal command if this node leads the group. The command may be dropped.
   package mutating func propose(_ body: CommandBody, to group: GroupID, now: Now) {
     guard let slot = touch(table.slot(of: group)) else { return }
-    _ = table[slot].proposeInternal(body, now: now)
+    table[slot].proposeInternal(body, now: now)
   }
 
   /// Handles a message from another replica. An error is a protocol violation.
@@ -239,14 +239,7 @@ package struct CPEngine: Sendable {
   ) {
     for slot in table.live {
       markDirty(slot)
-      switch duty {
-      case .nodeUnreachable(let node):
-        table[slot].nodeUnreachable(node, now: now, host, &shared, &outputs)
-      case .stepDown: table[slot].stepDown(now: now, host, &shared, &outputs)
-      case .transferLeadership: table[slot].transferToSuccessor(now: now, host, &shared, &outputs)
-      case .checkProgress: table[slot].checkProgress(now: now, host, &shared, &outputs)
-      case .shedLeadership: table[slot].shedLeadership(now: now, host, &shared, &outputs)
-      }
+      table[slot].perform(duty, now: now, host, &shared, &outputs)
     }
   }
 

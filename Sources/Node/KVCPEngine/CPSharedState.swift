@@ -33,9 +33,16 @@ struct OpenLogReads: Sendable {
   /// Never iterated, because dictionary order is not deterministic.
   private var open: [UInt64: Read] = [:]
 
-  mutating func begin(_ read: Read) -> UInt64 {
+  /// Asks the driver to read entries from the log. Returns the number of the read.
+  mutating func begin(
+    _ purpose: Purpose, _ own: LocalReplica, from: LogIndex, through: LogIndex, maxBytes: Int,
+    _ outputs: inout NodeOutputs
+  ) -> UInt64 {
     nextNumber += 1
-    open[nextNumber] = read
+    open[nextNumber] = Read(replica: own.handle, from: from, purpose: purpose)
+    outputs.logReads.append(
+      NodeOutputs.LogRead(
+        number: nextNumber, group: own.group, from: from, through: through, maxBytes: maxBytes))
     return nextNumber
   }
 

@@ -9,8 +9,6 @@ enum Sizes {
   static let longFiles: [String: String] = [
     "Sources/Storage/KVState/Apply/BatchApplier.swift":
       "every kind of entry in one place; what each does is decided by its parts",
-    "Sources/Node/KVCPEngine/Group/RaftGroup.swift":
-      "every input of an engine in one place; what each means is decided by its parts",
     "Sources/Node/KVAPEngine/APReplica.swift":
       "every input of an engine in one place; what each means is decided by its parts",
   ]

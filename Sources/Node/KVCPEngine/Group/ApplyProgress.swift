@@ -1,17 +1,19 @@
 internal import KVBase
+internal import KVNodeContract
 internal import KVRaft
 internal import KVState
 
-/// Tracks how far a replica's state machine has applied the log. The driver applies at most one
-/// batch at a time. It may report the result in parts if some entries need records that are not in
-/// memory.
+/// Passes a replica's committed entries to the driver, and tracks how far they are applied. The
+/// driver applies at most one batch at a time. It may report the result in parts if some entries
+/// need records that are not in memory.
 ///
 /// A follower waits for the next tick before it applies new entries, because normally no client
 /// waits for it. Larger batches are cheaper, and followers do two thirds of a node's apply work. If
 /// a session read is waiting for an index, the follower applies without waiting for the tick.
 struct ApplyProgress: Sendable {
   private(set) var index: LogIndex
-  private(set) var term: Term
+  /// Identifies the copy of the group's state in use. Installing a snapshot creates a new copy.
+  private var generation: Generation
   /// Digest of all applied entries.
   private(set) var digest: UInt64
   private var isApplying = false
@@ -24,17 +26,32 @@ struct ApplyProgress: Sendable {
   /// the log store and applied in several steps.
   private var readThrough: LogIndex?
 
-  init(_ status: GroupStatus) {
+  init(_ status: GroupStatus, generation: Generation) {
     index = status.appliedIndex
-    term = status.appliedTerm
+    self.generation = generation
     digest = status.digest
   }
 
   mutating func ticked() { mayApply = true }
 
-  /// Returns the next entries to apply, if a batch may start now. `isUrgent` means that a read is
-  /// waiting for them.
-  mutating func next(
+  /// Starts the next batch, or the log read that fetches it, if a batch may start now. `isUrgent`
+  /// means that a read is waiting for the entries.
+  mutating func applyNext(
+    _ own: LocalReplica, _ raft: inout RaftCore, isUrgent: Bool, _ shared: inout CPSharedState,
+    _ outputs: inout NodeOutputs
+  ) {
+    guard let maxBytes = shared.applyBudget.room(for: own.handle) else { return }
+    switch next(from: &raft, isUrgent: isUrgent, maxBytes: maxBytes) {
+    case .nothing: return
+    case .entries(let entries): apply(entries, of: own.group, &shared, &outputs)
+    case .readLog(let from, let through):
+      logRead = shared.logReads.begin(
+        .apply(through: through), own, from: from, through: through, maxBytes: Limits.applyBytes,
+        &outputs)
+    }
+  }
+
+  private mutating func next(
     from raft: inout RaftCore, isUrgent: Bool, maxBytes: Int
   ) -> RaftCore.NextToApply {
     guard !isApplying, logRead == nil else { return .nothing }
@@ -51,11 +68,14 @@ struct ApplyProgress: Sendable {
     return next
   }
 
-  /// Records that a batch was passed to the driver.
-  mutating func batchStarted() { isApplying = true }
-
-  /// Records that a log read was requested to fetch entries to apply.
-  mutating func logReadStarted(_ read: UInt64) { logRead = read }
+  private mutating func apply(
+    _ entries: [LogEntry], of group: GroupID, _ shared: inout CPSharedState,
+    _ outputs: inout NodeOutputs
+  ) {
+    isApplying = true
+    shared.applyBudget.spend(entries)
+    outputs.applies.append(ApplyRequest(group: group, generation: generation, entries: entries))
+  }
 
   /// Completes a log read. Returns false if its result is no longer wanted.
   mutating func finishLogRead(_ read: UInt64, through: LogIndex) -> Bool {
@@ -65,14 +85,26 @@ struct ApplyProgress: Sendable {
     return true
   }
 
+  /// Starts a batch with the result of a log read. Stops the node if the entries are missing.
+  mutating func applyFromLog(
+    _ entries: [LogEntry]?, from: LogIndex, of group: GroupID, _ shared: inout CPSharedState,
+    _ outputs: inout NodeOutputs
+  ) {
+    guard let entries, !entries.isEmpty else {
+      outputs.fatal = "group \(group) cannot apply entry \(from): the entry is no longer in the log"
+      return
+    }
+    apply(entries, of: group, &shared, &outputs)
+  }
+
   /// Records that the driver applied a batch or a part of one. Returns the first index applied, or
   /// `nil` if no batch was pending.
   mutating func applied(_ result: ApplyResult) -> LogIndex? {
-    guard isApplying else { return nil }
+    // Ignore results that were applied to a copy of the state that has since been replaced.
+    guard result.generation == generation, isApplying else { return nil }
     isApplying = !result.isComplete
     let first = index.next
     index = result.index
-    term = result.term
     digest = result.digest
     return first
   }
@@ -80,7 +112,7 @@ struct ApplyProgress: Sendable {
   /// Resets the progress to that of an installed snapshot.
   mutating func replace(by status: GroupStatus) {
     index = status.appliedIndex
-    term = status.appliedTerm
+    generation = status.generation
     digest = status.digest
     isApplying = false
     logRead = nil

@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVNodeContract
 internal import KVRaft
 
 /// Holds a replica's outgoing Raft messages until the persist requests that they depend on are
@@ -9,28 +10,36 @@ internal import KVRaft
 /// `BootstrapProtocol`.
 struct HeldMessages: Sendable {
   /// The replica's latest persist request that is durable.
-  private(set) var durable = PersistToken(0)
+  private var durable = PersistToken(0)
   /// True until the log record that creates the replica is durable.
   private(set) var holdsAll: Bool
   private var queue = RingQueue<RaftOutputs.Send>(limit: Limits.heldMessages)
 
   init(holdsAll: Bool) { self.holdsAll = holdsAll }
 
-  /// Returns true if the message may be sent now, and queues it otherwise. If the queue is full,
-  /// the message is dropped, which is equivalent to a loss in the network.
-  mutating func admits(_ send: RaftOutputs.Send) -> Bool {
-    guard !isReleased(send) else { return true }
-    queue.append(send)
-    return false
+  /// Sends the message if it may be sent now, and queues it otherwise. If the queue is full, the
+  /// message is dropped, which is equivalent to a loss in the network.
+  mutating func send(
+    _ send: RaftOutputs.Send, from own: ReplicaIdentity, _ host: NodeStatus,
+    _ outputs: inout NodeOutputs
+  ) {
+    if isReleased(send) {
+      host.send(.raft(send.message.body), term: send.message.term, from: own, to: send.to, &outputs)
+    } else {
+      queue.append(send)
+    }
   }
 
   mutating func persisted(_ token: PersistToken) { if token > durable { durable = token } }
   mutating func replicaIsDurable() { holdsAll = false }
 
-  /// Removes and returns the oldest held message, if it may now be sent.
-  mutating func popReleased() -> RaftOutputs.Send? {
-    guard let first = queue.first, isReleased(first) else { return nil }
-    return queue.popFirst()
+  /// Sends held messages, oldest first, up to the first one that must still wait.
+  mutating func release(from own: ReplicaIdentity, _ host: NodeStatus, _ outputs: inout NodeOutputs)
+  {
+    while let first = queue.first, isReleased(first) {
+      _ = queue.popFirst()
+      send(first, from: own, host, &outputs)
+    }
   }
 
   private func isReleased(_ send: borrowing RaftOutputs.Send) -> Bool {

@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVCommand
 internal import KVNodeContract
 internal import KVRaft
 
@@ -36,39 +37,50 @@ struct LeaderDuties: Sendable {
       isLeader: isLeader, preferredLeads: leader != nil && leader == preferredLeader, now: now)
   }
 
-  /// Returns whether the leader should step down because it has stalled (see `ProgressMonitor`).
-  /// Must be called in every role.
-  mutating func isStalled(
-    _ raft: borrowing RaftCore, applied: LogIndex, now: Instant
+  /// Performs a maintenance task. Returns false if the task gave no input to the Raft core.
+  mutating func perform(
+    _ duty: CPEngine.Duty, _ raft: inout RaftCore, applied: LogIndex, now: Instant,
+    _ raftOutputs: inout RaftOutputs, _ host: NodeStatus
   ) -> Bool {
-    let successor = raft.bestSuccessor(.immediate, now: now)
-    return progress.mustStepDown(
-      raft, applied: applied, hasHealthySuccessor: successor?.isReady ?? false, now: now)
-  }
-
-  /// Returns a healthy, nearly caught-up successor for a leader whose state store cannot keep up.
-  /// Returns `nil` if there is none or the previous attempt was too recent.
-  mutating func healthySuccessor(in raft: borrowing RaftCore, _ host: NodeStatus, now: Instant)
-    -> ReplicaID?
-  {
-    guard now >= nextTransferAttempt, let best = Self.successor(in: raft, host, now: now),
-      best.isReady
-    else { return nil }
-    nextTransferAttempt = now + Self.transferRetryInterval
-    return best.replica
+    switch duty {
+    case .nodeUnreachable(let node):
+      guard raft.role != .leader else { return false }
+      raft.nodeUnreachable(node, now: now, into: &raftOutputs)
+    case .stepDown: raft.stepDown(now: now, into: &raftOutputs)
+    case .checkProgress:
+      // The monitor must be consulted in every role.
+      let isReady = raft.bestSuccessor(.immediate, now: now)?.isReady ?? false
+      guard progress.mustStepDown(raft, applied: applied, hasHealthySuccessor: isReady, now: now)
+      else { return false }
+      raft.stepDown(now: now, into: &raftOutputs)
+    case .transferLeadership:
+      guard let best = successor(in: raft, host, now: now) else { return false }
+      _ = raft.transferLeadership(to: best.replica, now: now, into: &raftOutputs)
+    case .shedLeadership:
+      // The state store cannot keep up. Only a healthy, nearly caught-up follower would do better.
+      guard now >= nextTransferAttempt, let best = successor(in: raft, host, now: now), best.isReady
+      else { return false }
+      nextTransferAttempt = now + Self.transferRetryInterval
+      _ = raft.transferLeadership(to: best.replica, now: now, into: &raftOutputs)
+    }
+    return true
   }
 
   /// Returns the best successor among the connected peers, assuming that it may catch up first.
-  static func successor(in raft: borrowing RaftCore, _ host: NodeStatus, now: Instant) -> Successor?
+  /// Returns `nil` unless this replica leads and no transfer is in progress.
+  private func successor(in raft: borrowing RaftCore, _ host: NodeStatus, now: Instant)
+    -> Successor?
   {
-    raft.bestSuccessor(.afterCatchUp, now: now) { host.peers.connection(to: $0) != nil }
+    guard raft.role == .leader, !raft.isTransferring else { return nil }
+    return raft.bestSuccessor(.afterCatchUp, now: now) { host.peers.connection(to: $0) != nil }
   }
 
   /// Returns the replica on the preferred node, if it should take over leadership now.
   mutating func preferredSuccessor(in raft: borrowing RaftCore, _ host: NodeStatus, now: Instant)
     -> ReplicaID?
   {
-    guard let preferredLeader, preferredLeader != host.node,
+    guard raft.role == .leader, !raft.isTransferring,
+      let preferredLeader, preferredLeader != host.node,
       !host.peers.suspected.contains(preferredLeader),
       host.peers.isUp(preferredLeader, for: LeaderBalance.minimumUptime, now: now),
       let target = raft.progress.first(where: { $0.replica.node == preferredLeader }),
@@ -80,8 +92,21 @@ struct LeaderDuties: Sendable {
   mutating func applied(through index: LogIndex, dropped: KeyspaceIDSet?) {
     drops.applied(through: index, dropped: dropped)
   }
-  func dropsDue(_ all: KeyspaceIDSet) -> [KeyspaceID] { drops.due(all) }
-  mutating func noteDropProposed(_ keyspace: KeyspaceID, at index: LogIndex) {
-    drops.noteProposed(keyspace, at: index)
+
+  /// Proposes to delete the records of dropped keyspaces. Returns true if it proposed anything.
+  mutating func dropRecords(
+    _ dropped: KeyspaceIDSet, _ proposals: inout ProposalQueue, _ raft: inout RaftCore, now: Now,
+    _ raftOutputs: inout RaftOutputs
+  ) -> Bool {
+    var hasProposed = false
+    for keyspace in drops.due(dropped) {
+      let body = CommandBody.dropKeyspaceRecords(keyspace)
+      guard let index = proposals.proposeInternal(body, &raft, now: now, &raftOutputs) else {
+        break
+      }
+      drops.noteProposed(keyspace, at: index)
+      hasProposed = true
+    }
+    return hasProposed
   }
 }

@@ -7,11 +7,11 @@ internal import KVRaft
 /// for lagging followers. The entries that follow a snapshot are retained for its receiver, within
 /// a separate limit.
 enum LogRetention {
-  /// Returns the highest index through which the log may be compacted.
-  static func lastUnneeded(
+  /// Compacts the entries that are no longer needed now that the state has been flushed.
+  static func compact(
     _ flushed: FlushedGroup, applied: LogIndex, forTransfers needed: LogIndex?,
-    _ raft: borrowing RaftCore, _ host: NodeStatus, now: Instant
-  ) -> LogIndex {
+    _ raft: inout RaftCore, _ host: NodeStatus, now: Instant, _ outputs: inout NodeOutputs
+  ) {
     var through = min(flushed.index, applied)
     if PlantedFault.compactedPastFlush.isPlanted { through = applied }
     if let first = flushed.firstForFollowers {
@@ -22,7 +22,11 @@ enum LogRetention {
     }
     // After a restart, a replica learns its own ID from the configurations in its log. So compact
     // only up to an index whose configuration includes this replica.
-    return raft.isMember(at: through) ? through : raft.baseIndex
+    if raft.isMember(at: through), through > raft.baseIndex {
+      raft.compacted(through: through)
+      outputs.compactions.append((flushed.group, through))
+    }
+    if isStranded(flushed, raft, host, now: now) { outputs.rewrites.append(flushed.group) }
   }
 
   /// Returns whether the group holds old entries that it cannot compact, because it has no leader
@@ -30,7 +34,7 @@ enum LogRetention {
   ///
   /// Such entries must be rewritten at the end of the log that all groups on the node share.
   /// Otherwise they would keep everything that the other groups write meanwhile on disk.
-  static func isStranded(
+  private static func isStranded(
     _ flushed: FlushedGroup, _ raft: borrowing RaftCore, _ host: NodeStatus, now: Instant
   ) -> Bool {
     raft.baseIndex.next < flushed.firstForFollowers ?? raft.lastIndex.next

@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVCommand
+internal import KVNodeContract
 internal import KVRaft
 
 /// Executes a replica move on the group's leader. It adds the new replicas as learners, waits for
@@ -11,7 +12,8 @@ internal import KVRaft
 struct MoveDriver: Sendable {
   enum Step: Sendable {
     case wait
-    case configure(voters: [ReplicaID], learners: [ReplicaID])
+    /// A configuration was proposed to the Raft core, which may have rejected it.
+    case proposed
     /// The group's committed configuration matches the move.
     case done
   }
@@ -20,9 +22,16 @@ struct MoveDriver: Sendable {
   /// count as caught up.
   private var previousLastIndex = LogIndex.zero
 
-  mutating func next(
-    _ raft: borrowing RaftCore, _ move: ReplicaMove, electionTimeout: TimeAmount, now: Instant
+  mutating func advance(
+    _ move: ReplicaMove, _ raft: inout RaftCore, now: Now, _ raftOutputs: inout RaftOutputs,
+    _ host: NodeStatus
   ) -> Step {
+    func propose(voters: [ReplicaID], learners: [ReplicaID]) -> Step {
+      _ = try? raft.proposeConfiguration(
+        voters: voters, learners: learners, move: move.number,
+        wallMilliseconds: now.wallMilliseconds, now: now.instant, into: &raftOutputs)
+      return .proposed
+    }
     let through = previousLastIndex
     previousLastIndex = raft.lastIndex
     let present = raft.configuration
@@ -34,7 +43,7 @@ struct MoveDriver: Sendable {
     if present == wished { return .done }
     let missing = wished.members.filter { !present.contains($0) }
     if !missing.isEmpty {
-      return .configure(voters: present.voters, learners: present.learners + missing)
+      return propose(voters: present.voters, learners: present.learners + missing)
     }
     let peers = raft.progress
     func hasCaughtUp(_ replica: ReplicaID, holding index: LogIndex) -> Bool {
@@ -42,12 +51,12 @@ struct MoveDriver: Sendable {
       guard let peer = peers.first(where: { $0.replica == replica }), peer.state == .replicate,
         let contact = peer.lastContact
       else { return false }
-      return peer.match >= index && now - contact < electionTimeout
+      return peer.match >= index && now.instant - contact < host.electionTimeout
     }
     let joining = wished.voters.filter { !present.voters.contains($0) }
     guard through > .zero, joining.allSatisfy({ hasCaughtUp($0, holding: through) }),
       wished.voters.count(where: { hasCaughtUp($0, holding: .zero) }) > wished.voters.count / 2
     else { return .wait }
-    return .configure(voters: wished.voters, learners: wished.learners)
+    return propose(voters: wished.voters, learners: wished.learners)
   }
 }

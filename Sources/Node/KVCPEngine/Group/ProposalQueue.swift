@@ -1,9 +1,11 @@
 internal import KVBase
+internal import KVCommand
 internal import KVNodeContract
+internal import KVRaft
 internal import KVState
 internal import KVWire
 
-/// The commands that this replica proposed as leader and has not applied yet, in index order. The
+/// Proposes commands on the leader and holds them, in index order, until they are applied. The
 /// queue is emptied when leadership is lost. The entry applied at a queued index is therefore the
 /// queued command, and not another leader's entry.
 struct ProposalQueue: Sendable {
@@ -14,13 +16,66 @@ struct ProposalQueue: Sendable {
   }
 
   private var pending = RingQueue<Pending>(limit: Limits.pendingProposals)
+  private var uncommitted = UncommittedBytes.Share()
 
   var isEmpty: Bool { pending.isEmpty }
-  var isFull: Bool { pending.isFull }
   var count: Int { pending.count }
 
-  mutating func append(_ index: LogIndex, caller: Caller?) {
-    pending.append(Pending(index: index, caller: caller))
+  /// Proposes a client's command. Returns the failure if the command is rejected.
+  mutating func propose(
+    _ command: Bytes, caller: Caller, _ own: LocalReplica, _ raft: inout RaftCore, now: Now,
+    _ raftOutputs: inout RaftOutputs, _ host: NodeStatus, _ shared: inout CPSharedState,
+    _ outputs: inout NodeOutputs
+  ) -> Failure? {
+    guard raft.role == .leader else {
+      return Refusals.notLeader(of: own.group, raft, now: now.instant, host)
+    }
+    if let failure = Refusals.createdAhead(command, in: raft, now: now, host) { return failure }
+    guard !host.isUnderPressure, !pending.isFull else { return host.overloaded("state store") }
+    guard !shared.uncommitted.isFull else { return host.overloaded("Raft log") }
+    do {
+      let index = try raft.propose(
+        .command, payload: command, wallMilliseconds: now.wallMilliseconds, now: now.instant,
+        into: &raftOutputs)
+      countUncommitted(raft.unappliedBytes, &shared)
+      if PlantedFault.acknowledgeBeforeCommit.isPlanted,
+        acknowledgesEarly(command, caller, own, term: raft.term, index: index, &outputs)
+      {
+        return nil
+      }
+      pending.append(Pending(index: index, caller: caller))
+      return nil
+    } catch {
+      switch error {
+      case .notLeader, .transferring:
+        return Refusals.notLeader(of: own.group, raft, now: now.instant, host)
+      case .tooMuchUncommitted: return host.overloaded("group \(own.group.rawValue)")
+      case .followersAreFull: return Refusals.followersAreFull(of: own.group)
+      }
+    }
+  }
+
+  /// Proposes an internal command. Returns its index, or `nil` if it cannot be proposed now.
+  mutating func proposeInternal(
+    _ body: CommandBody, _ raft: inout RaftCore, now: Now, _ raftOutputs: inout RaftOutputs
+  ) -> LogIndex? {
+    guard raft.role == .leader, !pending.isFull else { return nil }
+    var writer = ByteWriter()
+    Command(session: .none, body: body).encode(into: &writer)
+    let payload = writer.take()
+    // If an undecodable entry were committed, it would stop every node that applies it, and would
+    // do so again after each restart.
+    precondition((try? Command(decoding: payload)) != nil, "proposal cannot be decoded: \(body)")
+    let index = try? raft.propose(
+      .command, payload: payload, wallMilliseconds: now.wallMilliseconds, now: now.instant,
+      into: &raftOutputs)
+    if let index { pending.append(Pending(index: index, caller: nil)) }
+    return index
+  }
+
+  /// Sets this group's share of the node's uncommitted bytes.
+  mutating func countUncommitted(_ bytes: Int, _ shared: inout CPSharedState) {
+    uncommitted.update(bytes, in: &shared.uncommitted)
   }
 
   /// Replies to the callers of the applied commands. All replies use `receipt`, each with its own
@@ -48,5 +103,20 @@ struct ProposalQueue: Sendable {
     while let first = pending.popFirst() {
       if let caller = first.caller { outputs.fail(caller, failure) }
     }
+  }
+
+  /// Planted fault: acknowledges an unconditional put at once. Returns true if it did.
+  private func acknowledgesEarly(
+    _ encoded: Bytes, _ caller: Caller, _ own: LocalReplica, term: Term, index: LogIndex,
+    _ outputs: inout NodeOutputs
+  ) -> Bool {
+    guard case .mutate(_, _, .put(let put))? = (try? Command(decoding: encoded))?.body,
+      put.condition == .always
+    else { return false }
+    let receipt = Receipt(
+      served: .commit, node: own.identity.id.node, group: own.group, term: term, index: index,
+      replicas: 1)
+    outputs.reply(caller, .applied(.written(version: index), receipt))
+    return true
   }
 }

@@ -19,18 +19,15 @@ internal import KVWire
 struct RaftGroup: Sendable {
   let identity: ReplicaIdentity
   let handle: ReplicaHandle
-  /// Identifies the copy of the group's state in use. Installing a snapshot creates a new copy.
-  private(set) var generation: Generation
   private var raft: RaftCore
   /// The outputs of `raft` that `execute` has not run yet. The buffer is reused.
   private var raftOutputs = RaftOutputs()
   private var held: HeldMessages
   private var applying: ApplyProgress
   private var proposals = ProposalQueue()
-  private var reads = GroupReads()
+  var reads = GroupReads()
   private var transfers: SnapshotTransfers
   private var duties: LeaderDuties
-  private var uncommitted = UncommittedBytes.Share()
   private var backlog = FollowerBacklog()
 
   /// Pass `isDurable: false` for a new replica whose creation is not yet durable in the log. The
@@ -40,8 +37,7 @@ struct RaftGroup: Sendable {
     identity = ReplicaIdentity(group: recovered.group, id: raft.id)
     self.handle = handle
     self.raft = raft
-    generation = recovered.log.generation
-    applying = ApplyProgress(recovered.status)
+    applying = ApplyProgress(recovered.status, generation: recovered.log.generation)
     transfers = SnapshotTransfers(generation: recovered.log.generation)
     duties = LeaderDuties(dropped: recovered.status.droppedKeyspaces)
   }
@@ -58,8 +54,6 @@ struct RaftGroup: Sendable {
   var bootstrapState: Hello.BootstrapState {
     held.holdsAll ? .empty : raft.term > .zero || raft.lastIndex > .zero ? .active : .initialized
   }
-  var appliedIndex: LogIndex { applying.index }
-  var digest: UInt64 { applying.digest }
   /// The highest number given to a copy of this replica's state, even to a half-installed snapshot.
   var highestGeneration: Generation { transfers.highestGeneration }
   var hasOpenProposals: Bool { !proposals.isEmpty }
@@ -109,9 +103,9 @@ struct RaftGroup: Sendable {
   ) {
     switch request {
     case .mutate(let command):
-      if let failure = propose(command, caller: caller, now: now, host, &shared, &outputs) {
-        outputs.fail(caller, failure)
-      }
+      let failure = proposals.propose(
+        command, caller: caller, own, &raft, now: now, &raftOutputs, host, &shared, &outputs)
+      if let failure { outputs.fail(caller, failure) }
     case .read(let command, let limits):
       reads.request(
         command, limits, caller: caller, own, &raft, applied: applying.index, now: now.instant,
@@ -119,63 +113,8 @@ struct RaftGroup: Sendable {
     }
   }
 
-  private mutating func propose(
-    _ command: Bytes, caller: Caller, now: Now, _ host: NodeStatus, _ shared: inout CPSharedState,
-    _ outputs: inout NodeOutputs
-  ) -> Failure? {
-    guard isLeader else { return Refusals.notLeader(of: group, raft, now: now.instant, host) }
-    if let failure = Refusals.createdAhead(command, in: raft, now: now, host) { return failure }
-    guard !host.isUnderPressure, !proposals.isFull else { return host.overloaded("state store") }
-    guard !shared.uncommitted.isFull else { return host.overloaded("Raft log") }
-    do {
-      let index = try raft.propose(
-        .command, payload: command, wallMilliseconds: now.wallMilliseconds, now: now.instant,
-        into: &raftOutputs)
-      uncommitted.update(raft.unappliedBytes, in: &shared.uncommitted)
-      if PlantedFault.acknowledgeBeforeCommit.isPlanted,
-        acknowledgesEarly(command, caller, index: index, &outputs)
-      {
-        return nil
-      }
-      proposals.append(index, caller: caller)
-      return nil
-    } catch {
-      switch error {
-      case .notLeader, .transferring:
-        return Refusals.notLeader(of: group, raft, now: now.instant, host)
-      case .tooMuchUncommitted: return host.overloaded("group \(group.rawValue)")
-      case .followersAreFull: return Refusals.followersAreFull(of: group)
-      }
-    }
-  }
-
-  /// Proposes an internal command. Returns its index, or `nil` if it cannot be proposed now.
-  mutating func proposeInternal(_ body: CommandBody, now: Now) -> LogIndex? {
-    guard isLeader, !proposals.isFull else { return nil }
-    var writer = ByteWriter()
-    Command(session: .none, body: body).encode(into: &writer)
-    let payload = writer.take()
-    // If an undecodable entry were committed, it would stop every node that applies it, and would
-    // do so again after each restart.
-    precondition((try? Command(decoding: payload)) != nil, "proposal cannot be decoded: \(body)")
-    guard
-      let index = try? raft.propose(
-        .command, payload: payload, wallMilliseconds: now.wallMilliseconds,
-        now: now.instant, into: &raftOutputs)
-    else { return nil }
-    proposals.append(index, caller: nil)
-    return index
-  }
-
-  /// Discards the waiting reads of a closed connection.
-  mutating func clientDisconnected(_ connection: ConnectionID, _ shared: inout CPSharedState) {
-    reads.remove(of: connection, &shared)
-  }
-
-  mutating func cancel(
-    _ caller: Caller, _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
-  ) {
-    reads.cancel(caller, &shared, &outputs)
+  mutating func proposeInternal(_ body: CommandBody, now: Now) {
+    _ = proposals.proposeInternal(body, &raft, now: now, &raftOutputs)
   }
 
   // MARK: Messages
@@ -220,21 +159,6 @@ struct RaftGroup: Sendable {
     execute(now: now, host, &shared, &outputs)
   }
 
-  private mutating func finishReset(
-    now: Now, _ host: NodeStatus, _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
-  ) -> ClusterMap? {
-    guard
-      let status = transfers.finishReset(own, &raft, now: now.instant, &raftOutputs, host, &outputs)
-    else { return nil }
-    generation = status.generation
-    applying.replace(by: status)
-    duties.applied(through: status.appliedIndex, dropped: status.droppedKeyspaces)
-    outputs.events.append(
-      .snapshotInstalled(group: group, index: status.appliedIndex, term: status.appliedTerm))
-    reads.applied(own, raft, through: applying.index, host, &shared, &outputs)
-    return status.meta
-  }
-
   // MARK: Log completions
 
   /// Returns the cluster map if the write has installed a snapshot of the meta group.
@@ -247,12 +171,20 @@ struct RaftGroup: Sendable {
     case .removed, .partition: break
     case .created:
       held.replicaIsDurable()
-      while let send = held.popReleased() { self.send(send, host, &outputs) }
-    case .reset: return finishReset(now: now, host, &shared, &outputs)
+      held.release(from: identity, host, &outputs)
+    case .reset:
+      let new = transfers.finishReset(own, &raft, now: now.instant, &raftOutputs, host, &outputs)
+      guard let status = new else { return nil }
+      applying.replace(by: status)
+      duties.applied(through: status.appliedIndex, dropped: status.droppedKeyspaces)
+      outputs.events.append(
+        .snapshotInstalled(group: group, index: status.appliedIndex, term: status.appliedTerm))
+      reads.applied(own, raft, through: applying.index, host, &shared, &outputs)
+      return status.meta
     case .raft(let token):
       held.persisted(token)
       raft.persisted(token, now: now.instant, into: &raftOutputs)
-      while let send = held.popReleased() { self.send(send, host, &outputs) }
+      held.release(from: identity, host, &outputs)
     }
     return nil
   }
@@ -267,21 +199,11 @@ struct RaftGroup: Sendable {
       execute(now: now, host, &shared, &outputs)
     case .apply(let through):
       guard applying.finishLogRead(number, through: through), !transfers.isResetting else { return }
-      guard let entries, !entries.isEmpty else {
-        outputs.fatal =
-          "group \(group) cannot apply entry \(read.from): the entry is no longer in the log"
-        return
-      }
-      apply(entries, &shared, &outputs)
+      applying.applyFromLog(entries, from: read.from, of: group, &shared, &outputs)
     }
   }
 
   // MARK: Executing the core's outputs
-
-  private func send(_ send: RaftOutputs.Send, _ host: NodeStatus, _ outputs: inout NodeOutputs) {
-    host.send(
-      .raft(send.message.body), term: send.message.term, from: identity, to: send.to, &outputs)
-  }
 
   /// Adds the core's writes to the log batch. The core requests writes only when it is flushed.
   private mutating func flush(now: Now, _ log: inout LogBatch) {
@@ -311,15 +233,14 @@ struct RaftGroup: Sendable {
     _ requested: borrowing RaftOutputs, now: Now, _ host: NodeStatus, _ shared: inout CPSharedState,
     _ outputs: inout NodeOutputs
   ) {
-    for send in requested.sends where held.admits(send) { self.send(send, host, &outputs) }
+    for send in requested.sends { held.send(send, from: identity, host, &outputs) }
     for read in requested.reads {
       reads.advance(
         read, own, raft, applied: applying.index, now: now.instant, host, &shared, &outputs)
     }
     for read in requested.readLogs {
-      _ = readLog(
-        from: read.from, through: read.through, maxBytes: read.maxBytes, for: .replicate, &shared,
-        &outputs)
+      _ = shared.logReads.begin(
+        .replicate, own, from: read.from, through: read.through, maxBytes: read.maxBytes, &outputs)
     }
     for follower in requested.snapshotsNeeded {
       transfers.begin(
@@ -328,7 +249,11 @@ struct RaftGroup: Sendable {
     if requested.leadershipLost {
       proposals.failAll(Refusals.leadershipLost(of: group, raft, host), into: &outputs)
     }
-    if requested.roleChanged { noteRole(now: now.instant, &outputs) }
+    if requested.roleChanged {
+      duties.roleChanged(isLeader: isLeader, leader: leader, now: now.instant)
+      outputs.events.append(
+        .role(group: group, role: raft.role, term: raft.term, leader: raft.leader))
+    }
     if requested.commitAdvanced {
       outputs.events.append(.committed(group: group, index: raft.commitIndex))
     }
@@ -342,57 +267,14 @@ struct RaftGroup: Sendable {
     }
   }
 
-  private func readLog(
-    from: LogIndex, through: LogIndex, maxBytes: Int, for purpose: OpenLogReads.Purpose,
-    _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
-  ) -> UInt64 {
-    let number = shared.logReads.begin(.init(replica: handle, from: from, purpose: purpose))
-    outputs.logReads.append(
-      NodeOutputs.LogRead(
-        number: number, group: group, from: from, through: through, maxBytes: maxBytes))
-    return number
-  }
-
-  private mutating func noteRole(now: Instant, _ outputs: inout NodeOutputs) {
-    duties.roleChanged(isLeader: isLeader, leader: leader, now: now)
-    outputs.events.append(
-      .role(group: group, role: raft.role, term: raft.term, leader: raft.leader))
-  }
-
-  // MARK: Applying
-
-  private mutating func applyNext(
-    _ host: NodeStatus, _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
-  ) {
-    // A write to a state store that is under pressure would block the whole node.
-    guard !host.isUnderPressure, !transfers.isResetting else { return }
-    guard let maxBytes = shared.applyBudget.room(for: handle) else { return }
-    switch applying.next(from: &raft, isUrgent: reads.waitsForIndex, maxBytes: maxBytes) {
-    case .nothing: return
-    case .entries(let entries): apply(entries, &shared, &outputs)
-    case .readLog(let from, let through):
-      let number = readLog(
-        from: from, through: through, maxBytes: Limits.applyBytes, for: .apply(through: through),
-        &shared, &outputs)
-      applying.logReadStarted(number)
-    }
-  }
-
-  private mutating func apply(
-    _ entries: [LogEntry], _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
-  ) {
-    applying.batchStarted()
-    shared.applyBudget.spend(entries)
-    outputs.applies.append(ApplyRequest(group: group, generation: generation, entries: entries))
-  }
+  // MARK: Applying, ticks and flushing
 
   /// Returns the cluster map if the entries have changed it.
   mutating func applied(
     _ result: ApplyResult, now: Now, _ host: NodeStatus, _ shared: inout CPSharedState,
     _ outbox: inout [SagaOutboxEntry], _ outputs: inout NodeOutputs
   ) -> ClusterMap? {
-    // Ignore results that were applied to a copy of the state that has since been replaced.
-    guard result.generation == generation, let first = applying.applied(result) else { return nil }
+    guard let first = applying.applied(result) else { return nil }
     raft.applied(through: result.index)
     raft.noteLogTime(result.logTimeMilliseconds)
     _ = backlog.condition(raft, host, &shared)
@@ -408,13 +290,10 @@ struct RaftGroup: Sendable {
     return result.meta
   }
 
-  // MARK: Ticks and flushing
-
   mutating func tick(
     now: Now, _ host: NodeStatus, _ shared: inout CPSharedState, _ outbox: inout [SagaOutboxEntry],
     _ outputs: inout NodeOutputs
   ) {
-    // A node with a stalled disk does not tick the core, because a tick could cause a log write.
     if !transfers.isResetting, now.instant >= raft.nextDeadline,
       Candidacy.mayTick(raft, host, now: now.instant)
     {
@@ -440,8 +319,11 @@ struct RaftGroup: Sendable {
   ) -> Instant {
     if !transfers.isResetting { flush(now: now, &log) }
     execute(now: now, host, &shared, &outputs)
-    applyNext(host, &shared, &outputs)
-    uncommitted.update(raft.unappliedBytes, in: &shared.uncommitted)
+    // A write to a state store that is under pressure would block the whole node.
+    if !host.isUnderPressure, !transfers.isResetting {
+      applying.applyNext(own, &raft, isUrgent: reads.waitsForIndex, &shared, &outputs)
+    }
+    proposals.countUncommitted(raft.unappliedBytes, &shared)
     return nextDeadline
   }
 
@@ -454,70 +336,22 @@ struct RaftGroup: Sendable {
 
   mutating func setPreferredLeader(_ node: NodeID?) { duties.setPreferredLeader(node) }
 
-  /// Reports that `node` refuses connections.
-  mutating func nodeUnreachable(
-    _ node: NodeID, now: Now, _ host: NodeStatus, _ shared: inout CPSharedState,
+  mutating func perform(
+    _ duty: CPEngine.Duty, now: Now, _ host: NodeStatus, _ shared: inout CPSharedState,
     _ outputs: inout NodeOutputs
   ) {
-    guard !isLeader else { return }
-    raft.nodeUnreachable(node, now: now.instant, into: &raftOutputs)
-    execute(now: now, host, &shared, &outputs)
-  }
-
-  /// Steps down as leader, or withdraws as candidate.
-  mutating func stepDown(
-    now: Now, _ host: NodeStatus, _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
-  ) {
-    raft.stepDown(now: now.instant, into: &raftOutputs)
-    execute(now: now, host, &shared, &outputs)
-  }
-
-  /// Steps down if this leader has stalled (see `ProgressMonitor`).
-  mutating func checkProgress(
-    now: Now, _ host: NodeStatus, _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
-  ) {
-    if duties.isStalled(raft, applied: applying.index, now: now.instant) {
-      stepDown(now: now, host, &shared, &outputs)
+    if duties.perform(duty, &raft, applied: applying.index, now: now.instant, &raftOutputs, host) {
+      execute(now: now, host, &shared, &outputs)
     }
-  }
-
-  /// Transfers leadership to a healthy follower, because the local state store cannot keep up.
-  mutating func shedLeadership(
-    now: Now, _ host: NodeStatus, _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
-  ) {
-    guard isLeader, !raft.isTransferring,
-      let target = duties.healthySuccessor(in: raft, host, now: now.instant)
-    else { return }
-    _ = transferLeadership(to: target, now: now, host, &shared, &outputs)
   }
 
   /// Transfers leadership to the preferred node, if due. Returns true if a transfer started.
   mutating func balance(
     now: Now, _ host: NodeStatus, _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
   ) -> Bool {
-    guard isLeader, !raft.isTransferring,
-      let target = duties.preferredSuccessor(in: raft, host, now: now.instant)
-    else { return false }
-    return transferLeadership(to: target, now: now, host, &shared, &outputs)
-  }
-
-  /// Transfers leadership to the best successor. Called if the node is shutting down or fenced.
-  mutating func transferToSuccessor(
-    now: Now, _ host: NodeStatus, _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
-  ) {
-    guard isLeader, !raft.isTransferring,
-      let best = LeaderDuties.successor(in: raft, host, now: now.instant)
-    else { return }
-    _ = transferLeadership(to: best.replica, now: now, host, &shared, &outputs)
-  }
-
-  private mutating func transferLeadership(
-    to target: ReplicaID, now: Now, _ host: NodeStatus, _ shared: inout CPSharedState,
-    _ outputs: inout NodeOutputs
-  ) -> Bool {
-    let isBegun = raft.transferLeadership(to: target, now: now.instant, into: &raftOutputs)
-    execute(now: now, host, &shared, &outputs)
-    return isBegun
+    guard let to = duties.preferredSuccessor(in: raft, host, now: now.instant) else { return false }
+    defer { execute(now: now, host, &shared, &outputs) }
+    return raft.transferLeadership(to: to, now: now.instant, into: &raftOutputs)
   }
 
   /// Advances a replica move; leader only. Returns true if the group has completed the move.
@@ -526,47 +360,24 @@ struct RaftGroup: Sendable {
     _ outputs: inout NodeOutputs
   ) -> Bool {
     guard isEstablishedLeader, !raft.isTransferring else { return false }
-    switch duties.moves.next(raft, move, electionTimeout: host.electionTimeout, now: now.instant)
-    {
-    case .wait: return false
-    case .done: return true
-    case .configure(let voters, let learners):
-      _ = try? raft.proposeConfiguration(
-        voters: voters, learners: learners, move: move.number,
-        wallMilliseconds: now.wallMilliseconds, now: now.instant, into: &raftOutputs)
-      execute(now: now, host, &shared, &outputs)
-      return false
-    }
+    let step = duties.moves.advance(move, &raft, now: now, &raftOutputs, host)
+    if step == .proposed { execute(now: now, host, &shared, &outputs) }
+    return step == .done
   }
 
-  /// Proposes to delete the records of dropped keyspaces. Returns true if it proposed anything.
+  /// Returns true if the deletion of a dropped keyspace's records was proposed.
   mutating func dropRecords(_ dropped: KeyspaceIDSet, now: Now) -> Bool {
-    guard isEstablishedLeader else { return false }
-    var hasProposed = false
-    for keyspace in duties.dropsDue(dropped) {
-      guard let index = proposeInternal(.dropKeyspaceRecords(keyspace), now: now) else {
-        break
-      }
-      duties.noteDropProposed(keyspace, at: index)
-      hasProposed = true
-    }
-    return hasProposed
+    isEstablishedLeader && duties.dropRecords(dropped, &proposals, &raft, now: now, &raftOutputs)
   }
 
-  /// Compacts the entries that are no longer needed now that the state has been flushed.
   mutating func compact(
     _ flushed: FlushedGroup, _ host: NodeStatus, now: Instant, _ outputs: inout NodeOutputs
   ) {
     guard !transfers.isResetting else { return }
     // Keep the entries after a snapshot until the follower that receives it has caught up.
     let needed = transfers.lowestIndexNeeded(raft, share: flushed.firstForFollowers, now: now)
-    let through = LogRetention.lastUnneeded(
-      flushed, applied: applying.index, forTransfers: needed, raft, host, now: now)
-    if through > raft.baseIndex {
-      raft.compacted(through: through)
-      outputs.compactions.append((group, through))
-    }
-    if LogRetention.isStranded(flushed, raft, host, now: now) { outputs.rewrites.append(group) }
+    LogRetention.compact(
+      flushed, applied: applying.index, forTransfers: needed, &raft, host, now: now, &outputs)
   }
 
   /// Fails all waiting requests when the replica is removed. Its proposals may still take effect.
@@ -576,21 +387,7 @@ struct RaftGroup: Sendable {
     backlog.close(&shared)
     proposals.failAll(Refusals.leadershipLost(of: group, raft, host), into: &outputs)
     reads.close(Refusals.removed(group, host.node), &shared, &outputs)
-    uncommitted.update(0, in: &shared.uncommitted)
+    proposals.countUncommitted(0, &shared)
     for id in transfers.openSnapshots { outputs.snapshots.append(.close(id)) }
-  }
-
-  /// Planted fault: acknowledges an unconditional put at once. Returns true if it did.
-  private func acknowledgesEarly(
-    _ encoded: Bytes, _ caller: Caller, index: LogIndex, _ outputs: inout NodeOutputs
-  ) -> Bool {
-    guard case .mutate(_, _, .put(let put))? = (try? Command(decoding: encoded))?.body,
-      put.condition == .always
-    else { return false }
-    let receipt = Receipt(
-      served: .commit, node: identity.id.node, group: group, term: raft.term, index: index,
-      replicas: 1)
-    outputs.reply(caller, .applied(.written(version: index), receipt))
-    return true
   }
 }
