@@ -6,8 +6,8 @@ internal import KVRaft
 /// durable. Snapshot messages are not held.
 ///
 /// Every message from a new replica implies that the replica exists. All of its Raft messages
-/// therefore wait until the log record that creates it is durable. Bootstrap relies on this; see
-/// `BootstrapProtocol`.
+/// therefore wait until the log record that creates it is durable, and it ignores snapshot messages
+/// until then. Bootstrap relies on this; see `BootstrapProtocol`.
 struct HeldMessages: Sendable {
   /// The replica's latest persist request that is durable.
   private var durable = PersistToken(0)

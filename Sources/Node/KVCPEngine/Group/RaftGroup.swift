@@ -135,6 +135,8 @@ struct RaftGroup: Sendable {
       raft.receive(
         RaftMessage(term: message.term, body: host.isLogFull ? body.withoutEntries : body),
         from: message.from, now: now.instant, into: &raftOutputs)
+    // Replies to snapshot messages bypass `held`. The sender repeats an offer that is ignored.
+    case .snapshot where held.holdsAll: return
     case .snapshot(let body):
       transfers.message(
         body, from: message.from, term: message.term, own, &raft, now: now.instant, &raftOutputs,

@@ -241,11 +241,29 @@ import Testing
     #expect(sent.contains(.snapshot(.done(transfer: 4, succeeded: true))), "\(sent)")
   }
 
+  @Test func aNewReplicaIgnoresSnapshotMessagesUntilItsCreationIsDurable() throws {
+    var bench = ShardBench()
+    let pair = ReplicaSet(epoch: Epoch(1), voters: [ShardBench.other, ShardBench.own])
+    bench.give(.addReplica(group, ShardBench.own, pair))
+    let creation = bench.endTurn().batch
+    for isDurable in [false, true] {
+      if isDurable { bench.persisted(creation) }
+      // A chunk of an unknown transfer is rejected with a reply, and an offer starts an install.
+      let chunk = SnapshotMessage.chunk(transfer: 3, sequence: 0, isLast: true, bytes: "chunk")
+      let offer = SnapshotMessage.offer(transfer: 4, index: LogIndex(50), term: Term(2))
+      for message in [chunk, offer] { try bench.receive(.snapshot(message), term: Term(2)) }
+      let outputs = bench.endTurn().asked
+      let sent = try outputs.messages().map(\.body)
+      #expect(sent == (isDurable ? [.snapshot(.done(transfer: 3, succeeded: false))] : []))
+      #expect(outputs.snapshots.count == (isDurable ? 1 : 0))
+    }
+  }
+
   @Test func aLateStepOfASnapshotIsNotTheNextReplicas() throws {
     var bench = ShardBench()
     let pair = ReplicaSet(epoch: Epoch(1), voters: [ShardBench.other, ShardBench.own])
     bench.give(.addReplica(group, ShardBench.own, pair))
-    _ = bench.endTurn()
+    bench.persisted(bench.endTurn().batch)
     let offer = SnapshotMessage.offer(transfer: 4, index: LogIndex(50), term: Term(2))
     try bench.receive(.snapshot(offer), term: Term(2))
     guard
