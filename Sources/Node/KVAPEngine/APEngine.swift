@@ -291,7 +291,7 @@ package struct APEngine: Sendable {
       for hint in replica.status.hints { report.add(hint, now: time) }
     }
     report.hints.sort { $0.node < $1.node }
-    report.alarms = replicas.reduce(0) { $0 + ($1?.alarms ?? 0) }
+    report.alarms = replicas.reduce(0) { $0 + ($1?.local.alarms ?? 0) }
     report.quarantine = node.offsets.quarantineReason(now: now) ?? ""
     return report
   }

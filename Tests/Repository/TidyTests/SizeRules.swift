@@ -8,9 +8,7 @@ enum Sizes {
   /// Files that may pass `fileLines`, each with its reason. Never past `fileLinesEver`.
   static let longFiles: [String: String] = [
     "Sources/Storage/KVState/Apply/BatchApplier.swift":
-      "every kind of entry in one place; what each does is decided by its parts",
-    "Sources/Node/KVAPEngine/APReplica.swift":
-      "every input of an engine in one place; what each means is decided by its parts",
+      "every kind of entry in one place; what each does is decided by its parts"
   ]
 
   static func findings(_ file: SourceFile) -> [Finding] {

@@ -1,13 +1,16 @@
 internal import KVBase
+internal import KVCommand
 internal import KVLeaderless
 internal import KVNodeContract
+internal import KVState
+internal import KVWire
 
 /// A replica's role in anti-entropy. It responds to the replica that drives the rounds, and
-/// schedules the rounds if it is the driving replica itself.
+/// schedules the rounds if it is the driving replica itself. It also runs the replica's scrubs.
 struct AntiEntropyMember: Sendable {
   /// A `prepare` request that this replica has not answered yet. The response is the replica's
   /// low-water mark, a time below all of its unfinished writes.
-  struct MarkRequest: Sendable {
+  private struct MarkRequest: Sendable {
     var round: UInt64
     var to: ReplicaID
     /// The replica set epoch that the round belongs to. See `MoveMember`.
@@ -25,88 +28,215 @@ struct AntiEntropyMember: Sendable {
   /// values, and to find writes that never reached this replica.
   private static let idleInterval = TimeAmount.seconds(600)
 
-  var pendingMark: MarkRequest?
-  var driver = AntiEntropyDriver()
+  private var pendingMark: MarkRequest?
+  private var driver = AntiEntropyDriver()
+  private var scrubs: ScrubMember
   private var nextAt = Instant.zero
   private var wereAllReachable = false
 
+  init(_ partition: PartitionID) { scrubs = ScrubMember(partition) }
+
+  var isScrubbing: Bool { !scrubs.isIdle }
+  var hasScrubWork: Bool { isScrubbing || driver.roundAwaitingScrub != nil }
+
+  func hasWork(_ local: borrowing LocalReplica, _ peers: borrowing PeerTable, now: Instant) -> Bool
+  {
+    !driver.isIdle || pendingMark != nil || isDue(local, peers, now: now)
+  }
+
+  mutating func abandonRound() { driver.abandon() }
+
+  // MARK: Messages
+
+  mutating func receive(
+    _ message: AntiEntropyMessage, in envelope: APMessage, now: Now, _ local: inout LocalReplica,
+    _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
+  ) {
+    let (from, stable) = (envelope.from, envelope.stable)
+    if case .fetched(let number, let records, let count) = message,
+      case .scrub(let number)? = Transfer(number)
+    {
+      let held = FetchedRecords(records: records, count: count, stable: stable)
+      var actions: [ReplicaAction] = []
+      scrubs.fetched(number, held, by: from, now: now, &node, &actions)
+      return execute(actions, now: now, &local, &node, host, &outputs)
+    }
+    switch message {
+    case .prepare, .fence, .list, .fetch, .commit:
+      let clock = node.clock.read(physical: now.wallMilliseconds)
+      let deferredAction = handleRequest(
+        message, by: from, of: envelope.epoch, clock: clock, &local)
+      if let deferredAction { local.run(deferredAction, now: now, &node, host, &outputs) }
+    case .mark, .fenced, .listed, .fetched:
+      let actions = driver.receive(
+        message, from: from, stable: stable, floor: local.log.stable, now: now.instant)
+      execute(actions, now: now, &local, &node, host, &outputs)
+    }
+  }
+
+  /// Handles a replica's acknowledgement of the records that a round or a scrub has sent it.
+  mutating func acknowledged(
+    _ transfer: Transfer, by replica: ReplicaID, now: Now, _ local: inout LocalReplica,
+    _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
+  ) {
+    switch transfer {
+    case .round(let number):
+      let actions = driver.acknowledged(number, to: replica, now: now.instant)
+      execute(actions, now: now, &local, &node, host, &outputs)
+    case .scrub(let number):
+      var actions: [ReplicaAction] = []
+      scrubs.acknowledged(number, to: replica, now: now, &node, &actions)
+      execute(actions, now: now, &local, &node, host, &outputs)
+    case .read, .hint: break
+    }
+  }
+
   /// Handles a request from the replica that drives the anti-entropy round. Returns an action that
   /// this replica must run immediately, if any.
-  mutating func handleRequest(
+  private mutating func handleRequest(
     _ message: AntiEntropyMessage, by driver: ReplicaID, of epoch: Epoch, clock: HybridTime,
-    _ log: inout APLog
+    _ local: inout LocalReplica
   ) -> APLog.DeferredAction? {
     switch message {
     case .prepare(let round):
       pendingMark = MarkRequest(round: round, to: driver, epoch: epoch, requestedAt: clock)
       return nil
     case .fence(let round, let through):
-      if through > log.fence { log.append(.fence(through)) }
+      if through > local.log.fence { local.append(.fence(through)) }
       // The response confirms the write fence, which must survive a crash.
       let response = APLog.DeferredAction.fenced(round: round, through: through, to: driver)
-      return PlantedFault.fencedBeforeDurable.isPlanted ? response : log.whenApplied(response)
+      return PlantedFault.fencedBeforeDurable.isPlanted ? response : local.whenApplied(response)
     case .list(let round, let slots):
       return .query(.outlines(slots), .outlines(round: round, to: driver))
     case .fetch(let round, let names):
       return .query(.records(names), .records(round: round, to: driver))
     case .commit(let through):
-      if through > log.stable, log.fence >= through { log.append(.commit(through)) }
+      if through > local.log.stable, local.log.fence >= through { local.append(.commit(through)) }
       return nil
     case .mark, .fenced, .listed, .fetched: return nil
     }
   }
 
-  /// Returns the response to the pending `prepare` request and its recipient, or `nil` if no
-  /// response is ready.
+  /// Sends the response to the pending `prepare` request, if the response is ready.
   ///
   /// The response is a low-water mark. All unfinished and future writes that this replica
   /// coordinates have later timestamps, even after a crash.
   ///
-  /// `mark` is the time up to which the hybrid clock can guarantee this, and advances only after a
-  /// new ceiling is durable. The response waits until `mark` has reached the arrival time of the
-  /// request, and until the replica may take part in rounds of the request's epoch.
-  mutating func takeMark(
-    _ mark: HybridTime, below earliest: HybridTime?, joined: Epoch
-  ) -> (AntiEntropyMessage, ReplicaID)? {
-    guard let request = pendingMark, mark >= request.requestedAt,
-      MoveMember.takesPart(in: request.epoch, joined: joined)
-    else { return nil }
+  /// `HybridClock.mark` is the time up to which the clock can guarantee this, and advances only
+  /// after a new ceiling is durable. The response waits until that time has reached the arrival
+  /// time of the request, and until the replica may take part in rounds of the request's epoch.
+  mutating func sendMark(
+    below writes: inout APWrites, now: Now, _ local: inout LocalReplica,
+    _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
+  ) {
+    guard let request = pendingMark else { return }
+    let earliest = writes.earliestInFlight(now: now.instant)
+    let bound = PlantedFault.markAboveOpenWrite.isPlanted ? nil : earliest
+    let mark = node.clock.mark
+    guard mark >= request.requestedAt,
+      MoveMember.takesPart(in: request.epoch, joined: local.status.joined)
+    else { return }
     pendingMark = nil
-    let lowest = earliest.map { min(mark, HybridTime($0.rawValue - 1)) } ?? mark
-    return (.mark(round: request.round, lowest), request.to)
+    let lowest = bound.map { min(mark, HybridTime($0.rawValue - 1)) } ?? mark
+    local.send(
+      .round(.mark(round: request.round, lowest)), to: request.to, now: now, &node, host, &outputs)
   }
+
+  // MARK: Driving rounds
 
   /// Whether an anti-entropy round is needed, for one of these reasons:
   ///
   /// - There are writes that no round has covered (`latest` > `stable`).
   /// - A peer has reconnected, so this replica may have missed writes.
   /// - The last round was long ago, and the replica has stored at least one write.
-  func isDue(
-    _ latest: HybridTime, stable: HybridTime, _ peers: borrowing PeerTable, now: Instant
-  ) -> Bool {
-    latest > stable || peers.lastUp > driver.lastCommittedStart
+  /// - A move is in its joint phase. It waits until the stable time passes the time when each
+  ///   replica joined its epoch.
+  private func isDue(_ local: borrowing LocalReplica, _ peers: borrowing PeerTable, now: Instant)
+    -> Bool
+  {
+    guard local.set.drivesAntiEntropy, local.set.canAdvanceStable else { return false }
+    let latest = local.status.latest
+    return local.set.stage == .joint || latest > local.log.stable
+      || peers.lastUp > driver.lastCommittedStart
       || latest > .zero && now - driver.lastCommittedStart > Self.idleInterval
   }
 
-  /// Returns whether to start a round now. If an unreachable replica has just returned, the round
-  /// starts without waiting for the interval.
-  ///
-  /// - Parameter isDue: A round is needed, for example because there are writes that no round has
-  ///   covered.
-  /// - Parameter areAllReachable: All replicas are reachable.
-  /// - Parameter isUrgent: A replica move is waiting for the round.
-  mutating func shouldStartRound(
-    isDue: Bool, areAllReachable: Bool, isUrgent: Bool = false, now: Instant
-  )
-    -> Bool
-  {
+  /// Starts a round if one is due. If an unreachable replica has just returned, the round starts
+  /// without waiting for the interval.
+  mutating func tickRounds(
+    now: Now, _ local: inout LocalReplica, _ node: inout APSharedState, _ host: NodeStatus,
+    _ outputs: inout NodeOutputs
+  ) {
+    let areAllReachable = local.set.reachable(host.peers).count == local.set.count
+    let isDue = isDue(local, host.peers, now: now.instant)
     defer { wereAllReachable = areAllReachable }
-    driver.tick(areAllReachable: areAllReachable, now: now)
-    guard isDue, areAllReachable, driver.isIdle, now >= nextAt || !wereAllReachable else {
-      return false
+    driver.tick(areAllReachable: areAllReachable, now: now.instant)
+    guard isDue, areAllReachable, driver.isIdle, now.instant >= nextAt || !wereAllReachable else {
+      return
     }
-    nextAt = now + (isUrgent ? Self.urgentInterval : Self.interval)
-    return true
+    nextAt = now.instant + (local.set.stage == .joint ? Self.urgentInterval : Self.interval)
+    let number = node.clock.read(physical: now.wallMilliseconds).rawValue
+    let actions = driver.begin(number, local.set.replicas, now: now.instant)
+    execute(actions, now: now, &local, &node, host, &outputs)
+  }
+
+  private func execute(
+    _ actions: [AntiEntropyDriver.Action], now: Now, _ local: inout LocalReplica,
+    _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
+  ) {
+    let commitsEarly = PlantedFault.committedBeforeExchange.isPlanted
+    for action in commitsEarly ? actions.committingFirst(local.log.fence, local.set) : actions {
+      if case .committed(let cost) = action { outputs.events.append(cost.event(local.partition)) }
+      for (body, replica) in action.messages {
+        // The receiver deletes its versions up to this time if the sender's record lacks them.
+        var stable = local.log.stable
+        if PlantedFault.exchangeDeletes.isPlanted, case .merge = body { stable = local.log.fence }
+        local.send(body, to: replica, stable: stable, now: now, &node, host, &outputs)
+      }
+    }
+  }
+
+  // MARK: Scrubs
+
+  mutating func repair(
+    _ command: RepairCommand, caller: Requester, now: Now, _ local: inout LocalReplica,
+    _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
+  ) {
+    var actions: [ReplicaAction] = []
+    scrubs.begin(command, caller: caller, local.set, now: now, &node, host, &actions)
+    execute(actions, now: now, &local, &node, host, &outputs)
+  }
+
+  mutating func summed(
+    _ scrub: UInt64, _ sums: RangeSums, by from: ReplicaID, now: Now, _ local: inout LocalReplica,
+    _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
+  ) {
+    var actions: [ReplicaAction] = []
+    scrubs.summed(scrub, sums, by: from, now: now, &node, &actions)
+    execute(actions, now: now, &local, &node, host, &outputs)
+  }
+
+  mutating func tickScrubs(
+    now: Now, _ local: inout LocalReplica, _ node: inout APSharedState, _ host: NodeStatus,
+    _ outputs: inout NodeOutputs
+  ) {
+    var actions: [ReplicaAction] = []
+    scrubs.tick(round: driver.roundAwaitingScrub, local.set, now: now, &node, &actions)
+    execute(actions, now: now, &local, &node, host, &outputs)
+  }
+
+  private mutating func execute(
+    _ actions: [ReplicaAction], now: Now, _ local: inout LocalReplica, _ node: inout APSharedState,
+    _ host: NodeStatus, _ outputs: inout NodeOutputs
+  ) {
+    for action in actions {
+      if case .scrubEnded(let round, let isEqual) = action {
+        let actions = driver.scrubEnded(round, isEqual: isEqual, now: now.instant)
+        execute(actions, now: now, &local, &node, host, &outputs)
+      } else {
+        local.execute(action, now: now, &node, host, &outputs)
+      }
+    }
   }
 }
 

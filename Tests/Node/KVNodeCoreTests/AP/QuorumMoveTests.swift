@@ -81,18 +81,16 @@ import Testing
     let set = try #require(QuorumSet(moving, own: NodeID(3)))
     var random = SeededRandom(seed: 1)
     var node = APSharedState(ceiling: .zero, latest: .zero, &random)
-    var log = APLog(APStatus(partition: PartitionID(0)))
-    log.append(.fence(HybridTime(8)))
+    var local = LocalReplica(APStatus(partition: PartitionID(0)), set, &random)
+    local.append(.fence(HybridTime(8)))
     let message = APMessage(
       partition: PartitionID(0), from: set.others[0], to: set.own, epoch: Epoch(epoch),
       stable: HybridTime(8), clock: .zero, body: .readAnswer(operation: 1, nil))
-    var (alarms, outputs) = (UInt64(0), NodeOutputs())
-    let isHeard = ReplicaIntake.adoptStableTime(
-      message, ReplicaMembership(set, &random), now: Now(instant: .zero, wallMilliseconds: 1),
-      &alarms,
-      &log, &node, &outputs)
-    #expect(isHeard == (epoch == 9) && log.stable == (isHeard ? HybridTime(8) : .zero))
-    #expect(alarms == 0)
+    var outputs = NodeOutputs()
+    let now = Now(instant: .zero, wallMilliseconds: 1)
+    let isHeard = local.accept(message, now: now, &node, &outputs)
+    #expect(isHeard == (epoch == 9) && local.log.stable == (isHeard ? HybridTime(8) : .zero))
+    #expect(local.alarms == 0)
   }
 
   // MARK: Stages
