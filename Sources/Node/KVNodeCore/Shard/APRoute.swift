@@ -24,7 +24,8 @@ struct APRoute: Sendable {
     let value: Bytes?
     switch mutation {
     case .put(let put): value = put.value
-    default: value = nil
+    case .delete: value = nil
+    case .add, .append: return refuse("ap keyspaces do not support \(mutation.name)")
     }
     let level = level(of: request, keyspace)
     if let problem = level.problem(in: .ap, isWrite: true) { return refuse(problem) }
