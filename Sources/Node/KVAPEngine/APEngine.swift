@@ -282,6 +282,8 @@ package struct APEngine: Sendable {
     return "partition \(at) still counts sibling writes as pending"
   }
 
+  package func checkInvariants() { APInvariants.check(replicas.compactMap { $0 }, node) }
+
   package func report(now: Now) -> APReport {
     var report = APReport()
     let time = HybridTime(milliseconds: now.wallMilliseconds)

@@ -80,6 +80,22 @@ struct APLog: Sendable {
   /// Whether every appended entry has been applied.
   var isApplied: Bool { buffer.entries.isEmpty && applied == sequence }
 
+  /// Describes a violation of the log's invariants, which `APInvariants` lists.
+  var brokenInvariant: String? {
+    if stable > fence { return "the stable time \(stable) is above the write fence \(fence)" }
+    let unapplied = backlog.map(\.sequence) + undurable.map(\.entries.sequence)
+    guard applied <= sequence, unapplied.elementsEqual(applied + 1..<sequence + 1) else {
+      return "records \(unapplied) are pending, with \(applied) applied and \(sequence) appended"
+    }
+    let last = hasBufferedEntries ? sequence + 1 : sequence
+    let awaited = deferred.map(\.sequence)
+    guard awaited == awaited.sorted(), awaited.allSatisfy({ $0 > applied && $0 <= last }) else {
+      return "actions wait for records \(awaited), with \(applied) applied and \(last) appended"
+    }
+    let bytes = backlog.reduce(0) { $0 + $1.bytes }
+    return bytes == backlogBytes ? nil : "the backlog has \(bytes) bytes, not \(backlogBytes)"
+  }
+
   // MARK: Appending
 
   /// Appends an entry, optionally with an action to run once the entry is durable and applied.
@@ -91,7 +107,10 @@ struct APLog: Sendable {
   ) {
     switch entry {
     case .fence(let through): fence = max(fence, through)
-    case .commit(let through): stable = max(stable, through)
+    case .commit(let through):
+      APInvariants.require(
+        through <= fence, "\(partition): commit of \(through) above the write fence \(fence)")
+      stable = max(stable, through)
     case .clear: (stable, fence) = (.zero, .zero)
     default: break
     }
@@ -173,6 +192,9 @@ struct APLog: Sendable {
   /// Marks the records up to `sequence` as durable, and returns them for the state machine to
   /// apply.
   mutating func persisted(_ sequence: UInt64) -> [APEntries] {
+    APInvariants.require(
+      sequence <= self.sequence,
+      "\(partition): record \(sequence) is durable, but the last one is \(self.sequence)")
     let count = undurable.prefix { $0.entries.sequence <= sequence }.count
     defer { undurable.removeFirst(count) }
     for record in undurable[..<count] {

@@ -48,10 +48,10 @@ struct APSharedState: Sendable {
   /// Whether this is the only node in the cluster.
   var isAlone = false
   var clockRounds: ClockRounds
-  private var queries: PendingTable<Query>
+  private(set) var queries: PendingTable<Query>
   /// Bytes of unacknowledged updates in flight to each node. Above `Limits.outstandingUpdateBytes`,
   /// a new write stores a hint for that node, or waits if its consistency level needs the node.
-  private var outstanding: [(node: NodeID, bytes: Int)] = []
+  private(set) var outstanding: [(node: NodeID, bytes: Int)] = []
   /// The partition whose replicas are being fully compared (scrubbed). Only one partition is
   /// scrubbed at a time. The reservation expires at `until`, in case the partition's local replica
   /// is removed during the scrub.
@@ -73,7 +73,7 @@ struct APSharedState: Sendable {
     queries = PendingTable(&random)
     clockRounds = ClockRounds(&random)
     clock = HybridClock(ceiling: ceiling, latest: latest)
-    validator = ClockValidator(referenceTime: clock.time)
+    validator = ClockValidator(referenceTime: max(ceiling, latest))
   }
 
   var isIdle: Bool { queries.isEmpty }

@@ -29,6 +29,8 @@ struct AntiEntropyMember: Sendable {
   private static let idleInterval = TimeAmount.seconds(600)
 
   private var pendingMark: MarkRequest?
+  /// The highest low-water mark that this replica has reported since it was opened.
+  private(set) var reportedMark = HybridTime.zero
   private var driver = AntiEntropyDriver()
   private var scrubs: ScrubMember
   private var nextAt = Instant.zero
@@ -133,11 +135,14 @@ struct AntiEntropyMember: Sendable {
     let earliest = writes.earliestInFlight(now: now.instant)
     let bound = PlantedFault.markAboveOpenWrite.isPlanted ? nil : earliest
     let mark = node.clock.mark
+    APInvariants.require(
+      mark >= reportedMark, "the clock's mark \(mark) is below the reported mark \(reportedMark)")
     guard mark >= request.requestedAt,
       MoveMember.takesPart(in: request.epoch, joined: local.status.joined)
     else { return }
     pendingMark = nil
     let lowest = bound.map { min(mark, HybridTime($0.rawValue - 1)) } ?? mark
+    reportedMark = max(reportedMark, lowest)
     local.send(
       .round(.mark(round: request.round, lowest)), to: request.to, now: now, &node, host, &outputs)
   }

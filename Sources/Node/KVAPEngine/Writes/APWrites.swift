@@ -20,7 +20,7 @@ struct APWrites: Sendable {
   private static let overloadRetryDelay = TimeAmount.milliseconds(150)
 
   private let partition: PartitionID
-  private var open: PendingTable<WriteOperation>
+  private(set) var open: PendingTable<WriteOperation>
   private var awaitingTimestamp: [UInt64] = []
   private var assigned: AssignedVersions
   private var siblings = PendingSiblings()

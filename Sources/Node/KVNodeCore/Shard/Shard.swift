@@ -280,7 +280,11 @@ struct Shard: Sendable {
   // MARK: Status
 
   mutating func metaStatus(now: Instant) -> MetaStatus { cp.metaStatus(now: now) }
-  mutating func checkInvariants() { cp.checkInvariants() }
+
+  mutating func checkInvariants() {
+    cp.checkInvariants()
+    ap.checkInvariants()
+  }
 
   /// Whether a node that is shutting down has no work left.
   var isDrained: Bool { cp.isDrained(hasPeers: status.peers.hasAnyUp) && ap.isDrained }
