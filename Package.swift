@@ -53,9 +53,12 @@ func tool(_ name: String, _ dependencies: [Target.Dependency], path: String? = n
 }
 
 /// Tests are never optimized, because optimizing them takes longer than it saves.
-func tests(_ name: String, in group: Group, _ dependencies: [Target.Dependency]) -> Target {
+func tests(
+  _ name: String, in group: Group, _ dependencies: [Target.Dependency], exclude: [String] = []
+) -> Target {
   .testTarget(
     name: name, dependencies: dependencies, path: "Tests/\(group.rawValue)/\(name)",
+    exclude: exclude,
     swiftSettings: settings + [.unsafeFlags(["-Onone", "-no-emit-module-separately-wmo"])])
 }
 
@@ -148,7 +151,7 @@ let package = Package(
       swiftSettings: settings + fuzzing),
     // A program on which the tests inject disk and clock faults.
     .executableTarget(name: "fault-probe", path: "Tests/Support/FaultProbe"),
-    // Compares encoded bytes with the files in Tests/Golden.
+    // Compares encoded bytes with the files in Tests/Golden, and transcripts with recorded ones.
     .target(name: "GoldenBytes", path: "Tests/Support/GoldenBytes", swiftSettings: settings),
     // An in-memory server for client tests.
     .target(
@@ -157,7 +160,7 @@ let package = Package(
     tests("TidyTests", in: .repository, []),
     tests("KVBaseTests", in: .base, ["KVBase"]),
     tests("KVCommandTests", in: .base, ["KVCommand"]),
-    tests("KVRaftTests", in: .algorithms, ["KVRaft"]),
+    tests("KVRaftTests", in: .algorithms, ["KVRaft", "GoldenBytes"], exclude: ["Transcripts"]),
     tests("KVSagaTests", in: .algorithms, ["KVSaga"]),
     tests("KVPlacementTests", in: .algorithms, ["KVPlacement"]),
     tests("KVMovesTests", in: .algorithms, ["KVMoves"]),
@@ -170,7 +173,7 @@ let package = Package(
     tests("KVClientCoreTests", in: .client, ["KVClientCore"]),
     tests("KVClientTests", in: .client, ["KVClient", "Loopback"]),
     tests("KVCommandLineTests", in: .tools, ["KVCommandLine"]),
-    tests("KVNodeCoreTests", in: .node, ["KVDriver", "GoldenBytes"]),
+    tests("KVNodeCoreTests", in: .node, ["KVDriver", "GoldenBytes"], exclude: ["Transcripts"]),
     tests("KVLoopTests", in: .network, ["KVLoop", "KVWire"]),
     tests("KVServerTests", in: .node, ["KVServer"]),
     tests("KVNodeTests", in: .tools, ["kvnode"]),

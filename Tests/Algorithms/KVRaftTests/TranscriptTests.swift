@@ -1,9 +1,10 @@
+import GoldenBytes
 import KVBase
 import Testing
 
 @testable import KVRaft
 
-/// Scenarios as text, compared with what was recorded and read by a person: see `Transcript.swift`.
+/// Scenarios whose messages are compared with the recorded files in `Transcripts`.
 @Suite struct TranscriptTests {
   private func cluster(
     _ configuration: GroupConfiguration = GroupConfiguration(1...3), spares: [ReplicaID] = [],
@@ -27,7 +28,7 @@ import Testing
   @Test func election() throws {
     let cluster = cluster()
     cluster.run(milliseconds: 500)
-    try #require(cluster.transcript).expect("election", Recorded.election)
+    try #require(cluster.transcript).check(against: "election")
   }
 
   @Test func replication() throws {
@@ -40,7 +41,7 @@ import Testing
     cluster.transcript?.title("a round of reads")
     cluster.askToRead(0)
     cluster.run(milliseconds: 60)
-    try #require(cluster.transcript).expect("replication", Recorded.replication)
+    try #require(cluster.transcript).check(against: "replication")
   }
 
   @Test func conflict() throws {
@@ -58,7 +59,7 @@ import Testing
     cluster.transcript?.title("healed")
     cluster.heal()
     cluster.run(milliseconds: 80)
-    try #require(cluster.transcript).expect("conflict", Recorded.conflict)
+    try #require(cluster.transcript).check(against: "conflict")
   }
 
   @Test func transfer() throws {
@@ -70,7 +71,7 @@ import Testing
       _ = $0.transferLeadership(to: r(3), now: cluster.now, into: &$1)
     }
     cluster.run(milliseconds: 20)
-    try #require(cluster.transcript).expect("transfer", Recorded.transfer)
+    try #require(cluster.transcript).check(against: "transfer")
   }
 
   @Test func membership() throws {
@@ -83,7 +84,7 @@ import Testing
         voters: [2, 3, 4].map(r), learners: [], wallMilliseconds: 0, now: cluster.now, into: &$1)
     }
     cluster.run(milliseconds: 40)
-    try #require(cluster.transcript).expect("membership", Recorded.membership)
+    try #require(cluster.transcript).check(against: "membership")
   }
 
   @Test func snapshot() throws {
@@ -98,6 +99,6 @@ import Testing
     cluster.transcript?.title("r3 comes back, far behind")
     cluster.start(2)
     cluster.run(milliseconds: 100)
-    try #require(cluster.transcript).expect("snapshot", Recorded.snapshot)
+    try #require(cluster.transcript).check(against: "snapshot")
   }
 }

@@ -1,3 +1,4 @@
+import GoldenBytes
 import KVBase
 
 @testable import KVRaft
