@@ -394,7 +394,7 @@ enum SelfTestCatalogue {
       "diskReadsUnbounded", "client reads from disk start at once, however many are running",
       [.simulation(profile: "cp")]),
     SelfTestFault(
-      "lookupOutlivesState", "entries that waited for a lookup are applied to a replaced state",
-      [.simulation(profile: "snapshot")]),
+      "lookupsUnbounded", "lookups for entries that wait to be applied ignore their memory limit",
+      [.simulation(profile: "pressure")]),
   ]
 }

@@ -189,9 +189,7 @@ package struct RaftCore: Sendable {
   /// Reports that the connection to `node` broke and reconnecting was refused. If the leader is on
   /// that node, requests pre-votes soon instead of waiting for the election timeout. This is safe
   /// for leases, because voters still withhold their votes until the lease has expired.
-  package mutating func nodeUnreachable(
-    _ node: NodeID, now: Instant, into outputs: inout RaftOutputs
-  ) {
+  package mutating func nodeUnreachable(_ node: NodeID, now: Instant) {
     guard let leader = roleState.knownLeader, leader.node == node, persistent.isVoter else {
       return
     }

@@ -284,7 +284,6 @@
 
   /// The driver starts every client read from disk at once, however many are already running.
   case diskReadsUnbounded
-  /// The driver applies entries that waited for a lookup although a snapshot has replaced the
-  /// group's state in the meantime.
-  case lookupOutlivesState
+  /// The driver looks up the records that entries wait for regardless of the memory limit.
+  case lookupsUnbounded
 }

@@ -41,7 +41,7 @@ final class ApplyScheduler<IO: NodeIO> {
       // In the meantime the replica may have been removed, or a snapshot may have replaced its
       // state.
       let isOpen = machines.isOpen(request.group, request.generation)
-      try apply(isOpen || PlantedFault.lookupOutlivesState.isPlanted ? [request] : [])
+      try apply(isOpen ? [request] : [])
     }
   }
 

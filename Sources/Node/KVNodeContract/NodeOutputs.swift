@@ -127,8 +127,8 @@ package struct NodeOutputs: Sendable {
   /// The client that waits for the result of an ap state query.
   package struct ReadingClient: Sendable {
     package var connection: ConnectionID
-    /// Whether the query is subject to `Limits.apReadBytes`. True for the first queries of a read
-    /// that needs several replicas, because their results are held until those replicas respond.
+    /// Whether the query is subject to the driver's memory limit. True for a read's first queries
+    /// if it needs several replicas, because their results are held until those replicas respond.
     package var isHeld: Bool
 
     package init(connection: ConnectionID, isHeld: Bool) {

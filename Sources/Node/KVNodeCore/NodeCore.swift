@@ -221,7 +221,7 @@ package struct NodeCore: Sendable {
   }
 
   /// Bytes of values that ap reads hold while they wait for other replicas. At
-  /// `Limits.apReadBytes`, the driver should defer the reads that have `ReadingClient.isHeld` set.
+  /// `DriverLimits.apReadBytes`, the driver defers the reads that have `ReadingClient.isHeld` set.
   package var heldReadBytes: Int { shard.ap.heldReadBytes }
 
   /// The node's current cluster map.

@@ -217,7 +217,7 @@ import Testing
       let node = cluster.hosts[leader].id.node
       cluster.isolate(node.rawValue)
       for host in 0..<3 where host != leader {
-        cluster.input(host) { $0.nodeUnreachable(node, now: cluster.now, into: &$1) }
+        cluster.input(host) { core, _ in core.nodeUnreachable(node, now: cluster.now) }
       }
       for _ in 0..<(10 + random.below(40)) {
         cluster.run(milliseconds: 5)

@@ -128,7 +128,7 @@ import Testing
     cluster.askToRead(0)
     cluster.pause(0, milliseconds: milliseconds)
     for host in [1, 2] {
-      cluster.input(host) { $0.nodeUnreachable(NodeID(1), now: cluster.now, into: &$1) }
+      cluster.input(host) { core, _ in core.nodeUnreachable(NodeID(1), now: cluster.now) }
     }
     for _ in 0..<(milliseconds / 10) {
       cluster.run(milliseconds: 10)

@@ -85,7 +85,7 @@ import Testing
     _ = cluster.converges(within: 1000)
     cluster.isolate(1)
     for host in [1, 2] {
-      cluster.input(host) { $0.nodeUnreachable(NodeID(1), now: cluster.now, into: &$1) }
+      cluster.input(host) { core, _ in core.nodeUnreachable(NodeID(1), now: cluster.now) }
     }
     let elected = cluster.run(within: 290) {
       [1, 2].contains { cluster.hosts[$0].core?.hasCommittedInOwnTerm ?? false }

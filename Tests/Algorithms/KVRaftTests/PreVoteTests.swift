@@ -97,7 +97,7 @@ import Testing
     var solo = Solo(log: [1])
     solo.receive(.heartbeat(), term: 1, from: 2)
     let heard = solo.now
-    solo.core.nodeUnreachable(NodeID(2), now: solo.now, into: &solo.out)
+    solo.core.nodeUnreachable(NodeID(2), now: solo.now)
     #expect(solo.core.nextDeadline >= heard + .milliseconds(110))
     #expect(solo.core.nextDeadline <= heard + .milliseconds(140))
     solo.tick(at: heard + .milliseconds(109))
@@ -124,7 +124,7 @@ import Testing
   @Test func unreachableLeaderMeansPreVotesInQuickSuccession() {
     var solo = Solo(log: [1])
     solo.receive(.heartbeat(), term: 1, from: 2)
-    solo.core.nodeUnreachable(NodeID(2), now: solo.now, into: &solo.out)
+    solo.core.nodeUnreachable(NodeID(2), now: solo.now)
     solo.tick(at: solo.core.nextDeadline)
     var asked = 1
     let start = solo.now
@@ -147,7 +147,7 @@ import Testing
     var solo = Solo(log: [1])
     solo.receive(.heartbeat(), term: 1, from: 2)
     let deadline = solo.core.nextDeadline
-    solo.core.nodeUnreachable(NodeID(3), now: solo.now, into: &solo.out)
+    solo.core.nodeUnreachable(NodeID(3), now: solo.now)
     #expect(solo.core.nextDeadline == deadline)
   }
 
@@ -162,7 +162,7 @@ import Testing
       cluster.crash(leader)
       let start = cluster.now
       for host in cluster.hosts.indices where host != leader {
-        cluster.input(host) { $0.nodeUnreachable(gone, now: cluster.now, into: &$1) }
+        cluster.input(host) { core, _ in core.nodeUnreachable(gone, now: cluster.now) }
       }
       #expect(cluster.waitForLeader(within: 1000) != nil)
       times.append((cluster.now - start).milliseconds)

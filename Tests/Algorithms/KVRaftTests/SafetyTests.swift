@@ -148,7 +148,7 @@ final class Chaos {
       }
     case 7 where isUp(host):
       let node = cluster.hosts[anyHost()].id.node
-      cluster.input(host) { $0.nodeUnreachable(node, now: self.cluster.now, into: &$1) }
+      cluster.input(host) { core, _ in core.nodeUnreachable(node, now: self.cluster.now) }
     default: cluster.heal()
     }
   }

@@ -53,7 +53,7 @@ import Testing
     for text in ["x", "y", "z"] { cluster.propose(0, text) }
     cluster.run(milliseconds: 10)
     for host in [1, 2] {
-      cluster.input(host) { $0.nodeUnreachable(NodeID(1), now: cluster.now, into: &$1) }
+      cluster.input(host) { core, _ in core.nodeUnreachable(NodeID(1), now: cluster.now) }
     }
     _ = cluster.run(within: 400) { cluster.hosts[0].core?.role == .follower }
     cluster.transcript?.title("healed")

@@ -45,7 +45,7 @@ struct LeaderDuties: Sendable {
     switch duty {
     case .nodeUnreachable(let node):
       guard raft.role != .leader else { return false }
-      raft.nodeUnreachable(node, now: now, into: &raftOutputs)
+      raft.nodeUnreachable(node, now: now)
     case .stepDown: raft.stepDown(now: now, into: &raftOutputs)
     case .checkProgress:
       // The monitor must be consulted in every role.

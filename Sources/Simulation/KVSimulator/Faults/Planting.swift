@@ -34,7 +34,7 @@ package enum Planting {
     ([.appliedBeforeDurable], "crash-votes", [.applyOrder]),
     ([.backlogUnbounded], "pressure", [.applyBacklog]),
     ([.diskReadsUnbounded], "cp", [.memory]),
-    ([.lookupOutlivesState], "snapshot", [.nodeStopped]),
+    ([.lookupsUnbounded], "pressure", [.memory]),
     ([.snapshotLacksVoter], "snapshot", [.configuration]),
     ([.countLeaderBeforeDurable], "crash-votes", [.durableMajority]),
     ([.commitAtHighestMatch], "network", [.durableMajority]),

@@ -47,7 +47,8 @@ package struct ApplyLookups: Sendable {
       keys[$0..<min($0 + size, keys.count)]
     }
     let bytes = parts.count * Self.partBytes
-    guard reading.reduce(bytes, { $0 + $1.bytes }) <= byteLimit else { return nil }
+    let fits = reading.reduce(bytes) { $0 + $1.bytes } <= byteLimit
+    guard fits || PlantedFault.lookupsUnbounded.isPlanted else { return nil }
     let request = waiting.remove(at: at).request
     reading.append(Reading(request: request, parts: parts.count, bytes: bytes))
     return (request, parts)
