@@ -8,7 +8,7 @@ internal import KVWire
 /// specifies. The server, the simulator and the tests all use this driver and differ only in the
 /// stores and the `NodeIO` that they supply.
 ///
-/// One event loop owns the driver. In each iteration it reports what has happened through `step`,
+/// One event loop owns the driver. In each iteration it reports its events through `step`,
 /// `tick`, `drained` and `complete`, and then calls `endTurn`. None of these calls waits for a file
 /// or a socket.
 ///
@@ -173,7 +173,9 @@ package final class NodeDriver<IO: NodeIO> {
       io.send(frame)
     }
     outputs.peerFrames.forEach { connection, writer, range in
-      _ = io.send(.peer, stream: 0, writer, range, on: connection)
+      // A peer that consumes nothing for too long is disconnected, like a client.
+      let isCongested = io.send(.peer, stream: 0, writer, range, on: connection)
+      if isCongested { reads.queue.congested(connection, now: now) }
     }
     for (caller, reply) in outputs.replies {
       reply.encode(into: &replyWriter)

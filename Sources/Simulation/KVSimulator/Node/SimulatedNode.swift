@@ -9,7 +9,7 @@ import KVState
 
 /// One simulated node: its machine, its stores, and the process that runs a `NodeDriver` on them.
 ///
-/// The node is the driver's event loop, and reports what the driver does to the checks. The process
+/// The node is the driver's event loop, and reports the driver's actions to the checks. The process
 /// can crash and restart. The durable parts of the log and the state survive.
 final class SimulatedNode {
   /// Identifies one process of a node, from start to exit. Events for an earlier process are

@@ -280,7 +280,7 @@ extension TestNode: NodeIO {
 
 extension TestNode: DriverObserver {
   /// Takes out the work that the test holds back. A request to stop is only recorded, so that a
-  /// test can see what the core would do next.
+  /// test can see the core's later outputs.
   func willExecute(_ outputs: inout NodeOutputs, now _: Now) throws(StorageError) {
     machines.store.missesMemory = holdsLookups || quorumHolds.lookups
     fatal = outputs.fatal.take() ?? fatal
