@@ -13,9 +13,10 @@ import Testing
   /// Returns a single node that stores the key "k" and whose client has stopped reading replies.
   private func congestedCluster() throws -> (TestCluster, TestNode) {
     let cluster = try TestCluster(nodes: 1, partitions: 1)
-    try cluster.run(milliseconds: 200)
+    try cluster.run(milliseconds: 3_000)
     cluster.nodes[0].congested = [client]
-    _ = try #require(try cluster.ask(0, cluster.put("k", "v"), timeout: 200))
+    let reply = try cluster.ask(0, cluster.put("k", "v"), timeout: 200)
+    guard case .applied? = reply else { throw QuorumTests.TestFailure("\(reply as Any)") }
     return (cluster, cluster.nodes[0])
   }
 
@@ -46,7 +47,7 @@ import Testing
   /// After a failed write the state in memory is ahead of the store, so no read may be served.
   @Test func nothingIsExecutedAfterAStorageError() throws {
     let cluster = try TestCluster(nodes: 1, partitions: 1)
-    try cluster.run(milliseconds: 200)
+    try cluster.run(milliseconds: 3_000)
     let node = cluster.nodes[0]
     node.machines.store.fail(with: .damaged("a bad block"))
     #expect(throws: StorageError.damaged("a bad block")) {
