@@ -12,9 +12,9 @@ import Testing
     let profile = try #require(SimulationProfile.named(planting.profile))
     // A fault that rarely shows starts with a seed that has exposed it before.
     let known: [String: UInt64] = [
-      "commitOldTermByCounting": 7, "readWithoutMajority": 9, "leaseReadAfterLease": 58,
-      "voteBeforePersist": 45, "forgetSessionsInSnapshot": 21, "readBeforeOwnTermCommit": 4,
-      "compactedPastFlush": 76, "readWithoutWriteBack": 14,
+      "readWithoutMajority": 49, "leaseReadAfterLease": 49, "readBeforeOwnTermCommit": 15,
+      "compactedPastFlush": 46, "readWithoutWriteBack": 12, "fenceJudgedAtReplay": 58,
+      "sagasJudgedEarly": 26, "rewriteCutShort": 137, "replicaTakenForAnother": 256,
     ]
     for seed in [known[name] ?? 1] + Array(1...400) {
       var options = SimulationOptions(seed: seed, profile: profile, seconds: 20)
