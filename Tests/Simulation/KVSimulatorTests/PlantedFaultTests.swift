@@ -19,8 +19,10 @@ import Testing
     for seed in [known[name] ?? 1] + Array(1...400) {
       var options = SimulationOptions(seed: seed, profile: profile, seconds: 20)
       options.plant = name
-      let violations = try Simulation(options).run().violations
-      guard let first = violations.first else { continue }
+      let report =
+        planting.profile == SagaRulesRun.profile
+        ? SagaRulesRun.report(seed: seed, seconds: 20, plant: name) : try Simulation(options).run()
+      guard let first = report.violations.first else { continue }
       #expect(
         planting.checks.contains(first.check), "seed \(seed): \(first.check), \(first.what)")
       if first.check == .linearizability { #expect(first.witness != nil) }
