@@ -36,14 +36,16 @@ struct ComparisonArguments {
     faultSeconds = try settings.number("seconds", 1...86_400)
     columns = try Self.columns(settings.text("levels") ?? "")
     var run = ["--workload=shop", "--out=comparison-\(now)"]
-    var shared = [
+    let shared = [
       "schedule", "nemesis", "rate", "clients", "nodes", "timeout", "seed", "out", "bin", "force",
     ]
-    if settings.has("schedule"), settings.isExplicit("seconds") { shared.append("seconds") }
     for name in shared {
       if let value = settings.text(name) { run.append("--\(name)=\(value)") }
     }
     load = try RunArguments(run, readFile: readFile)
+    if settings.has("schedule"), settings.isExplicit("seconds") {
+      load.seconds = max(load.seconds, Double(faultSeconds))
+    }
     if !settings.has("clients") { load.clients = 2 * load.nodes }
     guard load.clients >= load.nodes else {
       throw UsageError("--clients must be at least \(load.nodes): each node needs a client")

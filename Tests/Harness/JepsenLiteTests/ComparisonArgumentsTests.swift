@@ -54,11 +54,11 @@ import Testing
     #expect(again.load.faults == parsed.load.faults && again.load.rate == parsed.load.rate)
   }
 
-  @Test func secondsSetTheLengthOfARunWithASchedule() throws {
+  @Test func secondsExtendARunWithASchedule() throws {
     let schedule = "at 5 s: kill n1 for 5 s"
     let parsed = try parse("--schedule f --seconds 45", file: schedule)
     #expect(parsed.load.seconds == 45 && parsed.command.contains("--schedule f --seconds 45"))
-    #expect(throws: UsageError.self) { try parse("--schedule f --seconds 7", file: schedule) }
+    #expect(try parse("--schedule f --seconds 7", file: schedule).load.seconds == 20)
   }
 
   @Test func theCommandRepeatsTheTimeoutAndThePrograms() throws {
