@@ -12,7 +12,7 @@ internal import KVWire
 /// evicting a session from the future would lock out all other new clients. Well-behaved clients
 /// must still be served, and an active client must keep its session.
 enum SessionAttack {
-  private static let sessions = Limits.sessionsPerGroup + 4
+  private static let sessions = ReplicaLimits().sessionsPerGroup + 4
   private static let workers = 8
   private static let partition = 0
 

@@ -1,5 +1,6 @@
 internal import Glibc
 internal import JepsenSupport
+internal import KVSimulator
 
 /// Runs one self-test (a simulation or a run on real processes), with or without a planted fault.
 /// The child process uses the binaries that were built with planted faults.
@@ -85,12 +86,6 @@ struct SelfTestRunner: Sendable {
     return printed.finding(ended)
   }
 
-  /// For faults that rarely show, a seed at which the expected check has caught them. The search
-  /// starts there instead of at seed 1.
-  private static let firstSeeds: [String: Int] = [
-    "rewriteCutShort": 137, "replicaTakenForAnother": 256, "readWithoutMajority": 49,
-  ]
-
   private func command(
     _ way: SelfTestBackend, plant: String?, attempt: Int, label: String
   ) -> [String] {
@@ -98,8 +93,8 @@ struct SelfTestRunner: Sendable {
     switch way {
     case .simulation(let profile):
       let seeds = plant == nil ? min(arguments.seeds, 100) : arguments.seeds
-      let first = plant.flatMap { Self.firstSeeds[$0] } ?? 1
-      words += ["sim", "--profile", profile, "--seeds", "\(first)..\(first + Int(seeds) - 1)"]
+      let first = plant.map(Planting.firstSeed) ?? 1
+      words += ["sim", "--profile", profile, "--seeds", "\(first)..\(first + UInt64(seeds) - 1)"]
       words += ["--seconds", "20"]
       words += plant == nil ? [] : ["--first", "--no-shrink"]
     case .run(let workload, let nemesis, let extra):

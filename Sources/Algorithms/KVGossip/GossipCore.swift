@@ -210,7 +210,7 @@ package struct GossipCore: Sendable {
     // Accept data directory ID 0, which members use until they have met this node. Ignore a huge
     // incarnation number: no correct member sends one, and it could exhaust the number range.
     guard update.directoryID == directoryID || update.directoryID == 0, own.number != 0,
-      !isStopping, update.incarnation < own.number + Limits.incarnationJump
+      !isStopping, update.incarnation < own.number + GossipLimits.incarnationJump
     else { return }
     switch update.claim {
     case .up:
@@ -286,7 +286,7 @@ package struct GossipCore: Sendable {
     if settings.usesLifeguard, let accusation = table.members[at].accusation {
       updates.append(accusation)
     }
-    updates += queue.next(bytes: Limits.datagramUpdateBytes, transmissions: transmissions)
+    updates += queue.next(bytes: GossipLimits.datagramUpdateBytes, transmissions: transmissions)
     send(body, updates, to: at, by: transport, &outputs)
   }
 

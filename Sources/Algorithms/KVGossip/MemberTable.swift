@@ -196,7 +196,7 @@ struct MemberTable: Sendable {
     let member = members[at]
     guard
       member.incarnation == 0
-        || update.incarnation < member.incarnation + Limits.incarnationJump
+        || update.incarnation < member.incarnation + GossipLimits.incarnationJump
     else { return .known }
     guard update.incarnation >= member.incarnation else { return .known }
     if update.incarnation == member.incarnation, update.claim.rank <= member.state.rank {

@@ -26,7 +26,7 @@ struct Probe: Sendable {
   }
 }
 
-/// The probes in flight, limited to `Limits.openProbes`.
+/// The probes in flight, limited to `GossipLimits.openProbes`.
 struct PendingProbes: Sendable {
   private var probes: [Probe] = []
   private var lastSequence: UInt32 = 0
@@ -34,7 +34,7 @@ struct PendingProbes: Sendable {
   var nextDue: Instant { probes.map(\.due).min() ?? .distantFuture }
 
   /// Number of probes in flight on behalf of other members. They are limited to a quarter of
-  /// `Limits.openProbes`, which leaves room for this node's own probes.
+  /// `GossipLimits.openProbes`, which leaves room for this node's own probes.
   private var requests: Int {
     probes.count { if case .request = $0.purpose { true } else { false } }
   }
@@ -43,8 +43,8 @@ struct PendingProbes: Sendable {
   mutating func open(
     _ target: NodeID, _ purpose: Probe.Purpose, deadline: Instant, now: Instant
   ) -> UInt32? {
-    guard probes.count < Limits.openProbes else { return nil }
-    if case .request = purpose, requests >= Limits.openProbes / 4 { return nil }
+    guard probes.count < GossipLimits.openProbes else { return nil }
+    if case .request = purpose, requests >= GossipLimits.openProbes / 4 { return nil }
     lastSequence &+= 1
     probes.append(
       Probe(

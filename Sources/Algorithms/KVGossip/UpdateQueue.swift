@@ -25,7 +25,7 @@ struct UpdateQueue: Sendable {
     latest[update.node] = nextOrder
     levels[0].append(Item(update: update, order: nextOrder))
     stored += 1
-    if stored > 2 * latest.count + Limits.updatesPerDatagram { dropOld() }
+    if stored > 2 * latest.count + GossipLimits.updatesPerDatagram { dropOld() }
   }
 
   private mutating func dropOld() {
@@ -45,7 +45,7 @@ struct UpdateQueue: Sendable {
       while let item = levels[level].last {
         let isLatest = latest[item.update.node] == item.order
         size += isLatest ? item.update.encodedBytes : 0
-        guard size <= bytes, chosen.count < Limits.updatesPerDatagram else { break levels }
+        guard size <= bytes, chosen.count < GossipLimits.updatesPerDatagram else { break levels }
         levels[level].removeLast()
         stored -= 1
         guard isLatest else { continue }

@@ -154,7 +154,7 @@ extension ScrubRange {
     let after = try reader.readOptionalKey()
     let through = try reader.readOptionalKey()
     let records = try reader.read(UInt16.self)
-    let limit = min(Int(try reader.read(UInt32.self)), Limits.scannedRecords)
+    let limit = min(Int(try reader.read(UInt32.self)), ReplicaLimits().scannedRecords)
     self.init(
       keyspace, after: after, through: through, recordsPerSum: max(1, records), limit: limit)
   }

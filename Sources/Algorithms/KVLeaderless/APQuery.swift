@@ -70,7 +70,7 @@ package struct ScrubRange: Hashable, Sendable {
 
   package init(
     _ keyspace: KeyspaceID, after: Bytes?, through: Bytes? = nil,
-    recordsPerSum: UInt16 = RangeSum.meanRecords, limit: Int = Limits.scannedRecords
+    recordsPerSum: UInt16 = RangeSum.meanRecords, limit: Int = ReplicaLimits().scannedRecords
   ) {
     self.keyspace = keyspace
     self.after = after

@@ -65,7 +65,7 @@ extension APRecord {
   /// Decodes the next length-prefixed record.
   package init(from reader: inout ByteReader) throws(WireError) {
     try self.init(
-      decoding: try reader.readSized(limit: Limits.recordBytes, what: "record"))
+      decoding: try reader.readSized(limit: LeaderlessLimits.recordBytes, what: "record"))
   }
 
   /// Encodes a u32 length followed by the record.

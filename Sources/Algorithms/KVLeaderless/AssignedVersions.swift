@@ -6,9 +6,9 @@ package import KVBase
 /// earlier versions in that interval count as superseded. The interval must therefore start no
 /// earlier than the key's previous version, because the client may not have seen that version.
 ///
-/// Memory is bounded by `Limits.assignedVersions`. The most recently written keys are kept in two
-/// tables. When the younger table is full, it replaces the older one. Intervals then start no
-/// earlier than the latest version that was discarded.
+/// Memory is bounded by `LeaderlessLimits.assignedVersions`. The most recently written keys are
+/// kept in two tables. When the younger table is full, it replaces the older one. Intervals then
+/// start no earlier than the latest version that was discarded.
 ///
 /// Keys are identified by hash. If two keys collide, a write to one counts as a write to both. The
 /// next interval then starts later than necessary, which is safe.
@@ -41,7 +41,7 @@ package struct AssignedVersions: Sendable {
     younger[key] = time
     let start = max(last, since, stable)
     precondition(start < time, "timestamps must increase: new time \(time) is not after \(start)")
-    if younger.count >= Limits.assignedVersions / 2 {
+    if younger.count >= LeaderlessLimits.assignedVersions / 2 {
       since = olderThrough
       olderThrough = time
       older = younger

@@ -64,7 +64,7 @@ package struct ClockOffsets: Sendable {
     // The clocks may have drifted apart since the last measurement, but that is not added to the
     // offset. Possible drift is no proof of a wrong clock, and an isolated node should keep
     // accepting writes.
-    guard abs(offset) > Int64(Limits.clockOffset.microseconds) else { return nil }
+    guard abs(offset) > Int64(LeaderlessLimits.clockOffset.microseconds) else { return nil }
     let distance = "\(abs(offset) / 1000) ms \(offset < 0 ? "behind" : "ahead of")"
     let found = "this node's clock is \(distance) the clocks of the other nodes"
     guard now.instant - heard > Self.silenceLimit else { return "\(found); correct the clock" }
@@ -74,7 +74,7 @@ package struct ClockOffsets: Sendable {
   /// Whether the measurements are sufficient to validate the wall clock: either a peer agrees with
   /// it, or there are enough peers to identify the wrong clock.
   package func isConclusive(now: Now) -> Bool {
-    let limit = Int64(Limits.clockOffset.microseconds)
+    let limit = Int64(LeaderlessLimits.clockOffset.microseconds)
     return peers.count > 1 || peers.contains { abs(offset(from: $0, now)) <= limit }
   }
 
@@ -85,7 +85,9 @@ package struct ClockOffsets: Sendable {
   /// node could not assign versions until the other nodes' clocks reached that time.
   package func physicalMilliseconds(now: Now) -> UInt64 {
     let offset = offsetFromMedian(now)
-    guard offset > Int64(Limits.clockOffset.microseconds) else { return now.wallMilliseconds }
+    guard offset > Int64(LeaderlessLimits.clockOffset.microseconds) else {
+      return now.wallMilliseconds
+    }
     return now.wallMilliseconds - min(now.wallMilliseconds, UInt64(offset / 1000))
   }
 

@@ -23,8 +23,8 @@ package struct HybridClock: Sendable {
   /// The next upper bound on assigned timestamps, while it is being written to the log.
   private var pendingCeiling: HybridTime?
   /// The hybrid clock's value at startup, which may be ahead of the physical clock. No timestamp is
-  /// assigned until the physical clock is at most half of `Limits.clockAheadMilliseconds` behind
-  /// this value. `nil` once `assignTimestamp` has found that to be so.
+  /// assigned until the physical clock is at most half of `LeaderlessLimits.clockAheadMilliseconds`
+  /// behind this value. `nil` once `assignTimestamp` has found that to be so.
   private var start: HybridTime?
 
   /// Whether this hybrid clock follows the node's physical clock. False while the physical clock
@@ -48,8 +48,8 @@ package struct HybridClock: Sendable {
   package var mark: HybridTime { min(time, ceiling) }
 
   /// Advances the clock to a timestamp received from another node or a client. Returns false, and
-  /// changes nothing, if the timestamp is more than `Limits.clockAheadMilliseconds` ahead of the
-  /// physical clock. The caller must then reject any record with that timestamp.
+  /// changes nothing, if the timestamp is more than `LeaderlessLimits.clockAheadMilliseconds` ahead
+  /// of the physical clock. The caller must then reject any record with that timestamp.
   package mutating func observe(_ other: HybridTime, physical: UInt64) -> Bool {
     guard other <= latestAccepted(physical) else { return false }
     time = max(time, other)
@@ -71,8 +71,8 @@ package struct HybridClock: Sendable {
   /// Assigns a timestamp for a new version, later than `time`. Returns `nil` if:
   ///
   /// - The timestamp would exceed the durable upper bound (`ceiling`).
-  /// - The timestamp would be more than `Limits.clockAheadMilliseconds` ahead of the physical
-  ///   clock. Other nodes would reject it.
+  /// - The timestamp would be more than `LeaderlessLimits.clockAheadMilliseconds` ahead of the
+  ///   physical clock. Other nodes would reject it.
   /// - The node has restarted, and the physical clock is still more than half of that limit behind
   ///   `start`. A restart moves the hybrid clock forward to the stored ceiling. Waiting leaves a
   ///   margin for nodes whose physical clocks are behind this node's.
@@ -81,7 +81,7 @@ package struct HybridClock: Sendable {
     if PlantedFault.versionGivenAgain.isPlanted { return assign(next) }
     if let start {
       let near = HybridTime(milliseconds: physical)
-        .adding(milliseconds: Limits.clockAheadMilliseconds / 2)
+        .adding(milliseconds: LeaderlessLimits.clockAheadMilliseconds / 2)
       guard start <= near else { return nil }
       self.start = nil
     }
@@ -96,7 +96,8 @@ package struct HybridClock: Sendable {
 
   private func latestAccepted(_ physical: UInt64) -> HybridTime {
     if PlantedFault.futureClockAccepted.isPlanted { return HybridTime(.max) }
-    return HybridTime(milliseconds: physical).adding(milliseconds: Limits.clockAheadMilliseconds)
+    return HybridTime(milliseconds: physical).adding(
+      milliseconds: LeaderlessLimits.clockAheadMilliseconds)
   }
 
   // MARK: Clock ceiling

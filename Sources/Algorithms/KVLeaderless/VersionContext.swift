@@ -41,13 +41,13 @@ package struct VersionContext: Hashable, Sendable {
   /// Encoding: u8 format version (2), u64 key hash, u64 floor, u32 version count, the live
   /// versions, then `seen`.
   ///
-  /// If the result would exceed `Limits.contextBytes`, `seen` is omitted, and then the oldest live
-  /// versions. This loses no data, because a write does not supersede versions that are missing
-  /// from its context.
+  /// If the result would exceed `LeaderlessLimits.contextBytes`, `seen` is omitted, and then the
+  /// oldest live versions. This loses no data, because a write does not supersede versions that are
+  /// missing from its context.
   package func encoded(for name: KeyName) -> Bytes {
-    let most = (Limits.contextBytes - Self.headerSize) / Version.encodedSize
+    let most = (LeaderlessLimits.contextBytes - Self.headerSize) / Version.encodedSize
     var writer = encoded(name, live, seen)
-    if writer.count > Limits.contextBytes {
+    if writer.count > LeaderlessLimits.contextBytes {
       writer = encoded(name, live.suffix(most), SeenVersions())
     }
     return writer.take()
@@ -71,8 +71,8 @@ package struct VersionContext: Hashable, Sendable {
 
   /// Decodes a context. Throws if it came from a read of a different key.
   package init(decoding bytes: Bytes, for name: KeyName) throws(WireError) {
-    guard bytes.count <= Limits.contextBytes else {
-      throw .tooLong(what: "context", length: bytes.count, limit: Limits.contextBytes)
+    guard bytes.count <= LeaderlessLimits.contextBytes else {
+      throw .tooLong(what: "context", length: bytes.count, limit: LeaderlessLimits.contextBytes)
     }
     var reader = ByteReader(bytes)
     let format = try reader.read(UInt8.self)
@@ -82,7 +82,7 @@ package struct VersionContext: Hashable, Sendable {
     }
     floor = HybridTime(try reader.read(UInt64.self))
     let count = try reader.readCount(
-      limit: Limits.contextBytes, minimumSize: Version.encodedSize, what: "versions")
+      limit: LeaderlessLimits.contextBytes, minimumSize: Version.encodedSize, what: "versions")
     live = []
     live.reserveCapacity(count)
     for _ in 0..<count { live.append(try Version(from: &reader)) }

@@ -22,7 +22,7 @@ package struct MovePlan: Sendable {
 
   /// Returns the next command to propose, or `nil` if there is nothing to do now.
   ///
-  /// - Parameter unreachable: Nodes that have been unreachable for `Limits.moveTargetTimeout`.
+  /// - Parameter unreachable: Nodes that have been unreachable for `HostLimits.moveTargetTimeout`.
   package mutating func next(_ map: ClusterMap, unreachable: [NodeID] = []) -> MetaCommand? {
     guard map.isBootstrapped else { return nil }
     if let move = Self.metaMove(map) { return move }

@@ -31,8 +31,8 @@ extension ClusterMap {
   /// Nodes that are expected to join and will then receive replicas.
   var awaitedNodes: [NodeID] { members.filter { $0.isExpected && !$0.isLeaving }.map(\.node) }
 
-  /// The target voters of the meta group: up to `Limits.metaVoters` nodes, spread over the zones.
-  /// Current voters are kept unless that would worsen the spread.
+  /// The target voters of the meta group: up to `MapLimits.metaVoters` nodes, spread over the
+  /// zones. Current voters are kept unless that would worsen the spread.
   var targetMetaVoters: [NodeID] {
     let voting = replicaSets[0].nextVoters.map(\.node)
     let staying = members.filter { !$0.isLeaving && !$0.isExpected }
@@ -41,7 +41,7 @@ extension ClusterMap {
       + staying.filter { !voting.contains($0.node) && $0.directoryID != 0 }
     var chosen: [MemberRecord] = []
     func votersInZone(of member: MemberRecord) -> Int { chosen.count { $0.zone == member.zone } }
-    while chosen.count < Limits.metaVoters,
+    while chosen.count < MapLimits.metaVoters,
       let next = candidates.min(by: { votersInZone(of: $0) < votersInZone(of: $1) })
     {
       chosen.append(next)
@@ -53,6 +53,6 @@ extension ClusterMap {
       member($0)?.isLeaving ?? false
     }
     return chosen.map(\.node)
-      + leaving.prefix(max(0, min(Int(replication), Limits.metaVoters) - chosen.count))
+      + leaving.prefix(max(0, min(Int(replication), MapLimits.metaVoters) - chosen.count))
   }
 }

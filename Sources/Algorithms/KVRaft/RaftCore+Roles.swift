@@ -108,8 +108,8 @@ extension RaftCore {
   /// could never start another election.
   package func admits(_ term: Term) -> Bool {
     guard term > persistent.term else { return true }
-    return term.rawValue - persistent.term.rawValue <= Limits.termJump
-      && term.rawValue <= Limits.highestTerm
+    return term.rawValue - persistent.term.rawValue <= RaftLimits.termJump
+      && term.rawValue <= RaftLimits.highestTerm
   }
 
   /// Handles the term of a message whose term is higher than the local one. Returns false if the

@@ -14,25 +14,27 @@ package struct RaftSettings: Sendable {
   /// Maximum clock drift during a lease. Voters withhold their votes this much longer than the
   /// lease.
   package var leaseDriftBound: TimeAmount = .milliseconds(10)
-  package var appendBytes: Int = Limits.appendBytes
-  package var inflightBytes: Int = Limits.inflightBytes
-  package var tailBytes: Int = Limits.logTailBytes
-  package var uncommittedBytes: Int = Limits.uncommittedBytes
+  package var appendBytes: Int = RaftLimits.appendBytes
+  package var inflightBytes: Int = RaftLimits.inflightBytes
+  package var tailBytes: Int = RaftLimits.logTailBytes
+  package var uncommittedBytes: Int = RaftLimits.uncommittedBytes
   /// Extra memory for entries that are durable but not yet applied, in bytes. It is in addition to
   /// `tailBytes`, the budget for recent entries.
-  package var unappliedTailBytes: Int = Limits.uncommittedBytes
+  package var unappliedTailBytes: Int = RaftLimits.uncommittedBytes
 
   package init() {}
 
   /// Returns the settings for one of `groups` groups on a node. Each group's budgets for in-memory
   /// entries are capped at an equal share of the node's budgets. A share is at least
-  /// `Limits.minimumTailBytes`.
+  /// `RaftLimits.minimumTailBytes`.
   package func shared(by groups: Int) -> RaftSettings {
     var settings = self
     let groups = max(1, groups)
-    settings.tailBytes = min(tailBytes, max(Limits.minimumTailBytes, Limits.nodeTailBytes / groups))
+    settings.tailBytes = min(
+      tailBytes, max(RaftLimits.minimumTailBytes, RaftLimits.nodeTailBytes / groups))
     settings.unappliedTailBytes = min(
-      unappliedTailBytes, max(Limits.minimumTailBytes, Limits.nodeUncommittedBytes / groups))
+      unappliedTailBytes, max(RaftLimits.minimumTailBytes, RaftLimits.nodeUncommittedBytes / groups)
+    )
     return settings
   }
 }

@@ -7,8 +7,7 @@ internal import KVBase
 /// cannot tell whether an old, unknown ID has already been used. It therefore rejects every unknown
 /// ID that was created no later than a purged one.
 struct EndedSagaIndex: Sendable {
-  private let limit: Int
-  private let longestMilliseconds: UInt64
+  private let limits: ReplicaLimits
   /// The sagas, earliest end first. Elements before index `first` have been purged.
   private var sagas: [EndedSaga] = []
   private var first = 0
@@ -21,10 +20,7 @@ struct EndedSagaIndex: Sendable {
   /// at or before this time are rejected, because they may already have been used.
   private(set) var floorMilliseconds: UInt64?
 
-  init(limit: Int, longestMilliseconds: UInt64 = Limits.keptSagaMilliseconds) {
-    self.limit = limit
-    self.longestMilliseconds = longestMilliseconds
-  }
+  init(_ limits: ReplicaLimits) { self.limits = limits }
 
   func saga(_ id: SagaID) -> EndedSaga? { positions[id.name].map { sagas[$0 - dropped] } }
 
@@ -43,13 +39,13 @@ struct EndedSagaIndex: Sendable {
 
   /// Purges the ended sagas that are too old or exceed the count limit, and returns their IDs.
   /// `milliseconds` is the timestamp of the current log entry. One call purges at most
-  /// `Limits.sagasPurgedAtOnce` sagas.
+  /// `ReplicaLimits.sagasPurgedAtOnce` sagas.
   mutating func purge(at milliseconds: UInt64) -> [SagaID] {
     var forgotten: [SagaID] = []
-    while first < sagas.count, forgotten.count < Limits.sagasPurgedAtOnce {
+    while first < sagas.count, forgotten.count < limits.sagasPurgedAtOnce {
       let oldest = sagas[first]
-      let isTooOld = oldest.milliseconds + longestMilliseconds < milliseconds
-      guard isTooOld || sagas.count - first > limit else { break }
+      let isTooOld = oldest.milliseconds + limits.keptSagaMilliseconds < milliseconds
+      guard isTooOld || sagas.count - first > limits.keptSagas else { break }
       first += 1
       positions[oldest.id.name] = nil
       forgotten.append(oldest.id)

@@ -60,8 +60,12 @@ package enum FaultPlanting {
     try with(fault.map { Plant($0) }, body)
   }
 
-  /// Whether rollback detection is enabled; see `PlantedFault.comparesStarts`.
-  package static var comparesStarts: Bool { active?.fault.comparesStarts ?? true }
+  /// Whether rollback detection is enabled. Most faults disable it, so that their own checks catch
+  /// them. Otherwise a log that loses acknowledged writes would first be rejected as a rolled-back
+  /// data directory.
+  package static var comparesStarts: Bool {
+    active.map { [.copyJudgedByStartCount, .positionsForgotten].contains($0.fault) } ?? true
+  }
 }
 
 extension PlantedFault {
@@ -93,13 +97,6 @@ extension PlantedFault {
 
   @usableFromInline static func isTarget(_ index: LogIndex, of group: GroupID) -> Bool {
     FaultPlanting.active.map { $0.group == group && $0.index == index } ?? false
-  }
-
-  /// Whether rollback detection stays enabled with this fault. It is disabled for the other faults
-  /// so that their own checks catch them. Otherwise a log that loses acknowledged writes would
-  /// first be rejected as a rolled-back data directory.
-  package var comparesStarts: Bool {
-    self == .copyJudgedByStartCount || self == .positionsForgotten
   }
 
   /// Whether the fault may be planted on `node`. The two faults that skip entries on one replica

@@ -286,4 +286,6 @@
   case diskReadsUnbounded
   /// The driver looks up the records that entries wait for regardless of the memory limit.
   case lookupsUnbounded
+  /// The unanswered cp reads of one connection may exceed their memory limit.
+  case heldReadsUnbounded
 }

@@ -34,7 +34,7 @@ extension ClusterMap {
     guard KeyspaceDescriptor.problem(withName: name) == nil else { return .invalidName }
     if let existing = keyspace(named: name) { return .keyspaceExists(existing) }
     if mode == .ap, !hasHadAPKeyspace, isChangingMembers { return .memberRefused(.moving) }
-    guard keyspaces.count < Limits.keyspaces, nextKeyspace.rawValue < .max else {
+    guard keyspaces.count < MapLimits.keyspaces, nextKeyspace.rawValue < .max else {
       return .tooManyKeyspaces
     }
     let descriptor = KeyspaceDescriptor(

@@ -134,7 +134,7 @@ package struct ClusterMap: Hashable, Sendable {
     hasHadAPKeyspace = try reader.readBool()
     nextKeyspace = KeyspaceID(try reader.read(UInt32.self))
     let keyspaceCount = try reader.readCount(
-      limit: Limits.keyspaces, minimumSize: 7, what: "keyspaces")
+      limit: MapLimits.keyspaces, minimumSize: 7, what: "keyspaces")
     for _ in 0..<keyspaceCount { keyspaces.append(try KeyspaceDescriptor(from: &reader)) }
     dropped = try KeyspaceIDSet(from: &reader)
     guard version > 4 else { return }

@@ -50,7 +50,7 @@ package struct KeyspaceDescriptor: Hashable, Sendable {
 
   package init(from reader: inout ByteReader) throws(WireError) {
     id = KeyspaceID(try reader.read(UInt32.self))
-    name = try reader.readText(limit: Limits.keyspaceNameBytes, what: "keyspace name")
+    name = try reader.readText(limit: MapLimits.keyspaceNameBytes, what: "keyspace name")
     mode = try KeyspaceMode(from: &reader)
     apSettings = mode == .ap ? try APSettings(from: &reader) : APSettings()
   }
@@ -62,8 +62,8 @@ package struct KeyspaceDescriptor: Hashable, Sendable {
       ($0 >= 97 && $0 <= 122) || ($0 >= 65 && $0 <= 90) || ($0 >= 48 && $0 <= 57) || $0 == 45
         || $0 == 95 || $0 == 46
     }
-    guard !name.isEmpty, name.utf8.count <= Limits.keyspaceNameBytes, allowed else {
-      return "a keyspace name must consist of 1 to \(Limits.keyspaceNameBytes) letters, digits, "
+    guard !name.isEmpty, name.utf8.count <= MapLimits.keyspaceNameBytes, allowed else {
+      return "a keyspace name must consist of 1 to \(MapLimits.keyspaceNameBytes) letters, digits, "
         + "'-', '_' or '.'"
     }
     return nil

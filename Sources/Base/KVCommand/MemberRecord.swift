@@ -26,7 +26,7 @@ package struct MemberRecord: Hashable, Sendable {
   /// has the disk that it was bootstrapped with.
   package var firstMove: UInt32 = 0
   /// IDs of the node's data directories that were declared lost, so that they are not admitted
-  /// again. Only the latest `Limits.replacedDisksPerMember` are kept.
+  /// again. Only the latest `MapLimits.replacedDisksPerMember` are kept.
   package private(set) var lostDirectoryIDs: [UInt64] = []
   package var state = State.active
 
@@ -49,7 +49,7 @@ package struct MemberRecord: Hashable, Sendable {
 
   package mutating func declareDiskLost(firstMove: UInt32) {
     lostDirectoryIDs.append(directoryID)
-    if lostDirectoryIDs.count > Limits.replacedDisksPerMember { lostDirectoryIDs.removeFirst() }
+    if lostDirectoryIDs.count > MapLimits.replacedDisksPerMember { lostDirectoryIDs.removeFirst() }
     directoryID = 0
     self.firstMove = firstMove
   }

@@ -86,12 +86,12 @@ extension MetaCommand {
   init(_ kind: Kind, from reader: inout ByteReader) throws(WireError) {
     switch kind {
     case .createKeyspace:
-      let name = try reader.readText(limit: Limits.keyspaceNameBytes, what: "keyspace name")
+      let name = try reader.readText(limit: MapLimits.keyspaceNameBytes, what: "keyspace name")
       let mode = try KeyspaceMode(from: &reader)
       let quorum = mode == .ap ? try APSettings(from: &reader) : APSettings()
       self = .createKeyspace(name: name, mode: mode, quorum: quorum)
     case .dropKeyspace:
-      let name = try reader.readText(limit: Limits.keyspaceNameBytes, what: "keyspace name")
+      let name = try reader.readText(limit: MapLimits.keyspaceNameBytes, what: "keyspace name")
       self = .dropKeyspace(name: name)
     case .registerMember:
       self = .registerMember(try MemberRecord(from: &reader))

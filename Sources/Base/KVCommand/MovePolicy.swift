@@ -30,13 +30,13 @@ extension ClusterMap {
   /// starts regardless of this limit.
   package var movesAtOnce: Int {
     if movePolicy.atOnce > 0 { return Int(movePolicy.atOnce) }
-    return hasHadAPKeyspace ? Limits.stagedMovesAtOnce : Limits.movesAtOnce
+    return hasHadAPKeyspace ? MapLimits.stagedMovesAtOnce : MapLimits.movesAtOnce
   }
 
   /// Maximum rate at which a node may transfer replica data, in bytes per second.
   package var transferBytesPerSecond: Int {
-    guard movePolicy.bytesPerSecond > 0 else { return Limits.transferBytesPerSecond }
-    let rates = Limits.transferRates
+    guard movePolicy.bytesPerSecond > 0 else { return MapLimits.transferBytesPerSecond }
+    let rates = MapLimits.transferRates
     return min(max(Int(clamping: movePolicy.bytesPerSecond), rates.lowerBound), rates.upperBound)
   }
 }

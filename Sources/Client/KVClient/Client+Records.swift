@@ -341,8 +341,8 @@ extension KVError {
     case .tooManyKeyspaces:
       self.init(
         .rejected, .resourceExhausted,
-        "keyspace limit reached: the cluster already has \(Limits.keyspaces) keyspaces, or too many"
-          + " keyspaces have been created and dropped over its lifetime")
+        "keyspace limit reached: the cluster already has \(MapLimits.keyspaces) keyspaces, or too"
+          + " many keyspaces have been created and dropped over its lifetime")
     case .invalidName:
       self.init(.rejected, .invalidArgument, "invalid keyspace name")
     default:

@@ -70,10 +70,11 @@ public final class Client: Sendable {
       }
       parsed.append(endpoint)
     }
-    guard !parsed.isEmpty, parsed.count <= Limits.clientEndpoints else {
+    guard !parsed.isEmpty, parsed.count <= ClientLimits.endpoints else {
       throw KVError(
         .rejected, .invalidArgument,
-        "invalid number of endpoints (\(parsed.count)): expected 1 to \(Limits.clientEndpoints)")
+        "invalid number of endpoints (\(parsed.count)): expected 1 to \(ClientLimits.endpoints)"
+      )
     }
     var settings = ClientSettings(endpoints: parsed)
     settings.software = "kvclient"

@@ -61,7 +61,7 @@ package final class ClientDriver: @unchecked Sendable {
   }
 
   /// Cancels all calls and asks the partitions to discard their retry deduplication state for this
-  /// client. Waits at most `Limits.sessionEndTimeout` for their responses. Then closes all
+  /// client. Waits at most `ClientLimits.sessionEndTimeout` for their responses. Then closes all
   /// connections and calls `done`. If the driver is already closing or closed, calls `done` at
   /// once.
   package func close(_ done: @escaping () -> Void) {
@@ -69,7 +69,8 @@ package final class ClientDriver: @unchecked Sendable {
     core.cancelAll(now: SystemClock.now(), into: &outputs)
     onClosed = done
     core.call(
-      Self.endSessionsCallID, .endSessions, options: CallOptions(timeout: Limits.sessionEndTimeout),
+      Self.endSessionsCallID, .endSessions,
+      options: CallOptions(timeout: ClientLimits.sessionEndTimeout),
       now: SystemClock.now(), into: &outputs)
     executeOutputs()
   }

@@ -178,7 +178,7 @@ extension ClientCore {
     case .refused:
       let failure = Failure(
         .resourceExhausted, .overloaded, notStarted: true,
-        "client overloaded: \(Limits.clientWaitingMutations) writes are queued for "
+        "client overloaded: \(ClientLimits.waitingMutations) writes are queued for "
           + "\(name(ofGroup: group)); wait for some to finish, then retry")
       fail(slot, failure, now, &outputs)
       return false

@@ -64,9 +64,9 @@ extension ClientCore {
     _ slot: Int32, _ new: ClusterView, _ now: Now, _ outputs: inout ClientOutputs
   ) -> String? {
     if let problem = routes.problem(with: new) { return problem }
-    if peers.count + new.map.members.count > Limits.clientPeers {
+    if peers.count + new.map.members.count > ClientLimits.peers {
       return "too many nodes: adding the \(new.map.members.count) nodes of the cluster map would "
-        + "exceed the client's limit of \(Limits.clientPeers) known nodes"
+        + "exceed the client's limit of \(ClientLimits.peers) known nodes"
     }
     install(new)
     mapFetch.arrived(by: calls.ref(slot), now.instant)

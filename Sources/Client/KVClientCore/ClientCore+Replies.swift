@@ -168,16 +168,16 @@ extension ClientCore {
   /// attempt did.
   ///
   /// The call is retried under a new client ID if all earlier attempts are known to have had no
-  /// effect, at most `Limits.sessionRenewals` times. A client ID contains its creation time. The
-  /// retry therefore also requires that the refusal names a creation time that the group accepts
-  /// (`renewAt`).
+  /// effect, at most `ClientLimits.sessionRenewals` times. A client ID contains its creation time.
+  /// The retry therefore also requires that the refusal names a creation time that the group
+  /// accepts (`renewAt`).
   private mutating func sessionRefused(
     _ slot: Int32, _ failure: Failure, isCurrent: Bool, _ now: Now, _ outputs: inout ClientOutputs
   ) {
     calls[slot].lastFailure = failure
     guard isCurrent || calls[slot].attempts.uncertain > 0 else { return }
     guard calls[slot].attempts.uncertain == 0, failure.renewAt > 0,
-      calls[slot].renewals < Limits.sessionRenewals, let ticket = calls[slot].ticket
+      calls[slot].renewals < ClientLimits.sessionRenewals, let ticket = calls[slot].ticket
     else {
       fail(slot, failure, now, &outputs)
       return
@@ -254,7 +254,7 @@ extension ClientCore {
   /// includes the replica set, that is enough to retry. The full cluster map is fetched in the
   /// background.
   private mutating func reroute(_ route: GroupRoute?, _ now: Now) {
-    if let route, peers.count + route.replicas.count <= Limits.clientPeers {
+    if let route, peers.count + route.replicas.count <= ClientLimits.peers {
       for replica in route.replicas where !replica.address.isEmpty {
         peers.learn(replica.id, replica.address)
       }

@@ -63,8 +63,9 @@ package struct ClientCore: Sendable {
 
   package init(settings: ClientSettings, random: SeededRandom, now: Now) {
     precondition(
-      !settings.endpoints.isEmpty && settings.endpoints.count <= Limits.clientEndpoints,
-      "invalid endpoint count \(settings.endpoints.count): expected 1 to \(Limits.clientEndpoints)")
+      !settings.endpoints.isEmpty && settings.endpoints.count <= ClientLimits.endpoints,
+      "invalid endpoint count \(settings.endpoints.count): expected 1 to \(ClientLimits.endpoints)"
+    )
     self.settings = settings
     self.random = random
     sessions = Sessions(random: self.random.fork(), now: now)
@@ -100,7 +101,7 @@ package struct ClientCore: Sendable {
       outputs.completions.append(.init(call: id, outcome: .rejected(failure)))
       return
     }
-    guard calls.count < Limits.clientCalls else {
+    guard calls.count < ClientLimits.calls else {
       let failure = Failure(
         .resourceExhausted, .overloaded, notStarted: true,
         "client overloaded: \(calls.count) calls are in progress; wait for some to finish")

@@ -5,7 +5,7 @@ package struct LinkSettings: Hashable, Sendable {
   /// Maximum time to establish the connection.
   package var connectTimeout: TimeAmount = .seconds(1)
   /// Maximum time to wait for the other side's HELLO once the connection is open.
-  package var helloTimeout: TimeAmount = Limits.helloTimeout
+  package var helloTimeout: TimeAmount = LinkLimits.helloTimeout
   /// The bounds of the delay after a failure. The delay doubles with each failure and has jitter.
   package var shortestBackoff: TimeAmount = .milliseconds(20)
   package var longestBackoff: TimeAmount = .milliseconds(500)
@@ -14,9 +14,9 @@ package struct LinkSettings: Hashable, Sendable {
   package var stableAfter: TimeAmount = .seconds(1)
   /// While liveness is monitored, the link sends PING after this long without a sign of life. Zero
   /// disables pings.
-  package var pingInterval: TimeAmount = Limits.peerPingInterval
+  package var pingInterval: TimeAmount = LinkLimits.peerPingInterval
   /// While liveness is monitored, the link is closed after this long without a sign of life.
-  package var silenceLimit: TimeAmount = Limits.peerSilenceLimit
+  package var silenceLimit: TimeAmount = LinkLimits.peerSilenceLimit
   /// Maximum time from GOAWAY until the connection is closed, even if requests are still in flight.
   package var drainLimit: TimeAmount = .seconds(10)
   /// Whether the link reconnects by itself after the first `dial`. If false, it connects only on
@@ -28,7 +28,7 @@ package struct LinkSettings: Hashable, Sendable {
   /// Settings for an outbound link to another node.
   package static var toNode: LinkSettings {
     var settings = LinkSettings()
-    settings.helloTimeout = Limits.peerSilenceLimit
+    settings.helloTimeout = LinkLimits.peerSilenceLimit
     settings.staysConnected = true
     return settings
   }

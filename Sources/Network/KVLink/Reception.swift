@@ -27,9 +27,9 @@ enum Reception {
   /// frame types that are allowed.
   init(_ type: FrameType, _ payload: Bytes, on traffic: Traffic) {
     switch type {
-    case .ping where payload.count > Limits.pingBytes:
+    case .ping where payload.count > LinkLimits.pingBytes:
       let error = WireError.tooLong(
-        what: "ping", length: payload.count, limit: Limits.pingBytes)
+        what: "ping", length: payload.count, limit: LinkLimits.pingBytes)
       self = .violation(.unreadable(error))
     case .ping: self = .ping
     case .pong: self = .ignore

@@ -34,7 +34,7 @@ extension Connection {
   /// `connectionDidOpen`. On failure it gets `didClose` with `failed` and an error kind such as
   /// `refused`, `timedOut`, `unreachable` or `nameNotFound`.
   package static func connect(
-    loop: EventLoop, to target: HostPort, timeout: TimeAmount = Limits.connectTimeout,
+    loop: EventLoop, to target: HostPort, timeout: TimeAmount = LoopLimits.connectTimeout,
     handler: any ConnectionHandler
   ) -> Connection {
     let attempt = ConnectAttempt(target: target)
@@ -142,7 +142,7 @@ extension Connection {
     unsafe attempt.lookup = nil
     guard status == 0 else { return connection.connectFailed(attempt, status) }
     var next = unsafe found
-    while let info = unsafe next, attempt.candidates.count < Limits.addressesPerName {
+    while let info = unsafe next, attempt.candidates.count < LoopLimits.addressesPerName {
       if let raw = unsafe info.pointee.ai_addr, let address = unsafe SocketAddress(copying: raw) {
         attempt.candidates.append(address)
       }

@@ -1,6 +1,5 @@
 internal import CLibUV
 internal import Glibc
-internal import KVBase
 
 extension Connection {
   /// Disables Nagle's algorithm so that small frames are sent immediately, and sets timeouts so
@@ -10,13 +9,13 @@ extension Connection {
   func setSocketOptions() {
     guard let tcp = unsafe rawAs(uv_tcp_t.self) else { return }
     unsafe uv_tcp_nodelay(tcp, 1)
-    unsafe uv_tcp_keepalive(tcp, 1, UInt32(Limits.keepAliveIdleSeconds))
+    unsafe uv_tcp_keepalive(tcp, 1, UInt32(LoopLimits.keepAliveIdleSeconds))
     #if os(Linux)
       var descriptor: uv_os_fd_t = -1
       guard unsafe uv_fileno(rawAs(uv_handle_t.self), &descriptor) == 0 else { return }
-      set(descriptor, TCP_KEEPINTVL, Limits.keepAliveIntervalSeconds)
-      set(descriptor, TCP_KEEPCNT, Limits.keepAliveProbes)
-      set(descriptor, TCP_USER_TIMEOUT, Limits.acknowledgementMilliseconds)
+      set(descriptor, TCP_KEEPINTVL, LoopLimits.keepAliveIntervalSeconds)
+      set(descriptor, TCP_KEEPCNT, LoopLimits.keepAliveProbes)
+      set(descriptor, TCP_USER_TIMEOUT, LoopLimits.acknowledgementMilliseconds)
     #endif
   }
 

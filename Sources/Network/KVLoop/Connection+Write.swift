@@ -6,7 +6,7 @@ extension Connection {
   /// large and no write is in flight.
   package func setNeedsFlush() {
     loop.checkCurrent()
-    if output.count >= Limits.flushBytes {
+    if output.count >= LoopLimits.flushBytes {
       // Write or check for congestion now, so that a caller that produces many responses in one
       // event loop iteration notices in time that the peer is falling behind.
       inFlightWriteBytes == 0 ? flush() : updateCongestion()
@@ -25,7 +25,7 @@ extension Connection {
   /// Sends the pending output and then closes the connection. Used for a final frame such as
   /// GOAWAY. Incoming data is discarded. The connection is closed after `limit` at the latest, or
   /// immediately if it is not in state `open`.
-  package func closeAfterFlush(within limit: TimeAmount = Limits.closeFlushTimeout) {
+  package func closeAfterFlush(within limit: TimeAmount = LoopLimits.closeFlushTimeout) {
     loop.checkCurrent()
     guard case .open = state else { return close() }
     let timer = LoopTimer(loop: loop) { [weak self] in self?.close() }
@@ -69,7 +69,7 @@ extension Connection {
     bytesWritten += UInt64(taken)
     if taken < output.count { unsafe queueRemaining(from: taken, stream: stream) }
     // Release a large buffer, so that connections do not keep the memory of one large response.
-    if output.bytes.capacity > Limits.idleOutputBytes {
+    if output.bytes.capacity > LoopLimits.idleOutputBytes {
       output = ByteWriter()
     } else {
       output.removeAll()

@@ -6,9 +6,9 @@ package import KVBase
 ///
 /// To send, append frames to `output` and call `setNeedsFlush`. Everything appended during an event
 /// loop iteration is normally sent in one write at the end of that iteration, or earlier if
-/// `output` reaches `Limits.flushBytes`. Bytes that the socket does not accept stay buffered. The
-/// connection is congested above `Limits.congestedBytes` buffered bytes, and is closed above
-/// `outputLimit`.
+/// `output` reaches `LoopLimits.flushBytes`. Bytes that the socket does not accept stay buffered.
+/// The connection is congested above `LoopLimits.congestedBytes` buffered bytes, and is closed
+/// above `outputLimit`.
 @safe
 package final class Connection: LoopHandle, @unchecked Sendable {
   enum State {
@@ -34,7 +34,7 @@ package final class Connection: LoopHandle, @unchecked Sendable {
   /// accepted connections. At most one side may enable this, because two congested sides would
   /// otherwise deadlock.
   package var pausesWhenCongested: Bool
-  package var outputLimit = Limits.connectionOutputBytes
+  package var outputLimit = LoopLimits.connectionOutputBytes
 
   package private(set) var isCongested = false
   package internal(set) var bytesRead: UInt64 = 0
@@ -201,7 +201,7 @@ package final class Connection: LoopHandle, @unchecked Sendable {
     let last = drain
     drain.taken = Int(bytesWritten) + inFlightWriteBytes - queued - Int(unacknowledged)
     drain.waiting = Int(unacknowledged) + queued + output.count
-    return last.waiting >= Limits.idleOutputBytes && drain.taken > last.taken
+    return last.waiting >= LoopLimits.idleOutputBytes && drain.taken > last.taken
   }
 
   /// The bytes in `output` plus those of the write in flight.
@@ -211,10 +211,10 @@ package final class Connection: LoopHandle, @unchecked Sendable {
   func updateCongestion() {
     let pending = pendingBytes
     if pending > outputLimit { return close(reason: .outputLimit(bytes: pending)) }
-    if !isCongested && pending > Limits.congestedBytes {
+    if !isCongested && pending > LoopLimits.congestedBytes {
       isCongested = true
       updateReading()
-    } else if isCongested && pending <= Limits.congestedBytes / 2 {
+    } else if isCongested && pending <= LoopLimits.congestedBytes / 2 {
       isCongested = false
       updateReading()
       if case .open = state { handler?.connectionDidDrain(self) }

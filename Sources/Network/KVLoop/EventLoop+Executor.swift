@@ -9,8 +9,8 @@ enum LoopItem: Sendable {
 /// The queue of work that other threads submit to an event loop.
 struct LoopInbox: Sendable {
   var items: [LoopItem] = []
-  /// Number of closures in `items`, bounded by `Limits.loopPosts`. Jobs are not bounded, because an
-  /// executor cannot reject a job; there are only as many jobs as tasks.
+  /// Number of closures in `items`, bounded by `LoopLimits.loopPosts`. Jobs are not bounded,
+  /// because an executor cannot reject a job; there are only as many jobs as tasks.
   var posts = 0
   /// Whether the loop has been woken but has not checked the inbox yet.
   var wakeSent = false
@@ -21,7 +21,7 @@ struct LoopInbox: Sendable {
 
 extension EventLoop {
   /// Runs an actor's job on the loop's thread. If called on that thread, the job runs in the
-  /// current iteration, within the limit of `Limits.jobRoundsPerTurn`.
+  /// current iteration, within the limit of `LoopLimits.jobRoundsPerTurn`.
   package func enqueue(_ job: consuming ExecutorJob) {
     let unowned = UnownedJob(job)
     if isCurrent {
@@ -39,14 +39,15 @@ extension EventLoop {
   /// Schedules `body` on the loop's thread. May be called from any thread, and the closures of one
   /// thread run in the order in which they were posted. On the loop's thread, it always returns
   /// true and `body` normally runs in the current iteration. On other threads, it returns false and
-  /// does nothing if the loop has ended or `Limits.loopPosts` closures are already in the inbox.
+  /// does nothing if the loop has ended or `LoopLimits.loopPosts` closures are already in the
+  /// inbox.
   package func post(_ body: @escaping @Sendable () -> Void) -> Bool {
     if isCurrent {
       items.append(.post(body))
       return true
     }
     return inbox.withLock { box in
-      guard !box.closed, box.posts < Limits.loopPosts else { return false }
+      guard !box.closed, box.posts < LoopLimits.loopPosts else { return false }
       box.posts += 1
       box.items.append(.post(body))
       wakeUp(&box)

@@ -40,7 +40,7 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
 
   /// Called at the end of each iteration that did any work, before connections are flushed. If the
   /// closure enqueues more work, that work runs in the same iteration and the closure is called
-  /// again, within the limit of `Limits.jobRoundsPerTurn`.
+  /// again, within the limit of `LoopLimits.jobRoundsPerTurn`.
   package var onTurnEnd: (() -> Void)? {
     didSet { checkCurrent() }
   }
@@ -160,7 +160,7 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
       takeInbox()
       runItems()
       rounds += 1
-      let last = rounds == Limits.jobRoundsPerTurn
+      let last = rounds == LoopLimits.jobRoundsPerTurn
       guard items.isEmpty || last else { continue }
       turnHasWork = false
       onTurnEnd?()
@@ -224,7 +224,7 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
       $0.items = []
     }
     var rounds = 0
-    while !items.isEmpty && rounds < Limits.jobRoundsPerTurn {
+    while !items.isEmpty && rounds < LoopLimits.jobRoundsPerTurn {
       runItems()
       rounds += 1
     }

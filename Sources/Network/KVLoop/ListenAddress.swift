@@ -18,8 +18,8 @@ extension Listener {
     throw failure
   }
 
-  /// Returns up to `Limits.addressesPerName` addresses that a host name resolves to, or the address
-  /// itself if it is numeric.
+  /// Returns up to `LoopLimits.addressesPerName` addresses that a host name resolves to, or the
+  /// address itself if it is numeric.
   private static func candidates(for address: HostPort) -> [SocketAddress] {
     let host = address.host == "localhost" ? "127.0.0.1" : address.host
     if let numeric = SocketAddress(numeric: host, port: address.port) { return [numeric] }
@@ -31,7 +31,7 @@ extension Listener {
     defer { unsafe freeaddrinfo(found) }
     var addresses: [SocketAddress] = []
     var next = unsafe found
-    while let info = unsafe next, addresses.count < Limits.addressesPerName {
+    while let info = unsafe next, addresses.count < LoopLimits.addressesPerName {
       if let raw = unsafe info.pointee.ai_addr, let address = unsafe SocketAddress(copying: raw) {
         addresses.append(address)
       }

@@ -23,7 +23,7 @@ extension ListenerHandler {
 ///
 /// If a connection exceeds the limit and the handler does not make room, the connection is accepted
 /// and closed immediately, so that the client tries another node. The listener then pauses for
-/// `Limits.refusalPauseMilliseconds`. Other connections wait in the kernel's backlog at no cost
+/// `LoopLimits.refusalPauseMilliseconds`. Other connections wait in the kernel's backlog at no cost
 /// until the pause ends. If the process runs out of file descriptors anyway, libuv uses a reserved
 /// descriptor to reject connections.
 @safe
@@ -59,7 +59,7 @@ package final class Listener: LoopHandle, @unchecked Sendable {
     }
     if status == 0 {
       status = unsafe uv_listen(
-        rawAs(uv_stream_t.self), Int32(Limits.listenBacklog),
+        rawAs(uv_stream_t.self), Int32(LoopLimits.listenBacklog),
         { unsafe Listener.didReceiveConnection($0, $1) })
     }
     guard status == 0 else {
@@ -75,7 +75,7 @@ package final class Listener: LoopHandle, @unchecked Sendable {
   package static var defaultConnectionLimit: Int {
     var limit = rlimit()
     guard unsafe getrlimit(__rlimit_resource_t(7), &limit) == 0 else { return 1024 }
-    return max(16, Int(clamping: limit.rlim_cur) - Limits.reservedFileDescriptors)
+    return max(16, Int(clamping: limit.rlim_cur) - LoopLimits.reservedFileDescriptors)
   }
 
   /// The port that the listener is bound to.
@@ -130,7 +130,7 @@ package final class Listener: LoopHandle, @unchecked Sendable {
   private func refuse(_ error: LoopError) {
     refused += 1
     isPaused = true
-    pause?.start(after: .milliseconds(Limits.refusalPauseMilliseconds))
+    pause?.start(after: .milliseconds(LoopLimits.refusalPauseMilliseconds))
     handler?.listener(self, didRefuse: error)
   }
 

@@ -104,7 +104,7 @@ package struct FoundValues: Hashable, Sendable {
       let value = try reader.readSized(limit: Limits.valueBytes, what: "value")
       values.append(VersionedValue(version, value, expiry: expiry))
     }
-    context = try reader.readShort(limit: Limits.contextBytes, what: "context")
+    context = try reader.readShort(limit: LeaderlessLimits.contextBytes, what: "context")
   }
 }
 

@@ -4,13 +4,13 @@ internal import KVBase
 /// never causes the enclosing payload to be rejected.
 extension ByteWriter {
   mutating func append(message text: String) {
-    append(short: Bytes(Array(text.utf8.prefix(Limits.errorMessageBytes))))
+    append(short: Bytes(Array(text.utf8.prefix(WireLimits.errorMessageBytes))))
   }
 }
 
 extension ByteReader {
   mutating func readMessage() throws(WireError) -> String {
-    let text = try readShort(limit: Limits.errorMessageBytes, what: "message")
+    let text = try readShort(limit: WireLimits.errorMessageBytes, what: "message")
     return String(decoding: text.array, as: UTF8.self)
   }
 }

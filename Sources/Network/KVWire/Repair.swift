@@ -80,7 +80,7 @@ package struct RepairStep: Hashable, Sendable {
     let bytes = (records + [record]).reduce(0) {
       $0 + $1.held.found.values.reduce(0) { $0 + ($1.value?.count ?? 0) }
     }
-    guard records.count < Limits.undecidedRecords, records.isEmpty || bytes <= Limits.pageBytes
+    guard records.count < WireLimits.undecidedRecords, records.isEmpty || bytes <= Limits.pageBytes
     else { return }
     records.append(record)
   }
@@ -115,7 +115,7 @@ package struct RepairStep: Hashable, Sendable {
     absent = try reader.readNodes()
     next = try reader.readOptionalKey()
     let count = try reader.readCount(
-      limit: Limits.undecidedRecords, minimumSize: 8, what: "undecided records")
+      limit: WireLimits.undecidedRecords, minimumSize: 8, what: "undecided records")
     for _ in 0..<count {
       let key = try reader.readShort(limit: Limits.keyBytes, what: "key")
       let found = try FoundValues(from: &reader)

@@ -141,7 +141,7 @@ extension Request {
     var isPending = false
     for _ in 0..<(try reader.read(UInt8.self)) {
       let tag = try reader.read(UInt8.self)
-      let limit = tag == Tag.context.rawValue ? Limits.contextBytes : Limits.metadataBytes
+      let limit = tag == Tag.context.rawValue ? LeaderlessLimits.contextBytes : Limits.metadataBytes
       let value = try reader.readShort(limit: limit, what: "metadata")
       if tag == Tag.pending.rawValue { isPending = true }
       try setMetadata(tag, to: value)

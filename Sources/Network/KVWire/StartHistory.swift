@@ -14,14 +14,14 @@ package struct StartHistory: Hashable, Sendable {
   /// How many times a process has been started on this directory. This is also the number of the
   /// latest process start.
   package private(set) var count: UInt64 = 0
-  /// The most recent process starts, oldest first. At most `Limits.rememberedStarts` are kept.
+  /// The most recent process starts, oldest first. At most `WireLimits.rememberedStarts` are kept.
   package private(set) var latest: [Start] = []
 
   package init() {}
 
   /// Records a new process start. The record must be durable before any other node learns about it.
   package mutating func recordStart(nonce: UInt64, logEnd: LogPosition) {
-    if latest.count == Limits.rememberedStarts { latest.removeFirst() }
+    if latest.count == WireLimits.rememberedStarts { latest.removeFirst() }
     latest.append(Start(nonce: nonce, logEnd: logEnd))
     count += 1
   }
@@ -51,7 +51,7 @@ package struct StartHistory: Hashable, Sendable {
 
   package init(from reader: inout ByteReader) throws(WireError) {
     count = try reader.read(UInt64.self)
-    for _ in 0..<min(count, UInt64(Limits.rememberedStarts)) {
+    for _ in 0..<min(count, UInt64(WireLimits.rememberedStarts)) {
       let nonce = try reader.read(UInt64.self)
       latest.append(Start(nonce: nonce, logEnd: LogPosition(try reader.read(UInt64.self))))
     }

@@ -33,18 +33,20 @@ package struct APEngine: Sendable {
   private var monitor = APMonitor()
   private let hintBounds: HintBounds
   private var sagaWrites = SagaWrites()
+  /// Whether there is an ap keyspace or an ap replica move. If not, clocks need not be compared.
+  private var isUsed = false
 
-  package init(_ recovered: [APStatus], hintKeepBytes: Int, random: SeededRandom) {
-    hintBounds = HintBounds(bytes: hintKeepBytes)
+  package init(_ recovered: [APStatus], _ configuration: NodeConfiguration, random: SeededRandom) {
+    let limits = configuration.replicaLimits
+    hintBounds = HintBounds(
+      bytes: configuration.hintKeepBytes, ageMilliseconds: limits.hintAgeMilliseconds)
     self.recovered = recovered
     self.random = random
     node = APSharedState(
       ceiling: recovered.map(\.ceiling).max() ?? .zero,
       latest: recovered.map(\.latest).max() ?? .zero, &self.random)
+    node.siblingLimit = limits.siblings
   }
-
-  /// Whether there is an ap keyspace or an ap replica move. If not, clocks need not be compared.
-  private var isUsed = false
 
   package var isDrained: Bool { node.isIdle && replicas.allSatisfy { $0?.isDrained ?? true } }
 
@@ -128,10 +130,11 @@ package struct APEngine: Sendable {
     return node.sagaReplies.compactMap { sagaWrites.finish($0.step, $0.reply) }
   }
 
-  /// Fails the caller's read if it is still in progress.
-  package mutating func cancel(_ caller: Caller, _ outputs: inout NodeOutputs) {
-    for at in replicas.indices where replicas[at]?.cancelRead(of: caller, &node) ?? false {
-      outputs.fail(caller, Refusals.cancelled)
+  /// Fails the callers' reads that are still in progress.
+  package mutating func cancel(_ callers: Set<Caller>, _ outputs: inout NodeOutputs) {
+    for at in replicas.indices {
+      let found = replicas[at]?.cancelReads(of: callers, &node) ?? []
+      for caller in found { outputs.fail(caller, Refusals.cancelled) }
     }
   }
 
@@ -273,6 +276,8 @@ package struct APEngine: Sendable {
 
   /// Bytes of values that pending reads hold while they wait for other replicas.
   package var heldReadBytes: Int { node.reads.heldBytes }
+
+  package var waitingWriteSizes: [Int] { replicas.flatMap { $0?.writes.waitingSizes ?? [] } }
 
   /// Describes resource counters that are not zero. See `APSharedState.leakedResources`.
   package var leakedResources: String? {

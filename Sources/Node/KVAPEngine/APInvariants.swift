@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVLeaderless
+internal import KVNodeContract
 
 /// The invariants of the ap engine on one node. `KVSimulator.APChecks` checks those between nodes.
 ///
@@ -52,7 +53,7 @@ enum APInvariants {
     }
     func sum(_ count: (APReplica) -> Int) -> Int { replicas.reduce(0) { $0 + count($1) } }
     var counters: [(name: String, value: Int, sum: Int)] = [
-      ("bytes of waiting writes", node.waitingBytes, sum(\.writes.waitingBytes)),
+      ("bytes of waiting writes", node.waitingBytes, sum { $0.writes.waitingSizes.reduce(0, +) }),
       ("bytes held by reads", node.reads.heldBytes, sum(\.reads.usage.heldBytes)),
       ("unrequested keys", node.reads.unrequestedKeys, sum(\.reads.usage.unrequestedKeys)),
       ("bytes of unapplied entries", node.backlogBytes, sum(\.local.log.backlogBytes)),
@@ -68,8 +69,8 @@ enum APInvariants {
     if let wrong = counters.first(where: { $0.value != $0.sum }) {
       return "the counter of \(wrong.name) is \(wrong.value), but their sum is \(wrong.sum)"
     }
-    guard node.queries.count > Limits.queries else { return nil }
-    return "\(node.queries.count) queries are pending, but the limit is \(Limits.queries)"
+    guard node.queries.count > NodeLimits.queries else { return nil }
+    return "\(node.queries.count) queries are pending, but the limit is \(NodeLimits.queries)"
   }
 
   private static func brokenInvariant(

@@ -8,7 +8,7 @@ internal import KVState
 /// those entries.
 ///
 /// The entries of one flush form one data record with the next sequence number, or several records
-/// if they exceed `Limits.applyBytes`. When a record is durable, its entries are passed to the
+/// if they exceed `NodeLimits.applyBytes`. When a record is durable, its entries are passed to the
 /// state machine. When they have been applied, their `DeferredAction`s run. An acknowledged write
 /// therefore survives a crash and is visible to subsequent reads. The exception is a write that is
 /// acknowledged early (`isEarly`), which a crash can lose.
@@ -76,8 +76,7 @@ struct APLog: Sendable {
     fence = status.fence
   }
 
-  var isEmpty: Bool { buffer.entries.isEmpty && undurable.isEmpty && deferred.isEmpty }
-  /// Whether every appended entry has been applied.
+  /// Whether every appended entry has been applied, so that no action is deferred either.
   var isApplied: Bool { buffer.entries.isEmpty && applied == sequence }
 
   /// Describes a violation of the log's invariants, which `APInvariants` lists.
@@ -116,7 +115,7 @@ struct APLog: Sendable {
     }
     let end = buffer.writer.count
     encode(entry)
-    if buffer.writer.count > Limits.applyBytes, !buffer.entries.isEmpty {
+    if buffer.writer.count > NodeLimits.applyBytes, !buffer.entries.isEmpty {
       // Move the entry to a new record, because the log rejects records larger than
       // `Limits.logDataBytes`.
       buffer.writer.truncate(to: end)

@@ -76,12 +76,12 @@ enum APRefusals {
       + "read the key again and use the returned context")
 
   /// `limit` is the maximum total size of a key's siblings, in bytes.
-  static func tooManySiblings(_ count: Int, _ limit: Int) -> Failure {
+  static func tooManySiblings(_ count: Int, _ limit: Int, _ node: APSharedState) -> Failure {
     Failure(
       .resourceExhausted, .none, notStarted: true,
       "sibling limit reached: this write would add sibling number \(count + 1) to the key "
-        + "(limits: \(Limits.siblings) siblings, \(size(limit)) in total); read the key and write "
-        + "with the returned context")
+        + "(limits: \(node.siblingLimit) siblings, \(size(limit)) in total); read the key and "
+        + "write with the returned context")
   }
 
   /// With many replicas, the size limit for a sibling can be lower than the general value limit.

@@ -50,12 +50,14 @@ struct APReplica: Sendable {
     local.append(.clear)
     local.append(.join(epoch))
   }
-  /// Whether this node has no data or pending log entries for the partition.
-  var isCleared: Bool { status.isBlank && local.log.isEmpty }
+
+  /// Whether this node has no data or unapplied log entries for the partition. Only then does
+  /// `status` have the last sequence number, from which a later replica must continue.
+  var isCleared: Bool { status.isBlank && local.log.isApplied }
 
   /// Whether no write, read, log append or scrub is in progress.
   var isDrained: Bool {
-    writes.isEmpty && reads.isEmpty && local.log.isEmpty && !antiEntropy.isScrubbing
+    writes.isEmpty && reads.isEmpty && local.log.isApplied && !antiEntropy.isScrubbing
   }
 
   var stable: HybridTime { local.log.stable }
@@ -65,7 +67,7 @@ struct APReplica: Sendable {
   /// Subtracts this replica's usage from the node's shared resource counters.
   func releaseResources(_ node: inout APSharedState) {
     node.backlogBytes -= local.log.backlogBytes
-    node.waitingBytes -= writes.waitingBytes
+    node.waitingBytes -= writes.waitingSizes.reduce(0, +)
     node.reads.unrequestedKeys -= reads.usage.unrequestedKeys
     node.reads.heldBytes -= reads.usage.heldBytes
   }
@@ -131,7 +133,7 @@ struct APReplica: Sendable {
     if let reason = node.offsets.quarantineReason(now: node.rawNow) {
       return APRefusals.quarantined(host.node, reason)
     }
-    guard !writes.isFull, node.waitingBytes < Limits.waitingWriteBytes, !host.isUnderPressure,
+    guard !writes.isFull, node.waitingBytes < host.memory.waitingWriteBytes, !host.isUnderPressure,
       !host.isLogFull, !local.isBacklogFull(node, host)
     else {
       return host.overloaded("the log or the state store")
@@ -182,9 +184,9 @@ struct APReplica: Sendable {
     }
   }
 
-  /// Drops the caller's read. Returns false if the caller has none on this replica.
-  mutating func cancelRead(of caller: Caller, _ node: inout APSharedState) -> Bool {
-    !reads.isEmpty && reads.cancel(.client(caller), &node.reads)
+  /// Drops the callers' reads on this replica, and returns the callers that had one.
+  mutating func cancelReads(of callers: Set<Caller>, _ node: inout APSharedState) -> [Caller] {
+    reads.isEmpty ? [] : reads.cancel(callers, &node.reads)
   }
 
   private mutating func tickReads(

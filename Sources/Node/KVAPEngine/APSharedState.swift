@@ -19,7 +19,7 @@ enum QueryPurpose: Sendable {
   case hintRecords(ReplicaID, [KeyName])
 
   /// Whether this kind of query is used by client reads and writes. Such queries are limited by
-  /// `Limits.readQueries`.
+  /// `NodeLimits.readQueries`.
   fileprivate var isRead: Bool {
     switch self {
     case .read, .page, .siblings: true
@@ -36,6 +36,7 @@ struct APSharedState: Sendable {
     var purpose: QueryPurpose
   }
 
+  var siblingLimit = ReplicaLimits().siblings
   /// Assigns the timestamps of new versions. Writes are refused while `offsets` shows that the wall
   /// clock is too far from the cluster median.
   var clock: HybridClock
@@ -49,8 +50,9 @@ struct APSharedState: Sendable {
   var isAlone = false
   var clockRounds: ClockRounds
   private(set) var queries: PendingTable<Query>
-  /// Bytes of unacknowledged updates in flight to each node. Above `Limits.outstandingUpdateBytes`,
-  /// a new write stores a hint for that node, or waits if its consistency level needs the node.
+  /// Bytes of unacknowledged updates in flight to each node. Above
+  /// `APLimits.outstandingUpdateBytes`, a new write stores a hint for that node, or waits if its
+  /// consistency level needs the node.
   private(set) var outstanding: [(node: NodeID, bytes: Int)] = []
   /// The partition whose replicas are being fully compared (scrubbed). Only one partition is
   /// scrubbed at a time. The reservation expires at `until`, in case the partition's local replica
@@ -82,7 +84,7 @@ struct APSharedState: Sendable {
   /// needs one query, and each undelivered local message may need one too.
   var hasRoomForReads: Bool {
     queries.count + reads.unrequestedKeys + localMessages.count + Limits.multiGetKeys
-      <= Limits.clientQueries
+      <= NodeLimits.clientQueries
   }
 
   /// Queues a state query. Returns false and drops the query if too many are pending.
@@ -95,7 +97,7 @@ struct APSharedState: Sendable {
     _ query: APQuery, _ partition: PartitionID, for purpose: QueryPurpose,
     of client: NodeOutputs.ReadingClient? = nil, _ outputs: inout NodeOutputs
   ) -> Bool {
-    let limit = purpose.isRead ? Limits.readQueries : Limits.queries
+    let limit = purpose.isRead ? NodeLimits.readQueries : NodeLimits.queries
     guard queries.count < limit else { return false }
     let number = queries.insert(Query(partition: partition, purpose: purpose))
     outputs.apReads.append(
@@ -162,11 +164,11 @@ struct APSharedState: Sendable {
   /// Returns the apply backlog limit for one replica, in bytes. This is `limit`, or less if the
   /// combined backlog of all local replicas is too large.
   func backlogLimit(perReplica limit: Int) -> Int {
-    backlogBytes > Limits.nodeBacklogBytes ? min(Limits.smallBacklogBytes, limit) : limit
+    backlogBytes > NodeLimits.nodeBacklogBytes ? min(NodeLimits.smallBacklogBytes, limit) : limit
   }
 
   func isBusy(_ node: NodeID) -> Bool {
-    outstanding.contains { $0.node == node && $0.bytes > Limits.outstandingUpdateBytes }
+    outstanding.contains { $0.node == node && $0.bytes > APLimits.outstandingUpdateBytes }
   }
 
   mutating func sent(_ bytes: Int, to node: NodeID) {

@@ -36,7 +36,7 @@ struct LocalReplica: Sendable {
     _ body: APMessage.Body, to replica: ReplicaID, stable: HybridTime? = nil, now: Now,
     _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
   ) {
-    guard body.recordBytes <= Limits.recordBytes else {
+    guard body.recordBytes <= LeaderlessLimits.recordBytes else {
       alarms += longRecords.report(body, partition, now: now.instant, &outputs.events)
       return
     }

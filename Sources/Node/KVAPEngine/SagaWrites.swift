@@ -42,7 +42,7 @@ struct SagaWrites: Sendable {
       $0.message.run == message.run && $0.message.number == message.number
         && $0.message.body == message.body
     }
-    guard !isOpen, open.count < Limits.sagaWrites else { return nil }
+    guard !isOpen, open.count < APLimits.sagaWrites else { return nil }
     let name = KeyName(keyspace.id, message.operation.key)
     var value: Bytes?
     if case .put(let put) = message.operation.mutation { value = put.value }

@@ -5,7 +5,7 @@ internal import KVNodeContract
 /// stall, every group may have a large backlog. The excess waits for the next iteration, first
 /// come, first served, so that iterations stay short and heartbeats are sent between them.
 struct ApplyBudget: Sendable {
-  private var bytesLeft = Limits.applyTurnBytes
+  private var bytesLeft = CPLimits.applyTurnBytes
   /// Replicas that found the budget exhausted in this iteration.
   private var waiting: [ReplicaHandle] = []
 
@@ -16,7 +16,7 @@ struct ApplyBudget: Sendable {
       waiting.append(replica)
       return nil
     }
-    return min(bytesLeft, Limits.applyBytes)
+    return min(bytesLeft, NodeLimits.applyBytes)
   }
 
   mutating func spend(_ entries: [LogEntry]) {
@@ -26,7 +26,7 @@ struct ApplyBudget: Sendable {
   /// Resets the budget at the end of an iteration. Returns the replicas to schedule in the next
   /// one.
   mutating func turnEnded() -> [ReplicaHandle] {
-    bytesLeft = Limits.applyTurnBytes
+    bytesLeft = CPLimits.applyTurnBytes
     defer { waiting.removeAll(keepingCapacity: true) }
     return waiting
   }

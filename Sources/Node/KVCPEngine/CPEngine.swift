@@ -33,6 +33,8 @@ package struct CPEngine: Sendable {
     raftSettings = configuration.raft.shared(by: partitions + 1)
     shared = CPSharedState(
       linearizableReads: configuration.linearizableReads,
+      uncommitted: UncommittedBytes(limit: configuration.memory.uncommittedBytes),
+      readBudget: ReadBudget(configuration.memory),
       snapshots: SnapshotBudget(firstTransfer: firstTransfer))
     for left in recovery.orphanedStates { table.note(left.generation, of: left.group) }
     for recovered in recovery.groups {
@@ -84,10 +86,10 @@ package struct CPEngine: Sendable {
     return true
   }
 
-  /// Fails the caller's read if it is waiting for a heartbeat round or an index.
-  package mutating func cancel(_ caller: Caller, _ outputs: inout NodeOutputs) {
-    guard shared.readBudget.isHeld(by: caller.connection) else { return }
-    for slot in table.live { table[slot].reads.cancel(caller, &shared, &outputs) }
+  /// Fails the callers' reads that are waiting for a heartbeat round or an index.
+  package mutating func cancel(_ callers: Set<Caller>, _ outputs: inout NodeOutputs) {
+    guard callers.contains(where: { shared.readBudget.isHeld(by: $0.connection) }) else { return }
+    for slot in table.live { table[slot].reads.cancel(callers, &shared, &outputs) }
   }
 
   /// Discards the waiting reads of a closed client connection.
@@ -354,6 +356,10 @@ package struct CPEngine: Sendable {
   package var groupCount: Int { table.live.reduce(0) { count, _ in count + 1 } }
   package var groupsWithLeader: Int {
     table.live.reduce(0) { $0 + (table[$1].leader == nil ? 0 : 1) }
+  }
+  package func measure(into held: inout HeldItems) {
+    for slot in table.live { table[slot].measure(into: &held) }
+    held.reads += shared.reads.all.map { ($0.caller.connection, $0.bytes) }
   }
   package mutating func checkInvariants() {
     for slot in table.live { table[slot].checkInvariants() }

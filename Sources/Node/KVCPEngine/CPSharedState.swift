@@ -7,7 +7,7 @@ struct CPSharedState: Sendable {
   let linearizableReads: NodeConfiguration.LinearizableReads
   /// Total bytes of entries received from leaders but not yet applied, over all local replicas.
   var backlogBytes = 0
-  var uncommitted = UncommittedBytes()
+  var uncommitted = UncommittedBytes(limit: MemoryLimits().uncommittedBytes)
   var applyBudget = ApplyBudget()
   var readBudget = ReadBudget()
   var reads = OpenReads()

@@ -22,8 +22,9 @@ struct OpenReads: Sendable {
   private var slots: [Slot] = []
   private var free: [UInt32] = []
 
+  var all: [Read] { slots.compactMap(\.read) }
   var isEmpty: Bool { free.count == slots.count }
-  var isFull: Bool { slots.count - free.count >= Limits.openReads }
+  var isFull: Bool { slots.count - free.count >= NodeLimits.openReads }
 
   mutating func begin(_ read: Read) -> UInt64 {
     if free.isEmpty {

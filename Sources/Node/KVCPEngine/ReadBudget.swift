@@ -12,9 +12,12 @@ struct ReadBudget: Sendable {
   /// Bytes charged per read in addition to its keys, for its queue slots and its caller.
   private static let overhead = 256
 
+  private let limits: MemoryLimits
   private var bytes = 0
   /// Bytes held per connection. Never iterated, because dictionary order is not deterministic.
   private var connections: [ConnectionID: Int] = [:]
+
+  init(_ limits: MemoryLimits = MemoryLimits()) { self.limits = limits }
 
   /// Returns the bytes to charge for a read.
   static func cost(of command: ReadCommand) -> Int {
@@ -29,9 +32,10 @@ struct ReadBudget: Sendable {
   /// Charges a read. Returns false if that would exceed the node's or the connection's limit. The
   /// connection's limit does not apply if the connection has no other pending read.
   mutating func reserve(_ cost: Int, for connection: ConnectionID) -> Bool {
-    guard bytes + cost <= Limits.heldReadBytes else { return false }
+    guard bytes + cost <= limits.heldReadBytes else { return false }
     let held = connections[connection, default: 0]
-    guard held == 0 || held + cost <= Limits.connectionReadBytes else { return false }
+    let fits = held == 0 || held + cost <= limits.connectionReadBytes
+    guard fits || PlantedFault.heldReadsUnbounded.isPlanted else { return false }
     connections[connection] = held + cost
     bytes += cost
     return true

@@ -1,12 +1,13 @@
-internal import KVBase
-
 /// Total bytes that the node's group leaders have proposed but not yet applied. Each group also has
 /// its own limit (`RaftSettings.uncommittedBytes`). With many busy groups, the node's limit is
 /// reached first.
 struct UncommittedBytes: Sendable {
+  private let limit: Int
   private var bytes = 0
 
-  var isFull: Bool { bytes >= Limits.nodeUncommittedBytes }
+  init(limit: Int) { self.limit = limit }
+
+  var isFull: Bool { bytes >= limit }
 
   /// One group's contribution to the total.
   struct Share: Sendable {

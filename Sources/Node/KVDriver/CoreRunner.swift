@@ -7,7 +7,7 @@ internal import KVNodeCore
 final class CoreRunner<IO: NodeIO> {
   var core: NodeCore
   var outputs = NodeOutputs()
-  /// Whether `finishTurn` must run, usually because the core has received an input.
+  /// Whether `finishTurn` must run. It must be set whenever the core or `outputs` may have changed.
   var needsTurn = true
   unowned let io: IO
 

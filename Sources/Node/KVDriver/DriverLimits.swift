@@ -1,4 +1,5 @@
 package import KVBase
+internal import KVState
 
 /// The limits that the driver enforces. The simulator lowers them, so that its small workloads
 /// reach them.
@@ -15,7 +16,7 @@ package struct DriverLimits: Sendable {
   /// Maximum time a congested client may read none of its replies. It is then disconnected.
   package var longestCongestion = TimeAmount.seconds(30)
   /// Maximum bytes of records that are being read in order to apply entries. Other groups wait.
-  package var lookupBytes = Limits.nodeLookupBytes
+  package var lookupBytes = StateLimits.nodeLookupBytes
   /// Maximum time per event loop iteration for follow-up work that the node generates itself. The
   /// rest waits until sockets and timers have been serviced.
   package var turnLength = TimeAmount.milliseconds(5)

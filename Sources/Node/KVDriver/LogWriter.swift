@@ -32,8 +32,8 @@ package struct LogWriter {
   package init(_ work: [Work]) { self.work = work }
 
   /// Appends writes to the log and returns the last of them, which the next sync makes durable.
-  /// Returns after `Limits.logSyncBytes`, so that the node sees progress. If no write is left, does
-  /// the remaining work and returns `nil`.
+  /// Returns after `LogLimits.syncBytes`, so that the node sees progress. If no write is left,
+  /// does the remaining work and returns `nil`.
   package mutating func writeNext(to log: some LogStore) throws(StorageError) -> Written? {
     if next == nil {
       // Run compactions before writes. A compaction refers to entries that were already durable
@@ -43,7 +43,7 @@ package struct LogWriter {
     }
     var written: Written?
     var unsynced = 0
-    while unsynced < Limits.logSyncBytes, let batch = nextBatch() {
+    while unsynced < LogLimits.syncBytes, let batch = nextBatch() {
       written = Written(number: batch.number, end: try log.append(batch.records).end)
       unsynced += batch.bytes
     }
@@ -51,14 +51,14 @@ package struct LogWriter {
     return written
   }
 
-  /// Merges the next writes into one of at most `Limits.logWriteBytes`.
+  /// Merges the next writes into one of at most `LogLimits.writeBytes`.
   private mutating func nextBatch() -> NodeOutputs.Persist? {
     var batch: NodeOutputs.Persist?
     var position = next ?? 0
     while position < work.count {
       if case .persist(let persist) = work[position] {
         if let bytes = batch?.bytes {
-          guard bytes + persist.bytes <= Limits.logWriteBytes else { break }
+          guard bytes + persist.bytes <= LogLimits.writeBytes else { break }
           batch?.number = persist.number
           batch?.records += persist.records
           batch?.bytes += persist.bytes

@@ -28,10 +28,8 @@ package final class NodeDriver<IO: NodeIO> {
   private let snapshots: SnapshotIO<IO>
   private let disk: DiskWork<IO>
   private let turnLength: TimeAmount
-  /// A cleared output buffer, kept so that its capacity is reused.
-  private var spareOutputs = NodeOutputs()
-  /// The buffer in which each reply is encoded. It is empty between replies.
-  private var replyWriter = ByteWriter()
+  /// The outputs that are being executed. Otherwise empty, and kept so that its capacity is reused.
+  private var executing = NodeOutputs()
   package private(set) var hasStopped = false
 
   /// Creates the core from `recovery`. The caller must keep `io` alive.
@@ -64,7 +62,8 @@ package final class NodeDriver<IO: NodeIO> {
 
   /// Gives access to the core, for its status and for calls other than `step`.
   package func withCore<Value>(_ body: (inout NodeCore, inout NodeOutputs) -> Value) -> Value {
-    body(&runner.core, &runner.outputs)
+    runner.needsTurn = true
+    return body(&runner.core, &runner.outputs)
   }
 
   /// Whether any read is waiting or running. Simulations use it to find leaks.
@@ -105,6 +104,7 @@ package final class NodeDriver<IO: NodeIO> {
   /// existing connection was closed to make room.
   package func makeRoom() -> Bool {
     let before = runner.outputs.connections.count
+    runner.needsTurn = true
     guard runner.core.makeRoom(now: runner.io.now, into: &runner.outputs) else { return false }
     // Close the old connection now instead of at the end of the event loop iteration, so that the
     // new connection fits within the limit. Earlier connection actions stay queued, because they
@@ -122,30 +122,30 @@ package final class NodeDriver<IO: NodeIO> {
   /// stall. The caller must then service its timers and sockets and call this again without delay.
   @discardableResult package func endTurn() -> Bool {
     var began: Instant?
-    while runner.needsTurn || !runner.outputs.isEmpty, !hasStopped {
+    while runner.needsTurn, !hasStopped {
       let now = runner.io.now
       if let began, now.instant - began >= turnLength { return false }
       began = began ?? now.instant
       runner.needsTurn = false
       runner.core.finishTurn(now: now, into: &runner.outputs)
-      guard !runner.outputs.isEmpty else { break }
-      // Execute a local buffer, because the core appends new outputs in the meantime.
-      var outputs = NodeOutputs()
-      swap(&outputs, &spareOutputs)
-      swap(&outputs, &runner.outputs)
-      orStop { () throws(StorageError) in try execute(&outputs, now: now) }
-      outputs.removeAll()
-      swap(&outputs, &spareOutputs)
+      // Switch buffers, because the core appends new outputs while these are executed.
+      swap(&executing, &runner.outputs)
+      orStop { () throws(StorageError) in try execute(&executing, now: now) }
     }
     return true
   }
 
+  /// Executes and clears `outputs`.
   private func execute(_ outputs: inout NodeOutputs, now: Now) throws(StorageError) {
+    guard !outputs.isEmpty else { return }
+    defer { outputs.removeAll() }
     try runner.io.willExecute(&outputs, now: now)
     let io = runner.io
     for persist in outputs.persists { io.enqueue(.persist(persist)) }
     if outputs.sealsLog, outputs.persists.isEmpty { io.enqueue(.seal) }
     send(outputs, through: io, now: now.instant)
+    // Log the events before any step that can fail, because they may explain the failure.
+    for event in outputs.events { io.log(event, at: now) }
     try changeReplicas(outputs)
     if !outputs.applies.isEmpty { try applies.apply(outputs.applies) }
     if !outputs.apApplies.isEmpty { try applies.apply(ap: outputs.apApplies) }
@@ -159,7 +159,6 @@ package final class NodeDriver<IO: NodeIO> {
     if let id = outputs.clusterID { disk.save(clusterID: id) }
     if let number = outputs.incarnation { disk.save(incarnation: number) }
     if let history = outputs.history { disk.save(history) }
-    for event in outputs.events { io.log(event, at: now) }
     if let reason = outputs.fatal { stop(.requestedByCore(reason)) }
   }
 
@@ -174,15 +173,10 @@ package final class NodeDriver<IO: NodeIO> {
     }
     outputs.peerFrames.forEach { connection, writer, range in
       // A peer that consumes nothing for too long is disconnected, like a client.
-      let isCongested = io.send(.peer, stream: 0, writer, range, on: connection)
-      if isCongested { reads.queue.congested(connection, now: now) }
+      if io.send(writer, range, on: connection) { reads.queue.congested(connection, now: now) }
     }
-    for (caller, reply) in outputs.replies {
-      reply.encode(into: &replyWriter)
-      let isCongested = io.send(
-        .response, stream: caller.stream, replyWriter, 0..<replyWriter.count, on: caller.connection)
-      replyWriter.removeAll()
-      if isCongested { reads.queue.congested(caller.connection, now: now) }
+    for (caller, reply) in outputs.replies where io.send(reply, to: caller) {
+      reads.queue.congested(caller.connection, now: now)
     }
     for action in outputs.connections { execute(action) }
     for datagram in outputs.datagrams { io.send(datagram) }

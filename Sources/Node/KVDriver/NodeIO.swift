@@ -30,12 +30,12 @@ package enum StopReason: Sendable {
 /// The node's connections and its datagram socket. Frames for an unknown connection are dropped.
 package protocol NodeTransport: AnyObject {
   func send(_ frame: NodeOutputs.LinkFrame)
-  /// Sends `writer.bytes[range]` as one frame. Returns whether the connection is congested. If it
-  /// is, the event loop must call `NodeDriver.drained` when the congestion ends.
-  func send(
-    _ type: FrameType, stream: UInt32, _ writer: ByteWriter, _ range: Range<Int>,
-    on connection: ConnectionID
-  ) -> Bool
+  /// Sends `writer.bytes[range]` as one PEER frame. Returns whether the connection is congested. If
+  /// it is, the event loop must call `NodeDriver.drained` when the congestion ends.
+  func send(_ writer: ByteWriter, _ range: Range<Int>, on connection: ConnectionID) -> Bool
+  /// Encodes a reply in the caller's protocol and sends it. Returns whether the connection is
+  /// congested.
+  func send(_ reply: Reply, to caller: Caller) -> Bool
   func send(_ datagram: NodeOutputs.Datagram)
   /// Returns false if the address of a connection to open is invalid.
   func execute(_ action: NodeOutputs.ConnectionAction) -> Bool
@@ -86,6 +86,8 @@ package protocol DriverObserver: AnyObject {
   func didApply(_ requests: [APApplyRequest], _ results: [APStatus]) throws(StorageError)
   /// Called after the driver has started or completed a snapshot operation.
   func didExecute(_ operation: NodeOutputs.Snapshot) throws(StorageError)
+  /// Called when a received snapshot turns out to be damaged.
+  func didRejectSnapshot(of group: GroupID, _ problem: String)
 }
 
 extension DriverObserver {
@@ -93,4 +95,5 @@ extension DriverObserver {
   package func didApply(_: [ApplyRequest], _: [ApplyResult]) {}
   package func didApply(_: [APApplyRequest], _: [APStatus]) {}
   package func didExecute(_: NodeOutputs.Snapshot) {}
+  package func didRejectSnapshot(of _: GroupID, _: String) {}
 }

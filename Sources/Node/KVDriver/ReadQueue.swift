@@ -39,7 +39,7 @@ struct ReadQueue {
     private var running = 0
     /// Reads that wait to start. The queue cannot overflow, because its capacity equals the maximum
     /// number of cp and ap reads that a node has in progress.
-    private var waiting = RingQueue<Read>(limit: Limits.openReads + Limits.queries)
+    private var waiting = RingQueue<Read>(limit: NodeLimits.openReads + NodeLimits.queries)
 
     init(limit: Int) { self.limit = limit }
 
@@ -76,7 +76,7 @@ struct ReadQueue {
   private let longestCongestion: TimeAmount
   /// Reads of ap keyspaces that wait for memory. An ap read holds its values until other replicas
   /// respond, and `DriverLimits.apReadBytes` limits the total size of those values.
-  var apReads = RingQueue<Read>(limit: Limits.queries)
+  var apReads = RingQueue<Read>(limit: NodeLimits.queries)
   private var lastStallCheck = Instant.zero
   private var nextTurnReads: [Read] = []
   /// The congested connections. Dictionary order is not deterministic, so sort the keys before

@@ -81,6 +81,7 @@ final class SnapshotIO<IO: NodeIO> {
       rows = try machines.acceptChunk(group, generation: generation, chunk: chunk)
     } catch .damaged(let problem) {
       // The chunk is corrupt but the store is intact, so reject the chunk and keep running.
+      runner.io.didRejectSnapshot(of: group, problem)
       return runner.step(.snapshot(transfer, .stepDone(problem: problem)))
     }
     guard let rows else { return runner.step(.snapshot(transfer, .stepDone(problem: nil))) }
@@ -95,7 +96,8 @@ final class SnapshotIO<IO: NodeIO> {
     let status: GroupStatus
     do throws(StorageError) {
       status = try machines.sealInstall(group, generation: generation)
-    } catch .damaged {
+    } catch .damaged(let problem) {
+      runner.io.didRejectSnapshot(of: group, problem)
       return runner.step(.snapshot(transfer, .installed(nil)))
     }
     let loader = machines.loader(of: group)

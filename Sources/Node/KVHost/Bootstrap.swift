@@ -31,8 +31,8 @@ enum Bootstrap {
       partitions: configuration.partitions, replication: configuration.replication)
     return [
       ReplicaSet(
-        epoch: epoch, voters: Array(all.prefix(Limits.metaVoters)),
-        learners: Array(all.dropFirst(Limits.metaVoters)))
+        epoch: epoch, voters: Array(all.prefix(MapLimits.metaVoters)),
+        learners: Array(all.dropFirst(MapLimits.metaVoters)))
     ]
       + placement.replicas.map { nodes in
         ReplicaSet(epoch: epoch, voters: nodes.map { ReplicaID(node: $0) })

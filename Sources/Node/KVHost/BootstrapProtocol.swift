@@ -102,7 +102,7 @@ struct BootstrapProtocol: Sendable {
     holdsPartitions = groups.contains { $0 != .meta }
     let members = configuration.members.map(\.node)
     others = members.filter { $0 != configuration.node }
-    voters = Array(members.prefix(Limits.metaVoters))
+    voters = Array(members.prefix(MapLimits.metaVoters))
     state =
       if !groups.isEmpty { .admitted } else if others.isEmpty { .forming } else {
         PlantedFault.formsWithoutAsking.isPlanted ? .forming : .asking(Inquiry())

@@ -55,8 +55,10 @@ package struct Host: Sendable {
   package var hasLeft: Bool { readiness.participation.hasLeft }
   package var history: DirectoryHistory { links.rollbacks.history }
   package var holdsPartitions: Bool { readiness.bootstrap.holdsPartitions }
-  /// How far this node is in bootstrapping. Once the value is `active`, no input changes it.
-  package var bootstrapState: Hello.BootstrapState { membership.bootstrapState }
+  /// How far this node is in bootstrapping. Once the value is `active`, no input changes it. Like
+  /// `mayWrite`, it is on the path of every request, and is `mutating` only so that a caller in
+  /// another module does not copy the host first.
+  package var bootstrapState: Hello.BootstrapState { mutating get { membership.bootstrapState } }
   package mutating func update(_ bootstrapState: Hello.BootstrapState) {
     membership.update(bootstrapState)
   }
@@ -65,7 +67,7 @@ package struct Host: Sendable {
   package var clusterID: UInt64 { membership.clusterID }
   package var clientCount: Int { links.inbound.clientCount }
   /// Removes and returns one client connection that has closed, or `nil` if all have been reported.
-  package mutating func nextEndedClient() -> ConnectionID? { links.nextEndedClient() }
+  package mutating func nextEndedClient() -> ConnectionID? { links.inbound.nextEndedClient() }
   package func peerReports(now: Instant) -> [NodeReport.Peer] {
     links.peers.reports(now: now, wiped: membership.wiped).map {
       var report = $0
@@ -103,7 +105,7 @@ package struct Host: Sendable {
       apply(change, now: now.instant, &shardInputs, &outputs)
     }
     if let verifiable = membership.unverifiedPeers.takeChange(mapAsOf: meta.currentAsOf) {
-      links.hangUp(on: verifiable, now: now.instant, &outputs)
+      links.inbound.hangUp(on: verifiable, now: now.instant, &outputs)
       setPeers(now: now.instant, &shardInputs, &outputs)
     }
     guard readiness.participation.runsReplicas else { return }
@@ -152,7 +154,7 @@ package struct Host: Sendable {
 
   // MARK: Log
 
-  package var mayWrite: Bool { log.mayWrite }
+  package var mayWrite: Bool { mutating get { log.mayWrite } }
 
   package mutating func write(_ batch: LogBatch, now: Instant, _ outputs: inout NodeOutputs) {
     log.write(batch, now: now, &outputs)
@@ -168,7 +170,7 @@ package struct Host: Sendable {
     links.reportPosition(end, atOnce: isShuttingDown, now: now, &outputs)
   }
 
-  package mutating func historySaved() { links.historySaved() }
+  package mutating func historySaved() { links.rollbacks.saved() }
 
   package mutating func stateFlushed(_ groups: [FlushedGroup], _ shardInputs: inout [ShardInput]) {
     log.stateFlushed(groups, gauges, &shardInputs)
@@ -229,20 +231,20 @@ package struct Host: Sendable {
   ) {
     if !news.moved.isEmpty { setPeers(now: now, &shardInputs, &outputs) }
     for node in news.appeared {
-      links.appeared(node, hello: membership.hello, now: now, &outputs)
+      links.peers.appeared(node, hello: membership.hello, now: now, &outputs)
     }
   }
 
   // MARK: Links
 
   package mutating func accepted(_ connection: ConnectionID, from remote: String, now: Instant) {
-    links.accepted(connection, from: remote, now: now)
+    links.inbound.accepted(connection, from: remote, now: now)
   }
 
   package mutating func opened(
     _ connection: ConnectionID, now: Instant, _ outputs: inout NodeOutputs
   ) {
-    links.opened(connection, hello: membership.hello, now: now, &outputs)
+    links.peers.opened(connection, hello: membership.hello, now: now, &outputs)
   }
 
   package mutating func progressed(_ connection: ConnectionID, now: Instant) {
@@ -292,7 +294,7 @@ package struct Host: Sendable {
   }
 
   package mutating func makeRoom(now: Instant, _ outputs: inout NodeOutputs) -> Bool {
-    links.makeRoom(now: now, &outputs)
+    links.inbound.makeRoom(now: now, &outputs)
   }
 
   private mutating func apply(
@@ -322,7 +324,7 @@ package struct Host: Sendable {
   private mutating func fence(_ ban: Readiness.Ban, now: Instant, _ shardInputs: inout [ShardInput])
   {
     let reason = readiness.fence(ban, knowsCluster: clusterID != 0, now: now, &shardInputs)
-    if let reason { links.recordBan(reason, now: now) }
+    if let reason { links.rollbacks.fence(because: reason, now: now) }
   }
 
   /// Asks clients to disconnect if the node is about to exit. That is the case if the node is
@@ -335,7 +337,7 @@ package struct Host: Sendable {
   ) {
     let isOverdue = shutdownAt.map { now - $0 >= Self.drainTimeout } ?? false
     guard readiness.participation.isFenced || areReplicasDrained || isOverdue else { return }
-    links.dismissClients(now: now, &outputs)
+    links.inbound.dismissClients(now: now, &outputs)
   }
 
   package mutating func beginShutdown(

@@ -193,7 +193,7 @@ struct InboundLinks: Sendable {
   /// have not been read yet. Returns true if a connection was closed.
   mutating func makeRoom(now: Instant, _ outputs: inout NodeOutputs) -> Bool {
     guard let oldest = timedConnections.first(where: { links[$0]?.party == .unknown }),
-      let since = links[oldest]?.since, now - since >= Limits.helloTimeoutWhenFull
+      let since = links[oldest]?.since, now - since >= HostLimits.helloTimeoutWhenFull
     else { return false }
     hangUp(oldest, now: now, &outputs)
     return true

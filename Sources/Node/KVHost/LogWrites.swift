@@ -12,7 +12,7 @@ struct LogWrites: Sendable {
   }
 
   private var number: UInt64 = 0
-  private var inFlight = RingQueue<Write>(limit: Limits.persistsInFlight)
+  private var inFlight = RingQueue<Write>(limit: HostLimits.persistsInFlight)
 
   var isFull: Bool { inFlight.isFull }
   var oldest: (number: UInt64, since: Instant)? { inFlight.first.map { ($0.number, $0.since) } }

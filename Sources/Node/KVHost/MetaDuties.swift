@@ -38,7 +38,7 @@ struct MetaDuties: Sendable {
       let isReplaced = member.lostDirectoryIDs.contains(met.directoryID)
       if !isReplaced, isNew || hasMoved { return .registerMember(met) }
     }
-    let unreachable = peers.unreachable(for: Limits.moveTargetTimeout, now: now)
+    let unreachable = peers.unreachable(for: HostLimits.moveTargetTimeout, now: now)
     if let idleAt, idleAt == (map.epoch, unreachable) { return nil }
     let move = plan.next(map, unreachable: unreachable)
     if move == nil { idleAt = (map.epoch, unreachable) }

@@ -9,9 +9,9 @@ internal import KVWire
 struct NodeLinks: Sendable {
   typealias Change = PeerDirectory.Change
 
-  private(set) var peers: PeerDirectory
-  private(set) var inbound: InboundLinks
-  private(set) var rollbacks: RollbackDetector
+  var peers: PeerDirectory
+  var inbound: InboundLinks
+  var rollbacks: RollbackDetector
   private var positions = PositionReports()
 
   init(_ configuration: NodeConfiguration, random: SeededRandom) {
@@ -28,16 +28,6 @@ struct NodeLinks: Sendable {
   }
 
   // MARK: Connection events
-
-  mutating func accepted(_ connection: ConnectionID, from remote: String, now: Instant) {
-    inbound.accepted(connection, from: remote, now: now)
-  }
-
-  mutating func opened(
-    _ connection: ConnectionID, hello: Hello, now: Instant, _ outputs: inout NodeOutputs
-  ) {
-    peers.opened(connection, hello: hello, now: now, &outputs)
-  }
 
   mutating func progressed(_ connection: ConnectionID, now: Instant) {
     if !peers.progressed(connection, now: now) { inbound.progressed(connection, now: now) }
@@ -154,30 +144,7 @@ struct NodeLinks: Sendable {
     positions.send(to: peers, atOnce: atOnce, now: now, &outputs)
   }
 
-  mutating func historySaved() { rollbacks.saved() }
-  mutating func recordBan(_ reason: String, now: Instant) {
-    rollbacks.fence(because: reason, now: now)
-  }
-
-  // MARK: Clients
-
-  mutating func nextEndedClient() -> ConnectionID? { inbound.nextEndedClient() }
-  mutating func makeRoom(now: Instant, _ outputs: inout NodeOutputs) -> Bool {
-    inbound.makeRoom(now: now, &outputs)
-  }
-  mutating func dismissClients(now: Instant, _ outputs: inout NodeOutputs) {
-    inbound.dismissClients(now: now, &outputs)
-  }
-
   // MARK: Peers
-
-  mutating func hangUp(on nodes: [NodeID], now: Instant, _ outputs: inout NodeOutputs) {
-    inbound.hangUp(on: nodes, now: now, &outputs)
-  }
-
-  mutating func appeared(_ node: NodeID, hello: Hello, now: Instant, _ outputs: inout NodeOutputs) {
-    peers.appeared(node, hello: hello, now: now, &outputs)
-  }
 
   /// Reconnects to `node` in order to exchange HELLO again, so no disconnect event is logged.
   mutating func dialAgain(

@@ -102,7 +102,7 @@ struct SealSchedule: Sendable {
   }
 
   mutating func isDue(now: Instant) -> Bool {
-    guard !isSealed, now - lastWriteAt >= Limits.logSealDelay else { return false }
+    guard !isSealed, now - lastWriteAt >= HostLimits.logSealDelay else { return false }
     isSealed = true
     return true
   }

@@ -84,7 +84,7 @@ struct RollbackDetector: Sendable {
       new.position = written.position
       if last != first { history.peers.remove(at: last) }
     }
-    if history.peers.count >= Limits.rememberedDirectories { history.peers.removeFirst() }
+    if history.peers.count >= HostLimits.rememberedDirectories { history.peers.removeFirst() }
     history.peers.append(new)
     saveAt = now
     return verdict

@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVCommand
 internal import KVNodeContract
 
 /// Computes how many bytes of replica data a node may transfer per tick. The rate adapts to the
@@ -7,7 +8,7 @@ internal import KVNodeContract
 /// The rate drops quickly while the node is busy and rises slowly while it is idle (additive
 /// increase, multiplicative decrease). A node is busy if log writes are slow, the state store is
 /// under pressure, or ticks arrive late. The rate never drops to zero, because a snapshot transfer
-/// may have to start over if the leader's log advances by `Limits.transferLogBytes` before the
+/// may have to start over if the leader's log advances by `NodeLimits.transferLogBytes` before the
 /// transfer finishes.
 struct TransferRate: Sendable {
   /// The node counts as busy if log writes or ticks are delayed by more than this, because clients
@@ -20,7 +21,7 @@ struct TransferRate: Sendable {
   private static let ticksToRise = 256
   private static let ticksPerSecond = Int(1000 / NodeConfiguration.tickInterval.milliseconds)
 
-  private(set) var bytesPerSecond = Limits.transferBytesPerSecond
+  private(set) var bytesPerSecond = MapLimits.transferBytesPerSecond
   private var lastTick: Instant?
 
   /// Updates the rate and returns the byte budget for this tick. `limit` is in bytes per second.
@@ -32,7 +33,7 @@ struct TransferRate: Sendable {
     let waits = oldestWrite.map { now - $0 > fastestWrite * 2 + Self.tolerableDelay } ?? false
     // The minimum rate grows with the configured limit, so that an operator can speed up transfers
     // on a node that is always busy.
-    let lowest = max(Limits.busyTransferBytesPerSecond, limit / 8)
+    let lowest = max(HostLimits.busyTransferBytesPerSecond, limit / 8)
     let next =
       isLate || waits || isUnderPressure
       ? max(lowest, bytesPerSecond / 2)

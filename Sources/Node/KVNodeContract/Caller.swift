@@ -10,7 +10,7 @@
 
 /// Identifies a client's request and the destination of its reply: a connection and the request's
 /// stream on it.
-@usableFromInline package struct Caller: Equatable, Sendable {
+@usableFromInline package struct Caller: Hashable, Sendable {
   @usableFromInline package var connection: ConnectionID
   @usableFromInline package var stream: UInt32
 

@@ -15,8 +15,8 @@ package struct FlushedGroup: Sendable {
   /// last `logKeepBytes` of the node's shared log. `nil` if the group has no entry that recent.
   package var firstForFollowers: LogIndex?
   /// The oldest entry that the group may keep for a follower that is receiving or has just received
-  /// a snapshot: its first entry within the last `max(logKeepBytes, Limits.transferLogBytes)` bytes
-  /// of the node's shared log. `nil` if the group has no entry that recent.
+  /// a snapshot: its first entry within the last `max(logKeepBytes, NodeLimits.transferLogBytes)`
+  /// bytes of the node's shared log. `nil` if the group has no entry that recent.
   package var firstForTransfers: LogIndex?
 
   package init(

@@ -77,10 +77,13 @@ package struct NodeConfiguration: Sendable {
   package var logKeepBytes: Int = 64 << 20
   /// Maximum bytes of hints stored for an unreachable node. Above this, repair is left to
   /// anti-entropy.
-  package var hintKeepBytes: Int = Limits.hintBytes
+  package var hintKeepBytes: Int = NodeLimits.hintBytes
   /// Maximum bytes of unapplied entries before a follower or an ap replica stops accepting more. A
   /// follower counts only committed entries. Only the simulator lowers the limit.
-  package var backlogBytes: Int = Limits.backlogBytes
+  package var backlogBytes: Int = NodeLimits.backlogBytes
+  /// The state machines must be created with the same value.
+  package var replicaLimits = ReplicaLimits()
+  package var memory = MemoryLimits()
 
   package init(node: NodeID, members: [Member], directoryID: UInt64) {
     self.node = node

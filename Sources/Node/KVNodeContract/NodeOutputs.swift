@@ -22,7 +22,7 @@ package struct NodeOutputs: Sendable {
   package struct Persist: Sendable {
     package var number: UInt64
     package var records: [LogRecord]
-    /// The encoded size of the records. At most `Limits.logWriteBytes`, unless there is only one
+    /// The encoded size of the records. At most `LogLimits.writeBytes`, unless there is only one
     /// record.
     package var bytes: Int
 
@@ -175,7 +175,7 @@ package struct NodeOutputs: Sendable {
   }
 
   package var persists: [Persist] = []
-  /// Replies to clients. The driver encodes them for the protocol that each client speaks.
+  /// Replies to clients. The transport encodes them in the protocol that each client speaks.
   package var replies: [(caller: Caller, reply: Reply)] = []
   /// The approximate encoded size of `replies`. See `DriverLimits.turnReplyBytes`.
   package var replyBytes = 0

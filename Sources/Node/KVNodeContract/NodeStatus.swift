@@ -7,8 +7,9 @@ package import KVWire
 package struct NodeStatus: Sendable {
   package let node: NodeID
   package let electionTimeout: TimeAmount
-  /// The apply backlog limit of one replica, in bytes; see `Limits.backlogBytes`.
+  /// The apply backlog limit of one replica, in bytes; see `NodeLimits.backlogBytes`.
   package let backlogLimit: Int
+  package let memory: MemoryLimits
 
   package var peers = PeerTable()
   package var isUnderPressure = false
@@ -23,6 +24,7 @@ package struct NodeStatus: Sendable {
     node = configuration.node
     electionTimeout = configuration.raft.electionTimeout
     backlogLimit = configuration.backlogBytes
+    memory = configuration.memory
   }
 
   /// Returns the error for an overloaded component. `what` names the component, such as "state

@@ -16,7 +16,7 @@ package struct PeerFrames: Sendable {
       let mark = writer.count
       message.encode(after: &envelope, into: &writer)
       let start = boundaries.last ?? 0
-      guard writer.count - start > Limits.peerFrameBytes, mark > start else { return }
+      guard writer.count - start > NodeLimits.peerFrameBytes, mark > start else { return }
       // The message makes this frame too long, so encode it again in a new frame. The first message
       // of a frame needs a full header.
       boundaries.append(mark)

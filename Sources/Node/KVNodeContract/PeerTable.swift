@@ -13,7 +13,7 @@ package struct PeerTable: Sendable {
     /// The time at which the peer last became reachable or unreachable.
     var since: Instant
     /// When contact with the peer was last recorded. Even an idle node responds to a PING every
-    /// `Limits.peerPingInterval`.
+    /// `LinkLimits.peerPingInterval`.
     var lastContact = Instant.zero
   }
 

@@ -28,7 +28,7 @@ extension NodeConfiguration {
   {
     (
       end.stepping(back: logKeepBytes),
-      end.stepping(back: max(logKeepBytes, Limits.transferLogBytes))
+      end.stepping(back: max(logKeepBytes, NodeLimits.transferLogBytes))
     )
   }
 }

@@ -71,7 +71,7 @@ package struct NodeCore: Sendable {
     case .frame(let connection, let frame):
       receive(frame, on: connection, now: now, &outputs)
     case .request(let request, let caller): serve(request, from: caller, now: now, &outputs)
-    case .cancel(let caller): shard.cancel(caller, &outputs)
+    case .cancel(let caller): shard.cancel(caller)
     case .progressed(let connection): host.progressed(connection, now: now.instant)
     case .unreadable(let connection, let error):
       host.unreadable(connection, error, now: now.instant, &shardInputs, &outputs)
@@ -121,7 +121,7 @@ package struct NodeCore: Sendable {
       } catch {
         outputs.fail(caller, error)
       }
-    case .cancel: shard.cancel(Caller(connection: connection, stream: frame.stream), &outputs)
+    case .cancel: shard.cancel(Caller(connection: connection, stream: frame.stream))
     case .gossip:
       do throws(WireError) {
         try host.receive(gossip: frame.payload, by: .link, now: now, &shardInputs, &outputs)
@@ -169,7 +169,7 @@ package struct NodeCore: Sendable {
     while host.mayWrite, let batch = shard.takeLogBatch() {
       host.write(batch, now: now.instant, &outputs)
     }
-    host.dismissClientsIfDue(areReplicasDrained: areReplicasDrained, now: now.instant, &outputs)
+    host.dismissClientsIfDue(areReplicasDrained: shard.isDrained, now: now.instant, &outputs)
   }
 
   /// Called when the connection limit is reached and another connection arrives. Returns true if an
@@ -181,8 +181,7 @@ package struct NodeCore: Sendable {
   // MARK: Status
 
   /// Whether the node has finished all work after `shutdown` and can exit.
-  package var isDrained: Bool { areReplicasDrained && host.haveClientsLeft }
-  private var areReplicasDrained: Bool { host.isShuttingDown && shard.isDrained }
+  package var isDrained: Bool { shard.isDrained && host.haveClientsLeft }
 
   /// The rollback detection data, which the driver must save when the process exits.
   package var history: DirectoryHistory { host.history }
@@ -240,6 +239,14 @@ package struct NodeCore: Sendable {
   /// Describes memory and counters that ap operations still hold, or `nil` if there are none.
   /// Simulations use it to find leaks: it must be `nil` when no operation is in progress.
   package var heldAPResources: String? { shard.ap.leakedResources }
+
+  /// The items that count against the node's memory bounds. For simulations.
+  package var heldItems: HeldItems {
+    var held = HeldItems()
+    shard.cp.measure(into: &held)
+    held.waitingWrites = shard.ap.waitingWriteSizes
+    return held
+  }
 
   /// Traps if any component's invariants are violated. Too expensive to run in every event loop
   /// iteration of a real node.

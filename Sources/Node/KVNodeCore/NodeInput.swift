@@ -4,8 +4,8 @@ package import KVNodeContract
 package import KVState
 package import KVWire
 
-/// An input from a node's driver to its core. Both drivers, the server and the simulator, use this
-/// type. The core's requests to the driver are in `NodeOutputs`.
+/// An input from a node's driver to its core. The core's requests to the driver are in
+/// `NodeOutputs`.
 package enum NodeInput: Sendable {
   /// A timer tick, due at least every `NodeConfiguration.tickInterval`.
   case tick(NodeGauges)
@@ -18,8 +18,8 @@ package enum NodeInput: Sendable {
   /// A request from a protocol front end that manages its own connections. It gets exactly one
   /// entry in `NodeOutputs.replies`. The case is indirect so that it does not enlarge every input.
   indirect case request(Request, from: Caller)
-  /// Cancels a request. A read that is still waiting fails with the status `cancelled`. Any other
-  /// request continues and gets its normal reply.
+  /// Cancels a request. A read that is still waiting fails with the status `cancelled` when the
+  /// turn ends. Any other request continues and gets its normal reply.
   case cancel(Caller)
   /// Part of a frame arrived, or the other side consumed part of the data sent to it.
   case progressed(ConnectionID)

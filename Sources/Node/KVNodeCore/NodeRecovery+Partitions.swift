@@ -15,7 +15,7 @@ extension NodeRecovery {
       var status = try states.open(partition)
       var next = recovered.neededFrom
       while let from = next {
-        let replay = try log.replay(.ap(partition), from: from, maxBytes: Limits.logWriteBytes)
+        let replay = try log.replay(.ap(partition), from: from, maxBytes: LogLimits.writeBytes)
         next = replay.next
         var batches = try replay.records.map { (record) throws(StorageError) in
           try Self.entries(record, of: partition)

@@ -24,8 +24,6 @@ extension DataDirectory: DirectoryFiles {
     try directory.setClusterID(clusterID)
   }
 
-  package func save(incarnation: UInt64) throws(StorageError) { try setIncarnation(incarnation) }
-
   package func save(_ history: DirectoryHistory) throws(StorageError) {
     try Files.replace("history", in: path, with: history.encoded)
   }

@@ -13,11 +13,11 @@ struct NodeLogger {
   init(
     _ configuration: ServerConfiguration, write: @escaping @Sendable (String) -> Void
   ) throws(StorageError) {
-    lines = WriterThread(name: "kv-report", limit: Limits.waitingReports, write: write)
+    lines = WriterThread(name: "kv-report", limit: ServerLimits.waitingReports, write: write)
     events = try configuration.eventsFile.map { (path) throws(StorageError) in
       // From now on, only the writer thread uses the file.
       let file = Unchecked(try EventsFile(path: path, node: configuration.node.node))
-      return WriterThread(name: "kv-events", limit: Limits.waitingEvents) {
+      return WriterThread(name: "kv-events", limit: ServerLimits.waitingEvents) {
         file.value.append($0.event, wallMilliseconds: $0.wallMilliseconds)
       }
     }

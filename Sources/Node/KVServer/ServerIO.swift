@@ -42,14 +42,17 @@ final class ServerIO: NodeIO {
   // MARK: Transport
 
   func send(_ frame: NodeOutputs.LinkFrame) {
-    transports[frame.connection]?.send(frame.type, stream: frame.stream, frame.payload)
+    _ = transports[frame.connection]?.send(frame.type, stream: frame.stream) {
+      $0.append(raw: frame.payload)
+    }
   }
 
-  func send(
-    _ type: FrameType, stream: UInt32, _ writer: ByteWriter, _ range: Range<Int>,
-    on connection: ConnectionID
-  ) -> Bool {
-    transports[connection]?.send(type, stream: stream, writer, range) ?? false
+  func send(_ writer: ByteWriter, _ range: Range<Int>, on connection: ConnectionID) -> Bool {
+    transports[connection]?.send(.peer, stream: 0) { $0.append(from: writer, range) } ?? false
+  }
+
+  func send(_ reply: Reply, to caller: Caller) -> Bool {
+    transports[caller.connection]?.send(.response, stream: caller.stream, reply.encode) ?? false
   }
 
   /// If the destination is a host name, uses the IP address that the TCP connection to the same

@@ -2,6 +2,7 @@ internal import Dispatch
 internal import KVBase
 internal import KVDriver
 internal import KVLoop
+internal import KVState
 
 /// A pool of threads for work that may block on file I/O. Jobs start in submission order on any
 /// free thread. The queue is unbounded, so callers must limit the number of jobs.
@@ -58,9 +59,9 @@ struct FileThreads: Sendable {
   /// Compacts the key ranges of partitions that have left the node, one at a time.
   let compactions = ThreadPool(name: "kv-compact", threads: 1)
   let snapshots = ThreadPool(name: "kv-snapshot", threads: 1)
-  let lookups = ThreadPool(name: "kv-lookup", threads: Limits.readThreads)
-  let reads = ThreadPool(name: "kv-read", threads: Limits.readThreads)
-  let scans = ThreadPool(name: "kv-scan", threads: Limits.scanThreads)
+  let lookups = ThreadPool(name: "kv-lookup", threads: StateLimits.readThreads)
+  let reads = ThreadPool(name: "kv-read", threads: StateLimits.readThreads)
+  let scans = ThreadPool(name: "kv-scan", threads: ServerLimits.scanThreads)
 
   /// A kind whose jobs must run in order gets a pool with a single thread.
   func pool(for kind: JobKind) -> ThreadPool {

@@ -23,7 +23,7 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
     self.connection = connection
     self.worker = worker
     dialed = nil
-    decoder = FrameDecoder(limit: Limits.helloFrameBytes)
+    decoder = FrameDecoder(limit: ServerLimits.helloFrameBytes)
   }
 
   /// Opens an outbound connection to another node.
@@ -35,32 +35,26 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
     // This timeout is only a fallback; the core's connect timeout is shorter.
     let connection = Connection.connect(
       loop: worker.loop, to: target, timeout: .seconds(10), handler: self)
-    connection.outputLimit = Limits.peerOutputBytes
+    connection.outputLimit = ServerLimits.peerOutputBytes
     self.connection = connection
   }
 
   // MARK: Actions from the core
 
-  func send(_ type: FrameType, stream: UInt32, _ payload: Bytes) {
-    guard let connection, connection.isOpen else { return }
+  /// Sends a frame whose payload `write` appends. Returns whether the connection is congested.
+  func send(_ type: FrameType, stream: UInt32, _ write: (inout ByteWriter) -> Void) -> Bool {
+    guard let connection, connection.isOpen else { return false }
     // Once this node has sent its HELLO, the other side may send full-size frames.
     if type == .hello { decoder.limit = Limits.frameBytes }
-    FrameEncoder.append(
-      Frame(type: type, stream: stream, payload: payload), into: &connection.output)
-    connection.setNeedsFlush()
-  }
-
-  /// Returns whether the connection is congested.
-  func send(_ type: FrameType, stream: UInt32, _ writer: ByteWriter, _ range: Range<Int>) -> Bool {
-    guard let connection, connection.isOpen else { return false }
-    guard range.count <= Frame.payloadLimit else {
+    let position = FrameEncoder.begin(type, stream: stream, into: &connection.output)
+    write(&connection.output)
+    guard FrameEncoder.payloadCount(position, in: connection.output) <= Frame.payloadLimit else {
       // Every reply has a size limit, so an oversized one is a bug in this node. Close only this
       // connection instead of stopping the node.
+      FrameEncoder.abandon(position, in: &connection.output)
       connection.close()
       return false
     }
-    let position = FrameEncoder.begin(type, stream: stream, into: &connection.output)
-    connection.output.append(from: writer, range)
     FrameEncoder.end(position, into: &connection.output)
     connection.setNeedsFlush()
     return connection.isCongested

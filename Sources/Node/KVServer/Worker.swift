@@ -65,7 +65,7 @@ actor Worker {
     }
     listener = try Listener(
       loop: loop, on: listen,
-      connectionLimit: configuration.node.clientLimit + Limits.connectionsForNodes,
+      connectionLimit: configuration.node.clientLimit + ServerLimits.connectionsForNodes,
       handler: Acceptor(worker: self))
     receiveDatagrams(on: listen)
     loop.onTurnEnd = { [weak self] in self?.assumeIsolated { $0.endTurn() } }

@@ -46,6 +46,7 @@ extension Simulation {
       configuration.logKeepBytes = profile.logKeepBytes
       configuration.hintKeepBytes = profile.hintKeepBytes
       configuration.backlogBytes = profile.backlogBytes
+      configuration.replicaLimits = replicaLimits(world.options, remembersFewKeys)
       if profile.buffers == .tiny {
         configuration.raft.tailBytes = 1
         configuration.raft.appendBytes = 1
@@ -55,6 +56,7 @@ extension Simulation {
         configuration.raft.appendBytes = 512
         configuration.raft.inflightBytes = 2 << 10
       }
+      if world.options.lowersMemoryLimits { lowerMemoryLimits(&configuration) }
       configuration.recordedDigest = configuration.creationDigest
       let drift = Int64(random.below(8_001)) - 4_000
       let clock = SimulatedClock(
@@ -66,9 +68,7 @@ extension Simulation {
         options: logOptions)
       let node = SimulatedNode(
         index: index, configuration: configuration, log: log, clock: clock,
-        limits: limits, world: world,
-        sessionLimit: profile.sessionsPerGroup,
-        recentKeyLimit: remembersFewKeys ? 8 : Limits.recentKeys, random: random.fork())
+        limits: limits, world: world, random: random.fork())
       node.machine.disk.queueNanoseconds = profile.diskQueueNanoseconds
       let delay = late?.node == index ? late?.delay ?? 0 : 0
       let startsAt = delay + random.below(50_000_000)
@@ -81,6 +81,35 @@ extension Simulation {
     }
   }
 
+  /// One seed in three lowers the limits, unless the profile is a baseline without faults. The
+  /// retention of sagas keeps its default, because `SagaChecks` needs the record of every finished
+  /// saga. `SagaRulesRun` lowers it instead.
+  private static func replicaLimits(_ options: SimulationOptions, _ remembersFewKeys: Bool)
+    -> ReplicaLimits
+  {
+    ReplicaLimits {
+      $0.sessionsPerGroup = options.profile.sessionsPerGroup
+      if remembersFewKeys { $0.recentKeys = 8 }
+      guard options.lowersReplicaLimits else { return }
+      $0.sagaIntentsPerKey = 2
+      $0.siblings = 3
+      $0.hintAgeMilliseconds = 1000
+      $0.dueRows = 1
+      $0.scannedRecords = 4
+    }
+  }
+
+  /// Each bound leaves room for only two or three requests of the workload.
+  private static func lowerMemoryLimits(_ configuration: inout NodeConfiguration) {
+    configuration.raft.tailBytes = 1 << 10
+    configuration.raft.uncommittedBytes = 256
+    configuration.memory.uncommittedBytes = 192
+    configuration.memory.undurableBytes = 512
+    configuration.memory.heldReadBytes = 800
+    configuration.memory.connectionReadBytes = 400
+    configuration.memory.waitingWriteBytes = 512
+  }
+
   /// Small limits make reads and lookups wait in the driver's queues.
   private static func driverLimits(areSmall: Bool) -> DriverLimits {
     var limits = DriverLimits()
@@ -89,7 +118,7 @@ extension Simulation {
     limits.recordReads = 1
     limits.pageReads = 1
     limits.apReadBytes = 1 << 10
-    limits.lookupBytes = Limits.readThreads * ApplyLookups.partBytes
+    limits.lookupBytes = StateLimits.readThreads * ApplyLookups.partBytes
     return limits
   }
 
@@ -131,6 +160,14 @@ extension Simulation {
       }
       return client
     }
-    return ClientRunner(clients, workload: profile.workload, apSettings: profile.apSettings)
+    var workload = profile.workload
+    // Sagas that wait for each other's full keys continue only when one of their steps times out.
+    if world.options.lowersReplicaLimits { workload.longStepMilliseconds = 1000 }
+    return ClientRunner(clients, workload: workload, apSettings: profile.apSettings)
   }
+}
+
+extension SimulationOptions {
+  var lowersMemoryLimits: Bool { profile.reachesMemoryBounds && seed % 2 == 1 }
+  fileprivate var lowersReplicaLimits: Bool { seed % 3 == 0 && !profile.faults.isEmpty }
 }

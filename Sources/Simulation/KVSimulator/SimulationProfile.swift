@@ -1,4 +1,5 @@
 package import KVBase
+internal import KVNodeContract
 import KVNodeCore
 
 /// The cluster shape, workload and fault mix of a run. The seed determines everything else.
@@ -36,11 +37,13 @@ package struct SimulationProfile: Sendable {
   /// amount of log kept for lagging followers) are small so that followers need snapshots.
   package var flushBytes = 4 << 10
   package var logKeepBytes = 16 << 10
-  package var hintKeepBytes = Limits.hintBytes
+  package var hintKeepBytes = NodeLimits.hintBytes
   package var segmentBytes = 8 << 10
   /// Maximum size of a follower's committed but unapplied entries, in bytes. Above this limit the
   /// follower accepts no more entries.
-  package var backlogBytes = Limits.backlogBytes
+  package var backlogBytes = NodeLimits.backlogBytes
+  /// Whether runs with an odd seed lower the memory bounds, so that the workload reaches them.
+  var reachesMemoryBounds = false
   package var snapshotChunkBytes = 512
 
   /// Size of the Raft buffers. Small buffers make replicas read entries back from the log and send
@@ -48,7 +51,7 @@ package struct SimulationProfile: Sendable {
   package var buffers = Buffers.mixed
 
   /// Maximum number of client sessions per group. A small value causes constant eviction.
-  package var sessionsPerGroup = Limits.sessionsPerGroup
+  package var sessionsPerGroup = ReplicaLimits().sessionsPerGroup
   /// Whether clients occasionally end their sessions and then continue to send requests.
   package var clientsLeave = false
   /// Whether the run includes a misbehaving client that reuses sequence numbers for different
@@ -178,6 +181,7 @@ extension SimulationProfile {
       ])
     profile.apSettings = APSettings(isPeriodic: true)
     profile.diskSlowness = 20
+    profile.reachesMemoryBounds = true
     profile.meanGapNanoseconds = 700_000_000
     profile.longestFaultNanoseconds = 1_500_000_000
     return profile
@@ -347,6 +351,7 @@ extension SimulationProfile {
       name: "pressure",
       faults: [(.storePressure, 8), (.crash, 1), (.isolateLeader, 1), (.slowDisk, 1), (.pause, 1)])
     profile.backlogBytes = 2 << 10
+    profile.reachesMemoryBounds = true
     profile.longestFaultNanoseconds = 6_000_000_000
     profile.workload.meanPause = 30_000_000
     return profile

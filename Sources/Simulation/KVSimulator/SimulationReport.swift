@@ -44,6 +44,8 @@ package struct SimulationCounts: Hashable, Sendable {
   /// Sagas with several attempts also count under "restarted". The `saga-rules` profile counts
   /// protocol events here instead.
   package var sagas: [String: Int] = [:]
+  /// The memory bounds that some node reached.
+  package var boundsReached: Set<MemoryBound> = []
   package var network = NetworkCounts()
   package var disk = DiskCounts()
 
@@ -101,6 +103,7 @@ extension SimulationCounts {
       kinds[kind].succeeded += other.kinds[kind].succeeded
     }
     sagas.merge(other.sagas) { $0 + $1 }
+    boundsReached.formUnion(other.boundsReached)
     network.add(other.network)
     disk.add(other.disk)
   }

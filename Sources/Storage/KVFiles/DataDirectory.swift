@@ -116,7 +116,7 @@ package struct DataDirectory {
 
   /// Durably stores the incarnation number in the file `announcement`: u64 number, u64 XXH3-64 of
   /// the number.
-  package func setIncarnation(_ number: UInt64) throws(StorageError) {
+  package func save(incarnation number: UInt64) throws(StorageError) {
     var writer = ByteWriter()
     writer.append(number)
     writer.append(writer.checksum(from: 0))

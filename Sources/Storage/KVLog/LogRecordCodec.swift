@@ -212,10 +212,10 @@ package enum LogRecordCodec {
 
   private static func decodeEntries(from reader: inout ByteReader) throws(WireError) -> [LogEntry] {
     let count = try reader.readCount(
-      limit: Limits.logBatchBytes / LogEntry.headerSize, minimumSize: LogEntry.headerSize,
+      limit: LogLimits.batchBytes / LogEntry.headerSize, minimumSize: LogEntry.headerSize,
       what: "entries")
     var body = ByteReader(
-      try reader.readSized(limit: Limits.logBatchBytes, what: "bytes of entries"))
+      try reader.readSized(limit: LogLimits.batchBytes, what: "bytes of entries"))
     var entries: [LogEntry] = []
     entries.reserveCapacity(count)
     for _ in 0..<count { entries.append(try LogEntry(from: &body)) }

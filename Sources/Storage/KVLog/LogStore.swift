@@ -90,7 +90,7 @@ package protocol LogStore: AnyObject {
   /// replica that has ever appended a record.
   var recoveredPartitions: [RecoveredPartition] { get }
 
-  /// Writes the records as one atomic batch of at most `Limits.logBatchBytes` and returns their
+  /// Writes the records as one atomic batch of at most `LogLimits.batchBytes` and returns their
   /// location. After a crash, either all of the records are present or none is.
   @discardableResult
   func append(_ records: [LogRecord]) throws(StorageError) -> LogSpan
@@ -114,9 +114,9 @@ package protocol LogStore: AnyObject {
   ) throws(StorageError) -> [LogEntry]
 
   /// Returns a replica's entries or data records at or after `from`, in order of position. The
-  /// result is limited to `maxBytes` of encoded records and to `Limits.logReadRecords` records, but
-  /// a record is returned even if it alone exceeds `maxBytes`. Compacted and replaced entries are
-  /// omitted. So are hard states and resets, whose net effect is in `recovered`. Throws
+  /// result is limited to `maxBytes` of encoded records and to `LogLimits.readRecords` records,
+  /// but a record is returned even if it alone exceeds `maxBytes`. Compacted and replaced entries
+  /// are omitted. So are hard states and resets, whose net effect is in `recovered`. Throws
   /// `.compacted` if `from` is before the replica's retained records or the replica is unknown.
   func replay(
     _ replica: LogReplica, from: LogPosition, maxBytes: Int

@@ -35,13 +35,13 @@ extension RingQueue where Element: RecordLocation {
   }
 
   /// Returns the queue indexes of the records at or after `position`. The range is limited to
-  /// `maxBytes` and to `Limits.logReadRecords` records, but the first record is included even if it
-  /// exceeds `maxBytes`.
+  /// `maxBytes` and to `LogLimits.readRecords` records, but the first record is included even if
+  /// it exceeds `maxBytes`.
   fileprivate func slots(at position: LogPosition, maxBytes: Int) -> Range<Int> {
     let first = slot { $0.position < position }
     var end = first
     var bytes = 0
-    while end < count, end - first < Limits.logReadRecords {
+    while end < count, end - first < LogLimits.readRecords {
       bytes += Int(self[end].length)
       if end > first && bytes > maxBytes { break }
       end += 1
@@ -145,13 +145,13 @@ struct EntriesLocations: Sendable {
   }
 
   /// Returns the records that hold the entries from `from` to `through`. Returns enough records to
-  /// fill `maxBytes`: at least one, and at most `Limits.logReadRecords`.
+  /// fill `maxBytes`: at least one, and at most `LogLimits.readRecords`.
   func find(from: LogIndex, through: LogIndex, maxBytes: Int) -> [Found] {
     var result: [Found] = []
     var bytes = 0
     var slot = max(locations.slot { $0.firstIndex <= from } - 1, 0)
     while slot < locations.count, locations[slot].firstIndex <= through,
-      result.isEmpty || bytes < maxBytes, result.count < Limits.logReadRecords
+      result.isEmpty || bytes < maxBytes, result.count < LogLimits.readRecords
     {
       result.append(found(at: slot))
       // Do not count the first record against `maxBytes`, because many of its entries may precede
@@ -163,7 +163,7 @@ struct EntriesLocations: Sendable {
   }
 
   /// Returns the records at or after `position`, and the position at which to continue. The result
-  /// is limited to `Limits.logReadRecords` records and to `maxBytes`, which the first record may
+  /// is limited to `LogLimits.readRecords` records and to `maxBytes`, which the first record may
   /// exceed.
   func find(at position: LogPosition, maxBytes: Int) -> (found: [Found], next: LogPosition?) {
     let slots = locations.slots(at: position, maxBytes: maxBytes)
@@ -197,7 +197,7 @@ struct DataLocations: Sendable {
   }
 
   /// Returns the records at or after `position`, and the position at which to continue. The result
-  /// is limited to `Limits.logReadRecords` records and to `maxBytes`, which the first record may
+  /// is limited to `LogLimits.readRecords` records and to `maxBytes`, which the first record may
   /// exceed.
   func find(
     at position: LogPosition, maxBytes: Int

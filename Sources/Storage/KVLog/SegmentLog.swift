@@ -12,7 +12,7 @@ package struct LogOptions: Sendable {
 
   package init(segmentBytes: Int = 16 << 20, keptSpares: Int = 2, saltSeed: UInt64) {
     precondition(
-      segmentBytes >= 512 && segmentBytes <= Limits.logBatchBytes && segmentBytes % 8 == 0,
+      segmentBytes >= 512 && segmentBytes <= LogLimits.batchBytes && segmentBytes % 8 == 0,
       "invalid segment size: \(segmentBytes) bytes")
     precondition(keptSpares >= 1, "at least 1 spare segment is required, got \(keptSpares)")
     self.segmentBytes = segmentBytes
@@ -131,7 +131,7 @@ package final class SegmentLog<Directory: SegmentDirectory>: LogStore, Sendable 
   /// needed here: the writer always syncs before it recycles the old segments.
   package func rewrite(_ group: GroupID) throws(StorageError) {
     guard let held = retention(of: .cp(group)), held.heldBytes > options.segmentBytes,
-      held.ownBytes <= Limits.logRewriteBytes
+      held.ownBytes <= LogLimits.rewriteBytes
     else { return }
     // Rewrite only if the group keeps enough of the log from being recycled: at least twice the
     // size of its records, multiplied by the number of groups. The rewrites of all groups together
@@ -140,7 +140,7 @@ package final class SegmentLog<Directory: SegmentDirectory>: LogStore, Sendable 
     var records: [LogRecord] = []
     var next = held.neededFrom
     while let from = next {
-      let part = try replay(.cp(group), from: from, maxBytes: Limits.logWriteBytes)
+      let part = try replay(.cp(group), from: from, maxBytes: LogLimits.writeBytes)
       records += part.records.map(\.record)
       next = part.next
     }

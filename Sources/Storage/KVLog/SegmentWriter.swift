@@ -52,8 +52,8 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
     var size = LogFormat.batchHeaderSize
     for record in records { size += LogRecordCodec.encodedSize(record) }
     size = LogFormat.aligned(size)
-    guard size <= Limits.logBatchBytes else {
-      throw .misuse("log batch too large: \(size) bytes, the limit is \(Limits.logBatchBytes)")
+    guard size <= LogLimits.batchBytes else {
+      throw .misuse("log batch too large: \(size) bytes, the limit is \(LogLimits.batchBytes)")
     }
     // Always leave room for the segment's end marker.
     if active.end + size + LogFormat.batchHeaderSize > active.capacity {

@@ -10,19 +10,26 @@ package final class RocksView: StateView, @unchecked Sendable {
   private let database: Database
   private let snapshot: OpaquePointer?
   private let options = ReadOptionsHandle()
+  /// For the point reads of scans. A scan's own options would ignore range tombstones.
+  private let uncached = ReadOptionsHandle()
 
   init(_ database: Database) {
     self.database = database
     unsafe snapshot = rocksdb_create_snapshot(database.handle.raw)
     unsafe rocksdb_readoptions_set_snapshot(options.raw, snapshot)
+    unsafe rocksdb_readoptions_set_snapshot(uncached.raw, snapshot)
+    unsafe rocksdb_readoptions_set_fill_cache(uncached.raw, 0)
   }
 
   deinit {
-    unsafe rocksdb_readoptions_set_snapshot(options.raw, nil)
     unsafe rocksdb_release_snapshot(database.handle.raw, snapshot)
   }
 
-  package func get(_ key: Bytes) throws(StorageError) -> Bytes? {
+  package func get(_ key: Bytes) throws(StorageError) -> Bytes? { try get(key, options) }
+
+  private func get(
+    _ key: Bytes, _ options: borrowing ReadOptionsHandle
+  ) throws(StorageError) -> Bytes? {
     switch try database.get(key, options) {
     case .value(let value): value
     case .absent: nil
@@ -48,7 +55,7 @@ package final class RocksView: StateView, @unchecked Sendable {
       while rows.isValid {
         let key = rows.key
         let isKnownLive = live.isAt(key)
-        let isLive = isKnownLive ? true : try get(key) != nil
+        let isLive = isKnownLive ? true : try get(key, uncached) != nil
         if isLive, !visit(key, rows.value) { return }
         if isKnownLive { live.advance() }
         rows.advance()

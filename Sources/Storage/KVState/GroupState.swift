@@ -36,13 +36,13 @@ struct GroupState {
 
   init(
     group: GroupID, generation: Generation, configuration: GroupConfiguration, meta: ClusterMap?,
-    sessionLimit: Int
+    limits: ReplicaLimits
   ) {
-    sessions = SessionTable(limit: sessionLimit)
+    sessions = SessionTable(limit: limits.sessionsPerGroup)
     self.configuration = configuration
     self.meta = meta
     key = StateKey(group, generation)
-    sagaTable = [SagaTable(group)]
+    sagaTable = [SagaTable(group, limits)]
   }
 
   var group: GroupID { key.group }
@@ -55,7 +55,7 @@ struct GroupState {
   /// Marks a keyspace as dropped. Returns false if it does not fit in the set of dropped keyspaces.
   mutating func drop(_ keyspace: KeyspaceID) -> Bool {
     guard !isDropped(keyspace) else { return true }
-    guard dropped.rangeCount < Limits.droppedKeyspaceRanges || dropped.isAdjacentToRange(keyspace)
+    guard dropped.ranges.count < Limits.droppedKeyspaceRanges || dropped.isAdjacentToRange(keyspace)
     else { return false }
     dropped.insert(keyspace)
     changed.insert(.dropped)
@@ -130,7 +130,7 @@ extension GroupState {
   /// store has no applied index for it. The applied index is never written before the other rows,
   /// except for a snapshot's bulk-loaded rows. The loader must ingest them before this call.
   static func load<View: StateView>(
-    _ group: GroupID, _ generation: Generation, from view: View, sessionLimit: Int
+    _ group: GroupID, _ generation: Generation, from view: View, limits: ReplicaLimits
   ) throws(StorageError) -> GroupState? {
     let key = StateKey(group, generation)
     let progressRows = try view.rows(from: key.meta(.progress), to: key.meta(.configuration))
@@ -148,7 +148,7 @@ extension GroupState {
         configuration: try decode(configurationRow, GroupConfiguration.init(from:)),
         meta: try mapRow.map { (row) throws(WireError) in
           try decode(row, ClusterMap.init(from:))
-        }, sessionLimit: sessionLimit)
+        }, limits: limits)
       if let droppedRow {
         state.dropped = try decode(droppedRow, GroupMetaFormat.dropped(from:))
       }
@@ -161,7 +161,7 @@ extension GroupState {
     } catch {
       throw .damaged("state of \(group), generation \(generation): \(error)")
     }
-    loaded.sagas = try SagaTable.load(key, from: view)
+    loaded.sagas = try SagaTable.load(key, from: view, limits)
     return loaded
   }
 

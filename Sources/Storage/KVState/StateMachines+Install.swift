@@ -141,7 +141,7 @@ extension StateMachines {
     }
     var state = GroupState(
       group: group, generation: generation, configuration: head.configuration, meta: head.meta,
-      sessionLimit: sessionLimit)
+      limits: limits)
     state.progress = head.progress
     state.dropped = head.dropped
     state.sessions.floorMilliseconds = head.progress.sessionFloorMilliseconds

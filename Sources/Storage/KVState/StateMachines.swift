@@ -43,8 +43,7 @@ struct PublishedGroup: Sendable {
 /// incoming snapshot, which changes nothing.
 package final class StateMachines<Store: StateStore> {
   package let store: Store
-  /// Maximum number of client sessions per group. Must be the same on all replicas.
-  package let sessionLimit: Int
+  package let limits: ReplicaLimits
 
   var groups = GroupSlots<GroupState>()
   var installs: [GroupID: Installation<Store.Loader>] = [:]
@@ -58,10 +57,9 @@ package final class StateMachines<Store: StateStore> {
   let published = Locked(GroupSlots<PublishedGroup>())
   var applier = BatchApplier<Store>()
 
-  /// A simulation can pass a small `sessionLimit`, so that sessions are evicted constantly.
-  package init(store: Store, sessionLimit: Int = Limits.sessionsPerGroup) {
+  package init(store: Store, limits: ReplicaLimits = ReplicaLimits()) {
     self.store = store
-    self.sessionLimit = sessionLimit
+    self.limits = limits
   }
 
   /// Applies entries of several groups, reading from disk if necessary. Returns one result per
@@ -124,7 +122,7 @@ package final class StateMachines<Store: StateStore> {
   ) throws(StorageError) -> GroupStatus {
     var state = GroupState(
       group: group, generation: generation, configuration: configuration, meta: meta,
-      sessionLimit: sessionLimit)
+      limits: limits)
     var batch = Store.Batch()
     let range = StateKey.range(of: group)
     let mayHaveRows = groups[group] != nil || groupsAtStart?.contains(group) ?? true
@@ -192,7 +190,7 @@ package final class StateMachines<Store: StateStore> {
   func load(
     _ group: GroupID, _ generation: Generation, from view: Store.View
   ) throws(StorageError) -> GroupState? {
-    try GroupState.load(group, generation, from: view, sessionLimit: sessionLimit)
+    try GroupState.load(group, generation, from: view, limits: limits)
   }
 
   func publish(_ state: GroupState) {

@@ -3,6 +3,7 @@ internal import KVClient
 internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
+internal import KVSaga
 internal import KVWire
 
 /// The workload, as configured by the command-line flags.
@@ -63,7 +64,7 @@ struct Plan: Sendable {
       ?? .uniform
     seed = try settings.integer("seed", in: 0...UInt64.max) ?? 1
     loads = op != .put && !op.hasSteps && !settings.isOn("no-load")
-    steps = try settings.integer("steps", in: 1...Limits.sagaSteps) ?? 2
+    steps = try settings.integer("steps", in: 1...SagaLimits.steps) ?? 2
     locks = settings.isOn("lock")
     endpoints = settings.texts("endpoints")
     let isAP = try settings.choice("mode", [("cp", false), ("ap", true)]) ?? false

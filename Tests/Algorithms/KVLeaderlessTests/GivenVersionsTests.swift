@@ -37,7 +37,8 @@ import Testing
       }
       #expect(wrong == [])
       // With few keys it forgets nothing, and claims all that it may.
-      #expect(exact == 30_000 || keys > UInt64(Limits.assignedVersions) / 2 && exact > 15_000)
+      #expect(
+        exact == 30_000 || keys > UInt64(LeaderlessLimits.assignedVersions) / 2 && exact > 15_000)
     }
   }
 

@@ -67,7 +67,8 @@ import Testing
   private func observe(_ told: HybridTime, _ node: inout Node, _ now: UInt64) {
     let before = node.clock.time
     let physical = node.physical(now)
-    let isNear = told <= HybridTime(milliseconds: physical + Limits.clockAheadMilliseconds)
+    let isNear =
+      told <= HybridTime(milliseconds: physical + LeaderlessLimits.clockAheadMilliseconds)
     let isAccepted = node.clock.observe(told, physical: physical)
     #expect(isAccepted == isNear)
     #expect(node.clock.time == (isNear ? max(before, told) : before))
@@ -80,7 +81,7 @@ import Testing
     node.marked = mark
     guard let time = node.clock.assignTimestamp(physical: physical) else { return }
     #expect(time > before && time > mark && time <= node.durable, "seed \(seed)")
-    #expect(time <= HybridTime(milliseconds: physical + Limits.clockAheadMilliseconds))
+    #expect(time <= HybridTime(milliseconds: physical + LeaderlessLimits.clockAheadMilliseconds))
     #expect(time >= HybridTime(milliseconds: physical))
     node.given.append(time)
   }

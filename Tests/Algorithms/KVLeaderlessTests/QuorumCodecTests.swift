@@ -207,7 +207,7 @@ import Testing
     let wide = VersionContext(live: many, seen: SeenVersions(many), floor: HybridTime(1))
     let latest = try VersionContext(decoding: wide.encoded(for: Self.name), for: Self.name)
     #expect(latest.live.count > 1000 && latest.live == Array(many.suffix(latest.live.count)))
-    let long = Bytes([UInt8](repeating: 0, count: Limits.contextBytes + 1))
+    let long = Bytes([UInt8](repeating: 0, count: LeaderlessLimits.contextBytes + 1))
     #expect(throws: WireError.self) { try VersionContext(decoding: long, for: Self.name) }
   }
 }

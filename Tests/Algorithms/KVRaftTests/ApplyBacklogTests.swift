@@ -14,7 +14,7 @@ struct ApplyBacklogTests {
   /// Many small appends, of which the last one is not committed yet.
   @Test func whatIsCommittedIsCountedHoweverManyAppendsThereWere() {
     var backlog = ApplyBacklog()
-    let count = UInt64(Limits.backlogRuns) * 3
+    let count = UInt64(RaftLimits.backlogRuns) * 3
     for index in 1...count { backlog.received([entry(index)], logEnd: LogIndex(index)) }
     let size = entry(1).encodedSize
     #expect(backlog.bytes == Int(count) * size)

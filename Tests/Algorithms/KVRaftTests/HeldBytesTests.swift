@@ -65,9 +65,10 @@ import Testing
       let shared = settings.shared(by: groups)
       let tails = shared.tailBytes * groups
       #expect(
-        tails <= Limits.nodeTailBytes || shared.tailBytes == Limits.minimumTailBytes, "\(groups)")
+        tails <= RaftLimits.nodeTailBytes || shared.tailBytes == RaftLimits.minimumTailBytes,
+        "\(groups)")
       #expect(shared.tailBytes <= settings.tailBytes)
     }
-    #expect(settings.shared(by: 33).tailBytes == Limits.logTailBytes)
+    #expect(settings.shared(by: 33).tailBytes == RaftLimits.logTailBytes)
   }
 }

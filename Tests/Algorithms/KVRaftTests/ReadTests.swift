@@ -132,7 +132,7 @@ import Testing
   @Test func roundsBeyondTheLimitWait() {
     var solo = Solo()
     solo.leadAndCommit()
-    for _ in 0..<Limits.openReadRounds + 50 {
+    for _ in 0..<RaftLimits.openReadRounds + 50 {
       _ = solo.core.requestRead()
       solo.turn()
     }

@@ -29,15 +29,15 @@ import Testing
 
   @Test func aTermIsEnteredUpToTheLongestJump() {
     var solo = Solo(log: [1])
-    solo.receive(.heartbeat(), term: 2 + Limits.termJump, from: 2)
+    solo.receive(.heartbeat(), term: 2 + RaftLimits.termJump, from: 2)
     #expect(solo.core.term == Term(1))
-    solo.receive(.heartbeat(), term: 1 + Limits.termJump, from: 2)
-    #expect(solo.core.term == Term(1 + Limits.termJump))
+    solo.receive(.heartbeat(), term: 1 + RaftLimits.termJump, from: 2)
+    #expect(solo.core.term == Term(1 + RaftLimits.termJump))
   }
 
   /// Step by step, too.
   @Test func noTermAboveTheHighestIsEntered() {
-    let highest = Limits.highestTerm
+    let highest = RaftLimits.highestTerm
     var solo = Solo(log: [1], hardState: HardState(term: Term(highest - 1)))
     solo.receive(.heartbeat(), term: highest + 1, from: 2)
     #expect(solo.core.term == Term(highest - 1))

@@ -34,7 +34,7 @@ import Testing
     var set = KeyspaceIDSet()
     for id in UInt32(2)..<10_002 { set.insert(KeyspaceID(id)) }
     #expect(set.count == 10_000)
-    #expect(set.rangeCount == 1)
+    #expect(set.ranges.count == 1)
   }
 
   @Test func rangesThatTouchOrOverlapAreRefused() throws {

@@ -84,7 +84,9 @@ import Testing
     cluster.addQuorumKeyspace("carts")
     var memory = SessionMemory()
     let receipt = try Self.write("a", cluster)
-    for i in 0..<Limits.sessionKeys { memory.add(receipt, keyspace: "carts", key: Bytes("\(i)")) }
+    for i in 0..<ClientLimits.sessionKeys {
+      memory.add(receipt, keyspace: "carts", key: Bytes("\(i)"))
+    }
     memory.add(receipt, keyspace: "carts", key: "0")
     memory.add(receipt, keyspace: "carts", key: "one more")
     memory.add(index: LogIndex(3), of: GroupID(2))

@@ -123,7 +123,7 @@ import Testing
       return
     }
     #expect(failure.message.contains("client session has expired"))
-    #expect(clients(cluster, of: "a").count == 1 + Int(Limits.sessionRenewals))
+    #expect(clients(cluster, of: "a").count == 1 + Int(ClientLimits.sessionRenewals))
   }
 
   /// One partition has forgotten the client: the sessions of the others go on.
@@ -229,10 +229,10 @@ import Testing
     #expect(isWritten(cluster.run(put("a"))))
     for node in cluster.replicas(of: 0) { cluster.health[node] = .silent }
     let began = cluster.now
-    let id = cluster.call(.endSessions, CallOptions(timeout: Limits.sessionEndTimeout))
+    let id = cluster.call(.endSessions, CallOptions(timeout: ClientLimits.sessionEndTimeout))
     cluster.finish(id)
     #expect(cluster.completions[id] != nil)
-    #expect(cluster.now - began <= Limits.sessionEndTimeout)
+    #expect(cluster.now - began <= ClientLimits.sessionEndTimeout)
     #expect(cluster.core.callsInProgress == 0)
   }
 }

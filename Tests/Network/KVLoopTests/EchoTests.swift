@@ -103,9 +103,9 @@ import Testing
       for stream in 0..<count as Range<Int> {
         await client.send([Frame(type: .request, stream: UInt32(stream), payload: part)])
       }
-      #expect(await eventually { await worker.pendingNow() > Limits.congestedBytes })
+      #expect(await eventually { await worker.pendingNow() > LoopLimits.congestedBytes })
       #expect(await loop.on { client.connection.isCongested })
-      let bound = Limits.congestedBytes + 3 * Limits.frameBytes
+      let bound = LoopLimits.congestedBytes + 3 * Limits.frameBytes
       #expect(await worker.mostPending < bound)
       await loop.on { client.connection.resumeReading() }
       for stream in 0..<count {
@@ -132,7 +132,7 @@ import Testing
         ])
       }
       // What the machines between them hold is full.
-      #expect(await eventually { await worker.pendingNow() > Limits.congestedBytes })
+      #expect(await eventually { await worker.pendingNow() > LoopLimits.congestedBytes })
       #expect(await eventually { await !worker.hasDrained() })
       #expect(await !worker.hasDrained())
       await loop.on { client.connection.resumeReading() }
@@ -164,7 +164,7 @@ import Testing
       let worker = EchoWorker(loop)
       let client = try await TestClient.open(loop, try await worker.listen())
       let connection = client.connection
-      let part = payload(Limits.flushBytes, seed: 1)
+      let part = payload(LoopLimits.flushBytes, seed: 1)
       let parts = await loop.on {
         for count in 1...1000 {
           FrameEncoder.append(

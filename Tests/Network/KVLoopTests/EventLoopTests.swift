@@ -132,7 +132,7 @@ private actor Counter {
     held.wait()
     var taken = 0
     while loop.post({ ran.withLock { $0 += 1 } }) { taken += 1 }
-    #expect(taken == Limits.loopPosts)
+    #expect(taken == LoopLimits.loopPosts)
     gate.open()
     #expect(await eventually { ran.withLock { $0 } == taken })
     #expect(loop.post {})

@@ -66,7 +66,7 @@ import Testing
       var clients: [TestClient] = []
       for _ in 0..<20 { clients.append(await TestClient.start(loop, target)) }
       for client in clients { #expect(await client.closeReason() == .endOfStream) }
-      let pause = TimeAmount.milliseconds(Limits.refusalPauseMilliseconds)
+      let pause = TimeAmount.milliseconds(LoopLimits.refusalPauseMilliseconds)
       #expect(SystemClock.instant() - start >= pause * 18)
     }
   }

@@ -44,6 +44,18 @@ import Testing
     #expect(!node.driver.hasReads)
   }
 
+  @Test func aPeerThatNeverReadsIsDisconnected() throws {
+    let cluster = try TestCluster(nodes: 2, partitions: 1)
+    try cluster.run(milliseconds: 3_000)
+    let ends = cluster.transports.ends(of: 0)
+    try #require(!ends.isEmpty)
+    cluster.nodes[0].congested = ends.map(\.connection)
+    try cluster.run(milliseconds: 29_000)
+    #expect(cluster.transports.ends(of: 0) == ends)
+    try cluster.run(milliseconds: 3_000)
+    #expect(cluster.transports.ends(of: 0) != ends)
+  }
+
   /// After a failed write the state in memory is ahead of the store, so no read may be served.
   @Test func nothingIsExecutedAfterAStorageError() throws {
     let cluster = try TestCluster(nodes: 1, partitions: 1)

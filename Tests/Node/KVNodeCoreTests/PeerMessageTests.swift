@@ -80,11 +80,11 @@ import Testing
       .snapshot(
         .chunk(
           transfer: 1, sequence: 1, isLast: false,
-          bytes: Bytes(Array(repeating: 1, count: Limits.peerFrameBytes / 3 * 2)))))
+          bytes: Bytes(Array(repeating: 1, count: NodeLimits.peerFrameBytes / 3 * 2)))))
     let payloads = Self.payloads([chunk, chunk, chunk])
     #expect(payloads.count == 3)
     for payload in payloads {
-      #expect(payload.count <= Limits.peerFrameBytes)
+      #expect(payload.count <= NodeLimits.peerFrameBytes)
       #expect(try Self.decoded(payload) == chunk)
     }
   }

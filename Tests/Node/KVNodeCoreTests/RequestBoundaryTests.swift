@@ -37,10 +37,22 @@ import Testing
     core.step(.request(Request(.health), from: second), now: cluster.now, into: &outputs)
     // The same stream number on another connection is another request.
     core.step(.cancel(second), now: cluster.now, into: &outputs)
+    core.finishTurn(now: cluster.now, into: &outputs)
     #expect(outputs.replies.map(\.caller) == [second])
     core.step(.cancel(first), now: cluster.now, into: &outputs)
+    core.finishTurn(now: cluster.now, into: &outputs)
     #expect(outputs.replies.map(\.caller) == [second, first])
     try expectCancelled(outputs.replies.dropFirst().map(\.reply))
+  }
+
+  @Test func aLateCancellationSparesTheNextRequestOnItsStream() throws {
+    let (cluster, leader) = try cpCluster()
+    var (core, outputs) = (cluster.nodes[leader].core, NodeOutputs())
+    let caller = Caller(connection: ConnectionID(500), stream: 1)
+    core.step(.cancel(caller), now: cluster.now, into: &outputs)
+    core.step(.request(cluster.get("a"), from: caller), now: cluster.now, into: &outputs)
+    core.finishTurn(now: cluster.now, into: &outputs)
+    #expect(outputs.replies.isEmpty)
   }
 
   @Test func cancellingAReadThatWaitsForAMajorityKeepsTheOthersInOrder() throws {
@@ -66,7 +78,7 @@ import Testing
     var read = cluster.get(Bytes([UInt8](repeating: 65, count: Limits.keyBytes)), .session)
     read.after = LogIndex(1_000_000)
     // Together these reads exceed the connection's budget.
-    for _ in 0...Limits.connectionReadBytes / Limits.keyBytes {
+    for _ in 0...MemoryLimits().connectionReadBytes / Limits.keyBytes {
       let sent = try QuorumTests.send(cluster, [read], at: follower)
       try cancel(cluster, sent[0], at: follower)
       try expectCancelled(QuorumTests.replies(cluster, sent, at: follower))

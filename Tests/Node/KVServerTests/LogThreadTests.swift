@@ -61,7 +61,7 @@ import Testing
       syncs = log.statistics.syncs
     }
     let batches = log.statistics.batches - before.batches
-    let least = (32 * 1000 << 10) / Limits.logWriteBytes
+    let least = (32 * 1000 << 10) / LogLimits.writeBytes
     #expect(batches >= least, "32 MB were written in \(batches) batches")
     #expect(durable.last == 32)
     // The node hears of progress meanwhile, often enough for a disk that is slow.

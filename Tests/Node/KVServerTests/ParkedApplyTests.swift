@@ -2,6 +2,7 @@ import KVBase
 import KVCommand
 import KVLeaderless
 import KVPlacement
+import KVState
 import Testing
 
 @testable import KVServer
@@ -52,7 +53,7 @@ import Testing
     let cold = Self.keys(groups[0])[3]
     let free = Self.keys(groups[1])[3]
     try #require(try !node.isInMemory(cold, of: groups[0]))
-    try node.holding({ $0.lookups }, threads: Limits.readThreads) {
+    try node.holding({ $0.lookups }, threads: StateLimits.readThreads) {
       node.put(cold, "new", condition: .ifPresent)
       node.put(free, "new")
       #expect(try LiveNode.wait { try node.value(of: free, in: groups[1]) == "new" })
@@ -94,7 +95,7 @@ import Testing
     }
     #expect(serves)
     try #require(try !node.isInMemory(cold, in: carts))
-    try node.holding({ $0.lookups }, threads: Limits.readThreads) {
+    try node.holding({ $0.lookups }, threads: StateLimits.readThreads) {
       let written = node.writtenBytes
       node.put(cold, new, in: carts)
       #expect(try LiveNode.wait { node.writtenBytes > written + new.count })

@@ -10,13 +10,7 @@ import Testing
   func plantedFaultsAreCaught(name: String) throws {
     let planting = try #require(Planting.all.first { $0.name == name })
     let profile = try #require(SimulationProfile.named(planting.profile))
-    // A fault that rarely shows starts with a seed that has exposed it before.
-    let known: [String: UInt64] = [
-      "readWithoutMajority": 49, "leaseReadAfterLease": 49, "readBeforeOwnTermCommit": 15,
-      "compactedPastFlush": 46, "readWithoutWriteBack": 12, "fenceJudgedAtReplay": 58,
-      "sagasJudgedEarly": 26, "rewriteCutShort": 137, "replicaTakenForAnother": 256,
-    ]
-    for seed in [known[name] ?? 1] + Array(1...400) {
+    for seed in Planting.firstSeed(of: name)..<Planting.firstSeed(of: name) + 400 {
       var options = SimulationOptions(seed: seed, profile: profile, seconds: 20)
       options.plant = name
       let report =

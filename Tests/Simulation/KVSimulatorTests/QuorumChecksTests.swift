@@ -72,7 +72,7 @@ import Testing
   }
 
   @Test func nothingIsTakenFromTheFuture() {
-    let latest = 50 + Limits.clockAheadMilliseconds
+    let latest = 50 + LeaderlessLimits.clockAheadMilliseconds
     #expect(findings([update(latest, of: 2)]) == [])
     #expect(findings([update(latest + 1, of: 2)]) == [.versions])
     #expect(findings([merge(latest + 1, floor: 0)]) == [.versions])

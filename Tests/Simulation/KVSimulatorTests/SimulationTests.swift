@@ -23,6 +23,17 @@ import Testing
     #expect(report.counts.readsChecked > 50)
   }
 
+  /// A check of a bound proves nothing unless the workload reaches that bound.
+  @Test func everyMemoryBoundIsReached() throws {
+    var reached: Set<MemoryBound> = []
+    for profile in [SimulationProfile.pressure, .apPeriodic] {
+      let report = try run(1, profile, seconds: 5)
+      #expect(report.violations == [])
+      reached.formUnion(report.counts.boundsReached)
+    }
+    #expect(reached == Set(MemoryBound.allCases))
+  }
+
   private func calm(_ settings: APSettings) -> SimulationProfile {
     var profile = SimulationProfile(name: "calm")
     profile.apSettings = settings

@@ -30,7 +30,7 @@ import Testing
 
   @Test func aFewGroupsAreReadForAtOneTime() throws {
     var lookups = ApplyLookups()
-    let all = UInt32(Limits.applyLookupGroups) + 2
+    let all = UInt32(StateLimits.applyLookupGroups) + 2
     for group in 1...all { lookups.append(try parked(group, records: 1)) }
     var begun: [GroupID] = []
     while let next = lookups.next() { begun.append(next.request.group) }
@@ -46,13 +46,13 @@ import Testing
   /// Each of its parts counts for the most that it may bring.
   @Test func whatIsReadForAllGroupsIsBounded() throws {
     var lookups = ApplyLookups()
-    for group in 1...UInt32(Limits.applyLookupGroups) {
-      lookups.append(try parked(group, records: Limits.readThreads))
+    for group in 1...UInt32(StateLimits.applyLookupGroups) {
+      lookups.append(try parked(group, records: StateLimits.readThreads))
     }
     var parts = 0
     while let next = lookups.next() { parts += next.parts.count }
-    let bytes = parts * (Limits.applyLookupBytes + Limits.valueBytes)
-    #expect(parts > 0 && bytes <= Limits.nodeLookupBytes, "\(parts) parts")
+    let bytes = parts * (StateLimits.applyLookupBytes + Limits.valueBytes)
+    #expect(parts > 0 && bytes <= StateLimits.nodeLookupBytes, "\(parts) parts")
   }
 
   @Test func aRequestGoesOnWhenAllItsPartsAreThere() throws {
@@ -64,7 +64,7 @@ import Testing
     lookups.append(try self.parked(1, records: 1))
     let first = lookups.next()
     let parts = try #require(first).parts
-    #expect(parts.count == Limits.readThreads && parts.map(\.count).reduce(0, +) == 10)
+    #expect(parts.count == StateLimits.readThreads && parts.map(\.count).reduce(0, +) == 10)
     let second = lookups.next()
     #expect(second == nil)
     for part in 1...parts.count {

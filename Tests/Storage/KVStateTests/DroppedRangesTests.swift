@@ -9,7 +9,7 @@ import Testing
     var state = GroupState(
       group: GroupID(1), generation: Generation(1),
       configuration: GroupConfiguration(voters: [ReplicaID(node: NodeID(1))]), meta: nil,
-      sessionLimit: 2)
+      limits: ReplicaLimits { $0.sessionsPerGroup = 2 })
     let limit = UInt32(Limits.droppedKeyspaceRanges)
     for number in 0..<limit {
       let isDropped = state.drop(KeyspaceID(10 + 3 * number))
@@ -20,6 +20,6 @@ import Testing
     }
     // 12 joins what is on both sides of it, which leaves room for 1.
     #expect(takes == [false, true, true, true, true])
-    #expect(state.dropped.rangeCount <= Limits.droppedKeyspaceRanges)
+    #expect(state.dropped.ranges.count <= Limits.droppedKeyspaceRanges)
   }
 }

@@ -9,7 +9,8 @@ import Testing
   private func results(
     _ fault: PlantedFault?, _ puts: [(clientCreated: UInt64, key: Bytes)]
   ) throws -> [CommandResult] {
-    let machines = StateMachines(store: MemoryState(), sessionLimit: 2)
+    let machines = StateMachines(
+      store: MemoryState(), limits: ReplicaLimits { $0.sessionsPerGroup = 2 })
     var log = StateTestLog(GroupID(1))
     try machines.createGroup(log.group)
     return try FaultPlanting.with(fault: fault) {

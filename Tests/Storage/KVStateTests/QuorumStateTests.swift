@@ -16,7 +16,7 @@ import Testing
       var cluster = QuorumTestCluster(seed: seed)
       cluster.run(400)
       let limit = seed % 3 == 0 ? 6 : 1000
-      let states = APStates(store: fixture.store, recentKeyLimit: limit)
+      let states = APStates(store: fixture.store, limits: ReplicaLimits { $0.recentKeys = limit })
       var dumb = DumbQuorum()
       var rest = cluster.logs[0][...]
       while !rest.isEmpty {
@@ -125,7 +125,7 @@ import Testing
   /// changed than is remembered. An empty list would say that the replica lacks nothing of the
   /// others'.
   @Test func keysThatAreForgottenAreNotTakenForEqualOnes() throws {
-    let states = APStates(store: MemoryState(), recentKeyLimit: 4)
+    let states = APStates(store: MemoryState(), limits: ReplicaLimits { $0.recentKeys = 4 })
     func put(_ numbers: ClosedRange<UInt64>) throws {
       try states.run(
         numbers.map { number in
@@ -162,7 +162,7 @@ import Testing
   /// again after that.
   @Test func aDeletionIsCountedOnceThoughTheRecentKeysBecomeTooMany() throws {
     let store = MemoryState()
-    let states = APStates(store: store, recentKeyLimit: 2)
+    let states = APStates(store: store, limits: ReplicaLimits { $0.recentKeys = 2 })
     _ = try states.open(Self.partition)
     func deletion(_ key: Bytes, _ milliseconds: UInt64) -> KeyedRecord {
       let version = Version(
@@ -189,7 +189,7 @@ import Testing
     store.missesMemory = true
     let states = APStates(store: store)
     let machines = StateMachines(store: store)
-    let batches = (1...UInt64(Limits.applyLookups + 10)).map { number in
+    let batches = (1...UInt64(StateLimits.applyLookups + 10)).map { number in
       let version = Version(time: HybridTime(number), replica: ReplicaID(rawValue: 1))
       let record = APRecord(
         .siblings, live: [VersionedValue(version, "value", expiry: .zero)],
@@ -201,7 +201,7 @@ import Testing
     var requests = [
       APApplyRequest(partition: Self.partition, batches: batches, end: LogPosition(7))
     ]
-    for applied in [0, Limits.applyLookups] {
+    for applied in [0, StateLimits.applyLookups] {
       let outcome = try states.apply(requests, tier: .memory)
       #expect(outcome.results.last?.sequence == UInt64(applied))
       #expect(states.releasePositions().isEmpty)

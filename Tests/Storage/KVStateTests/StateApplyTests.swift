@@ -120,7 +120,7 @@ import Testing
 
   @Test func theMapHasItsLimits() {
     var map = formed(members: Limits.nodes)
-    for i in 1..<Limits.keyspaces { _ = map.apply(.createKeyspace(name: "k\(i)", mode: .cp)) }
+    for i in 1..<MapLimits.keyspaces { _ = map.apply(.createKeyspace(name: "k\(i)", mode: .cp)) }
     #expect(map.apply(.createKeyspace(name: "one-more", mode: .cp)) == .tooManyKeyspaces)
     for i in 1...Limits.nodes {
       let member = MemberRecord(node: NodeID(UInt32(i)), directoryID: 1, address: "a")

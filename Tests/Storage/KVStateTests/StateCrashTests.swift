@@ -15,10 +15,12 @@ import Testing
       let groups = [GroupID(1), GroupID(2), GroupID(3)]
       var logs = groups.map { StateTestLog($0, time: 100_000) }
       // Each group's image after each entry, from a store that never crashes.
-      let reference = StateMachines(store: MemoryState(), sessionLimit: 4)
+      let reference = StateMachines(
+        store: MemoryState(), limits: ReplicaLimits { $0.sessionsPerGroup = 4 })
       var images: [[[Bytes]]] = [[], [], []]
       var fixture = start
-      var machines = StateMachines(store: fixture.store, sessionLimit: 4)
+      var machines = StateMachines(
+        store: fixture.store, limits: ReplicaLimits { $0.sessionsPerGroup = 4 })
       var applied = [LogIndex.zero, .zero, .zero]
       var durable = [LogIndex.zero, .zero, .zero]
       for (at, group) in groups.enumerated() {
@@ -46,7 +48,8 @@ import Testing
         guard random.chance(1, in: 5) else { continue }
         // The files of the old store go when nothing uses it any more.
         let crashed = try fixture.crashed(&random)
-        machines = StateMachines(store: crashed.store, sessionLimit: 4)
+        machines = StateMachines(
+          store: crashed.store, limits: ReplicaLimits { $0.sessionsPerGroup = 4 })
         fixture = crashed
         for (at, group) in groups.enumerated() {
           let status = try #require(try machines.open(group, generation: firstGeneration))
@@ -77,10 +80,12 @@ import Testing
     var clients = RandomClients(5, &random)
     var log = StateTestLog(GroupID(1), time: 100_000)
     for _ in 0..<300 { log.append(.command, encoded(clients.next(&random))) }
-    let whole = StateMachines(store: MemoryState(), sessionLimit: 4)
+    let whole = StateMachines(
+      store: MemoryState(), limits: ReplicaLimits { $0.sessionsPerGroup = 4 })
     try whole.createGroup(log.group)
     let expected = try whole.apply([log.request(after: .zero)])[0]
-    let parts = StateMachines(store: MemoryState(), sessionLimit: 4)
+    let parts = StateMachines(
+      store: MemoryState(), limits: ReplicaLimits { $0.sessionsPerGroup = 4 })
     try parts.createGroup(log.group)
     var results: [CommandResult] = []
     var applied = LogIndex.zero

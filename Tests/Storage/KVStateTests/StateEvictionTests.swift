@@ -21,7 +21,8 @@ import Testing
   }
 
   private func fresh(limit: Int) throws -> (StateMachines<MemoryState>, StateTestLog) {
-    let machines = StateMachines(store: MemoryState(), sessionLimit: limit)
+    let machines = StateMachines(
+      store: MemoryState(), limits: ReplicaLimits { $0.sessionsPerGroup = limit })
     try machines.createGroup(group)
     return (machines, StateTestLog(group))
   }
@@ -37,7 +38,8 @@ import Testing
       var log = StateTestLog(group, time: 100_000)
       var model = DumbGroup(time: log.time)
       model.limit = 4
-      var machines = StateMachines(store: fixture.store, sessionLimit: 4)
+      var machines = StateMachines(
+        store: fixture.store, limits: ReplicaLimits { $0.sessionsPerGroup = 4 })
       var generation = firstGeneration
       try machines.createGroup(group)
       var evictions = 0
@@ -64,7 +66,8 @@ import Testing
         #expect(status.sessionFloorMilliseconds == model.floor)
         #expect(status.sessionFloorMilliseconds <= status.logTimeMilliseconds)
         if random.chance(1, in: 12) {
-          machines = StateMachines(store: fixture.store, sessionLimit: 4)
+          machines = StateMachines(
+            store: fixture.store, limits: ReplicaLimits { $0.sessionsPerGroup = 4 })
           _ = try machines.open(group, generation: generation)
         }
         if random.chance(1, in: 20) {

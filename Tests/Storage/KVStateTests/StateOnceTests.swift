@@ -138,7 +138,7 @@ import Testing
   @Test func anEvictedClientIsExpiredAndNotNew() throws {
     var (machines, log) = try fresh()
     log.time = 10_000
-    let count = UInt64(Limits.sessionsPerGroup)
+    let count = UInt64(ReplicaLimits().sessionsPerGroup)
     func id(_ i: UInt64) -> ClientID { ClientID(createdMilliseconds: 1_000 + i, random: i) }
     for i in 0..<count { log.append(increment, stamp(1, of: id(i))) }
     _ = try machines.apply([log.request(after: .zero)])
@@ -169,7 +169,7 @@ import Testing
   @Test func aClientAtWorkIsNotEvictedByThoseThatComeAndGo() throws {
     var (machines, log) = try fresh()
     var done: Int64 = 0
-    for i in 0..<UInt64(Limits.sessionsPerGroup + 200) {
+    for i in 0..<UInt64(ReplicaLimits().sessionsPerGroup + 200) {
       log.time += 1
       if i % 100 == 0 {
         done += 1

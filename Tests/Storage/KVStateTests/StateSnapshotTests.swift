@@ -1,7 +1,8 @@
 import KVBase
 import KVCommand
-import KVState
 import Testing
+
+@testable import KVState
 
 @Suite struct StateSnapshotTests {
   private let group = GroupID(4)
@@ -60,6 +61,50 @@ import Testing
       #expect(try source.snapshot(group) == target.snapshot(group))
     }
     try body(kind.make())
+  }
+
+  /// A view that records the ranges that are scanned.
+  private final class RecordingView<Base: StateView>: StateView {
+    let base: Base
+    var ranges: [(from: Bytes, to: Bytes)] = []
+
+    init(_ base: Base) { self.base = base }
+
+    func get(_ key: Bytes) throws(StorageError) -> Bytes? { try base.get(key) }
+
+    func scan(
+      from: Bytes, to: Bytes, descending: Bool, visit: (Bytes, Bytes) -> Bool
+    ) throws(StorageError) {
+      ranges.append((from, to))
+      try base.scan(from: from, to: to, descending: descending, visit: visit)
+    }
+  }
+
+  @Test(arguments: [100, 1 << 20])
+  func aSnapshotScansAroundDroppedKeyspaces(_ maxBytes: Int) throws {
+    let machines = StateMachines(store: MemoryState())
+    try machines.createGroup(group)
+    var log = StateTestLog(group)
+    let (all, dropped) = ((1...7).map { KeyspaceID($0) }, [1, 3, 4, 7].map { KeyspaceID($0) })
+    for keyspace in all {
+      for key: Bytes in ["a", "b"] {
+        log.append(.mutate(keyspace: keyspace, key: key, .add(delta: 1, minimum: 0, maximum: 9)))
+      }
+    }
+    for keyspace in dropped { log.append(.dropKeyspaceRecords(keyspace)) }
+    _ = try machines.apply([log.request(after: .zero)])
+
+    let target = StateMachines(store: MemoryState())
+    _ = try target.install(machines.snapshot(group, maxBytes: maxBytes), group, Generation(7))
+    for keyspace in all where !dropped.contains(keyspace) {
+      for key: Bytes in ["a", "b"] { #expect(try target.get(group, key, keyspace) != nil) }
+    }
+    let view = RecordingView(try target.store.makeView())
+    let state = try #require(try target.load(group, Generation(7), from: view.base))
+    _ = try SnapshotReader(state, view: view).chunk(at: Bytes(), maxBytes: 1 << 20)
+    for row in dropped.map({ state.key.record($0, "a") }) {
+      #expect(!view.ranges.contains { $0.from <= row && row < $0.to })
+    }
   }
 
   /// The image does not see what is applied while it is read, and any chunk may be read again.

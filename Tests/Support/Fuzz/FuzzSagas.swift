@@ -59,7 +59,7 @@ extension FuzzTarget {
       },
       run: { bytes in
         guard let record = try? SagaRecord(decoding: bytes) else { return false }
-        return record.messages.count <= Limits.sagaSteps
+        return record.messages.count <= SagaLimits.steps
       }),
   ]
 }

@@ -25,7 +25,7 @@ struct Leadership: Sendable {
   private var transfer: Transfer?
   /// Bytes proposed but not yet applied: the total, and its breakdown by log index.
   private(set) var unappliedBytes = 0
-  private var unapplied = RingQueue<Proposals>(limit: Limits.unappliedProposals)
+  private var unapplied = RingQueue<Proposals>(limit: RaftLimits.unappliedProposals)
 
   /// The value for a replica that is not the leader.
   static var none: Leadership {

@@ -5,6 +5,17 @@ extension RaftCore {
   /// Bytes that the leader has proposed but not yet applied.
   package var unappliedBytes: Int { leadership.unappliedBytes }
 
+  /// The sizes of the unapplied commands that this replica proposed as the current leader, and the
+  /// total size of the applied entries in its cache. For simulations.
+  package var heldEntries: (proposed: [Int], cached: Int) {
+    let (applied, tail) = (appliedIndex, persistent.log.tail)
+    let own = tail.filter { $0.index > applied && $0.term == term && $0.kind == .command }
+    return (
+      role == .leader ? own.map(\.encodedSize) : [],
+      tail.prefix { $0.index <= applied }.reduce(0) { $0 + $1.encodedSize }
+    )
+  }
+
   /// Whether `nextToApply` has more entries to return.
   package var hasMoreToApply: Bool {
     volatile.readyToApply(stable: persistent.stableIndex) != nil

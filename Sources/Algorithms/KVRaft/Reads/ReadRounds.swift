@@ -29,7 +29,7 @@ struct ReadRounds: Sendable {
   private(set) var current: UInt64 = 0
   /// The latest round that a majority has confirmed.
   private(set) var confirmed: UInt64 = 0
-  private var open = RingQueue<Round>(limit: Limits.openReadRounds)
+  private var open = RingQueue<Round>(limit: RaftLimits.openReadRounds)
   private(set) var lastTicket = ReadTicket(0)
   /// The last read that has been assigned to a heartbeat round or has already finished.
   private var assigned = ReadTicket(0)

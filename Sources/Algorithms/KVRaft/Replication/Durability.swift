@@ -23,7 +23,7 @@ struct Durability: Sendable {
   private(set) var dirtyFrom: LogIndex?
   private(set) var isHardStateDirty = false
   private var hardStateToken = PersistToken(0)
-  private var writes = RingQueue<Write>(limit: Limits.openPersists)
+  private var writes = RingQueue<Write>(limit: RaftLimits.openPersists)
 
   init(stableIndex: LogIndex) { self.stableIndex = stableIndex }
 

@@ -35,7 +35,7 @@ struct ApplyBacklog: Sendable {
     var bytes: Int
   }
 
-  private var runs = RingQueue<Run>(limit: Limits.backlogRuns)
+  private var runs = RingQueue<Run>(limit: RaftLimits.backlogRuns)
   private(set) var bytes = 0
 
   /// Adds the entries of one append request, which are already in the log. `logEnd` is the log's

@@ -47,7 +47,7 @@ struct Progress: Sendable {
   /// Timestamps from the peer's heartbeat responses. The leader echoes them, so that the peer can
   /// serve reads with a staleness bound.
   var echo = StampEcho()
-  private var inflight = RingQueue<Inflight>(limit: Limits.inflightAppends)
+  private var inflight = RingQueue<Inflight>(limit: RaftLimits.inflightAppends)
   private(set) var inflightBytes = 0
   /// The time from which the wait for the peer's next acknowledgement is measured. It is reset, for
   /// example, when a probe is sent and when `match` advances.

@@ -24,6 +24,7 @@ struct RaftLog: Sendable {
   var lastIndex: LogIndex { outline.lastIndex }
   var lastTerm: Term { outline.lastTerm }
   var tailCount: Int { slots.count - head }
+  var tail: ArraySlice<LogEntry> { slots[head...] }
   /// Index of the first entry in memory, or `lastIndex + 1` if the tail is empty.
   var tailFirst: LogIndex { LogIndex(lastIndex.rawValue + 1 - UInt64(tailCount)) }
 

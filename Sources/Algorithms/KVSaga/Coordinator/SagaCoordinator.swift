@@ -25,14 +25,14 @@ package struct SagaCoordinator: Sendable {
   private var ended: EndedSagaIndex
   private var applied = LogIndex.zero
 
-  package init(_ group: GroupID, liveLimit: Int, keptLimit: Int) {
+  package init(_ group: GroupID, liveLimit: Int, limits: ReplicaLimits) {
     precondition(
-      liveLimit > 0 && keptLimit >= 0,
+      liveLimit > 0 && limits.keptSagas >= 0,
       "invalid saga limits: the limit on unfinished sagas (\(liveLimit)) must be positive, and the "
-        + "limit on retained sagas (\(keptLimit)) must not be negative")
+        + "limit on retained sagas (\(limits.keptSagas)) must not be negative")
     self.group = group
     self.liveLimit = liveLimit
-    ended = EndedSagaIndex(limit: keptLimit)
+    ended = EndedSagaIndex(limits)
   }
 
   package func record(of id: SagaID) -> SagaRecord? { live.first { $0.id == id } }
@@ -64,7 +64,7 @@ package struct SagaCoordinator: Sendable {
     // Sagas that wait for an operator must not block new ones. They do not count toward the normal
     // limit, but the total is capped at twice that limit.
     guard live.count < liveLimit || live.count(where: { !$0.isStuck }) < liveLimit,
-      live.count < 2 * liveLimit, live.reduce(bytes, { $0 + $1.bytes }) <= Limits.liveSagaBytes
+      live.count < 2 * liveLimit, live.reduce(bytes, { $0 + $1.bytes }) <= SagaLimits.liveSagaBytes
     else { return .tooMany }
     let record = SagaRecord(
       id, title: title, digest: digest, operations, run: SagaRun(coordinator: group, index: index),

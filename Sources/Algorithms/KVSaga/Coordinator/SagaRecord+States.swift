@@ -39,7 +39,7 @@ extension SagaRecord {
     /// The compensation status of each step.
     package internal(set) var steps: [CompensationStatus]
     /// Whether the saga should restart after compensating, because it conflicted with another saga.
-    /// It ends instead if it has reached `Limits.sagaAttempts` or an operator skipped a
+    /// It ends instead if it has reached `SagaLimits.attempts` or an operator skipped a
     /// compensation.
     package var restarts: Bool
 

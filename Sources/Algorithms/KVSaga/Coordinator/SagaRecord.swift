@@ -29,7 +29,7 @@ package struct SagaRecord: Hashable, Sendable {
   /// The reason that the saga was most recently compensated.
   package internal(set) var cause: Cause?
   /// The events since the saga last started or restarted, and the conflict that caused the restart.
-  /// The oldest are dropped beyond `Limits.sagaEvents`.
+  /// The oldest are dropped beyond `SagaLimits.events`.
   package internal(set) var events: [SagaEvent] = []
   /// The timestamp of the log entry that ended the saga; 0 if it has not ended.
   package internal(set) var endedMilliseconds: UInt64 = 0
@@ -69,7 +69,7 @@ package struct SagaRecord: Hashable, Sendable {
   }
 
   private mutating func note(_ kind: SagaEvent.Kind, _ step: Int) {
-    if events.count >= Limits.sagaEvents { events.removeFirst() }
+    if events.count >= SagaLimits.events { events.removeFirst() }
     events.append(SagaEvent(kind, step: step))
   }
 
@@ -240,7 +240,7 @@ package struct SagaRecord: Hashable, Sendable {
   private mutating func finishCompensation() {
     guard case .compensating(let undoing) = state, undoing.isDone else { return }
     if isIncomplete { return end(.resolved) }
-    end(undoing.restarts && runs < Limits.sagaAttempts ? nil : .compensated)
+    end(undoing.restarts && runs < SagaLimits.attempts ? nil : .compensated)
   }
 
   // MARK: Ending

@@ -19,7 +19,7 @@ package struct SagaWatermark: Hashable, Sendable {
   ///   - limit: Maximum number of unfinished attempts to list. If there are more, the watermark
   ///     ends at the last one listed.
   package init(
-    live: [LogIndex], applied: LogIndex, limit: Int = Limits.unfinishedSagasNamed
+    live: [LogIndex], applied: LogIndex, limit: Int = SagaLimits.unfinishedSagasNamed
   ) {
     var rising = live.sorted()
     if PlantedFault.watermarkPassesLive.isPlanted, !rising.isEmpty { rising.removeFirst() }

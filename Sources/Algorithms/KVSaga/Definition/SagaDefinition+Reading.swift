@@ -4,11 +4,11 @@ internal import KVCommand
 extension SagaDefinition {
   /// Parses and validates a JSON definition. Throws the first problem found.
   package init(parsing bytes: [UInt8]) throws(SagaProblem) {
-    guard bytes.count <= Limits.sagaDefinitionBytes else {
+    guard bytes.count <= SagaLimits.definitionBytes else {
       throw SagaProblem(
         line: 1, path: "",
         text: "definition is too large: \(bytes.count) bytes, and the limit is "
-          + "\(Limits.sagaDefinitionBytes)")
+          + "\(SagaLimits.definitionBytes)")
     }
     var fields = try SagaFields(LocatedJSON(parsing: bytes), "", "a saga")
     name = try fields.text("name")
@@ -16,9 +16,9 @@ extension SagaDefinition {
     let list = try fields.list("steps")
     try fields.finish()
     steps = []
-    guard (1...Limits.sagaSteps).contains(list.count) else {
+    guard (1...SagaLimits.steps).contains(list.count) else {
       throw fields.problem(
-        "steps", "a saga must have 1 to \(Limits.sagaSteps) steps, found \(list.count)")
+        "steps", "a saga must have 1 to \(SagaLimits.steps) steps, found \(list.count)")
     }
     for (at, json) in list.enumerated() {
       steps.append(try Self.step(json, "steps[\(at)]", steps, inputs))

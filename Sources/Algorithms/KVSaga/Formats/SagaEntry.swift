@@ -127,7 +127,7 @@ extension ByteReader {
   /// Reads a step index, encoded as a u8.
   mutating func readStepNumber() throws(WireError) -> Int {
     let number = Int(try read(UInt8.self))
-    guard number < Limits.sagaSteps else {
+    guard number < SagaLimits.steps else {
       throw .unknownValue(what: "saga step number", value: UInt64(number))
     }
     return number

@@ -161,7 +161,7 @@ extension ByteReader {
   /// Reads a u8 count, which must be at least 1, and that many operations.
   mutating func readSagaOperations() throws(WireError) -> [SagaOperation] {
     let count = Int(try read(UInt8.self))
-    guard (1...Limits.sagaSteps).contains(count) else {
+    guard (1...SagaLimits.steps).contains(count) else {
       throw .unknownValue(what: "saga step count", value: UInt64(count))
     }
     var operations: [SagaOperation] = []

@@ -23,7 +23,7 @@ package struct WriteIntent: Hashable, Sendable {
 /// **Fairness.** The oldest saga that conflicted on the key gets a *reservation*. Until that saga
 /// has used the key or ended, younger sagas cannot claim the key, even if it is free. A saga keeps
 /// its age when it restarts, so it eventually becomes the oldest and makes progress, unless it
-/// reaches `Limits.sagaAttempts` first.
+/// reaches `SagaLimits.attempts` first.
 package struct SagaKey: Hashable, Sendable {
   package struct Reservation: Hashable, Sendable {
     package var age: SagaAge
@@ -105,8 +105,8 @@ package struct SagaKey: Hashable, Sendable {
 
   /// Returns whether the key has the maximum number of write intents, so that a further saga must
   /// wait.
-  func isFull(for step: SagaStep) -> Bool {
-    intents.count >= Limits.sagaIntentsPerKey && intent(of: step.run) == nil
+  package func isFull(for step: SagaStep, _ limits: ReplicaLimits) -> Bool {
+    intents.count >= limits.sagaIntentsPerKey && intent(of: step.run) == nil
   }
 
   /// Returns whether a step after the pivot must wait for the write intents of other sagas.

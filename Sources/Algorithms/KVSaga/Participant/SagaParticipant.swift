@@ -33,14 +33,14 @@ package struct SagaParticipant: Sendable {
 
   // MARK: Steps
 
-  package mutating func step(_ step: SagaStep) -> SagaStepResponse {
+  package mutating func step(_ step: SagaStep, _ limits: ReplicaLimits) -> SagaStepResponse {
     if let row, !isReopened(row, by: step),
       !(row.isClosed && PlantedFault.rowRemovedEarly.isPlanted)
     {
       return response(row, to: step)
     }
     guard !isDropped else { return refuse(step, .keyspaceDropped) }
-    if key.isFull(for: step) { return .busy }
+    if key.isFull(for: step, limits) { return .busy }
     if step.operation.role == .retriable {
       if key.isBusy(for: step) { return .busy }
     } else if !key.admits(step) {

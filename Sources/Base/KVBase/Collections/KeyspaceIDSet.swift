@@ -4,13 +4,12 @@
 ///
 /// Invariant: the ranges are in ascending order, with a gap between any two.
 package struct KeyspaceIDSet: Hashable, Sendable {
-  private var ranges: [ClosedRange<UInt32>] = []
+  package private(set) var ranges: [ClosedRange<UInt32>] = []
   package private(set) var count = 0
 
   package init() {}
 
   package var isEmpty: Bool { ranges.isEmpty }
-  package var rangeCount: Int { ranges.count }
 
   package func contains(_ id: KeyspaceID) -> Bool {
     let at = firstRange(endingAtOrAfter: id.rawValue)

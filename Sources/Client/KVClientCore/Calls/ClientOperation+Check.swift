@@ -31,8 +31,9 @@ extension ClientOperation {
     case .mutate(let key, let mutation): return Self.problem(key: key) ?? mutation.problem
     case .get(let key): return Self.problem(key: key)
     case .multiGet(let keys):
-      if keys.count > Limits.clientMultiGetKeys {
-        return "too many keys in a multi-get: \(keys.count) (limit \(Limits.clientMultiGetKeys))"
+      if keys.count > ClientLimits.multiGetKeys {
+        return
+          "too many keys in a multi-get: \(keys.count) (limit \(ClientLimits.multiGetKeys))"
       }
       for key in keys {
         if let problem = Self.problem(key: key) { return problem }

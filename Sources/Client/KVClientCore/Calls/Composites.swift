@@ -139,9 +139,9 @@ struct Composites: Sendable {
   }
 
   /// Returns the scan's next request, or `nil` if it needs none now or already has
-  /// `Limits.scanFanOut` requests in flight.
+  /// `ClientLimits.scanFanOut` requests in flight.
   mutating func nextRequest(_ slot: Int32) -> (partition: Int, command: ScanCommand)? {
-    guard slots[Int(slot)].parts.count < Limits.scanFanOut else { return nil }
+    guard slots[Int(slot)].parts.count < ClientLimits.scanFanOut else { return nil }
     switch take(slot) {
     case .scan(var merge):
       defer { slots[Int(slot)].progress = .scan(merge) }

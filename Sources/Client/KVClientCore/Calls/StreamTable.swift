@@ -12,7 +12,7 @@ struct StreamTable: Sendable {
   private static let slotBits: UInt32 = 20
 
   var count: Int { slots.count - free.count }
-  var isFull: Bool { count >= Limits.streamsPerConnection }
+  var isFull: Bool { count >= ClientLimits.streamsPerConnection }
 
   mutating func open(_ call: CallRef) -> UInt32 {
     if let slot = free.popLast() {

@@ -5,8 +5,8 @@ package import KVWire
 /// later reads from returning older data. It can be serialized and passed to another process.
 ///
 /// For cp keyspaces, it holds the highest log index seen in each group. For ap keyspaces, it holds
-/// the latest hybrid timestamp, and the latest version of each of the `Limits.sessionKeys` most
-/// recently used keys. A read of any other ap key may return older data.
+/// the latest hybrid timestamp, and the latest version of each of the `ClientLimits.sessionKeys`
+/// most recently used keys. A read of any other ap key may return older data.
 package struct SessionMemory: Hashable, Sendable {
   private struct Group: Hashable, Sendable {
     var group: GroupID
@@ -58,7 +58,7 @@ package struct SessionMemory: Hashable, Sendable {
       seen.version = max(seen.version, keys.remove(at: at).version)
     }
     keys.append(seen)
-    if keys.count > Limits.sessionKeys { keys.removeFirst() }
+    if keys.count > ClientLimits.sessionKeys { keys.removeFirst() }
   }
 
   // MARK: Lookups for session reads
@@ -111,7 +111,8 @@ package struct SessionMemory: Hashable, Sendable {
       let group = GroupID(try reader.read(UInt32.self))
       groups.append(Group(group: group, index: LogIndex(try reader.read(UInt64.self))))
     }
-    let keyCount = try reader.readCount(limit: Limits.sessionKeys, minimumSize: 24, what: "keys")
+    let keyCount = try reader.readCount(
+      limit: ClientLimits.sessionKeys, minimumSize: 24, what: "keys")
     for _ in 0..<keyCount {
       let digest = try reader.read(UInt64.self)
       keys.append(Key(digest: digest, version: try Version(from: &reader)))

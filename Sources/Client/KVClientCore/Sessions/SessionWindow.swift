@@ -25,7 +25,7 @@ struct SessionWindow: Sendable {
   /// entry's ordinal stays valid when the window slides.
   private var firstOrdinal: UInt64 = 0
   /// The calls that are waiting for room in the window.
-  var waiting = RingQueue<CallRef>(limit: Limits.clientWaitingMutations)
+  var waiting = RingQueue<CallRef>(limit: ClientLimits.waitingMutations)
 
   init(client: ClientID) { self.client = client }
 

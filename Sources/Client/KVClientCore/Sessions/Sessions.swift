@@ -27,7 +27,7 @@ struct Sessions: Sendable {
   enum Admission {
     case admitted(SessionTicket)
     case waits
-    /// The queue is full: `Limits.clientWaitingMutations` mutations are already waiting.
+    /// The queue is full: `ClientLimits.waitingMutations` mutations are already waiting.
     case refused
   }
 

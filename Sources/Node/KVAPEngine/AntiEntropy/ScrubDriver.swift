@@ -313,13 +313,13 @@ struct ScrubDriver: Sendable {
     let bytes = UInt64(list.encodedSize)
     step.bytes += bytes
     dueAt =
-      dueAt + TimeAmount(nanoseconds: bytes * 1_000_000_000 / Limits.scrubBytesPerSecond)
+      dueAt + TimeAmount(nanoseconds: bytes * 1_000_000_000 / APLimits.scrubBytesPerSecond)
   }
 
   private mutating func charge(records: UInt64, now: Instant) {
     // Time in which the scrub was idle does not allow a later burst above the rate limit.
     dueAt =
       max(dueAt, now)
-      + TimeAmount(nanoseconds: records * 1_000_000_000 / Limits.scrubRecordsPerSecond)
+      + TimeAmount(nanoseconds: records * 1_000_000_000 / APLimits.scrubRecordsPerSecond)
   }
 }

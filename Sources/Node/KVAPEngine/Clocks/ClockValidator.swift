@@ -20,7 +20,7 @@ struct ClockValidator: Sendable {
   /// If the wall clock shifts against the monotonic clock by more than this many milliseconds, it
   /// is assumed to have been adjusted, and the cached correction is recomputed.
   private static let slack: UInt64 = 2
-  private static let maxForwardJump = Int64(Limits.clockOffset.milliseconds)
+  private static let maxForwardJump = Int64(LeaderlessLimits.clockOffset.milliseconds)
   /// How long to wait for other nodes' clocks before assuming that this node is isolated.
   private static let comparisonTimeout = TimeAmount.seconds(2)
 
@@ -71,7 +71,7 @@ struct ClockValidator: Sendable {
     self.validationStart = startedAt
     let elapsed = now.instant - startedAt
     isValidated = isAlone || elapsed >= Self.comparisonTimeout || offsets.isConclusive(now: now)
-    let near = referenceTime + elapsed.milliseconds + Limits.clockAheadMilliseconds
+    let near = referenceTime + elapsed.milliseconds + LeaderlessLimits.clockAheadMilliseconds
     isTrusted = isValidated || now.wallMilliseconds <= near
   }
 }

@@ -19,8 +19,8 @@ struct HintBounds: Sendable {
     }
   }
 
-  var bytes = Limits.hintBytes
-  var ageMilliseconds = Limits.hintAgeMilliseconds
+  var bytes: Int
+  var ageMilliseconds: UInt64
 
   /// Returns the hint backlogs to drop: those that are too old, and, for each node over the size
   /// limit, the largest backlogs until the rest fit.

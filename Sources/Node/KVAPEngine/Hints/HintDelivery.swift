@@ -85,7 +85,7 @@ struct HintDelivery: Sendable {
     transfer += 1
     targets[at].phase = .sent(transfer: transfer, names, records)
     targets[at].since = now
-    if let first = records.first, first.record.encodedSize > Limits.recordBytes {
+    if let first = records.first, first.record.encodedSize > LeaderlessLimits.recordBytes {
       targets[at].after = first.name
       end(at)
     }

@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVCommand
 internal import KVLeaderless
+internal import KVNodeContract
 internal import KVWire
 
 /// Copies a partition's data to a new replica page by page, normally from a single source replica.
@@ -115,7 +116,8 @@ struct ReplicaCopy: Sendable {
     source.more = more
     if let last = records.last?.name.key {
       source.range.from = Bytes(last.array + [0])
-      let fitting = records.count * Limits.snapshotChunkBytes / records.reduce(1) { $0 + $1.size }
+      let fitting =
+        records.count * NodeLimits.snapshotChunkBytes / records.reduce(1) { $0 + $1.size }
       source.range.limit = min(max(1, fitting), Self.maxPageRecords)
     }
     self.source = source

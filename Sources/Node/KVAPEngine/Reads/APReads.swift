@@ -26,7 +26,7 @@ struct APReads: Sendable {
   var isEmpty: Bool { keys.isEmpty && scans.isEmpty }
   /// Whether the tables lack room for one more request, assuming a multi-get of maximum size.
   var isFull: Bool {
-    keys.count + Limits.multiGetKeys >= Limits.apOperations || groups.isFull || scans.isFull
+    keys.count + Limits.multiGetKeys >= APLimits.operations || groups.isFull || scans.isFull
   }
 
   /// The memory and other resources that this replica's pending reads hold.
@@ -216,24 +216,28 @@ struct APReads: Sendable {
     return group.caller
   }
 
-  /// Drops the caller's read and releases its resources. Returns false if there is none. Responses
-  /// that arrive later match no read.
-  mutating func cancel(_ caller: Requester, _ room: inout ReadUsage) -> Bool {
-    if let number = scans.numbers.first(where: { scans[$0]?.caller == caller }) {
-      room.heldBytes -= scans.remove(number)?.heldBytes ?? 0
+  /// Drops the callers' reads, releases their resources and returns their callers. Responses that
+  /// arrive later match no read.
+  mutating func cancel(_ callers: Set<Caller>, _ room: inout ReadUsage) -> [Caller] {
+    var found: [Caller] = []
+    func take(_ requester: Requester?) -> Bool {
+      guard case .client(let caller)? = requester, callers.contains(caller) else { return false }
+      found.append(caller)
       return true
     }
-    let group = groups.numbers.first { groups[$0]?.caller == caller }
-    var isFound = group.flatMap { remove(group: $0, &room) } != nil
+    for number in scans.numbers where take(scans[number]?.caller) {
+      room.heldBytes -= scans.remove(number)?.heldBytes ?? 0
+    }
+    for number in groups.numbers where take(groups[number]?.caller) { remove(group: number, &room) }
     for number in keys.numbers {
       switch keys[number]?.caller {
-      case .client(caller)?: isFound = true
-      case .part(let owner, _)? where owner == group: break
+      case .client(let requester)? where take(requester): break
+      case .part(let group, _)? where groups[group] == nil: break
       default: continue
       }
       room.heldBytes -= keys.remove(number)?.heldBytes ?? 0
     }
-    return isFound
+    return found
   }
 
   /// Handles timeouts. Returns further requests, retransmissions, and the errors for reads that

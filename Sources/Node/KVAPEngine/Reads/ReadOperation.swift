@@ -67,7 +67,7 @@ struct ReadResponse: Sendable {
 
   /// Returns the values and context for the client. `lastWriteWins` records need no context.
   func found(of name: KeyName, at time: HybridTime) -> FoundValues {
-    guard record.encodedSize <= Limits.recordBytes else {
+    guard record.encodedSize <= LeaderlessLimits.recordBytes else {
       return oldestSiblings(of: name, at: time)
     }
     return allValues(of: name, at: time)
@@ -79,7 +79,7 @@ struct ReadResponse: Sendable {
     var bytes = 0
     let first = record.visibleValues(at: time).prefix { value in
       bytes += value.value?.count ?? 0
-      return bytes <= Limits.mergedSiblingBytes
+      return bytes <= APLimits.mergedSiblingBytes
     }
     let context = VersionContext(live: first.map(\.version), seen: SeenVersions(), floor: .zero)
     return FoundValues(values: Array(first), context: context.encoded(for: name))

@@ -36,11 +36,11 @@ struct APWrites: Sendable {
   var isEmpty: Bool { open.isEmpty }
   /// Whether `siblings` still tracks values although no write is in progress, which is a leak.
   var hasLeakedSiblings: Bool { open.isEmpty && !siblings.isEmpty }
-  var isFull: Bool { open.count >= Limits.apOperations }
+  var isFull: Bool { open.count >= APLimits.operations }
   /// Whether `sendReadyWrites` has unsent writes to check.
   var isAnyWaiting: Bool { !awaitingTimestamp.isEmpty }
-  /// Bytes of the writes that are waiting for a timestamp. See `APSharedState.waitingBytes`.
-  var waitingBytes: Int { awaitingTimestamp.reduce(0) { $0 + (open[$1]?.requestBytes ?? 0) } }
+  /// Sizes of the writes that are waiting for a timestamp. See `APSharedState.waitingBytes`.
+  var waitingSizes: [Int] { awaitingTimestamp.compactMap { open[$0]?.requestBytes } }
 
   /// Returns the earliest timestamp among the writes in flight and the reserved versions, if any.
   /// Anti-entropy must keep its write fence below it, so that replicas still accept these writes.
@@ -97,14 +97,14 @@ struct APWrites: Sendable {
     let added = operation.value?.count ?? 0
     let count = left.live.count + pending.count
     let bytes = left.valueBytes + pending.bytes + added
-    let limit = Limits.siblingBytes(ofReplicas: set.count)
+    let limit = APLimits.siblingBytes(ofReplicas: set.count)
     // Always allow a write that shrinks an oversized record. Clients can read and supersede only a
     // part of such a record at a time.
-    let shrinksRecord = record.encodedSize > Limits.recordBytes && bytes < record.valueBytes
-    guard shrinksRecord || count < Limits.siblings && bytes <= limit else {
+    let shrinks = record.encodedSize > LeaderlessLimits.recordBytes && bytes < record.valueBytes
+    guard shrinks || count < node.siblingLimit && bytes <= limit else {
       remove(waiting: number, &node)
       siblings.cancel(number, operation.name)
-      return actions.append(.reply(caller, .failed(APRefusals.tooManySiblings(count, limit))))
+      return actions.append(.reply(caller, .failed(APRefusals.tooManySiblings(count, limit, node))))
     }
     siblings.admit(number, operation.name, bytes: added)
     let phase = WriteReadiness.firstPhase(operation.request, set, &node)

@@ -12,9 +12,9 @@ struct ReservedVersions: Sendable {
   /// Sorted by expiry time.
   private var reservations: [(version: Version, until: Instant)] = []
 
-  /// Reserves a version. Evicts the oldest reservation if `Limits.sagaWrites` is reached.
+  /// Reserves a version. Evicts the oldest reservation if `APLimits.sagaWrites` is reached.
   mutating func add(_ version: Version, now: Instant) {
-    if reservations.count >= Limits.sagaWrites { reservations.removeFirst() }
+    if reservations.count >= APLimits.sagaWrites { reservations.removeFirst() }
     reservations.append((version, now + Self.lifetime))
   }
 

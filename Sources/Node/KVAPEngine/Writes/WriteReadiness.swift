@@ -68,7 +68,7 @@ enum WriteReadiness {
   ) -> Failure? {
     guard WriteOperation.addsSibling(request, value) else { return nil }
     let bytes = value?.count ?? 0
-    let limit = Limits.siblingBytes(ofReplicas: set.count)
+    let limit = APLimits.siblingBytes(ofReplicas: set.count)
     guard bytes <= limit else { return APRefusals.siblingTooLong(bytes, limit, set.count) }
     return node.hasRoomForReads ? nil : host.overloaded("reads")
   }

@@ -46,7 +46,8 @@ struct ApplyProgress: Sendable {
     case .entries(let entries): apply(entries, of: own.group, &shared, &outputs)
     case .readLog(let from, let through):
       logRead = shared.logReads.begin(
-        .apply(through: through), own, from: from, through: through, maxBytes: Limits.applyBytes,
+        .apply(through: through), own, from: from, through: through,
+        maxBytes: NodeLimits.applyBytes,
         &outputs)
     }
   }

@@ -41,7 +41,7 @@ struct DropProposals: Sendable {
   /// cleaned up.
   func due(_ all: KeyspaceIDSet) -> [KeyspaceID] {
     guard all.count > known.count else { return [] }
-    return all.subtracting(known, limit: Limits.dropsInFlight - proposed.count)
+    return all.subtracting(known, limit: CPLimits.dropsInFlight - proposed.count)
   }
 
   mutating func noteProposed(_ keyspace: KeyspaceID, at index: LogIndex) {

@@ -19,11 +19,11 @@ struct FollowerBacklog: Sendable {
     shared.backlogBytes += bytes - counted
     counted = bytes
     let limit = host.backlogLimit
-    let small = min(Limits.smallBacklogBytes, limit / 2)
+    let small = min(NodeLimits.smallBacklogBytes, limit / 2)
     // Computing the committed part scans the whole backlog, so skip it if the backlog is small.
     let mayBeFull = bytes >= small
     let committed = mayBeFull ? raft.committedBacklogBytes : 0
-    let isNodeFull = shared.backlogBytes > Limits.nodeBacklogBytes
+    let isNodeFull = shared.backlogBytes > NodeLimits.nodeBacklogBytes
     let bound = isFull ? limit / 2 : limit
     isFull = committed > bound || isNodeFull && committed >= small
     if PlantedFault.backlogUnbounded.isPlanted { isFull = false }

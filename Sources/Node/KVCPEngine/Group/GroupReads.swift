@@ -21,6 +21,7 @@ struct GroupReads: Sendable {
   private var waiting = WaitingReads()
 
   var waitsForIndex: Bool { waiting.waitsForIndex }
+  var all: [PendingRead] { waiting.all }
   var waitingForRound: Int { waiting.ticketCount }
   var nextDeadline: Instant { waiting.nextDeadline }
 
@@ -204,16 +205,18 @@ struct GroupReads: Sendable {
 
   /// Discards the waiting reads of a closed connection.
   mutating func remove(of connection: ConnectionID, _ shared: inout CPSharedState) {
-    for read in waiting.removeAll(of: connection) {
+    for read in waiting.removeAll(where: { $0.connection == connection }) {
       shared.readBudget.release(read.bytes, of: connection)
     }
   }
 
-  /// Fails the caller's read if it is still waiting.
+  /// Fails the callers' reads that are still waiting.
   mutating func cancel(
-    _ caller: Caller, _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
+    _ callers: Set<Caller>, _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
   ) {
-    if let read = waiting.remove(caller) { fail(read, Refusals.cancelled, &shared, &outputs) }
+    for read in waiting.removeAll(where: callers.contains) {
+      fail(read, Refusals.cancelled, &shared, &outputs)
+    }
   }
 
   /// Fails all waiting reads, because the replica is being removed from this node.

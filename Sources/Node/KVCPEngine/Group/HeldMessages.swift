@@ -13,7 +13,7 @@ struct HeldMessages: Sendable {
   private var durable = PersistToken(0)
   /// True until the log record that creates the replica is durable.
   private(set) var holdsAll: Bool
-  private var queue = RingQueue<RaftOutputs.Send>(limit: Limits.heldMessages)
+  private var queue = RingQueue<RaftOutputs.Send>(limit: CPLimits.heldMessages)
 
   init(holdsAll: Bool) { self.holdsAll = holdsAll }
 

@@ -15,7 +15,7 @@ struct ProposalQueue: Sendable {
     var caller: Caller?
   }
 
-  private var pending = RingQueue<Pending>(limit: Limits.pendingProposals)
+  private var pending = RingQueue<Pending>(limit: CPLimits.pendingProposals)
   private var uncommitted = UncommittedBytes.Share()
 
   var isEmpty: Bool { pending.isEmpty }

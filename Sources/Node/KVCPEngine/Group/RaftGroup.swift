@@ -81,6 +81,11 @@ struct RaftGroup: Sendable {
       base: raft.baseIndex, digest: applying.digest)
   }
 
+  func measure(into held: inout HeldItems) {
+    held.groups.append((group, raft.heldEntries))
+    held.reads += reads.all.map { ($0.caller.connection, ReadBudget.cost(of: $0.command)) }
+  }
+
   mutating func checkInvariants() {
     raft.checkInvariants()
     precondition(

@@ -29,7 +29,7 @@ struct WaitingReads: Sendable {
   static let longestAttachment = TimeAmount.milliseconds(50)
 
   private var ticketed = RingQueue<(ticket: ReadTicket, read: PendingRead)>(
-    limit: Limits.waitingReads)
+    limit: CPLimits.waitingReads)
   private var indexed: [(index: LogIndex, read: PendingRead)] = []
   /// An upper bound on the number of queued reads whose keys still point into a connection's
   /// receive buffer. They are the newest reads in the queue.
@@ -41,6 +41,7 @@ struct WaitingReads: Sendable {
   private var earliestDeadline = Instant.distantFuture
 
   var waitsForIndex: Bool { !indexed.isEmpty }
+  var all: [PendingRead] { indexed.map(\.read) + (0..<ticketed.count).map { ticketed[$0].read } }
   var ticketCount: Int { ticketed.count }
   /// The earliest time at which `GroupReads.tick` may have work to do.
   var nextDeadline: Instant { min(earliestDeadline, detachAt) }
@@ -57,7 +58,7 @@ struct WaitingReads: Sendable {
 
   /// Queues a read until `index` is applied. Returns false if the queue is full.
   mutating func wait(for index: LogIndex, _ read: PendingRead) -> Bool {
-    guard indexed.count < Limits.waitingReads else { return false }
+    guard indexed.count < CPLimits.waitingReads else { return false }
     var read = read
     read.command = read.command.detached()
     indexed.append((index, read))
@@ -103,26 +104,12 @@ struct WaitingReads: Sendable {
     return all
   }
 
-  /// Removes and returns the reads of a connection.
-  mutating func removeAll(of connection: ConnectionID) -> [PendingRead] {
-    var removed = takeTicketed { $0.caller.connection == connection }
-    for (_, read) in indexed where read.caller.connection == connection { removed.append(read) }
-    indexed.removeAll { $0.read.caller.connection == connection }
+  /// Removes and returns the reads of the matching callers.
+  mutating func removeAll(where matches: (Caller) -> Bool) -> [PendingRead] {
+    var removed = takeTicketed { matches($0.caller) }
+    for (_, read) in indexed where matches(read.caller) { removed.append(read) }
+    indexed.removeAll { matches($0.read.caller) }
     return removed
-  }
-
-  /// Removes and returns the caller's read. The others keep their order.
-  mutating func remove(_ caller: Caller) -> PendingRead? {
-    if let at = indexed.firstIndex(where: { $0.read.caller == caller }) {
-      return indexed.remove(at: at).read
-    }
-    guard let at = (0..<ticketed.count).first(where: { ticketed[$0].read.caller == caller })
-    else { return nil }
-    // Close the gap from the front, because clients tend to cancel their oldest reads.
-    let read = ticketed[at].read
-    for position in (0..<at).reversed() { ticketed[position + 1] = ticketed[position] }
-    _ = popTicketed()
-    return read
   }
 
   /// Removes and returns the matching reads among those that wait for leadership to be confirmed.

@@ -14,7 +14,7 @@ struct SnapshotBudget: Sendable {
   /// `firstTransfer` must be random, so that IDs from before a restart of this node are not reused.
   init(firstTransfer: UInt64) { nextTransfer = firstTransfer }
 
-  var maySend: Bool { owners.count { $0.use == .outgoing } < Limits.outgoingSnapshots }
+  var maySend: Bool { owners.count { $0.use == .outgoing } < CPLimits.outgoingSnapshots }
 
   mutating func open(_ replica: ReplicaHandle, isOutgoing: Bool) -> TransferID {
     nextTransfer += 1
@@ -26,7 +26,9 @@ struct SnapshotBudget: Sendable {
 
   /// Marks a transfer as paused. Returns false if the limit on paused transfers has been reached.
   mutating func tryPause(_ id: TransferID) -> Bool {
-    guard owners.count(where: { $0.use == .paused }) < Limits.pausedSnapshots else { return false }
+    guard owners.count(where: { $0.use == .paused }) < CPLimits.pausedSnapshots else {
+      return false
+    }
     setUse(of: id, to: .paused)
     return true
   }

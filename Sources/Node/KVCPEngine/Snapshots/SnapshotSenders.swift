@@ -15,7 +15,7 @@ internal import KVState
 /// **Pausing.** A transfer is paused if this replica is no longer the leader of the transfer's
 /// term, or if the follower has been silent for `silenceLimit`. Nothing is sent while it is paused,
 /// but the snapshot stays open for `pauseLimit`, and the log after it is retained. If the node
-/// already has `Limits.pausedSnapshots` paused transfers, the transfer ends instead.
+/// already has `CPLimits.pausedSnapshots` paused transfers, the transfer ends instead.
 ///
 /// The Raft core may request a snapshot for the same follower during the pause, in any term. The
 /// open snapshot is then offered again, and the follower reports how much it has already received.
@@ -166,7 +166,7 @@ struct SnapshotSenders: Sendable {
     case .none: return
     case .read(let cursor):
       outputs.snapshots.append(
-        .read(transfers[at].id, cursor: cursor, maxBytes: Limits.snapshotChunkBytes))
+        .read(transfers[at].id, cursor: cursor, maxBytes: NodeLimits.snapshotChunkBytes))
     case .send(let chunk): send(chunk, at, from: own, now: now, host, &budget, &outputs)
     }
   }

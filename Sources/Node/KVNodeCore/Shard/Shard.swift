@@ -3,6 +3,7 @@ internal import KVBase
 internal import KVCPEngine
 internal import KVCommand
 internal import KVLeaderless
+internal import KVLog
 internal import KVNodeContract
 internal import KVRaft
 internal import KVSaga
@@ -27,6 +28,9 @@ struct Shard: Sendable {
   private var inFlightLogBytes = 0
   /// The cluster map that the meta group's replica last applied, until the host has taken it.
   private var appliedMap: ClusterMap?
+  /// The requests that were cancelled in this turn. They are looked up together, because a lookup
+  /// visits every waiting read. Nothing may depend on the order of the set.
+  private var cancelled: Set<Caller> = []
 
   init(
     _ configuration: NodeConfiguration, recovery: NodeRecovery, map: ClusterMap,
@@ -35,8 +39,7 @@ struct Shard: Sendable {
     var random = random
     let firstTransfer = random.next() >> 1
     status = NodeStatus(configuration)
-    ap = APEngine(
-      recovery.partitions, hintKeepBytes: configuration.hintKeepBytes, random: random.fork())
+    ap = APEngine(recovery.partitions, configuration, random: random.fork())
     cp = CPEngine(
       configuration, recovery: recovery,
       partitions: map.isBootstrapped ? map.partitions : configuration.partitions,
@@ -56,6 +59,8 @@ struct Shard: Sendable {
   mutating func request(
     _ request: Request, caller: Caller, now: Now, _ outputs: inout NodeOutputs
   ) -> NodeQuery? {
+    // A client may reuse the stream of a request that was answered before its cancellation arrived.
+    if !cancelled.isEmpty { cancelled.remove(caller) }
     switch router.route(request, now: now.instant) {
     case .map: return .map
     case .status: return .status
@@ -84,10 +89,7 @@ struct Shard: Sendable {
     return nil
   }
 
-  mutating func cancel(_ caller: Caller, _ outputs: inout NodeOutputs) {
-    cp.cancel(caller, &outputs)
-    ap.cancel(caller, &outputs)
-  }
+  mutating func cancel(_ caller: Caller) { cancelled.insert(caller) }
 
   mutating func clientDisconnected(_ client: ConnectionID) { cp.clientDisconnected(client) }
 
@@ -135,7 +137,7 @@ struct Shard: Sendable {
   }
 
   private mutating func logChanged() {
-    status.isLogFull = log.bytes + inFlightLogBytes >= Limits.undurableBytes
+    status.isLogFull = log.bytes + inFlightLogBytes >= status.memory.undurableBytes
   }
 
   mutating func applied(_ results: [ApplyResult], now: Now, _ outputs: inout NodeOutputs) {
@@ -250,6 +252,11 @@ struct Shard: Sendable {
 
   /// Ends an event loop iteration, in which both engines emit their pending writes and messages.
   mutating func finishTurn(now: Now, _ outputs: inout NodeOutputs) {
+    if !cancelled.isEmpty {
+      cp.cancel(cancelled, &outputs)
+      ap.cancel(cancelled, &outputs)
+      cancelled = []
+    }
     finishGroups(now: now, &outputs)
     ap.finishTurn(now: now, status, &log, &outputs)
     logChanged()
@@ -272,7 +279,7 @@ struct Shard: Sendable {
   /// Returns the next batch of log records and completions to write, or `nil` if there is none. One
   /// event loop iteration may produce several batches.
   mutating func takeLogBatch() -> LogBatch? {
-    guard let batch = log.take(maxBytes: Limits.logWriteBytes) else { return nil }
+    guard let batch = log.take(maxBytes: LogLimits.writeBytes) else { return nil }
     inFlightLogBytes += batch.bytes
     return batch
   }
@@ -286,6 +293,8 @@ struct Shard: Sendable {
     ap.checkInvariants()
   }
 
-  /// Whether a node that is shutting down has no work left.
-  var isDrained: Bool { cp.isDrained(hasPeers: status.peers.hasAnyUp) && ap.isDrained }
+  /// Whether the node is shutting down and has no work left.
+  var isDrained: Bool {
+    status.isShuttingDown && cp.isDrained(hasPeers: status.peers.hasAnyUp) && ap.isDrained
+  }
 }

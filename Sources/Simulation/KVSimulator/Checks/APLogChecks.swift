@@ -126,7 +126,7 @@ struct APLogChecks {
     _ entries: [WrittenAPEntries], wallMilliseconds: UInt64, by node: Int
   ) {
     let limit = HybridTime(milliseconds: max(wallMilliseconds, nodes[node].wallMilliseconds))
-      .adding(milliseconds: Limits.clockAheadMilliseconds)
+      .adding(milliseconds: LeaderlessLimits.clockAheadMilliseconds)
     nodes[node].wallMilliseconds = 0
     var given: [(partition: PartitionID, time: HybridTime)] = []
     for written in entries {

@@ -1,6 +1,7 @@
 package import KVBase
 import KVCommand
 package import KVLog
+internal import KVNodeContract
 
 /// Checks Raft's safety properties from outside the core, with which it shares no code.
 ///
@@ -39,7 +40,7 @@ package struct RaftChecks: Sendable {
   var groups: [Group]
   /// Maximum size of a follower's committed but unapplied entries, in bytes. Above this limit the
   /// follower accepts no more entries.
-  var backlogBytes = Limits.backlogBytes
+  var backlogBytes = NodeLimits.backlogBytes
   private(set) var found: [(check: Check, what: String)] = []
   /// Number of entries compared, for the run's report.
   package private(set) var entriesChecked: UInt64 = 0

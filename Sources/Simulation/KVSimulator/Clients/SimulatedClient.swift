@@ -142,7 +142,7 @@ final class SimulatedClient {
     lastCall += 1
     leaving.append(CallID(lastCall))
     core.call(
-      CallID(lastCall), .endSessions, options: CallOptions(timeout: Limits.sessionEndTimeout),
+      CallID(lastCall), .endSessions, options: CallOptions(timeout: ClientLimits.sessionEndTimeout),
       now: now(world.time), into: &outputs)
   }
 

@@ -87,6 +87,8 @@ package struct Workload: Sendable {
   package var deletesOfTwenty: UInt64 = 3
   /// How many out of every twenty operations are saga operations (`PlannedOperation.isSaga`).
   package var sagasOfTwenty: UInt64 = 0
+  /// The timeout of most saga steps.
+  var longStepMilliseconds: UInt32 = 5_000
   /// Sagas to run in order instead of the random workload. Each is retried until it has started.
   package var script: [SagaPlan]?
   private var nextValue: UInt64 = 0
@@ -258,7 +260,7 @@ package struct Workload: Sendable {
       if step.role == .compensatable, random.chance(1, in: 6) {
         step.compensation = .mutation(.add(delta: 0 - delta, minimum: .min, maximum: .max))
       }
-      step.timeoutMilliseconds = random.chance(1, in: 4) ? 300 : 5_000
+      step.timeoutMilliseconds = random.chance(1, in: 4) ? 300 : longStepMilliseconds
       steps.append(step)
     }
     return SagaPlan(

@@ -26,8 +26,8 @@ struct DirectoryCopies {
 /// Its disk requests are dropped: the peers must refuse the node, so nothing that depends on those
 /// requests may ever reach them.
 extension SimulatedNode {
-  func recordStart(_ recovery: NodeRecovery, _ options: SimulationOptions) {
-    guard options.comparesStarts else { return }
+  func recordStart(_ recovery: NodeRecovery) {
+    guard FaultPlanting.comparesStarts else { return }
     copies.add(.init(recovery: recovery, configuration: configuration, logEnd: log.endPosition))
     configuration.history.starts.recordStart(nonce: UInt64(process.life), logEnd: log.endPosition)
     copies.add(.init(recovery: recovery, configuration: configuration, logEnd: log.endPosition))

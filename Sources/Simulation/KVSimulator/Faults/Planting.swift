@@ -16,6 +16,17 @@ package enum Planting {
     }
   }
 
+  /// Returns the seed at which the search for a fault starts. For a fault that rarely shows, it is
+  /// a seed at which the expected check has caught it.
+  package static func firstSeed(of name: String) -> UInt64 {
+    PlantedFault(rawValue: name).flatMap { knownSeeds[$0] } ?? 1
+  }
+
+  private static let knownSeeds: [PlantedFault: UInt64] = [
+    .readWithoutMajority: 49, .leaseReadAfterLease: 49, .compactedPastFlush: 41,
+    .sagasJudgedEarly: 27, .rewriteCutShort: 90, .replicaTakenForAnother: 256,
+  ]
+
   /// Faults that share a profile and checks. A test verifies that each fault is listed once.
   private static let groups: [(faults: [PlantedFault], profile: String, checks: [Check])] = [
     ([.voteBeforePersist], "crash-votes", [.electionSafety, .sentBeforeDurable]),
@@ -34,7 +45,7 @@ package enum Planting {
     ([.appliedBeforeDurable], "crash-votes", [.applyOrder]),
     ([.backlogUnbounded], "pressure", [.applyBacklog]),
     ([.diskReadsUnbounded], "cp", [.memory]),
-    ([.lookupsUnbounded], "pressure", [.memory]),
+    ([.lookupsUnbounded, .heldReadsUnbounded], "pressure", [.memory]),
     ([.snapshotLacksVoter], "snapshot", [.configuration]),
     ([.countLeaderBeforeDurable], "crash-votes", [.durableMajority]),
     ([.commitAtHighestMatch], "network", [.durableMajority]),
@@ -142,6 +153,4 @@ extension SimulationOptions {
   /// Whether to check the internal invariants of the connection state machines. The check is off if
   /// a different check is meant to catch the run's planted fault.
   var checksLinks: Bool { plant == nil || plant == PlantedFault.helloAwaitedTooLong.rawValue }
-
-  var comparesStarts: Bool { plantedFault?.comparesStarts ?? true }
 }

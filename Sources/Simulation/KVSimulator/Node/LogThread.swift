@@ -57,7 +57,7 @@ struct LogThread {
       var next = recovered.neededFrom
       while let from = next {
         let replay = try log.replay(
-          .ap(recovered.partition), from: from, maxBytes: Limits.logWriteBytes)
+          .ap(recovered.partition), from: from, maxBytes: LogLimits.writeBytes)
         next = replay.next
         for record in replay.records {
           guard case .data(_, _, let payload) = record.record,

@@ -1,6 +1,5 @@
 import KVBase
 import KVDriver
-internal import KVLog
 import KVLog
 import KVNodeContract
 import KVNodeCore
@@ -19,17 +18,24 @@ final class SimulatedIO: NodeIO {
   /// When the single thread for flushes and small files, and the one for snapshots, become idle.
   private var flushThreadIdleAt: UInt64 = 0
   private var snapshotThreadIdleAt: UInt64 = 0
+  /// The snapshot jobs that have not run yet, each with the group whose snapshot it opens, if any.
+  private var snapshotJobs: [(job: BackgroundJob, opens: GroupID?)] = []
   private var congested: [ConnectionID] = []
   private var bounds: DriverBounds
+  var memory: MemoryChecks
 
   init(_ node: SimulatedNode) {
     self.node = node
     world = node.world
     bounds = DriverBounds(node.limits)
+    memory = MemoryChecks(node)
   }
 
   var now: Now { node.now(world.time) }
-  func enqueue(_ work: LogWriter.Work) { node.log.append(work) }
+  func enqueue(_ work: LogWriter.Work) {
+    if case .persist(let persist) = work { memory.submitted(persist) }
+    node.log.append(work)
+  }
   /// The checks have already seen the event, in `SimulatedNode.willExecute`.
   func log(_: NodeEvent, at _: Now) {}
 
@@ -55,7 +61,12 @@ final class SimulatedIO: NodeIO {
   }
 
   func didExecute(_ operation: NodeOutputs.Snapshot) throws(StorageError) {
+    if case .open(_, let group) = operation { snapshotJobs[snapshotJobs.count - 1].opens = group }
     try node.didExecute(operation)
+  }
+
+  func didRejectSnapshot(of group: GroupID, _ problem: String) {
+    world.violate(.nodeStopped, "\(node.id) rejected a leader's snapshot of \(group): \(problem)")
   }
 
   // MARK: Background jobs
@@ -75,6 +86,7 @@ final class SimulatedIO: NodeIO {
       start = max(world.time, snapshotThreadIdleAt)
       end = node.disk.readEnds(start)
       snapshotThreadIdleAt = end
+      snapshotJobs.append((job, nil))
     case .applyLookup, .apLookup:
       world.observer.counts.parkedApplies += 1
       (start, end) = (world.time, node.disk.lookupEnds(world.time))
@@ -85,6 +97,11 @@ final class SimulatedIO: NodeIO {
     let unstuck = max(start, node.disk.stuckUntil)
     world.schedule(
       .jobRuns(node.life, job, endsAt: end), at: unstuck + node.random.below(end - unstuck))
+  }
+
+  /// Returns the group of which the job has just taken a snapshot, if any.
+  func ran(_ job: BackgroundJob) -> GroupID? {
+    snapshotJobs.firstIndex { $0.job === job }.flatMap { snapshotJobs.remove(at: $0).opens }
   }
 
   func ended(_ job: BackgroundJob) { bounds.ended(job.kind) }
@@ -101,13 +118,17 @@ final class SimulatedIO: NodeIO {
     send(Frame(type: frame.type, stream: frame.stream, payload: frame.payload), frame.connection)
   }
 
+  func send(_ writer: ByteWriter, _ range: Range<Int>, on connection: ConnectionID) -> Bool {
+    send(Frame(type: .peer, stream: 0, payload: Bytes(Array(writer.bytes[range]))), connection)
+    return false
+  }
+
   /// One reply in 512 congests its connection for up to 8 ms, as if the client read slowly.
-  func send(
-    _ type: FrameType, stream: UInt32, _ writer: ByteWriter, _ range: Range<Int>,
-    on connection: ConnectionID
-  ) -> Bool {
-    send(Frame(type: type, stream: stream, payload: Bytes(Array(writer.bytes[range]))), connection)
-    guard type == .response else { return false }
+  func send(_ reply: Reply, to caller: Caller) -> Bool {
+    let connection = caller.connection
+    var writer = ByteWriter()
+    reply.encode(into: &writer)
+    send(Frame(type: .response, stream: caller.stream, payload: writer.take()), connection)
     if congested.contains(connection) { return true }
     guard node.random.chance(1, in: 512) else { return false }
     congested.append(connection)

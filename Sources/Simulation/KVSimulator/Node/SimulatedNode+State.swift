@@ -25,11 +25,10 @@ extension SimulatedNode {
     }
   }
 
-  /// Examines the state of a group when its sender opens a snapshot and when the receiver has
-  /// installed that snapshot. The two states must be identical.
+  /// Examines the state of a group when the receiver has installed a snapshot. It must be identical
+  /// to the sender's state at the time when the snapshot was taken.
   func didExecute(_ action: NodeOutputs.Snapshot) throws(StorageError) {
     switch action {
-    case .open(_, let group): try checkState(of: group, isRead: false)
     case .read: world.observer.counts.snapshotChunks += 1
     case .activate(let group, _):
       world.observer.counts.snapshotsInstalled += 1

@@ -62,6 +62,12 @@ extension SimulatedNode {
 
   func run(_ job: BackgroundJob, endsAt: UInt64) {
     FaultPlanting.with(plant, job.run)
+    do throws(StorageError) {
+      // Record the sender's state at the index of its snapshot, for comparison with the receiver's.
+      if let group = process.running?.io.ran(job) { try checkState(of: group, isRead: false) }
+    } catch {
+      return stop(because: error)
+    }
     world.schedule(.input(life, .completed(job)), at: endsAt)
   }
 
@@ -114,6 +120,10 @@ extension SimulatedNode {
     guard !driver.hasStopped else { return }
     process.turns.end(inputs)
     startLogWork()
+    io.memory.turnEnded()
+    if world.options.lowersMemoryLimits, let held = process.withCore({ $0.heldItems }) {
+      io.memory.check(held)
+    }
     guard process.countTurn() % Self.turnsPerInvariantCheck == 0 else { return }
     // Skip the core's own assertions if a bug is planted: the external checks must find it.
     if world.options.plant == nil { driver.withCore { core, _ in core.checkInvariants() } }
@@ -143,6 +153,7 @@ extension SimulatedNode {
       driver.drained(connection)
     case .core(let input):
       if case .persisted(let number, _) = input {
+        io.memory.persisted(through: number)
         world.observer.raft.persisted(number, by: id)
         world.observer.apLogs.persisted(number, by: index)
         world.observer.moveSteps.persisted(number, by: index, at: world.time)

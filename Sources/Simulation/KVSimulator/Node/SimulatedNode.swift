@@ -48,9 +48,9 @@ final class SimulatedNode {
 
   init(
     index: Int, configuration: NodeConfiguration, log: MemoryLog, clock: SimulatedClock,
-    limits: DriverLimits, world: World, sessionLimit: Int, recentKeyLimit: Int, random: SeededRandom
+    limits: DriverLimits, world: World, random: SeededRandom
   ) {
-    state = SimulatedState(sessionLimit: sessionLimit, recentKeyLimit: recentKeyLimit)
+    state = SimulatedState(configuration.replicaLimits)
     self.world = world
     self.limits = limits
     plant = world.options.plant(on: configuration.node)
@@ -138,7 +138,7 @@ final class SimulatedNode {
         world.observer.raft.recovered(
           id, group.group, log: group.log, entries: entries, status: group.status)
       }
-      recordStart(recovery, world.options)
+      recordStart(recovery)
       run(configurationAtStart(recovery, world.options), recovery, on: state)
     } catch {
       world.violate(.nodeStopped, "\(id) failed to start: \(error)")

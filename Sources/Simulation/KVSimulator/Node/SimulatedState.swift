@@ -1,3 +1,4 @@
+import KVBase
 import KVDriver
 import KVLog
 import KVState
@@ -6,26 +7,18 @@ import KVState
 struct SimulatedState {
   let machines: StateMachines<MemoryState>
   let apStates: APStates<MemoryState>
-  private let recentKeyLimit: Int
 
-  /// `recentKeyLimit` is the number of recently changed keys that ap replicas track. If more keys
-  /// have changed, an anti-entropy round compares all records.
-  init(store: MemoryState = MemoryState(), sessionLimit: Int, recentKeyLimit: Int) {
-    self.recentKeyLimit = recentKeyLimit
-    machines = StateMachines(store: store, sessionLimit: sessionLimit)
-    apStates = APStates(store: store, recentKeyLimit: recentKeyLimit)
+  init(store: MemoryState = MemoryState(), _ limits: ReplicaLimits) {
+    machines = StateMachines(store: store, limits: limits)
+    apStates = APStates(store: store, limits: limits)
   }
 
   /// A state with the same limits and an empty store.
-  var emptied: SimulatedState {
-    SimulatedState(sessionLimit: machines.sessionLimit, recentKeyLimit: recentKeyLimit)
-  }
+  var emptied: SimulatedState { SimulatedState(machines.limits) }
 
   /// The state after a crash in which the store loses all unflushed batches but the first `kept`.
   func crashed(keeping kept: Int) -> SimulatedState {
-    SimulatedState(
-      store: machines.store.crash(keeping: kept), sessionLimit: machines.sessionLimit,
-      recentKeyLimit: recentKeyLimit)
+    SimulatedState(store: machines.store.crash(keeping: kept), machines.limits)
   }
 
   func stores(with log: MemoryLog) -> NodeStores<MemoryState, MemoryLog> {

@@ -85,13 +85,13 @@ struct SagaGroup {
 
   // MARK: Messages from coordinators
 
-  mutating func step(_ step: SagaStep) throws -> SagaStepResponse {
+  mutating func step(_ step: SagaStep, _ limits: ReplicaLimits) throws -> SagaStepResponse {
     guard !watermarks.hasEnded(step.run) else { return .ended }
     let name = step.operation.key
     var participant = participant(step.run, step.number, step.operation)
     let before = participant.row
     let lock = participant.key.lock
-    let answer = participant.step(step)
+    let answer = participant.step(step, limits)
     try store(participant, step.run, step.number, name)
     guard case .applied = answer, before == nil || before?.attempt != participant.row?.attempt
     else {

@@ -52,14 +52,22 @@ package struct SagaRulesRun {
   private let duplicates: UInt64
   private let timeouts: UInt64
   private let drops: Bool
+  private let limits: ReplicaLimits
   package private(set) var counts: [String: Int] = [:]
 
   package init(seed: UInt64) {
     var random = SeededRandom(seed: seed)
-    coordinators = (0..<Self.coordinatorCount).map {
+    let limits = ReplicaLimits {
+      $0.keptSagas = 3
+      guard seed % 3 == 0 else { return }
+      $0.keptSagaMilliseconds = 200
+      $0.sagasPurgedAtOnce = 1
+      $0.sagaIntentsPerKey = 2
+    }
+    self.limits = limits
+    coordinators = (1...UInt32(Self.coordinatorCount)).map {
       Coordinator(
-        sagas: SagaCoordinator(GroupID(UInt32($0 + 1)), liveLimit: Self.liveSagaLimit, keptLimit: 3)
-      )
+        sagas: SagaCoordinator(GroupID($0), liveLimit: Self.liveSagaLimit, limits: limits))
     }
     groups = (0..<3).map { group in
       var made = SagaGroup()
@@ -165,7 +173,16 @@ package struct SagaRulesRun {
       let step = SagaStep(
         run: run, saga: message.saga, age: age, number: number, operation: operation,
         attempt: attempt)
-      let answer = try groups[at].step(step)
+      let answer = try groups[at].step(step, limits)
+      if case .busy = answer,
+        groups[at].keys[operation.key]?.saga?.isFull(for: step, limits) == true
+      {
+        count("full key")
+        // Sagas that wait for each other's full keys continue only when a step times out.
+        if isFair, random.chance(1, in: 8) {
+          coordinators[coordinator].pending.append(.timedOut(message.saga, run, number, attempt))
+        }
+      }
       if case .died = answer { count("died") }
       return .step(attempt: attempt, answer)
     case .compensate:

@@ -303,8 +303,8 @@ struct APApplier<Store: StateStore> {
     return keys
   }
 
-  /// Returns up to `Limits.applyLookups` store keys that the next entries need to read. `batches`
-  /// must not contain a fully applied batch.
+  /// Returns up to `StateLimits.applyLookups` store keys that the next entries need to read.
+  /// `batches` must not contain a fully applied batch.
   mutating func missing(
     of batches: some Sequence<APEntries>, _ state: inout APState
   ) -> [Bytes] {
@@ -319,7 +319,9 @@ struct APApplier<Store: StateStore> {
           keys += missing(of: records, floor: floor, &state)
         default: continue
         }
-        if keys.count >= Limits.applyLookups { return Array(keys.prefix(Limits.applyLookups)) }
+        if keys.count >= StateLimits.applyLookups {
+          return Array(keys.prefix(StateLimits.applyLookups))
+        }
       }
     }
     return keys

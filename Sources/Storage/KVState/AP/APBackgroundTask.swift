@@ -22,6 +22,7 @@ struct APBackgroundTask: Sendable {
 
   let partition: PartitionID
   private let key: StateKey
+  private let limits: ReplicaLimits
   /// The replica's stable time when the task was created. Records due by then can be purged.
   let stable: HybridTime
   let emptied: Int
@@ -38,7 +39,8 @@ struct APBackgroundTask: Sendable {
   /// Where the next task continues the scan, or `nil` if the scan is complete.
   private(set) var nextScanCursor: Bytes?
 
-  init(_ state: borrowing APState, requested: [PurgeSchedule.Next]) {
+  init(_ state: borrowing APState, requested: [PurgeSchedule.Next], _ limits: ReplicaLimits) {
+    self.limits = limits
     partition = state.partition
     key = state.key
     stable = state.progress.stable
@@ -59,7 +61,7 @@ struct APBackgroundTask: Sendable {
     var problem: WireError?
     var found: [Due] = []
     var next: PurgeSchedule.Next?
-    let room = Limits.dueRows - due.count
+    let room = limits.dueRows - due.count
     try view.scan(
       from: key.due(requested.keyspace, requested.time, Bytes()),
       to: key.due(requested.keyspace).to,
@@ -98,7 +100,9 @@ struct APBackgroundTask: Sendable {
     var digests = APDigests()
     var recent: [Recent] = []
     let stable = stable
-    nextScanCursor = try view.scanRecords(from: from, to: key.start(of: .hint)) { name, record in
+    nextScanCursor = try view.scanRecords(
+      from: from, to: key.start(of: .hint), limit: limits.scannedRecords
+    ) { name, record in
       let hash = digests.hash(of: name)
       let trimmed = record.trimmed(through: stable)
       if let known = RecentRecord(name, hash: hash, trimmed, after: stable, &digests) {
@@ -110,18 +114,17 @@ struct APBackgroundTask: Sendable {
 }
 
 extension StateView {
-  /// Visits records until `limit` records or `Limits.scannedBytes` have been read. Returns the key
-  /// at which to continue, or `nil` if the range is exhausted.
+  /// Visits records until `limit` records or `StateLimits.scannedBytes` have been read. Returns the
+  /// key at which to continue, or `nil` if the range is exhausted.
   func scanRecords(
-    from: Bytes, to: Bytes, limit: Int = Limits.scannedRecords,
-    visit: (KeyName, APRecord) -> Void
+    from: Bytes, to: Bytes, limit: Int, visit: (KeyName, APRecord) -> Void
   ) throws(StorageError) -> Bytes? {
     var next: Bytes?
     var problem: StorageError?
     var count = 0
     var bytes = 0
     try scan(from: from, to: to, descending: false) { key, stored in
-      guard count < limit, bytes < Limits.scannedBytes else {
+      guard count < limit, bytes < StateLimits.scannedBytes else {
         next = key
         return false
       }

@@ -95,13 +95,13 @@ struct APState {
   }
 
   /// Returns the next background task, or `nil` if one is already running or none is needed.
-  mutating func nextBackgroundTask() -> APBackgroundTask? {
+  mutating func nextBackgroundTask(_ limits: ReplicaLimits) -> APBackgroundTask? {
     guard !hasBackgroundTask, scanCursor != nil || due.isAnyDue(at: progress.stable) else {
       return nil
     }
     hasBackgroundTask = true
     let requested = due.take(through: progress.stable)
-    return APBackgroundTask(self, requested: requested)
+    return APBackgroundTask(self, requested: requested, limits)
   }
 
   /// Adds the changed metadata to a write batch, so that it is written atomically with the data

@@ -75,7 +75,7 @@ package struct HintBacklog: Sendable, Hashable {
 /// them. Then pass the result of `resumed(with:)` to `APStates.apply`.
 package struct ParkedAPApply: Sendable {
   package let partition: PartitionID
-  /// Store keys to read: at least one and at most `Limits.applyLookups`.
+  /// Store keys to read: at least one and at most `StateLimits.applyLookups`.
   package let keys: [Bytes]
 
   package func resumed(with records: LookedUpRecords) -> APApplyRequest {

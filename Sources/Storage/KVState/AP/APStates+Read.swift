@@ -16,7 +16,7 @@ extension APStates {
     default: break
     }
     guard tier == .all else { return nil }
-    return try APView(partition, store.makeView()).run(query)
+    return try APView(partition, store.makeView(), limits).run(query)
   }
 
   /// Fast path that reads one record without a store view, which would cost more than the read. The
@@ -49,10 +49,12 @@ extension APStates {
 struct APView<View: StateView> {
   private let key: StateKey
   private let view: View
+  private let limits: ReplicaLimits
   private let stable: HybridTime
   private let dropped: KeyspaceIDSet
 
-  init(_ partition: PartitionID, _ view: View) throws(StorageError) {
+  init(_ partition: PartitionID, _ view: View, _ limits: ReplicaLimits) throws(StorageError) {
+    self.limits = limits
     key = StateKey(partition)
     self.view = view
     let head = try APState.loadHead(partition, from: view)
@@ -178,7 +180,7 @@ struct APView<View: StateView> {
     var bytes = 0
     let left = try view.scanRecords(
       from: range.after.map(next) ?? all.from, to: range.through.map(next) ?? all.to,
-      limit: min(max(1, range.limit), Limits.scannedRecords)
+      limit: min(max(1, range.limit), limits.scannedRecords)
     ) { name, record in
       visited = name.key
       let record = record.trimmed(through: stable)

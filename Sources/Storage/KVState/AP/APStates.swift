@@ -16,14 +16,14 @@ internal import KVLeaderless
 ///
 /// **Purging.** When the stable time advances, deleted, expired and superseded data at or below it
 /// disappears immediately, because every record is trimmed when it is read. The rows are removed
-/// later: a background task (`APApplyOutcome.backgroundTasks`) finds up to `Limits.dueRows` of
-/// them, and the next `apply` deletes them.
+/// later: a background task (`APApplyOutcome.backgroundTasks`) finds up to `ReplicaLimits.dueRows`
+/// of them, and the next `apply` deletes them.
 ///
 /// If a mutating call throws, the in-memory state may be ahead of the store, and the node must
 /// stop.
 package final class APStates<Store: StateStore> {
   package let store: Store
-  private let recentKeyLimit: Int
+  let limits: ReplicaLimits
   private var states = GroupSlots<APState>()
   private var applier = APApplier<Store>()
   /// Partitions that may need a background task, without duplicates.
@@ -33,11 +33,9 @@ package final class APStates<Store: StateStore> {
   private let steps = Locked<[PartitionID: APBackgroundTask]>([:])
   let published = Locked<[PartitionID: PublishedAPState]>([:])
 
-  /// `recentKeyLimit` is the total number of recently written keys to track in memory. Pass a lower
-  /// value than the default to test overflow.
-  package init(store: Store, recentKeyLimit: Int = Limits.recentKeys) {
+  package init(store: Store, limits: ReplicaLimits = ReplicaLimits()) {
     self.store = store
-    self.recentKeyLimit = recentKeyLimit
+    self.limits = limits
   }
 
   /// Loads a partition from the store at node startup. The status is all zeros if the store has no
@@ -47,7 +45,7 @@ package final class APStates<Store: StateStore> {
     states.set(GroupID(partition: partition), to: state)
     publish(state, isChanging: false)
     mayNeedTask.append(partition)
-    applier.maxRecentKeys = max(1, recentKeyLimit / states.groups.count)
+    applier.maxRecentKeys = max(1, limits.recentKeys / states.groups.count)
     return state.status
   }
 
@@ -224,7 +222,7 @@ package final class APStates<Store: StateStore> {
   private func scheduleTasks(_ outcome: inout APApplyOutcome) {
     for partition in mayNeedTask {
       guard let slot = states.slot(of: GroupID(partition: partition)) else { continue }
-      guard let step = states[slot: slot].nextBackgroundTask() else { continue }
+      guard let step = states[slot: slot].nextBackgroundTask(limits) else { continue }
       steps.withLock { $0[partition] = step }
       runningTasks.append(partition)
       outcome.backgroundTasks.append(partition)

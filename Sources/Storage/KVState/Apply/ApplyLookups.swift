@@ -19,7 +19,7 @@ package struct ApplyLookups: Sendable {
 
   /// Approximately the most bytes that one `StateMachines.lookUp` call can return. The call stops
   /// after the record that reaches its limit, so it can exceed that limit by one record.
-  package static let partBytes = Limits.applyLookupBytes + Limits.valueBytes
+  package static let partBytes = StateLimits.applyLookupBytes + Limits.valueBytes
 
   private var waiting: [ParkedApply] = []
   private var reading: [Reading] = []
@@ -27,8 +27,8 @@ package struct ApplyLookups: Sendable {
   private let byteLimit: Int
 
   /// `byteLimit` is raised to the amount that one group can need, so that every group gets a turn.
-  package init(byteLimit: Int = Limits.nodeLookupBytes) {
-    self.byteLimit = max(byteLimit, Limits.readThreads * Self.partBytes)
+  package init(byteLimit: Int = StateLimits.nodeLookupBytes) {
+    self.byteLimit = max(byteLimit, StateLimits.readThreads * Self.partBytes)
   }
 
   package mutating func append(_ parked: ParkedApply) { waiting.append(parked) }
@@ -36,13 +36,13 @@ package struct ApplyLookups: Sendable {
   /// Returns the next waiting request whose disk reads can start, or `nil` if there is none. Its
   /// keys are split into `parts` that can be read in parallel.
   package mutating func next() -> (request: ApplyRequest, parts: [ArraySlice<Bytes>])? {
-    guard reading.count < Limits.applyLookupGroups,
+    guard reading.count < StateLimits.applyLookupGroups,
       let at = waiting.firstIndex(where: { parked in
         !reading.contains { $0.request.group == parked.request.group }
       })
     else { return nil }
     let keys = waiting[at].keys
-    let size = max(1, (keys.count + Limits.readThreads - 1) / Limits.readThreads)
+    let size = max(1, (keys.count + StateLimits.readThreads - 1) / StateLimits.readThreads)
     let parts = stride(from: 0, to: keys.count, by: size).map {
       keys[$0..<min($0 + size, keys.count)]
     }

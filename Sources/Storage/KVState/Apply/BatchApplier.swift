@@ -160,7 +160,7 @@ struct BatchApplier<Store: StateStore> {
   }
 
   /// Defers the unapplied entries of a request. Collects the keys of the records that they depend
-  /// on, up to `Limits.applyLookups`, so that those can be read from disk.
+  /// on, up to `StateLimits.applyLookups`, so that those can be read from disk.
   private mutating func park(
     _ request: ApplyRequest, after applied: Int, _ state: GroupState
   ) throws(StorageError) -> ParkedApply {
@@ -169,7 +169,7 @@ struct BatchApplier<Store: StateStore> {
     rest.records = LookedUpRecords()
     var keys: [Bytes] = []
     for entry in rest.entries {
-      guard keys.count < Limits.applyLookups else { break }
+      guard keys.count < StateLimits.applyLookups else { break }
       guard let (keyspace, key) = Self.recordNeeded(by: try decode(entry, of: state)) else {
         continue
       }

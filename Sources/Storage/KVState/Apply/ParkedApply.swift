@@ -18,7 +18,7 @@ internal import KVCommand
 package struct ParkedApply: Sendable {
   /// The entries that have not been applied yet.
   package var request: ApplyRequest
-  /// The store keys of the records that the next entries need; at most `Limits.applyLookups`.
+  /// The store keys of the records that the next entries need; at most `StateLimits.applyLookups`.
   package let keys: [Bytes]
 }
 
@@ -63,7 +63,7 @@ extension StateMachines {
         throw .io(
           "state store read failed: the store returned 'not cached' instead of reading the disk")
       }
-      if bytes >= Limits.applyLookupBytes { break }
+      if bytes >= StateLimits.applyLookupBytes { break }
     }
     return found
   }

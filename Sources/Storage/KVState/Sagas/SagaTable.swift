@@ -49,6 +49,7 @@ struct SagaTable {
     var value: Bytes?
   }
 
+  private let limits: ReplicaLimits
   private var coordinator: SagaCoordinator
   /// The sagas' write intents, by key.
   private var keys: [Target: SagaKey] = [:]
@@ -62,8 +63,9 @@ struct SagaTable {
   private var changes: [Change] = []
   private var updates = SagaUpdates()
 
-  init(_ group: GroupID) {
-    coordinator = SagaCoordinator(group, liveLimit: Limits.liveSagas, keptLimit: Limits.keptSagas)
+  init(_ group: GroupID, _ limits: ReplicaLimits) {
+    self.limits = limits
+    coordinator = SagaCoordinator(group, liveLimit: Limits.liveSagas, limits: limits)
   }
 
   /// Describes an unfinished saga or, if there is none, a key with write intents. `nil` if there is
@@ -136,13 +138,13 @@ struct SagaTable {
       // If saved values use too much memory, reject only new compensatable steps. Sagas past their
       // pivot step must be able to finish, or the memory would never be released.
       let isFull =
-        retainedValueBytes >= Limits.sagaSavedValueBytes && message.operation.role == .compensatable
-        && steps[run.coordinator]?[run]?[number] == nil
+        retainedValueBytes >= StateLimits.savedValueBytes
+        && message.operation.role == .compensatable && steps[run.coordinator]?[run]?[number] == nil
       let step = SagaStep(
         run: run, saga: message.saga, age: age, number: number, operation: message.operation,
         attempt: attempt)
       body = .step(
-        attempt: attempt, hasEnded ? .ended : isFull ? .busy : participant.step(step))
+        attempt: attempt, hasEnded ? .ended : isFull ? .busy : participant.step(step, limits))
     case .compensate:
       body = .undo(hasEnded ? .ended : participant.compensate(message.operation))
     case .close: body = .undo(hasEnded ? .ended : participant.close())
@@ -322,9 +324,9 @@ struct SagaTable {
 extension SagaTable {
   /// Loads a group's saga state from a view of the store.
   static func load<View: StateView>(
-    _ key: StateKey, from view: View
+    _ key: StateKey, from view: View, _ limits: ReplicaLimits
   ) throws(StorageError) -> SagaTable {
-    var table = SagaTable(key.group)
+    var table = SagaTable(key.group, limits)
     var live: [SagaRecord] = []
     var ended: [(at: LogIndex, saga: EndedSaga)] = []
     var floor: UInt64?

@@ -34,9 +34,9 @@ enum Admission {
 ///
 /// **No client is locked out.** The floor never passes log time, because a session whose creation
 /// time is ahead of log time is not evicted. Such sessions may fill only part of the table
-/// (`Limits.sessionsAhead`), so there is always another session to evict. A new client ID created
-/// after the floor and not after log time is therefore admitted. A client whose ID is rejected gets
-/// a creation time for its next ID (`renewAt`).
+/// (`StateLimits.sessionsAhead`), so there is always another session to evict. A new client ID
+/// created after the floor and not after log time is therefore admitted. A client whose ID is
+/// rejected gets a creation time for its next ID (`renewAt`).
 struct SessionTable {
   /// A client is rejected as expired if it has no session and its ID was created at or before this
   /// time, because its session may have been evicted.
@@ -59,7 +59,9 @@ struct SessionTable {
   /// Clients that the current batch evicted.
   private(set) var evicted: [ClientID] = []
 
-  init(limit: Int = Limits.sessionsPerGroup, resultLimit: Int = Limits.resultsPerGroup) {
+  init(
+    limit: Int = ReplicaLimits().sessionsPerGroup, resultLimit: Int = StateLimits.resultsPerGroup
+  ) {
     precondition(limit >= 2, "the session limit must be at least 2, got \(limit)")
     self.limit = limit
     self.resultLimit = resultLimit
@@ -124,7 +126,8 @@ struct SessionTable {
     let renewAt = max(floorMilliseconds &+ 1, logTime)
     guard created > floorMilliseconds else { return .respond(.sessionExpired(renewAt: renewAt)) }
     guard stamp.sequence >= stamp.lowestUnacknowledged else { return .respond(.sequenceTooLow) }
-    if created > logTime, count - countCreated(through: logTime) >= Limits.sessionsAhead(of: limit)
+    if created > logTime,
+      count - countCreated(through: logTime) >= StateLimits.sessionsAhead(of: limit)
     {
       return .respond(.createdAhead(renewAt: renewAt))
     }

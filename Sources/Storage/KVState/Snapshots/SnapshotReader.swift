@@ -99,14 +99,25 @@ package final class SnapshotReader<View: StateView> {
     from suffix: Bytes, to writer: inout SnapshotFormat.Writer, maxBytes: Int
   ) throws(StorageError) -> Bytes? {
     let isWithin = !suffix.isEmpty && suffix[0] == StateKey.Kind.record.rawValue
-    let from = isWithin ? Bytes(key.prefix + suffix.array) : key.start(of: .record)
+    var from = isWithin ? Bytes(key.prefix + suffix.array) : key.start(of: .record)
+    // Scan around dropped keyspaces. The store keeps their rows until it compacts them, and passing
+    // millions of such rows would take so long that the receiver gives up.
+    let dropped = header.dropped.ranges.map {
+      (
+        key.records(of: KeyspaceID($0.lowerBound)).from,
+        key.records(of: KeyspaceID($0.upperBound)).to
+      )
+    }
     var following: Bytes?
-    try view.scan(from: from, to: key.end, descending: false) { stored, value in
-      let suffix = StateKey.suffix(of: stored)
-      if PlantedFault.snapshotMissesRecords.isPlanted, XXH3.hash(suffix) % 4 == 0 { return true }
-      if writer.append(suffix: suffix, value: value, maxBytes: maxBytes) { return true }
-      following = suffix
-      return false
+    for (to, next) in dropped + [(key.end, key.end)] where following == nil && from < next {
+      try view.scan(from: from, to: to, descending: false) { stored, value in
+        let suffix = StateKey.suffix(of: stored)
+        if PlantedFault.snapshotMissesRecords.isPlanted, XXH3.hash(suffix) % 4 == 0 { return true }
+        if writer.append(suffix: suffix, value: value, maxBytes: maxBytes) { return true }
+        following = suffix
+        return false
+      }
+      from = next
     }
     return following
   }

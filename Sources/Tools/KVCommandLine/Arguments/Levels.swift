@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVClientCore
 package import KVCommand
 package import KVWire
 
@@ -94,7 +95,8 @@ package enum Levels {
     case .session:
       Text(
         reads:
-          "are no older than what the session wrote or read (its last \(Limits.sessionKeys) keys)",
+          "are no older than what the session wrote or read "
+          + "(its last \(ClientLimits.sessionKeys) keys)",
         writes: "not supported; write at level one, quorum or all, and pass --session",
         needs: "one reachable replica that has caught up with the session",
         costs: "no extra round trip, unless the coordinating replica lags behind",

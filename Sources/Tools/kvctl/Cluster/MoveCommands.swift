@@ -101,7 +101,7 @@ enum MoveCommands {
     let cluster = Administration(context)
     let atOnce = try context.settings.integer("at-once", in: 0...UInt16(Limits.partitions))
     let rate = try context.settings.bytes("rate")
-    if let rate, rate != 0, !Limits.transferRates.contains(rate) {
+    if let rate, rate != 0, !MapLimits.transferRates.contains(rate) {
       throw context.settings.invalidValue("rate", "1MiB to 4GiB, or 0 for the default")
     }
     guard atOnce != nil || rate != nil else {

@@ -59,7 +59,7 @@ import Testing
       try cluster.run(milliseconds: 1500)
     }
     let held = slow.quorumHolds.appliedBytes
-    #expect(held <= Limits.backlogBytes + 2 << 20, "\(held) bytes wait to be applied")
+    #expect(held <= NodeLimits.backlogBytes + 2 << 20, "\(held) bytes wait to be applied")
     let refused = try QuorumTests.failure(
       try QuorumTests.put(cluster, carts, "x", at: 2, .one, key: keys[0]))
     #expect(refused.notStarted && refused.reason == .overloaded, "\(refused)")
@@ -264,7 +264,8 @@ import Testing
   @Test func writesThatWaitForOtherNodesAreBoundedInBytes() throws {
     let (cluster, carts) = try QuorumTests.cluster()
     cluster.loses = { _, _, _ in true }
-    let keys = QuorumTests.keys(cluster, of: 1, Limits.waitingWriteBytes / Limits.valueBytes + 6)
+    let keys = QuorumTests.keys(
+      cluster, of: 1, MemoryLimits().waitingWriteBytes / Limits.valueBytes + 6)
     let puts = keys.map { (key: $0, value: Self.mebibyte) }
     let sent = try QuorumTests.sendPuts(cluster, carts, puts, at: 0, .quorum)
     let refused = try QuorumTests.replies(cluster, sent, at: 0).map(QuorumTests.failure)

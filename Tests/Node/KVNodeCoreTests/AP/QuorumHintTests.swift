@@ -80,7 +80,7 @@ import Testing
     let set = try #require(QuorumSet(ReplicaSet(epoch: Epoch(1), voters: voters), own: NodeID(1)))
     var owing = APReplica(status, set, since: .zero, &random)
     var outputs = NodeOutputs()
-    for _ in 0..<Limits.queries {
+    for _ in 0..<NodeLimits.queries {
       node.submit(.records([]), status.partition, for: .records(round: 1, to: replica), &outputs)
     }
     let open = outputs.apReads.map(\.number)
@@ -170,7 +170,7 @@ import Testing
   @Test func keysAfterOneThatIsTooLongAreDelivered() {
     var delivery = makeDelivery()
     let version = Version(time: HybridTime(milliseconds: 1), replica: replica)
-    let value = Bytes([UInt8](repeating: 1, count: Limits.recordBytes + 1))
+    let value = Bytes([UInt8](repeating: 1, count: LeaderlessLimits.recordBytes + 1))
     let long = KeyedRecord(
       names[0], APRecord(.siblings, live: [VersionedValue(version, value)]))
     #expect(delivery.begin([backlog], { _ in true }, now: time(0)).first?.after == nil)

@@ -37,7 +37,7 @@ import Testing
       _ = try QuorumTests.receipt(
         try QuorumTests.put(cluster, late, "value", at: other, .quorum, key: key))
     }
-    cluster.milliseconds += Limits.hintAgeMilliseconds
+    cluster.milliseconds += ReplicaLimits().hintAgeMilliseconds
     try cluster.run(milliseconds: 3000)
     cluster.nodes[driver].holdsApplies = true
     try cluster.setUp(driver)

@@ -1,3 +1,4 @@
+import KVAPEngine
 import KVBase
 import KVCommand
 import KVLeaderless
@@ -102,7 +103,7 @@ import Testing
 
   @Test func aKeyTakesSoManySiblingsUntilOneWriteSupersedesThem() throws {
     let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: .siblings))
-    for number in 0..<Limits.siblings {
+    for number in 0..<ReplicaLimits().siblings {
       let stored = try QuorumTests.put(cluster, carts, Bytes("\(number)"), at: number % 3, .quorum)
       _ = try QuorumTests.receipt(stored)
     }
@@ -114,7 +115,7 @@ import Testing
       Issue.record("\(String(describing: read))")
       return
     }
-    #expect(found.values.count == Limits.siblings)
+    #expect(found.values.count == ReplicaLimits().siblings)
     let terms = APRequestOptions(context: found.context)
     let all = try QuorumTests.put(cluster, carts, "all", at: 0, .quorum, terms: terms)
     _ = try QuorumTests.receipt(all)
@@ -123,7 +124,7 @@ import Testing
 
   @Test func siblingsMayHaveSoManyBytes() throws {
     let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: .siblings))
-    let half = Bytes([UInt8](repeating: 1, count: Limits.siblingBytes / 2))
+    let half = Bytes([UInt8](repeating: 1, count: APLimits.siblingBytes / 2))
     for _ in 0..<2 {
       _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, half, at: 0, .quorum))
     }

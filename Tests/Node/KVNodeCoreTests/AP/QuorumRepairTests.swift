@@ -146,7 +146,7 @@ import Testing
         try QuorumTests.put(
           cluster, carts, number < 50 ? "value" : nil, at: 0, .quorum, key: Self.key(number)))
     }
-    cluster.milliseconds += Limits.hintAgeMilliseconds
+    cluster.milliseconds += ReplicaLimits().hintAgeMilliseconds
     try cluster.run(milliseconds: 3000)
     #expect(cluster.nodes[0].core.report(now: cluster.now).apReport.hints.isEmpty)
     try cluster.setUp(2)
@@ -170,7 +170,7 @@ import Testing
     for key in keys {
       _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "v", at: 0, .one, key: key))
     }
-    cluster.milliseconds += Limits.hintAgeMilliseconds
+    cluster.milliseconds += ReplicaLimits().hintAgeMilliseconds
     try cluster.run(milliseconds: 3000)
     cluster.largestFrame = 0
     try cluster.setUp(2)
@@ -219,7 +219,7 @@ import Testing
     try cluster.run(milliseconds: 2000)
     #expect(cluster.nodes[0].core.report(now: cluster.now).apReport.hints.first?.node == NodeID(3))
     #expect(cluster.nodes[0].notes.contains { $0.hasPrefix("storing hints for node 3") })
-    cluster.milliseconds += Limits.hintAgeMilliseconds
+    cluster.milliseconds += ReplicaLimits().hintAgeMilliseconds
     try cluster.run(milliseconds: 3000)
     #expect(cluster.nodes[0].core.report(now: cluster.now).apReport.hints.isEmpty)
     #expect(cluster.nodes[0].warnings.contains { $0.contains("anti-entropy will repair") })

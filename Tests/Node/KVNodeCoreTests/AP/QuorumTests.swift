@@ -14,7 +14,8 @@ import Testing
 
   static func cluster(
     _ settings: APSettings = APSettings(), nodes: Int = 3, partitions: Int = 2,
-    recentKeys: Int = Limits.recentKeys, adjust: (inout NodeConfiguration) -> Void = { _ in }
+    recentKeys: Int = ReplicaLimits().recentKeys,
+    adjust: (inout NodeConfiguration) -> Void = { _ in }
   ) throws -> (TestCluster, KeyspaceID) {
     let cluster = try TestCluster(
       nodes: nodes, partitions: partitions, recentKeys: recentKeys, adjust: adjust)

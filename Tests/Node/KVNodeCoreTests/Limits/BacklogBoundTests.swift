@@ -42,7 +42,7 @@ import Testing
     var shared = CPSharedState(
       linearizableReads: .readIndex, snapshots: SnapshotBudget(firstTransfer: 1))
     let each: UInt64 = 6
-    let groups = UInt32(Limits.nodeBacklogBytes >> 20) / UInt32(each) + 1
+    let groups = UInt32(NodeLimits.nodeBacklogBytes >> 20) / UInt32(each) + 1
     var full: [UInt32] = []
     var backlogs: [FollowerBacklog] = []
     for group in 1...groups {

@@ -1,5 +1,7 @@
 import KVBase
+import KVCPEngine
 import KVCommand
+import KVHost
 import KVLog
 import KVRaft
 import KVWire
@@ -34,7 +36,7 @@ import Testing
     node.isDiskStuck = true
     // More turns than may have a write on its way; then the next write gathers.
     let value = Bytes([UInt8](repeating: 1, count: 100 << 10))
-    for number in 0..<Limits.persistsInFlight + 100 {
+    for number in 0..<HostLimits.persistsInFlight + 100 {
       var writer = ByteWriter()
       cluster.put(keys[number % 4], value).encode(into: &writer)
       try cluster.send(0, stream: UInt32(number), writer.take())
@@ -46,9 +48,9 @@ import Testing
     try cluster.run(milliseconds: 200)
     let largest = try #require(node.persistSizes.max())
     #expect(
-      largest <= Limits.logWriteBytes,
-      "a write of \(largest) bytes, and \(Limits.logWriteBytes) are the limit")
-    #expect(node.replies.count == Limits.persistsInFlight + 100)
+      largest <= LogLimits.writeBytes,
+      "a write of \(largest) bytes, and \(LogLimits.writeBytes) are the limit")
+    #expect(node.replies.count == HostLimits.persistsInFlight + 100)
     #expect(node.replies.allSatisfy { if case .applied = $0.reply { true } else { false } })
   }
 
@@ -66,8 +68,8 @@ import Testing
     }
     let waiting = sent - node.replies.count
     #expect(
-      waiting <= Limits.nodeUncommittedBytes >> 20,
-      "\(waiting) MiB are proposed, and \(Limits.nodeUncommittedBytes >> 20) are the limit")
+      waiting <= RaftLimits.nodeUncommittedBytes >> 20,
+      "\(waiting) MiB are proposed, and \(RaftLimits.nodeUncommittedBytes >> 20) are the limit")
     for (_, reply) in node.replies {
       guard case .failed(let failure) = reply else {
         Issue.record("\(reply)")
@@ -109,7 +111,7 @@ import Testing
     let largest = try #require(node.applySizes.max())
     // The last one that begins in a turn may be beyond it by an entry.
     #expect(
-      largest <= Limits.applyTurnBytes + 2 * size,
+      largest <= CPLimits.applyTurnBytes + 2 * size,
       "\(largest) bytes were to be applied in one turn")
     // Nobody is forgotten, and each group's entries keep their order.
     #expect(node.replies.count == 320)
@@ -140,8 +142,9 @@ import Testing
     try follower.give(.persisted(try #require(follower.stuck.last)), cluster.now)
     let held = follower.persistSizes[writes...].reduce(stuck, +)
     #expect(
-      held <= Limits.undurableBytes + 2 * Limits.valueBytes,
-      "\(held >> 20) MiB wait for the disk, and \(Limits.undurableBytes >> 20) are the limit")
+      held <= MemoryLimits().undurableBytes + 2 * Limits.valueBytes,
+      "\(held >> 20) MiB are undurable, and \(MemoryLimits().undurableBytes >> 20) are the limit"
+    )
     try cluster.run(milliseconds: 2_000)
     for key in keys {
       let group = cluster.group(of: key)

@@ -1,5 +1,7 @@
 import KVBase
 import KVCommand
+import KVRaft
+import KVState
 import KVWire
 import Testing
 
@@ -15,8 +17,8 @@ import Testing
   private static let connections: UInt64 = 16
   /// docs/reference/limits.md, without RocksDB's part.
   private static let bound =
-    Limits.nodeUncommittedBytes + Limits.undurableBytes + Limits.nodeTailBytes
-    + Limits.heldReadBytes + Limits.nodeLookupBytes
+    RaftLimits.nodeUncommittedBytes + MemoryLimits().undurableBytes + RaftLimits.nodeTailBytes
+    + MemoryLimits().heldReadBytes + StateLimits.nodeLookupBytes
 
   /// One key of each partition; longer ones that begin with it are of the same partition.
   private func keys(_ cluster: TestCluster) -> [Bytes] {

@@ -72,14 +72,14 @@ import Testing
     let (cluster, leader) = try cluster()
     let follower = (leader + 1) % 3
     let group = cluster.group(of: "a")
-    let count = 3 * Limits.connectionReadBytes / Limits.keyBytes / 2
+    let count = 3 * MemoryLimits().connectionReadBytes / Limits.keyBytes / 2
     for stream in 0..<count {
       try cluster.send(
         follower, stream: UInt32(stream), scan(group, after: 1_000_000, seconds: 3_600))
     }
     let waiting = count - cluster.nodes[follower].replies.count
     #expect(
-      waiting * Limits.keyBytes <= Limits.connectionReadBytes,
+      waiting * Limits.keyBytes <= MemoryLimits().connectionReadBytes,
       "\(waiting) of \(count) reads of \(Limits.keyBytes) bytes wait")
     for (_, reply) in cluster.nodes[follower].replies {
       guard case .failed(let failure) = reply else {
@@ -125,7 +125,7 @@ import Testing
     var budget = ReadBudget()
     let one = ConnectionID(1)
     let other = ConnectionID(2)
-    let half = Limits.connectionReadBytes / 2 + 1
+    let half = MemoryLimits().connectionReadBytes / 2 + 1
     let first = budget.reserve(half, for: one)
     let second = budget.reserve(half, for: one)
     let ofOther = budget.reserve(half, for: other)
@@ -133,8 +133,8 @@ import Testing
     budget.release(half, of: one)
     #expect(!budget.isHeld(by: one) && budget.isHeld(by: other))
     // One read is always let in, however large, as long as the node has room.
-    let large = budget.reserve(Limits.connectionReadBytes + 1, for: one)
-    let tooLarge = budget.reserve(Limits.heldReadBytes, for: ConnectionID(3))
+    let large = budget.reserve(MemoryLimits().connectionReadBytes + 1, for: one)
+    let tooLarge = budget.reserve(MemoryLimits().heldReadBytes, for: ConnectionID(3))
     #expect(large && !tooLarge)
   }
 }

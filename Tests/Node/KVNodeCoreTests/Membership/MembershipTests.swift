@@ -86,7 +86,7 @@ import Testing
     let advice = membership(clusterID: 7).problem(withDialing: hello, canJudge: true)?.message
     #expect(advice?.contains("\(DirectoryAdvice.lostDisk)") == true)
     #expect(advice?.contains("kvctl members replace") == true)
-    #expect((advice ?? "").utf8.count < Limits.errorMessageBytes)
+    #expect((advice ?? "").utf8.count < WireLimits.errorMessageBytes)
     let unmet = membership(clusterID: 7) { $0.members[1].directoryID = 0 }
     #expect(unmet.problem(withDialing: hello, canJudge: true) == nil)
     #expect(unmet.problem(withDialing: hello, canJudge: false)?.reason == .cannotValidateYet)

@@ -69,7 +69,7 @@ import Testing
       return
     }
     #expect(failure.reason == .notReplica && failure.notStarted)
-    #expect(bench.shard.isDrained)
+    #expect(bench.shard.cp.isDrained(hasPeers: true))
     // Later ones are told where the group is.
     let late = bench.get(.stale)
     guard case .failed(let turn)? = bench.endTurn().asked.answers()[late] else {
@@ -295,7 +295,7 @@ import Testing
   /// transfers is free again.
   @Test func imagesOfARemovedReplicaAreReleased() throws {
     var bench = ShardBench()
-    for round in 0..<(Limits.outgoingSnapshots * 2) {
+    for round in 0..<(CPLimits.outgoingSnapshots * 2) {
       let transfer = try bench.openImage()
       let isOpen = round % 2 == 0
       var status = NodeRecovery.Group(

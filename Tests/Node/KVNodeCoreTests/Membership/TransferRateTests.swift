@@ -1,4 +1,5 @@
 import KVBase
+import KVCommand
 import KVState
 import KVWire
 import Testing
@@ -10,8 +11,8 @@ import Testing
 
 /// How much of snapshots a node reads and sends in a tick.
 @Suite struct TransferRateTests {
-  private let most = Limits.transferBytesPerSecond / 100
-  private let least = Limits.busyTransferBytesPerSecond / 100
+  private let most = MapLimits.transferBytesPerSecond / 100
+  private let least = HostLimits.busyTransferBytesPerSecond / 100
 
   private static func at(_ milliseconds: UInt64) -> Instant {
     Instant(nanoseconds: milliseconds * 1_000_000)
@@ -26,7 +27,8 @@ import Testing
       milliseconds += isLate ? 15 : 10
       let write = isBusy && reason == 1 ? Self.at(milliseconds - 25) : Self.at(milliseconds - 23)
       return rate.tick(
-        limit: Limits.transferBytesPerSecond, oldestWrite: write, fastestWrite: .milliseconds(10),
+        limit: MapLimits.transferBytesPerSecond, oldestWrite: write,
+        fastestWrite: .milliseconds(10),
         isUnderPressure: isBusy && reason == 2, now: Self.at(milliseconds))
     }
     #expect(tick(isBusy: false) == most)
@@ -46,10 +48,10 @@ import Testing
     var sent = 0
     for _ in 0..<100 {
       budget.refill(least)
-      while budget.trySpend(Limits.snapshotChunkBytes) { sent += Limits.snapshotChunkBytes }
+      while budget.trySpend(NodeLimits.snapshotChunkBytes) { sent += NodeLimits.snapshotChunkBytes }
     }
     let allowed = 100 * least
-    #expect(sent <= allowed + Limits.snapshotChunkBytes && sent > allowed * 9 / 10)
+    #expect(sent <= allowed + NodeLimits.snapshotChunkBytes && sent > allowed * 9 / 10)
   }
 
   /// What is not used is not saved up.
@@ -69,7 +71,7 @@ import Testing
     let place = SnapshotPosition(sequence: 30, digest: 7)
     try bench.receive(
       .snapshot(.request(transfer: transfer.rawValue, place)), term: report.term)
-    let chunk = Bytes([UInt8](repeating: 1, count: Limits.snapshotChunkBytes))
+    let chunk = Bytes([UInt8](repeating: 1, count: NodeLimits.snapshotChunkBytes))
     var readInTicks: [Int] = []
     for _ in 0..<5 {
       bench.give(.budget(2 * chunk.count))

@@ -48,7 +48,7 @@ import Testing
     bench.lead()
     var map = Bootstrap.map(ShardBench.configuration, clusterID: 5) { _ in 1 }
     map.epoch = Epoch(map.epoch.rawValue + 1)
-    let count = Limits.dropsInFlight * 2 + 2
+    let count = CPLimits.dropsInFlight * 2 + 2
     for id in 0..<count { map.dropped.insert(KeyspaceID(UInt32(2 + 2 * id))) }
     bench.give(.map(map))
     var refused = 0
@@ -75,13 +75,13 @@ import Testing
     var index = LogIndex.zero
     while true {
       let due = proposals.due(all)
-      #expect(due.count <= Limits.dropsInFlight)
+      #expect(due.count <= CPLimits.dropsInFlight)
       guard let first = due.first else { break }
       for id in due {
         index = index.next
         proposals.noteProposed(id, at: index)
       }
-      #expect(proposals.due(all).isEmpty || due.count < Limits.dropsInFlight)
+      #expect(proposals.due(all).isEmpty || due.count < CPLimits.dropsInFlight)
       proposed += due.count
       for id in due { applied.insert(id) }
       proposals.applied(through: index, dropped: applied)

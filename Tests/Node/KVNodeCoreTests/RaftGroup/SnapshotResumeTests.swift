@@ -31,7 +31,7 @@ import Testing
     var cursor: Bytes? = Bytes()
     var count = 0
     while let at = cursor {
-      cursor = try reader.chunk(at: at, maxBytes: Limits.snapshotChunkBytes).next
+      cursor = try reader.chunk(at: at, maxBytes: NodeLimits.snapshotChunkBytes).next
       count += 1
     }
     return count

@@ -42,7 +42,7 @@ struct TestTransports {
 final class TestCluster {
   var nodes: [TestNode]
   var isDown: [Bool]
-  private var transports = TestTransports()
+  private(set) var transports = TestTransports()
   var milliseconds: UInt64 = 1_000
   var nextStream: UInt32 = 1
   /// Bytes of the largest one between nodes.
@@ -70,7 +70,7 @@ final class TestCluster {
 
   init(
     nodes count: Int = 3, partitions: Int = 4, down: Range<Int> = 0..<0,
-    recentKeys: Int = Limits.recentKeys,
+    recentKeys: Int = ReplicaLimits().recentKeys,
     adjust: (inout NodeConfiguration) -> Void = { _ in }
   ) throws {
     nodes = []

@@ -62,7 +62,7 @@ final class TestNode {
   var frames: [(connection: ConnectionID, frame: Frame)] = []
   var connections: [NodeOutputs.ConnectionAction] = []
   var replies: [(stream: UInt32, reply: Reply)] = []
-  /// The connections whose clients do not read their replies.
+  /// The connections whose other side reads nothing.
   var congested: [ConnectionID] = []
   /// Where it has sent GOAWAY.
   var sentAway: [ConnectionID] = []
@@ -83,13 +83,13 @@ final class TestNode {
   /// `recentKeys`: of the ap plane, fewer than real nodes have where these are to overflow.
   init(
     _ configuration: NodeConfiguration, log: MemoryLog, state: MemoryState,
-    recentKeys: Int = Limits.recentKeys, now: Now
+    recentKeys: Int = ReplicaLimits().recentKeys, now: Now
   ) throws {
     self.configuration = configuration
     clusterID = configuration.clusterID
     self.log = log
     machines = StateMachines(store: state)
-    quorums = APStates(store: state, recentKeyLimit: recentKeys)
+    quorums = APStates(store: state, limits: ReplicaLimits { $0.recentKeys = recentKeys })
     self.now = now
     let stores = NodeStores(log: log, machines: machines, apStates: quorums)
     started = NodeDriver(
@@ -125,7 +125,9 @@ final class TestNode {
   func endTurn(_ now: Now) throws {
     setClock(now)
     while true {
-      driver.endTurn()
+      if driver.endTurn(), !driver.hasStopped {
+        precondition(driver.runner.outputs.isEmpty, "the turn ended with unexecuted outputs")
+      }
       if let error = failure.take() { throw error }
       if logWork.isEmpty, jobs.isEmpty { return }
       try writeLog()
@@ -184,7 +186,7 @@ final class TestNode {
 
   /// Flushes the state, so that the log can drop the entries that have been applied.
   func flushState(_ now: Now) throws {
-    driver.runner.outputs.flushState = true
+    driver.withCore { $1.flushState = true }
     try endTurn(now)
   }
 
@@ -240,17 +242,20 @@ extension TestNode: NodeIO {
       (frame.connection, Frame(type: frame.type, stream: frame.stream, payload: frame.payload)))
   }
 
-  func send(
-    _ type: FrameType, stream: UInt32, _ writer: ByteWriter, _ range: Range<Int>,
-    on connection: ConnectionID
-  ) -> Bool {
+  func send(_ writer: ByteWriter, _ range: Range<Int>, on connection: ConnectionID) -> Bool {
     let payload = Bytes(Array(writer.bytes[range]))
-    guard type == .response else {
-      frames.append((connection, Frame(type: type, stream: stream, payload: payload)))
-      return false
-    }
-    do { replies.append((stream, try Reply(decoding: payload))) } catch { failure = error }
+    frames.append((connection, Frame(type: .peer, stream: 0, payload: payload)))
     return congested.contains(connection)
+  }
+
+  /// Records the reply as a client would decode it.
+  func send(_ reply: Reply, to caller: Caller) -> Bool {
+    var writer = ByteWriter()
+    reply.encode(into: &writer)
+    do { replies.append((caller.stream, try Reply(decoding: writer.take()))) } catch {
+      failure = error
+    }
+    return congested.contains(caller.connection)
   }
 
   func send(_: NodeOutputs.Datagram) {}

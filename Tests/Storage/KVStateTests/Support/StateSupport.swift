@@ -124,7 +124,7 @@ struct DumbGroup {
   var dropped: Set<KeyspaceID> = []
   var sessions: [ClientID: Known] = [:]
   var floor: UInt64 = 0
-  var limit = Limits.sessionsPerGroup
+  var limit = ReplicaLimits().sessionsPerGroup
   /// Log time, which the caller moves with the entries.
   var time: UInt64
 

@@ -1,0 +1,20 @@
+package import KVBase
+
+/// The limits of the records, versions and clocks of ap keyspaces.
+package enum LeaderlessLimits {
+  /// Maximum bytes of an ap record (siblings, versions, causal context), so that it fits in a frame
+  /// and a log record with its key and headers. A larger record is never sent, so no log holds it.
+  /// The node raises an alarm, and clients see part of the record.
+  package static var recordBytes: Int { min(Limits.frameBytes, Limits.logDataBytes) - 64 << 10 }
+  /// Maximum bytes of the causal context returned by a read. A larger context omits versions.
+  package static var contextBytes: Int { 16 << 10 }
+  /// Maximum milliseconds by which a received clock or version may be ahead of the node's physical
+  /// clock. A message that is further ahead is rejected.
+  package static var clockAheadMilliseconds: UInt64 { 1000 }
+  /// Maximum offset of a node's clock from the median of the nodes' clocks. Beyond this offset, the
+  /// node assigns no versions.
+  package static var clockOffset: TimeAmount { .milliseconds(250) }
+  /// Maximum number of keys for which a replica remembers the last version that it assigned. The
+  /// least recently written keys are forgotten, so their next write supersedes fewer old versions.
+  package static var assignedVersions: Int { 16_384 }
+}

@@ -1,0 +1,40 @@
+/// The limits on replicated data that the simulator lowers, so that its small workloads reach them.
+///
+/// All replicas must use the same values. The limits of sessions and sagas decide what a log entry
+/// does, so replicas with different values would reach different states from the same log. The
+/// limits of ap keyspaces must hold whichever replica coordinates. No flag changes these values and
+/// they are not stored, so every real node uses the defaults.
+package struct ReplicaLimits: Sendable {
+  /// Maximum number of client sessions per partition. At the limit, an ended session is evicted, or
+  /// the least recently used one if none has ended. Clients created ahead of the log's clock are
+  /// spared. A client without a session is then rejected unless it is newer than the evicted one.
+  package var sessionsPerGroup = 4096
+
+  /// Maximum number of sagas that add to one record concurrently. Others wait.
+  package var sagaIntentsPerKey = 64
+  /// Maximum number and age (in milliseconds) of finished sagas that a partition remembers. The
+  /// oldest are then purged. Submitting a remembered ID does not start a new saga.
+  package var keptSagas = 10_000
+  package var keptSagaMilliseconds: UInt64 = 7 * 86_400_000
+  /// Maximum number of finished sagas that one log entry purges. Later entries purge the rest.
+  package var sagasPurgedAtOnce = 16
+
+  /// Maximum number of siblings of one key, including writes in progress. A write that would add
+  /// another is rejected, unless it shrinks an oversized record. A merge never rejects siblings.
+  package var siblings = 100
+  /// Maximum age of hints, in milliseconds. Above this, all hints for an affected replica are
+  /// dropped, and anti-entropy repairs that replica.
+  package var hintAgeMilliseconds: UInt64 = 3 * 3_600_000
+  /// Maximum number of recently changed keys that a node tracks in memory for anti-entropy, split
+  /// equally among its ap replicas. A replica that exceeds its share drops its list. Anti-entropy
+  /// then scans that replica until all replicas are known to agree on those changes.
+  package var recentKeys = 1 << 20
+  /// Maximum number of tombstones and expired values that one background step selects for purging.
+  /// The next apply purges them, and a later step selects the rest.
+  package var dueRows = 1024
+  /// Records after which one step of a background scan or scrub stops. The rest follow.
+  package var scannedRecords = 8192
+
+  /// The defaults, with the changes that `adjust` makes.
+  package init(_ adjust: (inout ReplicaLimits) -> Void = { _ in }) { adjust(&self) }
+}

@@ -1,0 +1,27 @@
+package import KVBase
+
+/// The limits of the client library.
+package enum ClientLimits {
+  /// Maximum number of times that one call renews its client session. The call then fails.
+  package static var sessionRenewals: UInt8 { 8 }
+  /// Maximum time a closing client spends ending its sessions. A partition that was not reached
+  /// keeps the session until it is evicted as least recently used.
+  package static var sessionEndTimeout: TimeAmount { .milliseconds(500) }
+  /// Maximum number of calls in progress per client. Further calls get RESOURCE_EXHAUSTED.
+  package static var calls: Int { 65_536 }
+  /// Maximum number of a client's mutations queued for one group while `resultsPerSession` are in
+  /// flight. Further mutations get RESOURCE_EXHAUSTED.
+  package static var waitingMutations: Int { 8192 }
+  /// Maximum number of unanswered requests per connection. The node is then treated as busy.
+  package static var streamsPerConnection: Int { 16_384 }
+  /// Maximum number of keys in one multi-get call, over all groups. More gets INVALID_ARGUMENT.
+  package static var multiGetKeys: Int { 16_384 }
+  /// Maximum number of page requests that one scan has in flight. Further requests wait.
+  package static var scanFanOut: Int { 64 }
+  /// Maximum number of ap keys tracked for session consistency. The least recently used is dropped.
+  package static var sessionKeys: Int { 256 }
+  /// Maximum number of nodes and endpoints per client. A map or route that adds more is not used.
+  package static var peers: Int { 192 }
+  /// Maximum number of endpoints that a client is created with. More gets INVALID_ARGUMENT.
+  package static var endpoints: Int { 64 }
+}

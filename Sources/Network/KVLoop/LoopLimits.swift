@@ -1,0 +1,38 @@
+package import KVBase
+
+/// The limits of the event loop and its connections.
+package enum LoopLimits {
+  /// Maximum number of closures queued for an event loop by other threads. `post` then fails.
+  package static var loopPosts: Int { 65_536 }
+  /// Maximum number of passes over the job queue per event loop iteration. Remaining jobs wait
+  /// until the sockets have been polled.
+  package static var jobRoundsPerTurn: Int { 64 }
+  /// Output bytes above which a connection is flushed before the event loop iteration ends.
+  package static var flushBytes: Int { 256 << 10 }
+  /// Maximum bytes of output buffer that an idle connection keeps. A larger buffer is released.
+  package static var idleOutputBytes: Int { 64 << 10 }
+  /// Maximum unsent bytes before a connection counts as congested. The node stops reading from a
+  /// congested inbound connection until half of these bytes have been sent.
+  package static var congestedBytes: Int { 1 << 20 }
+  /// Maximum unsent bytes of a connection. Above this, the connection is closed.
+  package static var connectionOutputBytes: Int { 64 << 20 }
+  /// Maximum number of connections waiting to be accepted. The kernel turns further ones away.
+  package static var listenBacklog: Int { 1024 }
+  /// Number of file descriptors kept free of clients, for files, logs and peers. A connection with
+  /// no room is accepted and closed immediately, at most once every `refusalPauseMilliseconds`.
+  package static var reservedFileDescriptors: Int { 256 }
+  package static var refusalPauseMilliseconds: UInt64 { 10 }
+  /// Default maximum time to establish a connection. The attempt then fails with `timedOut`.
+  package static var connectTimeout: TimeAmount { .seconds(5) }
+  /// Default time that a closing connection has to send its remaining output before it closes.
+  package static var closeFlushTimeout: TimeAmount { .seconds(2) }
+  /// TCP keepalive: idle seconds before the first probe, seconds between probes, and the maximum
+  /// number of unanswered probes. The connection then fails, after 30 s in total.
+  package static var keepAliveIdleSeconds: Int32 { 15 }
+  package static var keepAliveIntervalSeconds: Int32 { 5 }
+  package static var keepAliveProbes: Int32 { 3 }
+  /// Maximum milliseconds that sent data may remain unacknowledged. The connection then fails.
+  package static var acknowledgementMilliseconds: Int32 { 30_000 }
+  /// Maximum number of resolved addresses tried for one host name. The rest are ignored.
+  package static var addressesPerName: Int { 8 }
+}

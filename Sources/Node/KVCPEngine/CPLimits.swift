@@ -1,0 +1,19 @@
+/// The limits of the cp engine.
+package enum CPLimits {
+  /// Maximum number of keyspace deletions that a group's leader has in flight. The rest wait.
+  package static var dropsInFlight: Int { 64 }
+  /// Maximum number of proposals with waiting callers per group. More get RESOURCE_EXHAUSTED.
+  package static var pendingProposals: Int { 65_536 }
+  /// Maximum number of messages per replica that wait for a log write. Further ones are dropped.
+  package static var heldMessages: Int { 16_384 }
+  /// Maximum number of snapshots that a node sends concurrently. Further transfers wait.
+  package static var outgoingSnapshots: Int { 4 }
+  /// Maximum number of paused snapshots that a node keeps open so that their transfers can resume
+  /// in a later term. Any further snapshot is released, and its transfer restarts.
+  package static var pausedSnapshots: Int { 4 }
+  /// Maximum number of waiting reads per group. Further reads get RESOURCE_EXHAUSTED.
+  package static var waitingReads: Int { 16_384 }
+  /// Bytes of entries after which a node's groups apply no more in one event loop iteration. The
+  /// rest wait, so that the backlog from a stall does not delay heartbeats.
+  package static var applyTurnBytes: Int { 512 << 10 }
+}

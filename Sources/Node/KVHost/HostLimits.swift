@@ -1,0 +1,22 @@
+package import KVBase
+
+/// The limits of the host.
+package enum HostLimits {
+  /// A partition move is aborted if its target node is unreachable for this long, unless a current
+  /// voter is lost. The move starts again when the node returns.
+  package static var moveTargetTimeout: TimeAmount { .seconds(30) }
+  /// When the connection limit is reached, the oldest connection that has not sent HELLO is closed
+  /// to make room for a new one, provided that it has been open for at least this long.
+  package static var helloTimeoutWhenFull: TimeAmount { .milliseconds(200) }
+  /// Maximum number of peer data directories that a node remembers for rollback detection. At the
+  /// limit, the node forgets the directory whose last HELLO is oldest.
+  package static var rememberedDirectories: Int { 2 * Limits.nodes }
+  /// Lower bound for throttling a busy node's transfers, in bytes per second. The bound rises to an
+  /// eighth of the configured rate limit if that is higher, and never exceeds that limit.
+  package static var busyTransferBytesPerSecond: Int { 8 << 20 }
+  /// Maximum number of log writes in flight per node. Further records wait until one completes.
+  package static var persistsInFlight: Int { 64 }
+  /// After this long without writes, the log is sealed once: empty batches are appended that record
+  /// the last write as durable, so that recovery can tell later damage from a torn write.
+  package static var logSealDelay: TimeAmount { .milliseconds(500) }
+}

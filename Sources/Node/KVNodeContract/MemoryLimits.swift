@@ -1,0 +1,31 @@
+package import KVBase
+internal import KVRaft
+
+/// The bounds on a node's buffers, in bytes. `RaftSettings` has those of a single group. Only the
+/// simulator lowers them.
+package struct MemoryLimits: Sendable {
+  /// Proposed but unapplied entries. Further proposals get RESOURCE_EXHAUSTED.
+  package var uncommittedBytes = RaftLimits.nodeUncommittedBytes
+  /// Log that is not yet durable. At this limit, the node accepts no entries from other leaders,
+  /// which resend them later.
+  package var undurableBytes = 64 << 20
+  /// Unanswered cp reads, per node and per connection. Further reads get RESOURCE_EXHAUSTED. The
+  /// per-connection limit does not apply to a connection's only read.
+  package var heldReadBytes = 64 << 20
+  package var connectionReadBytes = 8 << 20
+  /// Unsent ap writes that wait for peers. Further writes get RESOURCE_EXHAUSTED.
+  package var waitingWriteBytes = 64 << 20
+
+  package init() {}
+}
+
+/// The sizes of the items that a node holds, in bytes. They are collected from the items and not
+/// from the counters that enforce the limits, so that a simulation can detect a wrong counter.
+package struct HeldItems: Sendable {
+  /// See `RaftCore.heldEntries`.
+  package var groups: [(group: GroupID, entries: (proposed: [Int], cached: Int))] = []
+  package var reads: [(connection: ConnectionID, bytes: Int)] = []
+  package var waitingWrites: [Int] = []
+
+  package init() {}
+}

@@ -1,0 +1,19 @@
+internal import KVBase
+
+/// The limits of the server's connections, threads and output.
+enum ServerLimits {
+  /// Maximum bytes of a frame on an inbound connection before HELLO. A larger frame closes it.
+  static var helloFrameBytes: Int { 4096 }
+  /// Connections reserved for other nodes. A client is sent GOAWAY if only these are left.
+  static var connectionsForNodes: Int { 64 }
+  /// Maximum bytes queued for another node. Above this, the connection is closed and reopened.
+  static var peerOutputBytes: Int { 64 << 20 }
+  /// Maximum time a thread waits for room in a full event loop queue. The post then fails.
+  static var postTimeout: TimeAmount { .seconds(5) }
+  /// Number of threads for scans. Further jobs are queued.
+  static var scanThreads: Int { 2 }
+  /// Maximum number of events queued for the `--events` file. Further events are dropped.
+  static var waitingEvents: Int { 65_536 }
+  /// Maximum number of lines queued for standard error. Further lines are dropped.
+  static var waitingReports: Int { 1024 }
+}

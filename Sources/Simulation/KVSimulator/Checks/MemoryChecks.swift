@@ -1,0 +1,105 @@
+import KVBase
+import KVHost
+import KVLog
+import KVNodeContract
+import KVRaft
+
+/// A documented bound on the memory of a node's core.
+package enum MemoryBound: CaseIterable, Sendable {
+  case groupProposals, nodeProposals, undurableLog, entryCache
+  case connectionReads, nodeReads, waitingWrites
+}
+
+/// Checks that one process stays within its memory bounds. It relies on none of the core's
+/// counters.
+struct MemoryChecks {
+  private let index: Int
+  private let limits: MemoryLimits
+  private let raft: RaftSettings
+  private let world: World
+  /// The log writes that the core has submitted and does not know to be durable.
+  private var undurable: [(number: UInt64, bytes: Int)] = []
+  /// Whether `undurable` has been at its limit since the previous event loop iteration ended.
+  private var isLogFull = false
+
+  init(_ node: SimulatedNode) {
+    index = node.index
+    limits = node.configuration.memory
+    raft = node.configuration.raft
+    world = node.world
+  }
+
+  // MARK: The log
+
+  private var isUndurableAtLimit: Bool {
+    undurable.reduce(0) { $0 + $1.bytes } >= limits.undurableBytes
+  }
+
+  /// The log may exceed its bound by the entries that arrive in the event loop iteration that
+  /// reaches it, and by the node's own records. It must then accept no entry of another leader.
+  mutating func submitted(_ persist: NodeOutputs.Persist) {
+    undurable.append((persist.number, persist.bytes))
+    guard isLogFull else { return }
+    for case .entries(let group, let entries) in persist.records {
+      let leaders = world.observer.raft.groups[Int(group.rawValue)].leaders
+      if entries.contains(where: { leaders[$0.term.rawValue] ?? index != index }) {
+        violate("accepts entries of \(group), although its undurable log is at the limit")
+      }
+    }
+  }
+
+  mutating func persisted(through number: UInt64) {
+    undurable.removeAll { $0.number <= number }
+    isLogFull = isLogFull && isUndurableAtLimit
+  }
+
+  mutating func turnEnded() {
+    // With the maximum number of writes in flight, the core holds back records that it accepted
+    // earlier. They cannot be distinguished from newly accepted ones.
+    isLogFull = isUndurableAtLimit && undurable.count < HostLimits.persistsInFlight
+    if isLogFull { world.observer.counts.boundsReached.insert(.undurableLog) }
+  }
+
+  // MARK: Requests and entries
+
+  func check(_ held: HeldItems) {
+    for (_, (proposed, cached)) in held.groups {
+      check(.groupProposals, proposed, raft.uncommittedBytes, .onlyItem)
+      if cached > raft.tailBytes {
+        violate("caches \(cached) bytes of applied entries, but the limit is \(raft.tailBytes)")
+      }
+      // Eviction removes whole entries, so a full cache is slightly below its limit.
+      if cached > raft.tailBytes * 9 / 10 {
+        world.observer.counts.boundsReached.insert(.entryCache)
+      }
+    }
+    // The node's limit does not delay the commands that maintain the cluster map.
+    let proposed = held.groups.filter { $0.group != .meta }.flatMap(\.entries.proposed)
+    check(.nodeProposals, proposed, limits.uncommittedBytes, .lastItem)
+    check(.nodeReads, held.reads.map(\.bytes), limits.heldReadBytes, .none)
+    for read in held.reads {
+      let sizes = held.reads.filter { $0.connection == read.connection }.map(\.bytes)
+      check(.connectionReads, sizes, limits.connectionReadBytes, .onlyItem)
+    }
+    check(.waitingWrites, held.waitingWrites, limits.waitingWriteBytes, .lastItem)
+  }
+
+  /// The item that may take a total beyond its limit.
+  private enum Overshoot { case none, onlyItem, lastItem }
+
+  /// A bound counts as reached if the node would reject another item like the largest one.
+  private func check(_ bound: MemoryBound, _ sizes: [Int], _ limit: Int, _ overshoot: Overshoot) {
+    guard let largest = sizes.max() else { return }
+    let total = sizes.reduce(0, +)
+    let (isAllowed, isReached) =
+      switch overshoot {
+      case .none: (total <= limit, total + largest > limit)
+      case .onlyItem: (total <= limit || sizes.count == 1, total + largest > limit)
+      case .lastItem: (total - largest < limit, total >= limit)
+      }
+    if isReached { world.observer.counts.boundsReached.insert(bound) }
+    if !isAllowed { violate("holds \(bound) of \(sizes) bytes, but the limit is \(limit)") }
+  }
+
+  private func violate(_ what: String) { world.violate(.memory, "n\(index + 1) \(what)") }
+}

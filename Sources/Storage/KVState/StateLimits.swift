@@ -1,0 +1,23 @@
+/// The limits of the state machines.
+package enum StateLimits {
+  /// Maximum number of results kept by all client sessions of a group. Above this, the least
+  /// recently used sessions are evicted.
+  package static var resultsPerGroup: Int { 1 << 18 }
+  /// Maximum number of a partition's client sessions whose client ID has a timestamp later than the
+  /// log's clock. Further such clients are rejected without effect and sent a timestamp to use.
+  package static func sessionsAhead(of sessions: Int) -> Int { max(1, sessions / 4) }
+  /// When entries need records from disk before they can be applied: the maximum number of records
+  /// fetched per group at a time, and the bytes after which a read job stops. The rest follow.
+  package static var applyLookups: Int { 64 }
+  package static var applyLookupBytes: Int { 256 << 10 }
+  /// Maximum groups that fetch records from disk at once, and total bytes fetched. Others wait.
+  package static var applyLookupGroups: Int { 8 }
+  package static var nodeLookupBytes: Int { 16 << 20 }
+  /// Number of threads per pool for state store reads. Further jobs are queued.
+  package static var readThreads: Int { 4 }
+  /// Bytes after which one step of a background scan or scrub stops. The rest follow.
+  package static var scannedBytes: Int { 4 << 20 }
+  /// Maximum bytes of old values that a partition keeps for sagas. New compensatable steps then
+  /// wait.
+  package static var savedValueBytes: Int { 16 << 20 }
+}
