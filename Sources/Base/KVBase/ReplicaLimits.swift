@@ -1,7 +1,7 @@
 /// The limits on replicated data that the simulator lowers, so that its small workloads reach them.
 ///
-/// All replicas must use the same values. The limits of sessions and sagas decide what a log entry
-/// does, so replicas with different values would reach different states from the same log. The
+/// All replicas must use the same values. The limits of sessions and sagas affect the results of
+/// log entries, so replicas with different values would reach different states. The
 /// limits of ap keyspaces must hold whichever replica coordinates. No flag changes these values and
 /// they are not stored, so every real node uses the defaults.
 package struct ReplicaLimits: Sendable {
