@@ -4,6 +4,9 @@ import JepsenCrash
 import JepsenRun
 import JepsenSimulation
 import JepsenSupport
+import KVCommandLine
+
+Console.reserveClosedStreams()
 
 let usage = """
   usage: jepsen-lite COMMAND [options]; see jepsen-lite COMMAND --help for details

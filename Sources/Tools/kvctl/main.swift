@@ -1,4 +1,5 @@
 import KVCommandLine
 
-// Keep this file to a single call, because closures created in main.swift are main-actor isolated.
+// Create no closures here, because those in main.swift are main-actor isolated.
+Console.reserveClosedStreams()
 await Kvctl.run(Array(CommandLine.arguments.dropFirst())).exit()

@@ -1,1 +1,4 @@
+import KVCommandLine
+
+Console.reserveClosedStreams()
 NodeMain.run(Array(CommandLine.arguments.dropFirst()))

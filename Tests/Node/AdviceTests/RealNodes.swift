@@ -10,6 +10,9 @@ final class RealNodes {
   let ids: ClosedRange<Int>
   private let ports: [UInt16]
   private var processes: [Int: Process] = [:]
+  /// A shell command that runs before each start of a node, in the node's process.
+  var prelude = ":"
+  var extraFlags: [String] = []
 
   init(_ ids: ClosedRange<Int> = 1...3) throws {
     self.ids = ids
@@ -58,20 +61,23 @@ final class RealNodes {
   }
 
   @discardableResult
-  private func run(
-    _ id: Int, of members: ClosedRange<Int>?, in directory: String?, partitions: Int,
+  func run(
+    _ id: Int, of members: ClosedRange<Int>? = nil, in directory: String? = nil,
+    partitions: Int = 4,
     joining: Int? = nil
   ) throws -> Process {
     #expect(processes[id]?.isRunning != true, "node \(id) runs already")
     let log = logPath(id)
     try Data().write(to: URL(filePath: log))
     let process = Process()
-    process.executableURL = try Self.tool("kvnode")
+    process.executableURL = URL(filePath: "/bin/sh")
     process.arguments = [
+      "-c", prelude + #"; exec "$0" "$@""#, try Self.tool("kvnode").path,
       "--id", "\(id)", "--peers",
       (members ?? ids).map { "\($0)=\(address($0))" }.joined(separator: ","), "--data-dir",
       directory ?? self.directory(id), "--partitions", "\(partitions)",
     ]
+    process.arguments? += extraFlags
     if let joining { process.arguments? += ["--join", address(joining)] }
     process.standardOutput = try FileHandle(forWritingTo: URL(filePath: log))
     process.standardError = process.standardOutput
@@ -125,13 +131,13 @@ final class RealNodes {
     try #require(text(of: id).contains(part), "\(text(of: id))")
   }
 
-  private func text(of id: Int) -> String {
+  func text(of id: Int) -> String {
     (try? String(contentsOfFile: logPath(id), encoding: .utf8)) ?? ""
   }
 
   private func logPath(_ id: Int) -> String { "\(folder)/n\(id).txt" }
 
-  private func wait(_ what: String, until isTrue: () -> Bool) throws {
+  func wait(_ what: String, until isTrue: () -> Bool) throws {
     let end = Date() + Self.patience
     while !isTrue() {
       try #require(Date() < end, "waited for \(what) in vain")
@@ -205,7 +211,7 @@ final class RealNodes {
   // MARK: The machine
 
   /// Beside the program that runs the tests, or above it.
-  private static func tool(_ name: String) throws -> URL {
+  static func tool(_ name: String) throws -> URL {
     var folder = URL(filePath: "/proc/self/exe").resolvingSymlinksInPath()
     for _ in 0..<4 {
       folder.deleteLastPathComponent()

@@ -3,6 +3,16 @@ internal import Glibc
 /// Terminal and process I/O for the tools. Data goes to standard output and everything else to
 /// standard error.
 package enum Console {
+  /// Occupies the descriptors of standard streams that the process was started without. Otherwise
+  /// the first files or sockets that it opens would receive its output. Every program must call
+  /// this first. The streams still fail on use, because each is opened in the opposite direction.
+  package static func reserveClosedStreams() {
+    for descriptor in STDIN_FILENO...STDERR_FILENO where fcntl(descriptor, F_GETFD) < 0 {
+      let direction = descriptor == STDIN_FILENO ? O_WRONLY : O_RDONLY
+      if unsafe open("/dev/null", direction) != descriptor { ExitCode.other.exitImmediately() }
+    }
+  }
+
   /// Writes data to standard output. If the pipe is closed, the process ends quietly, as tools such
   /// as `head` expect. Its status is then 0 if SIGPIPE is ignored, which `EventLoop` arranges.
   package static func out(_ text: String) { write(Array(text.utf8), to: STDOUT_FILENO) }
