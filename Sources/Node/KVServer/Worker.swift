@@ -104,7 +104,7 @@ actor Worker {
   private func logWritten(_ result: Result<LogWriter.Written, StorageError>) {
     switch result {
     case .success(let written): driver.step(written.persisted)
-    case .failure(let error): stop(error.description)
+    case .failure(let error): stop(error.withRemedy)
     }
   }
 
@@ -192,7 +192,7 @@ actor Worker {
 
   func stop(for reason: StopReason) {
     switch reason {
-    case .storage(let error): stop(error.description)
+    case .storage(let error): stop(error.withRemedy)
     case .requestedByCore(let problem):
       guard driver.withCore({ core, _ in core.hasLeft }) else { return stop(problem) }
       report("this node has left the cluster; its data is on the other nodes")

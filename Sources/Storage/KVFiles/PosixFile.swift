@@ -48,9 +48,14 @@ package final class PosixFile: SegmentFile {
     }
   }
 
+  /// Fails if the file has been deleted, because its data would vanish when the process exits.
   package func sync() throws(StorageError) {
-    guard PosixCalls.succeeds({ fdatasync(handle.descriptor) }) else {
-      throw systemError("cannot sync \(path)")
+    var status = stat()
+    guard PosixCalls.succeeds({ fdatasync(handle.descriptor) }),
+      unsafe fstat(handle.descriptor, &status) == 0
+    else { throw systemError("cannot sync \(path)") }
+    guard status.st_nlink > 0 else {
+      throw .damaged("\(path) was deleted while the node was running: \(DirectoryAdvice.lostData)")
     }
   }
 

@@ -9,8 +9,15 @@ enum RocksError {
   ) throws(StorageError) -> Value {
     var message: UnsafeMutablePointer<CChar>?
     let value = unsafe body(&message)
-    if let text = unsafe take(message) { throw .io("RocksDB \(what): \(text)") }
+    if let text = unsafe take(message) { throw failure(what, text) }
     return value
+  }
+
+  /// Returns the error for a failed call. It is never `.damaged`, which would make the driver blame
+  /// a received snapshot for the damage in this node's files.
+  static func failure(_ what: StaticString, _ text: String) -> StorageError {
+    let remedy = text.contains("Corruption:") ? ": \(DirectoryAdvice.lostData)" : ""
+    return .io("RocksDB \(what): \(text)\(remedy)")
   }
 
   /// Converts an error message to a `String` and frees the C string.

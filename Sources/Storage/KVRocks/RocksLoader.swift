@@ -25,13 +25,7 @@ package final class RocksLoader: StateLoader {
 
   /// Deletes loader files that a crash left in the store's directory.
   static func removeLeftoverFiles(in directory: String) {
-    var found = unsafe glob_t()
-    defer { unsafe globfree(&found) }
-    let escaped = directory.map { "*?[\\".contains($0) ? "\\\($0)" : "\($0)" }.joined()
-    guard unsafe glob("\(escaped)/\(namePrefix)*", 0, nil, &found) == 0 else { return }
-    for at in unsafe 0..<Int(found.gl_pathc) {
-      if let path = unsafe found.gl_pathv[at] { unsafe unlink(path) }
-    }
+    for path in RocksFiles.matching(namePrefix + "*", in: directory) { unsafe unlink(path) }
   }
 
   package func append(key: Bytes, value: Bytes) throws(StorageError) {

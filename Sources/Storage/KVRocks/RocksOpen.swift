@@ -1,9 +1,16 @@
 internal import CRocksDB
+internal import Glibc
 internal import KVBase
 
 extension DatabaseHandle {
   /// Opens the database in the directory `path`, creating it if necessary.
   static func open(_ path: String, _ options: RocksOptions) throws(StorageError) -> DatabaseHandle {
+    // Without CURRENT, RocksDB would create an empty database and delete the SST files.
+    if unsafe access(path + "/CURRENT", F_OK) != 0, errno == ENOENT,
+      !RocksFiles.matching("*.sst", in: path).isEmpty
+    {
+      throw .damaged("\(path) has SST files but no CURRENT file: \(DirectoryAdvice.lostData)")
+    }
     try RocksManifest.check(in: path)
     do {
       return try open(path, options, compresses: options.compresses)
@@ -29,18 +36,13 @@ extension DatabaseHandle {
       unsafe rocksdb_get_options_from_string(
         chosen.raw, "max_bgerror_resume_count=0", complete.raw, message)
     }
-    do throws(StorageError) {
-      let opened = try unsafe RocksError.check("open of the \"state\" directory") { message in
-        unsafe rocksdb_open(complete.raw, path, message)
-      }
-      guard let opened = unsafe opened else {
-        throw .io("RocksDB open: returned neither a database nor an error")
-      }
-      return unsafe DatabaseHandle(opened, complete)
-    } catch {
-      guard error.description.contains("Corruption:") else { throw error }
-      throw .damaged("\(error): \(DirectoryAdvice.lostData)")
+    let opened = try unsafe RocksError.check("open of the \"state\" directory") { message in
+      unsafe rocksdb_open(complete.raw, path, message)
     }
+    guard let opened = unsafe opened else {
+      throw .io("RocksDB open: returned neither a database nor an error")
+    }
+    return unsafe DatabaseHandle(opened, complete)
   }
 }
 

@@ -54,7 +54,7 @@ package final class RocksStore: StateStore, Sendable {
       let rows = RocksIterator(database, options, descending: false, hidesDeletedRanges: false)
       if rows.isValid { return true }
       guard let text = rows.error else { return false }
-      guard RocksError.isIncomplete(text) else { throw .io("RocksDB seek: \(text)") }
+      guard RocksError.isIncomplete(text) else { throw RocksError.failure("seek", text) }
       return true
     }
   }
@@ -138,7 +138,7 @@ final class Database: @unchecked Sendable {
     }
     if let text = unsafe RocksError.take(message) {
       if RocksError.isIncomplete(text) { return .incomplete }
-      throw .io("RocksDB read: \(text)")
+      throw RocksError.failure("read", text)
     }
     guard let pinned = unsafe pinned else { return .absent }
     defer { unsafe rocksdb_pinnableslice_destroy(pinned) }

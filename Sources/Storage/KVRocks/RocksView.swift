@@ -60,7 +60,7 @@ package final class RocksView: StateView, @unchecked Sendable {
         if isKnownLive { live.advance() }
         rows.advance()
       }
-      if let text = rows.error { throw .io("RocksDB scan: \(text)") }
+      if let text = rows.error { throw RocksError.failure("scan", text) }
     }
   }
 }

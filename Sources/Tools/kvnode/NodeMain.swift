@@ -86,7 +86,8 @@ enum NodeMain {
         (problem == nil ? ExitCode.ok : .other).exitImmediately()
       }
     } catch {
-      Console.err("kvnode \(id): can't start: \(error)")
+      Console.err(
+        "kvnode \(id): can't start: \((error as? StorageError)?.withRemedy ?? "\(error)")")
       ExitCode.other.exit()
     }
     log("listening on \(server.address), data in \(configuration.dataDirectory)")

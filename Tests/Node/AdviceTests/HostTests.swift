@@ -30,4 +30,49 @@ import Testing
       #expect(shell.terminationReason == .exit && shell.terminationStatus == code, "\(arguments)")
     }
   }
+
+  /// Returns a stopped single node whose record "a" is in an SST file, and the paths of those files.
+  private func flushedNode() throws -> (RealNodes, tables: [String]) {
+    let nodes = try RealNodes(1...1)
+    try nodes.startAll()
+    try nodes.put("a")
+    try nodes.stop(1)
+    let state = nodes.directory(1) + "/state/"
+    let tables = try files.contentsOfDirectory(atPath: state).filter { $0.hasSuffix(".sst") }
+    try #require(!tables.isEmpty)
+    return (nodes, tables.map { state + $0 })
+  }
+
+  @Test func aStartWithoutTheCurrentFileDeletesNoSSTFile() throws {
+    let (nodes, tables) = try flushedNode()
+    let current = nodes.directory(1) + "/state/CURRENT"
+    try files.moveItem(atPath: current, toPath: nodes.folder + "/CURRENT")
+    for _ in 1...2 { #expect(try nodes.refusal(of: 1).contains("\(DirectoryAdvice.lostData)")) }
+    #expect(tables.allSatisfy(files.fileExists))
+    try files.moveItem(atPath: nodes.folder + "/CURRENT", toPath: current)
+    try nodes.startAll()
+    try nodes.expect(["a"])
+  }
+
+  @Test func aDamagedDataBlockIsReportedWithItsRemedy() throws {
+    let (nodes, tables) = try flushedNode()
+    for table in tables.map({ URL(filePath: $0) }) {
+      var bytes = try Data(contentsOf: table)
+      bytes[10] ^= 1
+      try bytes.write(to: table)
+    }
+    let text = try nodes.refusal(of: 1)
+    #expect(text.contains("Corruption:"), "\(text)")
+    #expect(text.ranges(of: "\(DirectoryAdvice.lostData)").count == 1, "\(text)")
+  }
+
+  @Test func noWriteIsAcknowledgedAfterTheLogIsDeleted() throws {
+    let nodes = try RealNodes(1...1)
+    try nodes.startAll()
+    try nodes.put("a")
+    try files.removeItem(atPath: nodes.directory(1) + "/log")
+    let put = try RealNodes.run("kvctl", ["put", "b", "v", "--endpoints", nodes.address(1)])
+    #expect(put.code != 0)
+    try nodes.awaitText("was deleted while the node was running", of: 1)
+  }
 }

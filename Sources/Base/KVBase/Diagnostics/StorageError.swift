@@ -13,6 +13,14 @@ package enum StorageError: Error, Hashable, Sendable, CustomStringConvertible {
   /// An invalid call, such as appending entries with a gap. This is a bug in the caller.
   case misuse(String)
 
+  /// The description, followed by the remedy for damaged data unless it already has a remedy.
+  package var withRemedy: String {
+    guard case .damaged(let text) = self,
+      !DirectoryAdvice.allCases.contains(where: { text.contains($0.description) })
+    else { return description }
+    return "\(text): \(DirectoryAdvice.lostData)"
+  }
+
   package var description: String {
     switch self {
     case .io(let text), .damaged(let text), .foreign(let text), .misuse(let text): text
