@@ -22,7 +22,8 @@ package struct DataDirectory {
   ) throws(StorageError) -> DataDirectory {
     let file = path + "/identity"
     let found = try Files.read(file, limit: 4096)
-    let holdsData = Files.exists(path + "/log") || Files.exists(path + "/state")
+    let holdsData =
+      Files.exists(path + "/state") || Files.exists(path + "/log") && !hasPreparedLog(path)
     if found == nil, holdsData {
       throw .damaged(
         "\(path) contains a log or state but no identity file: \(DirectoryAdvice.lostIdentity)")
@@ -48,10 +49,7 @@ package struct DataDirectory {
       return DataDirectory(
         path: path, identity: identity, isNew: false, lock: try acquireLock(path))
     }
-    // Ignore `LOCK`, which an interrupted first start leaves behind, and `lost+found`, which exists
-    // in the root of a file system.
-    let foreignName = try Files.names(in: path).first { !["LOCK", "lost+found"].contains($0) }
-    if let foreignName {
+    if let foreignName = try foreignNames(in: path).first {
       throw .foreign(
         "\(path) is not empty and is not a kvnode data directory (it contains \(foreignName)): "
           + "\(DirectoryAdvice.notEmpty)")
@@ -71,10 +69,25 @@ package struct DataDirectory {
     return identity.clusterID != 0
   }
 
-  /// Whether the directory contains files but no identity file. Ignores `LOCK` and `lost+found`.
+  /// Whether the directory contains files but no identity file.
   package static func isForeign(_ path: String) -> Bool {
-    guard let names = try? Files.names(in: path), !names.contains("identity") else { return false }
-    return names.contains { !["LOCK", "lost+found"].contains($0) }
+    guard let names = try? foreignNames(in: path) else { return false }
+    return !names.isEmpty && !names.contains("identity")
+  }
+
+  /// Returns the entries that a new data directory must not have. It may have `LOCK`, which an
+  /// interrupted first start leaves behind, and `lost+found`, which is in the root of a file system.
+  private static func foreignNames(in path: String) throws(StorageError) -> [String] {
+    let allowed = ["LOCK", "lost+found"] + (hasPreparedLog(path) ? ["log"] : [])
+    return try Files.names(in: path).filter { !allowed.contains($0) }
+  }
+
+  /// Whether `log` is an empty directory, such as a mount point or a link to another disk.
+  private static func hasPreparedLog(_ path: String) -> Bool {
+    guard Files.exists(path + "/log"), let names = try? Files.names(in: path + "/log") else {
+      return false
+    }
+    return names.allSatisfy { $0 == "lost+found" }
   }
 
   /// Throws if the directory cannot be created, is not writable, or is in use.

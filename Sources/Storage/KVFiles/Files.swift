@@ -34,7 +34,7 @@ package enum Files {
   /// Creates a directory and any missing parents, and makes each new directory entry durable.
   /// Existing directories are not modified. If `path` already exists and its parent is readable,
   /// its entry is synced too, because the process that created it may have been interrupted before
-  /// syncing (etcd#6378).
+  /// syncing (etcd#6378). Only the owner has access to a newly created `path`.
   package static func makeDirectory(_ path: String) throws(StorageError) {
     try makeDirectory(path, syncing: syncDirectory)
   }
@@ -43,7 +43,7 @@ package enum Files {
     _ path: String, syncing sync: (String) throws(StorageError) -> Void
   ) throws(StorageError) {
     for partial in prefixes(of: path) where partial == path || !exists(partial) {
-      let isMade = unsafe mkdir(partial, 0o755) == 0
+      let isMade = unsafe mkdir(partial, partial == path ? 0o700 : 0o755) == 0
       guard isMade || errno == EEXIST else {
         throw systemError("cannot create directory \(partial)")
       }

@@ -75,4 +75,28 @@ import Testing
     #expect(put.code != 0)
     try nodes.awaitText("was deleted while the node was running", of: 1)
   }
+
+  @Test func aNewDataDirectoryIsPrivate() throws {
+    let (nodes, _) = try flushedNode()
+    let mode = try files.attributesOfItem(atPath: nodes.directory(1))[.posixPermissions]
+    #expect(mode as? Int == 0o700)
+  }
+
+  @Test func theLogMayBeALinkToAnotherDisk() throws {
+    let nodes = try RealNodes(1...2)
+    let disk = nodes.folder + "/disk"
+    try files.createDirectory(atPath: disk + "/lost+found", withIntermediateDirectories: true)
+    for id in 1...2 {
+      try files.createDirectory(atPath: nodes.directory(id), withIntermediateDirectories: true)
+      try files.createSymbolicLink(atPath: nodes.directory(id) + "/log", withDestinationPath: disk)
+    }
+    try nodes.start(1, of: 1...1)
+    try nodes.put("a")
+    try nodes.stop(1)
+    #expect(try files.contentsOfDirectory(atPath: disk).count > 1)
+    // The disk is no longer empty, so a second node must not take it.
+    #expect(try nodes.refusal(of: 2, members: 2...2).contains("no identity file"))
+    try nodes.start(1, of: 1...1)
+    try nodes.expect(["a"])
+  }
 }
