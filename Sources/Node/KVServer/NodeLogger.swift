@@ -7,20 +7,37 @@ internal import KVNodeCore
 /// Writes the node's log lines and its events file, each on a thread of its own.
 struct NodeLogger {
   let lines: WriterThread<String>
-  let events: WriterThread<(event: NodeEvent, wallMilliseconds: UInt64)>?
+  /// The element `nil` makes the thread reopen the file.
+  let events: WriterThread<(event: NodeEvent, wallMilliseconds: UInt64)?>?
   private var refusals = RefusalReports()
 
   init(
     _ configuration: ServerConfiguration, write: @escaping @Sendable (String) -> Void
   ) throws(StorageError) {
-    lines = WriterThread(name: "kv-report", limit: ServerLimits.waitingReports, write: write)
+    let lines = WriterThread(name: "kv-report", limit: ServerLimits.waitingReports, write: write)
+    self.lines = lines
+    let node = configuration.node.node
     events = try configuration.eventsFile.map { (path) throws(StorageError) in
-      // From now on, only the writer thread uses the file.
-      let file = Unchecked(try EventsFile(path: path, node: configuration.node.node))
-      return WriterThread(name: "kv-events", limit: ServerLimits.waitingEvents) {
-        file.value.append($0.event, wallMilliseconds: $0.wallMilliseconds)
+      let file = Locked(Unchecked(try EventsFile(path: path, node: node)))
+      return WriterThread(name: "kv-events", limit: ServerLimits.waitingEvents) { next in
+        if let next {
+          return file.withLock {
+            $0.value.append(next.event, wallMilliseconds: next.wallMilliseconds)
+          }
+        }
+        do {
+          let reopened = Unchecked(try EventsFile(path: path, node: node))
+          file.withLock { $0 = reopened }
+        } catch {
+          lines.append("warning: events still go to the previous file: \(error)")
+        }
       }
     }
+  }
+
+  func reopenFiles() {
+    lines.append("received SIGHUP" + (events == nil ? "" : ": reopening the events file"))
+    events?.append(nil)
   }
 
   mutating func log(_ event: NodeEvent, at now: Now) {

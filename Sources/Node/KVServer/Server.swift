@@ -88,6 +88,12 @@ package final class Server: Sendable {
     _ = loop.post { worker.assumeIsolated { $0.beginShutdown() } }
   }
 
+  /// Reopens the events file, after a log rotation has renamed it.
+  package func reopenFiles() {
+    let worker = worker
+    _ = loop.post { worker.assumeIsolated { $0.io.logger.reopenFiles() } }
+  }
+
   /// Logs a final line before the process exits.
   package func report(last line: String) { worker.report(last: line) }
 

@@ -92,10 +92,10 @@ enum NodeMain {
     }
     log("listening on \(server.address), data in \(configuration.dataDirectory)")
     var requests = StopRequests()
-    stopped.wait()
+    stopped.wait(onHangUp: server.reopenFiles)
     _ = requests.add(at: ContinuousClock().now)
     server.beginShutdown()
-    repeat { stopped.wait() } while requests.add(at: ContinuousClock().now) != .stopAtOnce
+    repeat { stopped.wait {} } while requests.add(at: ContinuousClock().now) != .stopAtOnce
     server.report(last: "received a second stop signal: stopping immediately")
     ExitCode.ok.exitImmediately()
   }

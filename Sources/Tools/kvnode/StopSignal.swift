@@ -1,6 +1,6 @@
 import Glibc
 
-/// Waits for SIGTERM or SIGINT.
+/// Waits for SIGTERM or SIGINT, and handles SIGHUP in the meantime.
 struct StopSignal {
   private var set = sigset_t()
 
@@ -8,6 +8,7 @@ struct StopSignal {
     unsafe sigemptyset(&set)
     unsafe sigaddset(&set, SIGTERM)
     unsafe sigaddset(&set, SIGINT)
+    unsafe sigaddset(&set, SIGHUP)
   }
 
   func block() {
@@ -15,10 +16,14 @@ struct StopSignal {
     unsafe pthread_sigmask(SIG_BLOCK, &set, nil)
   }
 
-  func wait() {
+  func wait(onHangUp: () -> Void) {
     var set = set
     var signal: Int32 = 0
-    while unsafe sigwait(&set, &signal) != 0 {}
+    while true {
+      guard unsafe sigwait(&set, &signal) == 0 else { continue }
+      guard signal == SIGHUP else { return }
+      onHangUp()
+    }
   }
 }
 

@@ -99,4 +99,19 @@ import Testing
     try nodes.start(1, of: 1...1)
     try nodes.expect(["a"])
   }
+
+  @Test func aHangUpSignalReopensTheEventsFile() throws {
+    let nodes = try RealNodes(1...1)
+    let events = nodes.folder + "/events"
+    nodes.extraFlags = ["--events", events]
+    let process = try nodes.run(1).processIdentifier
+    try nodes.awaitReady()
+    try files.moveItem(atPath: events, toPath: events + ".1")
+    kill(process, SIGHUP)
+    try nodes.awaitText("received SIGHUP", of: 1)
+    try nodes.wait("the new events file") { files.fileExists(atPath: events) }
+    try nodes.put("a")
+    try nodes.stop(1)
+    #expect(try String(contentsOfFile: events, encoding: .utf8).contains("committed"))
+  }
 }
