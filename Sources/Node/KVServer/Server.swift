@@ -40,7 +40,9 @@ package final class Server: Sendable {
     // behind.
     let listen = try ListenAddress.find(configuration.listen)
     address = listen.description
-    let opened = try OpenedStores(&configuration, log: log)
+    let descriptors = try DescriptorBudget(limit: DescriptorBudget.raiseLimit(), configuration)
+    configuration.node.clientLimit = descriptors.clients
+    let opened = try OpenedStores(&configuration, openTables: descriptors.tables, log: log)
     if configuration.isJoinGiven, let map = opened.map,
       map.members.map(\.node) == [configuration.node.node], map.lastMove == 0
     {
@@ -74,10 +76,11 @@ package final class Server: Sendable {
     for notice in notices.all { log(notice) }
   }
 
-  /// Checks that a new node could use the listen address and the data directory. Call it before
-  /// adding the node to a cluster.
+  /// Checks that a new node could use the listen address and the data directory, and can open
+  /// enough files. Call it before adding the node to a cluster.
   package static func checkStart(_ configuration: ServerConfiguration) throws {
     _ = try ListenAddress.find(configuration.listen)
+    _ = try DescriptorBudget(limit: DescriptorBudget.raiseLimit(), configuration)
     try DataDirectory.checkAccess(configuration.dataDirectory)
   }
 
@@ -116,7 +119,7 @@ struct OpenedStores: Sendable {
   /// state store is not opened until the identity and the log have been verified as intact and
   /// belonging to this node.
   init(
-    _ configuration: inout ServerConfiguration, log report: (String) -> Void
+    _ configuration: inout ServerConfiguration, openTables: Int? = nil, log report: (String) -> Void
   ) throws(StorageError) {
     let path = configuration.dataDirectory
     let node = configuration.node.node
@@ -140,6 +143,7 @@ struct OpenedStores: Sendable {
     }
     // `NodeStores` explains why the stores may be shared between threads.
     var state = RocksOptions()
+    if let openTables { state.maximumOpenFiles = openTables }
     if let bytes = configuration.cacheBytes { state.blockCacheBytes = bytes }
     machines = Unchecked(
       StateMachines(store: try RocksStore(path: path + "/state", options: state)))
@@ -147,7 +151,6 @@ struct OpenedStores: Sendable {
     configuration.node.clusterID = directory.identity.clusterID
     configuration.node.incarnation = try directory.incarnation()
     configuration.node.recordedDigest = digest
-    configuration.node.clientLimit = Listener.defaultConnectionLimit
     apStates = Unchecked(APStates(store: machines.value.store))
     recovery = try NodeStores(log: log, machines: machines.value, apStates: apStates.value)
       .recover()

@@ -114,4 +114,14 @@ import Testing
     try nodes.stop(1)
     #expect(try String(contentsOfFile: events, encoding: .utf8).contains("committed"))
   }
+
+  @Test func theLimitOfOpenFilesIsRaisedOrTheStartIsRefused() throws {
+    let nodes = try RealNodes(1...1)
+    nodes.prelude = "ulimit -n 200"
+    #expect(try nodes.refusal(of: 1).contains("the node needs at least 370"))
+    #expect(!files.fileExists(atPath: nodes.directory(1)))
+    nodes.prelude = "ulimit -Sn 200; ulimit -Hn 370"
+    try nodes.startAll()
+    try nodes.put("a")
+  }
 }

@@ -1,0 +1,48 @@
+internal import Glibc
+internal import KVNodeContract
+internal import KVRocks
+
+/// Divides the process's file descriptors between storage, peers and clients, so that clients
+/// cannot take those that storage needs.
+struct DescriptorBudget {
+  /// For the standard streams, the event loop, small files, and the SST files that are being
+  /// written or that stay open outside RocksDB's table cache.
+  private static let others = 96
+  private static let fewestClients = 16
+  private static let fewestTables = 64
+  private static let highestLimit: rlim_t = 1 << 20
+
+  /// The number of SST files that RocksDB may keep open.
+  let tables: Int
+  let clients: Int
+
+  /// Throws if `limit` leaves no room for clients.
+  init(limit: Int, _ configuration: ServerConfiguration) throws(Server.StartError) {
+    let node = configuration.node
+    // Every retained log segment is open.
+    let segments =
+      max(node.logKeepBytes, NodeLimits.transferLogBytes) / configuration.segmentBytes
+      + node.flushBytes / configuration.segmentBytes
+    // A node has one connection to each peer, and one from it.
+    let fixed = Self.others + segments + 2 * ServerLimits.connectionsForNodes
+    let spare = limit - fixed
+    tables = min(RocksOptions().maximumOpenFiles, max(Self.fewestTables, spare / 2))
+    clients = spare - tables
+    guard clients >= Self.fewestClients else {
+      throw Server.StartError(
+        "the limit of open files is \(limit), but the node needs at least "
+          + "\(fixed + Self.fewestTables + Self.fewestClients): raise it with 'ulimit -n'")
+    }
+  }
+
+  /// Raises the soft limit of open files to the hard limit, and returns the resulting limit.
+  static func raiseLimit() -> Int {
+    let resource = __rlimit_resource_t(RLIMIT_NOFILE.rawValue)
+    var limit = rlimit()
+    unsafe getrlimit(resource, &limit)
+    var raised = limit
+    raised.rlim_cur = max(limit.rlim_cur, min(limit.rlim_max, highestLimit))
+    return Int(
+      clamping: unsafe setrlimit(resource, &raised) == 0 ? raised.rlim_cur : limit.rlim_cur)
+  }
+}
