@@ -2,7 +2,6 @@ internal import CLibUV
 package import KVBase
 
 /// The state of an outgoing connection attempt. The host's addresses are tried one after another.
-@safe
 final class ConnectAttempt {
   let target: HostPort
   var candidates: [SocketAddress] = []
@@ -10,22 +9,16 @@ final class ConnectAttempt {
   /// The most recent error from the name lookup or an address. Initially `nameNotFound`.
   var failure: LoopError
   var timer: LoopTimer?
-  var lookup: UnsafeMutablePointer<uv_getaddrinfo_t>?
 
   init(target: HostPort) {
     self.target = target
     failure = LoopError(.nameNotFound, attempt: "connect to \(target)")
-    unsafe lookup = nil
   }
 
-  func cancel() {
-    timer?.close()
-    timer = nil
-    // The lookup's callback runs even after cancellation, and frees the request.
-    if let lookup = unsafe lookup {
-      unsafe uv_cancel(
-        UnsafeMutableRawPointer(lookup).assumingMemoryBound(to: uv_req_t.self))
-    }
+  /// Ends an attempt that has not succeeded.
+  func cancel(_ resolver: NameResolver) {
+    timer.take()?.close()
+    for address in candidates.prefix(nextCandidate) { resolver.demote(address, of: target) }
   }
 }
 
@@ -53,7 +46,7 @@ extension Connection {
       attempt.candidates = [address]
       connection.tryNextCandidate(attempt)
     } else {
-      connection.lookUp(attempt)
+      loop.resolver.resolve(target, for: connection)
     }
     return connection
   }
@@ -98,7 +91,7 @@ extension Connection {
       return
     }
     guard status == 0 else { return connection.connectFailed(attempt, status) }
-    attempt.cancel()
+    attempt.timer.take()?.close()
     connection.state = .open
     connection.setSocketOptions()
     connection.updateReading()
@@ -108,46 +101,13 @@ extension Connection {
 
   // MARK: Name resolution
 
-  private func lookUp(_ attempt: ConnectAttempt) {
-    let request = UnsafeMutablePointer<uv_getaddrinfo_t>.allocate(capacity: 1)
-    unsafe request.pointee.data = Unmanaged.passRetained(self).toOpaque()
-    var hints = unsafe addrinfo()
-    unsafe hints.ai_family = AF_UNSPEC
-    unsafe hints.ai_socktype = Int32(SOCK_STREAM.rawValue)
-    let status = unsafe uv_getaddrinfo(
-      loop.raw, request, { unsafe Connection.didLookUp($0, $1, $2) }, attempt.target.host,
-      String(attempt.target.port),
-      &hints)
-    guard status == 0 else {
-      unsafe Unmanaged<Connection>.fromOpaque(request.pointee.data).release()
-      unsafe request.deallocate()
-      return connectFailed(attempt, status)
-    }
-    loop.pendingLookups += 1
-    unsafe attempt.lookup = request
-  }
+  var isConnecting: Bool { if case .connecting = state { true } else { false } }
 
-  private static func didLookUp(
-    _ request: UnsafeMutablePointer<uv_getaddrinfo_t>?, _ status: Int32,
-    _ found: UnsafeMutablePointer<addrinfo>?
-  ) {
-    guard let request = unsafe request else { return }
-    let connection = unsafe Unmanaged<Connection>.fromOpaque(request.pointee.data)
-      .takeRetainedValue()
-    unsafe request.deallocate()
-    defer { unsafe uv_freeaddrinfo(found) }
-    connection.loop.pendingLookups -= 1
-    connection.loop.noteWork()
-    guard case .connecting(let attempt) = connection.state else { return }
-    unsafe attempt.lookup = nil
-    guard status == 0 else { return connection.connectFailed(attempt, status) }
-    var next = unsafe found
-    while let info = unsafe next, attempt.candidates.count < LoopLimits.addressesPerName {
-      if let raw = unsafe info.pointee.ai_addr, let address = unsafe SocketAddress(copying: raw) {
-        attempt.candidates.append(address)
-      }
-      unsafe next = info.pointee.ai_next
-    }
-    connection.tryNextCandidate(attempt)
+  /// Continues the attempt with the addresses of its host. `status` is the lookup's libuv status.
+  func resolved(_ addresses: [SocketAddress], status: Int32) {
+    guard case .connecting(let attempt) = state else { return }
+    guard status == 0 else { return connectFailed(attempt, status) }
+    attempt.candidates = addresses
+    tryNextCandidate(attempt)
   }
 }

@@ -27,7 +27,7 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
   // Only the event loop's thread may access the following properties.
   private(set) var phase = Phase.running
   var liveHandles = 0
-  var pendingLookups = 0
+  let resolver = NameResolver()
   var connectionsMade: UInt64 = 0
   var items: [LoopItem] = []
   var running: [LoopItem] = []
@@ -120,7 +120,8 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
     guard status == 0 else {
       // A name lookup that cannot be cancelled still references the loop, so leak the loop's
       // memory.
-      precondition(pendingLookups > 0, "the event loop still has \(liveHandles) open handles")
+      precondition(
+        resolver.hasPendingLookups, "the event loop still has \(liveHandles) open handles")
       return
     }
     unsafe raw.deallocate()
@@ -233,7 +234,7 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
     closeOwnHandles()
     // A name lookup in progress cannot be cancelled, and would keep the loop running until it
     // finishes.
-    if pendingLookups > 0 { unsafe uv_stop(raw) }
+    if resolver.hasPendingLookups { unsafe uv_stop(raw) }
   }
 
   private func closeOwnHandles() {

@@ -29,15 +29,7 @@ extension Listener {
     var found: UnsafeMutablePointer<addrinfo>?
     guard unsafe getaddrinfo(host, String(address.port), &hints, &found) == 0 else { return [] }
     defer { unsafe freeaddrinfo(found) }
-    var addresses: [SocketAddress] = []
-    var next = unsafe found
-    while let info = unsafe next, addresses.count < LoopLimits.addressesPerName {
-      if let raw = unsafe info.pointee.ai_addr, let address = unsafe SocketAddress(copying: raw) {
-        addresses.append(address)
-      }
-      unsafe next = info.pointee.ai_next
-    }
-    return addresses
+    return unsafe SocketAddress.list(found)
   }
 
   /// Tries to listen on `address`. Returns 0 on success, or the libuv error code.

@@ -1,4 +1,5 @@
 internal import CLibUV
+internal import Glibc
 
 /// A host and port, written as `host:port`, or as `[::1]:7401` for IPv6.
 package struct HostPort: Hashable, Sendable, CustomStringConvertible {
@@ -29,7 +30,7 @@ package struct HostPort: Hashable, Sendable, CustomStringConvertible {
 }
 
 /// A numeric IP address and port, in the form that the socket calls take.
-struct SocketAddress: CustomStringConvertible {
+struct SocketAddress: Equatable, CustomStringConvertible {
   private var storage = sockaddr_storage()
 
   /// Returns `nil` if `host` is not a numeric address.
@@ -67,6 +68,21 @@ struct SocketAddress: CustomStringConvertible {
     guard status == 0 else { return nil }
   }
 
+  /// Returns the first `LoopLimits.addressesPerName` addresses of a `getaddrinfo` result.
+  static func list(_ found: UnsafeMutablePointer<addrinfo>?) -> [SocketAddress] {
+    var addresses: [SocketAddress] = []
+    var next = unsafe found
+    while let info = unsafe next, addresses.count < LoopLimits.addressesPerName {
+      if let raw = unsafe info.pointee.ai_addr, let address = unsafe SocketAddress(copying: raw) {
+        addresses.append(address)
+      }
+      unsafe next = info.pointee.ai_next
+    }
+    return addresses
+  }
+
+  static func == (a: Self, b: Self) -> Bool { a.description == b.description }
+
   func withSockaddr<R>(_ body: (UnsafePointer<sockaddr>) -> R) -> R {
     unsafe withUnsafePointer(to: storage) {
       unsafe body(UnsafeRawPointer($0).assumingMemoryBound(to: sockaddr.self))
@@ -84,13 +100,21 @@ struct SocketAddress: CustomStringConvertible {
     }
   }
 
-  /// The address without its port.
+  /// The address without its port. A link-local IPv6 address includes its zone, as in `fe80::1%eth0`.
   var host: String {
     var text = [CChar](repeating: 0, count: 64)
     let length = text.count
     _ = unsafe withSockaddr { address in unsafe uv_ip_name(address, &text, length) }
-    let bytes = text.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }
-    return String(decoding: bytes, as: UTF8.self)
+    let bare = Self.string(text)
+    // `uv_ip_name` omits the zone.
+    let zone = unsafe withSockaddr { unsafe UnsafeRawPointer($0).load(as: sockaddr_in6.self) }
+      .sin6_scope_id
+    guard isIPv6, zone != 0, unsafe if_indextoname(zone, &text) != nil else { return bare }
+    return "\(bare)%\(Self.string(text))"
+  }
+
+  private static func string(_ text: [CChar]) -> String {
+    String(decoding: text.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
   }
 
   var description: String { HostPort(host: host, port: port).description }

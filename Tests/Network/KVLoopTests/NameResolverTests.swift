@@ -1,0 +1,43 @@
+import KVBase
+import Testing
+
+@testable import KVLoop
+
+@Suite struct NameResolverTests {
+  private func address(_ host: String, _ port: UInt16) throws -> SocketAddress {
+    try #require(SocketAddress(numeric: host, port: port))
+  }
+
+  @Test func aRememberedAddressIsUsedWhileLookupsFail() async throws {
+    try await withLoop { loop in
+      let target = HostPort(host: "no-such-host.invalid", port: 1)
+      let worker = EchoWorker(loop)
+      let port = try await worker.listen().port
+      let known = try address("127.0.0.1", port)
+      await loop.on { loop.resolver.record([known], of: target) }
+      for _ in 1...2 { _ = try await TestClient.open(loop, target) }
+    }
+  }
+
+  @Test func anAttemptThatIsGivenUpMakesTheNextOneTryAnotherAddress() async throws {
+    try await withLoop { loop in
+      let target = HostPort(host: "no-such-host.invalid", port: 1)
+      let workers = [EchoWorker(loop), EchoWorker(loop)]
+      let first = try address("127.0.0.1", await workers[0].listen().port)
+      let second = try address("127.0.0.1", await workers[1].listen().port)
+      await loop.on {
+        loop.resolver.record([first, second], of: target)
+        Connection.connect(loop: loop, to: target, handler: EventRecorder()).close()
+        // A new lookup must not restore the original order.
+        loop.resolver.record([first, second], of: target)
+      }
+      let client = try await TestClient.open(loop, target)
+      #expect(await loop.on { client.connection.remoteAddress } == second.description)
+    }
+  }
+
+  @Test func aLinkLocalAddressKeepsItsZone() throws {
+    #expect(try address("fe80::1%lo", 7401).description == "[fe80::1%lo]:7401")
+    #expect(try address("::1", 7401).description == "[::1]:7401")
+  }
+}
