@@ -90,3 +90,11 @@ extension [MemberRecord] {
     replicas.filter { replica in !contains { $0.hasLost(replica) } }
   }
 }
+
+extension MemberRecord {
+  /// Whether the address stands for all addresses of a machine, so that it is good only for
+  /// listening.
+  package var hasWildcardAddress: Bool {
+    ["0.0.0.0:", "[::]:", ":::", "*:"].contains(where: address.hasPrefix)
+  }
+}

@@ -74,6 +74,7 @@ package final class Server: Sendable {
       throw StartError(problem)
     }
     for notice in notices.all { log(notice) }
+    if let warning = StartNotices.loopbackWarning(configuration, bound: listen) { log(warning) }
   }
 
   /// Checks that a new node could use the listen address and the data directory, and can open

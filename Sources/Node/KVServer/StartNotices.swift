@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVCommand
 internal import KVFiles
+internal import KVLoop
 internal import KVNodeContract
 internal import KVNodeCore
 
@@ -50,6 +51,20 @@ struct StartNotices: Sendable {
           + "upgrade the library to 8.5.1 or later")
     }
     self.all = all
+  }
+
+  /// Returns a warning if the node's host name has resolved to the loopback address `bound`, although
+  /// a peer is on another host. Debian's `/etc/hosts` maps the machine's own name to 127.0.1.1.
+  static func loopbackWarning(_ configuration: ServerConfiguration, bound: HostPort) -> String? {
+    func isLoopback(_ host: String) -> Bool {
+      host.hasPrefix("127.") || host == "::1" || host == "localhost"
+    }
+    let hosts = configuration.node.members.compactMap { HostPort(parsing: $0.address)?.host }
+    guard let own = HostPort(parsing: configuration.listen)?.host, isLoopback(bound.host),
+      !isLoopback(own), let remote = hosts.first(where: { $0 != own && !isLoopback($0) })
+    else { return nil }
+    return "warning: '\(own)' resolves to the loopback address \(bound.host), which the peer on "
+      + "'\(remote)' can't reach: correct the name, or set --listen 0.0.0.0:\(bound.port)"
   }
 
   /// Returns the version of the RocksDB library that last opened the data directory. The C API has

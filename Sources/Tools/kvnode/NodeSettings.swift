@@ -64,17 +64,17 @@ enum NodeSettings {
         "--data-dir \(configuration.dataDirectory) contains other files: a joining node needs an"
           + " empty directory")
     }
-    let wildcards = ["0.0.0.0:", "[::]:", ":::", "*:"]
-    if own == nil, wildcards.contains(where: { configuration.listen.hasPrefix($0) }) {
+    let member = MemberRecord(
+      node: id, directoryID: 0, address: own?.address ?? configuration.listen,
+      zone: own?.zone ?? "")
+    if member.hasWildcardAddress {
       throw UsageError(
-        "--listen \(configuration.listen) is a wildcard address that other nodes can't connect to:"
+        "\(member.address) is a wildcard address that other nodes can't connect to:"
           + " specify this node's address with --peers \(id.rawValue)=HOST:PORT")
     }
     return JoinCluster(
       contact: contact,
-      member: MemberRecord(
-        node: id, directoryID: 0, address: own?.address ?? configuration.listen,
-        zone: own?.zone ?? ""),
+      member: member,
       overrides: configuration.node.peerAddresses.map { "\($0.node.rawValue)=\($0.address)" })
   }
 

@@ -46,4 +46,19 @@ import Testing
     let refused = try nodes.ask("members", "remove", "3", "--lost")
     #expect(refused.code == 5 && refused.text.contains("start enough nodes"), "\(refused.text)")
   }
+
+  @Test func noMemberWithAWildcardAddressIsAdded() throws {
+    let nodes = try RealNodes(1...1)
+    try nodes.startAll()
+    let added = try nodes.ask("members", "add", "2=0.0.0.0:7402")
+    #expect(added.code != 0 && added.text.contains("wildcard address"), "\(added.text)")
+    let join = try RealNodes.run(
+      "kvnode",
+      [
+        "--id", "2", "--join", nodes.address(1), "--listen", "0.0.0.0:7402", "--data-dir",
+        nodes.folder + "/2",
+      ])
+    #expect(join.code == 2 && join.text.contains("wildcard address"), "\(join.text)")
+    #expect(try !nodes.ask("members").text.contains("n2"))
+  }
 }

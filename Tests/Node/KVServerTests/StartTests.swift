@@ -136,6 +136,19 @@ import Testing
     #expect(StartNotices(configuration, map: map, clusterID: 7).all.isEmpty)
   }
 
+  @Test(arguments: [
+    ("db1", "db2", true), ("db1", "db1", false), ("db1", "localhost", false),
+    ("127.0.1.1", "db2", false),
+  ])
+  func aNameThatBindsLoopbackIsReportedIfAPeerIsRemote(own: String, peer: String, warns: Bool) {
+    var configuration = DataDirectoryTests.configuration("./kvnode-1", nodes: 2)
+    configuration.listen = "\(own):7401"
+    configuration.node.members[0].address = configuration.listen
+    configuration.node.members[1].address = "\(peer):7402"
+    let bound = HostPort(host: "127.0.1.1", port: 7401)
+    #expect((StartNotices.loopbackWarning(configuration, bound: bound) != nil) == warns)
+  }
+
   @Test func aServerSaysItsNotices() throws {
     let temporary = try TemporaryDirectory()
     let lines = Locked<[String]>([])

@@ -107,6 +107,10 @@ struct RequestRouter: Sendable {
       if let problem = KeyspaceDescriptor.problem(withName: name) ?? quorum.problem {
         return .refused(Refusals.malformed(problem))
       }
+    case .meta(.addMember(let new)):
+      if let member = (map.members + [new]).first(where: \.hasWildcardAddress) {
+        return .refused(Self.unreachable(member))
+      }
     case .meta(let command) where !command.isInternal: break
     case .endSession:
       guard let group = request.group else {
@@ -257,6 +261,13 @@ struct RequestRouter: Sendable {
       .unavailable, .starting, notStarted: true,
       "node \(node.rawValue) is not serving yet: \(waitReason)",
       retryAfter: isAdmitted ? .milliseconds(20) : .milliseconds(100))
+  }
+
+  private static func unreachable(_ member: MemberRecord) -> Failure {
+    let id = member.node.rawValue
+    return Refusals.malformed(
+      "node \(id) has the wildcard address \(member.address), which other nodes can't connect to: "
+        + "start node \(id) with --peers \(id)=HOST:PORT, and keep the wildcard in --listen")
   }
 
   private var mapBehind: Failure {
