@@ -228,6 +228,13 @@ import Testing
     #expect(Set(cluster.open.values).count == cluster.open.count)
   }
 
+  @Test func forwardedPortsReplaceTheUnreachableAddressesOfTheMap() {
+    let cluster = FakeCluster(endpoints: ["proxy1:1", "proxy2:1", "proxy3:1"])
+    for node in 1...3 { cluster.unknownAddresses["h\(node):1"] = "no route to host" }
+    for key in 0..<20 { _ = cluster.run(put("k\(key)")) }
+    #expect(cluster.data.count == 20)
+  }
+
   @Test func aNodeOfAnotherClusterIsRefused() {
     let cluster = FakeCluster()
     _ = cluster.run(put("a"))
@@ -304,7 +311,7 @@ import Testing
       Issue.record("not rejected")
       return
     }
-    #expect(failure.message.contains("n3: connection refused"))
+    #expect(failure.message.contains("n3: connection refused at h3:1"))
     #expect(cluster.now == before)
   }
 

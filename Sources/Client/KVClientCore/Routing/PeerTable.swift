@@ -362,6 +362,11 @@ struct PeerTable: Sendable {
     events.append(
       .lost(peer: peer, unanswered: peers[peer].streams.closeAll(), waiting: waiting))
     if end.reopens { outputs.steps.append(.connect(PeerID(peer))) }
+    // An endpoint that has not been identified yet may lead to this node, as a forwarded port does.
+    guard !end.wasReady, end.cause != .requested, !peers[peer].addresses.isConfigured else {
+      return
+    }
+    for other in peers.indices where peers[other].node == nil { probe(other, now, &outputs) }
   }
 
   /// Checks each connection's invariants. Describes the first violation, or returns `nil`.
@@ -376,7 +381,11 @@ struct PeerTable: Sendable {
 
   // MARK: Error messages
 
-  func describe(_ peer: Int, _ now: Instant) -> String { peers[peer].describe(now) }
+  /// Describes a peer's state, with the address that the client uses for it.
+  func describe(_ peer: Int, _ now: Instant) -> String {
+    let state = peers[peer].describe(now)
+    return peers[peer].node == nil ? state : "\(state) at \(address(of: peer))"
+  }
 
   /// Returns the distinct remedies for the problems of `candidates`, or `nil` if there are none.
   func advice(on candidates: [Int32]) -> String? {
@@ -387,10 +396,6 @@ struct PeerTable: Sendable {
 
   /// Lists the state of up to eight peers, for an error message.
   func describeUsable(_ now: Instant) -> String {
-    usable.prefix(8).map { index in
-      let peer = peers[Int(index)]
-      return peer.node == nil
-        ? peer.describe(now) : "\(peer.describe(now)) at \(peer.addresses.current)"
-    }.joined(separator: ", ")
+    usable.prefix(8).map { describe(Int($0), now) }.joined(separator: ", ")
   }
 }
