@@ -106,6 +106,7 @@ extension Connection {
   /// Continues the attempt with the addresses of its host. `status` is the lookup's libuv status.
   func resolved(_ addresses: [SocketAddress], status: Int32) {
     guard case .connecting(let attempt) = state else { return }
+    guard !loop.isStopping else { return close(reason: .loopStopped) }
     guard status == 0 else { return connectFailed(attempt, status) }
     attempt.candidates = addresses
     tryNextCandidate(attempt)

@@ -3,7 +3,7 @@ internal import CLibUV
 /// Resolves the host names that one event loop connects to, and remembers their addresses.
 ///
 /// A lookup continues after the connection attempt that started it has ended. The next attempt uses
-/// the remembered addresses at once and refreshes them in the background. Connections therefore
+/// the remembered addresses at once and refreshes old ones in the background. Connections therefore
 /// succeed even if lookups take longer than an attempt may, or fail for a while.
 final class NameResolver {
   private final class Lookup {
@@ -20,13 +20,17 @@ final class NameResolver {
 
   /// The addresses of each name, in the order in which they are to be tried.
   private var known: [HostPort: [SocketAddress]] = [:]
+  /// When each known name was last looked up, on the loop's clock in milliseconds.
+  private var lookedUpAt: [HostPort: UInt64] = [:]
   private var lookups: [HostPort: Lookup] = [:]
 
   var hasPendingLookups: Bool { !lookups.isEmpty }
 
   /// Calls `connection.resolved`, either at once or when the lookup has finished.
   func resolve(_ target: HostPort, for connection: Connection) {
-    let status = lookups[target] == nil ? start(Lookup(target, connection.loop)) : 0
+    let now = unsafe uv_now(connection.loop.raw)
+    let isFresh = lookedUpAt[target].map { now - $0 < LoopLimits.nameRefreshMilliseconds } ?? false
+    let status = lookups[target] == nil && !isFresh ? start(Lookup(target, connection.loop)) : 0
     if let addresses = known[target] { return connection.resolved(addresses, status: 0) }
     guard status == 0 else { return connection.resolved([], status: status) }
     lookups[target]?.waiting.removeAll { !$0.isConnecting }
@@ -43,7 +47,9 @@ final class NameResolver {
 
   /// Records the result of a lookup. Addresses that were already known keep their order.
   func record(_ addresses: [SocketAddress], of target: HostPort) {
-    if known[target] == nil, known.count >= LoopLimits.rememberedNames { known.removeAll() }
+    if known[target] == nil, known.count >= LoopLimits.rememberedNames {
+      (known, lookedUpAt) = ([:], [:])
+    }
     let kept = known[target, default: []].filter(addresses.contains)
     known[target] = kept + addresses.filter { !kept.contains($0) }
   }
@@ -73,7 +79,10 @@ final class NameResolver {
     let resolver = lookup.loop.resolver
     lookup.loop.noteWork()
     resolver.lookups[lookup.target] = nil
-    if !addresses.isEmpty { resolver.record(addresses, of: lookup.target) }
+    if !addresses.isEmpty {
+      resolver.record(addresses, of: lookup.target)
+      resolver.lookedUpAt[lookup.target] = unsafe uv_now(lookup.loop.raw)
+    }
     for connection in lookup.waiting { connection.resolved(addresses, status: status) }
   }
 }

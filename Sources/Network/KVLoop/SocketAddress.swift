@@ -100,7 +100,8 @@ struct SocketAddress: Equatable, CustomStringConvertible {
     }
   }
 
-  /// The address without its port. A link-local IPv6 address includes its zone, as in `fe80::1%eth0`.
+  /// The address without its port. A link-local IPv6 address includes its zone, as in
+  /// `fe80::1%eth0`.
   var host: String {
     var text = [CChar](repeating: 0, count: 64)
     let length = text.count

@@ -17,12 +17,12 @@ struct DescriptorBudget {
   let clients: Int
 
   /// Throws if `limit` leaves no room for clients.
-  init(limit: Int, _ configuration: ServerConfiguration) throws(Server.StartError) {
-    let node = configuration.node
+  init(limit: Int, _ node: NodeConfiguration) throws(Server.StartError) {
     // Every retained log segment is open.
-    let segments =
-      max(node.logKeepBytes, NodeLimits.transferLogBytes) / configuration.segmentBytes
-      + node.flushBytes / configuration.segmentBytes
+    let logBytes = max(node.logKeepBytes, NodeLimits.transferLogBytes)
+    let segments = [logBytes, node.flushBytes].reduce(0) {
+      $0 + $1 / ServerConfiguration.defaultSegmentBytes
+    }
     // A node has one connection to each peer, and one from it.
     let fixed = Self.others + segments + 2 * ServerLimits.connectionsForNodes
     let spare = limit - fixed

@@ -37,7 +37,7 @@ struct NodeLogger {
 
   func reopenFiles() {
     lines.append("received SIGHUP" + (events == nil ? "" : ": reopening the events file"))
-    events?.append(nil)
+    events?.append(nil, isUrgent: true)
   }
 
   mutating func log(_ event: NodeEvent, at now: Now) {

@@ -40,7 +40,7 @@ package final class Server: Sendable {
     // behind.
     let listen = try ListenAddress.find(configuration.listen)
     address = listen.description
-    let descriptors = try DescriptorBudget(limit: DescriptorBudget.raiseLimit(), configuration)
+    let descriptors = try DescriptorBudget(limit: DescriptorBudget.raiseLimit(), configuration.node)
     configuration.node.clientLimit = descriptors.clients
     let opened = try OpenedStores(&configuration, openTables: descriptors.tables, log: log)
     if configuration.isJoinGiven, let map = opened.map,
@@ -81,7 +81,7 @@ package final class Server: Sendable {
   /// enough files. Call it before adding the node to a cluster.
   package static func checkStart(_ configuration: ServerConfiguration) throws {
     _ = try ListenAddress.find(configuration.listen)
-    _ = try DescriptorBudget(limit: DescriptorBudget.raiseLimit(), configuration)
+    _ = try DescriptorBudget(limit: DescriptorBudget.raiseLimit(), configuration.node)
     try DataDirectory.checkAccess(configuration.dataDirectory)
   }
 

@@ -22,7 +22,8 @@ package struct ServerConfiguration: Sendable {
   /// nodes created.
   package var isJoinGiven = false
   /// Size of a log segment in bytes. Small segments are for tests.
-  package var segmentBytes: Int = 16 << 20
+  package var segmentBytes = defaultSegmentBytes
+  static let defaultSegmentBytes = 16 << 20
 
   package init(node: NodeConfiguration, dataDirectory: String, listen: String) {
     self.node = node

@@ -53,8 +53,9 @@ struct StartNotices: Sendable {
     self.all = all
   }
 
-  /// Returns a warning if the node's host name has resolved to the loopback address `bound`, although
-  /// a peer is on another host. Debian's `/etc/hosts` maps the machine's own name to 127.0.1.1.
+  /// Returns a warning if the node's host name has resolved to the loopback address `bound`,
+  /// although a peer is on another host. Debian's `/etc/hosts` maps the machine's own name to
+  /// 127.0.1.1.
   static func loopbackWarning(_ configuration: ServerConfiguration, bound: HostPort) -> String? {
     func isLoopback(_ host: String) -> Bool {
       host.hasPrefix("127.") || host == "::1" || host == "localhost"

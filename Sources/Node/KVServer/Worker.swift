@@ -161,8 +161,10 @@ actor Worker {
       machines.value.loadedBytes(of: GroupID(partition: PartitionID(UInt16($0))))
     }
     inBackground(io.threads.flushes) {
-      DiskSpace.measure(machines.value, loaded: loaded, at: path)
+      DataDirectory.isGone(path) ? nil : DiskSpace.measure(machines.value, loaded: loaded, at: path)
     } then: { worker, usage in
+      // The log notices its own deletion, but it may be on another disk.
+      guard let usage else { return worker.stop(StorageError.deleted(path).description) }
       worker.space.isMeasuring = false
       worker.space.usage = usage
       worker.reclaimSpace()

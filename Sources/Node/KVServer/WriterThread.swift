@@ -21,7 +21,10 @@ final class WriterThread<Element: Sendable>: Sendable {
     }
   }
 
-  func append(_ element: Element) { queue.append(element, limit: limit) }
+  /// `isUrgent` elements may use one slot more than the others.
+  func append(_ element: Element, isUrgent: Bool = false) {
+    queue.append(element, limit: isUrgent ? limit + 1 : limit)
+  }
 
   /// Writes the queued elements and ends the thread. Waits at most one second, so that a stalled
   /// reader cannot block shutdown.

@@ -1,3 +1,4 @@
+internal import Glibc
 package import KVBase
 
 /// A node's data directory, which contains `identity`, `LOCK`, `announcement`, `history`, `log/`
@@ -69,6 +70,11 @@ package struct DataDirectory {
     return identity.clusterID != 0
   }
 
+  /// Whether the directory has certainly lost its identity file.
+  package static func isGone(_ path: String) -> Bool {
+    !Files.exists(path + "/identity") && errno == ENOENT
+  }
+
   /// Whether the directory contains files but no identity file.
   package static func isForeign(_ path: String) -> Bool {
     guard let names = try? foreignNames(in: path) else { return false }
@@ -76,7 +82,8 @@ package struct DataDirectory {
   }
 
   /// Returns the entries that a new data directory must not have. It may have `LOCK`, which an
-  /// interrupted first start leaves behind, and `lost+found`, which is in the root of a file system.
+  /// interrupted first start leaves behind, and `lost+found`, which is in the root of a file
+  /// system.
   private static func foreignNames(in path: String) throws(StorageError) -> [String] {
     let allowed = ["LOCK", "lost+found"] + (hasPreparedLog(path) ? ["log"] : [])
     return try Files.names(in: path).filter { !allowed.contains($0) }

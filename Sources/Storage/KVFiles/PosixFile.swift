@@ -54,9 +54,7 @@ package final class PosixFile: SegmentFile {
     guard PosixCalls.succeeds({ fdatasync(handle.descriptor) }),
       unsafe fstat(handle.descriptor, &status) == 0
     else { throw systemError("cannot sync \(path)") }
-    guard status.st_nlink > 0 else {
-      throw .damaged("\(path) was deleted while the node was running: \(DirectoryAdvice.lostData)")
-    }
+    guard status.st_nlink > 0 else { throw .deleted(path) }
   }
 
   /// Syncs the metadata too, including the file's length. Used for a newly created file.

@@ -20,8 +20,9 @@ enum NodeSettings {
     node.software = version
     node.peerAddresses = try peerAddresses(settings, id: id)
     // Without `--peers`, advertise no address, because other nodes may not be able to reach the
-    // listen address.
-    if settings.texts("peers").isEmpty { node.address = "" }
+    // listen address. They can never reach a wildcard address.
+    let own = MemberRecord(node: node.node, directoryID: 0, address: node.address)
+    if settings.texts("peers").isEmpty || own.hasWildcardAddress { node.address = "" }
     node.partitions = try partitions(settings)
     node.replication = try replication(settings, nodes: members.count)
     node.defaultMode = try settings.choice("mode", [("cp", .cp), ("ap", .ap)]) ?? .cp

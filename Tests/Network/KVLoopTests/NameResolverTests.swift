@@ -15,7 +15,11 @@ import Testing
       let port = try await worker.listen().port
       let known = try address("127.0.0.1", port)
       await loop.on { loop.resolver.record([known], of: target) }
-      for _ in 1...2 { _ = try await TestClient.open(loop, target) }
+      _ = try await TestClient.open(loop, target)
+      while await loop.on({ loop.resolver.hasPendingLookups }) {
+        try await Task.sleep(for: .milliseconds(10))
+      }
+      _ = try await TestClient.open(loop, target)
     }
   }
 

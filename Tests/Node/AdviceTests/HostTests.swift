@@ -31,7 +31,8 @@ import Testing
     }
   }
 
-  /// Returns a stopped single node whose record "a" is in an SST file, and the paths of those files.
+  /// Returns a stopped single node whose record "a" is in an SST file, and the paths of those
+  /// files.
   private func flushedNode() throws -> (RealNodes, tables: [String]) {
     let nodes = try RealNodes(1...1)
     try nodes.startAll()
@@ -98,6 +99,9 @@ import Testing
     #expect(try nodes.refusal(of: 2, members: 2...2).contains("no identity file"))
     try nodes.start(1, of: 1...1)
     try nodes.expect(["a"])
+    // Deleting the data directory leaves this log intact, but must still stop the node.
+    try files.removeItem(atPath: nodes.directory(1))
+    try nodes.awaitText("stopped:", of: 1)
   }
 
   @Test func aHangUpSignalReopensTheEventsFile() throws {

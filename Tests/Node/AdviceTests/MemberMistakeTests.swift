@@ -50,7 +50,7 @@ import Testing
   @Test func noMemberWithAWildcardAddressIsAdded() throws {
     let nodes = try RealNodes(1...1)
     try nodes.startAll()
-    let added = try nodes.ask("members", "add", "2=0.0.0.0:7402")
+    let added = try nodes.ask("members", "add", "2", "0.0.0.0:7402")
     #expect(added.code != 0 && added.text.contains("wildcard address"), "\(added.text)")
     let join = try RealNodes.run(
       "kvnode",

@@ -6,16 +6,14 @@ import Testing
 @Suite struct DescriptorBudgetTests {
   @Test(arguments: [(370, 64, 16), (512, 111, 111), (1024, 256, 478)])
   func clientsGetOnlyWhatStorageAndPeersLeave(limit: Int, tables: Int, clients: Int) throws {
-    var configuration = DataDirectoryTests.configuration("unused")
-    configuration.segmentBytes = 16 << 20
+    let configuration = DataDirectoryTests.configuration("unused").node
     let budget = try DescriptorBudget(limit: limit, configuration)
     #expect(budget.tables == tables && budget.clients == clients)
   }
 
   @Test func aLongerLogNeedsMoreDescriptors() throws {
-    var configuration = DataDirectoryTests.configuration("unused")
-    configuration.segmentBytes = 16 << 20
-    configuration.node.logKeepBytes = 16 << 30
+    var configuration = DataDirectoryTests.configuration("unused").node
+    configuration.logKeepBytes = 16 << 30
     #expect(throws: Server.StartError.self) { try DescriptorBudget(limit: 1024, configuration) }
     #expect(try DescriptorBudget(limit: 2048, configuration).clients == 542)
   }

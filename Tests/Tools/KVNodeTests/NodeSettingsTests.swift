@@ -38,6 +38,7 @@ import Testing
         == "10.0.0.2:7402")
     #expect(try node(["--id", "2", "--listen", "0.0.0.0:7402"]).address.isEmpty)
     #expect(try node(["--id", "2"]).address.isEmpty)
+    #expect(try node(["--id", "2", "--peers", "1=a:1,2=0.0.0.0:7402"]).address.isEmpty)
     // A cluster of one is formed of where it listens.
     #expect(
       try node(["--id", "2", "--listen", "h:7402"]).members.map(\.address) == ["h:7402"])

@@ -13,6 +13,10 @@ package enum StorageError: Error, Hashable, Sendable, CustomStringConvertible {
   /// An invalid call, such as appending entries with a gap. This is a bug in the caller.
   case misuse(String)
 
+  package static func deleted(_ path: String) -> StorageError {
+    .damaged("\(path) was deleted while the node was running: \(DirectoryAdvice.lostData)")
+  }
+
   /// The description, followed by the remedy for damaged data unless it already has a remedy.
   package var withRemedy: String {
     guard case .damaged(let text) = self,

@@ -66,7 +66,7 @@ struct Peer: Sendable {
   var name: String { node.map { "\($0)" } ?? addresses.current }
 
   mutating func note(_ kind: PeerProblem.Kind, _ now: Instant) {
-    problem = PeerProblem(kind: kind, since: problem?.since ?? now)
+    problem = PeerProblem(kind: kind, since: problem?.since ?? now, address: addresses.current)
   }
 
   mutating func clearProblem() {
@@ -89,8 +89,13 @@ struct Peer: Sendable {
     }
   }
 
-  /// Describes the peer's state for error messages, such as `n2: connection refused for 12 s`.
+  /// Describes the peer's state for error messages, such as
+  /// `n2: connection refused for 12 s at db2:7401`.
   func describe(_ now: Instant) -> String {
+    node == nil ? state(now) : "\(state(now)) at \(problem?.address ?? addresses.current)"
+  }
+
+  private func state(_ now: Instant) -> String {
     if let problem { return problem.describe(name, now) }
     switch link.state {
     case .greeting: return PeerProblem.Kind.noHello(isClosed: false).describe(name)

@@ -27,6 +27,8 @@ struct PeerProblem: Sendable {
 
   var kind: Kind
   var since: Instant
+  /// The address at which the problem last occurred.
+  var address: String
 
   /// Returns a description such as `n2: connection refused for 12 s`.
   func describe(_ name: String, _ now: Instant) -> String {

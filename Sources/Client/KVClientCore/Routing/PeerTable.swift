@@ -353,8 +353,8 @@ struct PeerTable: Sendable {
       outputs.send(.goaway, to: peer, from: start)
       outputs.steps.append(.closeAfterSending(PeerID(peer)))
     }
-    peers[peer].addresses.advance()
     peers[peer].note(problem ?? PeerProblem.Kind(end), now)
+    peers[peer].addresses.advance()
     peers[peer].isSlowToConnect = false
     peers[peer].isSilent = false
     let waiting = peers[peer].waiting
@@ -381,11 +381,7 @@ struct PeerTable: Sendable {
 
   // MARK: Error messages
 
-  /// Describes a peer's state, with the address that the client uses for it.
-  func describe(_ peer: Int, _ now: Instant) -> String {
-    let state = peers[peer].describe(now)
-    return peers[peer].node == nil ? state : "\(state) at \(address(of: peer))"
-  }
+  func describe(_ peer: Int, _ now: Instant) -> String { peers[peer].describe(now) }
 
   /// Returns the distinct remedies for the problems of `candidates`, or `nil` if there are none.
   func advice(on candidates: [Int32]) -> String? {
