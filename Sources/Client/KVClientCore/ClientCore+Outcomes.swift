@@ -197,7 +197,13 @@ extension ClientCore {
 
   /// Returns the reason why the call could not be served, in parentheses, or an empty string.
   private func failureCause(_ call: Call, _ now: Now) -> String {
-    if let failure = call.lastFailure { return " (\(failure.message))" }
+    if let failure = call.lastFailure {
+      // The node that refused the call may have named a leader that this client cannot reach.
+      guard let leader = failure.leader.flatMap(peers.index(of:)), !peers.isConnected(leader) else {
+        return " (\(failure.message))"
+      }
+      return " (\(failure.message); \(peers.describe(leader, now.instant)))"
+    }
     switch call.state {
     case .waitingForMap:
       return " (\(mapRefusal?.message ?? peers.describeUsable(now.instant)))"

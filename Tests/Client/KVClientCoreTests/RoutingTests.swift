@@ -235,6 +235,17 @@ import Testing
     #expect(cluster.data.count == 20)
   }
 
+  @Test func aTimeoutNamesTheAddressOfAnUnreachableLeader() {
+    let cluster = FakeCluster(endpoints: ["proxy1:1"])
+    for node in 1...3 { cluster.unknownAddresses["h\(node):1"] = "no route to host" }
+    cluster.leaders[Int(cluster.group(of: "a").rawValue)] = NodeID(3)
+    guard case .rejected(let failure) = cluster.run(put("a")) else {
+      Issue.record("not rejected")
+      return
+    }
+    #expect(failure.message.contains("n3: no route to host at h3:1"), "\(failure.message)")
+  }
+
   @Test func aNodeOfAnotherClusterIsRefused() {
     let cluster = FakeCluster()
     _ = cluster.run(put("a"))
