@@ -138,10 +138,13 @@ import Testing
     try copy.write(to: URL(filePath: file))
     try nodes.startAll()
     try nodes.expect(["a"])
-    // What a first start leaves that was interrupted.
+    // An interrupted first start leaves a log without an identity file.
     let new = try RealNodes(1...1)
-    try files.createDirectory(
-      atPath: new.directory(1) + "/log", withIntermediateDirectories: true)
+    try new.start(1)
+    try new.stop(1)
+    for name in try files.contentsOfDirectory(atPath: new.directory(1)) where name != "log" {
+      try files.removeItem(atPath: new.directory(1) + "/" + name)
+    }
     try expect(new.refusal(of: 1), .lostIdentity)
     try moveAway(new.directory(1))
     try new.startAll()
