@@ -32,7 +32,14 @@ import Testing
     #expect(clusterID != 0)
     // What a kill leaves: the files as they are, and nothing of the process's memory.
     let killed = temporary.path + "/killed"
-    try FileManager.default.copyItem(atPath: path, toPath: killed)
+    // Copy only files that the running node does not rename, and the log after the state.
+    let files = FileManager.default
+    try files.createDirectory(atPath: killed + "/log", withIntermediateDirectories: true)
+    let segments = try files.contentsOfDirectory(atPath: path + "/log")
+      .filter { !$0.contains("spare") }
+    for name in ["identity", "state"] + segments.map({ "log/" + $0 }) {
+      try files.copyItem(atPath: "\(path)/\(name)", toPath: "\(killed)/\(name)")
+    }
     var configuration = DataDirectoryTests.configuration(killed, nodes: 3, partitions: 8)
     let stores = try OpenedStores(&configuration, log: { _ in })
     defer { stores.directory.release() }
