@@ -2,6 +2,7 @@ internal import CLibUV
 package import KVBase
 
 /// The state of an outgoing connection attempt. The host's addresses are tried one after another.
+/// An address that is slow to respond gives way to the next one, and is tried once more at the end.
 final class ConnectAttempt {
   let target: HostPort
   var candidates: [SocketAddress] = []
@@ -9,16 +10,22 @@ final class ConnectAttempt {
   /// The most recent error from the name lookup or an address. Initially `nameNotFound`.
   var failure: LoopError
   var timer: LoopTimer?
+  /// Fires when the current address has to give way.
+  var addressTimer: LoopTimer?
 
   init(target: HostPort) {
     self.target = target
     failure = LoopError(.nameNotFound, attempt: "connect to \(target)")
   }
 
-  /// Ends an attempt that has not succeeded.
-  func cancel(_ resolver: NameResolver) {
+  /// Stops the timers, and makes later attempts try the addresses that did not work last.
+  func end(_ resolver: NameResolver, isConnected: Bool = false) {
     timer.take()?.close()
-    for address in candidates.prefix(nextCandidate) { resolver.demote(address, of: target) }
+    addressTimer.take()?.close()
+    let tried = candidates.prefix(nextCandidate)
+    for address in tried where !isConnected || address != tried.last {
+      resolver.demote(address, of: target)
+    }
   }
 }
 
@@ -58,11 +65,21 @@ extension Connection {
 
   private func tryNextCandidate(_ attempt: ConnectAttempt) {
     releaseRaw()
+    attempt.addressTimer.take()?.close()
     guard attempt.nextCandidate < attempt.candidates.count else {
       return close(reason: .failed(attempt.failure))
     }
     let address = attempt.candidates[attempt.nextCandidate]
+    let isFirstTry = attempt.candidates.firstIndex(of: address) == attempt.nextCandidate
     attempt.nextCandidate += 1
+    if isFirstTry, attempt.nextCandidate < attempt.candidates.count {
+      attempt.addressTimer = LoopTimer(loop: loop) { [weak self] in
+        guard let self, case .connecting(let attempt) = state else { return }
+        attempt.candidates.append(address)
+        tryNextCandidate(attempt)
+      }
+      attempt.addressTimer?.start(after: LoopLimits.addressTimeout)
+    }
     var status = unsafe adopt(uv_tcp_t.self) { unsafe uv_tcp_init(loop.raw, $0) }
     guard status == 0 else { return connectFailed(attempt, status) }
     let request = UnsafeMutablePointer<uv_connect_t>.allocate(capacity: 1)
@@ -91,7 +108,7 @@ extension Connection {
       return
     }
     guard status == 0 else { return connection.connectFailed(attempt, status) }
-    attempt.timer.take()?.close()
+    attempt.end(connection.loop.resolver, isConnected: true)
     connection.state = .open
     connection.setSocketOptions()
     connection.updateReading()

@@ -233,7 +233,7 @@ package final class Connection: LoopHandle, @unchecked Sendable {
   func close(reason: CloseReason) {
     switch state {
     case .closing, .closed: return
-    case .connecting(let attempt): attempt.cancel(loop.resolver)
+    case .connecting(let attempt): attempt.end(loop.resolver)
     case .finishing(let timer): timer.close()
     case .open: break
     }

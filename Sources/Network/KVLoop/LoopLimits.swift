@@ -33,6 +33,8 @@ package enum LoopLimits {
   package static var keepAliveProbes: Int32 { 3 }
   /// Maximum milliseconds that sent data may remain unacknowledged. The connection then fails.
   package static var acknowledgementMilliseconds: Int32 { 30_000 }
+  /// Time after which an unresponsive address gives way to the next address of its host.
+  package static var addressTimeout: TimeAmount { .milliseconds(250) }
   /// Age of a name's addresses after which a connection attempt looks the name up again.
   package static var nameRefreshMilliseconds: UInt64 { 2000 }
   /// Maximum number of host names whose addresses are remembered. All are then forgotten.

@@ -136,7 +136,7 @@ import Testing
 }
 
 /// A listening socket that nobody accepts from.
-private struct RawListener {
+struct RawListener {
   let descriptor: Int32
   let address: HostPort
 

@@ -40,6 +40,24 @@ import Testing
     }
   }
 
+  @Test func anUnresponsiveAddressGivesWayWithinOneAttempt() async throws {
+    try await withLoop { loop in
+      // The kernel ignores connection requests while the listener's queue is full.
+      let full = RawListener()
+      defer { full.close() }
+      var fillers: [TestClient] = []
+      for _ in 0..<3 { fillers.append(await TestClient.start(loop, full.address)) }
+      let target = HostPort(host: "no-such-host.invalid", port: 1)
+      let worker = EchoWorker(loop)
+      let silent = try address("127.0.0.1", full.address.port)
+      let working = try address("127.0.0.1", await worker.listen().port)
+      await loop.on { loop.resolver.record([silent, working], of: target) }
+      let client = try await TestClient.open(loop, target)
+      #expect(await loop.on { client.connection.remoteAddress } == working.description)
+      withExtendedLifetime(fillers) {}
+    }
+  }
+
   @Test func aLinkLocalAddressKeepsItsZone() throws {
     #expect(try address("fe80::1%lo", 7401).description == "[fe80::1%lo]:7401")
     #expect(try address("::1", 7401).description == "[::1]:7401")
