@@ -17,7 +17,7 @@ public enum KeyspaceMode: Hashable, Sendable {
     conflict: ConflictPolicy = .lastWriteWins, level: QuorumLevel = .quorum,
     durability: Durability = .synced)
 
-  var core: KVCommand.KeyspaceMode { self == .cp ? .cp : .ap }
+  var core: KVCommand.KeyspaceMode { if case .cp = self { .cp } else { .ap } }
 
   /// The conflict policy, default consistency level and durability of an ap keyspace. For a cp
   /// keyspace, returns the default values.
