@@ -50,6 +50,7 @@ package enum CheckCommand: HarnessCommand {
     let arguments = try CheckArguments(words)
     let report = try makeReport(arguments)
     Terminal.show(arguments.isJSON ? report.json : report.text)
+    for warning in report.warnings { Terminal.printError("jepsen-lite check: warning: \(warning)") }
     if let file = arguments.witnessFile, let witness = report.verdict.witness {
       do throws(UsageError) {
         try CheckInput.write(witness.operations.map { $0.jsonLine + "\n" }.joined(), to: file)
@@ -78,7 +79,7 @@ package enum CheckCommand: HarnessCommand {
       file: arguments.file, recorded: recorded, readNanoseconds: read, model: model,
       isModelGiven: arguments.model != nil,
       verdict: CheckDecision.invalidatingIfVacuous(decided, recorded.operations, model),
-      decisionNanoseconds: decision)
+      warnings: CheckDecision.warnings(recorded.operations), decisionNanoseconds: decision)
   }
 
   private static func initial(

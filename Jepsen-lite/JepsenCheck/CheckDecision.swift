@@ -31,6 +31,16 @@ enum CheckDecision {
     return Verdict(verdict.name, .invalid, method: "counting", text: doubt)
   }
 
+  /// Returns a warning for each kind of operation that was attempted and never succeeded. The
+  /// verdict holds for such a history, but it covers less than the workload intended.
+  static func warnings(_ history: [HistoryOperation]) -> [String] {
+    HistoryOperation.Kind.allCases.compactMap { kind in
+      let counts = OutcomeCounts(history.lazy.filter { $0.kind == kind })
+      guard counts.total > 0, counts.ok == 0 else { return nil }
+      return "0 of \(counts.total) \(kind.rawValue) operations succeeded"
+    }
+  }
+
   private static func vacuityReason(
     _ history: [HistoryOperation], _ model: LinearizabilityChecker.Model
   ) -> String? {
@@ -39,8 +49,6 @@ enum CheckDecision {
     minimums.definiteShare = definiteShare
     minimums.definiteSharePerKind = 0
     minimums.answeredPerKind = 0
-    minimums.okPerKind = 1
-    minimums.triesPerOK = 10
     let counts = OutcomeCounts.verdict(history, minimums)
     if counts.status == .invalid {
       return "Too few definite outcomes to prove anything: \(counts.text)."

@@ -10,6 +10,7 @@ struct CheckReport {
   var model: LinearizabilityChecker.Model
   var isModelGiven: Bool
   var verdict: Verdict
+  var warnings: [String]
   var decisionNanoseconds: UInt64
 
   private static let columns = 80
@@ -93,6 +94,7 @@ struct CheckReport {
       ("method", JSON.quoted(verdict.method)),
       ("decision_seconds", Self.seconds(decisionNanoseconds)),
       ("text", JSON.quoted(verdict.text)),
+      ("warnings", "[\(warnings.map(JSON.quoted).joined(separator: ","))]"),
     ]
     fields.append(("witness", verdict.witness.map(Self.json) ?? "null"))
     return "{" + fields.map { "\(JSON.quoted($0.0)):\($0.1)" }.joined(separator: ",") + "}"

@@ -49,8 +49,8 @@ import Testing
     }
   }
 
-  /// As many reads as one likes: the adds were all refused.
-  @Test func aKindThatNeverSucceededProvesNothing() throws {
+  /// Coverage minimums belong to `run`, which knows the workload that it intended.
+  @Test func aKindThatNeverSucceededGetsAVerdictAndAWarning() throws {
     func lines(refusing: Bool) -> [String] {
       let reads = (0..<20).map { line(#""key":"a","op":"read","value":null"#, $0 * 2) }
       let adds = (20..<40).map { start in
@@ -59,10 +59,12 @@ import Testing
       }
       return reads + (refusing ? adds : [])
     }
-    #expect(try judge(lines(refusing: false), ["--model", "counter"]).verdict.status == .passed)
-    let refused = try judge(lines(refusing: true), ["--model", "counter"]).verdict
-    #expect(refused.status == .invalid)
-    #expect(refused.text.contains("0 of 20 add operations succeeded"))
+    let complete = try judge(lines(refusing: false), ["--model", "counter"])
+    #expect(complete.verdict.status == .passed && complete.warnings.isEmpty)
+    let refused = try judge(lines(refusing: true), ["--model", "counter"])
+    #expect(refused.verdict.status == .passed)
+    #expect(refused.warnings == ["0 of 20 add operations succeeded"])
+    #expect(refused.json.contains(#""warnings":["0 of 20 add operations succeeded"]"#))
   }
 
   @Test func aLeaseEndsALock() throws {
