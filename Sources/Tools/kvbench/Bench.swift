@@ -43,7 +43,7 @@ enum Bench {
       Flag(
         "consistency", value: "LEVEL",
         "with --mode cp, the consistency level: linearizable, quorum, session or stale. The last"
-          + " two are for reads only"),
+          + " two apply only to reads, and puts ignore them"),
       Flag(
         "mode", value: "MODE", default: "cp",
         "keyspace mode, cp or ap; an ap keyspace is created if it does not exist"),

@@ -80,12 +80,14 @@ struct Plan: Sendable {
     options.consistency = try settings.choice("consistency", Levels.reads)
     writeOptions = options
     if !isAP, let level = options.consistency, level != .linearizable, level != .quorum {
-      guard op != .put else {
+      guard op != .put || level.isReadOnly else {
         throw UsageError(
           level.refusal(in: .cp, isWrite: true)
             + "; for an ap keyspace, use --mode ap --level LEVEL")
       }
       writeOptions.consistency = nil
+      // The result reports this level, and a workload without reads does not use it.
+      if op == .put { options.consistency = nil }
     }
     if let apSettings {
       guard options.consistency == nil else {

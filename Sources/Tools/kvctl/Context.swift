@@ -36,9 +36,11 @@ struct Context: Sendable {
     options.includesPending = has("pending") && settings.isOn("pending")
     guard has("consistency") else { return options }
     // Only read commands have `--after` and `--max-age`. Write commands have just the level.
-    let reads = has("after")
-    options.consistency = try settings.choice("consistency", reads ? Levels.reads : Levels.writes)
-    guard reads else { return options }
+    guard has("after") else {
+      options.consistency = try writeLevel()
+      return options
+    }
+    options.consistency = try settings.choice("consistency", Levels.reads)
     options.after = try settings.integer("after", in: 0...UInt64.max).map { LogIndex($0) }
     options.maximumAge = try settings.duration("max-age").map { TimeAmount($0) }
     if options.consistency == nil {
@@ -48,20 +50,18 @@ struct Context: Sendable {
     if options.after != nil, options.consistency != .session {
       throw UsageError("--after requires --consistency session")
     }
-    // Without a session token or an index, a session read would guarantee no more than a stale
-    // read.
-    if options.consistency == .session, options.session == nil, options.after == nil {
-      let remedy =
-        has("session")
-        ? "Pass --session FILE. In a cp keyspace, you can pass --after INDEX instead"
-        : "Pass --after INDEX, which works only in cp keyspaces"
-      throw UsageError(
-        "--consistency session needs to know which earlier writes the read must see. \(remedy)")
-    }
     if options.maximumAge != nil, options.consistency != .stale {
       throw UsageError("--max-age requires --consistency stale")
     }
     return options
+  }
+
+  /// Returns the level of a write. The environment and the config file also serve read commands, so
+  /// a write ignores a level from these sources that only reads support.
+  private func writeLevel() throws(UsageError) -> KVWire.Consistency? {
+    let isFlag = settings.setting("consistency").origin == .flag
+    let level = try settings.choice("consistency", isFlag ? Levels.writes : Levels.reads)
+    return level?.isReadOnly == true ? nil : level
   }
 
   /// Whether the command's keyspace keeps siblings. Returns `false` if the keyspace does not exist.

@@ -27,6 +27,8 @@ final class LoopbackServer: ListenerHandler, @unchecked Sendable {
     var maps = 0
     /// The keyspace `new` is missing from this many cluster maps, as on a node that lags.
     var staleMaps = Int.max
+    /// The names of the keyspaces that clients have dropped.
+    var dropped: [String] = []
   }
 
   let loop: EventLoop
@@ -172,6 +174,8 @@ extension LoopbackServer {
       if shared.withLock({ $0.maps > $0.staleMaps }) {
         map.keyspaces.append(KeyspaceDescriptor(id: KeyspaceID(3), name: "new", mode: .cp))
       }
+      let dropped = shared.withLock { $0.dropped }
+      map.keyspaces.removeAll { dropped.contains($0.name) }
       return .map(ClusterView(map: map, leaders: [NodeID(1), NodeID(1)]))
     case .mutate(let command, _):
       if command.body == .endSession { shared.withLock { $0.left.append(request.group) } }
@@ -234,6 +238,9 @@ extension LoopbackServer {
       }
       data[key] = Record(version: version, value: Bytes(value))
       result = .appended(length: UInt32(value.count), version: version)
+    case .meta(.dropKeyspace(let name)):
+      shared.withLock { $0.dropped.append(name) }
+      result = .done
     default: result = .done
     }
     results[command.session.sequence] = result

@@ -31,7 +31,7 @@ import Testing
 
   func report(_ node: UInt32, leads: Set<UInt32>, groups: UInt32, applied: UInt64) -> NodeReport {
     NodeReport(
-      node: NodeID(node), directoryID: 1, clusterID: 9, epoch: Epoch(4), version: "0.1.0",
+      node: NodeID(node), directoryID: 1, clusterID: 9, epoch: Epoch(4), version: "0.3.0",
       uptimeMilliseconds: 3_723_000, logBytes: 64 << 20, stateBytes: 1_234_567_890,
       clientConnections: 3,
       groups: (0..<groups).map { group in
@@ -68,8 +68,8 @@ import Testing
     #expect(
       text == """
         ID  ADDRESS         STATE  LEADS  GROUPS  LAG    LOG  DATA  UPTIME  VERSION
-        n1  127.0.0.1:7401  up         2       5    0  64.0M  1.1G    1h2m  0.1.0
-        n2  127.0.0.1:7401  up         1       5    7  64.0M  1.1G    1h2m  0.1.0
+        n1  127.0.0.1:7401  up         2       5    0  64.0M  1.1G    1h2m  0.3.0
+        n2  127.0.0.1:7401  up         1       5    7  64.0M  1.1G    1h2m  0.3.0
         n3  127.0.0.1:7401  down       -       -    -      -     -       -  -
 
         1 keyspace, 4 partitions, replication factor 3, map epoch 1. n1 leads 2, n2
@@ -101,12 +101,12 @@ import Testing
     #expect(status.text().contains("n3 down: start it"))
   }
 
-  /// The state is measured now and then: none was found yet, which is not the same as none.
-  @Test func aSizeThatIsNotMeasuredYetIsNoZero() throws {
+  /// Scripts calculate with `state_bytes`, so it is a number even before the first measurement.
+  @Test func anUnmeasuredSizeIsADashInTheTableAndZeroInJSON() throws {
     var status = status()
     status.rows[1].report?.stateBytes = 0
     #expect(status.text().contains("64.0M     -    1h2m"))
-    #expect(status.json().line.contains("\"state_bytes\":null"))
+    #expect(status.json().line.contains("\"state_bytes\":0,"))
   }
 
   @Test func aNodeThatStartsSaysWhatItWaitsFor() throws {

@@ -26,6 +26,15 @@ import Testing
     #expect(try plan(["--mode", "ap", "--level", "one"]).writeOptions.consistency == .one)
   }
 
+  @Test(arguments: [Consistency.stale, .session])
+  func putsIgnoreAReadLevel(_ level: Consistency) throws {
+    let puts = try plan(["--op", "put", "--consistency", level.name])
+    #expect(puts.writeOptions.consistency == nil)
+    #expect(LoadResult().line(puts).contains(#""level":"linearizable""#))
+    let mixed = try plan(["--op", "mixed", "--consistency", level.name])
+    #expect(mixed.writeOptions.consistency == nil && mixed.options.consistency == level)
+  }
+
   /// It would be reported as cp, and fill a keyspace that keeps siblings.
   @Test func aLoadForACPKeyspaceGoesToNoOther() throws {
     var map = ClusterMap.empty

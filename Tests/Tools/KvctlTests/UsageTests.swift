@@ -10,11 +10,13 @@ import Testing
 
 /// What is found wrong before any node is asked, and what the help says.
 @Suite struct UsageTests {
-  private func context(_ name: String, _ arguments: [String]) throws -> Context {
+  private func context(_ name: String, _ arguments: [String], _ environment: [String: String] = [:])
+    throws -> Context
+  {
     let command = try #require(Kvctl.commands.first { $0.name == name })
     let settings = try Settings(
       command.spec, try command.spec.parse(arguments),
-      environmentPrefix: Kvctl.environmentPrefix, environment: [:],
+      environmentPrefix: Kvctl.environmentPrefix, environment: environment,
       read: { (_: String) throws(UsageError) -> String in "" })
     return try Context(settings)
   }
@@ -43,12 +45,21 @@ import Testing
     #expect(try session.options().consistency == .session)
   }
 
-  /// It would promise no more than one replica's state.
-  @Test func aReadAtLevelSessionNeedsWhatTheSessionHasSeen() throws {
-    let get = try context("get", ["a", "--consistency", "session"])
-    let error = #expect(throws: UsageError.self) { try get.options() }
-    let remedy = "Pass --session FILE. In a cp keyspace, you can pass --after INDEX instead"
-    #expect(error?.description.contains(remedy) == true)
+  @Test(arguments: ["put", "del", "cas", "incr", "append", "import"])
+  func aWriteIgnoresAReadLevelFromTheEnvironment(_ name: String) throws {
+    func level(_ value: String) throws -> KVWire.Consistency? {
+      let arguments = name == "cas" ? ["a", "b", "c"] : ["a"]
+      return try context(name, arguments, ["KVCTL_CONSISTENCY": value]).options().consistency
+    }
+    #expect(try level("stale") == nil)
+    #expect(try level("session") == nil)
+    #expect(try level("all") == .all)
+    #expect(throws: UsageError.self) { try level("strong") }
+  }
+
+  @Test func aReadUsesTheLevelFromTheEnvironment() throws {
+    let get = try context("get", ["a"], ["KVCTL_CONSISTENCY": "stale"])
+    #expect(try get.options().consistency == .stale)
   }
 
   @Test func aLevelUnderTheNameOfAnotherCommandsFlagIsGuessed() throws {

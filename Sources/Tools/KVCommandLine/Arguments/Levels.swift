@@ -105,3 +105,8 @@ package enum Levels {
     }
   }
 }
+
+extension Consistency {
+  /// Whether no keyspace mode supports writes at this level.
+  package var isReadOnly: Bool { !Levels.writes.contains { $0.value == self } }
+}

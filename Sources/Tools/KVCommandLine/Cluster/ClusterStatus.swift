@@ -209,7 +209,7 @@ package struct ClusterStatus: Sendable {
         .init("groups", .integer(Int64(report.groups.count))),
         .init("lag", .integer(Int64(lag(report, commits)))),
         .init("log_bytes", .unsigned(report.logBytes)),
-        .init("state_bytes", report.stateBytes == 0 ? .null : .unsigned(report.stateBytes)),
+        .init("state_bytes", .unsigned(report.stateBytes)),
         .init("client_connections", .unsigned(UInt64(report.clientConnections))),
         .init("uptime_ms", .unsigned(report.uptimeMilliseconds)),
         .init("version", .text(report.version)),

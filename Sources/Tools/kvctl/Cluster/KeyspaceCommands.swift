@@ -64,16 +64,11 @@ enum KeyspaceCommands {
     flags: [
       Flag(
         "yes", isSetting: false,
-        "skip the confirmation; required if standard input is not a terminal")
+        "skip the confirmation, which is requested only if standard input is a terminal")
     ]
   ) { context in
     let name = context.positional(0) ?? ""
-    if !context.settings.isOn("yes") {
-      guard Console.isInputTerminal else {
-        throw UsageError(
-          "cannot ask for confirmation because standard input is not a terminal; pass --yes to drop"
-            + " keyspace '\(name)' and delete all its records on all nodes")
-      }
+    if Console.isInputTerminal, !context.settings.isOn("yes") {
       Console.err("this deletes all records of '\(name)' on all nodes; type its name to confirm:")
       var input = try LineReader(path: "-")
       let typed = try input.next(limit: Limits.commandBytes) ?? []

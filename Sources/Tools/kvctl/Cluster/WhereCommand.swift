@@ -24,13 +24,15 @@ enum WhereCommand {
     // Query all nodes, because each node knows only the leaders of its own groups.
     let status = try await Administration(context).status()
     let map = status.view.map
-    guard let keyspace = map.keyspace(named: name) else {
+    // The placement of a key does not depend on the default keyspace, which may have been dropped.
+    let mode = map.keyspace(named: name)?.mode
+    if mode == nil, context.settings.isExplicit("keyspace") {
       throw KVError(.rejected, .notFound, "keyspace '\(name)' does not exist")
     }
     let partition = Ring.partition(of: key, partitions: map.partitions)
     let group = Int(GroupID(partition: partition).rawValue)
     let set = map.replicaSets[group]
-    let leader = keyspace.mode == .cp ? status.leaders[group] : nil
+    let leader = mode != .ap ? status.leaders[group] : nil
     let digits = String(Ring.token(of: key).rawValue, radix: 16)
     let token = String(repeating: "0", count: 16 - digits.count) + digits
     if context.form == .json {
@@ -45,7 +47,7 @@ enum WhereCommand {
       return .ok
     }
     var lines = ["partition \(partition.rawValue)", "replicas  \(set.nodes.listed)"]
-    if keyspace.mode == .cp { lines.append("leader    \(leader.map { "\($0)" } ?? "unknown")") }
+    if mode != .ap { lines.append("leader    \(leader.map { "\($0)" } ?? "unknown")") }
     lines += ["cp        \(cp(set))", "ap        \(ap(set))", "token     \(token)"]
     Console.out(lines.joined(separator: "\n") + "\n")
     return .ok
