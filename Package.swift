@@ -177,7 +177,7 @@ let package = Package(
     tests("KVLoopTests", in: .network, ["KVLoop", "KVWire"]),
     tests("KVServerTests", in: .node, ["KVServer"]),
     tests("KVNodeTests", in: .tools, ["kvnode"]),
-    tests("AdviceTests", in: .node, ["KVServer", "kvnode", "kvctl"]),
+    tests("AdviceTests", in: .node, ["KVServer", "JepsenFaults", "kvnode", "kvctl"]),
     tests("KvctlTests", in: .tools, ["kvctl", "kvnode", "kvbench", "Loopback"]),
     tests("KvbenchTests", in: .tools, ["kvbench"]),
     tests("KVSimulatorTests", in: .simulation, ["KVSimulator"]),

@@ -137,9 +137,9 @@ final class RealNodes {
 
   private func logPath(_ id: Int) -> String { "\(folder)/n\(id).txt" }
 
-  func wait(_ what: String, until isTrue: () -> Bool) throws {
+  func wait(_ what: String, until isTrue: () throws -> Bool) throws {
     let end = Date() + Self.patience
-    while !isTrue() {
+    while try !isTrue() {
       try #require(Date() < end, "waited for \(what) in vain")
       usleep(20_000)
     }

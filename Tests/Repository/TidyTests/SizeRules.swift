@@ -16,7 +16,8 @@ enum Sizes {
   }
 
   static func lineFindings(_ file: SourceFile) -> [Finding] {
-    guard !file.path.hasSuffix(".md"), !file.path.hasPrefix("Tests/Golden/") else { return [] }
+    let isRecorded = ["Tests/Golden/", "Tests/Releases/"].contains(where: file.path.hasPrefix)
+    guard !file.path.hasSuffix(".md"), !isRecorded else { return [] }
     var result: [Finding] = []
     for number in 0..<file.lineCount where file.range(ofLine: number).count > lineLength {
       // Characters are counted only where there are enough bytes for too many of them.

@@ -1,0 +1,83 @@
+import Foundation
+import JepsenFaults
+import Testing
+
+/// Nodes of this build for the files that `deploy/record-release` wrote to `Tests/Releases`.
+///
+/// Hints, saga steps and values with a time to live expire. The nodes' wall clocks are therefore
+/// set relative to the time of the recording, so that a test has the same result on every date.
+final class RecordedRelease {
+  static let names = ["1ddabd9"]
+
+  let nodes: RealNodes
+  private let files: URL
+  private var clocks: [FaultHandle] = []
+
+  init(_ name: String, nodes ids: ClosedRange<Int>) throws {
+    nodes = try RealNodes(ids)
+    files =
+      URL(filePath: #filePath).deletingLastPathComponent()
+      .appending(path: "../../Releases/\(name)").standardized
+  }
+
+  func lines(of file: String) throws -> [String] { try Self.lines(files.appending(path: file)) }
+
+  /// Unpacks the nodes' data directories and the expected output.
+  func unpack(_ archive: String) throws {
+    let tar = try Process.run(
+      URL(filePath: "/usr/bin/env"),
+      arguments: ["tar", "-xzmf", files.appending(path: archive).path, "-C", nodes.folder])
+    tar.waitUntilExit()
+    try #require(tar.terminationStatus == 0)
+  }
+
+  /// The output of the release's `kvctl` before the nodes were ended.
+  func expected(_ name: String) throws -> [String] {
+    try Self.lines(URL(filePath: "\(nodes.folder)/expected/\(name)"))
+  }
+
+  private static func lines(_ file: URL) throws -> [String] {
+    try String(contentsOf: file, encoding: .utf8).split(separator: "\n").map(String.init)
+  }
+
+  /// Call this before the first start.
+  func setClocks(toMilliseconds time: Int) throws {
+    let library = try #require(FaultLibrary.find(), "build the product jepsen-faults")
+    let offset = time - Int(Date().timeIntervalSince1970 * 1000)
+    clocks = try nodes.ids.map { id in
+      // The root is an unused folder, because no file operation needs to be tracked.
+      let folder = "\(nodes.folder)/clock-\(id)"
+      let clock = try FaultHandle(folder: folder, root: folder + "/root", library: library)
+      clock.setWallOffset(milliseconds: offset)
+      return clock
+    }
+  }
+
+  func start(_ id: Int) throws {
+    let clock = clocks[id - 1]
+    nodes.prelude = "export " + clock.environment.map { "\($0)='\($1)'" }.joined(separator: " ")
+    let others = nodes.ids.filter { $0 != id }
+    nodes.extraFlags = others.isEmpty ? [] : ["--peer-address", addresses(of: others)]
+    try nodes.start(id)
+    try #require(clock.isLoaded)
+  }
+
+  /// Runs a `kvctl` command that must succeed, and returns its lines of JSON.
+  @discardableResult
+  func ask(_ command: String) throws -> [String] {
+    let flags = ["--endpoints", addresses(of: Array(nodes.ids)), "--timeout", "1m", "-o", "json"]
+    let result = try RealNodes.run("kvctl", command.split(separator: " ").map(String.init) + flags)
+    try #require(result.code == 0, "kvctl \(command): \(result.text)")
+    return result.text.split(separator: "\n").filter { $0.hasPrefix("{") }.map(String.init)
+  }
+
+  /// Waits until the output of a command satisfies a condition.
+  func wait(for command: String, until isDone: (String) -> Bool) throws {
+    try nodes.wait("the output of 'kvctl \(command)'") { isDone(try ask(command).joined()) }
+  }
+
+  /// Overrides the addresses in the recorded cluster map.
+  private func addresses(of ids: [Int]) -> String {
+    ids.map { "\($0)=\(nodes.address($0))" }.joined(separator: ",")
+  }
+}

@@ -1,0 +1,94 @@
+import Foundation
+import Testing
+
+/// A node of this build serves the bytes that the clients of earlier releases sent.
+///
+/// The test uses none of this build's codecs. A response contains IDs, log indexes and times, so it
+/// is compared with the recorded one by its length and by the bytes that select its layout.
+@Suite struct RecordedWireTests {
+  private static let headerBytes = 12
+
+  @Test(arguments: RecordedRelease.names)
+  func aNodeRespondsInTheProtocolOfTheRelease(name: String) throws {
+    let release = try RecordedRelease(name, nodes: 1...1)
+    var lines = try release.lines(of: "wire.txt")[...]
+    let recorded = try #require(Int(lines.removeFirst().dropFirst("time ".count)))
+    try release.setClocks(toMilliseconds: recorded)
+    try release.start(1)
+    try release.ask("health --wait 100s")
+    try #require(!lines.isEmpty)
+
+    while let command = lines.popFirst() {
+      let frames = try lines.prefix { !$0.hasPrefix("kvctl") }.map(Self.bytes)
+      lines.removeFirst(frames.count)
+      let connection = try Self.connect(to: release.nodes.address(1))
+      let hello = try Self.exchange(frames[0], on: connection)
+      try #require(hello[5] == 1, "\(command): the HELLO was refused")
+      #expect(Self.versions(hello).overlaps(Self.versions(frames[0])))
+
+      for at in stride(from: 2, to: frames.count, by: 2) {
+        var response: [UInt8] = []
+        try release.nodes.wait("a response to '\(command)'") {
+          response = try Self.exchange(frames[at], on: connection)
+          // A client repeats a request that is unavailable and was not started.
+          return !response.dropFirst(Self.headerBytes).starts(with: [14, 1])
+        }
+        #expect(Self.layout(response) == Self.layout(frames[at + 1]), "\(command), frame \(at)")
+      }
+    }
+  }
+
+  /// The protocol versions that a HELLO offers.
+  private static func versions(_ hello: [UInt8]) -> ClosedRange<Int> {
+    number(hello[13..<15])...number(hello[15..<17])
+  }
+
+  /// The frame header, which includes the length, and the status and kind of a response. For some
+  /// kinds, this also has the result of a mutation or the format of a map or node report.
+  private static func layout(_ response: [UInt8]) -> [UInt8] {
+    let start = Array(response.prefix(headerBytes + 3))
+    let body = response.dropFirst(start.count)
+    switch start.last {
+    case 1: return start + body.dropFirst(27).prefix(1)
+    case 5: return start + body.prefix(2)
+    case 6: return start + body.prefix(1)
+    default: return start
+    }
+  }
+
+  private static func number(_ bytes: some Sequence<UInt8>) -> Int {
+    bytes.reduce(0) { $0 << 8 | Int($1) }
+  }
+
+  private static func bytes(_ line: String) throws -> [UInt8] {
+    let digits = Array(line.dropFirst(2))
+    return try stride(from: 0, to: digits.count, by: 2).map {
+      try #require(UInt8(String(digits[$0...$0 + 1]), radix: 16))
+    }
+  }
+
+  private static func exchange(_ frame: [UInt8], on connection: FileHandle) throws -> [UInt8] {
+    try connection.write(contentsOf: frame)
+    let length = try #require(try connection.read(upToCount: 4))
+    return Array(length + (try #require(try connection.read(upToCount: number(length)))))
+  }
+
+  private static func connect(to loopbackAddress: String) throws -> FileHandle {
+    let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+    let connection = FileHandle(fileDescriptor: descriptor, closeOnDealloc: true)
+    var limit = timeval(tv_sec: 120, tv_usec: 0)
+    let limitSize = socklen_t(MemoryLayout<timeval>.size)
+    let limited = unsafe setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &limit, limitSize)
+    var address = sockaddr_in()
+    address.sin_family = sa_family_t(AF_INET)
+    address.sin_addr.s_addr = in_addr_t(0x7f00_0001).bigEndian
+    address.sin_port = try #require(UInt16(loopbackAddress.split(separator: ":")[1])).bigEndian
+    let status = unsafe withUnsafePointer(to: &address) {
+      unsafe $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
+        unsafe Glibc.connect(descriptor, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
+      }
+    }
+    try #require(limited == 0 && status == 0)
+    return connection
+  }
+}
