@@ -38,6 +38,8 @@ package enum APEntry: Hashable, Sendable {
   /// Deletes all records and hints and resets the stable time to zero. Appended before a new
   /// replica copies the partition, and after a replica has left the partition.
   case clear
+  /// The replica applies all later entries by the rules of this cluster version.
+  case version(ClusterVersion)
 }
 
 /// A batch of entries that one replica appended, normally in one event loop iteration. The batch is
@@ -71,6 +73,7 @@ extension APEntries {
     case dropKeyspace = 9
     case join = 10
     case clear = 11
+    case version = 12
   }
 
   /// Encodes the header. The caller then appends each entry with `encode(_:into:)`.
@@ -120,6 +123,9 @@ extension APEntries {
       writer.append(Kind.join.rawValue)
       writer.append(epoch.rawValue)
     case .clear: writer.append(Kind.clear.rawValue)
+    case .version(let version):
+      writer.append(Kind.version.rawValue)
+      writer.append(version.rawValue)
     }
   }
 
@@ -168,6 +174,7 @@ extension APEntries {
     case .dropKeyspace: return .dropKeyspace(KeyspaceID(try reader.read(UInt32.self)))
     case .join: return .join(Epoch(try reader.read(UInt64.self)))
     case .clear: return .clear
+    case .version: return .version(try ClusterVersion(from: &reader))
     }
   }
 }

@@ -280,6 +280,11 @@
   /// A saga ID can start a second saga once the first one has been purged.
   case idStartsAnew
 
+  // Upgrades.
+
+  /// The meta group's leader raises the cluster version although another node holds the upgrade.
+  case upgradeHoldIgnored
+
   // The driver.
 
   /// The driver starts every client read from disk at once, however many are already running.

@@ -1,4 +1,4 @@
-internal import KVBase
+package import KVBase
 
 extension ClusterMap {
   /// Applies a meta group command. Increments the epoch if the command changed the map.
@@ -24,6 +24,13 @@ extension ClusterMap {
     case .deleteMember(let node): deleteMember(node)
     case .bootstrap(let map): bootstrap(map)
     }
+  }
+
+  /// Applies a version entry of the meta group.
+  package mutating func raise(to new: ClusterVersion) {
+    guard isBootstrapped, new > version else { return }
+    version = new
+    advanceEpoch()
   }
 
   mutating func advanceEpoch() { epoch = Epoch(epoch.rawValue + 1) }

@@ -11,6 +11,8 @@ package struct ClusterMap: Hashable, Sendable {
   package var epoch: Epoch
   /// Chosen at random during bootstrap; 0 before that.
   package var clusterID: UInt64
+  /// Set at bootstrap, and raised by a version entry in the meta group's log.
+  package var version = ClusterVersion.first
   /// Sorted by node ID.
   package var members: [MemberRecord]
   /// Indexed by group ID: the meta group first, then one group per partition.
@@ -90,9 +92,11 @@ package struct ClusterMap: Hashable, Sendable {
   /// replica sets (u32 count; `ReplicaSet`), u8 replication, u32 last move, u8 whether an ap
   /// keyspace has ever existed, u32 next keyspace, keyspaces (u32 count; `KeyspaceDescriptor`),
   /// dropped (`KeyspaceIDSet`), `MovePolicy`, `LeaderChoices`. Version 4 can still be decoded; it
-  /// lacks the last two fields.
+  /// lacks the last two fields. Above the first cluster version, the format version is 6 and the
+  /// `ClusterVersion` follows it.
   package func encode(into writer: inout ByteWriter) {
-    writer.append(Self.formatVersion)
+    writer.append(version == .first ? Self.formatVersion - 1 : Self.formatVersion)
+    if version > .first { writer.append(version.rawValue) }
     writer.append(epoch.rawValue)
     writer.append(clusterID)
     writer.append(UInt32(members.count))
@@ -110,14 +114,15 @@ package struct ClusterMap: Hashable, Sendable {
     leaderChoices.encode(into: &writer)
   }
 
-  private static let formatVersion: UInt8 = 5
+  private static let formatVersion: UInt8 = 6
 
   package init(from reader: inout ByteReader) throws(WireError) {
-    let version = try reader.read(UInt8.self)
-    guard version == Self.formatVersion || version == 4 else {
-      throw .unknownValue(what: "map version", value: UInt64(version))
+    let format = try reader.read(UInt8.self)
+    guard (4...Self.formatVersion).contains(format) else {
+      throw .unknownValue(what: "map version", value: UInt64(format))
     }
     self = .empty
+    if format > 5 { version = try ClusterVersion(from: &reader) }
     epoch = Epoch(try reader.read(UInt64.self))
     clusterID = try reader.read(UInt64.self)
     for _ in 0..<(try reader.readCount(limit: Limits.nodes, minimumSize: 22, what: "members")) {
@@ -137,7 +142,7 @@ package struct ClusterMap: Hashable, Sendable {
       limit: MapLimits.keyspaces, minimumSize: 7, what: "keyspaces")
     for _ in 0..<keyspaceCount { keyspaces.append(try KeyspaceDescriptor(from: &reader)) }
     dropped = try KeyspaceIDSet(from: &reader)
-    guard version > 4 else { return }
+    guard format > 4 else { return }
     movePolicy = try MovePolicy(from: &reader)
     leaderChoices = try LeaderChoices(from: &reader)
   }

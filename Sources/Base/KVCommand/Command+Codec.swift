@@ -13,6 +13,7 @@ extension Command {
     case expireSessions = 17
     case endSession = 18
     case saga = 19
+    case version = 20
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -33,6 +34,9 @@ extension Command {
     case .saga(let entry):
       encodeHeader(Kind.saga.rawValue, into: &writer)
       writer.append(sized: entry)
+    case .version(let version):
+      encodeHeader(Kind.version.rawValue, into: &writer)
+      writer.append(version.rawValue)
     case .meta(let command):
       encodeHeader(command.kind.rawValue, into: &writer)
       command.encode(into: &writer)
@@ -88,6 +92,7 @@ extension Command {
     case .endSession: body = .endSession
     case .saga:
       body = .saga(try reader.readSized(limit: Limits.sagaEntryBytes, what: "saga entry"))
+    case .version: body = .version(try ClusterVersion(from: &reader))
     }
   }
 

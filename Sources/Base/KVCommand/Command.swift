@@ -39,6 +39,9 @@ package enum CommandBody: Hashable, Sendable {
   case endSession
   /// An encoded `SagaEntry`: a message between a saga's coordinator partition and a participant.
   case saga(Bytes)
+  /// A version entry. The group applies all later entries by the rules of this cluster version. In
+  /// the meta group, it also raises the version in the cluster map. Idempotent.
+  case version(ClusterVersion)
   /// Meta group only.
   case meta(MetaCommand)
 }

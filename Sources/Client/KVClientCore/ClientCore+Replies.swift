@@ -68,6 +68,7 @@ extension ClientCore {
       }
     case (.status, .status(let report)), (.statusAt, .status(let report)):
       finish(slot, .status(report), now, &outputs)
+    case (.upgrade, .upgrade(let report)): finish(slot, .upgrade(report), now, &outputs)
     case (.health, .health(let report)):
       finish(slot, .health(report), now, &outputs)
     default:

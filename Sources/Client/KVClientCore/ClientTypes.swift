@@ -74,6 +74,8 @@ package enum ClientOperation: Sendable {
   /// Requests a node's status report. The request goes only to that node.
   case status(NodeID)
   case health(NodeID)
+  /// Reports on one node's part in an upgrade, or changes its hold.
+  case upgrade(NodeID, UpgradeAction)
   /// Requests the status report of whichever node listens at `endpoint`. This works without a
   /// cluster map.
   case statusAt(endpoint: String)
@@ -150,6 +152,7 @@ package enum Outcome: Sendable {
   case status(NodeReport)
   case health(HealthReport)
   case repair(RepairStep)
+  case upgrade(UpgradeReport)
   /// The call had no effect and never will. A failed read or `repair` may still have repaired
   /// replicas.
   case rejected(Failure)

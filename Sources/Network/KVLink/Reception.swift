@@ -18,7 +18,7 @@ enum Reception {
     case .hello where isFirst: self = Self.hello(decoding: payload)
     case .goaway: self = Self.goaway(decoding: payload)
     case .hello, .request, .response, .data, .end, .cancel, .window, .ping, .pong, .peer,
-      .gossip, .position:
+      .gossip, .position, .features:
       self = .violation(.unexpected(type))
     }
   }
@@ -34,7 +34,8 @@ enum Reception {
     case .ping: self = .ping
     case .pong: self = .ignore
     case .goaway: self = Self.goaway(decoding: payload)
-    case .hello, .request, .response, .data, .end, .cancel, .window, .peer, .gossip, .position:
+    case .hello, .request, .response, .data, .end, .cancel, .window, .peer, .gossip, .position,
+      .features:
       self = traffic.ignores(type) ? .ignore : .violation(.unexpected(type))
     }
   }
@@ -42,7 +43,7 @@ enum Reception {
   private static func hello(decoding payload: Bytes) -> Reception {
     do throws(WireError) {
       let hello = try Hello(decoding: payload)
-      guard hello.supportsThisVersion else {
+      guard hello.negotiated != nil else {
         return .violation(.version(lowest: hello.lowestVersion, highest: hello.highestVersion))
       }
       return .hello(hello)
@@ -68,8 +69,8 @@ extension Goaway {
     case .version(let lowest, let highest):
       self.init(
         .version,
-        "protocol version mismatch: version \(Hello.protocolVersion) is required, but the HELLO "
-          + "offered \(lowest) to \(highest)")
+        "protocol version mismatch: a version from \(Hello.protocolsText) is required, but the "
+          + "HELLO offered \(lowest) to \(highest)")
     case .unexpected where isFirst:
       self.init(.protocolViolation, "the first frame must be HELLO")
     case .unexpected(let type):

@@ -6,8 +6,8 @@ package enum Traffic: UInt8, Hashable, Sendable {
   case client
   /// The other side is a client.
   case server
-  /// This side dialed another node. It sends PEER, GOSSIP and POSITION frames, and receives only
-  /// PING, PONG and GOAWAY.
+  /// This side dialed another node. It sends PEER, GOSSIP, POSITION and FEATURES frames, and
+  /// receives only PING, PONG and GOAWAY.
   case peerSender
   /// Another node dialed this one.
   case peerReceiver
@@ -19,7 +19,7 @@ package enum Traffic: UInt8, Hashable, Sendable {
     case .client: type == .response
     case .server: type == .request || type == .cancel
     case .peerSender: false
-    case .peerReceiver: type == .peer || type == .gossip || type == .position
+    case .peerReceiver: type == .peer || type == .gossip || type == .position || type == .features
     }
   }
 

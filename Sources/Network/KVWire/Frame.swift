@@ -26,6 +26,9 @@ package enum FrameType: UInt8, Sendable, CaseIterable {
   /// A u64 with the byte position up to which the sender's log is durable. Sent only between nodes,
   /// which use it to detect a rolled-back data directory.
   case position = 13
+  /// A u64 that replaces the feature bits of the sender's HELLO. Sent only between nodes, from
+  /// protocol version 8 on.
+  case features = 15
 }
 
 /// The flags in a frame header. A frame with an unknown flag is rejected, because the flag may

@@ -20,13 +20,18 @@ package struct Hello: Hashable, Sendable {
   /// Feature bit: the sender takes part in detecting rolled-back data directories. Its HELLO
   /// includes `starts`, and it understands POSITION frames.
   package static let comparesStarts: UInt32 = 1 << 8
+  /// Feature bit: the sender keeps the cluster version from rising.
+  package static let holdsUpgrade: UInt32 = 1 << 9
 
-  package static let protocolVersion: UInt16 = 7
+  /// The protocol versions that this build speaks. A connection uses the highest version that both
+  /// sides support. Each version only adds to the one before it.
+  package static let protocols: ClosedRange<UInt16> = 7...8
+  package static var protocolsText: String { "\(protocols.lowerBound) to \(protocols.upperBound)" }
 
   package var role: Role
   /// The range of protocol versions that the sender supports.
-  package var lowestVersion: UInt16 = Hello.protocolVersion
-  package var highestVersion: UInt16 = Hello.protocolVersion
+  package var lowestVersion = Hello.protocols.lowerBound
+  package var highestVersion = Hello.protocols.upperBound
   package var features: UInt32 = 0
   /// 0 if the sender does not know the cluster ID yet.
   package var clusterID: UInt64
@@ -46,10 +51,13 @@ package struct Hello: Hashable, Sendable {
   package var starts = StartHistory()
 
   package var isEmptyNode: Bool { bootstrapState == .empty }
-  /// Whether the sender supports this build's protocol version.
-  package var supportsThisVersion: Bool {
-    lowestVersion <= Hello.protocolVersion && highestVersion >= Hello.protocolVersion
+  /// The highest protocol version that the sender and this build share, or `nil` if there is none.
+  package var negotiated: UInt16? {
+    let highest = min(highestVersion, Self.protocols.upperBound)
+    return highest >= max(lowestVersion, Self.protocols.lowerBound) ? highest : nil
   }
+  /// The newest cluster version that the sender and this build both support.
+  package var newestVersion: ClusterVersion { ClusterVersion(protocol: highestVersion) }
 
   package init(
     role: Role, clusterID: UInt64, creationDigest: UInt64, node: NodeID, directoryID: UInt64,

@@ -200,11 +200,14 @@ package struct HealthReport: Hashable, Sendable {
   package var isShuttingDown: Bool
   /// See `NodeReport.waitsFor`.
   package var waitsFor: String
+  /// Alarms do not affect `isReady`. They need protocol version 8, and the first 255 are sent.
+  package var alarms: [Alarm]
 
   package init(
     node: NodeID, groupsWithLeader: UInt32, groups: UInt32, isShuttingDown: Bool,
-    waitsFor: String = ""
+    waitsFor: String = "", alarms: [Alarm] = []
   ) {
+    self.alarms = alarms
     self.node = node
     self.groupsWithLeader = groupsWithLeader
     self.groups = groups
@@ -222,6 +225,12 @@ package struct HealthReport: Hashable, Sendable {
     writer.append(groups)
     writer.append(isShuttingDown)
     writer.append(message: waitsFor)
+    guard !alarms.isEmpty else { return }
+    writer.append(UInt8(clamping: alarms.count))
+    for alarm in alarms.prefix(Int(UInt8.max)) {
+      writer.append(message: alarm.kind.name)
+      writer.append(message: alarm.message)
+    }
   }
 
   package init(from reader: inout ByteReader) throws(WireError) {
@@ -230,5 +239,9 @@ package struct HealthReport: Hashable, Sendable {
     groups = try reader.read(UInt32.self)
     isShuttingDown = try reader.readBool()
     waitsFor = try reader.readMessage()
+    alarms = []
+    for _ in 0..<(reader.isAtEnd ? 0 : try reader.read(UInt8.self)) {
+      alarms.append(Alarm(Alarm.Kind(try reader.readMessage()), try reader.readMessage()))
+    }
   }
 }

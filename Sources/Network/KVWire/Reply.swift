@@ -21,6 +21,7 @@ package enum Reply: Sendable {
   case status(NodeReport)
   case health(HealthReport)
   case repair(RepairStep)
+  case upgrade(UpgradeReport)
   case failed(Failure)
 
   /// The size of the keys and values in the reply, plus an allowance for its other fields.
@@ -36,7 +37,7 @@ package enum Reply: Sendable {
     case .valuesOfKeys(let found, _): return found.reduce(header) { $0 + $1.encodedSize }
     case .keyPage(let keys, _, _):
       return keys.reduce(header) { $0 + $1.key.count + $1.found.encodedSize }
-    case .read, .applied, .stored, .map, .status, .health, .repair, .failed: return header
+    case .read, .applied, .stored, .map, .status, .health, .repair, .upgrade, .failed: return header
     }
   }
 }
@@ -55,6 +56,7 @@ extension Reply {
     case valuesOfKeys = 10
     case keyPage = 11
     case repair = 12
+    case upgrade = 13
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -98,6 +100,9 @@ extension Reply {
     case .repair(let step):
       Self.encodeHeader(.repair, into: &writer)
       step.encode(into: &writer)
+    case .upgrade(let report):
+      Self.encodeHeader(.upgrade, into: &writer)
+      report.encode(into: &writer)
     case .failed(let failure):
       writer.append(failure.code.rawValue)
       writer.append(failure.notStarted)
@@ -217,6 +222,7 @@ extension Reply {
     case .status: self = .status(try NodeReport(from: &reader))
     case .health: self = .health(try HealthReport(from: &reader))
     case .repair: self = .repair(try RepairStep(from: &reader))
+    case .upgrade: self = .upgrade(try UpgradeReport(from: &reader))
     }
     try reader.finish()
   }

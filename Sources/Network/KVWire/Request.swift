@@ -12,6 +12,7 @@ package enum Method: UInt16, Sendable, CaseIterable {
   case status = 0x0202
   case health = 0x0203
   case repair = 0x0204
+  case upgrade = 0x0205
 }
 
 /// The payload of a REQUEST frame: u16 method, u8 count of metadata pairs, the pairs (u8 tag, u16
@@ -26,6 +27,7 @@ package struct Request: Sendable {
     case status
     case health
     case repair(RepairCommand)
+    case upgrade(UpgradeAction)
   }
 
   package var body: Body
@@ -69,6 +71,7 @@ package struct Request: Sendable {
     case .status: .status
     case .health: .health
     case .repair: .repair
+    case .upgrade: .upgrade
     }
   }
 }
@@ -128,6 +131,7 @@ extension Request {
     case .mutate(_, let encoded): writer.append(raw: encoded)
     case .repair(let command): command.encode(into: &writer)
     case .map, .status, .health: break
+    case .upgrade(let action): writer.append(action.rawValue)
     }
   }
 
@@ -156,6 +160,7 @@ extension Request {
     case .map: body = .map
     case .status: body = .status
     case .health: body = .health
+    case .upgrade: body = .upgrade(try UpgradeAction(from: &reader))
     case .repair: body = .repair(try RepairCommand(from: &reader))
     }
     try reader.finish()

@@ -90,6 +90,9 @@ package struct APEngine: Sendable {
       !node.keyspaces.isEmpty
       || map.replicaSets.contains { ($0.move?.stage ?? .ready) != .ready }
     dropped = map.dropped
+    for at in replicas.indices where isUsed && replicas[at]?.raise(to: map.version) == true {
+      touch(at)
+    }
   }
 
   private mutating func touch(_ at: Int) {

@@ -67,6 +67,8 @@ struct APLog: Sendable {
   /// later entry is validated against the new values.
   private(set) var stable: HybridTime
   private(set) var fence: HybridTime
+  /// The version of the last appended version entry.
+  private(set) var version: ClusterVersion
 
   init(_ status: APStatus) {
     partition = status.partition
@@ -74,6 +76,7 @@ struct APLog: Sendable {
     applied = status.sequence
     stable = status.stable
     fence = status.fence
+    version = status.version
   }
 
   /// Whether every appended entry has been applied, so that no action is deferred either.
@@ -110,6 +113,7 @@ struct APLog: Sendable {
       APInvariants.require(
         through <= fence, "\(partition): commit of \(through) above the write fence \(fence)")
       stable = max(stable, through)
+    case .version(let new): version = max(version, new)
     case .clear: (stable, fence) = (.zero, .zero)
     default: break
     }

@@ -328,6 +328,13 @@ struct APReplica: Sendable {
 
   mutating func raise(ceiling: HybridTime) { local.append(.ceiling(ceiling)) }
 
+  /// Appends a version entry if one is due, and returns whether it did.
+  mutating func raise(to version: ClusterVersion) -> Bool {
+    guard version > local.log.version, !hasLeft else { return false }
+    local.append(.version(version))
+    return true
+  }
+
   mutating func drop(_ keyspace: KeyspaceID) { local.append(.dropKeyspace(keyspace)) }
 
   mutating func dropHints(for replica: ReplicaID) { local.dropHints(for: replica) }

@@ -267,6 +267,9 @@ package struct CPEngine: Sendable {
     }
   }
 
+  /// The lowest applied version among this node's replicas, or `nil` if it has none.
+  package var lowestVersion: ClusterVersion? { table.live.map { table[$0].version }.min() }
+
   package mutating func dropRecords(of dropped: KeyspaceIDSet, now: Now) {
     for slot in table.live where table[slot].group != .meta {
       if table[slot].dropRecords(dropped, now: now) { markDirty(slot) }

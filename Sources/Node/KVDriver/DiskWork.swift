@@ -37,14 +37,23 @@ struct DiskWork<IO: NodeIO> {
     }
   }
 
-  /// Writes the cluster ID to the identity file. From then on, a restart ignores the bootstrap
-  /// flags and relies on the stored cluster map. The map is therefore flushed first, so that it
-  /// cannot be missing after a crash.
-  func save(clusterID: UInt64) {
+  /// Writes the cluster ID and version to the identity file. From then on, a restart ignores the
+  /// bootstrap flags and relies on the stored cluster map. The map is therefore flushed first, so
+  /// that it cannot be missing after a crash.
+  func save(_ identity: DirectoryIdentity) {
     runner.inBackground(.flush) { [files, store = stores.machines.store] () throws(StorageError) in
       try store.flush()
-      try files.save(clusterID: clusterID)
-    } then: {
+      try files.save(identity)
+    } then: { [runner] in
+      runner.step(.identitySaved(identity.version))
+    }
+  }
+
+  func save(upgradeHold isHeld: Bool) {
+    runner.inBackground(.file) { [files] () throws(StorageError) in
+      try files.save(upgradeHold: isHeld)
+    } then: { [runner] in
+      runner.step(.upgradeHoldSaved(isHeld))
     }
   }
 

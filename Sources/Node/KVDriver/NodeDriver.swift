@@ -156,7 +156,8 @@ package final class NodeDriver<IO: NodeIO> {
     for (group, through) in outputs.compactions { io.enqueue(.compact(group, through: through)) }
     for group in outputs.rewrites { io.enqueue(.rewrite(group)) }
     if outputs.flushState { disk.flushState() }
-    if let id = outputs.clusterID { disk.save(clusterID: id) }
+    if let identity = outputs.identity { disk.save(identity) }
+    if let isHeld = outputs.upgradeHold { disk.save(upgradeHold: isHeld) }
     if let number = outputs.incarnation { disk.save(incarnation: number) }
     if let history = outputs.history { disk.save(history) }
     if let reason = outputs.fatal { stop(.requestedByCore(reason)) }

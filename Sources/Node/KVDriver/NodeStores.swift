@@ -7,7 +7,8 @@ package import KVState
 /// The small files of a data directory. The driver writes them in background jobs, and each call
 /// returns when the file is durable.
 package protocol DirectoryFiles {
-  func save(clusterID: UInt64) throws(StorageError)
+  func save(_ identity: DirectoryIdentity) throws(StorageError)
+  func save(upgradeHold: Bool) throws(StorageError)
   func save(incarnation: UInt64) throws(StorageError)
   func save(_ history: DirectoryHistory) throws(StorageError)
 }

@@ -133,9 +133,9 @@ package struct Host: Sendable {
     guard !readiness.participation.isFenced else {
       return shardInputs.append(.transferAllLeadership)
     }
-    membership.saveClusterID(&outputs)
+    membership.saveIdentity(&outputs)
     maintenance.run(
-      meta, map, links.peers, &readiness, isShuttingDown: isShuttingDown, now: now.instant,
+      meta, membership, links, &readiness, isShuttingDown: isShuttingDown, now: now.instant,
       &shardInputs)
     log.flushIfDue(gauges, now: now.instant, &outputs)
   }
@@ -189,14 +189,37 @@ package struct Host: Sendable {
     guard !readiness.participation.isFenced else { return }
     log.mapChanged(from: membership.map, to: map, now: now)
     membership.update(map)
-    membership.saveClusterID(&outputs)
+    membership.saveIdentity(&outputs)
     readiness.mapChanged()
     shardInputs.append(.map(map))
     setPeers(now: now, &shardInputs, &outputs)
     for member in map.members {
-      let change = links.closeIfLost(member, hello: membership.hello, now: now, &outputs)
+      let change = links.closeIfExcluded(
+        member, version: map.version, hello: membership.hello, now: now, &outputs)
       apply(change, now: now, &shardInputs, &outputs)
     }
+  }
+
+  // MARK: Upgrades
+
+  package func newestVersion(of client: ConnectionID) -> ClusterVersion {
+    links.inbound.newestVersion(of: client)
+  }
+
+  /// Serves an upgrade request. `replicasAt` is the lowest version among the node's Raft replicas.
+  package mutating func upgrade(
+    _ action: UpgradeAction, replicasAt: ClusterVersion?, _ outputs: inout NodeOutputs
+  ) -> UpgradeReport {
+    membership.upgrade.perform(action, &outputs)
+    return membership.upgrade.report(map, replicasAt: replicasAt)
+  }
+
+  package mutating func identitySaved(_ version: ClusterVersion) {
+    membership.upgrade.identitySaved(version)
+  }
+
+  package mutating func upgradeHoldSaved(_ isHeld: Bool, _ outputs: inout NodeOutputs) {
+    membership.upgrade.holdSaved(isHeld, &outputs)
   }
 
   // MARK: Gossip

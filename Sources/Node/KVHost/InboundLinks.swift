@@ -30,6 +30,11 @@ struct InboundLinks: Sendable {
     /// The remote address, for log messages.
     let remote: String
     let since: Instant
+    /// The newest cluster version that the other side's build supports.
+    var newestVersion = ClusterVersion.newest
+    /// The other side's feature bits. They are kept only for inbound links, because FEATURES frames
+    /// are ordered with the HELLO of their own connection only.
+    var features: UInt32 = 0
 
     /// Passes the frame to the link. Also returns who is on the other side, so that each frame
     /// needs only one dictionary lookup.
@@ -80,6 +85,29 @@ struct InboundLinks: Sendable {
     timedConnections.filter { links[$0]?.party == .node(node, directoryID: directoryID) }
   }
 
+  /// The newest cluster version that the other side supports. A front end that manages its own
+  /// connections gets this build's newest version.
+  func newestVersion(of connection: ConnectionID) -> ClusterVersion {
+    links[connection]?.newestVersion ?? .newest
+  }
+
+  /// The version to which `member` allows the cluster to rise, or `nil` if it is not connected.
+  func allowedVersion(by member: NodeID) -> ClusterVersion? {
+    timedConnections.compactMap { links[$0] }.compactMap { inbound -> ClusterVersion? in
+      guard case .node(member, _) = inbound.party else { return nil }
+      let isHeld =
+        inbound.features & Hello.holdsUpgrade != 0 && !PlantedFault.upgradeHoldIgnored.isPlanted
+      return isHeld ? .first : inbound.newestVersion
+    }.min()
+  }
+
+  /// Whether `member` is connected with a build that does not support `version`.
+  func isOlder(_ member: NodeID, than version: ClusterVersion) -> Bool {
+    timedConnections.compactMap { links[$0] }.contains {
+      if case .node(member, _) = $0.party { $0.newestVersion < version } else { false }
+    }
+  }
+
   mutating func nextEndedClient() -> ConnectionID? { endedClients.popLast() }
 
   /// Whether all clients have disconnected after `dismissClients`.
@@ -114,6 +142,13 @@ struct InboundLinks: Sendable {
     case .deliver:
       switch party {
       case .client: return frame.type == .cancel ? .cancel : .request
+      case .node where frame.type == .features:
+        var reader = ByteReader(frame.payload)
+        do throws(WireError) {
+          links.values[at].features = UInt32(truncatingIfNeeded: try reader.read(UInt64.self))
+        } catch {
+          unreadable(connection, error, now: now, &outputs)
+        }
       case .node(let node, _): return frame.type == .gossip ? .gossip : .peer(node)
       case .unknown: return .none
       }
@@ -142,6 +177,8 @@ struct InboundLinks: Sendable {
       return false
     }
     links[connection]?.party = isNode ? .node(hello.node, directoryID: hello.directoryID) : .client
+    links[connection]?.newestVersion = hello.newestVersion
+    links[connection]?.features = hello.features
     if !isNode {
       clientCount += 1
       timedConnections.removeAll { $0 == connection }

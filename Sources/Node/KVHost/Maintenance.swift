@@ -33,17 +33,19 @@ struct Maintenance: Sendable {
   }
 
   mutating func run(
-    _ meta: MetaStatus, _ map: ClusterMap, _ peers: borrowing PeerDirectory,
+    _ meta: MetaStatus, _ membership: borrowing Membership, _ links: borrowing NodeLinks,
     _ readiness: inout Readiness, isShuttingDown: Bool, now: Instant,
     _ shardInputs: inout [ShardInput]
   ) {
+    let map = membership.map
     shardInputs.append(
       isShuttingDown ? .transferAllLeadership : .balance(transfers: Self.transfersPerPass))
     shardInputs.append(.checkProgress)
     if pressure.isSustained(now: now), !isShuttingDown { shardInputs.append(.shedLeadership) }
     if !meta.leads { duties.leadershipEnded() }
     if meta.leads, meta.isIdle, !isShuttingDown {
-      let command = duties.next(map, peers, own: configuration, now: now)
+      let command = duties.next(
+        map, links, own: configuration, isHeld: membership.upgrade.isHeld, now: now)
       if let command { shardInputs.append(.propose(command)) }
     }
     // Act only on a cluster map that is known to be current since this process started. After a

@@ -10,7 +10,7 @@ struct Membership: Sendable {
   private let configuration: NodeConfiguration
   private(set) var bootstrapState: Hello.BootstrapState
   private(set) var map: ClusterMap
-  private var hasSavedClusterID = false
+  var upgrade: UpgradeState
   /// Nodes that have asked for admission, with their data directory ID and the time of their first
   /// request. There is at most one entry per node.
   private var applicants: [(node: NodeID, directoryID: UInt64, since: Instant)] = []
@@ -26,6 +26,7 @@ struct Membership: Sendable {
     self.configuration = configuration
     bootstrapState = isBlank ? .empty : .active
     self.map = map
+    upgrade = UpgradeState(configuration)
   }
 
   /// The cluster ID, or 0 if it is not known yet.
@@ -73,6 +74,7 @@ struct Membership: Sendable {
       software: configuration.software, address: configuration.address)
     hello.bootstrapState = bootstrapState
     if configuration.joining != nil { hello.features |= Hello.joins }
+    if upgrade.isHeld { hello.features |= Hello.holdsUpgrade }
     hello.starts = configuration.history.starts
     if hello.starts.count > 0 { hello.features |= Hello.comparesStarts }
     return hello
@@ -91,12 +93,8 @@ struct Membership: Sendable {
 
   mutating func update(_ new: Hello.BootstrapState) { bootstrapState = new }
 
-  /// Requests that the cluster ID from the cluster map be written to the identity file. Does so at
-  /// most once per process.
-  mutating func saveClusterID(_ outputs: inout NodeOutputs) {
-    guard !hasSavedClusterID, map.clusterID != 0, configuration.clusterID == 0 else { return }
-    hasSavedClusterID = true
-    outputs.clusterID = map.clusterID
+  mutating func saveIdentity(_ outputs: inout NodeOutputs) {
+    upgrade.saveIdentity(from: map, &outputs)
   }
 
   // MARK: Validating HELLO
@@ -209,6 +207,13 @@ struct Membership: Sendable {
         .wrongCluster,
         "nodes \(hello.node.rawValue) and \(configuration.node.rawValue) belong to different "
           + "clusters: \(DirectoryAdvice.otherCluster)")
+    }
+    guard hello.newestVersion >= map.version else {
+      return Goaway(
+        .version,
+        "node \(hello.node.rawValue) runs \(hello.software), which supports cluster versions up "
+          + "to \(hello.newestVersion), but the cluster has version \(map.version): run the same "
+          + "build as on the other nodes")
     }
     let isMember =
       map.isBootstrapped

@@ -5,7 +5,7 @@ internal import KVNodeContract
 
 /// Generates the commands that the meta group's leader proposes on its own initiative, one at a
 /// time: the first version of the cluster map, the data directory ID and address of each contacted
-/// member, and replica moves.
+/// member, a higher cluster version, and replica moves.
 struct MetaDuties: Sendable {
   private var random: SeededRandom
   private var plan = MovePlan()
@@ -19,15 +19,24 @@ struct MetaDuties: Sendable {
   mutating func leadershipEnded() { (plan, idleAt) = (MovePlan(), nil) }
 
   mutating func next(
-    _ map: ClusterMap, _ peers: borrowing PeerDirectory, own: NodeConfiguration, now: Instant
-  ) -> MetaCommand? {
+    _ map: ClusterMap, _ links: borrowing NodeLinks, own: NodeConfiguration, isHeld: Bool,
+    now: Instant
+  ) -> CommandBody? {
+    let (peers, inbound) = (links.peers, links.inbound)
+    /// The version that a member allows, or `nil` if it is not connected.
+    func allowed(by node: NodeID) -> ClusterVersion? {
+      guard node == own.node else { return inbound.allowedVersion(by: node) }
+      return isHeld ? .first : .newest
+    }
     func met(_ node: NodeID) -> MemberRecord {
       guard node == own.node else { return peers.advertised(by: node) }
       return MemberRecord(node: node, directoryID: own.directoryID, address: own.address)
     }
     guard map.isBootstrapped else {
-      let first = Bootstrap.map(own, clusterID: max(1, random.next())) { met($0).directoryID }
-      return .bootstrap(first)
+      var first = Bootstrap.map(own, clusterID: max(1, random.next())) { met($0).directoryID }
+      // A founder that is not connected holds no data yet, so it can still change its build.
+      first.version = first.members.compactMap { allowed(by: $0.node) }.min() ?? .first
+      return .meta(.bootstrap(first))
     }
     for member in map.members {
       let met = met(member.node)
@@ -36,12 +45,17 @@ struct MetaDuties: Sendable {
         member.directoryID == met.directoryID && !met.address.isEmpty
         && member.address != met.address
       let isReplaced = member.lostDirectoryIDs.contains(met.directoryID)
-      if !isReplaced, isNew || hasMoved { return .registerMember(met) }
+      if !isReplaced, isNew || hasMoved { return .meta(.registerMember(met)) }
+    }
+    if map.version < .newest {
+      // A member that is not connected may come back with an older build, or with a hold.
+      let version = map.members.map { allowed(by: $0.node) ?? .first }.min() ?? .first
+      if version > map.version { return .version(version) }
     }
     let unreachable = peers.unreachable(for: HostLimits.moveTargetTimeout, now: now)
     if let idleAt, idleAt == (map.epoch, unreachable) { return nil }
     let move = plan.next(map, unreachable: unreachable)
     if move == nil { idleAt = (map.epoch, unreachable) }
-    return move
+    return move.map(CommandBody.meta)
   }
 }

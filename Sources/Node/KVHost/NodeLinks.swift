@@ -172,15 +172,17 @@ struct NodeLinks: Sendable {
     return gone
   }
 
-  /// Disconnects `member` if it still runs on a data directory that was declared lost. It finds out
-  /// when it reconnects and is rejected.
-  mutating func closeIfLost(
-    _ member: MemberRecord, hello: Hello, now: Instant, _ outputs: inout NodeOutputs
+  /// Disconnects `member` if it runs on a data directory that was declared lost, or runs a build
+  /// that does not support the cluster's `version`. It finds out when it reconnects and is rejected.
+  mutating func closeIfExcluded(
+    _ member: MemberRecord, version: ClusterVersion, hello: Hello, now: Instant,
+    _ outputs: inout NodeOutputs
   ) -> Change {
     let isLinked = member.lostDirectoryIDs.contains {
       !inbound.connections(of: member.node, directoryID: $0).isEmpty
     }
-    return isLinked ? closeLinks(of: member.node, hello: hello, now: now, &outputs) : .none
+    guard isLinked || inbound.isOlder(member.node, than: version) else { return .none }
+    return closeLinks(of: member.node, hello: hello, now: now, &outputs)
   }
 
   /// Closes the established links to and from `node`. If the outbound link was established, it is

@@ -24,11 +24,15 @@ struct PeerDirectory: Sendable {
     /// and is reset to 0 when the established link ends.
     var advertised: MemberRecord
     var comparesStarts = false
+    var acceptsFeatures = false
+    /// This node's feature bits as last sent on the link.
+    var sentFeatures: UInt32 = 0
 
     mutating func record(_ hello: Hello) {
       advertised.directoryID = hello.directoryID
       advertised.address = hello.address
       comparesStarts = hello.features & Hello.comparesStarts != 0
+      acceptsFeatures = hello.newestVersion > .first
     }
   }
 
@@ -248,6 +252,12 @@ struct PeerDirectory: Sendable {
   mutating func tick(hello: Hello, now: Instant, _ outputs: inout NodeOutputs) -> [Change] {
     var changes: [Change] = []
     for at in peers.indices {
+      if peers[at].sentFeatures != hello.features, peers[at].acceptsFeatures,
+        peers[at].link.isReady, let connection = peers[at].connection
+      {
+        peers[at].sentFeatures = hello.features
+        outputs.send(.features, number: UInt64(hello.features), on: connection)
+      }
       guard let due = peers[at].link.nextDeadline, due <= now else { continue }
       let action = peers[at].link.tick(now: now)
       let change = execute(action, at, hello: hello, now: now, &outputs)
@@ -272,6 +282,7 @@ struct PeerDirectory: Sendable {
       return .none
     case .sendPing where PlantedFault.helloInsteadOfPing.isPlanted: fallthrough
     case .sendHello:
+      peers[at].sentFeatures = hello.features
       if let connection { outputs.send(hello, on: connection) }
       return .none
     case .validate(let hello): return .validate(peers[at].node, hello)

@@ -58,7 +58,7 @@ struct PeerProblems: Sendable {
     case .rejected(let goaway): goaway.message
     case .version(let lowest, let highest):
       "protocol version mismatch: the peer supports versions \(lowest) to \(highest), this node "
-        + "uses \(Hello.protocolVersion)"
+        + "uses \(Hello.protocolsText)"
     case .unreadable, .unexpected:
       end.wasReady ? "protocol violation" : "the service at \(address) is not a kvnode"
     }
@@ -75,7 +75,7 @@ struct PeerProblems: Sendable {
     case .unreadable(let error): "protocol violation by node \(node.rawValue): \(error)"
     case .version(let lowest, let highest):
       "protocol version mismatch: node \(node.rawValue) supports versions \(lowest) to \(highest), "
-        + "this node uses \(Hello.protocolVersion)"
+        + "this node uses \(Hello.protocolsText)"
     case .unexpected(let type):
       "protocol violation by node \(node.rawValue): unexpected \(type) frame"
     case .refused, .lost, .connectTimeout, .helloTimeout, .silence, .requested: nil

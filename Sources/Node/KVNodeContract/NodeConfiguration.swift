@@ -53,6 +53,10 @@ package struct NodeConfiguration: Sendable {
   package var directoryID: UInt64
   /// The cluster ID from the data directory's identity file, or 0 if it is not known yet.
   package var clusterID: UInt64 = 0
+  /// The cluster version from the identity file.
+  package var directoryVersion = ClusterVersion.first
+  /// Whether the node keeps the cluster version from rising.
+  package var holdsUpgrade = false
   /// The highest gossip incarnation number that the node may have used. See
   /// `NodeOutputs.incarnation`.
   package var incarnation: UInt64 = 0

@@ -205,8 +205,10 @@ package struct NodeOutputs: Sendable {
   package var sealsLog = false
   /// Flush the state store, then report `stateFlushed`.
   package var flushState = false
-  /// The node has learned its cluster ID. Write the ID to the identity file.
-  package var clusterID: UInt64?
+  /// Write these values to the identity file, then report `identitySaved`.
+  package var identity: DirectoryIdentity?
+  /// Durably set or release the upgrade hold, then report `upgradeHoldSaved`.
+  package var upgradeHold: Bool?
   /// Make this gossip incarnation number durable, then report `gossipNumberSaved`. It becomes
   /// `NodeConfiguration.incarnation` at the next start.
   package var incarnation: UInt64?
@@ -234,8 +236,8 @@ package struct NodeOutputs: Sendable {
       && applies.isEmpty && reads.isEmpty && apApplies.isEmpty && apReads.isEmpty
       && logReads.isEmpty && snapshots.isEmpty && compactions.isEmpty && rewrites.isEmpty
       && !sealsLog && !flushState
-      && datagrams.isEmpty && incarnation == nil && clusterID == nil && events.isEmpty
-      && history == nil && fatal == nil
+      && datagrams.isEmpty && incarnation == nil && identity == nil && events.isEmpty
+      && upgradeHold == nil && history == nil && fatal == nil
   }
 
   package mutating func removeAll() {
@@ -258,10 +260,22 @@ package struct NodeOutputs: Sendable {
     rewrites.empty()
     sealsLog = false
     flushState = false
-    clusterID = nil
+    identity = nil
+    upgradeHold = nil
     incarnation = nil
     history = nil
     events.empty()
     fatal = nil
+  }
+}
+
+/// The part of the identity file that a node learns from the cluster map.
+package struct DirectoryIdentity: Hashable, Sendable {
+  package var clusterID: UInt64
+  package var version: ClusterVersion
+
+  package init(clusterID: UInt64, version: ClusterVersion) {
+    self.clusterID = clusterID
+    self.version = version
   }
 }

@@ -12,6 +12,8 @@ package struct NodeStatus: Sendable {
   package let memory: MemoryLimits
 
   package var peers = PeerTable()
+  /// The version in the cluster map.
+  package var clusterVersion = ClusterVersion.first
   package var isUnderPressure = false
   package var isDiskStalled = false
   package var isShuttingDown = false

@@ -48,7 +48,7 @@ package enum ShardInput: Sendable {
   /// Propose to delete the records of dropped keyspaces.
   case dropRecords
   /// Propose the command to the meta group, if this node is its leader.
-  case propose(MetaCommand)
+  case propose(CommandBody)
   /// The state has been flushed to disk, so the logs can be compacted. Only a limited window of
   /// entries is retained for lagging followers.
   case flushed([FlushedGroup])

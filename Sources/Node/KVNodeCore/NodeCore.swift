@@ -96,6 +96,8 @@ package struct NodeCore: Sendable {
     case .datagram(let payload): host.receive(datagram: payload, now: now, &shardInputs, &outputs)
     case .gossipNumberSaved(let number): host.gossipNumberSaved(number)
     case .historySaved: host.historySaved()
+    case .identitySaved(let version): host.identitySaved(version)
+    case .upgradeHoldSaved(let isHeld): host.upgradeHoldSaved(isHeld, &outputs)
     case .shutdown: host.beginShutdown(now: now.instant, &shardInputs, &outputs)
     }
     while let client = host.nextEndedClient() { shard.clientDisconnected(client) }
@@ -143,9 +145,19 @@ package struct NodeCore: Sendable {
   ) {
     switch shard.request(request, caller: caller, now: now, &outputs) {
     case nil: return
-    case .map: outputs.reply(caller, .map(clusterView))
+    case .map:
+      // A client gets no format that is newer than its own build.
+      var view = clusterView
+      view.map.version = min(view.map.version, host.newestVersion(of: caller.connection))
+      outputs.reply(caller, .map(view))
     case .status: outputs.reply(caller, .status(report(now: now)))
-    case .health: outputs.reply(caller, .health(health))
+    case .health:
+      var report = health
+      if host.newestVersion(of: caller.connection) == .first { report.alarms = [] }
+      outputs.reply(caller, .health(report))
+    case .upgrade(let action):
+      let report = host.upgrade(action, replicasAt: shard.cp.lowestVersion, &outputs)
+      outputs.reply(caller, .upgrade(report))
     }
   }
 
@@ -233,7 +245,7 @@ package struct NodeCore: Sendable {
 
   /// Proposes a command to the meta group if this node is its leader. For simulations.
   package mutating func propose(_ command: MetaCommand, now: Now, into outputs: inout NodeOutputs) {
-    shard.step(.propose(command), now: now, &outputs)
+    shard.step(.propose(.meta(command)), now: now, &outputs)
   }
 
   /// Describes memory and counters that ap operations still hold, or `nil` if there are none.

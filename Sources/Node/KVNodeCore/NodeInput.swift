@@ -51,6 +51,10 @@ package enum NodeInput: Sendable {
   case gossipNumberSaved(UInt64)
   /// Response to `NodeOutputs.history`: the rollback detection data is durable.
   case historySaved
+  /// Response to `NodeOutputs.identity`.
+  case identitySaved(ClusterVersion)
+  /// Response to `NodeOutputs.upgradeHold`.
+  case upgradeHoldSaved(Bool)
   /// Starts a graceful shutdown. The node rejects new work, transfers its leaderships, and finishes
   /// work in progress until `NodeCore.isDrained` is true.
   case shutdown

@@ -19,9 +19,9 @@ extension DataDirectory: DirectoryFiles {
     }
   }
 
-  package func save(clusterID: UInt64) throws(StorageError) {
+  package func save(_ learned: DirectoryIdentity) throws(StorageError) {
     var directory = self
-    try directory.setClusterID(clusterID)
+    try directory.setClusterID(learned.clusterID, version: learned.version)
   }
 
   package func save(_ history: DirectoryHistory) throws(StorageError) {

@@ -150,12 +150,15 @@ struct OpenedStores: Sendable {
       StateMachines(store: try RocksStore(path: path + "/state", options: state)))
     configuration.node.directoryID = directory.identity.directoryID
     configuration.node.clusterID = directory.identity.clusterID
+    configuration.node.directoryVersion = directory.identity.version
     configuration.node.incarnation = try directory.incarnation()
     configuration.node.recordedDigest = digest
     apStates = Unchecked(APStates(store: machines.value.store))
     recovery = try NodeStores(log: log, machines: machines.value, apStates: apStates.value)
       .recover()
     if directory.isNew { try directory.commit() }
+    if configuration.node.holdsUpgrade { try directory.save(upgradeHold: true) }
+    configuration.node.holdsUpgrade = directory.holdsUpgrade
     self.directory = directory
   }
 

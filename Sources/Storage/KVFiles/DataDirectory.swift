@@ -116,10 +116,25 @@ package struct DataDirectory {
     try Files.replace("identity", in: path, with: IdentityFormat.encode(identity))
   }
 
-  /// Stores the cluster ID in the identity file once the node has learned it.
-  package mutating func setClusterID(_ id: UInt64) throws(StorageError) {
-    identity.clusterID = id
-    try Files.replace("identity", in: path, with: IdentityFormat.encode(identity))
+  /// Stores the cluster's ID and version in the identity file once the node has learned them.
+  package mutating func setClusterID(_ id: UInt64, version: ClusterVersion = .first)
+    throws(StorageError)
+  {
+    (identity.clusterID, identity.version) = (id, version)
+    try commit()
+  }
+
+  // MARK: Upgrade hold
+
+  /// Whether the empty file `upgrade-hold` exists. Builds without upgrades ignore that file.
+  package var holdsUpgrade: Bool { Files.exists(path + "/upgrade-hold") }
+
+  package func save(upgradeHold isHeld: Bool) throws(StorageError) {
+    if isHeld { return try Files.replace("upgrade-hold", in: path, with: []) }
+    guard unsafe unlink(path + "/upgrade-hold") == 0 || errno == ENOENT else {
+      throw systemError("cannot remove \(path)/upgrade-hold")
+    }
+    try Files.syncDirectory(path)
   }
 
   // MARK: Gossip incarnation number

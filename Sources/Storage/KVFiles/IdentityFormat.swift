@@ -11,6 +11,8 @@ package struct Identity: Hashable, Sendable {
   package var creationDigest: UInt64
   /// The data directory ID, chosen at random when the directory is created.
   package var directoryID: UInt64
+  /// The newest cluster version whose formats the directory may contain.
+  package var version = ClusterVersion.first
 
   package init(node: NodeID, clusterID: UInt64, creationDigest: UInt64, directoryID: UInt64) {
     self.node = node
@@ -21,16 +23,18 @@ package struct Identity: Hashable, Sendable {
 }
 
 /// Format of the file `identity`: u64 magic "KVNODEID", u32 format, u32 node, u64 cluster, u64
-/// creation digest, u64 data directory ID, u64 XXH3-64 of all preceding bytes.
+/// creation digest, u64 data directory ID, u64 XXH3-64 of all preceding bytes. The format number is
+/// the directory's cluster version, so that a build refuses a directory that it cannot read.
 package enum IdentityFormat {
   package static let magic: UInt64 = 0x4B56_4E4F_4445_4944
-  package static let version: UInt32 = 1
+  /// The newest format that this build reads.
+  package static let version = UInt32(ClusterVersion.newest.rawValue)
   static let size = 48
 
   package static func encode(_ identity: Identity) -> [UInt8] {
     var writer = ByteWriter(capacity: size)
     writer.append(magic)
-    writer.append(version)
+    writer.append(UInt32(identity.version.rawValue))
     writer.append(identity.node.rawValue)
     writer.append(identity.clusterID)
     writer.append(identity.creationDigest)
@@ -53,7 +57,7 @@ package enum IdentityFormat {
         throw WireError.invalid("identity")
       }
       let format = try reader.read(UInt32.self)
-      guard format == version else {
+      guard let known = ClusterVersion(rawValue: UInt16(clamping: format)) else {
         throw WireError.unknownValue(what: "identity format", value: UInt64(format))
       }
       let node = NodeID(try reader.read(UInt32.self))
@@ -65,17 +69,19 @@ package enum IdentityFormat {
       guard checksum == XXH3.hash(Bytes(bytes)[0..<size - 8]) else {
         throw .checksum(expected: checksum, found: 0)
       }
-      return Identity(
+      var identity = Identity(
         node: node, clusterID: clusterID, creationDigest: creationDigest, directoryID: directoryID)
+      identity.version = known
+      return identity
     } catch {
       switch error {
       case .unknownValue(_, let format):
         throw .foreign(
           format > UInt64(version)
             ? "\(file) was written in format \(format) by a newer build, and this build reads "
-              + "format \(version): \(DirectoryAdvice.newerFormat)"
+              + "formats up to \(version): \(DirectoryAdvice.newerFormat)"
             : "\(file) was written in format \(format) by an older build, and this build reads "
-              + "format \(version) only: \(DirectoryAdvice.olderFormat)")
+              + "formats 1 to \(version): \(DirectoryAdvice.olderFormat)")
       default:
         throw .damaged("\(file) is damaged (\(error)): \(DirectoryAdvice.lostIdentity)")
       }

@@ -62,13 +62,20 @@ struct GroupState {
     return true
   }
 
+  /// Applies a version entry.
+  mutating func raise(to version: ClusterVersion) {
+    progress.version = max(progress.version, version)
+    meta?.raise(to: version)
+    if meta != nil { changed.insert(.map) }
+  }
+
   var status: GroupStatus {
     GroupStatus(
       generation: generation, appliedIndex: progress.index, appliedTerm: progress.term,
       configuration: configuration, digest: progress.digest,
       logTimeMilliseconds: progress.logTimeMilliseconds,
       sessionFloorMilliseconds: sessions.floorMilliseconds, sessionCount: sessions.count,
-      droppedKeyspaces: dropped, meta: meta)
+      droppedKeyspaces: dropped, meta: meta, version: progress.version)
   }
 
   /// Marks all of the group's metadata as changed, so that the next `writeRows` stores it.

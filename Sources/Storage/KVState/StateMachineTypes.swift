@@ -39,6 +39,8 @@ package struct ApplyResult: Sendable {
   package var logTimeMilliseconds: UInt64
   /// The saga changes that these entries caused, or `nil` if there are none.
   package var sagas: SagaUpdates?
+  /// See `GroupProgress.version`.
+  package var version = ClusterVersion.first
 
   package init(
     group: GroupID, generation: Generation, index: LogIndex, term: Term, results: [CommandResult],
@@ -76,13 +78,16 @@ package struct GroupStatus: Sendable, Hashable {
   package var sessionCount: Int
   package var droppedKeyspaces: KeyspaceIDSet
   package var meta: ClusterMap?
+  /// See `GroupProgress.version`.
+  package var version: ClusterVersion
 
   package init(
     generation: Generation, appliedIndex: LogIndex, appliedTerm: Term,
     configuration: GroupConfiguration, digest: UInt64, logTimeMilliseconds: UInt64,
     sessionFloorMilliseconds: UInt64, sessionCount: Int, droppedKeyspaces: KeyspaceIDSet,
-    meta: ClusterMap?
+    meta: ClusterMap?, version: ClusterVersion = .first
   ) {
+    self.version = version
     self.generation = generation
     self.appliedIndex = appliedIndex
     self.appliedTerm = appliedTerm

@@ -57,6 +57,10 @@ enum NodeFlags {
       "cache", value: "BYTES", default: "32MiB",
       "size of the block cache for records read from disk, at least 1MiB"),
     Flag(
+      "upgrade-hold",
+      "keep the cluster version from rising until 'kvctl upgrade finalize', so that the older build"
+        + " can still be started. The hold is stored in the data directory"),
+    Flag(
       "config", value: "FILE", isSetting: false,
       "read flags from FILE, one 'flag = value' per line"),
   ]

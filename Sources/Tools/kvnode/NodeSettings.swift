@@ -18,6 +18,7 @@ enum NodeSettings {
     let members = try members(settings, id: id, listen: listen)
     var node = NodeConfiguration(node: NodeID(id), members: members, directoryID: 0)
     node.software = version
+    node.holdsUpgrade = settings.isOn("upgrade-hold")
     node.peerAddresses = try peerAddresses(settings, id: id)
     // Without `--peers`, advertise no address, because other nodes may not be able to reach the
     // listen address. They can never reach a wildcard address.

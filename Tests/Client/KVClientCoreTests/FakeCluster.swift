@@ -53,7 +53,7 @@ final class FakeCluster {
   /// Instead of HELLO.
   var refusal: Goaway?
   /// Of the protocol.
-  var versions = Hello.protocolVersion...Hello.protocolVersion
+  var versions = Hello.protocols
   private(set) var open: [PeerID: NodeID] = [:]
   /// Which connection to a peer is the present one: what belongs to an earlier one is lost.
   private var connection: [PeerID: Int] = [:]

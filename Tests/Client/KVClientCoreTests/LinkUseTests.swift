@@ -103,7 +103,7 @@ import Testing
       Issue.record("not rejected")
       return
     }
-    let versions = "the node supports 97 to 98, this client uses \(Hello.protocolVersion)"
+    let versions = "the node supports 97 to 98, this client uses \(Hello.protocolsText)"
     #expect(failure.message.contains(versions))
     #expect(
       failure.message.hasSuffix("use a client from the same release as the cluster, then retry"))

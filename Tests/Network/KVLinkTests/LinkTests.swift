@@ -74,7 +74,7 @@ import Testing
       return
     }
     #expect(goaway.reason == .version && goaway.code == .unimplemented)
-    let own = "version \(Hello.protocolVersion)"
+    let own = Hello.protocolsText
     #expect(goaway.message.contains(own) && goaway.message.contains("97 to 98"))
   }
 

@@ -14,7 +14,7 @@ import Testing
   }
 
   private static func expectGolden(
-    _ file: String, version: Int = Int(Hello.protocolVersion),
+    _ file: String, version: Int = Int(Hello.protocols.lowerBound),
     _ samples: [(name: String, bytes: Bytes)]
   ) throws {
     let problems = try GoldenBytes.problems(
@@ -54,15 +54,16 @@ import Testing
   }
 
   @Test func helloAndGoawayHaveTheirGoldenBytes() throws {
-    let client = Hello(
+    var client = Hello(
       role: .client, clusterID: 0, creationDigest: 0, node: NodeID(0), directoryID: 0,
       isEmptyNode: false, software: "kvctl 1")
-    let node = Hello(
+    var node = Hello(
       role: .node, clusterID: 0x0102_0304_0506_0708, creationDigest: 9, node: NodeID(3),
       directoryID: 10, isEmptyNode: true, software: "kvnode 1")
-    let blank = Hello(
+    var blank = Hello(
       role: .node, clusterID: 0, creationDigest: 9, node: NodeID(3), directoryID: 10,
       isEmptyNode: true, software: "kvnode 1", address: "127.0.0.1:7403")
+    (client.highestVersion, node.highestVersion, blank.highestVersion) = (7, 7, 7)
     let goaway = Goaway(.failedPrecondition, "this node belongs to another cluster")
     let samples = [
       ("hello-of-a-client", Self.bytes { client.encode(into: &$0) }),

@@ -83,7 +83,7 @@ import Testing
 
   @Test func everyMessageHasItsGoldenBytes() throws {
     let problems = try GoldenBytes.problems(
-      "peer-messages", version: Int(Hello.protocolVersion),
+      "peer-messages", version: Int(Hello.protocols.lowerBound),
       Self.samples.map { ($0.name, Self.encoded($0.body).hexadecimal) })
     #expect(problems.isEmpty, "\(problems.joined(separator: "\n"))")
   }

@@ -36,7 +36,7 @@ struct DumbQuorum {
       dropped.insert(keyspace)
       records = records.filter { $0.key.keyspace != keyspace }
       hints = hints.mapValues { $0.filter { $0.keyspace != keyspace } }
-    case .join: break
+    case .join, .version: break
     case .clear: (stable, fence, records, hints) = (.zero, .zero, [:], [:])
     }
     hints = hints.filter { !$0.value.isEmpty }

@@ -30,6 +30,7 @@ enum Work: Sendable {
   case map
   case status(NodeID)
   case health(NodeID)
+  case upgrade(NodeID, UpgradeAction)
   case statusAt(endpoint: String)
   case repair(PartitionID, after: Bytes?, isDryRun: Bool)
 
@@ -37,7 +38,7 @@ enum Work: Sendable {
     switch self {
     case .mutate, .meta: true
     case .get, .gets, .page, .multiGet, .scan, .endSessions, .endSession, .map, .status, .statusAt,
-      .health, .repair:
+      .health, .upgrade, .repair:
       false
     }
   }
@@ -64,6 +65,7 @@ enum Work: Sendable {
     case .map: "cluster map request"
     case .status, .statusAt: "status request"
     case .health: "health check"
+    case .upgrade: "upgrade request"
     case .repair: "repair"
     }
   }

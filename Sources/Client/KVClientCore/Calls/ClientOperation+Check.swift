@@ -17,6 +17,7 @@ extension ClientOperation {
     case .map: .map
     case .status(let node): .status(node)
     case .health(let node): .health(node)
+    case .upgrade(let node, let action): .upgrade(node, action)
     case .statusAt(let endpoint): .statusAt(endpoint: endpoint)
     case .repair(let partition, let after, let isDryRun):
       .repair(partition, after: after, isDryRun: isDryRun)
@@ -43,7 +44,8 @@ extension ClientOperation {
     case .createKeyspace(let name, _, let quorum):
       return KeyspaceDescriptor.problem(withName: name) ?? quorum.problem
     case .dropKeyspace(let name): return KeyspaceDescriptor.problem(withName: name)
-    case .changeMembers, .endSessions, .map, .status, .statusAt, .health, .repair: return nil
+    case .changeMembers, .endSessions, .map, .status, .statusAt, .health, .upgrade, .repair:
+      return nil
     }
   }
 

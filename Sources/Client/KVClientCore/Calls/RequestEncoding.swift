@@ -48,6 +48,9 @@ extension Call {
     case .health:
       request.body = .health
       request.encode(into: &writer)
+    case .upgrade(_, let action):
+      request.body = .upgrade(action)
+      request.encode(into: &writer)
     case .multiGet, .scan, .endSessions:
       preconditionFailure(
         "cannot encode '\(work.name)' as one request: it must first be split "

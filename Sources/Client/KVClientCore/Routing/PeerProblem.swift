@@ -108,7 +108,7 @@ extension PeerProblem.Kind {
     case .version(let lowest, let highest):
       self = .version(
         "protocol version mismatch: the node supports \(lowest) to \(highest), this client uses "
-          + "\(Hello.protocolVersion)")
+          + "\(Hello.protocolsText)")
     case .unreadable(let error):
       self = end.wasReady ? .other("cannot decode the received data: \(error)") : .notANode
     case .unexpected(let type):

@@ -16,6 +16,8 @@ struct ApplyProgress: Sendable {
   private var generation: Generation
   /// Digest of all applied entries.
   private(set) var digest: UInt64
+  /// The version of the last applied version entry.
+  private(set) var version: ClusterVersion
   private var isApplying = false
   /// Whether a follower may apply entries even if no read waits for them. It becomes false once all
   /// available entries have been dispatched, and true again on the next tick.
@@ -30,6 +32,7 @@ struct ApplyProgress: Sendable {
     index = status.appliedIndex
     self.generation = generation
     digest = status.digest
+    version = status.version
   }
 
   mutating func ticked() { mayApply = true }
@@ -107,6 +110,7 @@ struct ApplyProgress: Sendable {
     let first = index.next
     index = result.index
     digest = result.digest
+    version = result.version
     return first
   }
 
@@ -115,6 +119,7 @@ struct ApplyProgress: Sendable {
     index = status.appliedIndex
     generation = status.generation
     digest = status.digest
+    version = status.version
     isApplying = false
     logRead = nil
     readThrough = nil

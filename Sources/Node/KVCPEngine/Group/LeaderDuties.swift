@@ -16,6 +16,8 @@ struct LeaderDuties: Sendable {
   private var progress = ProgressMonitor()
   private var nextTransferAttempt = Instant.zero
   private var drops: DropProposals
+  /// The version of the last version entry that this replica proposed in its current leadership.
+  private var proposedVersion = ClusterVersion.first
   var sagas = SagaDriver()
   var moves = MoveDriver()
 
@@ -30,6 +32,7 @@ struct LeaderDuties: Sendable {
     if isLeader {
       progress.leadershipBegan(now: now)
     } else {
+      proposedVersion = .first
       drops.leadershipEnded()
       sagas.leadershipEnded()
     }
@@ -91,6 +94,18 @@ struct LeaderDuties: Sendable {
 
   mutating func applied(through index: LogIndex, dropped: KeyspaceIDSet?) {
     drops.applied(through: index, dropped: dropped)
+  }
+
+  /// Proposes a version entry, once in each leadership. Call it while the group's applied version
+  /// is below the cluster's.
+  mutating func raiseVersion(
+    to version: ClusterVersion, _ proposals: inout ProposalQueue, _ raft: inout RaftCore, now: Now,
+    _ raftOutputs: inout RaftOutputs
+  ) {
+    guard version > proposedVersion,
+      proposals.proposeInternal(.version(version), &raft, now: now, &raftOutputs) != nil
+    else { return }
+    proposedVersion = version
   }
 
   /// Proposes to delete the records of dropped keyspaces. Returns true if it proposed anything.

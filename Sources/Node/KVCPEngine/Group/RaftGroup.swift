@@ -49,6 +49,7 @@ struct RaftGroup: Sendable {
   var isLeader: Bool { raft.role == .leader }
   var leader: NodeID? { raft.leader?.node }
   var term: Term { raft.term }
+  var version: ClusterVersion { applying.version }
   /// How far this replica has bootstrapped, which the HELLO handshake reports for the meta group.
   /// Terms change in memory first, so the reported state is never behind the state on disk.
   var bootstrapState: Hello.BootstrapState {
@@ -324,6 +325,9 @@ struct RaftGroup: Sendable {
     now: Now, _ host: NodeStatus, _ shared: inout CPSharedState, _ log: inout LogBatch,
     _ outputs: inout NodeOutputs
   ) -> Instant {
+    if version < host.clusterVersion {
+      duties.raiseVersion(to: host.clusterVersion, &proposals, &raft, now: now, &raftOutputs)
+    }
     if !transfers.isResetting { flush(now: now, &log) }
     execute(now: now, host, &shared, &outputs)
     // A write to a state store that is under pressure would block the whole node.

@@ -15,6 +15,7 @@ struct RequestRouter: Sendable {
     case map
     case status
     case health
+    case upgrade(UpgradeAction)
     case engine(GroupID, CPRequest)
     case partition(PartitionID, APRequest)
     case refused(Failure)
@@ -64,6 +65,7 @@ struct RequestRouter: Sendable {
     case .status: return .status
     case .health: return .health
     case _ where isFenced: return .refused(Refusals.shuttingDown(node))
+    case .upgrade(let action): return .upgrade(action)
     case .map where map.isBootstrapped: return .map
     case .read(let command) where map.isBootstrapped: return route(command, request, now: now)
     case .mutate(let command, let encoded) where map.isBootstrapped:

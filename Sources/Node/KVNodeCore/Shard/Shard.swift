@@ -52,7 +52,7 @@ struct Shard: Sendable {
   // MARK: Requests
 
   /// A request about the node as a whole, to which the caller of `request` must reply.
-  enum NodeQuery: Sendable { case map, status, health }
+  enum NodeQuery: Sendable { case map, status, health, upgrade(UpgradeAction) }
 
   /// Returns a query if the request is about the node as a whole, and `nil` if it has been replied
   /// to or passed to an engine.
@@ -65,6 +65,7 @@ struct Shard: Sendable {
     case .map: return .map
     case .status: return .status
     case .health: return .health
+    case .upgrade(let action): return .upgrade(action)
     case .refused(let failure): outputs.fail(caller, failure)
     case .notServing: outputs.fail(caller, router.notServing)
     case .partition(let partition, let apRequest):
@@ -220,7 +221,7 @@ struct Shard: Sendable {
     case .dropRecords:
       guard !router.map.dropped.isEmpty, !status.isShuttingDown else { return }
       cp.dropRecords(of: router.map.dropped, now: now)
-    case .propose(let command): cp.propose(.meta(command), to: .meta, now: now)
+    case .propose(let command): cp.propose(command, to: .meta, now: now)
     case .flushed(let groups): cp.compact(groups, now: now.instant, status, &outputs)
     case .shutdown: status.isShuttingDown = true
     }
@@ -235,6 +236,7 @@ struct Shard: Sendable {
   private mutating func update(_ map: ClusterMap) {
     router.update(map)
     status.peers.members = map.members
+    status.clusterVersion = map.version
     cp.setPreferredLeaders(map, status)
     // A node with a replaced disk replays old cluster maps. Ignore their ap placements until the
     // map includes the move that added this data directory. The replicas that older maps place on

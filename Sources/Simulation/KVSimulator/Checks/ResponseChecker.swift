@@ -59,7 +59,7 @@ struct ResponseChecker {
       check(found, receipt, pending, client, world)
       operation.value = found.values.last?.value?.text.map { .text($0) }
       operation.outcome = .ok
-    case .records, .page, .sessionsEnded, .map, .status, .health, .valuesOfKeys, .keyPage,
+    case .records, .page, .sessionsEnded, .map, .status, .health, .upgrade, .valuesOfKeys, .keyPage,
       .repair:
       return world.violate(
         .readContent, "unexpected response to \(operation.kind.rawValue): \(outcome)")

@@ -158,7 +158,11 @@ final class SimulatedIO: NodeIO {
 struct SimulatedFiles: DirectoryFiles {
   unowned let node: SimulatedNode
 
-  func save(clusterID: UInt64) { node.configuration.clusterID = clusterID }
+  func save(_ identity: DirectoryIdentity) {
+    node.configuration.clusterID = identity.clusterID
+    node.configuration.directoryVersion = identity.version
+  }
+  func save(upgradeHold: Bool) { node.configuration.holdsUpgrade = upgradeHold }
   func save(incarnation: UInt64) { node.configuration.incarnation = incarnation }
   func save(_ history: DirectoryHistory) { node.configuration.history = history }
 }

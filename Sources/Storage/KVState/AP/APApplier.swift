@@ -84,6 +84,7 @@ struct APApplier<Store: StateStore> {
     case .join(let epoch):
       state.progress.joined = max(state.progress.joined, epoch)
       state.findRecentKeys()
+    case .version(let version): state.progress.version = max(state.progress.version, version)
     case .clear:
       writes.clear(state.partition)
       state.clear(in: &batch)

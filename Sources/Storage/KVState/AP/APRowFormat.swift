@@ -19,6 +19,8 @@ package struct APProgress: Hashable, Sendable {
   package var latest: HybridTime = .zero
   /// The latest replica set epoch that the replica has adopted. See `APEntry.join`.
   package var joined = Epoch(0)
+  /// See `APEntry.version`.
+  package var version = ClusterVersion.first
   /// Tombstone counts, sorted by keyspace. Keyspaces without tombstones are omitted.
   package var tombstones: [TombstoneCount] = []
 
@@ -39,7 +41,7 @@ package struct APProgress: Hashable, Sendable {
 ///
 /// - `APProgress`: u8 1, u64 sequence, u32 entries, u64 stable, u64 fence, u64 ceiling, u64 latest,
 ///   u64 joined epoch, u32 number of keyspaces with tombstones, and for each: u32 keyspace, u64
-///   count
+///   count. Above the first cluster version, the `ClusterVersion` follows.
 /// - dropped keyspaces: as in `GroupMetaFormat`
 /// - header of a replica's hints: u8 1, u64 `HintBacklog.since`
 /// - hint for a key: u8 1, u32 record size
@@ -61,6 +63,7 @@ package enum APRowFormat {
       writer.append(deletions.keyspace.rawValue)
       writer.append(deletions.count)
     }
+    if progress.version != .first { writer.append(progress.version.rawValue) }
   }
 
   package static func progress(_ row: Bytes) throws(WireError) -> APProgress {
@@ -80,6 +83,7 @@ package enum APRowFormat {
       let keyspace = KeyspaceID(try reader.read(UInt32.self))
       progress.tombstones.append(.init(keyspace: keyspace, count: try reader.read(UInt64.self)))
     }
+    if !reader.isAtEnd { progress.version = try ClusterVersion(from: &reader) }
     try reader.finish()
     return progress
   }

@@ -47,8 +47,8 @@ struct APState {
   var knowsRecentKeys: Bool { recent.unknownThrough <= progress.stable }
 
   /// Deletes all data. The applied sequence number, the clock's upper bound (`ceiling`), the
-  /// replica set epoch and the set of dropped keyspaces are kept, because they must never move
-  /// back.
+  /// replica set epoch, the cluster version and the set of dropped keyspaces are kept, because they
+  /// must never move back.
   mutating func clear<Batch: StateBatch>(in batch: inout Batch) {
     batch.deleteRange(from: key.start(of: .record), to: key.end)
     var kept = APProgress()
@@ -56,6 +56,7 @@ struct APState {
     kept.entries = progress.entries
     kept.ceiling = progress.ceiling
     kept.joined = progress.joined
+    kept.version = progress.version
     progress = kept
     hints = HintTable()
     recent.removeAll(latest: .zero)
@@ -88,6 +89,7 @@ struct APState {
     status.ceiling = progress.ceiling
     status.latest = progress.latest
     status.joined = progress.joined
+    status.version = progress.version
     status.tombstones = progress.tombstones.reduce(0) { $0 + Int($1.count) }
     status.hints = hints.backlogs
     status.knowsRecentKeys = knowsRecentKeys

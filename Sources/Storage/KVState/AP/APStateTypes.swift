@@ -32,6 +32,8 @@ package struct APStatus: Sendable, Hashable {
   package var latest: HybridTime = .zero
   /// The latest replica set epoch that the replica has adopted. See `APEntry.join`.
   package var joined = Epoch(0)
+  /// See `APEntry.version`.
+  package var version = ClusterVersion.first
   /// Number of tombstones that have not been purged yet.
   package var tombstones = 0
   /// Pending hints, sorted by replica. Replicas without hints are omitted.

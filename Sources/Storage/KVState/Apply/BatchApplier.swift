@@ -111,6 +111,7 @@ struct BatchApplier<Store: StateStore> {
       meta: state.meta?.epoch == epochBefore ? nil : state.meta,
       droppedKeyspaces: state.changed.contains(.dropped) ? state.dropped : nil,
       isComplete: results.count == count, logTimeMilliseconds: state.progress.logTimeMilliseconds)
+    result.version = state.progress.version
     result.sagas = state.sagas.takeUpdates()
     return result
   }
@@ -265,6 +266,9 @@ struct BatchApplier<Store: StateStore> {
       return .done
     // Only reached if the command has no client, so there is no session to end.
     case .endSession: return .done
+    case .version(let version):
+      state.raise(to: version)
+      return .done
     case .meta(let command):
       // Only the meta group has a cluster map. In any other group the command has nothing to act
       // on.

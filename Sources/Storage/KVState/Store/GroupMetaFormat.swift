@@ -9,6 +9,9 @@ package struct GroupProgress: Hashable, Sendable {
   package var logTimeMilliseconds: UInt64 = 0
   package var digest: UInt64 = 0
   package var sessionFloorMilliseconds: UInt64 = 0
+  /// The version of the last applied version entry. Apply rules may depend on it, but never on the
+  /// cluster map, which replicas receive at different points of the group's log.
+  package var version = ClusterVersion.first
 
   package init() {}
 }
@@ -28,17 +31,20 @@ package struct ProgressRow: Hashable, Sendable {
 ///
 /// - progress: u8 2, u64 index, u64 term, u64 log time, u64 digest, u64 session floor (all from
 ///   `GroupProgress`); then u64 index at which the sessions were last stored in full, u32 count,
-///   and the session changes that this batch made (`SessionFormat`)
+///   and the session changes that this batch made (`SessionFormat`). Above the first cluster
+///   version, the first byte is 3 and the `ClusterVersion` follows the session floor.
 /// - configuration: see `GroupConfiguration`
 /// - dropped keyspaces: u8 2, `KeyspaceIDSet`
 /// - cluster map: see `ClusterMap`
 package enum GroupMetaFormat {
   package static let formatVersion: UInt8 = 2
+  private static let versionedFormat: UInt8 = 3
 
   package static func encode(_ progress: GroupProgress, into writer: inout ByteWriter) {
+    let isVersioned = progress.version != .first
     // Use a single append for speed, because every batch encodes this for each of its groups.
     unsafe writer.append(fixed: 41) { row in
-      unsafe row.storeBytes(of: formatVersion, as: UInt8.self)
+      unsafe row.storeBytes(of: isVersioned ? versionedFormat : formatVersion, as: UInt8.self)
       unsafe row.storeBytes(of: progress.index.rawValue.bigEndian, toByteOffset: 1, as: UInt64.self)
       unsafe row.storeBytes(of: progress.term.rawValue.bigEndian, toByteOffset: 9, as: UInt64.self)
       unsafe row.storeBytes(
@@ -47,16 +53,21 @@ package enum GroupMetaFormat {
       unsafe row.storeBytes(
         of: progress.sessionFloorMilliseconds.bigEndian, toByteOffset: 33, as: UInt64.self)
     }
+    if isVersioned { writer.append(progress.version.rawValue) }
   }
 
   package static func progress(from reader: inout ByteReader) throws(WireError) -> GroupProgress {
-    try checkVersion(&reader, what: "progress version")
+    let format = try reader.read(UInt8.self)
+    guard format == formatVersion || format == versionedFormat else {
+      throw .unknownValue(what: "progress version", value: UInt64(format))
+    }
     var progress = GroupProgress()
     progress.index = LogIndex(try reader.read(UInt64.self))
     progress.term = Term(try reader.read(UInt64.self))
     progress.logTimeMilliseconds = try reader.read(UInt64.self)
     progress.digest = try reader.read(UInt64.self)
     progress.sessionFloorMilliseconds = try reader.read(UInt64.self)
+    if format == versionedFormat { progress.version = try ClusterVersion(from: &reader) }
     return progress
   }
 
@@ -98,12 +109,5 @@ package enum GroupMetaFormat {
       throw .unknownValue(what: "dropped keyspaces version", value: UInt64(format))
     }
     return try KeyspaceIDSet(from: &reader)
-  }
-
-  private static func checkVersion(
-    _ reader: inout ByteReader, what: StaticName
-  ) throws(WireError) {
-    let format = try reader.read(UInt8.self)
-    guard format == formatVersion else { throw .unknownValue(what: what, value: UInt64(format)) }
   }
 }

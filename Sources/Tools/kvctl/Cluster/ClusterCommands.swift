@@ -8,9 +8,8 @@ internal import KVWire
 /// The `kvctl` commands `status`, `health` and `version`, and the list of all cluster commands.
 enum ClusterCommands {
   static let all: [Subcommand] =
-    [status] + MembersCommand.all + PlanCommands.all + MoveCommands.all + LeaderCommands.all + [
-      WhereCommand.command, health, version,
-    ]
+    [status] + MembersCommand.all + PlanCommands.all + MoveCommands.all + LeaderCommands.all
+    + UpgradeCommands.all + [WhereCommand.command, health, version]
 
   /// The maximum timeout of a status request to one node, so that a hung node does not delay the
   /// output for the full `--timeout`.
@@ -133,7 +132,8 @@ enum ClusterCommands {
     ],
     notes: [
       "A node is ready if each of its Raft groups has a leader and it is not shutting down.",
-      "Exits with 5 if any node is not ready.",
+      "Exits with 5 if any node is not ready. Alarms are listed below their node, and do not change"
+        + " the exit code.",
     ]
   ) { context in
     let wait = try context.settings.duration("wait") ?? .zero
@@ -160,6 +160,7 @@ enum ClusterCommands {
     var name: String
     var isReady: Bool
     var text: String
+    var alarms: [Alarm] = []
   }
 
   private static func states(_ context: Context) async -> [State] {
@@ -195,7 +196,9 @@ enum ClusterCommands {
           ? "\(report.groupsWithLeader) of \(report.groups) groups have a leader"
           : report.waitsFor
       found.append(
-        State(name: "\(node.node)", isReady: report.isReady, text: "\(node.node): \(state)"))
+        State(
+          name: "\(node.node)", isReady: report.isReady, text: "\(node.node): \(state)",
+          alarms: report.alarms))
     }
     guard !silent.isEmpty else { return found }
     let reports = await reports(of: view.map.members.map(\.node), but: silent.map(\.node), context)
@@ -225,13 +228,24 @@ enum ClusterCommands {
       if context.form == .json {
         let json = JSON.object([
           "node": .text(state.name), "ready": .bool(state.isReady), "detail": .text(state.text),
+          "alarms": .array(
+            state.alarms.map {
+              .object(["name": .text($0.kind.name), "message": .text($0.message)])
+            }
+          ),
         ])
         Console.out(json.line + "\n")
       } else {
-        let lines = TextLayout.wrapped(state.text, width: Console.outputWidth, indent: 11)
-        let text = lines.joined(separator: "\n").dropFirst(11)
-        Console.out("\(state.isReady ? "ready    " : "NOT READY")  \(text)\n")
+        show(state.isReady ? "ready    " : "NOT READY", state.text)
+        for alarm in state.alarms {
+          show("ALARM    ", "\(state.name): \(alarm.kind.name): \(alarm.message)")
+        }
       }
     }
+  }
+
+  private static func show(_ label: String, _ text: String) {
+    let lines = TextLayout.wrapped(text, width: Console.outputWidth, indent: 11)
+    Console.out("\(label)  \(lines.joined(separator: "\n").dropFirst(11))\n")
   }
 }

@@ -113,6 +113,8 @@ final class TestCluster {
   func flagsAfterRestart(_ at: Int) -> NodeConfiguration {
     var configuration = nodes[at].configuration
     configuration.clusterID = nodes[at].clusterID
+    configuration.directoryVersion = max(configuration.directoryVersion, nodes[at].directoryVersion)
+    configuration.holdsUpgrade = nodes[at].savedHold ?? configuration.holdsUpgrade
     configuration.recordedDigest = configuration.creationDigest
     return configuration
   }

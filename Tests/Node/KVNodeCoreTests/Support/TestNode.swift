@@ -74,6 +74,9 @@ final class TestNode {
   /// The links to other nodes that came and went, as reported.
   var peerEvents: [(node: NodeID, isConnected: Bool)] = []
   /// What the identity file would say.
+  var directoryVersion = ClusterVersion.first
+  /// The last change of the upgrade hold in the data directory.
+  var savedHold: Bool?
   var clusterID: UInt64
   /// Groups whose replica was begun in this life of the node.
   var begun: [GroupID] = []
@@ -323,7 +326,10 @@ extension TestNode: DriverObserver {
 struct TestFiles: DirectoryFiles {
   unowned let node: TestNode
 
-  func save(clusterID: UInt64) { node.clusterID = clusterID }
+  func save(_ identity: DirectoryIdentity) {
+    (node.clusterID, node.directoryVersion) = (identity.clusterID, identity.version)
+  }
+  func save(upgradeHold: Bool) { node.savedHold = upgradeHold }
   func save(incarnation _: UInt64) {}
   func save(_: DirectoryHistory) {}
 }

@@ -1,0 +1,23 @@
+/// A condition that needs an operator's attention although the node is serving.
+package struct Alarm: Hashable, Sendable {
+  /// The name by which programs recognize the condition. It is text on the wire, so that a client
+  /// can show the alarms of a newer node.
+  package struct Kind: Hashable, Sendable {
+    package let name: String
+    package init(_ name: String) { self.name = name }
+
+    package static var diskLow: Kind { Kind("disk_low") }
+    package static var diskFull: Kind { Kind("disk_full") }
+    package static var divergence: Kind { Kind("divergence") }
+    package static var compactionFailed: Kind { Kind("compaction_failed") }
+  }
+
+  package var kind: Kind
+  /// The condition, its values and the remedy.
+  package var message: String
+
+  package init(_ kind: Kind, _ message: String) {
+    self.kind = kind
+    self.message = message
+  }
+}

@@ -1,0 +1,29 @@
+/// The formats and apply rules that a cluster uses. It only rises, and only after every member runs
+/// a build that supports the new version. See docs/internals/cluster-version.md.
+package enum ClusterVersion: UInt16, Comparable, Sendable, CustomStringConvertible {
+  /// Log format 4, map format 5 and protocol 7. A format that names no version implies this one.
+  case first = 1
+  /// Protocol 8, version entries and state comparison.
+  case second = 2
+
+  /// The newest version that this build supports.
+  package static var newest: ClusterVersion { .second }
+
+  /// The newest version that a build supports whose highest protocol version is `protocol`. Each
+  /// cluster version comes with one protocol version.
+  package init(protocol number: UInt16) {
+    self = number <= 7 ? .first : ClusterVersion(rawValue: number - 6) ?? .newest
+  }
+
+  package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
+  package var description: String { "\(rawValue)" }
+
+  /// Encoding: u16. Decoding fails for a version that this build does not support.
+  package init(from reader: inout ByteReader) throws(WireError) {
+    let raw = try reader.read(UInt16.self)
+    guard let version = ClusterVersion(rawValue: raw) else {
+      throw .unknownValue(what: "cluster version", value: UInt64(raw))
+    }
+    self = version
+  }
+}

@@ -1,0 +1,101 @@
+package import KVBase
+package import KVWire
+
+/// The output of `kvctl upgrade`: the cluster version, and each member's part in raising it.
+package struct UpgradeListing: ClusterListing {
+  package enum State {
+    case reported(UpgradeReport)
+    /// The node runs a build that knows no upgrade requests, and thus only the first version.
+    case withoutUpgrades
+    case unreachable
+  }
+
+  package struct Row {
+    let node: NodeID
+    let state: State
+
+    package init(node: NodeID, state: State) {
+      self.node = node
+      self.state = state
+    }
+
+    var report: UpgradeReport? {
+      if case .reported(let report) = state { report } else { nil }
+    }
+
+    /// `nil` if the node is unreachable.
+    var newestVersion: UInt16? {
+      if case .withoutUpgrades = state { return ClusterVersion.first.rawValue }
+      return report?.newestVersion
+    }
+  }
+
+  private let rows: [Row]
+  private let version: UInt16
+  /// The newest version that any member supports.
+  private let newest: UInt16
+
+  package init(mapVersion: ClusterVersion, rows: [Row]) {
+    self.rows = rows
+    version = (rows.compactMap { $0.report?.clusterVersion } + [mapVersion.rawValue]).reduce(0, max)
+    newest = rows.compactMap(\.newestVersion).reduce(version, max)
+  }
+
+  package var reports: [UpgradeReport] { rows.compactMap(\.report) }
+  package var isHeld: Bool { reports.contains(where: \.isHeld) }
+
+  /// Whether every member uses the newest version and none has a hold.
+  package var isFinal: Bool {
+    !isHeld && rows.allSatisfy { $0.report?.appliedVersion == newest }
+  }
+
+  /// Why the version cannot rise even without a hold, or `nil` if it can.
+  package var obstacle: String? {
+    let down = rows.filter { $0.newestVersion == nil }.map(\.node)
+    if !down.isEmpty { return "no response from \(down.listed); start or remove those nodes" }
+    let older = rows.filter { $0.report?.newestVersion != newest }.map(\.node)
+    return older.isEmpty ? nil : "an older build runs on \(older.listed); upgrade those nodes"
+  }
+
+  private var summary: [String] {
+    guard version < newest else {
+      return ["The cluster version is \(version), the newest that the responding nodes support."]
+        + (isHeld
+          ? ["The hold applies to the next upgrade. It allows no rollback of this one."] : [])
+    }
+    let next =
+      obstacle.map { "It can't rise to \(newest) yet: \($0)." }
+      ?? (isHeld ? "Every member supports version \(newest)." : "It is rising to \(newest).")
+    return ["The cluster version is \(version).", next]
+      + (isHeld
+        ? ["The upgrade is held, so a rollback is possible until 'kvctl upgrade finalize'."] : [])
+  }
+
+  package func text(width: Int) -> String {
+    var table = Table([.left("ID"), .right("USES"), .right("SUPPORTS"), .left("HOLD")])
+    for row in rows {
+      let uses = row.report?.appliedVersion ?? row.newestVersion
+      table.add([
+        "\(row.node)", uses.map { "\($0)" } ?? "-", row.newestVersion.map { "\($0)" } ?? "-",
+        row.report.map { $0.isHeld ? "yes" : "no" } ?? "-",
+      ])
+    }
+    return table.text() + "\n" + TextLayout.sentences(summary, width: width)
+  }
+
+  package func json() -> JSON {
+    func number(_ value: UInt16?) -> JSON { value.map { .unsigned(UInt64($0)) } ?? .null }
+    return .object([
+      "cluster_version": number(version), "newest_version": number(newest), "held": .bool(isHeld),
+      "nodes": .array(
+        rows.map { row in
+          .object([
+            "id": row.node.json, "reachable": .bool(row.newestVersion != nil),
+            "applied_version": number(row.report?.appliedVersion ?? row.newestVersion),
+            "newest_version": number(row.newestVersion),
+            "held": row.report.map { .bool($0.isHeld) } ?? .null,
+          ])
+        }),
+    ])
+  }
+}

@@ -1,0 +1,98 @@
+internal import KVBase
+internal import KVClient
+internal import KVClientCore
+internal import KVCommand
+internal import KVCommandLine
+internal import KVWire
+
+/// The `kvctl upgrade` commands, which show and control the cluster version.
+enum UpgradeCommands {
+  static let all: [Subcommand] = [status, hold, finalize]
+
+  static let status = Kvctl.command(
+    "upgrade status", "show the cluster version and what keeps it from rising",
+    examples: [("kvctl upgrade status", "print a table")],
+    notes: [
+      "The cluster version selects the formats that the nodes write. It rises when every member"
+        + " runs a build that supports a newer one and no node holds the upgrade. After that,"
+        + " the older build can't be started again."
+    ]
+  ) { context in
+    let listing = try await listing(.report, context)
+    return Administration(context).show(listing)
+  }
+
+  static let hold = Kvctl.command(
+    "upgrade hold", "keep the cluster version from rising, so that a rollback stays possible",
+    examples: [("kvctl upgrade hold", "run this after upgrading the first node")],
+    notes: [
+      "The hold is stored in the data directory of every node that responds and supports it. One"
+        + " such node is enough. The hold lasts until 'kvctl upgrade finalize'."
+    ]
+  ) { context in
+    let listing = try await poll(.hold, context, for: context.timeout) { listing in
+      listing.reports.allSatisfy(\.isHeld)
+    }
+    guard listing.isHeld else {
+      throw KVError(
+        listing.reports.isEmpty ? .rejected : .unknown, .conditionFailed,
+        "no node has stored the hold: start the first upgraded node with --upgrade-hold")
+    }
+    return Administration(context).show(listing)
+  }
+
+  static let finalize = Kvctl.command(
+    "upgrade finalize", "release the hold and wait until the cluster version has risen",
+    examples: [("kvctl upgrade finalize", "end an upgrade; this can't be undone")],
+    flags: [
+      Flag(
+        "wait", value: "TIME", default: "30s", isSetting: false,
+        "how long to wait for the version to rise; exits with 6 on timeout")
+    ],
+    notes: ["Exits with 4 and keeps the hold if a member is down or runs an older build."]
+  ) { context in
+    let wait = try context.settings.duration("wait") ?? .zero
+    if let obstacle = try await listing(.report, context).obstacle {
+      throw KVError(.rejected, .conditionFailed, "can't finalize the upgrade: \(obstacle)")
+    }
+    let listing = try await poll(.release, context, for: wait) { $0.isFinal }
+    guard listing.isFinal else {
+      throw KVError(
+        .unknown, .deadlineExceeded,
+        "the upgrade has not finished yet, and continues by itself: see 'kvctl upgrade status'")
+    }
+    return Administration(context).show(listing)
+  }
+
+  /// Repeats the action, which is idempotent, until `isDone` holds or `time` has passed.
+  private static func poll(
+    _ action: UpgradeAction, _ context: Context, for time: Duration,
+    until isDone: (UpgradeListing) -> Bool
+  ) async throws -> UpgradeListing {
+    let end = ContinuousClock.now + time
+    while true {
+      let listing = try await listing(action, context)
+      if isDone(listing) || ContinuousClock.now >= end { return listing }
+      try await Task.sleep(for: .milliseconds(100))
+    }
+  }
+
+  /// Sends the action to every member.
+  private static func listing(
+    _ action: UpgradeAction, _ context: Context
+  ) async throws -> UpgradeListing {
+    let map = try await context.client.map(try context.options()).map
+    let options = try ClusterCommands.statusOptions(context)
+    var rows: [UpgradeListing.Row] = []
+    for member in map.members {
+      let state: UpgradeListing.State =
+        switch await context.client.perform(.upgrade(member.node, action), options) {
+        case .upgrade(let report): .reported(report)
+        case .rejected(let failure) where failure.code == .unimplemented: .withoutUpgrades
+        default: .unreachable
+        }
+      rows.append(UpgradeListing.Row(node: member.node, state: state))
+    }
+    return UpgradeListing(mapVersion: map.version, rows: rows)
+  }
+}
