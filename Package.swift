@@ -106,6 +106,7 @@ let package = Package(
     library("KVMoves", in: .algorithms, ["KVCommand", "KVPlacement"]),
     library("KVWire", in: .network, ["KVCommand", "KVLeaderless"]),
     library("KVLink", in: .network, ["KVWire"]),
+    library("KVProtocol1", in: .network, ["KVWire"]),
     library("KVLog", in: .storage, ["KVBase"]),
     library("KVState", in: .storage, ["KVCommand", "KVLeaderless", "KVSaga"]),
     // Layer 4.
@@ -120,7 +121,9 @@ let package = Package(
     library("KVLoop", in: .network, ["KVBase", "CLibUV"]),
     // Layer 5.
     library("KVDriver", in: .node, ["KVNodeCore"]),
-    library("KVServer", in: .node, ["KVDriver", "KVLoop", "KVRocks", "KVFiles", "CMalloc"]),
+    library(
+      "KVServer", in: .node,
+      ["KVDriver", "KVLoop", "KVProtocol1", "KVRocks", "KVFiles", "CMalloc"]),
     library("KVSimulator", in: .simulation, ["KVDriver", "KVClientCore", "JepsenHistory"]),
     library("KVClient", in: .client, ["KVClientCore", "KVLoop", "KVSaga"]),
     // Layer 6.
@@ -147,7 +150,7 @@ let package = Package(
       path: "Jepsen-lite/jepsen-lite"),
     // Tests.
     .executableTarget(
-      name: "wire-fuzz", dependencies: ["KVNodeCore"], path: "Tests/Support/Fuzz",
+      name: "wire-fuzz", dependencies: ["KVNodeCore", "KVProtocol1"], path: "Tests/Support/Fuzz",
       swiftSettings: settings + fuzzing),
     // A program on which the tests inject disk and clock faults.
     .executableTarget(name: "fault-probe", path: "Tests/Support/FaultProbe"),

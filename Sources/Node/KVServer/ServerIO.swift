@@ -41,18 +41,14 @@ final class ServerIO: NodeIO {
 
   // MARK: Transport
 
-  func send(_ frame: NodeOutputs.LinkFrame) {
-    _ = transports[frame.connection]?.send(frame.type, stream: frame.stream) {
-      $0.append(raw: frame.payload)
-    }
-  }
+  func send(_ frame: NodeOutputs.LinkFrame) { transports[frame.connection]?.send(frame) }
 
   func send(_ writer: ByteWriter, _ range: Range<Int>, on connection: ConnectionID) -> Bool {
     transports[connection]?.send(.peer, stream: 0) { $0.append(from: writer, range) } ?? false
   }
 
   func send(_ reply: Reply, to caller: Caller) -> Bool {
-    transports[caller.connection]?.send(.response, stream: caller.stream, reply.encode) ?? false
+    transports[caller.connection]?.send(reply, stream: caller.stream) ?? false
   }
 
   /// If the destination is a host name, uses the IP address that the TCP connection to the same

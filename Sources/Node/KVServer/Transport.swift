@@ -3,6 +3,7 @@ internal import KVDriver
 internal import KVLoop
 internal import KVNodeContract
 internal import KVNodeCore
+internal import KVProtocol1
 internal import KVWire
 
 /// A node's inbound or outbound TCP connection. It decodes received bytes into frames for the core
@@ -16,6 +17,8 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
   private let worker: Worker
   /// The host name or numeric address that this node dialed, or `nil` for an inbound connection.
   let dialed: HostPort?
+  /// Whether the other side sent a HELLO of protocol 1, so that all frames are translated.
+  private var usesProtocol1 = false
 
   /// Wraps an inbound connection. Only small frames are allowed until HELLO has been exchanged.
   init(accepted connection: Connection, worker: Worker) {
@@ -40,6 +43,21 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
   }
 
   // MARK: Actions from the core
+
+  func send(_ frame: NodeOutputs.LinkFrame) {
+    _ = send(frame.type, stream: frame.stream) { writer in
+      guard usesProtocol1 else { return writer.append(raw: frame.payload) }
+      Protocol1Handshake.encode(frame.type, frame.payload, into: &writer)
+    }
+  }
+
+  /// Returns whether the connection is congested.
+  func send(_ reply: Reply, stream: UInt32) -> Bool {
+    send(.response, stream: stream) { writer in
+      guard usesProtocol1 else { return reply.encode(into: &writer) }
+      Protocol1Reply.encode(reply, into: &writer)
+    }
+  }
 
   /// Sends a frame whose payload `write` appends. Returns whether the connection is congested.
   func send(_ type: FrameType, stream: UInt32, _ write: (inout ByteWriter) -> Void) -> Bool {
@@ -94,12 +112,29 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
       decoder.feed(bytes)
       do throws(WireError) {
         guard let first = try decoder.next() else { return driver.step(.progressed(id)) }
-        driver.step(.frame(id, first))
-        while let frame = try decoder.next() { driver.step(.frame(id, frame)) }
+        deliver(first, to: driver)
+        while let frame = try decoder.next() { deliver(frame, to: driver) }
       } catch {
         driver.step(.unreadable(id, error))
       }
     }
+  }
+
+  private func deliver(_ frame: Frame, to driver: NodeDriver<ServerIO>) {
+    guard usesProtocol1 || frame.type == .hello else { return driver.step(.frame(id, frame)) }
+    var frame = frame
+    if frame.type == .hello, let hello = Protocol1Handshake.translate(hello: frame.payload) {
+      usesProtocol1 = true
+      frame.payload = hello
+    } else if frame.type == .request {
+      let map = driver.withCore { core, _ in core.map }
+      switch Protocol1Request.translate(frame.payload, map: map) {
+      case .success(let request): frame.payload = request
+      case .failure(let failure):
+        return driver.withCore { $1.fail(Caller(connection: id, stream: frame.stream), failure) }
+      }
+    }
+    driver.step(.frame(id, frame))
   }
 
   func connectionDidDrain(_ connection: Connection) {

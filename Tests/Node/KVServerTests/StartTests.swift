@@ -11,7 +11,7 @@ import Testing
 /// What a person is told where a node can't start, or starts otherwise than was meant.
 @Suite struct StartTests {
   /// A socket that listens on a port of loopback, closed at the end of the test.
-  private final class Occupant {
+  final class Occupant {
     let descriptor: Int32
     let port: UInt16
 

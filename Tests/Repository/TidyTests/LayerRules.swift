@@ -13,6 +13,7 @@ enum Layers {
     ("KVMoves", ["KVCommand", "KVPlacement"]),
     ("KVWire", ["KVCommand", "KVLeaderless"]),
     ("KVLink", ["KVWire"]),
+    ("KVProtocol1", ["KVWire"]),
     ("KVLog", ["KVBase"]),
     ("KVState", ["KVCommand", "KVLeaderless", "KVSaga"]),
     ("KVClientCore", ["KVLink", "KVPlacement"]),
@@ -25,7 +26,7 @@ enum Layers {
     ("KVFiles", ["KVLog"]),
     ("KVLoop", ["KVBase", "CLibUV"]),
     ("KVDriver", ["KVNodeCore"]),
-    ("KVServer", ["KVDriver", "KVLoop", "KVRocks", "KVFiles", "CMalloc"]),
+    ("KVServer", ["KVDriver", "KVLoop", "KVProtocol1", "KVRocks", "KVFiles", "CMalloc"]),
     ("JepsenHistory", ["KVBase"]),
     ("KVSimulator", ["KVDriver", "KVClientCore", "JepsenHistory"]),
     ("KVClient", ["KVClientCore", "KVLoop", "KVSaga"]),
@@ -51,7 +52,7 @@ enum Layers {
   static let cores: Set<String> = [
     "KVCommand", "KVRaft", "KVGossip", "KVPlacement", "KVLeaderless", "KVSaga", "KVLink",
     "KVNodeContract", "KVHost", "KVCPEngine", "KVAPEngine",
-    "KVMoves", "KVClientCore", "KVNodeCore",
+    "KVMoves", "KVClientCore", "KVNodeCore", "KVProtocol1",
   ]
 
   /// Modules that run in simulation beside the cores: no Foundation or C library either, but locks.

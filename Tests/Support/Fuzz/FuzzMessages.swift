@@ -93,7 +93,7 @@ extension FuzzTarget {
 
 // MARK: Samples
 
-@Sendable private func requestSamples() -> [Request] {
+@Sendable func requestSamples() -> [Request] {
   let scan = ScanCommand(
     keyspace: .default, from: "a", to: "z", descending: true, keysOnly: true, limit: 10)
   var requests = commandSamples().map { command in
@@ -141,7 +141,7 @@ extension FuzzTarget {
   ]
 }
 
-@Sendable private func helloSamples() -> [Hello] {
+@Sendable func helloSamples() -> [Hello] {
   [
     Hello(
       role: .node, clusterID: 1, creationDigest: 2, node: NodeID(3), directoryID: 4,

@@ -47,7 +47,7 @@ struct FuzzTarget: Sendable {
           var reader = ByteReader(bytes)
           return (try? GroupConfiguration(from: &reader)) != nil
         }),
-    ] + messages + stored + sagas + [gossip]
+    ] + messages + stored + sagas + [gossip] + protocol1
 
   /// A target of a type that has more bytes than it keeps: what decodes must be the same when it
   /// is encoded and decoded once more.
