@@ -171,6 +171,7 @@ enum SelfTestCatalogue {
     .versionGivenAnew:
       "each retry of a saga's ap write gets a new version, so the write can take effect twice",
     .idStartsAnew: "a duplicate start request runs a saga again after the saga's record is purged",
+    .upgradeHoldIgnored: "the cluster version rises although a node holds the upgrade",
     .diskReadsUnbounded: "client reads from disk start at once, however many are running",
     .lookupsUnbounded: "lookups for entries that wait to be applied ignore their memory limit",
     .heldReadsUnbounded: "a connection's unanswered cp reads ignore their memory limit",

@@ -35,6 +35,7 @@ extension Simulation {
       var configuration = NodeConfiguration(
         node: NodeID(UInt32(index + 1)), members: members, directoryID: random.next() | 1)
       configuration.address = Transports.address(of: index)
+      configuration.holdsUpgrade = profile.upgrades
       configuration.partitions = profile.partitions
       configuration.replication = min(3, profile.nodes)
       if let quorum = profile.apSettings {

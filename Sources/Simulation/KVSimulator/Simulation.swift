@@ -16,6 +16,7 @@ import KVWire
 /// | `ClientRunner` | runs the clients and checks their responses | `World` |
 /// | `FaultInjector` | executes the fault plan | `World`, nodes |
 /// | `MemberOperator`, `AddressOperator` | membership and address changes | `World`, nodes |
+/// | `UpgradeOperator` | releases upgrade holds | `World`, nodes |
 /// | `Recovery` | conditions that must hold after healing | reads all |
 ///
 /// Nodes and clients communicate only through the simulated network.
@@ -72,6 +73,7 @@ package final class Simulation {
     }
     if profile.changesMembers { world.schedule(.memberOperatorStep, at: 1_000_000_000) }
     if profile.changesAddresses { world.schedule(.addressOperatorStep, at: 1_000_000_000) }
+    if profile.upgrades { world.schedule(.upgradeOperatorStep, at: UpgradeOperator.stepInterval) }
     if let (node, time) = world.options.powerLoss {
       runUntil(time)
       nodes[node].stop(losesPower: true)
@@ -106,7 +108,7 @@ package final class Simulation {
     let recovery = Recovery(nodes)
     let reconnected = world.loadEnds + Recovery.reconnectionLimit
     while !world.isOver, world.time < world.loadEnds + Recovery.limit(world.options.profile),
-      !recovery.isComplete(clients, world) || !isMembershipStable
+      !recovery.isComplete(clients, world) || !isMembershipStable || !isUpgraded
     {
       let before = world.time
       runUntil(before + Self.recoveryPoll)
@@ -124,7 +126,12 @@ package final class Simulation {
         "replica moves or joins are still incomplete after all faults were healed: "
           + members.pendingChanges)
     }
+    if !isUpgraded { world.violate(.upgrade, "the cluster version did not rise on every node") }
     return world.time
+  }
+
+  private var isUpgraded: Bool {
+    !world.options.profile.upgrades || UpgradeOperator(nodes: nodes).isComplete
   }
 
   private var isMembershipStable: Bool {
@@ -153,6 +160,7 @@ package final class Simulation {
     case .bootstrapDeadline: checkBootstrap()
     case .memberOperatorStep: members.act(world)
     case .addressOperatorStep: addresses?.act(world)
+    case .upgradeOperatorStep: UpgradeOperator(nodes: nodes).act(world)
     case .datagram(let node, let payload): receive(.node(node, .datagram(payload)))
     case .flap(let index, let isBlocked): faults.flap(index, isBlocked: isBlocked, world)
     }

@@ -23,6 +23,7 @@ enum SimulationEvent {
   case bootstrapDeadline
   case memberOperatorStep
   case addressOperatorStep
+  case upgradeOperatorStep
   case datagram(to: Int, Bytes)
   case flap(fault: Int, isBlocked: Bool)
 }

@@ -3,7 +3,7 @@ extension SimulationProfile {
     "cp", "calm", "crash-votes", "figure-8", "lease", "snapshot", "network", "disk", "clocks",
     "sessions", "links", "forming", "stale", "ap", "ap-siblings", "ap-away", "ap-deleted",
     "ap-clocks", "ap-periodic", "ap-sagas", "ap-members", "pressure", "succession", "disk-queue",
-    "sagas", "restored", "ap-restored",
+    "sagas", "restored", "ap-restored", "upgrade", "ap-upgrade",
     "members", "replaced", "saga-members", "aborts", "ap-aborts", "addresses", SagaRulesRun.profile,
   ]
 
@@ -19,6 +19,8 @@ extension SimulationProfile {
     case "disk": .disk
     case "restored": cp.restoring(as: name)
     case "ap-restored": ap.restoring(as: name)
+    case "upgrade": sagas.upgrading(as: name)
+    case "ap-upgrade": ap.upgrading(as: name)
     case "clocks": .clocks
     case "sessions": .sessions
     case "links": .links
@@ -47,6 +49,12 @@ extension SimulationProfile {
     }
   }
 
+  private func upgrading(as name: String) -> SimulationProfile {
+    var profile = self
+    (profile.name, profile.upgrades) = (name, true)
+    return profile
+  }
+
   /// Returns a one-line description of the named profile, for `jepsen-lite sim --profiles`.
   package static func text(of name: String) -> String {
     switch name {
@@ -60,6 +68,8 @@ extension SimulationProfile {
     case "disk": "slow, stalled, failing and wiped disks, and power loss"
     case "restored": "nodes restart on older copies of their data directories"
     case "ap-restored": "an ap keyspace; nodes restart on older copies of their data directories"
+    case "upgrade": "the cluster version rises during saga transfers, under all faults"
+    case "ap-upgrade": "the cluster version rises under an ap keyspace, under all faults"
     case "clocks": "clock drift far beyond the bound, with ReadIndex reads"
     case "sessions": "retries with lost responses, evicted sessions and faulty clients"
     case "links": "connections break, are refused, or become half-open"

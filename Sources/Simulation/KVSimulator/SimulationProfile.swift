@@ -17,6 +17,8 @@ package struct SimulationProfile: Sendable {
   package var interferesWithMoves = false
   /// Whether nodes move to new addresses while nodes of another cluster take over the old ones.
   var changesAddresses = false
+  /// Whether the cluster starts at the first version and raises it (see `UpgradeOperator`).
+  var upgrades = false
   package var partitions = 4
   package var workload = Workload()
   /// Settings of the clients' keyspace if it is an ap keyspace; `nil` for a cp keyspace.

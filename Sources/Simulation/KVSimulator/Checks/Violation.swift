@@ -91,6 +91,8 @@ package enum Check: String, Sendable, CaseIterable {
   /// Every saga ends completed or compensated. Each of its effects occurs once, and none of its
   /// write intents remain.
   case sagas
+  /// The cluster version does not rise while a member holds the upgrade, and rises afterward.
+  case upgrade
   /// Every message that a node sends is valid for its receiver.
   case peerProtocol = "peer protocol"
 }

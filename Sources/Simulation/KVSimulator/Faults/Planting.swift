@@ -108,6 +108,7 @@ package enum Planting {
     ),
     ([.copyJudgedByStartCount, .positionsForgotten], "restored", [.admission]),
     ([.replicaTakenForAnother], "replaced", [.admission]),
+    ([.upgradeHoldIgnored], "upgrade", [.upgrade]),
     ([.clustersMerged], "addresses", [.admission]),
     ([.configurationAtApply, .removedReplicaVotes], "members", [.electionQuorum]),
     (

@@ -10,6 +10,7 @@ struct LostDisk {
   var state: SimulatedState
   var directoryID: UInt64
   var clusterID: UInt64
+  var version: ClusterVersion
   var incarnation: UInt64
   var history: DirectoryHistory
   /// Whether the cluster has refused the node since it lost this disk.
@@ -53,7 +54,8 @@ extension SimulatedNode {
       let empty = try log.emptied()
       lostDisk = LostDisk(
         log: log, state: state, directoryID: configuration.directoryID,
-        clusterID: configuration.clusterID, incarnation: configuration.incarnation,
+        clusterID: configuration.clusterID, version: configuration.directoryVersion,
+        incarnation: configuration.incarnation,
         history: configuration.history)
       log = empty
     } catch {
@@ -62,7 +64,7 @@ extension SimulatedNode {
     }
     state = state.emptied
     configuration.directoryID = random.next() | 1
-    configuration.clusterID = 0
+    (configuration.clusterID, configuration.directoryVersion) = (0, .first)
     configuration.incarnation = 0
     configuration.history = DirectoryHistory()
     world.record(9, UInt64(index), 0, "\(id) has an empty disk")
@@ -79,7 +81,7 @@ extension SimulatedNode {
     }
     state = state.emptied
     configuration.directoryID = random.next() | 1
-    configuration.clusterID = 0
+    (configuration.clusterID, configuration.directoryVersion) = (0, .first)
     configuration.incarnation = 0
     configuration.history = DirectoryHistory()
     world.observer.raft.forget(id)
@@ -98,7 +100,7 @@ extension SimulatedNode {
     log = lost.log
     state = lost.state
     configuration.directoryID = lost.directoryID
-    configuration.clusterID = lost.clusterID
+    (configuration.clusterID, configuration.directoryVersion) = (lost.clusterID, lost.version)
     configuration.incarnation = lost.incarnation
     configuration.history = lost.history
     do throws(StorageError) {

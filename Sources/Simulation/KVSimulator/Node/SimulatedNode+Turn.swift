@@ -195,7 +195,7 @@ extension SimulatedNode {
     checkWipedNodeIsInactive(outputs)
     checkDurability(of: outputs)
     world.observer.counts.compactions += UInt64(outputs.compactions.count)
-    learnedClusterID = outputs.clusterID ?? learnedClusterID
+    learnedClusterID = outputs.identity?.clusterID ?? learnedClusterID
     for at in outputs.snapshots.indices {
       guard case .read(let transfer, let cursor, let bytes) = outputs.snapshots[at] else {
         continue

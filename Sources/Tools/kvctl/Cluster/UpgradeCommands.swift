@@ -88,7 +88,8 @@ enum UpgradeCommands {
       let state: UpgradeListing.State =
         switch await context.client.perform(.upgrade(member.node, action), options) {
         case .upgrade(let report): .reported(report)
-        case .rejected(let failure) where failure.code == .unimplemented: .withoutUpgrades
+        // Protocol version 7 treats an unknown method as a malformed request.
+        case .rejected(let failure) where failure.reason == .malformed: .withoutUpgrades
         default: .unreachable
         }
       rows.append(UpgradeListing.Row(node: member.node, state: state))

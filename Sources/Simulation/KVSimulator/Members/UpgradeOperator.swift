@@ -1,0 +1,31 @@
+import KVBase
+internal import KVCommand
+internal import KVNodeContract
+import KVNodeCore
+import KVWire
+
+/// Raises the cluster version in the middle of a run. Every node starts with an upgrade hold. The
+/// last node keeps its hold for half of the client load, and the others release theirs early.
+struct UpgradeOperator {
+  static let stepInterval: UInt64 = 100_000_000
+
+  let nodes: [SimulatedNode]
+
+  /// Repeats each release until it is durable, and checks that the last hold is obeyed.
+  func act(_ world: World) {
+    let isHeld = world.time < world.loadEnds / 2
+    for node in nodes {
+      if isHeld, let version = node.process.withCore({ $0.map.version }), version > .first {
+        world.violate(.upgrade, "\(node.id) has cluster version \(version) despite a hold")
+      }
+      let releasesAt = world.loadEnds / (node === nodes.last ? 2 : 4)
+      guard world.time >= releasesAt, node.configuration.holdsUpgrade else { continue }
+      let caller = Caller(connection: ConnectionID(0), stream: 0)
+      node.enqueue(.core(.request(Request(.upgrade(.release)), from: caller)))
+    }
+    world.schedule(.upgradeOperatorStep, at: world.time + Self.stepInterval)
+  }
+
+  /// Whether every data directory has the newest version.
+  var isComplete: Bool { nodes.allSatisfy { $0.configuration.directoryVersion == .newest } }
+}

@@ -1,0 +1,51 @@
+import GoldenBytes
+import KVBase
+import KVCommand
+import KVWire
+import Testing
+
+/// The bytes that protocol version 8 adds for upgrades and alarms.
+@Suite struct UpgradeGoldenBytesTests {
+  private func bytes(_ write: (inout ByteWriter) -> Void) -> Bytes {
+    var writer = ByteWriter()
+    write(&writer)
+    return writer.take()
+  }
+
+  @Test func theAdditionsHaveTheirGoldenBytes() throws {
+    var map = ClusterMap.empty
+    map.version = .second
+    let entry = Command(session: .none, body: .version(.second))
+    let report = UpgradeReport(clusterVersion: 2, appliedVersion: 1, newestVersion: 3, isHeld: true)
+    let health = HealthReport(
+      node: NodeID(1), groupsWithLeader: 2, groups: 2, isShuttingDown: false,
+      alarms: [Alarm(.diskLow, "low"), Alarm(Alarm.Kind("of_a_newer_node"), "")])
+    let samples = [
+      ("map", bytes(map.encode)), ("version-entry", bytes(entry.encode)),
+      ("hold", bytes(Request(.upgrade(.hold)).encode)),
+      ("report", bytes(Reply.upgrade(report).encode)),
+      ("health-with-alarms", bytes(Reply.health(health).encode)),
+    ]
+    var reader = ByteReader(samples[0].1)
+    #expect(try ClusterMap(from: &reader) == map)
+    #expect(try Command(decoding: samples[1].1) == entry)
+    guard case .upgrade(.hold) = try Request(decoding: samples[2].1).body,
+      case .upgrade(report) = try Reply(decoding: samples[3].1),
+      case .health(health) = try Reply(decoding: samples[4].1)
+    else { throw WireError.invalid("a sample does not decode to its value") }
+    let problems = try GoldenBytes.problems(
+      "upgrade", version: 8, samples.map { ($0.0, $0.1.hexadecimal) })
+    #expect(problems == [])
+  }
+
+  @Test(
+    arguments: [(7, 7, 7), (7, 8, 8), (1, 99, 8), (8, 9, 8), (9, 9, nil), (2, 6, nil)]
+      as [(UInt16, UInt16, UInt16?)])
+  func theHighestSharedVersionIsNegotiated(lowest: UInt16, highest: UInt16, expected: UInt16?) {
+    var hello = Hello(
+      role: .client, clusterID: 0, creationDigest: 0, node: NodeID(0), directoryID: 0,
+      isEmptyNode: false, software: "")
+    (hello.lowestVersion, hello.highestVersion) = (lowest, highest)
+    #expect(hello.negotiated == expected)
+  }
+}

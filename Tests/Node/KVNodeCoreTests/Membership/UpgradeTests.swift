@@ -1,0 +1,134 @@
+import KVBase
+import KVCommand
+import KVLeaderless
+import KVState
+import KVWire
+import Testing
+
+@testable import KVNodeContract
+@testable import KVNodeCore
+
+@Suite struct UpgradeTests {
+  private func report(_ cluster: TestCluster, _ at: Int, _ action: UpgradeAction = .report) throws
+    -> UpgradeReport
+  {
+    guard case .upgrade(let report)? = try cluster.ask(at, Request(.upgrade(action))) else {
+      throw StorageError.misuse("node \(at + 1) sent no upgrade report")
+    }
+    return report
+  }
+
+  private func versions(_ cluster: TestCluster) throws -> [UInt16] {
+    try cluster.nodes.indices.map { try report(cluster, $0).appliedVersion }
+  }
+
+  /// A cluster of the first version in which only the third node holds the upgrade.
+  private func held(mode: KeyspaceMode = .cp) throws -> TestCluster {
+    let cluster = try TestCluster {
+      $0.holdsUpgrade = true
+      $0.defaultMode = mode
+    }
+    try cluster.run(milliseconds: 2000)
+    for at in 0..<2 { _ = try report(cluster, at, .release) }
+    try cluster.run(milliseconds: 2000)
+    return cluster
+  }
+
+  /// Sends a HELLO of protocol 7 to the first node on a new connection, and returns the response.
+  private func greet(_ cluster: TestCluster, as role: Hello.Role, on connection: ConnectionID)
+    throws -> Frame?
+  {
+    var hello = Hello(
+      role: role, clusterID: 0, creationDigest: cluster.nodes[0].configuration.creationDigest,
+      node: NodeID(role == .node ? 3 : 0), directoryID: role == .node ? 3000 : 0,
+      isEmptyNode: false, software: "0.1.0")
+    hello.highestVersion = 7
+    var writer = ByteWriter()
+    hello.encode(into: &writer)
+    try cluster.nodes[0].give(.accepted(connection, from: "test"), cluster.now)
+    try cluster.nodes[0].give(
+      .frame(connection, Frame(type: .hello, stream: 0, payload: writer.take())), cluster.now)
+    return cluster.nodes[0].frames.last { $0.0 == connection }?.1
+  }
+
+  @Test func aNewClusterStartsAtTheNewestVersion() throws {
+    let cluster = try TestCluster()
+    try cluster.run(milliseconds: 2000)
+    #expect(try versions(cluster) == [2, 2, 2])
+    #expect(cluster.nodes.allSatisfy { $0.directoryVersion == .newest })
+  }
+
+  @Test func oneHoldKeepsTheFirstVersionAcrossARestart() throws {
+    let cluster = try held()
+    try cluster.restart(2, losingPower: true)
+    try cluster.run(milliseconds: 5000)
+    #expect(
+      try cluster.nodes.indices.map { try report(cluster, $0).isHeld } == [false, false, true])
+    #expect(try versions(cluster) == [1, 1, 1])
+    _ = try report(cluster, 2, .release)
+    try cluster.run(milliseconds: 1000)
+    #expect(try versions(cluster) == [2, 2, 2])
+  }
+
+  @Test func aHoldThatIsSetLaterReachesConnectedNodes() throws {
+    let cluster = try held()
+    _ = try report(cluster, 1, .hold)
+    try cluster.run(milliseconds: 100)
+    _ = try report(cluster, 2, .release)
+    try cluster.run(milliseconds: 3000)
+    #expect(try versions(cluster) == [1, 1, 1])
+  }
+
+  @Test func aMemberThatIsDownOrOlderKeepsTheFirstVersion() throws {
+    let cluster = try held()
+    try cluster.setDown(2)
+    try cluster.run(milliseconds: 5000)
+    #expect(try report(cluster, 0).clusterVersion == 1)
+    #expect(try greet(cluster, as: .node, on: ConnectionID(77))?.type == .hello)
+    try cluster.run(milliseconds: 1000)
+    #expect(try report(cluster, 0).clusterVersion == 1)
+  }
+
+  @Test func anOlderNodeIsRefusedAfterTheRaise() throws {
+    let cluster = try TestCluster()
+    try cluster.run(milliseconds: 2000)
+    try cluster.setDown(2)
+    let response = try #require(try greet(cluster, as: .node, on: ConnectionID(77)))
+    #expect(response.type == .goaway)
+    #expect(try Goaway(decoding: response.payload).reason == .version)
+  }
+
+  @Test func anOlderClientGetsTheMapInItsOwnFormat() throws {
+    let cluster = try TestCluster()
+    try cluster.run(milliseconds: 2000)
+    let connection = ConnectionID(77)
+    #expect(try greet(cluster, as: .client, on: connection)?.type == .hello)
+    var core = cluster.nodes[0].core
+    var outputs = NodeOutputs()
+    for id in [connection, ConnectionID(78)] {
+      let caller = Caller(connection: id, stream: 1)
+      core.step(.request(Request(.map), from: caller), now: cluster.now, into: &outputs)
+    }
+    let formats = outputs.replies.map { _, reply in
+      var writer = ByteWriter()
+      if case .map(let view) = reply { view.map.encode(into: &writer) }
+      return writer.bytes.first
+    }
+    #expect(formats == [5, 6])
+  }
+
+  @Test func apReplicasChangeVersionAtARecordOfTheirOwnLog() throws {
+    let cluster = try held(mode: .ap)
+    func stored() throws -> [ClusterVersion] {
+      try cluster.nodes.map { node in
+        let row = try node.machines.store.makeView().get(StateKey(PartitionID(0)).meta(.progress))
+        return try row.map { try APRowFormat.progress($0).version } ?? .first
+      }
+    }
+    #expect(try stored() == [.first, .first, .first])
+    _ = try report(cluster, 2, .release)
+    try cluster.run(milliseconds: 1000)
+    try cluster.restart(1, losingPower: true)
+    #expect(try stored() == [.second, .second, .second])
+  }
+}
