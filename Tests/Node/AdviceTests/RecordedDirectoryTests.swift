@@ -19,12 +19,14 @@ import Testing
     for id in 1...2 { try release.start(id) }
     try release.ask("health --wait 100s")
     try release.wait(for: "hints") { $0.isEmpty }
-    #expect(try release.ask("keyspace ls") == release.expected("keyspaces"))
-    try expectRecords(release, in: Self.cpKeyspaces, at: "linearizable")
-    try expectRecords(release, in: Self.apKeyspaces, at: "all")
-    let lasting = try release.expected("lww.export").filter { !$0.contains("/expiring") }
-    #expect(lasting.count { $0.contains("expires_at_ms") } == 2)
-    #expect(try release.ask("export -k lww") == lasting)
+    try expectAllData(release)
+
+    // The data survives the raise of the cluster version and the next restart.
+    try release.ask("upgrade finalize")
+    try release.nodes.stopAll()
+    for id in 1...3 { try release.start(id) }
+    try release.ask("health --wait 100s")
+    try expectAllData(release)
 
     // A dropped keyspace's ID is not reused, so its records do not reappear.
     try release.ask("keyspace create dropped-logged")
@@ -42,6 +44,15 @@ import Testing
     try release.wait(for: "hints") { !$0.contains(pending) }
     try release.nodes.stop(1)
     try expectRecords(release, in: Self.apKeyspaces, at: "one")
+  }
+
+  private func expectAllData(_ release: RecordedRelease) throws {
+    #expect(try release.ask("keyspace ls") == release.expected("keyspaces"))
+    try expectRecords(release, in: Self.cpKeyspaces, at: "linearizable")
+    try expectRecords(release, in: Self.apKeyspaces, at: "all")
+    let lasting = try release.expected("lww.export").filter { !$0.contains("/expiring") }
+    #expect(lasting.count { $0.contains("expires_at_ms") } == 2)
+    #expect(try release.ask("export -k lww") == lasting)
   }
 
   /// Compares every key, value and version. Each sibling is a line of its own.
