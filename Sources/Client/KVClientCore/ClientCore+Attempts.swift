@@ -61,7 +61,7 @@ extension ClientCore {
     case .map:
       calls[slot].route = .anyone
       return true
-    case .status(let node), .health(let node), .upgrade(let node, _):
+    case .status(let node), .health(let node), .upgrade(let node, _), .compact(let node, _):
       return resolve(slot, to: node, now, &outputs)
     case .statusAt(let endpoint):
       if let peer = peers.index(ofEndpoint: endpoint) {

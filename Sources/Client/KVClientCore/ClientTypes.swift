@@ -76,6 +76,8 @@ package enum ClientOperation: Sendable {
   case health(NodeID)
   /// Reports on one node's part in an upgrade, or changes its hold.
   case upgrade(NodeID, UpgradeAction)
+  /// Starts the compaction `id` of a node's state store unless it has started, and gets its state.
+  case compact(NodeID, id: UInt64)
   /// Requests the status report of whichever node listens at `endpoint`. This works without a
   /// cluster map.
   case statusAt(endpoint: String)
@@ -151,6 +153,7 @@ package enum Outcome: Sendable {
   case map(ClusterView)
   case status(NodeReport)
   case health(HealthReport)
+  case compaction(CompactionReport)
   case repair(RepairStep)
   case upgrade(UpgradeReport)
   /// The call had no effect and never will. A failed read or `repair` may still have repaired

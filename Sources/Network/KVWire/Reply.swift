@@ -22,6 +22,7 @@ package enum Reply: Sendable {
   case health(HealthReport)
   case repair(RepairStep)
   case upgrade(UpgradeReport)
+  case compaction(CompactionReport)
   case failed(Failure)
 
   /// The size of the keys and values in the reply, plus an allowance for its other fields.
@@ -37,6 +38,7 @@ package enum Reply: Sendable {
     case .valuesOfKeys(let found, _): return found.reduce(header) { $0 + $1.encodedSize }
     case .keyPage(let keys, _, _):
       return keys.reduce(header) { $0 + $1.key.count + $1.found.encodedSize }
+    case .compaction: return header
     case .read, .applied, .stored, .map, .status, .health, .repair, .upgrade, .failed: return header
     }
   }
@@ -57,6 +59,7 @@ extension Reply {
     case keyPage = 11
     case repair = 12
     case upgrade = 13
+    case compaction = 15
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -102,6 +105,9 @@ extension Reply {
       step.encode(into: &writer)
     case .upgrade(let report):
       Self.encodeHeader(.upgrade, into: &writer)
+      report.encode(into: &writer)
+    case .compaction(let report):
+      Self.encodeHeader(.compaction, into: &writer)
       report.encode(into: &writer)
     case .failed(let failure):
       writer.append(failure.code.rawValue)
@@ -223,6 +229,7 @@ extension Reply {
     case .health: self = .health(try HealthReport(from: &reader))
     case .repair: self = .repair(try RepairStep(from: &reader))
     case .upgrade: self = .upgrade(try UpgradeReport(from: &reader))
+    case .compaction: self = .compaction(try CompactionReport(from: &reader))
     }
     try reader.finish()
   }

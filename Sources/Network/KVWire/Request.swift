@@ -13,6 +13,7 @@ package enum Method: UInt16, Sendable, CaseIterable {
   case health = 0x0203
   case repair = 0x0204
   case upgrade = 0x0205
+  case compact = 0x0207
 }
 
 /// The payload of a REQUEST frame: u16 method, u8 count of metadata pairs, the pairs (u8 tag, u16
@@ -28,6 +29,8 @@ package struct Request: Sendable {
     case health
     case repair(RepairCommand)
     case upgrade(UpgradeAction)
+    /// Starts the compaction with this ID (u64) unless it has started, and requests its state.
+    case compact(id: UInt64)
   }
 
   package var body: Body
@@ -72,6 +75,7 @@ package struct Request: Sendable {
     case .health: .health
     case .repair: .repair
     case .upgrade: .upgrade
+    case .compact: .compact
     }
   }
 }
@@ -130,6 +134,7 @@ extension Request {
     case .read(let command): command.encode(into: &writer)
     case .mutate(_, let encoded): writer.append(raw: encoded)
     case .repair(let command): command.encode(into: &writer)
+    case .compact(let id): writer.append(id)
     case .map, .status, .health: break
     case .upgrade(let action): writer.append(action.rawValue)
     }
@@ -162,6 +167,7 @@ extension Request {
     case .health: body = .health
     case .upgrade: body = .upgrade(try UpgradeAction(from: &reader))
     case .repair: body = .repair(try RepairCommand(from: &reader))
+    case .compact: body = .compact(id: try reader.read(UInt64.self))
     }
     try reader.finish()
   }

@@ -9,15 +9,17 @@ final class ApplyScheduler<IO: NodeIO> {
   private let runner: CoreRunner<IO>
   private let machines: StateMachines<IO.Store>
   private let apStates: APStates<IO.Store>
+  private let gate: WriteGate<IO.Store>
   private(set) var lookups: ApplyLookups
 
   init(
     _ runner: CoreRunner<IO>, _ machines: StateMachines<IO.Store>, _ apStates: APStates<IO.Store>,
-    limits: DriverLimits
+    _ gate: WriteGate<IO.Store>, limits: DriverLimits
   ) {
     self.runner = runner
     self.machines = machines
     self.apStates = apStates
+    self.gate = gate
     lookups = ApplyLookups(byteLimit: limits.lookupBytes)
   }
 
@@ -37,11 +39,13 @@ final class ApplyScheduler<IO: NodeIO> {
     runner.inBackground(.applyLookup) { [machines] () throws(StorageError) in
       try machines.lookUp(keys)
     } then: { [self] (records) throws(StorageError) in
-      guard let request = lookups.received(records, for: group) else { return }
-      // In the meantime the replica may have been removed, or a snapshot may have replaced its
-      // state.
-      let isOpen = machines.isOpen(request.group, request.generation)
-      try apply(isOpen ? [request] : [])
+      try gate.run { [self] () throws(StorageError) in
+        guard let request = lookups.received(records, for: group) else { return }
+        // In the meantime the replica may have been removed, or a snapshot may have replaced its
+        // state.
+        let isOpen = machines.isOpen(request.group, request.generation)
+        try apply(isOpen ? [request] : [])
+      }
     }
   }
 
@@ -56,7 +60,9 @@ final class ApplyScheduler<IO: NodeIO> {
       runner.inBackground(.apLookup) { [machines] () throws(StorageError) in
         try machines.lookUp(parked.keys[...])
       } then: { [self] (records) throws(StorageError) in
-        try apply(ap: [parked.resumed(with: records)])
+        try gate.run { [self] () throws(StorageError) in
+          try apply(ap: [parked.resumed(with: records)])
+        }
       }
     }
     // A maintenance step, such as purging old tombstones, reads files.
@@ -64,7 +70,7 @@ final class ApplyScheduler<IO: NodeIO> {
       runner.inBackground(.apScan) { [apStates] () throws(StorageError) in
         try apStates.runBackgroundTask(partition)
       } then: { [self] () throws(StorageError) in
-        try apply(ap: [])
+        try gate.run { [self] () throws(StorageError) in try apply(ap: []) }
       }
     }
   }

@@ -13,6 +13,7 @@ package struct LogWriter {
     case compact(GroupID, through: LogIndex)
     case rewrite(GroupID)
     case seal
+    case recycle
   }
 
   /// The sequence number of a log write, and the byte offset at which that write ends.
@@ -74,13 +75,14 @@ package struct LogWriter {
 
   private func finish(_ log: some LogStore) throws(StorageError) {
     for case .rewrite(let group) in work { try log.rewrite(group) }
+    for case .recycle in work { try log.recycle() }
     // Seal the log only if no write was queued after the seal request. The purpose of a seal is to
     // record on disk that the earlier batches are durable. The batch of a later write already
     // records that in its header.
     let lastWriteOrSeal = work.last { item in
       switch item {
       case .persist, .seal: true
-      case .compact, .rewrite: false
+      case .compact, .rewrite, .recycle: false
       }
     }
     if case .seal? = lastWriteOrSeal { try log.seal() }

@@ -17,6 +17,7 @@ internal import KVWire
 /// | `ReadScheduler` | admits reads and serves them from memory or in the background |
 /// | `ApplyScheduler` | applies entries and looks up the records that they wait for |
 /// | `SnapshotIO` | reads and installs snapshots |
+/// | `WriteGate` | holds back work on the state store while it ingests a snapshot |
 /// | `DiskWork` | reads the log, flushes the state and writes the small files |
 ///
 /// After a storage error the memory may be ahead of the disk, so the driver stops at once.
@@ -27,6 +28,7 @@ package final class NodeDriver<IO: NodeIO> {
   let applies: ApplyScheduler<IO>
   private let snapshots: SnapshotIO<IO>
   private let disk: DiskWork<IO>
+  private let gate: WriteGate<IO.Store>
   private let turnLength: TimeAmount
   /// The outputs that are being executed. Otherwise empty, and kept so that its capacity is reused.
   private var executing = NodeOutputs()
@@ -43,8 +45,9 @@ package final class NodeDriver<IO: NodeIO> {
     runner = CoreRunner(core, io: io)
     machines = stores.machines
     reads = ReadScheduler(runner, stores.machines, stores.apStates, limits: limits)
-    applies = ApplyScheduler(runner, stores.machines, stores.apStates, limits: limits)
-    snapshots = SnapshotIO(runner, stores.machines)
+    gate = WriteGate(stores.machines.store)
+    applies = ApplyScheduler(runner, stores.machines, stores.apStates, gate, limits: limits)
+    snapshots = SnapshotIO(runner, stores.machines, gate)
     disk = DiskWork(runner: runner, configuration: configuration, stores: stores, files: files)
     turnLength = limits.turnLength
   }
@@ -58,6 +61,7 @@ package final class NodeDriver<IO: NodeIO> {
   package func halt() {
     hasStopped = true
     snapshots.closeAll()
+    gate.discard()
   }
 
   /// Gives access to the core, for its status and for calls other than `step`.
@@ -88,6 +92,7 @@ package final class NodeDriver<IO: NodeIO> {
     }
     // Retry deferred reads on every tick. The reads that blocked them may have ended without
     // triggering a retry.
+    orStop(gate.resume)
     orStop(reads.resume)
     step(.tick(gauges))
   }
@@ -98,7 +103,10 @@ package final class NodeDriver<IO: NodeIO> {
     orStop(reads.resume)
   }
 
-  package func complete(_ job: BackgroundJob) { orStop(job.finish) }
+  package func complete(_ job: BackgroundJob) {
+    orStop(gate.resume)
+    orStop(job.finish)
+  }
 
   /// Called when the connection limit is reached and another connection arrives. Returns true if an
   /// existing connection was closed to make room.
@@ -146,21 +154,33 @@ package final class NodeDriver<IO: NodeIO> {
     send(outputs, through: io, now: now.instant)
     // Log the events before any step that can fail, because they may explain the failure.
     for event in outputs.events { io.log(event, at: now) }
-    try changeReplicas(outputs)
-    if !outputs.applies.isEmpty { try applies.apply(outputs.applies) }
-    if !outputs.apApplies.isEmpty { try applies.apply(ap: outputs.apApplies) }
-    try reads.resume()
-    for read in outputs.reads { try reads.begin(.group(read)) }
-    for read in outputs.apReads { try reads.begin(.partition(read)) }
+    let isDone = try gate.runNow { () throws(StorageError) in try useState(outputs) }
+    if !isDone, let held = outputs.takeStateWork() {
+      try gate.run { [unowned self] () throws(StorageError) in
+        try useState(held)
+        if held.flushState { disk.flushState() }
+      }
+    }
     for read in outputs.logReads { disk.read(read) }
     for (group, through) in outputs.compactions { io.enqueue(.compact(group, through: through)) }
     for group in outputs.rewrites { io.enqueue(.rewrite(group)) }
+    if outputs.recyclesLog { io.enqueue(.recycle) }
     if outputs.flushState { disk.flushState() }
     if let identity = outputs.identity { disk.save(identity) }
     if let isHeld = outputs.upgradeHold { disk.save(upgradeHold: isHeld) }
     if let number = outputs.incarnation { disk.save(incarnation: number) }
     if let history = outputs.history { disk.save(history) }
     if let reason = outputs.fatal { stop(.requestedByCore(reason)) }
+  }
+
+  /// Reads wait together with the writes, because they may depend on a new or switched replica.
+  private func useState(_ outputs: borrowing NodeOutputs) throws(StorageError) {
+    try changeReplicas(outputs)
+    if !outputs.applies.isEmpty { try applies.apply(outputs.applies) }
+    if !outputs.apApplies.isEmpty { try applies.apply(ap: outputs.apApplies) }
+    try reads.resume()
+    for read in outputs.reads { try reads.begin(.group(read)) }
+    for read in outputs.apReads { try reads.begin(.partition(read)) }
   }
 
   private func send(_ outputs: borrowing NodeOutputs, through io: IO, now: Instant) {

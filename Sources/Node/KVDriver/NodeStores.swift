@@ -39,6 +39,7 @@ package struct NodeStores<Store: StateStore, Log: LogStore> {
     recovery.orphanedStates = try machines.removeOrphanedState(
       besides: recovery.groups.map(\.group))
     try recovery.openPartitions(log, apStates)
+    try apStates.finishOpening()
     return recovery
   }
 }

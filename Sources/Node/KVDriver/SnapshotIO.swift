@@ -7,13 +7,15 @@ internal import KVState
 final class SnapshotIO<IO: NodeIO> {
   private let runner: CoreRunner<IO>
   private let machines: StateMachines<IO.Store>
+  private let gate: WriteGate<IO.Store>
   private var readers: [TransferID: SnapshotReader<IO.Store.View>] = [:]
   /// Snapshots that are installed but not yet activated.
   private var prepared: [GroupID: PreparedGeneration] = [:]
 
-  init(_ runner: CoreRunner<IO>, _ machines: StateMachines<IO.Store>) {
+  init(_ runner: CoreRunner<IO>, _ machines: StateMachines<IO.Store>, _ gate: WriteGate<IO.Store>) {
     self.runner = runner
     self.machines = machines
+    self.gate = gate
   }
 
   func execute(_ operation: NodeOutputs.Snapshot) throws(StorageError) {
@@ -108,13 +110,15 @@ final class SnapshotIO<IO: NodeIO> {
       if !PlantedFault.installBeforeDurable.isPlanted { try machines.store.flush() }
       return try machines.prepareActivation(group, generation: generation)
     } then: { [self] (state) throws(StorageError) in
-      guard let state, machines.loader(of: group) === loader else {
-        // The replica was removed in the meantime. The snapshot's data may have reached the store
-        // after that removal, so delete it.
-        return try machines.abandonInstall(group, generation: generation)
+      try gate.run { [self] () throws(StorageError) in
+        guard let state, machines.loader(of: group) === loader else {
+          // The replica was removed in the meantime. The snapshot's data may have reached the store
+          // after that removal, so delete it.
+          return try machines.abandonInstall(group, generation: generation)
+        }
+        prepared[group] = state
+        runner.step(.snapshot(transfer, .installed(status)))
       }
-      prepared[group] = state
-      runner.step(.snapshot(transfer, .installed(status)))
     }
   }
 }

@@ -18,10 +18,12 @@ struct NodeLog: Sendable {
   private var flushes: FlushSchedule
   private var moveFlushAt = Instant.distantFuture
   private var sealing = SealSchedule()
+  private var trimming: LogTrimming
 
   init(_ configuration: NodeConfiguration) {
     disk = DiskMonitor(configuration.raft)
     flushes = FlushSchedule(configuration)
+    trimming = LogTrimming(configuration)
   }
 
   /// False if too many writes are in flight. Records then keep accumulating in the next batch.
@@ -79,12 +81,16 @@ struct NodeLog: Sendable {
       moveFlushAt = .distantFuture
       flushes.request()
     }
-    if flushes.isDue(gauges) { outputs.flushState = true }
+    if trimming.tick(gauges, now: now, &outputs) { flushes.request() }
+    guard flushes.isDue(gauges) else { return }
+    outputs.flushState = true
+    trimming.flushStarted()
   }
 
   mutating func stateFlushed(
     _ groups: [FlushedGroup], _ gauges: NodeGauges, _ shardInputs: inout [ShardInput]
   ) {
+    let groups = trimming.flushEnded(groups)
     if flushes.ended(gauges) { shardInputs.append(.flushed(groups)) }
   }
 }

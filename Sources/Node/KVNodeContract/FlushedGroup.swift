@@ -18,6 +18,8 @@ package struct FlushedGroup: Sendable {
   /// a snapshot: its first entry within the last `max(logKeepBytes, NodeLimits.transferLogBytes)`
   /// bytes of the node's shared log. `nil` if the group has no entry that recent.
   package var firstForTransfers: LogIndex?
+  /// Whether the node is shrinking its log. Only a leader then keeps entries for lagging followers.
+  package var isTrimming = false
 
   package init(
     group: GroupID, index: LogIndex, firstForFollowers: LogIndex?, firstForTransfers: LogIndex?

@@ -8,16 +8,19 @@ package struct NodeGauges: Sendable {
   package var isUnderPressure: Bool
   /// Event loop utilization, 0 to 1000.
   package var load: UInt16
+  package var compactions: CompactionStatus
 
   package init(
     logRetainedBytes: Int = 0, logWrittenBytes: UInt64 = 0, disk: DiskUsage = DiskUsage(),
-    isUnderPressure: Bool = false, load: UInt16 = 0
+    isUnderPressure: Bool = false, load: UInt16 = 0,
+    compactions: CompactionStatus = CompactionStatus()
   ) {
     self.logRetainedBytes = logRetainedBytes
     self.logWrittenBytes = logWrittenBytes
     self.disk = disk
     self.isUnderPressure = isUnderPressure
     self.load = load
+    self.compactions = compactions
   }
 }
 

@@ -203,6 +203,8 @@ package struct NodeOutputs: Sendable {
   /// Seal the log by appending empty batches that record the last write as durable. Skip this if
   /// more has been written in the meantime. No response.
   package var sealsLog = false
+  /// After the compactions, recycle the log's unneeded segments (`LogStore.recycle`). No response.
+  package var recyclesLog = false
   /// Flush the state store, then report `stateFlushed`.
   package var flushState = false
   /// Write these values to the identity file, then report `identitySaved`.
@@ -235,7 +237,7 @@ package struct NodeOutputs: Sendable {
       && peerFrames.isEmpty && creations.isEmpty && removals.isEmpty
       && applies.isEmpty && reads.isEmpty && apApplies.isEmpty && apReads.isEmpty
       && logReads.isEmpty && snapshots.isEmpty && compactions.isEmpty && rewrites.isEmpty
-      && !sealsLog && !flushState
+      && !sealsLog && !recyclesLog && !flushState
       && datagrams.isEmpty && incarnation == nil && identity == nil && events.isEmpty
       && upgradeHold == nil && history == nil && fatal == nil
   }
@@ -259,6 +261,7 @@ package struct NodeOutputs: Sendable {
     compactions.empty()
     rewrites.empty()
     sealsLog = false
+    recyclesLog = false
     flushState = false
     identity = nil
     upgradeHold = nil

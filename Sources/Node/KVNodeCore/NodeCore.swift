@@ -30,6 +30,7 @@ package struct NodeCore: Sendable {
   private let startedAt: Instant
   /// The host's pending commands for the shard. The buffer is reused and is empty between inputs.
   private var shardInputs: [ShardInput] = []
+  private var compactions = CompactionRequests()
 
   package init(
     configuration: NodeConfiguration, recovery: NodeRecovery, random: SeededRandom, now: Now
@@ -158,6 +159,8 @@ package struct NodeCore: Sendable {
     case .upgrade(let action):
       let report = host.upgrade(action, replicasAt: shard.cp.lowestVersion, &outputs)
       outputs.reply(caller, .upgrade(report))
+    case .compact(let id):
+      outputs.reply(caller, .compaction(compactions.request(id, host.gauges.compactions)))
     }
   }
 
@@ -194,6 +197,10 @@ package struct NodeCore: Sendable {
 
   /// Whether the node has finished all work after `shutdown` and can exit.
   package var isDrained: Bool { shard.isDrained && host.haveClientsLeft }
+
+  /// The ID of the last compaction that a client requested. The server runs it once, and reports
+  /// the result in `NodeGauges.compactions`.
+  package var requestedCompaction: UInt64? { compactions.admitted }
 
   /// The rollback detection data, which the driver must save when the process exits.
   package var history: DirectoryHistory { host.history }

@@ -56,7 +56,7 @@ final class ThreadPool: Sendable {
 struct FileThreads: Sendable {
   /// Also measures the size of the state.
   let flushes = ThreadPool(name: "kv-flush", threads: 1)
-  /// Compacts the key ranges of partitions that have left the node, one at a time.
+  /// Runs the jobs of the `CompactionSchedule`.
   let compactions = ThreadPool(name: "kv-compact", threads: 1)
   let snapshots = ThreadPool(name: "kv-snapshot", threads: 1)
   let lookups = ThreadPool(name: "kv-lookup", threads: StateLimits.readThreads)

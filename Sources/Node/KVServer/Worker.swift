@@ -23,6 +23,8 @@ actor Worker {
   private let onStop: @Sendable (String?) -> Void
 
   private var space = DiskSpace()
+  private var compactions = CompactionSchedule()
+  private var compactor: RocksCompactor
   private var loadMeter = LoadMeter()
   private var ticksSinceGauges = 0
 
@@ -42,6 +44,7 @@ actor Worker {
     self.configuration = configuration
     self.stores = stores
     self.onStop = onStop
+    compactor = RocksCompactor(stores.machines.value.store)
     let io = ServerIO(logger: try NodeLogger(configuration, write: write))
     reports = io.logger.lines
     var seed = SystemRandomNumberGenerator()
@@ -121,7 +124,7 @@ actor Worker {
       NodeGauges(
         logRetainedBytes: log.retainedBytes, logWrittenBytes: UInt64(log.bytesWritten),
         disk: space.usage, isUnderPressure: stores.machines.value.store.isUnderPressure,
-        load: loadMeter.load))
+        load: loadMeter.load, compactions: compactions.status))
   }
 
   /// Called after the event loop has read all available input.
@@ -167,20 +170,30 @@ actor Worker {
       guard let usage else { return worker.stop(StorageError.deleted(path).description) }
       worker.space.isMeasuring = false
       worker.space.usage = usage
-      worker.reclaimSpace()
+      worker.compactIfDue()
     }
   }
 
-  private func reclaimSpace() {
-    guard
-      let partition = space.nextToReclaim(map, own: configuration.node.node, load: loadMeter.load)
-    else { return }
-    let store = stores.machines.value.store
-    inBackground(io.threads.compactions) {
-      for range in StateKey.ranges(of: partition) { store.compact(from: range.from, to: range.to) }
-    } then: { worker, _ in
-      worker.space.isReclaiming = false
+  private func compactIfDue() {
+    let job = compactions.next(
+      requested: driver.withCore { core, _ in core.requestedCompaction }, space.usage,
+      load: loadMeter.load, isChangingMembers: map.isChangingMembers, now: SystemClock.instant())
+    guard let job, !hasStopped else { return }
+    inBackground(io.threads.compactions) { [compactor] in
+      var compactor = compactor
+      let result = CompactionSchedule.run(job, on: &compactor)
+      return (result, compactor)
+    } then: { worker, ended in
+      worker.compactionEnded(ended.0)
+      worker.compactor = ended.1
     }
+  }
+
+  private func compactionEnded(_ result: CompactionSchedule.Result) {
+    if result.problem != compactions.status.problem, !hasStopped {
+      report(result.problem.map { "warning: \($0)" } ?? "compactions succeed again")
+    }
+    compactions.ended(result, now: SystemClock.instant())
   }
 
   // MARK: Shutdown
@@ -220,6 +233,7 @@ actor Worker {
     // Use a separate thread, because joining threads blocks and the event loop must keep running to
     // close its connections.
     _ = NamedThread(name: "kv-stop") { [loop, reports, onStop] in
+      machines.value.store.cancelCompactions()
       logThread?.stop()
       threads.stop()
       events?.stop()

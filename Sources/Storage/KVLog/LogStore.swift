@@ -104,6 +104,10 @@ package protocol LogStore: AnyObject {
   /// the seal does not fit. Does nothing if nothing was appended since the last seal.
   func seal() throws(StorageError)
 
+  /// Starts a new segment if that lets an older one be recycled. Follows the same threading rule as
+  /// `append`.
+  func recycle() throws(StorageError)
+
   /// Returns consecutive entries of a group from `from` up to and including `through`. The result
   /// is limited to `maxBytes` of encoded entries but contains at least one entry. It may be shorter
   /// than the limit allows. Returns an empty list if `from` is after `through` or the last entry.

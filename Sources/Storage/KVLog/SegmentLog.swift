@@ -104,6 +104,10 @@ package final class SegmentLog<Directory: SegmentDirectory>: LogStore, Sendable 
     try withWriter { (writer) throws(StorageError) in try writer.seal() }
   }
 
+  package func recycle() throws(StorageError) {
+    try withWriter { (writer) throws(StorageError) in try writer.recycleNow() }
+  }
+
   /// Planted fault: treats a failed sync as successful.
   private func syncIgnoringFailure() { writer.withLock { $0.syncIgnoringFailure() } }
 

@@ -156,6 +156,15 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
     do { try sync() } catch { synced = active.end }
   }
 
+  /// Only a new segment's header can declare the old segments unnecessary.
+  mutating func recycleNow() throws(StorageError) {
+    let hasUnneeded = try index.withState { state in
+      guard state.segments.count > 1 else { return false }
+      return state.findOldestNeeded() ?? state.end >= state.segments[1].begin
+    }
+    if hasUnneeded { try beginSegment(room: 0) }
+  }
+
   /// Ends the active segment and starts the next one, with a checkpoint of all replicas and space
   /// for a batch of `room` bytes. Then recycles the segments that no replica needs.
   private mutating func beginSegment(room: Int) throws(StorageError) {

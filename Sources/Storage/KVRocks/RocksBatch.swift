@@ -6,6 +6,8 @@ internal import KVState
 /// their changes. Only one thread at a time may use a batch.
 package final class RocksBatch: StateBatch {
   let handle = WriteBatchHandle()
+  /// The batch's deletions, for `DeletedSpans`. `to` is `nil` for a single row.
+  private(set) var deletions: [(from: Bytes, to: Bytes?)] = []
 
   package init() {}
 
@@ -32,12 +34,14 @@ package final class RocksBatch: StateBatch {
   }
 
   package func delete(key: Bytes) {
+    if DeletedSpans.tracks(key) { deletions.append((key, nil)) }
     unsafe key.withCharacters { unsafe rocksdb_writebatch_delete(handle.raw, $0, $1) }
   }
 
   package func deleteRange(from: Bytes, to: Bytes) {
     // RocksDB rejects or mishandles a range whose end is before its start.
     guard from < to else { return }
+    deletions.append((from, to))
     unsafe from.withCharacters { fromStart, fromCount in
       unsafe to.withCharacters { toStart, toCount in
         unsafe rocksdb_writebatch_delete_range(
@@ -46,6 +50,10 @@ package final class RocksBatch: StateBatch {
     }
   }
 
-  package func removeAll() { unsafe rocksdb_writebatch_clear(handle.raw) }
+  package func removeAll() {
+    unsafe rocksdb_writebatch_clear(handle.raw)
+    deletions.empty()
+  }
+
   package var isEmpty: Bool { unsafe rocksdb_writebatch_count(handle.raw) == 0 }
 }

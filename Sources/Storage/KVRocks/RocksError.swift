@@ -28,7 +28,17 @@ enum RocksError {
     return text
   }
 
-  /// Whether `text` is the error that a "block cache only" read returns when it would have to read
-  /// a file.
-  static func isIncomplete(_ text: String) -> Bool { text.hasPrefix("Result incomplete") }
+  /// Whether `text` is an error that a memory-only read returns when it would have to read a file.
+  static func isIncomplete(_ text: String) -> Bool {
+    text.hasPrefix("Result incomplete") || text.hasPrefix("Operation timed out: Deadline")
+  }
+
+  /// The C API reports no reason. RocksDB keeps accepting writes only if the reason is a full disk.
+  static var compactionFailed: StorageError {
+    .io(
+      "compaction failed, probably for lack of disk space (see the file state/LOG): free some "
+        + "space; the node retries automatically")
+  }
+
+  static var compactionCancelled: StorageError { .io("compaction cancelled: the node is stopping") }
 }

@@ -46,6 +46,9 @@ struct ReadOptionsHandle: ~Copyable {
       case .persisted: 2
       }
     unsafe rocksdb_readoptions_set_read_tier(raw, number)
+    // RocksDB 7.8 ignores the tier when it loads a partition of an index, but it checks the deadline
+    // before every file read. A deadline in the past therefore prevents those reads.
+    if tier == .memory { unsafe rocksdb_readoptions_set_deadline(raw, 1) }
   }
 
   /// Limits the iterators that `body` creates to `from` ≤ key < `to`. They must not outlive `body`,

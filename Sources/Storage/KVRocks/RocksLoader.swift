@@ -52,12 +52,41 @@ package final class RocksLoader: StateLoader {
   package func ingest() throws(StorageError) {
     guard writer != nil else { return }
     defer { discard() }
-    try unsafe RocksError.check("SST file finish") {
-      unsafe rocksdb_sstfilewriter_finish(writer?.raw, $0)
-    }
+    try finish()
     // Flush first. Otherwise RocksDB itself flushes the memtables that overlap the file, and blocks
     // all writers while it does.
     try store.flush()
+    try ingestFile()
+  }
+
+  /// Makes RocksDB attempt compactions again after one has run out of space.
+  ///
+  /// RocksDB then admits a compaction only if twice its input would fit, even if all of the input
+  /// is deleted. It lifts that rule once the input of the last admitted compaction would fit. This
+  /// method therefore compacts a file that holds only a tombstone, after all other keys.
+  func resetSpaceEstimate() throws(StorageError) {
+    let key = Bytes([0xFF, 0xFF])
+    defer { discard() }
+    try open()
+    try unsafe RocksError.check("SST file write") { message in
+      unsafe key.withCharacters {
+        unsafe rocksdb_sstfilewriter_delete(writer?.raw, $0, $1, message)
+      }
+    }
+    try finish()
+    try ingestFile()
+    store.compactFiles(from: key, to: key)
+  }
+
+  private func finish() throws(StorageError) {
+    try unsafe RocksError.check("SST file finish") {
+      unsafe rocksdb_sstfilewriter_finish(writer?.raw, $0)
+    }
+  }
+
+  private func ingestFile() throws(StorageError) {
+    store.gate.beginIngestion()
+    defer { store.gate.endIngestion() }
     let options = unsafe rocksdb_ingestexternalfileoptions_create()
     defer { unsafe rocksdb_ingestexternalfileoptions_destroy(options) }
     unsafe rocksdb_ingestexternalfileoptions_set_move_files(options, 1)

@@ -69,6 +69,13 @@ extension OptionsHandle {
       raw, Int32(compresses ? rocksdb_lz4_compression : rocksdb_no_compression))
     // Data in the first levels is compacted again soon, so compressing it is not worthwhile.
     unsafe rocksdb_options_set_min_level_to_compress(raw, 2)
+    // With dynamic levels, those are the first levels in use. A small store has no others, so the
+    // last level needs its own setting.
+    if compresses {
+      unsafe rocksdb_options_set_bottommost_compression(raw, Int32(rocksdb_lz4_compression))
+    }
+    // A compaction frees its input only when it ends, so this bounds the free space that it needs.
+    unsafe rocksdb_options_set_max_compaction_bytes(raw, 16 * fileBytes)
     unsafe rocksdb_options_set_max_background_jobs(raw, Int32(options.backgroundJobs))
     unsafe rocksdb_options_set_max_open_files(raw, Int32(options.maximumOpenFiles))
     // With the default of 64 table cache shards, each shard would keep only four files open and

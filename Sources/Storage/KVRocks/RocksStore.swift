@@ -9,6 +9,7 @@ internal import Synchronization
 /// which they were filled.
 package final class RocksStore: StateStore, Sendable {
   let database: Database
+  let gate = IngestionGate()
   private let pressure: PressureGauge
   private let path: String
   private let loaders = Atomic<UInt64>(0)
@@ -44,6 +45,39 @@ package final class RocksStore: StateStore, Sendable {
       unsafe rocksdb_write(
         database.handle.raw, database.writeOptions.raw, batch.handle.raw, message)
     }
+    guard !batch.deletions.isEmpty else { return }
+    let (sequence, deletions) = (database.sequence, batch.deletions)
+    database.deleted.withLock { spans in
+      for (from, to) in deletions {
+        if let to {
+          spans.noteRange(from: from, to: to, sequence: sequence)
+        } else {
+          spans.noteRow(from, sequence: sequence)
+        }
+      }
+    }
+  }
+
+  package func beginWrites() -> Bool { gate.beginWrites() }
+  package func endWrites() { gate.endWrites() }
+
+  /// Throws the background error, if there is one, after which RocksDB accepts no more writes.
+  func checkWritable() throws(StorageError) {
+    let empty = WriteBatchHandle()
+    try unsafe RocksError.check("compaction or flush") { message in
+      unsafe rocksdb_write(database.handle.raw, database.writeOptions.raw, empty.raw, message)
+    }
+  }
+
+  /// Returns the first key in the range, even if a range tombstone covers it.
+  func firstKey(from: Bytes, to: Bytes) throws(StorageError) -> Bytes? {
+    let options = ReadOptionsHandle()
+    unsafe rocksdb_readoptions_set_fill_cache(options.raw, 0)
+    return try options.withBounds(from: from, to: to) { () throws(StorageError) -> Bytes? in
+      let rows = RocksIterator(database, options, descending: false, hidesDeletedRanges: false)
+      if let text = rows.error { throw RocksError.failure("seek", text) }
+      return rows.isValid ? rows.key : nil
+    }
   }
 
   /// Rows under a range tombstone count as present until a compaction removes them.
@@ -67,10 +101,27 @@ package final class RocksStore: StateStore, Sendable {
 
   /// Compacts a key range to free the space of deleted rows. Otherwise the space stays in use until
   /// later writes push the tombstones down to those rows. Blocks.
-  package func compact(from: Bytes, to: Bytes) {
+  package func compact(from: Bytes, to: Bytes) throws(StorageError) {
+    // The C API discards the status, but every failed compaction or flush increments this counter.
+    let errors = database.backgroundErrors
+    compactFiles(from: from, to: to)
+    if database.isClosing { throw RocksError.compactionCancelled }
+    try checkWritable()
+    if database.backgroundErrors > errors { throw RocksError.compactionFailed }
+  }
+
+  /// Makes running and later calls of `compact` fail promptly.
+  package func cancelCompactions() {
+    database.closing.store(true, ordering: .releasing)
+    unsafe rocksdb_disable_manual_compaction(database.handle.raw)
+  }
+
+  func compactFiles(from: Bytes, to: Bytes) {
     let options = unsafe rocksdb_compactoptions_create()
     defer { unsafe rocksdb_compactoptions_destroy(options) }
     unsafe rocksdb_compactoptions_set_exclusive_manual_compaction(options, 0)
+    // kForceOptimized: include the last level, except for the files that this call has written.
+    unsafe rocksdb_compactoptions_set_bottommost_level_compaction(options, 3)
     unsafe from.withCharacters { fromStart, fromCount in
       unsafe to.withCharacters {
         unsafe rocksdb_compact_range_opt(database.handle.raw, options, fromStart, fromCount, $0, $1)
@@ -88,8 +139,10 @@ package final class RocksStore: StateStore, Sendable {
   }
 
   /// The value is cached for a few milliseconds, so it is cheap enough to check before every
-  /// proposal.
-  package var isUnderPressure: Bool { pressure.read(database) }
+  /// proposal. It is not refreshed during an ingestion, which can hold RocksDB's lock for a sync.
+  package var isUnderPressure: Bool {
+    gate.isIngesting ? pressure.cached : pressure.read(database)
+  }
 
   /// Returns an integer property of RocksDB, such as "rocksdb.block-cache-usage", or 0 if the
   /// property does not exist.
@@ -118,14 +171,22 @@ package final class RocksStore: StateStore, Sendable {
 /// all of them.
 @safe
 final class Database: @unchecked Sendable {
-  // RocksDB's handles are thread-safe, and these properties are immutable.
+  // RocksDB's handles are thread-safe, and the other properties are synchronized.
   let handle: DatabaseHandle
   let writeOptions = WriteOptionsHandle()
   let readAll = ReadOptionsHandle(.all)
   let readMemory = ReadOptionsHandle(.memory)
   let readPersisted = ReadOptionsHandle(.persisted)
+  let deleted = Locked(DeletedSpans())
+  let closing = Atomic<Bool>(false)
 
   init(_ handle: consuming DatabaseHandle) { self.handle = handle }
+
+  var isClosing: Bool { closing.load(ordering: .acquiring) }
+  /// The sequence number of the last write.
+  var sequence: UInt64 { unsafe rocksdb_get_latest_sequence_number(handle.raw) }
+  /// The number of compactions and flushes that have failed.
+  var backgroundErrors: UInt64 { property("rocksdb.background-errors") }
 
   /// Reads a key. A value in an SST block is pinned, so that it is copied only once.
   func get(
@@ -164,6 +225,8 @@ private final class PressureGauge: Sendable {
   private let last = Atomic<UInt64>(0)
 
   init(waitingMemtables: UInt64) { self.waitingMemtables = waitingMemtables }
+
+  var cached: Bool { last.load(ordering: .relaxed) & 1 == 1 }
 
   func read(_ database: Database) -> Bool {
     var time = timespec()

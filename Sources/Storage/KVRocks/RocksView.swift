@@ -50,18 +50,46 @@ package final class RocksView: StateView, @unchecked Sendable {
     // Keep long scans from evicting the cached blocks that point reads need.
     unsafe rocksdb_readoptions_set_fill_cache(options.raw, 0)
     try options.withBounds(from: from, to: to) { () throws(StorageError) in
+      var gaps = ScanGaps(database, from: from, to: to, descending: descending)
       var live = LiveKeys(database, options, descending: descending)
       let rows = RocksIterator(database, options, descending: descending, hidesDeletedRanges: false)
       while rows.isValid {
         let key = rows.key
         let isKnownLive = live.isAt(key)
         let isLive = isKnownLive ? true : try get(key, uncached) != nil
+        if isLive { gaps.reached(key) } else { gaps.skippedRow() }
         if isLive, !visit(key, rows.value) { return }
         if isKnownLive { live.advance() }
         rows.advance()
       }
       if let text = rows.error { throw RocksError.failure("scan", text) }
+      gaps.reached(descending ? from : to)
     }
+  }
+}
+
+/// Reports the long runs of deleted rows that a scan crosses, so that they are compacted.
+private struct ScanGaps: ~Copyable {
+  private let database: Database
+  private var tombstones = TombstoneCounter()
+  private var previous: Bytes
+  private var skippedRows = 0
+
+  init(_ database: Database, from: Bytes, to: Bytes, descending: Bool) {
+    self.database = database
+    previous = descending ? to : from
+  }
+
+  /// Counts a row that a range tombstone covers.
+  mutating func skippedRow() { skippedRows += 1 }
+
+  mutating func reached(_ key: Bytes) {
+    // Both of a scan's iterators skip each point tombstone.
+    if skippedRows + tombstones.take() / 2 >= GarbageSample.rowLimit {
+      let (from, to, sequence) = (min(previous, key), max(previous, key), database.sequence)
+      database.deleted.withLock { $0.note(.rows, from: from, to: to, sequence: sequence) }
+    }
+    (previous, skippedRows) = (key, 0)
   }
 }
 

@@ -17,7 +17,7 @@ enum Kvctl {
 
   static let commands: [Subcommand] =
     RecordCommands.all + ReadCommands.all + [ScanCommandLine.scan] + SiblingCommands.all
-    + RepairCommands.all
+    + RepairCommands.all + [CompactCommand.compact]
     + SagaCommands.all + TransferCommands.all + KeyspaceCommands.all + ClusterCommands.all + [
       ExplainCommand.explain
     ]

@@ -103,6 +103,7 @@ import Testing
     ),
     ("mutate", Request(.mutate(put, encoded: bytes { put.encode(into: &$0) }))),
     ("map", Request(.map)), ("status", Request(.status)), ("health", Request(.health)),
+    ("compact", Request(.compact(id: 9))),
     (
       "repair",
       Request(
@@ -197,6 +198,11 @@ import Testing
     ("stored", .stored(quorumReceipt)), ("values", .values(found, quorumReceipt)),
     ("values-of-keys", .valuesOfKeys([found, absent], quorumReceipt)),
     ("repair", .repair(step)),
+    (
+      "compaction",
+      .compaction(
+        CompactionReport(id: 9, hasEnded: true, bytesBefore: 3, bytesAfter: 2, problem: "no"))
+    ),
     ("key-page", .keyPage([FoundKey(key: "key", found: found)], more: true, quorumReceipt)),
     (
       "keyspace-created",

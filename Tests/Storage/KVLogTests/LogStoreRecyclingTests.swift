@@ -31,6 +31,21 @@ import Testing
   }
 
   @Test(arguments: LogKind.allCases)
+  func segmentsCanBeRecycledWithoutFurtherWrites(kind: LogKind) throws {
+    let log = try TestLog.create(kind, segmentBytes: 1024)
+    try log.append(.begin(busy))
+    try write(log, busy, 1...200)
+    let started = log.statistics.segmentsStarted
+    try log.log.recycle()
+    #expect(log.statistics.segmentsStarted == started)
+    try log.log.compact(busy, through: LogIndex(199))
+    #expect(try log.image.count > 10)
+    try log.log.recycle()
+    #expect(try log.image.count <= 4)
+    #expect(try log.reopened().entries(of: busy).last == .test(200))
+  }
+
+  @Test(arguments: LogKind.allCases)
   func oneGroupHoldsBackAllSegmentsFromItsFirstEntryOn(kind: LogKind) throws {
     let log = try TestLog.create(kind, segmentBytes: 1024)
     try log.append(.begin(busy), .begin(quiet), .entries(quiet, [.test(1)]))

@@ -97,7 +97,7 @@ import Testing
     try store.put("a", "1")
     let view = try store.makeView()
     try store.write { $0.deleteRange(from: key(100), to: key(300)) }
-    store.compact(from: "a", to: "z")
+    try store.compact(from: "a", to: "z")
     try flipBit(inRow: 200)
     withExtendedLifetime(view) {
       expectScanToFail(store, descending: descending, with: "Corruption")

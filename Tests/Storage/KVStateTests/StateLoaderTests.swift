@@ -83,7 +83,7 @@ import Testing
     #expect(try machines.prepareActivation(group, generation: Generation(2)) == nil)
     #expect(machines.approximateBytes(of: partition) > 0)
     for range in StateKey.ranges(of: partition) {
-      fixture.store.compact(from: range.from, to: range.to)
+      try fixture.store.compact(from: range.from, to: range.to)
     }
     #expect(machines.approximateBytes(of: partition) == 0)
   }

@@ -31,6 +31,7 @@ enum Work: Sendable {
   case status(NodeID)
   case health(NodeID)
   case upgrade(NodeID, UpgradeAction)
+  case compact(NodeID, id: UInt64)
   case statusAt(endpoint: String)
   case repair(PartitionID, after: Bytes?, isDryRun: Bool)
 
@@ -38,7 +39,7 @@ enum Work: Sendable {
     switch self {
     case .mutate, .meta: true
     case .get, .gets, .page, .multiGet, .scan, .endSessions, .endSession, .map, .status, .statusAt,
-      .health, .upgrade, .repair:
+      .health, .upgrade, .compact, .repair:
       false
     }
   }
@@ -66,6 +67,7 @@ enum Work: Sendable {
     case .status, .statusAt: "status request"
     case .health: "health check"
     case .upgrade: "upgrade request"
+    case .compact: "compaction"
     case .repair: "repair"
     }
   }

@@ -18,6 +18,7 @@ extension ClientOperation {
     case .status(let node): .status(node)
     case .health(let node): .health(node)
     case .upgrade(let node, let action): .upgrade(node, action)
+    case .compact(let node, let id): .compact(node, id: id)
     case .statusAt(let endpoint): .statusAt(endpoint: endpoint)
     case .repair(let partition, let after, let isDryRun):
       .repair(partition, after: after, isDryRun: isDryRun)
@@ -44,6 +45,7 @@ extension ClientOperation {
     case .createKeyspace(let name, _, let quorum):
       return KeyspaceDescriptor.problem(withName: name) ?? quorum.problem
     case .dropKeyspace(let name): return KeyspaceDescriptor.problem(withName: name)
+    case .compact: return nil
     case .changeMembers, .endSessions, .map, .status, .statusAt, .health, .upgrade, .repair:
       return nil
     }

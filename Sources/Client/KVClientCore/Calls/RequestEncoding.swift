@@ -45,6 +45,9 @@ extension Call {
     case .status, .statusAt:
       request.body = .status
       request.encode(into: &writer)
+    case .compact(_, let id):
+      request.body = .compact(id: id)
+      request.encode(into: &writer)
     case .health:
       request.body = .health
       request.encode(into: &writer)

@@ -14,7 +14,7 @@ enum LogRetention {
   ) {
     var through = min(flushed.index, applied)
     if PlantedFault.compactedPastFlush.isPlanted { through = applied }
-    if let first = flushed.firstForFollowers {
+    if let first = flushed.firstForFollowers, raft.role == .leader || !flushed.isTrimming {
       through = min(through, lastUnneededByFollowers(before: first, raft, host, now: now))
     }
     if let needed, let first = flushed.firstForTransfers {

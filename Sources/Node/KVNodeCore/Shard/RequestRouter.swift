@@ -16,6 +16,7 @@ struct RequestRouter: Sendable {
     case status
     case health
     case upgrade(UpgradeAction)
+    case compact(id: UInt64)
     case engine(GroupID, CPRequest)
     case partition(PartitionID, APRequest)
     case refused(Failure)
@@ -64,6 +65,7 @@ struct RequestRouter: Sendable {
     switch request.body {
     case .status: return .status
     case .health: return .health
+    case .compact(let id): return .compact(id: id)
     case _ where isFenced: return .refused(Refusals.shuttingDown(node))
     case .upgrade(let action): return .upgrade(action)
     case .map where map.isBootstrapped: return .map

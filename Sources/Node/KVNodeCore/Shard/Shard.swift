@@ -52,7 +52,7 @@ struct Shard: Sendable {
   // MARK: Requests
 
   /// A request about the node as a whole, to which the caller of `request` must reply.
-  enum NodeQuery: Sendable { case map, status, health, upgrade(UpgradeAction) }
+  enum NodeQuery: Sendable { case map, status, health, upgrade(UpgradeAction), compact(id: UInt64) }
 
   /// Returns a query if the request is about the node as a whole, and `nil` if it has been replied
   /// to or passed to an engine.
@@ -66,6 +66,7 @@ struct Shard: Sendable {
     case .status: return .status
     case .health: return .health
     case .upgrade(let action): return .upgrade(action)
+    case .compact(let id): return .compact(id: id)
     case .refused(let failure): outputs.fail(caller, failure)
     case .notServing: outputs.fail(caller, router.notServing)
     case .partition(let partition, let apRequest):

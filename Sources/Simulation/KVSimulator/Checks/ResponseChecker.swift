@@ -60,7 +60,7 @@ struct ResponseChecker {
       operation.value = found.values.last?.value?.text.map { .text($0) }
       operation.outcome = .ok
     case .records, .page, .sessionsEnded, .map, .status, .health, .upgrade, .valuesOfKeys, .keyPage,
-      .repair:
+      .compaction, .repair:
       return world.violate(
         .readContent, "unexpected response to \(operation.kind.rawValue): \(outcome)")
     }

@@ -31,6 +31,8 @@ package final class APStates<Store: StateStore> {
   /// Partitions with a background task whose result has not been applied yet.
   private var runningTasks: [PartitionID] = []
   private let steps = Locked<[PartitionID: APBackgroundTask]>([:])
+  /// Whether the store is known to have no partition other than the open ones.
+  private var areAllOpen = false
   let published = Locked<[PartitionID: PublishedAPState]>([:])
 
   package init(store: Store, limits: ReplicaLimits = ReplicaLimits()) {
@@ -41,7 +43,8 @@ package final class APStates<Store: StateStore> {
   /// Loads a partition from the store at node startup. The status is all zeros if the store has no
   /// data for it.
   package func open(_ partition: PartitionID) throws(StorageError) -> APStatus {
-    let state = try APState.load(partition, from: store.makeView())
+    let state =
+      areAllOpen ? APState(partition) : try APState.load(partition, from: store.makeView())
     states.set(GroupID(partition: partition), to: state)
     publish(state, isChanging: false)
     mayNeedTask.append(partition)
@@ -60,6 +63,18 @@ package final class APStates<Store: StateStore> {
       from = key.records(of: next).to
     }
     return keyspaces
+  }
+
+  /// Called at startup after `open`. Checks whether the store has other partitions, so that the
+  /// first use of a new partition does not have to read files.
+  package func finishOpening() throws(StorageError) {
+    var from = Bytes([Plane.ap.rawValue])
+    for group in states.groups.sorted() {
+      guard let range = states[group]?.key.range else { continue }
+      if try store.mayContain(from: from, to: range.from, tier: .all) { return }
+      from = range.to
+    }
+    areAllOpen = try !store.mayContain(from: from, to: Bytes([Plane.ap.rawValue + 1]), tier: .all)
   }
 
   private func slot(of partition: PartitionID) throws(StorageError) -> Int {

@@ -39,6 +39,7 @@ package final class MemoryState: StateStore, Sendable {
     var unflushed: [[MemoryBatch.Operation]] = []
     var isUnderPressure = false
     var missesMemory = false
+    var isIngesting = false
     var failure: StorageError?
   }
 
@@ -69,6 +70,8 @@ package final class MemoryState: StateStore, Sendable {
       contents.unflushed.append(operations)
     }
   }
+
+  package func beginWrites() -> Bool { !isIngesting }
 
   package func mayContain(from: Bytes, to: Bytes, tier: ReadTier) throws(StorageError) -> Bool {
     let (map, misses) = contents.withLock { ($0.current, $0.missesMemory) }
@@ -133,6 +136,12 @@ extension MemoryState {
   package var missesMemory: Bool {
     get { contents.withLock { $0.missesMemory } }
     set { contents.withLock { $0.missesMemory = newValue } }
+  }
+
+  /// While true, `beginWrites` returns false.
+  package var isIngesting: Bool {
+    get { contents.withLock { $0.isIngesting } }
+    set { contents.withLock { $0.isIngesting = newValue } }
   }
 
   /// Makes all later writes and flushes throw `error`.

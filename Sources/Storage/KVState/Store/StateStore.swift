@@ -60,6 +60,10 @@ package protocol StateStore: AnyObject {
   func get(_ key: Bytes, tier: ReadTier) throws(StorageError) -> StateLookup
   /// Applies the batch atomically. Does not modify the batch.
   func write(_ batch: inout Batch) throws(StorageError)
+  /// Returns false while a loader is ingesting, because `write` would then wait for file I/O.
+  /// Otherwise no ingestion starts until `endWrites`. Only one thread may call these two methods.
+  func beginWrites() -> Bool
+  func endWrites()
   /// Returns false only if the store has no key with `from` ≤ key < `to`. With the `memory` tier,
   /// returns true if the answer would require reading files.
   func mayContain(from: Bytes, to: Bytes, tier: ReadTier) throws(StorageError) -> Bool
@@ -75,6 +79,12 @@ package protocol StateStore: AnyObject {
   /// Approximate size of the data with `from` ≤ key < `to`. Data that is not yet in files may be
   /// omitted.
   func approximateBytes(from: Bytes, to: Bytes) -> Int
+}
+
+extension StateStore {
+  /// The defaults suit a store whose loader does not block writes.
+  package func beginWrites() -> Bool { true }
+  package func endWrites() {}
 }
 
 /// A read-only, point-in-time view of a `StateStore`.

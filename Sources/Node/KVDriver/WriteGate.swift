@@ -1,0 +1,57 @@
+internal import KVBase
+internal import KVNodeContract
+internal import KVState
+
+/// Holds back the event loop's work on the state store while the store ingests a snapshot. A write
+/// would otherwise block the loop, and thus every group, for several syncs.
+///
+/// Held work runs later in its original order. The core bounds its amount, because it has only a
+/// limited number of applies, reads and snapshot steps in flight.
+final class WriteGate<Store: StateStore> {
+  typealias Work = () throws(StorageError) -> Void
+
+  private let store: Store
+  private var held: [Work] = []
+
+  init(_ store: Store) { self.store = store }
+
+  /// Runs `work` and returns true, unless it has to wait.
+  func runNow(_ work: () throws(StorageError) -> Void) throws(StorageError) -> Bool {
+    guard held.isEmpty, store.beginWrites() else { return false }
+    defer { store.endWrites() }
+    try work()
+    return true
+  }
+
+  func run(_ work: @escaping Work) throws(StorageError) {
+    if try !runNow(work) { held.append(work) }
+  }
+
+  /// Runs the held work if the ingestion has ended.
+  func resume() throws(StorageError) {
+    guard !held.isEmpty, store.beginWrites() else { return }
+    defer { store.endWrites() }
+    let due = held
+    held = []
+    for work in due { try work() }
+  }
+
+  /// Releases the held work without running it.
+  func discard() { held = [] }
+}
+
+extension NodeOutputs {
+  /// Removes and returns the outputs that use the state store, or `nil` if there are none.
+  mutating func takeStateWork() -> NodeOutputs? {
+    var work = NodeOutputs()
+    swap(&work.removals, &removals)
+    swap(&work.creations, &creations)
+    swap(&work.snapshots, &snapshots)
+    swap(&work.applies, &applies)
+    swap(&work.apApplies, &apApplies)
+    swap(&work.reads, &reads)
+    swap(&work.apReads, &apReads)
+    swap(&work.flushState, &flushState)
+    return work.isEmpty ? nil : work
+  }
+}

@@ -1,0 +1,60 @@
+internal import KVBase
+internal import KVNodeContract
+
+/// Shrinks the log after much data has been deleted. A busy node soon overwrites its log, but a
+/// quiet one would keep the deleted values in it indefinitely.
+///
+/// The node waits until the log is quiet, flushes the state, lets the groups compact their entries,
+/// and then recycles the segments.
+struct LogTrimming: Sendable {
+  private enum State: Sendable {
+    case idle
+    case waiting(since: Instant, writtenBytes: UInt64)
+    case awaitingFlush, flushing, compacted
+  }
+
+  /// The log is quiet if it grows by less than `quietBytes` in `quietTime`.
+  private static let quietTime = TimeAmount.seconds(2)
+  private static let quietBytes: UInt64 = 1 << 20
+
+  private let thresholdBytes: UInt64
+  private var state = State.idle
+  private var trimmedAtBytes: UInt64 = 0
+
+  init(_ configuration: NodeConfiguration) {
+    thresholdBytes = UInt64(max(1, configuration.flushBytes))
+  }
+
+  /// Returns true if the state store must be flushed.
+  mutating func tick(_ gauges: NodeGauges, now: Instant, _ outputs: inout NodeOutputs) -> Bool {
+    let (reclaimed, written) = (gauges.compactions.reclaimedBytes, gauges.logWrittenBytes)
+    switch state {
+    case .idle:
+      guard reclaimed >= trimmedAtBytes + thresholdBytes else { break }
+      state = .waiting(since: now, writtenBytes: written)
+    case .waiting(let since, let before):
+      guard now - since >= Self.quietTime else { break }
+      guard written >= before + Self.quietBytes else {
+        (state, trimmedAtBytes) = (.awaitingFlush, reclaimed)
+        return true
+      }
+      state = .waiting(since: now, writtenBytes: written)
+    case .awaitingFlush, .flushing: break
+    case .compacted:
+      outputs.recyclesLog = true
+      state = .idle
+    }
+    return false
+  }
+
+  mutating func flushStarted() { if case .awaitingFlush = state { state = .flushing } }
+
+  /// Returns `groups`, marked for trimming if this was the requested flush.
+  mutating func flushEnded(_ groups: [FlushedGroup]) -> [FlushedGroup] {
+    guard case .flushing = state else { return groups }
+    state = .compacted
+    var groups = groups
+    for at in groups.indices { groups[at].isTrimming = true }
+    return groups
+  }
+}

@@ -1,0 +1,92 @@
+internal import KVBase
+internal import KVNodeContract
+internal import KVRocks
+internal import KVWire
+
+/// Decides which compactions run on the compaction thread, one job at a time, and collects their
+/// results. The worker asks for a job once per second.
+struct CompactionSchedule: Sendable {
+  enum Job: Hashable, Sendable {
+    case pass(RocksCompactor.Scope)
+    /// A compaction of the whole store, which a client requested under this ID.
+    case whole(id: UInt64)
+  }
+
+  struct Result: Sendable {
+    var job: Job
+    var bytesBefore: UInt64 = 0
+    var bytesAfter: UInt64 = 0
+    var reclaimedBytes: UInt64 = 0
+    var problem: String?
+  }
+
+  /// The event loop utilization, 0 to 1000, below which the node counts as idle.
+  private static let idleLoad: UInt16 = 100
+  /// How long a node must be idle before it compresses level 0.
+  private static let compressionDelay = TimeAmount.seconds(10)
+  /// The pause after a failure. RocksDB checks for free space every 5 s.
+  private static let retryDelay = TimeAmount.seconds(6)
+  /// On a busy node, a pass over deleted rows is followed by a pause this many times as long.
+  private static let pauseFactor: UInt64 = 9
+
+  private(set) var status = CompactionStatus()
+  private var startedAt: Instant?
+  private var busyAt: Instant?
+  private var rowsAt = Instant.zero
+  private var retryAt = Instant.zero
+
+  /// Compactions compete with clients and replica moves for the disk. Unless space is short, a busy
+  /// node therefore limits the time for deleted rows, and postpones the replicas that have left it.
+  mutating func next(
+    requested: UInt64?, _ usage: DiskUsage, load: UInt16, isChangingMembers: Bool, now: Instant
+  ) -> Job? {
+    let isIdle = load < Self.idleLoad && !isChangingMembers
+    let idleSince = isIdle ? busyAt ?? now : now
+    busyAt = idleSince
+    guard startedAt == nil else { return nil }
+    if let requested, status.report(of: requested) == nil {
+      startedAt = now
+      return .whole(id: requested)
+    }
+    guard now >= retryAt else { return nil }
+    startedAt = now
+    let isShort = usage.freeBytes < usage.stateBytes
+    let isQuiet = now - idleSince >= Self.compressionDelay
+    return .pass(
+      RocksCompactor.Scope(
+        rows: isQuiet || isShort || now >= rowsAt || status.problem != nil,
+        replicas: isIdle || isShort, compresses: isQuiet && !isShort))
+  }
+
+  /// Executes a job. Blocks.
+  static func run(_ job: Job, on compactor: inout RocksCompactor) -> Result {
+    var result = Result(job: job, bytesBefore: compactor.fileBytes)
+    do throws(StorageError) {
+      switch job {
+      case .pass(let scope): try compactor.runPass(scope)
+      case .whole: try compactor.compactAll(bytesBefore: &result.bytesBefore)
+      }
+    } catch {
+      result.problem = error.description
+    }
+    (result.bytesAfter, result.reclaimedBytes) = (compactor.fileBytes, compactor.reclaimedBytes)
+    return result
+  }
+
+  mutating func ended(_ result: Result, now: Instant) {
+    let duration = now - (startedAt.take() ?? now)
+    status.reclaimedBytes = result.reclaimedBytes
+    status.problem = result.problem
+    if result.problem != nil { retryAt = now + Self.retryDelay }
+    switch result.job {
+    case .pass(let scope):
+      if scope.rows { rowsAt = now + .milliseconds(duration.milliseconds * Self.pauseFactor) }
+    case .whole(let id):
+      if status.ended.count == CompactionStatus.keptReports { status.ended.removeFirst() }
+      status.ended.append(
+        CompactionReport(
+          id: id, hasEnded: true, bytesBefore: result.bytesBefore, bytesAfter: result.bytesAfter,
+          problem: result.problem ?? ""))
+    }
+  }
+}

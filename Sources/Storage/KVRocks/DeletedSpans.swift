@@ -1,0 +1,93 @@
+internal import KVBase
+internal import KVState
+
+/// A key range that may contain deleted rows: `from` ≤ key < `to`.
+struct DeletedSpan: Sendable {
+  enum Kind: Sendable {
+    /// Single rows of one area were deleted, or a scan had to skip them.
+    case rows
+    /// A range deletion within a replica, such as a dropped keyspace.
+    case range
+    /// A range deletion of a whole copy of a replica's state.
+    case replica
+  }
+
+  var kind: Kind
+  var from: Bytes
+  var to: Bytes
+  /// The first key that was deleted since the span was last examined, or `nil` if there is none.
+  var sample: Bytes?
+  /// RocksDB's sequence number after `sample` was deleted. An older view still needs the row.
+  var sequence: UInt64
+}
+
+/// Remembers where rows were deleted, for `RocksCompactor`. The spans are only hints, so losing one
+/// costs space but never data. A survey of the whole store replaces them after a restart.
+///
+/// An *area* is the set of keys with the same replica, kind and keyspace. The deleted rows of an
+/// area share one span.
+struct DeletedSpans: Sendable {
+  /// Maximum number of spans. At the limit, all are forgotten and a survey finds them again.
+  static let limit = 16_384
+  private static let areaBytes = StateKey.prefixSize + 5
+
+  private var spans: [Bytes: DeletedSpan] = [:]
+  /// The key at which the survey continues, or `nil` if it is complete.
+  var surveyFrom: Bytes? = Bytes()
+
+  /// Whether deleting this row can leave a significant amount of garbage. A replica has only a
+  /// bounded number of metadata and session rows.
+  static func tracks(_ key: Bytes) -> Bool {
+    key.count >= areaBytes && key[StateKey.prefixSize] >= StateKey.Kind.record.rawValue
+  }
+
+  /// Returns the first key after the area of `key`, or `nil` if there is none.
+  static func endOfArea(of key: Bytes) -> Bytes? {
+    var end = area(of: key).array
+    while end.last == .max { end.removeLast() }
+    guard let last = end.popLast() else { return nil }
+    return Bytes(end + [last + 1])
+  }
+
+  private static func area(of key: Bytes) -> Bytes { key[0..<min(key.count, areaBytes)] }
+
+  mutating func noteRow(_ key: Bytes, sequence: UInt64) {
+    if let span = spans[Self.area(of: key)], span.sample != nil, span.from <= key, key < span.to {
+      return
+    }
+    note(.rows, from: key, to: Bytes(key.array + [0]), sequence: sequence)
+  }
+
+  mutating func noteRange(from: Bytes, to: Bytes, sequence: UInt64) {
+    note(from.count < Self.areaBytes ? .replica : .range, from: from, to: to, sequence: sequence)
+  }
+
+  mutating func note(_ kind: DeletedSpan.Kind, from: Bytes, to: Bytes, sequence: UInt64) {
+    // Copy the keys, because a slice would keep its whole buffer alive.
+    let from = from.detached()
+    add(DeletedSpan(kind: kind, from: from, to: to.detached(), sample: from, sequence: sequence))
+  }
+
+  /// Adds a span, or merges it with the span that starts in the same area.
+  mutating func add(_ span: DeletedSpan) {
+    let area = Self.area(of: span.from)
+    guard var known = spans[area] else {
+      if spans.count >= Self.limit { (spans, surveyFrom) = ([:], Bytes()) }
+      spans[area] = span
+      return
+    }
+    (known.from, known.to) = (min(known.from, span.from), max(known.to, span.to))
+    if span.kind != .rows { known.kind = span.kind }
+    if span.sample != nil, known.sample == nil || span.kind != .rows {
+      (known.sample, known.sequence) = (span.sample, span.sequence)
+    }
+    spans[area] = known
+  }
+
+  /// Removes and returns, in key order, the spans with new deletions that `isDue` accepts.
+  mutating func take(where isDue: (DeletedSpan) -> Bool) -> [DeletedSpan] {
+    let due = spans.filter { $0.value.sample != nil && isDue($0.value) }
+    for area in due.keys { spans[area] = nil }
+    return due.values.sorted { $0.from < $1.from }
+  }
+}

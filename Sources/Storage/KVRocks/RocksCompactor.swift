@@ -1,0 +1,146 @@
+internal import CRocksDB
+package import KVBase
+
+/// Compacts the key ranges in which deleted rows waste space or slow down scans. RocksDB itself
+/// compacts only as new data arrives, and takes no account of the size of deleted rows.
+///
+/// A compaction writes nothing for deleted rows, so it needs room only for the live rows in its
+/// files. It is atomic and respects open views. Deleting whole files would have neither property.
+///
+/// One thread at a time may call the methods, and they block.
+package struct RocksCompactor: Sendable {
+  /// The optional work of a pass. Range deletions within a replica are always included.
+  package struct Scope: Hashable, Sendable {
+    /// Rows that were deleted one by one, and the survey for garbage from before the start.
+    package var rows: Bool
+    /// Replicas that have left the node or were replaced by a snapshot.
+    package var replicas: Bool
+    /// Whether to compress a store whose data is mostly in level 0, which is not compressed.
+    package var compresses: Bool
+
+    package init(rows: Bool, replicas: Bool, compresses: Bool) {
+      (self.rows, self.replicas, self.compresses) = (rows, replicas, compresses)
+    }
+  }
+
+  /// The share of garbage from which a span is compacted. It bounds the write amplification.
+  private static let minimumShare = 0.2
+  /// The least garbage that is worth a compaction is a thousandth of the store, within this range.
+  private static let minimumBytes = (64 << 10)...(4 << 20)
+  private static let minimumCompressedBytes = 4 << 20
+  /// Maximum number of areas that one pass surveys. The next pass continues.
+  private static let surveyedAreas = 1024
+  private static let lastKey = Bytes([0xFF])
+
+  private let store: RocksStore
+  private var database: Database { store.database }
+  private var seenErrors: UInt64 = 0
+  /// The sequence number at the last call of `RocksLoader.resetSpaceEstimate`.
+  private var resetAt: UInt64?
+  /// Total bytes by which compactions have shrunk the store's files.
+  package private(set) var reclaimedBytes: UInt64 = 0
+
+  package init(_ store: RocksStore) { self.store = store }
+
+  /// The size of the store's current SST files.
+  package var fileBytes: UInt64 { database.property("rocksdb.live-sst-files-size") }
+
+  /// Compacts the spans that have enough garbage. Throws if a compaction fails, or if one of
+  /// RocksDB's own has failed since the previous call. Unfinished spans remain for the next pass.
+  package mutating func runPass(_ scope: Scope) throws(StorageError) {
+    // A compaction has to keep the rows that an open view can see.
+    let hasViews = database.property("rocksdb.num-snapshots") > 0
+    let oldest = hasViews ? database.property("rocksdb.oldest-snapshot-sequence") : .max
+    if scope.rows { try survey() }
+    var due = database.deleted.withLock { deleted in
+      deleted.take { span in
+        span.sequence <= oldest && (span.kind != .rows || scope.rows)
+          && (span.kind != .replica || scope.replicas)
+      }
+    }[...]
+    defer { database.deleted.withLock { for span in due { $0.add(span) } } }
+    while var span = due.first {
+      if try isWorthCompacting(span) {
+        try compact(from: span.from, to: span.to, deletedAt: span.sequence)
+      } else if span.kind == .rows, span.sequence > 0 {
+        // Later deletions in the area add to this garbage. The survey's spans are not kept.
+        span.sample = nil
+        database.deleted.withLock { $0.add(span) }
+      }
+      due.removeFirst()
+    }
+    if scope.compresses, levelZeroBytes >= max(Self.minimumCompressedBytes, Int(fileBytes / 2)) {
+      try compact(from: Bytes(), to: Self.lastKey, deletedAt: 0)
+    }
+    let errors = database.backgroundErrors
+    defer { seenErrors = errors }
+    if errors > 0 { try store.checkWritable() }
+    if errors > seenErrors { throw RocksError.compactionFailed }
+  }
+
+  /// Compacts the whole store. `bytesBefore` is set to the size of its files, once they include the
+  /// memtables.
+  package mutating func compactAll(bytesBefore: inout UInt64) throws(StorageError) {
+    try store.flush()
+    bytesBefore = fileBytes
+    try compact(from: Bytes(), to: Self.lastKey, deletedAt: database.sequence)
+  }
+
+  private mutating func compact(from: Bytes, to: Bytes, deletedAt: UInt64) throws(StorageError) {
+    let before = fileBytes
+    defer { reclaimedBytes += before - min(before, fileBytes) }
+    do {
+      try store.compact(from: from, to: to)
+    } catch {
+      // Each reset lets RocksDB fill the disk once more, so only new deletions justify one.
+      if !database.isClosing, resetAt.map({ deletedAt > $0 }) ?? true {
+        resetAt = database.sequence
+        try store.checkWritable()
+        try store.makeLoader().resetSpaceEstimate()
+      }
+      throw error
+    }
+  }
+
+  /// Samples the span at its start and at its most recent run of deletions.
+  private func isWorthCompacting(_ span: DeletedSpan) throws(StorageError) -> Bool {
+    guard !database.isClosing else { throw RocksError.compactionCancelled }
+    let bounds = Self.minimumBytes
+    let least = min(max(Int(fileBytes / 1000), bounds.lowerBound), bounds.upperBound)
+    let bytes = Double(store.approximateBytes(from: span.from, to: span.to))
+    for start in Set([span.from, span.sample ?? span.from]) {
+      let sample = try GarbageSample(database, from: start, to: span.to)
+      // This many deleted rows slow down scans, however small they are.
+      if sample.deletedRows >= GarbageSample.rowLimit / 2 { return true }
+      let share = sample.share(fileBytes: store.approximateBytes(from: start, to: sample.end))
+      if share >= Self.minimumShare, share * bytes >= Double(least) { return true }
+    }
+    return false
+  }
+
+  /// Adds a span for each of the next areas. It includes the tombstones that precede the area.
+  private func survey() throws(StorageError) {
+    for _ in 0..<Self.surveyedAreas {
+      guard !database.isClosing, let from = database.deleted.withLock({ $0.surveyFrom }) else {
+        return
+      }
+      let end = try store.firstKey(from: from, to: Self.lastKey).flatMap(DeletedSpans.endOfArea)
+      database.deleted.withLock {
+        $0.note(.rows, from: from, to: end ?? Self.lastKey, sequence: 0)
+        $0.surveyFrom = end.flatMap { $0 < Self.lastKey ? $0 : nil }
+      }
+    }
+  }
+
+  private var levelZeroBytes: Int {
+    let files = unsafe rocksdb_livefiles(database.handle.raw)
+    defer { unsafe rocksdb_livefiles_destroy(files) }
+    var bytes = 0
+    for at in unsafe 0..<rocksdb_livefiles_count(files) {
+      if unsafe rocksdb_livefiles_level(files, at) == 0 {
+        bytes += unsafe rocksdb_livefiles_size(files, at)
+      }
+    }
+    return bytes
+  }
+}

@@ -1,0 +1,94 @@
+import KVBase
+import KVCommand
+import KVDriver
+import KVLog
+import KVNodeContract
+import KVNodeCore
+import KVState
+import KVWire
+import Testing
+
+/// How a node behaves while its state store ingests a snapshot or compacts.
+@Suite struct StorageUpkeepTests {
+  private func tick(
+    _ node: TestNode, of cluster: TestCluster, _ compactions: CompactionStatus, at delay: UInt64 = 0
+  ) throws {
+    let now = Now(
+      instant: cluster.now.instant + .milliseconds(delay),
+      wallMilliseconds: cluster.now.wallMilliseconds + delay)
+    let gauges = NodeGauges(logRetainedBytes: 1 << 30, compactions: compactions)
+    try node.give(.tick(gauges), now)
+  }
+
+  @Test func appliesWaitForAnIngestionWhileTheGroupsKeepTheirLeaders() throws {
+    let cluster = try TestCluster(partitions: 1)
+    try cluster.run(milliseconds: 3_000)
+    let leader = try #require(cluster.leader(of: GroupID(1)))
+    let node = cluster.nodes[leader]
+    let term = node.report(GroupID(1), cluster.now)?.term
+    node.machines.store.isIngesting = true
+    let batches = node.machines.store.unflushedBatches
+    let stream = cluster.nextStream
+    #expect(try cluster.ask(leader, cluster.put("k", "v"), timeout: 1_200) == nil)
+    #expect(node.machines.store.unflushedBatches == batches)
+    node.machines.store.isIngesting = false
+    try cluster.run(milliseconds: 50)
+    guard case .applied? = node.replies.first(where: { $0.stream == stream })?.reply else {
+      throw QuorumTests.TestFailure("the put was not applied: \(node.replies)")
+    }
+    #expect(node.report(GroupID(1), cluster.now)?.term == term)
+  }
+
+  @Test func aLookupThatEndsDuringAnIngestionWritesNothing() throws {
+    let cluster = try TestCluster(nodes: 1, partitions: 1)
+    try cluster.run(milliseconds: 3_000)
+    let node = cluster.nodes[0]
+    node.holdsLookups = true
+    let put = KeyMutation.put(value: "v", condition: .ifAbsent)
+    let request = cluster.mutation(.mutate(keyspace: .default, key: "k", put))
+    #expect(try cluster.ask(0, request, timeout: 50) == nil)
+    node.machines.store.isIngesting = true
+    let batches = node.machines.store.unflushedBatches
+    node.driver.complete(try #require(node.lookedUp.first))
+    try cluster.run(milliseconds: 50)
+    #expect(node.machines.store.unflushedBatches == batches)
+    node.machines.store.isIngesting = false
+    try cluster.run(milliseconds: 50)
+    #expect(node.machines.store.unflushedBatches > batches)
+  }
+
+  @Test func compactionRequestsAreAdmittedOneAtATime() throws {
+    let cluster = try TestCluster(nodes: 1, partitions: 1)
+    try cluster.run(milliseconds: 3_000)
+    let node = cluster.nodes[0]
+    func ask(_ id: UInt64) throws -> CompactionReport? {
+      let caller = Caller(connection: ConnectionID(1), stream: 1)
+      try node.give(.request(Request(.compact(id: id)), from: caller), cluster.now)
+      guard case .compaction(let report)? = node.replies.last?.reply else { return nil }
+      return report
+    }
+    #expect(try ask(7) == CompactionReport(id: 7) && ask(8) == CompactionReport(id: 8))
+    #expect(node.core.requestedCompaction == 7)
+    var status = CompactionStatus()
+    status.ended = [CompactionReport(id: 7, hasEnded: true, bytesBefore: 5, bytesAfter: 1)]
+    try tick(node, of: cluster, status)
+    #expect(try ask(8) == CompactionReport(id: 8) && ask(7) == status.ended[0])
+    #expect(node.core.requestedCompaction == 8)
+  }
+
+  @Test func aQuietFollowerTrimsItsLogAfterSpaceWasReclaimed() throws {
+    let cluster = try TestCluster(partitions: 1)
+    try cluster.run(milliseconds: 3_000)
+    let leader = try #require(cluster.leader(of: GroupID(1)))
+    for _ in 0..<5 { _ = try cluster.ask(leader, cluster.put("k", "v"), timeout: 200) }
+    try cluster.run(milliseconds: 200)
+    let node = cluster.nodes[(leader + 1) % 3]
+    var status = CompactionStatus()
+    status.reclaimedBytes = 1 << 30
+    try tick(node, of: cluster, status)
+    let before = try #require(node.report(GroupID(1), cluster.now))
+    #expect(before.base == .zero && before.applied > .zero)
+    try tick(node, of: cluster, status, at: 2_000)
+    #expect(node.report(GroupID(1), cluster.now)?.base == before.applied)
+  }
+}

@@ -1,0 +1,250 @@
+import Foundation
+import KVBase
+import KVState
+import Testing
+
+@testable import KVRocks
+
+@Suite final class RocksCompactorTests {
+  private static let everything = RocksCompactor.Scope(
+    rows: true, replicas: true, compresses: false)
+  private static let replica = StateKey(GroupID(1), Generation(1))
+  private static let (kept, junk) = (KeyspaceID(1), KeyspaceID(2))
+
+  private let directory = FileManager.default.temporaryDirectory
+    .appendingPathComponent("compactor-\(UUID().uuidString)")
+  private var random = SeededRandom(seed: 1)
+
+  deinit { try? FileManager.default.removeItem(at: directory) }
+
+  private func open() throws -> RocksStore { try RocksStore(path: directory.path) }
+
+  private func key(_ row: Int, _ keyspace: KeyspaceID = junk) -> Bytes {
+    Self.replica.record(keyspace, Bytes("k\(100_000 + row)"))
+  }
+
+  private func write(_ store: RocksStore, _ fill: (RocksBatch) -> Void) throws {
+    var batch = RocksBatch()
+    fill(batch)
+    try store.write(&batch)
+  }
+
+  /// Writes rows that can't be compressed to a file.
+  private func fill(
+    _ store: RocksStore, _ rows: Range<Int>, bytes: Int, in keyspace: KeyspaceID = junk
+  ) throws {
+    var value = ByteWriter()
+    while value.count < bytes { value.append(random.next()) }
+    let bytes = value.take()
+    try write(store) {
+      for row in rows { $0.put(key: key(row, keyspace), header: "", value: bytes) }
+    }
+    try store.flush()
+  }
+
+  /// Returns a store with 2 MiB of junk, and a compactor that has finished its survey.
+  private func filled() throws -> (RocksStore, RocksCompactor) {
+    let store = try open()
+    try fill(store, 0..<10, bytes: 8, in: Self.kept)
+    try fill(store, 0..<32, bytes: 64 << 10)
+    var compactor = RocksCompactor(store)
+    try compactor.runPass(Self.everything)
+    try #require(compactor.fileBytes > 2 << 20)
+    return (store, compactor)
+  }
+
+  private func removeJunk(_ store: RocksStore, isDrop: Bool) throws {
+    let range = Self.replica.records(of: Self.junk)
+    try write(store) { batch in
+      if isDrop { return batch.deleteRange(from: range.from, to: range.to) }
+      for row in 0..<32 { batch.delete(key: key(row)) }
+    }
+  }
+
+  private func deletedRows(_ store: RocksStore) throws -> Int {
+    try GarbageSample(store.database, from: key(5_000), to: key(9_000)).deletedRows
+  }
+
+  @Test(arguments: [false, true])
+  func deletedDataIsFreed(isDrop: Bool) throws {
+    let (store, surveyed) = try filled()
+    var compactor = surveyed
+    try removeJunk(store, isDrop: isDrop)
+    try compactor.runPass(RocksCompactor.Scope(rows: !isDrop, replicas: false, compresses: false))
+    #expect(compactor.fileBytes < 10_000 && compactor.reclaimedBytes > 2_000_000)
+    #expect(try store.makeView().all().count == 10)
+  }
+
+  @Test(arguments: [false, true])
+  func dataThatWasDeletedBeforeARestartIsFreed(isDrop: Bool) throws {
+    try removeJunk(filled().0, isDrop: isDrop)
+    var compactor = RocksCompactor(try open())
+    try #require(compactor.fileBytes > 2 << 20)
+    try compactor.runPass(Self.everything)
+    #expect(compactor.fileBytes < 10_000)
+  }
+
+  @Test func largeRowsAmongSmallOnesAreFreed() throws {
+    let (store, surveyed) = try filled()
+    var compactor = surveyed
+    try write(store) { batch in
+      for row in 0..<32 {
+        for small in 0..<20 {
+          batch.put(key: Bytes(key(row).array + [UInt8(small)]), header: "", value: "v")
+        }
+      }
+    }
+    try removeJunk(store, isDrop: false)
+    try compactor.runPass(Self.everything)
+    #expect(compactor.fileBytes < 100_000)
+  }
+
+  @Test func aFewDeletionsCauseNoCompaction() throws {
+    let (store, surveyed) = try filled()
+    var compactor = surveyed
+    let before = compactor.fileBytes
+    try write(store) { for row in [0, 15, 31] { $0.delete(key: key(row)) } }
+    try compactor.runPass(Self.everything)
+    #expect(compactor.fileBytes == before)
+  }
+
+  @Test func aCompactionWaitsForOlderViews() throws {
+    let (store, surveyed) = try filled()
+    var compactor = surveyed
+    let before = compactor.fileBytes
+    do {
+      let view = try store.makeView()
+      try removeJunk(store, isDrop: true)
+      try compactor.runPass(Self.everything)
+      #expect(try compactor.fileBytes == before && view.all().count == 42)
+    }
+    try compactor.runPass(Self.everything)
+    #expect(compactor.fileBytes < 10_000)
+  }
+
+  @Test func aReplicaThatLeftIsCompactedOnlyWithinTheScope() throws {
+    let (store, surveyed) = try filled()
+    var compactor = surveyed
+    let range = StateKey.range(of: GroupID(1))
+    try write(store) { $0.deleteRange(from: range.from, to: range.to) }
+    try compactor.runPass(RocksCompactor.Scope(rows: true, replicas: false, compresses: false))
+    #expect(compactor.fileBytes > 2 << 20)
+    try compactor.runPass(Self.everything)
+    #expect(compactor.fileBytes == 0)
+  }
+
+  @Test func aReplicaThatIsArrivingIsNotCompacted() throws {
+    let store = try open()
+    var compactor = RocksCompactor(store)
+    let range = StateKey.range(of: GroupID(1))
+    try write(store) { $0.deleteRange(from: range.from, to: range.to) }
+    try fill(store, 0..<32, bytes: 64 << 10)
+    let before = compactor.fileBytes
+    try compactor.runPass(Self.everything)
+    #expect(compactor.fileBytes == before)
+  }
+
+  /// The survey samples only the start of a keyspace, so only a scan finds these rows.
+  @Test(arguments: [false, true], [false, true])
+  func deletedRowsThatAScanCrossesAreRemoved(isRange: Bool, descending: Bool) throws {
+    do {
+      let store = try open()
+      try fill(store, 4_000..<6_000, bytes: 8)
+      try write(store) { batch in
+        if isRange { return batch.deleteRange(from: key(5_000), to: key(5_500)) }
+        for row in 5_000..<5_500 { batch.delete(key: key(row)) }
+      }
+    }
+    let store = try open()
+    var compactor = RocksCompactor(store)
+    try compactor.runPass(Self.everything)
+    try #require(try deletedRows(store) >= 256)
+    #expect(try store.makeView().all(descending: descending).count == 1_500)
+    try compactor.runPass(Self.everything)
+    #expect(try deletedRows(store) == 0)
+  }
+
+  @Test func aSmallStoreIsCompressed() throws {
+    let store = try open()
+    var compactor = RocksCompactor(store)
+    let value = Bytes(String(repeating: "text", count: 16 << 10))
+    try write(store) { for row in 0..<80 { $0.put(key: key(row), header: "", value: value) } }
+    try store.flush()
+    try #require(compactor.fileBytes > 5 << 20)
+    try compactor.runPass(RocksCompactor.Scope(rows: false, replicas: false, compresses: true))
+    #expect(compactor.fileBytes < 1 << 20)
+  }
+
+  @Test func aFailedCompactionIsReportedAndRemainsDue() throws {
+    let store = try open()
+    var compactor = RocksCompactor(store)
+    let large = Bytes(String(repeating: "v", count: 8 << 10))
+    try write(store) { $0.put(key: key(0, Self.kept), header: "", value: large) }
+    try fill(store, 0..<32, bytes: 64 << 10)
+    try removeJunk(store, isDrop: true)
+    // The file's first block has the live row, which only the compaction reads.
+    let files = RocksFiles.matching("*.sst", in: directory.path)
+    let file = try FileHandle(forWritingTo: URL(filePath: try #require(files.min())))
+    try file.write(contentsOf: [UInt8](repeating: 0xAA, count: 16))
+    try file.close()
+    let scope = RocksCompactor.Scope(rows: false, replicas: false, compresses: false)
+    for _ in 0..<2 {
+      let error = #expect(throws: StorageError.self) { try compactor.runPass(scope) }
+      #expect(error?.description.contains("Corruption") == true)
+    }
+    #expect(store.database.deleted.withLock { $0.take { _ in true } }.count == 1)
+  }
+
+  @Test func aCancelledCompactionIsNotASuccess() throws {
+    let (store, _) = try filled()
+    store.cancelCompactions()
+    #expect(throws: RocksError.compactionCancelled) { try store.compact(from: "a", to: "z") }
+  }
+
+  @Test func resettingTheSpaceEstimateLeavesNothingBehind() throws {
+    let (store, compactor) = try filled()
+    let before = compactor.fileBytes
+    try store.makeLoader().resetSpaceEstimate()
+    #expect(compactor.fileBytes == before && store.beginWrites())
+  }
+
+  @Test func tooManySpansAreReplacedByASurvey() {
+    var spans = DeletedSpans()
+    spans.surveyFrom = nil
+    for keyspace in 0...UInt32(DeletedSpans.limit) {
+      spans.noteRow(key(0, KeyspaceID(keyspace)), sequence: 1)
+    }
+    let remaining = spans.take { _ in true }
+    #expect(spans.surveyFrom == Bytes() && remaining.count == 1)
+  }
+
+  @Test func memoryOnlyReadsReadNoFileAfterARestart() throws {
+    do {
+      let store = try open()
+      try fill(store, 0..<2_000, bytes: 4 << 10)
+      try store.compact(from: "a", to: "z")
+    }
+    let store = try open()
+    func readCalls() throws -> Int {
+      let text = try String(contentsOfFile: "/proc/thread-self/io", encoding: .utf8)
+      let line = try #require(text.split(separator: "\n").first { $0.hasPrefix("syscr") })
+      return try #require(Int(line.dropFirst("syscr: ".count)))
+    }
+    let (first, second) = (try readCalls(), try readCalls())
+    for row in stride(from: 0, to: 2_000, by: 7) {
+      #expect(try store.get(key(row), tier: .memory) == .incomplete)
+      #expect(try store.mayContain(from: key(row), to: key(row + 1), tier: .memory))
+    }
+    #expect(try readCalls() - second == second - first)
+    let found = try store.get(key(7), tier: .all)
+    #expect(try found != .absent && store.get(key(7), tier: .memory) == found)
+  }
+
+  @Test func noWritesBeginDuringAnIngestion() throws {
+    let store = try open()
+    store.gate.beginIngestion()
+    #expect(!store.beginWrites())
+    store.gate.endIngestion()
+    #expect(store.beginWrites())
+  }
+}
