@@ -351,7 +351,7 @@ package struct APEngine: Sendable {
       clocksQueriedAt = now.instant
       _ = node.clockRounds.requestRound()
     }
-    for at in replicas.indices where replicas[at]?.hasWork(host.peers, now: now.instant) ?? false {
+    for at in replicas.indices where replicas[at]?.hasWork(host.peers, now: now) ?? false {
       touch(at)
       replicas[at]?.tick(now: now, &node, host, &outputs)
     }

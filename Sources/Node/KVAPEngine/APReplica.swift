@@ -372,7 +372,7 @@ struct APReplica: Sendable {
     !writes.isEmpty || !reads.isEmpty || local.log.hasBufferedEntries || antiEntropy.hasScrubWork
   }
 
-  func hasWork(_ peers: borrowing PeerTable, now: Instant) -> Bool {
+  func hasWork(_ peers: borrowing PeerTable, now: Now) -> Bool {
     !local.status.hints.isEmpty || antiEntropy.hasWork(local, peers, now: now)
       || local.membership.hasWork(local.status)
   }

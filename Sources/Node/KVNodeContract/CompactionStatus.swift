@@ -1,3 +1,4 @@
+package import KVBase
 package import KVWire
 
 /// The results of the state store's compactions, which the server runs.
@@ -13,6 +14,8 @@ package struct CompactionStatus: Sendable {
   package var ended: [CompactionReport] = []
 
   package init() {}
+
+  package var alarms: [Alarm] { problem.map { [Alarm(.compactionFailed, $0)] } ?? [] }
 
   package func report(of id: UInt64) -> CompactionReport? { ended.last { $0.id == id } }
 }

@@ -218,7 +218,7 @@ package struct NodeCore: Sendable {
       node: node,
       groupsWithLeader: host.holdsPartitions ? UInt32(shard.cp.groupsWithLeader) : 0,
       groups: UInt32(shard.cp.groupCount), isShuttingDown: host.isShuttingDown,
-      waitsFor: host.waitsFor)
+      waitsFor: host.waitsFor, alarms: host.gauges.compactions.alarms)
   }
 
   func report(now: Now) -> NodeReport {

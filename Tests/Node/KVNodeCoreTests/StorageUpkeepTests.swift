@@ -3,10 +3,11 @@ import KVCommand
 import KVDriver
 import KVLog
 import KVNodeContract
-import KVNodeCore
 import KVState
 import KVWire
 import Testing
+
+@testable import KVNodeCore
 
 /// How a node behaves while its state store ingests a snapshot or compacts.
 @Suite struct StorageUpkeepTests {
@@ -74,6 +75,33 @@ import Testing
     try tick(node, of: cluster, status)
     #expect(try ask(8) == CompactionReport(id: 8) && ask(7) == status.ended[0])
     #expect(node.core.requestedCompaction == 8)
+  }
+
+  @Test func aFailedCompactionRaisesAnAlarmWhileTheNodeStaysReady() throws {
+    let cluster = try TestCluster(nodes: 1, partitions: 1)
+    try cluster.run(milliseconds: 3_000)
+    var status = CompactionStatus()
+    status.problem = "no space"
+    try tick(cluster.nodes[0], of: cluster, status)
+    let health = cluster.nodes[0].core.health
+    #expect(health.isReady && health.alarms == [Alarm(.compactionFailed, "no space")])
+  }
+
+  @Test func anIdleClusterPurgesExpiredValues() throws {
+    let (cluster, carts) = try QuorumTests.cluster()
+    let key = QuorumTests.key
+    var put = cluster.mutation(.mutate(keyspace: carts, key: key, .put(value: "v")))
+    put.consistency = .all
+    put.apOptions = APRequestOptions(timeToLive: .seconds(6))
+    _ = try QuorumTests.receipt(try cluster.ask(0, put, timeout: 2_000))
+    let row = StateKey(try #require(cluster.group(of: key).partition)).record(carts, key)
+    func holders() throws -> Int {
+      try cluster.nodes.count { try $0.machines.store.get(row, tier: .all) != .absent }
+    }
+    try cluster.run(milliseconds: 5_000)
+    #expect(try holders() == 3)
+    try cluster.run(milliseconds: 12_000)
+    #expect(try holders() == 0)
   }
 
   @Test func aQuietFollowerTrimsItsLogAfterSpaceWasReclaimed() throws {

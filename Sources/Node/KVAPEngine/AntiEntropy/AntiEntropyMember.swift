@@ -24,9 +24,11 @@ struct AntiEntropyMember: Sendable {
   private static let interval = TimeAmount.seconds(2)
   private static let urgentInterval = TimeAmount.milliseconds(250)
 
-  /// Interval between rounds when there are no writes. Rounds are still needed to purge expired
-  /// values, and to find writes that never reached this replica.
+  /// Interval between rounds when there are no writes. Rounds are still needed to find writes that
+  /// never reached this replica.
   private static let idleInterval = TimeAmount.seconds(600)
+  /// Interval between rounds when there are no writes, but values have expired.
+  private static let expiryInterval = TimeAmount.seconds(10)
 
   private var pendingMark: MarkRequest?
   /// The highest low-water mark that this replica has reported since it was opened.
@@ -41,8 +43,7 @@ struct AntiEntropyMember: Sendable {
   var isScrubbing: Bool { !scrubs.isIdle }
   var hasScrubWork: Bool { isScrubbing || driver.roundAwaitingScrub != nil }
 
-  func hasWork(_ local: borrowing LocalReplica, _ peers: borrowing PeerTable, now: Instant) -> Bool
-  {
+  func hasWork(_ local: borrowing LocalReplica, _ peers: borrowing PeerTable, now: Now) -> Bool {
     !driver.isIdle || pendingMark != nil || isDue(local, peers, now: now)
   }
 
@@ -154,16 +155,23 @@ struct AntiEntropyMember: Sendable {
   /// - There are writes that no round has covered (`latest` > `stable`).
   /// - A peer has reconnected, so this replica may have missed writes.
   /// - The last round was long ago, and the replica has stored at least one write.
+  /// - Values have expired, and are purged only once the stable time passes their expiry.
   /// - A move is in its joint phase. It waits until the stable time passes the time when each
   ///   replica joined its epoch.
-  private func isDue(_ local: borrowing LocalReplica, _ peers: borrowing PeerTable, now: Instant)
+  private func isDue(_ local: borrowing LocalReplica, _ peers: borrowing PeerTable, now: Now)
     -> Bool
   {
     guard local.set.drivesAntiEntropy, local.set.canAdvanceStable else { return false }
     let latest = local.status.latest
+    let idleTime = now.instant - driver.lastCommittedStart
+    if idleTime > Self.expiryInterval, let purge = local.status.nextPurge,
+      purge > local.log.stable, purge.milliseconds < now.wallMilliseconds
+    {
+      return true
+    }
     return local.set.stage == .joint || latest > local.log.stable
       || peers.lastUp > driver.lastCommittedStart
-      || latest > .zero && now - driver.lastCommittedStart > Self.idleInterval
+      || latest > .zero && idleTime > Self.idleInterval
   }
 
   /// Starts a round if one is due. If an unreachable replica has just returned, the round starts
@@ -173,7 +181,7 @@ struct AntiEntropyMember: Sendable {
     _ outputs: inout NodeOutputs
   ) {
     let areAllReachable = local.set.reachable(host.peers).count == local.set.count
-    let isDue = isDue(local, host.peers, now: now.instant)
+    let isDue = isDue(local, host.peers, now: now)
     defer { wereAllReachable = areAllReachable }
     driver.tick(areAllReachable: areAllReachable, now: now.instant)
     guard isDue, areAllReachable, driver.isIdle, now.instant >= nextAt || !wereAllReachable else {

@@ -91,6 +91,7 @@ struct APState {
     status.joined = progress.joined
     status.version = progress.version
     status.tombstones = progress.tombstones.reduce(0) { $0 + Int($1.count) }
+    status.nextPurge = due.earliest
     status.hints = hints.backlogs
     status.knowsRecentKeys = knowsRecentKeys
     return status

@@ -59,6 +59,8 @@ struct PurgeSchedule {
     }
   }
 
+  var earliest: HybridTime? { next.lazy.map(\.time).min() }
+
   func isAnyDue(at stable: HybridTime) -> Bool { next.contains { $0.time <= stable } }
 
   /// Removes and returns the keyspaces that may have records due at or before `stable`.
