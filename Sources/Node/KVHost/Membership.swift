@@ -208,13 +208,6 @@ struct Membership: Sendable {
         "nodes \(hello.node.rawValue) and \(configuration.node.rawValue) belong to different "
           + "clusters: \(DirectoryAdvice.otherCluster)")
     }
-    guard hello.newestVersion >= map.version else {
-      return Goaway(
-        .version,
-        "node \(hello.node.rawValue) runs \(hello.software), which supports cluster versions up "
-          + "to \(hello.newestVersion), but the cluster has version \(map.version): run the same "
-          + "build as on the other nodes")
-    }
     let isMember =
       map.isBootstrapped
       ? map.member(hello.node) != nil
@@ -233,6 +226,13 @@ struct Membership: Sendable {
           + "values on all nodes")
     }
     if isReplaced(hello) { return Self.replaced(hello.node) }
+    guard hello.newestVersion >= map.version else {
+      return Goaway(
+        .version,
+        "node \(hello.node.rawValue) runs \(hello.software), which supports cluster versions up "
+          + "to \(hello.newestVersion), but the cluster has version \(map.version): run the same "
+          + "build as on the other nodes")
+    }
     // Compare data directory IDs only if the sender is not `active` yet. An active sender was
     // already admitted with its current disk, and the local cluster map may be older than that
     // admission.

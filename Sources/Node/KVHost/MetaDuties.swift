@@ -34,7 +34,7 @@ struct MetaDuties: Sendable {
     }
     guard map.isBootstrapped else {
       var first = Bootstrap.map(own, clusterID: max(1, random.next())) { met($0).directoryID }
-      // A founder that is not connected holds no data yet, so it can still change its build.
+      // A new cluster has no release to roll back to, so it does not wait for absent founders.
       first.version = first.members.compactMap { allowed(by: $0.node) }.min() ?? .first
       return .meta(.bootstrap(first))
     }

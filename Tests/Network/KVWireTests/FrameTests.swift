@@ -62,7 +62,7 @@ func encoded(_ frames: [Frame]) -> [UInt8] {
 
   @Test func typesKeepTheirNumbers() {
     let numbers = FrameType.allCases.map(\.rawValue)
-    #expect(numbers == Array(1...13))
+    #expect(numbers == Array(1...13) + [15])
     #expect(FrameType.hello.rawValue == 1 && FrameType.peer.rawValue == 11)
   }
 

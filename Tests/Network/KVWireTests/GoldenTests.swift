@@ -103,7 +103,7 @@ import Testing
     ),
     ("mutate", Request(.mutate(put, encoded: bytes { put.encode(into: &$0) }))),
     ("map", Request(.map)), ("status", Request(.status)), ("health", Request(.health)),
-    ("compact", Request(.compact(id: 9))),
+    ("compact", Request(.compact(id: 9))), ("upgrade", Request(.upgrade(.hold))),
     (
       "repair",
       Request(

@@ -25,9 +25,15 @@ struct FuzzTarget: Sendable {
         decode: { (reader: inout ByteReader) throws(WireError) in try CommandResult(from: &reader)
         },
         encode: { $0.encode(into: &$1) }),
-      value(
+      // A map of format 4 is encoded again in format 5.
+      lenient(
         "meta state", samples: mapSamples,
-        decode: { (reader: inout ByteReader) throws(WireError) in try ClusterMap(from: &reader) },
+        decode: { bytes throws(WireError) in
+          var reader = ByteReader(bytes)
+          let map = try ClusterMap(from: &reader)
+          try reader.finish()
+          return map
+        },
         encode: { $0.encode(into: &$1) }),
       value(
         "log entry", samples: entrySamples,

@@ -44,6 +44,9 @@ package struct UpgradeListing: ClusterListing {
   package var reports: [UpgradeReport] { rows.compactMap(\.report) }
   package var isHeld: Bool { reports.contains(where: \.isHeld) }
 
+  /// Whether some member supports a newer version than the cluster uses.
+  package var isUpgrading: Bool { version < newest }
+
   /// Whether every member uses the newest version and none has a hold.
   package var isFinal: Bool {
     !isHeld && rows.allSatisfy { $0.report?.appliedVersion == newest }
@@ -58,7 +61,7 @@ package struct UpgradeListing: ClusterListing {
   }
 
   private var summary: [String] {
-    guard version < newest else {
+    guard isUpgrading else {
       return ["The cluster version is \(version), the newest that the responding nodes support."]
         + (isHeld
           ? ["The hold applies to the next upgrade. It allows no rollback of this one."] : [])

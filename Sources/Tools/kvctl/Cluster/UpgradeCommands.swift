@@ -27,17 +27,28 @@ enum UpgradeCommands {
     examples: [("kvctl upgrade hold", "run this after upgrading the first node")],
     notes: [
       "The hold is stored in the data directory of every node that responds and supports it. One"
-        + " such node is enough. The hold lasts until 'kvctl upgrade finalize'."
+        + " such node is enough. The hold lasts until 'kvctl upgrade finalize'.",
+      "Exits with 4 if no node has been upgraded, or if the version has already risen.",
     ]
   ) { context in
-    let listing = try await poll(.hold, context, for: context.timeout) { listing in
+    try requireOldVersion(try await listing(.report, context))
+    let stored = try await poll(.hold, context, for: context.timeout) { listing in
       listing.reports.allSatisfy(\.isHeld)
     }
-    guard listing.isHeld else {
-      throw KVError(
-        listing.reports.isEmpty ? .rejected : .unknown, .conditionFailed,
-        "no node has stored the hold: start the first upgraded node with --upgrade-hold")
+    guard stored.isHeld else {
+      throw KVError(.unknown, .deadlineExceeded, "no node has stored the hold yet; retry")
     }
+    // A version entry that was appended before the hold can still commit. Send a command without
+    // effect (no node has ID 0) through the meta group's log, so that such an entry is applied.
+    let barrier = await context.client.perform(
+      .changeMembers(.undrainMember(NodeID(0))), try context.options())
+    guard case .applied = barrier else {
+      throw KVError(
+        .unknown, .unavailable,
+        "the hold is stored, but the version may already be rising: \(KVError(barrier).message)")
+    }
+    let listing = try await listing(.report, context)
+    try requireOldVersion(listing)
     return Administration(context).show(listing)
   }
 
@@ -62,6 +73,14 @@ enum UpgradeCommands {
         "the upgrade has not finished yet, and continues by itself: see 'kvctl upgrade status'")
     }
     return Administration(context).show(listing)
+  }
+
+  private static func requireOldVersion(_ listing: UpgradeListing) throws(KVError) {
+    guard !listing.isUpgrading else { return }
+    throw KVError(
+      .rejected, .conditionFailed,
+      "there is no upgrade to hold: the cluster version is already the newest that the responding"
+        + " nodes support. To hold the next one, start the first upgraded node with --upgrade-hold")
   }
 
   /// Repeats the action, which is idempotent, until `isDone` holds or `time` has passed.

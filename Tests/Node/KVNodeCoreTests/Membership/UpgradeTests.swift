@@ -34,21 +34,24 @@ import Testing
     return cluster
   }
 
-  /// Sends a HELLO of protocol 7 to the first node on a new connection, and returns the response.
-  private func greet(_ cluster: TestCluster, as role: Hello.Role, on connection: ConnectionID)
+  /// Sends a HELLO to a node on a new connection, and returns the response.
+  private func greet(
+    _ cluster: TestCluster, as role: Hello.Role, on connection: ConnectionID, at: Int = 0,
+    highest: UInt16 = 7
+  )
     throws -> Frame?
   {
     var hello = Hello(
       role: role, clusterID: 0, creationDigest: cluster.nodes[0].configuration.creationDigest,
       node: NodeID(role == .node ? 3 : 0), directoryID: role == .node ? 3000 : 0,
       isEmptyNode: false, software: "0.1.0")
-    hello.highestVersion = 7
+    hello.highestVersion = highest
     var writer = ByteWriter()
     hello.encode(into: &writer)
-    try cluster.nodes[0].give(.accepted(connection, from: "test"), cluster.now)
-    try cluster.nodes[0].give(
+    try cluster.nodes[at].give(.accepted(connection, from: "test"), cluster.now)
+    try cluster.nodes[at].give(
       .frame(connection, Frame(type: .hello, stream: 0, payload: writer.take())), cluster.now)
-    return cluster.nodes[0].frames.last { $0.0 == connection }?.1
+    return cluster.nodes[at].frames.last { $0.0 == connection }?.1
   }
 
   @Test func aNewClusterStartsAtTheNewestVersion() throws {
@@ -79,14 +82,17 @@ import Testing
     #expect(try versions(cluster) == [1, 1, 1])
   }
 
-  @Test func aMemberThatIsDownOrOlderKeepsTheFirstVersion() throws {
+  @Test(arguments: [(7, 1), (8, 2)] as [(UInt16, UInt16)])
+  func theVersionWaitsForAMemberThatIsDownOrOlder(highest: UInt16, expected: UInt16) throws {
     let cluster = try held()
     try cluster.setDown(2)
     try cluster.run(milliseconds: 5000)
-    #expect(try report(cluster, 0).clusterVersion == 1)
-    #expect(try greet(cluster, as: .node, on: ConnectionID(77))?.type == .hello)
+    let leader = try #require(cluster.leader(of: GroupID.meta))
+    #expect(try report(cluster, leader).clusterVersion == 1)
+    let response = try greet(cluster, as: .node, on: ConnectionID(77), at: leader, highest: highest)
+    #expect(response?.type == .hello)
     try cluster.run(milliseconds: 1000)
-    #expect(try report(cluster, 0).clusterVersion == 1)
+    #expect(try report(cluster, leader).clusterVersion == expected)
   }
 
   @Test func anOlderNodeIsRefusedAfterTheRaise() throws {
