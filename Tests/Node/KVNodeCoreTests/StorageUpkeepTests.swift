@@ -1,12 +1,12 @@
 import KVBase
 import KVCommand
-import KVDriver
 import KVLog
 import KVNodeContract
 import KVState
 import KVWire
 import Testing
 
+@testable import KVDriver
 @testable import KVNodeCore
 
 /// How a node behaves while its state store ingests a snapshot or compacts.
@@ -56,6 +56,22 @@ import Testing
     node.machines.store.isIngesting = false
     try cluster.run(milliseconds: 50)
     #expect(node.machines.store.unflushedBatches > batches)
+  }
+
+  /// A read that overtook the switch to a received snapshot would return old data.
+  @Test func laterWorkNeverOvertakesHeldWork() throws {
+    let store = MemoryState()
+    let gate = WriteGate(store)
+    var order: [Int] = []
+    store.isIngesting = true
+    try gate.run { order.append(1) }
+    try gate.resume()
+    store.isIngesting = false
+    try gate.run { order.append(2) }
+    #expect(order.isEmpty)
+    try gate.resume()
+    try gate.run { order.append(3) }
+    #expect(order == [1, 2, 3])
   }
 
   @Test func compactionRequestsAreAdmittedOneAtATime() throws {
@@ -113,10 +129,10 @@ import Testing
     let node = cluster.nodes[(leader + 1) % 3]
     var status = CompactionStatus()
     status.reclaimedBytes = 1 << 30
-    try tick(node, of: cluster, status)
+    try tick(node, of: cluster, status, at: 100)
     let before = try #require(node.report(GroupID(1), cluster.now))
     #expect(before.base == .zero && before.applied > .zero)
-    try tick(node, of: cluster, status, at: 2_000)
+    try tick(node, of: cluster, status, at: 2_100)
     #expect(node.report(GroupID(1), cluster.now)?.base == before.applied)
   }
 }

@@ -108,6 +108,7 @@ extension FuzzTarget {
     Request(.read(.multiGet(keyspace: .default, keys: ["a", "b"])), maximumAge: .seconds(2)),
     Request(.read(.scan(scan)), group: GroupID(2)), Request(.map), Request(.status),
     Request(.health),
+    Request(.compact(id: 9)),
   ]
   return requests
 }
@@ -131,6 +132,7 @@ extension FuzzTarget {
     .read(.records([record, nil]), receipt),
     .read(.page([ScannedRecord(key: "key", record: record)], more: true), receipt),
     .map(view), .status(report),
+    .compaction(CompactionReport(id: 9, hasEnded: true, bytesBefore: 3, problem: "no space")),
     .health(
       HealthReport(
         node: NodeID(1), groupsWithLeader: 2, groups: 3, isShuttingDown: false, waitsFor: "n2")),

@@ -52,10 +52,12 @@ enum CompactCommand {
       let outcome = await client.perform(.compact(node, id: id), options)
       guard case .compaction(let report) = outcome else {
         let error = KVError(outcome)
-        let problem =
-          error.kind == .unimplemented
-          ? "the node's release does not support 'kvctl compact'; upgrade the node" : error.message
-        return (CompactionReport(id: id, problem: problem), ExitCode(error))
+        // Protocol version 7 treats an unknown method as a malformed request.
+        guard error.kind == .unimplemented || error.kind == .invalidArgument else {
+          return (CompactionReport(id: id, problem: error.message), ExitCode(error))
+        }
+        let problem = "the node's release does not support 'kvctl compact'; upgrade the node"
+        return (CompactionReport(id: id, problem: problem), .other)
       }
       if report.hasEnded { return (report, report.problem.isEmpty ? .ok : .other) }
       try await Task.sleep(for: pollInterval)
