@@ -46,8 +46,8 @@ struct ReadOptionsHandle: ~Copyable {
       case .persisted: 2
       }
     unsafe rocksdb_readoptions_set_read_tier(raw, number)
-    // RocksDB 7.8 ignores the tier when it loads a partition of an index, but it checks the deadline
-    // before every file read. A deadline in the past therefore prevents those reads.
+    // RocksDB 7.8 ignores the tier when it loads a partition of an index, but it checks the
+    // deadline before every file read. A deadline in the past therefore prevents those reads.
     if tier == .memory { unsafe rocksdb_readoptions_set_deadline(raw, 1) }
   }
 
