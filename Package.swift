@@ -121,9 +121,9 @@ let package = Package(
     library("KVLoop", in: .network, ["KVBase", "CLibUV"]),
     // Layer 5.
     library("KVDriver", in: .node, ["KVNodeCore"]),
+    library("KVMigration", in: .storage, ["KVRocks", "KVFiles", "KVPlacement"]),
     library(
-      "KVServer", in: .node,
-      ["KVDriver", "KVLoop", "KVProtocol1", "KVRocks", "KVFiles", "CMalloc"]),
+      "KVServer", in: .node, ["KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "CMalloc"]),
     library("KVSimulator", in: .simulation, ["KVDriver", "KVClientCore", "JepsenHistory"]),
     library("KVClient", in: .client, ["KVClientCore", "KVLoop", "KVSaga"]),
     // Layer 6.
@@ -173,6 +173,7 @@ let package = Package(
     tests("KVLinkTests", in: .network, ["KVLink"]),
     tests("KVLogTests", in: .storage, ["KVFiles"]),
     tests("KVStateTests", in: .storage, ["KVRocks"]),
+    tests("KVMigrationTests", in: .storage, ["KVMigration"]),
     tests("KVClientCoreTests", in: .client, ["KVClientCore"]),
     tests("KVClientTests", in: .client, ["KVClient", "Loopback"]),
     tests("KVCommandLineTests", in: .tools, ["KVCommandLine"]),

@@ -90,8 +90,13 @@ extension ClusterMap {
   }
 
   private mutating func bootstrap(_ first: ClusterMap) -> CommandResult {
-    guard !isBootstrapped, first.isBootstrapped else { return .done }
-    self = first
+    guard first.isBootstrapped else { return .done }
+    if !isBootstrapped {
+      self = first
+    } else if clusterID == 0, first.clusterID != 0 {
+      clusterID = first.clusterID
+      advanceEpoch()
+    }
     return .done
   }
 }

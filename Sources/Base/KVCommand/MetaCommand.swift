@@ -44,7 +44,7 @@ package enum MetaCommand: Hashable, Sendable {
   /// (`ClusterMap.canDelete`).
   case deleteMember(NodeID)
   /// Installs the first version of the cluster map. Has no effect if the cluster is already
-  /// bootstrapped.
+  /// bootstrapped, except that a migrated map without a cluster ID adopts the given one.
   indirect case bootstrap(ClusterMap)
 
   /// Whether only the meta group's leader may propose this command. Such a command is rejected if a

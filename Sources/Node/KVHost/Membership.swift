@@ -41,7 +41,7 @@ struct Membership: Sendable {
   var others: [(node: NodeID, address: String)] {
     var all =
       map.isBootstrapped
-      ? map.members.map { (node: $0.node, address: $0.address) }
+      ? map.members.map { (node: $0.node, address: address(of: $0)) }
       : configuration.members.map { (node: $0.node, address: $0.address) }
     for peer in unverifiedPeers.all where !all.contains(where: { $0.node == peer.node }) {
       all.append((node: peer.node, address: peer.address))
@@ -50,6 +50,12 @@ struct Membership: Sendable {
       let given = configuration.peerAddresses.first { $0.node == member.node }
       return (member.node, given?.address ?? member.address)
     }
+  }
+
+  /// A migrated map has no address for a member that has not registered. The flags supply it.
+  private func address(of member: MemberRecord) -> String {
+    guard member.address.isEmpty else { return member.address }
+    return configuration.members.first { $0.node == member.node }?.address ?? ""
   }
 
   /// The cluster ID that the failure detector uses, or 0 until the cluster is bootstrapped.
@@ -61,7 +67,7 @@ struct Membership: Sendable {
       let seed = configuration.members.first { $0.node == member.node }
       return GossipMember(
         node: member.node, directoryID: member.directoryID,
-        address: given?.address ?? member.address, isAddressFixed: given != nil,
+        address: given?.address ?? address(of: member), isAddressFixed: given != nil,
         seed: seed?.address ?? "")
     }
   }

@@ -32,7 +32,8 @@ struct MetaDuties: Sendable {
       guard node == own.node else { return peers.advertised(by: node) }
       return MemberRecord(node: node, directoryID: own.directoryID, address: own.address)
     }
-    guard map.isBootstrapped else {
+    // A migrated map can be bootstrapped and still lack its cluster ID.
+    guard map.clusterID != 0 else {
       var first = Bootstrap.map(own, clusterID: max(1, random.next())) { met($0).directoryID }
       // A new cluster has no release to roll back to, so it does not wait for absent founders.
       first.version = first.members.compactMap { allowed(by: $0.node) }.min() ?? .first

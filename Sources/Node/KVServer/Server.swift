@@ -5,6 +5,7 @@ internal import KVDriver
 internal import KVFiles
 internal import KVLog
 internal import KVLoop
+internal import KVMigration
 internal import KVNodeContract
 internal import KVNodeCore
 internal import KVRocks
@@ -136,6 +137,10 @@ struct OpenedStores: Sendable {
       log = try FileLog.create(
         directory: path + "/log", nodeID: node, creationDigest: digest, options: options)
     } else {
+      let members = configuration.node.members.map {
+        MemberRecord(node: $0.node, directoryID: 0, address: $0.address, zone: $0.zone)
+      }
+      try Migration(directory, members: members, options: options).run(report: report)
       log = try FileLog.open(
         directory: path + "/log", nodeID: node, creationDigest: digest, options: options)
     }

@@ -15,7 +15,9 @@ import Testing
     case .lostIdentity: try lostIdentity()
     case .mixed: try mixed()
     case .newerFormat: try otherFormat(9, .newerFormat)
-    case .olderFormat: try otherFormat(1, .olderFormat)
+    case .olderFormat: try otherFormat(2, .olderFormat)
+    case .migrationFlags: try MigratedCluster().withOtherFlags()
+    case .migrationFailed: try MigratedCluster().withoutSpace()
     case .lostData: try lostData()
     case .lostDisk: try lostDisk()
     case .joins: try joins()
@@ -38,6 +40,8 @@ import Testing
       }
     }
   }
+
+  @Test func aKilledClusterOfTheFirstReleaseIsMigrated() throws { try MigratedCluster().killed() }
 
   @Test func aWholeClusterIsRestoredFromCopies() throws { try DirectoryCopies().wholeCluster() }
 

@@ -43,8 +43,8 @@ enum DirectoryDamage {
   static func setFormat(_ format: UInt8, of file: URL) throws {
     var bytes = [UInt8](try Data(contentsOf: file))
     if file.lastPathComponent == "identity" {
-      // Formats of the identity are 1 today.
-      bytes[11] = format == 1 ? 0 : format
+      // The identity's oldest valid format is 1.
+      bytes[11] = format < LogFormat.version ? 0 : format
     } else {
       bytes[9] = format
       var checksum = XXH3.hash(Bytes(Array(bytes[..<56])))

@@ -18,7 +18,12 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
   /// The identity file, log and state in the directory do not belong together.
   case mixed
   case newerFormat
+  /// The directory was written by a development build between two releases.
   case olderFormat
+  /// The directory needs a migration, and the flags do not describe its cluster.
+  case migrationFlags
+  /// A migration stopped because of an I/O error or a lack of disk space.
+  case migrationFailed
   /// The directory is damaged, or has lost data that the node had acknowledged as durable.
   case lostData
   /// The cluster has a different data directory registered for this node.
@@ -64,6 +69,11 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
       "start the older build again. To upgrade, run 'kvctl export' for every keyspace with the "
         + "older build, start all nodes of the new build with empty data directories, and run "
         + "'kvctl import'"
+    case .migrationFlags:
+      "start the node once with the --peers, --zones and --zone that it had, so that it can "
+        + "migrate the directory"
+    case .migrationFailed:
+      "no data was lost. Free disk space or correct the error, and start this build again"
     case .lostData:
       "keep the data directory; the other nodes continue without this node as long as they are a "
         + "majority. Never start the node on an older copy of the directory. A disk image is safe "

@@ -29,6 +29,8 @@ struct BatchApplier<Store: StateStore> {
   private struct Decoded {
     var command: Command
     var saga: SagaEntry?
+    /// Whether the command comes from an `ImportedEntry`.
+    var isImported = false
   }
 
   /// Planted fault: each group's last log index at startup. Empty unless `deleteLostOnRestart` is
@@ -101,8 +103,12 @@ struct BatchApplier<Store: StateStore> {
       state.progress.term = entry.term
       state.progress.logTimeMilliseconds = max(
         state.progress.logTimeMilliseconds, entry.logTimeMilliseconds)
-      state.progress.digest = EntryDigest.chain(
-        state.progress.digest, entry, scratch: &digestScratch)
+      let digest = state.progress.digest
+      if command?.isImported == true, let original = ImportedEntry.unwrapping(entry)?.original {
+        state.progress.digest = EntryDigest.chain(digest, original, scratch: &digestScratch)
+      } else {
+        state.progress.digest = EntryDigest.chain(digest, entry, scratch: &digestScratch)
+      }
       results.append(try apply(entry, command, at: at, to: &state, store))
     }
     var result = ApplyResult(
@@ -126,6 +132,9 @@ struct BatchApplier<Store: StateStore> {
       guard case .saga(let bytes) = command.body else { return Decoded(command: command) }
       return Decoded(command: command, saga: try SagaEntry(decoding: bytes.detached()))
     } catch {
+      if let imported = ImportedEntry.unwrapping(entry) {
+        return Decoded(command: imported.command, isImported: true)
+      }
       throw .damaged("cannot decode entry \(entry.index) of \(state.group): \(error)")
     }
   }
@@ -216,9 +225,12 @@ struct BatchApplier<Store: StateStore> {
       state.sessions.end(command.session.client, at: index)
       return .done
     }
-    let use = SessionUse(
-      stamp: command.session, fingerprint: Command.fingerprint(ofEncoded: entry.payload),
-      index: index, logTimeMilliseconds: state.progress.logTimeMilliseconds)
+    let use =
+      decoded.isImported
+      ? SessionUse.imported(command.session)
+      : SessionUse(
+        stamp: command.session, fingerprint: Command.fingerprint(ofEncoded: entry.payload),
+        index: index, logTimeMilliseconds: state.progress.logTimeMilliseconds)
     switch state.sessions.admit(use) {
     case .respond(let result):
       return result

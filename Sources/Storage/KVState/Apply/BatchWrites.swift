@@ -52,9 +52,14 @@ struct BatchWrites {
 
   private mutating func indexWrite(_ request: ApplyRequest, _ position: Int) throws(WireError) {
     let entry = request.entries[position]
-    guard
-      case .mutate(let keyspace, let key, let mutation) = try Command(decoding: entry.payload).body
-    else {
+    let command: Command
+    do {
+      command = try Command(decoding: entry.payload)
+    } catch {
+      guard let imported = ImportedEntry.unwrapping(entry) else { throw error }
+      command = imported.command
+    }
+    guard case .mutate(let keyspace, let key, let mutation) = command.body else {
       preconditionFailure(
         "invalid apply batch: log entry \(entry.index) is listed as a write but is not a mutation")
     }

@@ -8,6 +8,16 @@ struct SessionUse {
   var index: LogIndex
   /// The group's log time (the latest leader timestamp in its log) as of this entry.
   var logTimeMilliseconds: UInt64
+
+  /// The use by an `ImportedEntry`. A migrated session has neither fingerprints nor a last use, so
+  /// these entries record none either. Sessions of equal rank are evicted in order of creation, no
+  /// client is ahead of the log, and the total number of results is not limited. These are the rules
+  /// by which other replicas applied the original entry.
+  static func imported(_ stamp: SessionStamp) -> SessionUse {
+    SessionUse(stamp: stamp, fingerprint: 0, index: .zero, logTimeMilliseconds: .max)
+  }
+
+  var isImported: Bool { index == .zero }
 }
 
 /// The decision whether to execute a command that belongs to a client session.
@@ -113,7 +123,8 @@ struct SessionTable {
 
   private func isSame(_ kept: CachedResult, _ use: SessionUse) -> Bool {
     if PlantedFault.fingerprintIgnored.isPlanted { return true }
-    return kept.fingerprint == use.fingerprint
+    // A migrated result has the fingerprint 0, and its retry may arrive after the migration.
+    return kept.fingerprint == use.fingerprint || kept.fingerprint == 0
   }
 
   private mutating func admitUnknown(_ use: SessionUse) -> Admission {
@@ -155,7 +166,7 @@ struct SessionTable {
     noteChange(position)
     // Evict sessions if too many results are cached in total. Clients that were killed never
     // acknowledge theirs.
-    while resultCount > resultLimit {
+    while resultCount > resultLimit, !use.isImported {
       guard evictFirst(asOf: use.logTimeMilliseconds) else { return }
     }
   }
