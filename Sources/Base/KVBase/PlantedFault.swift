@@ -132,6 +132,10 @@
   case entrySkippedOnOneReplica
   /// One replica skips the effect of exactly one entry; see `targets`.
   case oneEffectLost
+  /// The digest of a replica's state includes the generation, which is local to each node.
+  case digestCoversGeneration
+  /// A move promotes a learner without comparing its state with that of the voters.
+  case learnerPromotedUnverified
   /// Deletes are skipped when a node replays its log after a restart.
   case deleteLostOnRestart
 

@@ -14,6 +14,7 @@ extension Command {
     case endSession = 18
     case saga = 19
     case version = 20
+    case digestState = 21
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -31,6 +32,7 @@ extension Command {
       encodeHeader(Kind.expireSessions.rawValue, into: &writer)
       writer.append(milliseconds)
     case .endSession: encodeHeader(Kind.endSession.rawValue, into: &writer)
+    case .digestState: encodeHeader(Kind.digestState.rawValue, into: &writer)
     case .saga(let entry):
       encodeHeader(Kind.saga.rawValue, into: &writer)
       writer.append(sized: entry)
@@ -90,6 +92,7 @@ extension Command {
     case .expireSessions:
       body = .expireSessions(createdThroughMilliseconds: try reader.read(UInt64.self))
     case .endSession: body = .endSession
+    case .digestState: body = .digestState
     case .saga:
       body = .saga(try reader.readSized(limit: Limits.sagaEntryBytes, what: "saga entry"))
     case .version: body = .version(try ClusterVersion(from: &reader))
@@ -103,6 +106,12 @@ extension Command {
   /// this time is not too far in the future before it proposes the command.
   package static func createdMilliseconds(inEncoded bytes: Bytes) -> UInt64 {
     bytes.load(UInt64.self, at: 2)
+  }
+
+  /// Whether a log entry holds the command `digestState`.
+  package static func digestsState(_ entry: LogEntry) -> Bool {
+    entry.kind == .command && entry.payload.count == headerSize
+      && entry.payload[1] == Kind.digestState.rawValue
   }
 
   /// Returns a fingerprint of the operation in a valid encoded command: the XXH3-64 of the bytes

@@ -42,6 +42,9 @@ package enum CommandBody: Hashable, Sendable {
   /// A version entry. The group applies all later entries by the rules of this cluster version. In
   /// the meta group, it also raises the version in the cluster map. Idempotent.
   case version(ClusterVersion)
+  /// Changes no state. Each replica takes a view of its state at this entry, so that the leader can
+  /// compare the replicas. Requires `ClusterVersion.second`.
+  case digestState
   /// Meta group only.
   case meta(MetaCommand)
 }

@@ -80,6 +80,10 @@ extension ClientCore {
       guard routes.view != nil else { return waitForMap(slot, now) }
       calls[slot].route = .group(0)
       return true
+    case .verify(let group, _):
+      guard routes.view != nil else { return waitForMap(slot, now) }
+      calls[slot].route = .group(Int(group.rawValue))
+      return true
     case .mutate(let key, _), .get(let key):
       guard resolveKeyspace(slot, now, &outputs) else { return false }
       calls[slot].route = .group(routes.group(of: key))

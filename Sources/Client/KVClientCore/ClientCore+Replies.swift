@@ -71,6 +71,7 @@ extension ClientCore {
     case (.upgrade, .upgrade(let report)): finish(slot, .upgrade(report), now, &outputs)
     case (.health, .health(let report)):
       finish(slot, .health(report), now, &outputs)
+    case (.verify, .verify(let step)): finish(slot, .verify(step), now, &outputs)
     case (.compact, .compaction(let report)): finish(slot, .compaction(report), now, &outputs)
     default:
       protocolViolation(slot, "the response does not match the request", by: peer, now, &outputs)

@@ -84,6 +84,8 @@ package enum ClientOperation: Sendable {
   /// Compares and repairs the next range of keys across the replicas of one partition, in an ap
   /// keyspace. `after` is the key at which the previous range ended, or `nil` at the start.
   case repair(PartitionID, after: Bytes?, isDryRun: Bool)
+  /// Starts a comparison of a Raft group's replicas, or polls it with the index from the reply.
+  case verify(GroupID, after: LogIndex?)
 }
 
 package struct CallOptions: Sendable {
@@ -156,6 +158,7 @@ package enum Outcome: Sendable {
   case compaction(CompactionReport)
   case repair(RepairStep)
   case upgrade(UpgradeReport)
+  case verify(VerificationStep)
   /// The call had no effect and never will. A failed read or `repair` may still have repaired
   /// replicas.
   case rejected(Failure)

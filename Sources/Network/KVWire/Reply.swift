@@ -22,6 +22,7 @@ package enum Reply: Sendable {
   case health(HealthReport)
   case repair(RepairStep)
   case upgrade(UpgradeReport)
+  case verify(VerificationStep)
   case compaction(CompactionReport)
   case failed(Failure)
 
@@ -39,7 +40,8 @@ package enum Reply: Sendable {
     case .keyPage(let keys, _, _):
       return keys.reduce(header) { $0 + $1.key.count + $1.found.encodedSize }
     case .compaction: return header
-    case .read, .applied, .stored, .map, .status, .health, .repair, .upgrade, .failed: return header
+    case .read, .applied, .stored, .map, .status, .health, .repair, .verify, .upgrade, .failed:
+      return header
     }
   }
 }
@@ -59,6 +61,7 @@ extension Reply {
     case keyPage = 11
     case repair = 12
     case upgrade = 13
+    case verify = 14
     case compaction = 15
   }
 
@@ -106,6 +109,9 @@ extension Reply {
     case .upgrade(let report):
       Self.encodeHeader(.upgrade, into: &writer)
       report.encode(into: &writer)
+    case .verify(let step):
+      Self.encodeHeader(.verify, into: &writer)
+      step.encode(into: &writer)
     case .compaction(let report):
       Self.encodeHeader(.compaction, into: &writer)
       report.encode(into: &writer)
@@ -229,6 +235,7 @@ extension Reply {
     case .health: self = .health(try HealthReport(from: &reader))
     case .repair: self = .repair(try RepairStep(from: &reader))
     case .upgrade: self = .upgrade(try UpgradeReport(from: &reader))
+    case .verify: self = .verify(try VerificationStep(from: &reader))
     case .compaction: self = .compaction(try CompactionReport(from: &reader))
     }
     try reader.finish()

@@ -13,6 +13,7 @@ package enum Method: UInt16, Sendable, CaseIterable {
   case health = 0x0203
   case repair = 0x0204
   case upgrade = 0x0205
+  case verify = 0x0206
   case compact = 0x0207
 }
 
@@ -29,6 +30,8 @@ package struct Request: Sendable {
     case health
     case repair(RepairCommand)
     case upgrade(UpgradeAction)
+    /// Starts or polls a comparison of the replicas of `group`. See `VerificationStep`.
+    case verify
     /// Starts the compaction with this ID (u64) unless it has started, and requests its state.
     case compact(id: UInt64)
   }
@@ -45,8 +48,8 @@ package struct Request: Sendable {
   package var after: LogIndex?
   /// For a stale read, the maximum acceptable staleness.
   package var maximumAge: TimeAmount?
-  /// The target group of a request that has no key to route by: a scan, a repair or the end of a
-  /// client session.
+  /// The target group of a request that has no key to route by: a scan, a repair, a verification
+  /// or the end of a client session.
   package var group: GroupID?
   /// Options for a request to an ap keyspace.
   package var apOptions: APRequestOptions?
@@ -75,6 +78,7 @@ package struct Request: Sendable {
     case .health: .health
     case .repair: .repair
     case .upgrade: .upgrade
+    case .verify: .verify
     case .compact: .compact
     }
   }
@@ -135,7 +139,7 @@ extension Request {
     case .mutate(_, let encoded): writer.append(raw: encoded)
     case .repair(let command): command.encode(into: &writer)
     case .compact(let id): writer.append(id)
-    case .map, .status, .health: break
+    case .map, .status, .health, .verify: break
     case .upgrade(let action): writer.append(action.rawValue)
     }
   }
@@ -166,6 +170,7 @@ extension Request {
     case .status: body = .status
     case .health: body = .health
     case .upgrade: body = .upgrade(try UpgradeAction(from: &reader))
+    case .verify: body = .verify
     case .repair: body = .repair(try RepairCommand(from: &reader))
     case .compact: body = .compact(id: try reader.read(UInt64.self))
     }

@@ -99,9 +99,10 @@ package struct CPEngine: Sendable {
   }
 
   /// Proposes an internal command if this node leads the group. The command may be dropped.
-  package mutating func propose(_ body: CommandBody, to group: GroupID, now: Now) {
-    guard let slot = touch(table.slot(of: group)) else { return }
-    table[slot].proposeInternal(body, now: now)
+  @discardableResult
+  package mutating func propose(_ body: CommandBody, to group: GroupID, now: Now) -> LogIndex? {
+    guard let slot = touch(table.slot(of: group)) else { return nil }
+    return table[slot].proposeInternal(body, now: now)
   }
 
   /// Handles a message from another replica. An error is a protocol violation.
@@ -218,13 +219,13 @@ package struct CPEngine: Sendable {
     log.append(LogBatch.Completion(replica: handle, kind: .removed(group)))
   }
 
-  /// Advances the move of a group that this node leads. Returns true if the move is complete.
+  /// Advances the move of a group that this node leads. Only learners in `verified` become voters.
   package mutating func advanceMove(
-    _ move: ReplicaMove, of group: GroupID, now: Now, _ host: NodeStatus,
+    _ move: ReplicaMove, of group: GroupID, verified: [ReplicaID], now: Now, _ host: NodeStatus,
     _ outputs: inout NodeOutputs
-  ) -> Bool {
-    guard let slot = touch(table.slot(of: group)) else { return false }
-    return table[slot].advanceMove(move, now: now, host, &shared, &outputs)
+  ) -> MoveStep {
+    guard let slot = touch(table.slot(of: group)) else { return .wait }
+    return table[slot].advanceMove(move, verified: verified, now: now, host, &shared, &outputs)
   }
 
   // MARK: Maintenance
@@ -326,6 +327,13 @@ package struct CPEngine: Sendable {
   package func replica(of group: GroupID) -> ReplicaID? {
     table.slot(of: group).map { table[$0].identity.id }
   }
+  package func summary(of group: GroupID) -> ReplicaSummary? {
+    table.slot(of: group).map { table[$0].summary }
+  }
+  /// Returns the error for a request that needs the leader, or `nil` if this node leads the group.
+  package func notLeader(of group: GroupID, now: Instant, _ host: NodeStatus) -> Failure? {
+    table.slot(of: group).flatMap { table[$0].notLeader(now: now, host) }
+  }
   package func leader(of group: GroupID) -> NodeID? {
     table.slot(of: group).flatMap { table[$0].leader }
   }
@@ -355,7 +363,7 @@ package struct CPEngine: Sendable {
   }
 
   package func leaders(of groups: Int) -> [NodeID] { table.leaders(of: groups) }
-  package var groupReports: [NodeReport.Group] { table.live.map { table[$0].report } }
+  package var groupReports: [NodeReport.Group] { table.live.map { table[$0].summary.report } }
   package var groupCount: Int { table.live.reduce(0) { count, _ in count + 1 } }
   package var groupsWithLeader: Int {
     table.live.reduce(0) { $0 + (table[$1].leader == nil ? 0 : 1) }

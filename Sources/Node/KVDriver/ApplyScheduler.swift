@@ -9,16 +9,18 @@ final class ApplyScheduler<IO: NodeIO> {
   private let runner: CoreRunner<IO>
   private let machines: StateMachines<IO.Store>
   private let apStates: APStates<IO.Store>
+  private let digests: DigestIO<IO>
   private let gate: WriteGate<IO.Store>
   private(set) var lookups: ApplyLookups
 
   init(
     _ runner: CoreRunner<IO>, _ machines: StateMachines<IO.Store>, _ apStates: APStates<IO.Store>,
-    _ gate: WriteGate<IO.Store>, limits: DriverLimits
+    _ gate: WriteGate<IO.Store>, _ digests: DigestIO<IO>, limits: DriverLimits
   ) {
     self.runner = runner
     self.machines = machines
     self.apStates = apStates
+    self.digests = digests
     self.gate = gate
     lookups = ApplyLookups(byteLimit: limits.lookupBytes)
   }
@@ -28,8 +30,18 @@ final class ApplyScheduler<IO: NodeIO> {
   func apply(_ requests: [ApplyRequest]) throws(StorageError) {
     let outcome = try machines.applyInMemory(requests)
     try runner.io.didApply(requests, outcome.results)
+    // The entries after a digest entry wait only for the view, so they continue at once.
+    var resumed: [ApplyRequest] = []
+    for result in outcome.results where result.endsAtDigestEntry {
+      try digests.takeView(of: result.group)
+      resumed += outcome.parked.map(\.request).filter { $0.group == result.group }
+    }
     if !outcome.results.isEmpty { runner.step(.applied(outcome.results)) }
-    for parked in outcome.parked { lookups.append(parked) }
+    for parked in outcome.parked
+    where !resumed.contains(where: { $0.group == parked.request.group }) {
+      lookups.append(parked)
+    }
+    if !resumed.isEmpty { try apply(resumed) }
     while let parked = lookups.next() {
       for keys in parked.parts { lookUp(keys, for: parked.request.group) }
     }

@@ -17,6 +17,7 @@ internal import KVWire
 /// | `ReadScheduler` | admits reads and serves them from memory or in the background |
 /// | `ApplyScheduler` | applies entries and looks up the records that they wait for |
 /// | `SnapshotIO` | reads and installs snapshots |
+/// | `DigestIO` | computes the digests with which replicas are compared |
 /// | `WriteGate` | holds back work on the state store while it ingests a snapshot |
 /// | `DiskWork` | reads the log, flushes the state and writes the small files |
 ///
@@ -27,6 +28,7 @@ package final class NodeDriver<IO: NodeIO> {
   private let reads: ReadScheduler<IO>
   let applies: ApplyScheduler<IO>
   private let snapshots: SnapshotIO<IO>
+  private let digests: DigestIO<IO>
   private let disk: DiskWork<IO>
   private let gate: WriteGate<IO.Store>
   private let turnLength: TimeAmount
@@ -45,8 +47,10 @@ package final class NodeDriver<IO: NodeIO> {
     runner = CoreRunner(core, io: io)
     machines = stores.machines
     reads = ReadScheduler(runner, stores.machines, stores.apStates, limits: limits)
+    digests = DigestIO(runner, stores.machines)
     gate = WriteGate(stores.machines.store)
-    applies = ApplyScheduler(runner, stores.machines, stores.apStates, gate, limits: limits)
+    applies = ApplyScheduler(
+      runner, stores.machines, stores.apStates, gate, digests, limits: limits)
     snapshots = SnapshotIO(runner, stores.machines, gate)
     disk = DiskWork(runner: runner, configuration: configuration, stores: stores, files: files)
     turnLength = limits.turnLength
@@ -61,6 +65,7 @@ package final class NodeDriver<IO: NodeIO> {
   package func halt() {
     hasStopped = true
     snapshots.closeAll()
+    digests.closeAll()
     gate.discard()
   }
 
@@ -162,6 +167,7 @@ package final class NodeDriver<IO: NodeIO> {
       }
     }
     for read in outputs.logReads { disk.read(read) }
+    for operation in outputs.digests { digests.execute(operation) }
     for (group, through) in outputs.compactions { io.enqueue(.compact(group, through: through)) }
     for group in outputs.rewrites { io.enqueue(.rewrite(group)) }
     if outputs.recyclesLog { io.enqueue(.recycle) }

@@ -65,7 +65,8 @@ package class BackgroundJob {
 package enum JobKind: Sendable, CaseIterable {
   /// A flush of the state store, and a write of one of the data directory's small files.
   case flush, file
-  /// A step of reading or installing a snapshot. The bulk loader relies on the order of these.
+  /// A step of reading or installing a snapshot, or of a state digest. The bulk loader relies on
+  /// the order of these.
   case snapshot
   /// Data that a replica is blocked on: records that cp or ap entries need before they can be
   /// applied, and log entries that are no longer in memory.

@@ -85,6 +85,8 @@ package struct NodeConfiguration: Sendable {
   /// Maximum bytes of unapplied entries before a follower or an ap replica stops accepting more. A
   /// follower counts only committed entries. Only the simulator lowers the limit.
   package var backlogBytes: Int = NodeLimits.backlogBytes
+  /// The time in which the background comparison checks every Raft group once; `nil` disables it.
+  package var verifyInterval: TimeAmount?
   /// The state machines must be created with the same value.
   package var replicaLimits = ReplicaLimits()
   package var memory = MemoryLimits()

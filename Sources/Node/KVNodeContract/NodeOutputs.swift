@@ -174,6 +174,14 @@ package struct NodeOutputs: Sendable {
     case abandonInstall(GroupID, Generation)
   }
 
+  /// An operation on the view of a group's state that the driver took at a digest entry.
+  package enum Digest: Hashable, Sendable {
+    /// Read about `maxBytes` more of the view, then report `digested`.
+    case read(GroupID, LogIndex, maxBytes: Int)
+    /// Release the view. No response.
+    case close(GroupID, LogIndex)
+  }
+
   package var persists: [Persist] = []
   /// Replies to clients. The transport encodes them in the protocol that each client speaks.
   package var replies: [(caller: Caller, reply: Reply)] = []
@@ -195,6 +203,7 @@ package struct NodeOutputs: Sendable {
   package var apReads: [APRead] = []
   package var logReads: [LogRead] = []
   package var snapshots: [Snapshot] = []
+  package var digests: [Digest] = []
   /// Compact each group's log through the given index.
   package var compactions: [(group: GroupID, through: LogIndex)] = []
   /// These groups must keep old entries, which prevents reuse of the shared log's segments. After
@@ -237,7 +246,7 @@ package struct NodeOutputs: Sendable {
       && peerFrames.isEmpty && creations.isEmpty && removals.isEmpty
       && applies.isEmpty && reads.isEmpty && apApplies.isEmpty && apReads.isEmpty
       && logReads.isEmpty && snapshots.isEmpty && compactions.isEmpty && rewrites.isEmpty
-      && !sealsLog && !recyclesLog && !flushState
+      && digests.isEmpty && !sealsLog && !recyclesLog && !flushState
       && datagrams.isEmpty && incarnation == nil && identity == nil && events.isEmpty
       && upgradeHold == nil && history == nil && fatal == nil
   }
@@ -258,6 +267,7 @@ package struct NodeOutputs: Sendable {
     apReads.empty()
     logReads.empty()
     snapshots.empty()
+    digests.empty()
     compactions.empty()
     rewrites.empty()
     sealsLog = false

@@ -7,6 +7,7 @@ package enum PeerService: UInt8, Sendable {
   case clock = 3
   case saga = 4
   case move = 5
+  case verification = 6
 }
 
 /// The header that consecutive messages in a PEER frame share, so that it is encoded only once: u8

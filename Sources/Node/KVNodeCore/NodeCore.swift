@@ -93,6 +93,7 @@ package struct NodeCore: Sendable {
     case .logRead(let number, let entries): shard.logRead(number, entries, now: now, &outputs)
     case .snapshot(let transfer, let step):
       shard.snapshotStep(transfer, step, now: now, &outputs)
+    case .digested(let group, let index, let step): shard.digested(group, index, step, &outputs)
     case .stateFlushed(let groups): host.stateFlushed(groups, &shardInputs)
     case .datagram(let payload): host.receive(datagram: payload, now: now, &shardInputs, &outputs)
     case .gossipNumberSaved(let number): host.gossipNumberSaved(number)
@@ -218,7 +219,8 @@ package struct NodeCore: Sendable {
       node: node,
       groupsWithLeader: host.holdsPartitions ? UInt32(shard.cp.groupsWithLeader) : 0,
       groups: UInt32(shard.cp.groupCount), isShuttingDown: host.isShuttingDown,
-      waitsFor: host.waitsFor, alarms: host.gauges.compactions.alarms)
+      waitsFor: host.waitsFor,
+      alarms: host.gauges.compactions.alarms + [divergenceAlarm].compactMap { $0 })
   }
 
   func report(now: Now) -> NodeReport {
@@ -258,6 +260,9 @@ package struct NodeCore: Sendable {
   /// Describes memory and counters that ap operations still hold, or `nil` if there are none.
   /// Simulations use it to find leaks: it must be `nil` when no operation is in progress.
   package var heldAPResources: String? { shard.ap.leakedResources }
+
+  /// The alarm about replicas whose state has diverged, if any.
+  package var divergenceAlarm: Alarm? { shard.verifier.alarm }
 
   /// The items that count against the node's memory bounds. For simulations.
   package var heldItems: HeldItems {

@@ -43,6 +43,8 @@ package enum NodeInput: Sendable {
   case logRead(UInt64, [LogEntry]?)
   /// Response to `NodeOutputs.snapshots`.
   indirect case snapshot(TransferID, SnapshotStep)
+  /// Response to `NodeOutputs.digests`.
+  indirect case digested(GroupID, LogIndex, DigestStep)
   /// Response to `NodeOutputs.flushState`; see `NodeConfiguration.flushed`.
   case stateFlushed([FlushedGroup])
   /// A datagram arrived at the node's address.

@@ -12,6 +12,7 @@ package enum PeerPayload: PeerEncodable, Hashable, Sendable {
   case clock(ClockMessage)
   case saga(SagaEnvelope)
   case move(MoveReport)
+  case verification(VerificationMessage)
 
   package var envelope: PeerEnvelope {
     switch self {
@@ -20,6 +21,7 @@ package enum PeerPayload: PeerEncodable, Hashable, Sendable {
     case .clock(let message): message.envelope
     case .saga(let post): post.envelope
     case .move(let report): report.envelope
+    case .verification(let message): message.envelope
     }
   }
 
@@ -30,6 +32,7 @@ package enum PeerPayload: PeerEncodable, Hashable, Sendable {
     case .clock(let message): message.encode(into: &writer)
     case .saga(let post): post.encode(into: &writer)
     case .move(let report): report.encode(into: &writer)
+    case .verification(let message): message.encode(into: &writer)
     }
   }
 
@@ -52,6 +55,8 @@ package enum PeerPayload: PeerEncodable, Hashable, Sendable {
     case .clock: self = .clock(try ClockMessage(from: &reader, between: envelope))
     case .saga: self = .saga(try SagaEnvelope(from: &reader, between: envelope))
     case .move: self = .move(try MoveReport(from: &reader, between: envelope))
+    case .verification:
+      self = .verification(try VerificationMessage(from: &reader, between: envelope))
     }
   }
 }

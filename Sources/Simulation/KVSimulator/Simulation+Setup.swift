@@ -47,6 +47,7 @@ extension Simulation {
       configuration.logKeepBytes = profile.logKeepBytes
       configuration.hintKeepBytes = profile.hintKeepBytes
       configuration.backlogBytes = profile.backlogBytes
+      configuration.verifyInterval = profile.verifyInterval
       configuration.replicaLimits = replicaLimits(world.options, remembersFewKeys)
       if profile.buffers == .tiny {
         configuration.raft.tailBytes = 1

@@ -46,6 +46,8 @@ package struct SimulationProfile: Sendable {
   package var backlogBytes = NodeLimits.backlogBytes
   /// Whether runs with an odd seed lower the memory bounds, so that the workload reaches them.
   var reachesMemoryBounds = false
+  /// The interval of the background comparison of cp replicas; `nil` disables it.
+  var verifyInterval: TimeAmount?
   package var snapshotChunkBytes = 512
 
   /// Size of the Raft buffers. Small buffers make replicas read entries back from the log and send
@@ -73,11 +75,6 @@ package struct SimulationProfile: Sendable {
   package enum Buffers: Sendable { case mixed, tiny }
   package enum Reads: Sendable { case readIndex, lease, mixed }
 
-  /// Number of nodes that bootstrap the cluster.
-  var bootstrapNodes: Int {
-    if let onlyChange { return onlyChange.addsNode ? nodes - 1 : nodes }
-    return changesMembers ? min(3, nodes) : nodes
-  }
   /// Number of Raft groups: the meta group plus one per partition.
   package var groups: Int { partitions + 1 }
 
@@ -90,7 +87,7 @@ package struct SimulationProfile: Sendable {
 extension SimulationProfile {
   /// A cp keyspace under every kind of fault except `restore`.
   package static var cp: SimulationProfile {
-    SimulationProfile(
+    var profile = SimulationProfile(
       name: "cp",
       faults: FaultKind.allCases.filter { $0 != .restore }.map { kind in
         switch kind {
@@ -99,6 +96,8 @@ extension SimulationProfile {
         default: (kind, 2)
         }
       })
+    profile.verifyInterval = .seconds(2)
+    return profile
   }
 
   /// Sagas that transfer amounts between a few accounts, under the faults of `cp`.

@@ -41,6 +41,9 @@ package struct ApplyResult: Sendable {
   package var sagas: SagaUpdates?
   /// See `GroupProgress.version`.
   package var version = ClusterVersion.first
+  /// Whether `applyInMemory` has stopped at a digest entry, so that the caller can take a view of
+  /// the state at `index` (`StateMachines.beginDigest`).
+  package var endsAtDigestEntry = false
 
   package init(
     group: GroupID, generation: Generation, index: LogIndex, term: Term, results: [CommandResult],

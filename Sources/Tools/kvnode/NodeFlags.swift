@@ -54,6 +54,10 @@ enum NodeFlags {
       "maximum size of the hints stored for an unreachable node; 0 disables hinted handoff and"
         + " leaves repair to anti-entropy"),
     Flag(
+      "verify-interval", value: "TIME", default: "24h",
+      "time in which the background check compares the replicas of every partition once, like"
+        + " 'kvctl verify'; 0 disables it for the partitions that this node leads"),
+    Flag(
       "cache", value: "BYTES", default: "32MiB",
       "size of the block cache for records read from disk, at least 1MiB"),
     Flag(

@@ -34,6 +34,7 @@ enum NodeSettings {
       ?? .readIndex
     node.logKeepBytes = try settings.bytes("log-keep") ?? node.logKeepBytes
     node.hintKeepBytes = try settings.bytes("hint-keep") ?? node.hintKeepBytes
+    node.verifyInterval = try verifyInterval(settings)
     var configuration = ServerConfiguration(
       node: node, dataDirectory: settings.text("data-dir") ?? "./kvnode-\(id)",
       listen: listen)
@@ -117,6 +118,13 @@ enum NodeSettings {
     case "peers": return ("\(id)=\(try listen(settings, id: id))", "default, from the id")
     default: return nil
     }
+  }
+
+  private static func verifyInterval(_ settings: Settings) throws(UsageError) -> TimeAmount? {
+    guard let interval = settings.text("verify-interval").flatMap(Measure.duration),
+      interval == .zero || interval >= .seconds(1)
+    else { throw settings.invalidValue("verify-interval", "0, or at least 1s, such as 24h") }
+    return interval == .zero ? nil : .seconds(UInt64(interval.components.seconds))
   }
 
   private static func partitions(_ settings: Settings) throws(UsageError) -> Int {

@@ -50,6 +50,7 @@ enum Samples {
     (.dropKeyspaceRecords(KeyspaceID(4)), head("10") + "00000004"),
     (.expireSessions(createdThroughMilliseconds: 77), head("11") + "000000000000004d"),
     (.endSession, head("12")),
+    (.digestState, head("15")),
     (
       .meta(.createKeyspace(name: "cart", mode: .ap)),
       head("20") + "0004" + "63617274" + "02" + "010200"

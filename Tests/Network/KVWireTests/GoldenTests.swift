@@ -110,6 +110,7 @@ import Testing
         .repair(RepairCommand(keyspace: KeyspaceID(2), after: "key", isDryRun: true)),
         group: GroupID(5))
     ),
+    ("verify", Request(.verify, after: LogIndex(77), group: GroupID(5))),
     (
       "get-with-all-metadata",
       Request(
@@ -198,6 +199,8 @@ import Testing
     ("stored", .stored(quorumReceipt)), ("values", .values(found, quorumReceipt)),
     ("values-of-keys", .valuesOfKeys([found, absent], quorumReceipt)),
     ("repair", .repair(step)),
+    ("verify-running", .verify(.running(after: LogIndex(77)))),
+    ("verify-done", .verify(.done(comparison))),
     (
       "compaction",
       .compaction(
@@ -263,6 +266,10 @@ import Testing
       .failed(Failure(.deadlineExceeded, .leadershipLost, notStarted: false, ""))
     ),
   ]
+
+  private static let comparison = StateComparison(
+    group: GroupID(5), index: LogIndex(78),
+    replicas: [.init(ReplicaID(node: NodeID(1)), isVoter: true, digest: 0xABCD)])
 
   private static var view: ClusterView {
     let set = ReplicaSet(epoch: Epoch(1), voters: [ReplicaID(node: NodeID(1))])

@@ -1,4 +1,5 @@
 import KVBase
+import KVNodeCore
 import Testing
 
 @testable import KVSimulator
@@ -23,5 +24,16 @@ import Testing
       return
     }
     Issue.record("\(name) was not caught")
+  }
+
+  /// The simulator's own checks notice the lost effects first, so the run must continue past them.
+  @Test func theBackgroundComparisonFindsAReplicaThatLosesEffects() throws {
+    var options = SimulationOptions(seed: 1, profile: .cp, seconds: 10)
+    options.plant = PlantedFault.entrySkippedOnOneReplica.rawValue
+    options.stopsAtViolation = false
+    let simulation = try Simulation(options)
+    _ = simulation.run()
+    let alarms = simulation.nodes.compactMap { $0.process.withCore { $0.divergenceAlarm } ?? nil }
+    #expect(alarms.contains { $0.message.contains("the state on n2 differs") })
   }
 }

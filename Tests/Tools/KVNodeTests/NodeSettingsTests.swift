@@ -22,6 +22,13 @@ import Testing
     return try NodeSettings.configuration(settings, version: "test")
   }
 
+  @Test func theVerifyIntervalIsADayUnlessItIsSetOrDisabled() throws {
+    #expect(try node(["--id", "1"]).verifyInterval == .seconds(86_400))
+    #expect(try node(["--id", "1", "--verify-interval", "5m"]).verifyInterval == .seconds(300))
+    #expect(try node(["--id", "1", "--verify-interval", "0"]).verifyInterval == nil)
+    #expect(try refusal(["--id", "1", "--verify-interval", "5ms"]).contains("at least 1s"))
+  }
+
   private func node(_ arguments: [String]) throws -> NodeConfiguration {
     try server(arguments).node
   }

@@ -34,12 +34,13 @@ enum Work: Sendable {
   case compact(NodeID, id: UInt64)
   case statusAt(endpoint: String)
   case repair(PartitionID, after: Bytes?, isDryRun: Bool)
+  case verify(GroupID, after: LogIndex?)
 
   var isMutation: Bool {
     switch self {
     case .mutate, .meta: true
     case .get, .gets, .page, .multiGet, .scan, .endSessions, .endSession, .map, .status, .statusAt,
-      .health, .upgrade, .compact, .repair:
+      .health, .upgrade, .compact, .repair, .verify:
       false
     }
   }
@@ -69,6 +70,7 @@ enum Work: Sendable {
     case .upgrade: "upgrade request"
     case .compact: "compaction"
     case .repair: "repair"
+    case .verify: "verification"
     }
   }
 }

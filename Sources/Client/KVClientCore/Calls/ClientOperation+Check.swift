@@ -22,6 +22,7 @@ extension ClientOperation {
     case .statusAt(let endpoint): .statusAt(endpoint: endpoint)
     case .repair(let partition, let after, let isDryRun):
       .repair(partition, after: after, isDryRun: isDryRun)
+    case .verify(let group, let after): .verify(group, after: after)
     }
   }
 
@@ -46,7 +47,8 @@ extension ClientOperation {
       return KeyspaceDescriptor.problem(withName: name) ?? quorum.problem
     case .dropKeyspace(let name): return KeyspaceDescriptor.problem(withName: name)
     case .compact: return nil
-    case .changeMembers, .endSessions, .map, .status, .statusAt, .health, .upgrade, .repair:
+    case .changeMembers, .endSessions, .map, .status, .statusAt, .health, .upgrade, .repair,
+      .verify:
       return nil
     }
   }

@@ -41,6 +41,9 @@ extension Call {
       request.body = .repair(
         RepairCommand(keyspace: keyspace, after: after, isDryRun: isDryRun))
       request.encode(into: &writer)
+    case .verify(let group, let after):
+      (request.body, request.group, request.after) = (.verify, group, after)
+      request.encode(into: &writer)
     case .map: request.encode(into: &writer)
     case .status, .statusAt:
       request.body = .status

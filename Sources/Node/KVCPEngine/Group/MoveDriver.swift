@@ -1,32 +1,35 @@
-internal import KVBase
+package import KVBase
 internal import KVCommand
 internal import KVNodeContract
 internal import KVRaft
 
+/// The result of an attempt to advance a replica move.
+package enum MoveStep: Hashable, Sendable {
+  case wait
+  /// These learners have caught up, but their state has yet to be compared with the voters'.
+  case verify([ReplicaID])
+  /// A configuration was proposed to the Raft core, which may have rejected it.
+  case proposed
+  /// The group's committed configuration matches the move.
+  case done
+}
+
 /// Executes a replica move on the group's leader. It adds the new replicas as learners, waits for
-/// them to catch up, and then changes the voters in one joint configuration (Raft dissertation §4.2
-/// and §4.3).
+/// them to catch up and to be verified, and then changes the voters in one joint configuration
+/// (Raft dissertation §4.2 and §4.3).
 ///
 /// Each call compares the group's current configuration with the move's target. The move therefore
 /// continues from wherever an earlier leader or an earlier move left the group.
 struct MoveDriver: Sendable {
-  enum Step: Sendable {
-    case wait
-    /// A configuration was proposed to the Raft core, which may have rejected it.
-    case proposed
-    /// The group's committed configuration matches the move.
-    case done
-  }
-
   /// The leader's last log index when it last checked the move. A learner must reach this index to
   /// count as caught up.
   private var previousLastIndex = LogIndex.zero
 
   mutating func advance(
-    _ move: ReplicaMove, _ raft: inout RaftCore, now: Now, _ raftOutputs: inout RaftOutputs,
-    _ host: NodeStatus
-  ) -> Step {
-    func propose(voters: [ReplicaID], learners: [ReplicaID]) -> Step {
+    _ move: ReplicaMove, verified: [ReplicaID], _ raft: inout RaftCore, now: Now,
+    _ raftOutputs: inout RaftOutputs, _ host: NodeStatus
+  ) -> MoveStep {
+    func propose(voters: [ReplicaID], learners: [ReplicaID]) -> MoveStep {
       _ = try? raft.proposeConfiguration(
         voters: voters, learners: learners, move: move.number,
         wallMilliseconds: now.wallMilliseconds, now: now.instant, into: &raftOutputs)
@@ -57,6 +60,8 @@ struct MoveDriver: Sendable {
     guard through > .zero, joining.allSatisfy({ hasCaughtUp($0, holding: through) }),
       wished.voters.count(where: { hasCaughtUp($0, holding: .zero) }) > wished.voters.count / 2
     else { return .wait }
+    let unverified = joining.filter { !verified.contains($0) }
+    guard unverified.isEmpty else { return .verify(unverified) }
     return propose(voters: wished.voters, learners: wished.learners)
   }
 }

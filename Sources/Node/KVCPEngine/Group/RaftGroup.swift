@@ -48,7 +48,6 @@ struct RaftGroup: Sendable {
   private var own: LocalReplica { LocalReplica(identity: identity, handle: handle) }
   var isLeader: Bool { raft.role == .leader }
   var leader: NodeID? { raft.leader?.node }
-  var term: Term { raft.term }
   var version: ClusterVersion { applying.version }
   /// How far this replica has bootstrapped, which the HELLO handshake reports for the meta group.
   /// Terms change in memory first, so the reported state is never behind the state on disk.
@@ -75,11 +74,10 @@ struct RaftGroup: Sendable {
     min(raft.nextDeadline, reads.nextDeadline, transfers.nextDeadline, duties.sagas.nextDeadline)
   }
 
-  var report: NodeReport.Group {
-    NodeReport.Group(
-      group: group, role: raft.role, term: raft.term, leader: leader ?? NodeID(0),
-      commit: raft.commitIndex, applied: applying.index, last: raft.lastIndex,
-      base: raft.baseIndex, digest: applying.digest)
+  var summary: ReplicaSummary { ReplicaSummary(raft, applying) }
+
+  func notLeader(now: Instant, _ host: NodeStatus) -> Failure? {
+    isLeader ? nil : Refusals.notLeader(of: group, raft, now: now, host)
   }
 
   func measure(into held: inout HeldItems) {
@@ -93,12 +91,9 @@ struct RaftGroup: Sendable {
       applying.index <= raft.commitIndex || transfers.isResetting,
       "\(group): applied index \(applying.index) exceeds commit index \(raft.commitIndex)")
     precondition(
-      isLeader || proposals.isEmpty,
-      "\(group): a non-leader (role \(raft.role)) has \(proposals.count) pending proposals")
-    precondition(
-      isLeader || reads.waitingForRound == 0,
-      "\(group): a non-leader (role \(raft.role)) has \(reads.waitingForRound) reads that wait "
-        + "for a ReadIndex round")
+      isLeader || proposals.isEmpty && reads.waitingForRound == 0,
+      "\(group): a non-leader (role \(raft.role)) has \(proposals.count) pending proposals and "
+        + "\(reads.waitingForRound) reads that wait for a ReadIndex round")
   }
 
   // MARK: Requests
@@ -119,8 +114,8 @@ struct RaftGroup: Sendable {
     }
   }
 
-  mutating func proposeInternal(_ body: CommandBody, now: Now) {
-    _ = proposals.proposeInternal(body, &raft, now: now, &raftOutputs)
+  mutating func proposeInternal(_ body: CommandBody, now: Now) -> LogIndex? {
+    proposals.proposeInternal(body, &raft, now: now, &raftOutputs)
   }
 
   // MARK: Messages
@@ -365,15 +360,15 @@ struct RaftGroup: Sendable {
     return raft.transferLeadership(to: to, now: now.instant, into: &raftOutputs)
   }
 
-  /// Advances a replica move; leader only. Returns true if the group has completed the move.
+  /// Advances a replica move; leader only. Only learners in `verified` may become voters.
   mutating func advanceMove(
-    _ move: ReplicaMove, now: Now, _ host: NodeStatus, _ shared: inout CPSharedState,
-    _ outputs: inout NodeOutputs
-  ) -> Bool {
-    guard isEstablishedLeader, !raft.isTransferring else { return false }
-    let step = duties.moves.advance(move, &raft, now: now, &raftOutputs, host)
+    _ move: ReplicaMove, verified: [ReplicaID], now: Now, _ host: NodeStatus,
+    _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
+  ) -> MoveStep {
+    guard isEstablishedLeader, !raft.isTransferring else { return .wait }
+    let step = duties.moves.advance(move, verified: verified, &raft, now: now, &raftOutputs, host)
     if step == .proposed { execute(now: now, host, &shared, &outputs) }
-    return step == .done
+    return step
   }
 
   /// Returns true if the deletion of a dropped keyspace's records was proposed.

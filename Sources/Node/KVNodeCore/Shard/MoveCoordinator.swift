@@ -36,7 +36,7 @@ struct MoveCoordinator: Sendable {
   /// replicas. Each call repeats a report until the cluster map reflects it.
   mutating func advance(
     _ map: ClusterMap, now: Now, _ host: NodeStatus, _ cp: inout CPEngine, _ ap: inout APEngine,
-    _ outputs: inout NodeOutputs
+    _ verifier: inout Verifier, _ outputs: inout NodeOutputs
   ) {
     func send(_ fact: MoveReport.Fact, of group: GroupID, _ move: ReplicaMove, from: ReplicaID) {
       guard let leader = cp.leader(of: .meta) else { return }
@@ -49,10 +49,14 @@ struct MoveCoordinator: Sendable {
       }
     }
     for group in cp.ledGroups {
-      guard let move = map.replicaSet(of: group)?.move, move.stage == .ready,
-        cp.advanceMove(move, of: group, now: now, host, &outputs)
-      else { continue }
-      send(.concluded, of: group, move, from: ReplicaID(node: host.node))
+      guard let move = map.replicaSet(of: group)?.move, move.stage == .ready else { continue }
+      let verifies = map.version >= .second && !PlantedFault.learnerPromotedUnverified.isPlanted
+      let verified = verifies ? verifier.verifiedReplicas(of: group, now: now.instant) : move.voters
+      switch cp.advanceMove(move, of: group, verified: verified, now: now, host, &outputs) {
+      case .wait, .proposed: continue
+      case .verify(let learners): verifier.verify(learners, of: group, now: now.instant)
+      case .done: send(.concluded, of: group, move, from: ReplicaID(node: host.node))
+      }
     }
     for (partition, replica, progress) in ap.moveProgress(now: now) {
       let group = GroupID(partition: partition)

@@ -19,6 +19,7 @@ struct RequestRouter: Sendable {
     case compact(id: UInt64)
     case engine(GroupID, CPRequest)
     case partition(PartitionID, APRequest)
+    case verify(GroupID)
     case refused(Failure)
     /// There is no cluster map yet; the reply is `notServing`.
     case notServing
@@ -74,7 +75,8 @@ struct RequestRouter: Sendable {
       return route(command, encoded, request, now: now)
     case .repair(let command) where map.isBootstrapped:
       return route(command, request, now: now)
-    case .map, .read, .mutate, .repair: return .notServing
+    case .verify where map.isBootstrapped: return routeVerification(of: request.group)
+    case .map, .read, .mutate, .repair, .verify: return .notServing
     }
   }
 
@@ -233,6 +235,17 @@ struct RequestRouter: Sendable {
       return .refused(Refusals.wrongMode(RepairCommand.cpKeyspaceMessage))
     }
     return apRoute.repair(keyspace, command, request, partition: partition, now: now)
+  }
+
+  private func routeVerification(of group: GroupID?) -> Route {
+    guard let group else {
+      return .refused(Refusals.malformed("a verify request must specify its group"))
+    }
+    guard map.version >= .second else {
+      return .refused(
+        Failure(.failedPrecondition, .none, notStarted: true, VerificationStep.versionMessage))
+    }
+    return .verify(group)
   }
 
   // MARK: Errors

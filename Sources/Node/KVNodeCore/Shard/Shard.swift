@@ -11,7 +11,8 @@ internal import KVState
 internal import KVWire
 
 /// The part of a node that one worker runs: the two engines, and the parts that connect them to
-/// clients (`RequestRouter`), to sagas (`SagaRouter`) and to replica moves (`MoveCoordinator`).
+/// clients (`RequestRouter`), to sagas (`SagaRouter`), to replica moves (`MoveCoordinator`) and to
+/// comparisons of cp replicas (`Verifier`).
 ///
 /// The engines do not know each other. They read the node's status and append to one log batch,
 /// both of which the shard owns.
@@ -21,6 +22,7 @@ struct Shard: Sendable {
   private var router: RequestRouter
   private var sagas = SagaRouter()
   private var moves = MoveCoordinator()
+  private(set) var verifier: Verifier
   private var status: NodeStatus
   private(set) var receiveBudget = ReceiveBudget()
   private var log = LogBatch()
@@ -39,6 +41,7 @@ struct Shard: Sendable {
     var random = random
     let firstTransfer = random.next() >> 1
     status = NodeStatus(configuration)
+    verifier = Verifier(interval: configuration.verifyInterval)
     ap = APEngine(recovery.partitions, configuration, random: random.fork())
     cp = CPEngine(
       configuration, recovery: recovery,
@@ -69,6 +72,13 @@ struct Shard: Sendable {
     case .compact(let id): return .compact(id: id)
     case .refused(let failure): outputs.fail(caller, failure)
     case .notServing: outputs.fail(caller, router.notServing)
+    case .verify(let group):
+      let failure = router.refusal(
+        of: group, request, successor: nil, isShuttingDown: status.isShuttingDown)
+      let reply =
+        failure.map(Reply.failed)
+        ?? verifier.serve(group, after: request.after, now: now.instant, status, cp)
+      outputs.reply(caller, reply ?? .failed(router.notReplica(of: group)))
     case .partition(let partition, let apRequest):
       let group = GroupID(partition: partition)
       if let failure = router.refusal(
@@ -118,6 +128,8 @@ struct Shard: Sendable {
         let entry = try SagaEntry(decoding: post.entry)
         sagas.deliver(post, entry, router.map, now: now, status, &cp, &ap, &outputs)
       case .move(let report): moves.receive(report, now: now, &cp)
+      case .verification(let message):
+        verifier.receive(message, now: now.instant, status, cp, &outputs)
       }
     }
   }
@@ -144,6 +156,9 @@ struct Shard: Sendable {
 
   mutating func applied(_ results: [ApplyResult], now: Now, _ outputs: inout NodeOutputs) {
     for result in results {
+      if result.endsAtDigestEntry {
+        verifier.viewTaken(of: result.group, at: result.index, now: now.instant)
+      }
       if let map = cp.applied(result, now: now, status, &sagas.outbox, &outputs) {
         appliedMap = map
       }
@@ -175,6 +190,12 @@ struct Shard: Sendable {
   ) {
     cp.snapshotStep(id, step, now: now, status, &log, &outputs)
     logChanged()
+  }
+
+  mutating func digested(
+    _ group: GroupID, _ index: LogIndex, _ step: DigestStep, _ outputs: inout NodeOutputs
+  ) {
+    verifier.digested(group, index, step, &outputs)
   }
 
   // MARK: Inputs from the host
@@ -218,7 +239,7 @@ struct Shard: Sendable {
         MoveCoordinator.reconcile(router.map, now: now.instant, status, &cp, &log, &outputs)
         ap.clearMovedPartitions(router.map, own: status.node)
       }
-      moves.advance(router.map, now: now, status, &cp, &ap, &outputs)
+      moves.advance(router.map, now: now, status, &cp, &ap, &verifier, &outputs)
     case .dropRecords:
       guard !router.map.dropped.isEmpty, !status.isShuttingDown else { return }
       cp.dropRecords(of: router.map.dropped, now: now)
@@ -251,6 +272,7 @@ struct Shard: Sendable {
   mutating func tick(now: Now, _ outputs: inout NodeOutputs) {
     cp.tick(now: now, status, &sagas.outbox, &outputs)
     ap.tick(now: now, status, &outputs)
+    verifier.tick(router.map, now: now, status, &cp, &outputs)
   }
 
   /// Ends an event loop iteration, in which both engines emit their pending writes and messages.

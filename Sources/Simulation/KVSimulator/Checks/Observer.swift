@@ -17,6 +17,7 @@ struct Observer {
   var moveSteps = MoveSteps()
   var effects: EffectChecks
   var states = StateChecks()
+  var verification = VerificationChecks()
   var staleness: StalenessChecks
   var ap: APChecks
   var apLogs: APLogChecks

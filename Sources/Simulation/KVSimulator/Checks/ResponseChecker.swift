@@ -60,7 +60,7 @@ struct ResponseChecker {
       operation.value = found.values.last?.value?.text.map { .text($0) }
       operation.outcome = .ok
     case .records, .page, .sessionsEnded, .map, .status, .health, .upgrade, .valuesOfKeys, .keyPage,
-      .compaction, .repair:
+      .compaction, .repair, .verify:
       return world.violate(
         .readContent, "unexpected response to \(operation.kind.rawValue): \(outcome)")
     }

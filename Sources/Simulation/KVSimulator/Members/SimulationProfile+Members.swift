@@ -1,5 +1,11 @@
 /// Profiles with membership or address changes.
 extension SimulationProfile {
+  /// Number of nodes that bootstrap the cluster.
+  var bootstrapNodes: Int {
+    if let onlyChange { return onlyChange.addsNode ? nodes - 1 : nodes }
+    return changesMembers ? min(3, nodes) : nodes
+  }
+
   /// Nodes join, leave and have their disks replaced, under the faults of `cp` except `wipe`.
   package static var members: SimulationProfile { cp.changingMembers(name: "members") }
 

@@ -128,6 +128,7 @@ extension SimulatedNode {
           world.observer.raft.sends(message, from: index)
           world.observer.votes.sent(message)
         case .partition(let message): world.observer.apLogs.sends(message, from: index)
+        case .verification(let message): world.observer.verification.sent(message)
         case .clock, .saga, .move: continue
         }
       }
@@ -140,6 +141,7 @@ extension SimulatedNode {
     world.observer.raft.turn(
       of: id, persists: carried.persists.map { ($0.number, $0.records) }, events: carried.events)
     for event in carried.events { world.observe(event, by: index) }
+    checkVerification(carried.events)
     world.collectFindings()
     guard world.options.profile.changesMembers else { return }
     world.observer.moveSteps.written(carried.persists, by: index, at: world.time)
@@ -147,6 +149,24 @@ extension SimulatedNode {
       let problem = world.observer.votes.problem(
         withLeader: index, of: group, in: term, world.observer.raft)
       if let problem { world.violate(.electionQuorum, problem) }
+    }
+  }
+
+  /// The replicas of a run are equal, so any divergence alarm is false.
+  private func checkVerification(_ events: [NodeEvent]) {
+    for event in events {
+      switch event {
+      case .note(.error, _):
+        guard let alarm = process.withCore({ $0.divergenceAlarm }) ?? nil else { continue }
+        world.violate(.verification, "\(id) raised an alarm: \(alarm.message)")
+      case .configuration(let group, _, let configuration):
+        guard world.observer.raft.groups[Int(group.rawValue)].replicas[index].isLeader,
+          let problem = world.observer.verification.problem(with: configuration, of: group),
+          process.map?.version ?? .first >= .second
+        else { continue }
+        world.violate(.verification, problem)
+      default: continue
+      }
     }
   }
 

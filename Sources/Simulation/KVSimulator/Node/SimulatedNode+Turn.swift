@@ -203,6 +203,11 @@ extension SimulatedNode {
       let maximum = world.options.profile.snapshotChunkBytes
       outputs.snapshots[at] = .read(transfer, cursor: cursor, maxBytes: min(bytes, maximum))
     }
+    for at in outputs.digests.indices {
+      guard case .read(let group, let index, let bytes) = outputs.digests[at] else { continue }
+      // Each node reads in steps of a different size, on which the digest must not depend.
+      outputs.digests[at] = .read(group, index, maxBytes: min(bytes, 128 << self.index))
+    }
     chooseCacheMisses()
   }
 

@@ -35,6 +35,7 @@ extension SimulatedItem {
           "\(message.partition) stable \(message.stable) \(Self.short("\(message.body)"))")
       case .clock(let message): parts.append("clock \(Self.short("\(message.body)"))")
       case .move(let report): parts.append("\(report.group) finished move \(report.number)")
+      case .verification(let message): parts.append("verify \(Self.short("\(message.body)"))")
       case .saga(let post):
         let entry = (try? SagaEntry(decoding: post.entry)).map { Self.short("\($0)") }
         parts.append("saga message for \(post.group): \(entry ?? "undecodable")")

@@ -88,6 +88,7 @@ struct BatchApplier<Store: StateStore> {
     let count = requests[request].entries.count
     var results: [CommandResult] = []
     results.reserveCapacity(count)
+    var endsAtDigestEntry = false
     for position in 0..<count {
       let entry = requests[request].entries[position]
       guard entry.index == state.progress.index.next, entry.term >= state.progress.term else {
@@ -110,6 +111,13 @@ struct BatchApplier<Store: StateStore> {
         state.progress.digest = EntryDigest.chain(digest, entry, scratch: &digestScratch)
       }
       results.append(try apply(entry, command, at: at, to: &state, store))
+      // Only the last digest entry matters, because its view would replace the earlier ones.
+      if case .digestState? = command?.command.body, tier == .memory,
+        !requests[request].entries[(position + 1)...].contains(where: Command.digestsState)
+      {
+        endsAtDigestEntry = true
+        break
+      }
     }
     var result = ApplyResult(
       group: state.group, generation: state.generation, index: state.progress.index,
@@ -119,6 +127,7 @@ struct BatchApplier<Store: StateStore> {
       isComplete: results.count == count, logTimeMilliseconds: state.progress.logTimeMilliseconds)
     result.version = state.progress.version
     result.sagas = state.sagas.takeUpdates()
+    result.endsAtDigestEntry = endsAtDigestEntry
     return result
   }
 
@@ -281,6 +290,7 @@ struct BatchApplier<Store: StateStore> {
     case .version(let version):
       state.raise(to: version)
       return .done
+    case .digestState: return .done
     case .meta(let command):
       // Only the meta group has a cluster map. In any other group the command has nothing to act
       // on.

@@ -19,6 +19,7 @@ package struct ParkedApply: Sendable {
   /// The entries that have not been applied yet.
   package var request: ApplyRequest
   /// The store keys of the records that the next entries need; at most `StateLimits.applyLookups`.
+  /// It can be empty only after a digest entry (`ApplyResult.endsAtDigestEntry`).
   package let keys: [Bytes]
 }
 

@@ -98,6 +98,20 @@ package final class SnapshotReader<View: StateView> {
   private func appendRecords(
     from suffix: Bytes, to writer: inout SnapshotFormat.Writer, maxBytes: Int
   ) throws(StorageError) -> Bytes? {
+    var following: Bytes?
+    try scanRecords(from: suffix) { suffix, value in
+      if PlantedFault.snapshotMissesRecords.isPlanted, XXH3.hash(suffix) % 4 == 0 { return true }
+      if writer.append(suffix: suffix, value: value, maxBytes: maxBytes) { return true }
+      following = suffix
+      return false
+    }
+    return following
+  }
+
+  /// Visits the records in key order, starting at the key `suffix`, until `visit` returns false.
+  func scanRecords(
+    from suffix: Bytes, visit: (_ suffix: Bytes, _ value: Bytes) -> Bool
+  ) throws(StorageError) {
     let isWithin = !suffix.isEmpty && suffix[0] == StateKey.Kind.record.rawValue
     var from = isWithin ? Bytes(key.prefix + suffix.array) : key.start(of: .record)
     // Scan around dropped keyspaces. The store keeps their rows until it compacts them, and passing
@@ -108,18 +122,14 @@ package final class SnapshotReader<View: StateView> {
         key.records(of: KeyspaceID($0.upperBound)).to
       )
     }
-    var following: Bytes?
-    for (to, next) in dropped + [(key.end, key.end)] where following == nil && from < next {
+    var continues = true
+    for (to, next) in dropped + [(key.end, key.end)] where continues && from < next {
       try view.scan(from: from, to: to, descending: false) { stored, value in
-        let suffix = StateKey.suffix(of: stored)
-        if PlantedFault.snapshotMissesRecords.isPlanted, XXH3.hash(suffix) % 4 == 0 { return true }
-        if writer.append(suffix: suffix, value: value, maxBytes: maxBytes) { return true }
-        following = suffix
-        return false
+        continues = visit(StateKey.suffix(of: stored), value)
+        return continues
       }
       from = next
     }
-    return following
   }
 }
 

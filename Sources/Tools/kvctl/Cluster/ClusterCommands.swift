@@ -9,7 +9,7 @@ internal import KVWire
 enum ClusterCommands {
   static let all: [Subcommand] =
     [status] + MembersCommand.all + PlanCommands.all + MoveCommands.all + LeaderCommands.all
-    + UpgradeCommands.all + [WhereCommand.command, health, version]
+    + UpgradeCommands.all + [WhereCommand.command, health, VerifyCommand.command, version]
 
   /// The maximum timeout of a status request to one node, so that a hung node does not delay the
   /// output for the full `--timeout`.

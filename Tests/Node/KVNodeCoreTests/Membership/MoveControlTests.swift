@@ -66,6 +66,9 @@ import Testing
     let meta = try #require(cluster.leader(of: .meta))
     let busy = [leader, meta, Int(set.nextVoters[0].node.rawValue) - 1]
     let late = try #require([spare, Int(set.nodes[1].rawValue) - 1].first { !busy.contains($0) })
+    // The comparison that precedes the promotion needs the replicas to apply entries.
+    var role: RaftRole? { cluster.nodes[spare].report(GroupID(1), cluster.now)?.role }
+    for _ in 0..<1000 where role != .follower { try cluster.run(milliseconds: 10) }
     cluster.nodes[late].holdsApplies = true
     for _ in 0..<1000 where set.move != nil { try cluster.run(milliseconds: 10) }
     let before = rounds

@@ -1,0 +1,133 @@
+package import KVBase
+
+/// The digests of a Raft group's replicas at one log index.
+///
+/// The voters decide which digest is correct. A learner is not counted, because its state is
+/// usually a copy of the leader's and would only repeat the leader's damage.
+package struct StateComparison: Hashable, Sendable {
+  package struct Replica: Hashable, Sendable {
+    package var id: ReplicaID
+    package var isVoter: Bool
+    /// `nil` if the replica was unreachable, stalled, or had no view of its state at the index.
+    package var digest: UInt64?
+
+    package init(_ id: ReplicaID, isVoter: Bool, digest: UInt64? = nil) {
+      self.id = id
+      self.isVoter = isVoter
+      self.digest = digest
+    }
+  }
+
+  package var group: GroupID
+  package var index: LogIndex
+  /// The group's members, except those whose disks were declared lost.
+  package var replicas: [Replica]
+
+  package init(group: GroupID, index: LogIndex, replicas: [Replica]) {
+    self.group = group
+    self.index = index
+    self.replicas = replicas
+  }
+
+  /// The digest of more than half of the voters that reported one, or `nil` if there is none.
+  package var majorityDigest: UInt64? {
+    let digests = replicas.filter(\.isVoter).compactMap(\.digest)
+    return digests.first { digest in digests.count { $0 == digest } > digests.count / 2 }
+  }
+
+  /// The replicas that have the majority's digest.
+  package var matching: [ReplicaID] {
+    guard let digest = majorityDigest else { return [] }
+    return replicas.filter { $0.digest == digest }.map(\.id)
+  }
+
+  /// The replicas whose digest is not the majority's. If the digests differ and none has a
+  /// majority, these are all replicas that reported one.
+  package var differing: [ReplicaID] {
+    guard Set(replicas.compactMap(\.digest)).count > 1 else { return [] }
+    let digest = majorityDigest
+    return replicas.filter { $0.digest != nil && $0.digest != digest }.map(\.id)
+  }
+
+  package var missing: [ReplicaID] { replicas.filter { $0.digest == nil }.map(\.id) }
+
+  /// Describes the divergence without the group's name, or returns `nil` if there is none.
+  package var divergence: String? {
+    func nodes(_ ids: [ReplicaID]) -> String { ids.map { "\($0.node)" }.joined(separator: ", ") }
+    guard !differing.isEmpty else { return nil }
+    return matching.isEmpty
+      ? "the states on \(nodes(differing)) differ at entry \(index), and none has a majority"
+      : "the state on \(nodes(differing)) differs from that on \(nodes(matching)) at entry \(index)"
+  }
+
+  /// The remedy for `divergence`.
+  package var remedy: String {
+    guard matching.isEmpty else { return "\(DirectoryAdvice.diverged)" }
+    return "If no state has a majority, do not replace a node. Start the nodes that are down and "
+      + "run 'kvctl verify' again. If there is still no majority, export the data into a new "
+      + "cluster, or restore a backup"
+  }
+
+  /// Encoding: u32 group, u64 index, u32 count; then for each replica u64 ID, u8 whether it votes,
+  /// u8 whether it has a digest, u64 digest.
+  package func encode(into writer: inout ByteWriter) {
+    writer.append(group.rawValue)
+    writer.append(index.rawValue)
+    writer.append(UInt32(replicas.count))
+    for replica in replicas {
+      writer.append(replica.id.rawValue)
+      writer.append(replica.isVoter)
+      writer.append(replica.digest != nil)
+      writer.append(replica.digest ?? 0)
+    }
+  }
+
+  package init(from reader: inout ByteReader) throws(WireError) {
+    group = GroupID(try reader.read(UInt32.self))
+    index = LogIndex(try reader.read(UInt64.self))
+    replicas = []
+    // A joint configuration has three lists of replicas.
+    let count = try reader.readCount(
+      limit: 3 * Limits.replicasPerGroup, minimumSize: 18, what: "replicas")
+    for _ in 0..<count {
+      let id = ReplicaID(rawValue: try reader.read(UInt64.self))
+      let isVoter = try reader.readBool()
+      let hasDigest = try reader.readBool()
+      let digest = try reader.read(UInt64.self)
+      replicas.append(Replica(id, isVoter: isVoter, digest: hasDigest ? digest : nil))
+    }
+  }
+}
+
+/// The reply to a `verify` request. A comparison can take minutes, so the client polls.
+package enum VerificationStep: Hashable, Sendable {
+  /// The comparison is queued or running. The client repeats the request with this index as
+  /// `Request.after`, at whichever node then leads the group.
+  case running(after: LogIndex)
+  case done(StateComparison)
+
+  /// Explains why a cluster cannot be verified before its version is raised.
+  package static let versionMessage =
+    "replicas cannot be compared until the cluster version is raised: upgrade every node, then "
+    + "check 'kvctl upgrade status'"
+
+  /// Encoding: u8 0 and u64 index, or u8 1 and the comparison.
+  func encode(into writer: inout ByteWriter) {
+    switch self {
+    case .running(let index):
+      writer.append(false)
+      writer.append(index.rawValue)
+    case .done(let comparison):
+      writer.append(true)
+      comparison.encode(into: &writer)
+    }
+  }
+
+  init(from reader: inout ByteReader) throws(WireError) {
+    if try reader.readBool() {
+      self = .done(try StateComparison(from: &reader))
+    } else {
+      self = .running(after: LogIndex(try reader.read(UInt64.self)))
+    }
+  }
+}

@@ -1,0 +1,22 @@
+package import KVBase
+internal import KVRaft
+package import KVWire
+
+/// The status of a local replica.
+package struct ReplicaSummary: Sendable {
+  package let id: ReplicaID
+  package let report: NodeReport.Group
+  package let configuration: GroupConfiguration
+  /// The version of the group's apply rules at the applied index.
+  package let version: ClusterVersion
+
+  init(_ raft: borrowing RaftCore, _ applying: ApplyProgress) {
+    id = raft.id
+    report = NodeReport.Group(
+      group: raft.group, role: raft.role, term: raft.term, leader: raft.leader?.node ?? NodeID(0),
+      commit: raft.commitIndex, applied: applying.index, last: raft.lastIndex,
+      base: raft.baseIndex, digest: applying.digest)
+    configuration = raft.configuration
+    version = applying.version
+  }
+}

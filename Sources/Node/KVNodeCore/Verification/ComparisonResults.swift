@@ -1,0 +1,60 @@
+internal import KVBase
+internal import KVNodeContract
+internal import KVWire
+
+/// The latest comparison of each group that this node replicates, and the divergences that are not
+/// resolved yet. Every replica keeps them, so they outlast a change of leader. They are not stored.
+struct ComparisonResults: Sendable {
+  /// Never iterated, because dictionary order is not deterministic.
+  private var latest: [GroupID: (comparison: StateComparison, at: Instant)] = [:]
+  /// At most one per group, in the order in which they were found.
+  private(set) var divergences: [StateComparison] = []
+
+  func latest(of group: GroupID) -> StateComparison? { latest[group]?.comparison }
+
+  /// Returns the latest comparison if it is recent enough for a move to rely on.
+  func recent(of group: GroupID, now: Instant) -> StateComparison? {
+    latest[group].flatMap { now - $0.at < VerificationLimits.resultLifetime ? $0.comparison : nil }
+  }
+
+  mutating func record(_ new: StateComparison, now: Instant, _ outputs: inout NodeOutputs) {
+    guard new.index > latest(of: new.group)?.index ?? .zero else { return }
+    latest[new.group] = (new, now)
+    let known = divergences.firstIndex { $0.group == new.group }
+    if !new.differing.isEmpty {
+      if known.map({ divergences[$0].differing }) != new.differing {
+        outputs.events.append(.note(.error, Self.describe([new])))
+      }
+      if let known { divergences[known] = new } else { divergences.append(new) }
+    } else if let known, Self.resolves(new, divergences[known]) {
+      divergences.remove(at: known)
+      let name = Refusals.name(of: new.group)
+      outputs.events.append(.note(.info, "the replicas of \(name) are equal at entry \(new.index)"))
+    }
+  }
+
+  /// Whether each replica that differed has either left the group or now equals another replica.
+  private static func resolves(_ clean: StateComparison, _ divergence: StateComparison) -> Bool {
+    clean.missing.isEmpty
+      || clean.matching.count > 1 && !divergence.differing.contains(where: clean.missing.contains)
+  }
+
+  /// Discards the results of a group whose replica has left this node.
+  mutating func forget(_ group: GroupID) {
+    latest[group] = nil
+    divergences.removeAll { $0.group == group }
+  }
+
+  var alarm: Alarm? { divergences.isEmpty ? nil : Alarm(.divergence, Self.describe(divergences)) }
+
+  private static func describe(_ all: [StateComparison]) -> String {
+    let shown = all.prefix(VerificationLimits.groupsInAlarm)
+    var sentences = shown.map {
+      "replicas of \(Refusals.name(of: $0.group)) have diverged: \($0.divergence ?? "")"
+    }
+    if all.count > shown.count { sentences.append("\(all.count - shown.count) more groups differ") }
+    // The advice to replace no node takes precedence.
+    let remedy = (all.first { $0.matching.isEmpty } ?? all.first)?.remedy ?? ""
+    return sentences.joined(separator: "; ") + ". " + remedy
+  }
+}

@@ -1,0 +1,59 @@
+internal import KVBase
+internal import KVNodeContract
+internal import KVWire
+
+/// Collects the digests of one comparison on the group's leader. It polls the replicas, and gives
+/// up on those that are unreachable or make no progress.
+struct ComparisonRound: Sendable {
+  private struct Awaited: Sendable {
+    let id: ReplicaID
+    var progress: UInt64?
+    var progressedAt: Instant
+  }
+
+  /// The leader's term. The entry at the comparison's index is the digest entry only in this term.
+  let term: Term
+  var isUrgent: Bool
+  private(set) var comparison: StateComparison
+  private var awaited: [Awaited]
+  private let startedAt: Instant
+  private var nextPoll: Instant
+
+  init(_ comparison: StateComparison, term: Term, isUrgent: Bool, now: Instant) {
+    self.comparison = comparison
+    self.term = term
+    self.isUrgent = isUrgent
+    awaited = comparison.replicas.map { Awaited(id: $0.id, progressedAt: now) }
+    (startedAt, nextPoll) = (now, now)
+  }
+
+  var isComplete: Bool { awaited.isEmpty }
+
+  /// Returns the replicas to query now. The interval grows with the duration of the round.
+  mutating func poll(_ host: NodeStatus, now: Instant) -> [ReplicaID] {
+    guard now >= nextPoll else { return [] }
+    let interval = TimeAmount(nanoseconds: (now - startedAt).nanoseconds / 4)
+    nextPoll = now + min(interval, VerificationLimits.longestPollInterval)
+    awaited.removeAll {
+      now - $0.progressedAt >= VerificationLimits.stallTimeout
+        || $0.id.node != host.node && host.peers.connection(to: $0.id.node) == nil
+    }
+    return awaited.map(\.id)
+  }
+
+  mutating func receive(
+    _ status: VerificationMessage.DigestStatus, from replica: ReplicaID, now: Instant
+  ) {
+    guard let at = awaited.firstIndex(where: { $0.id == replica }) else { return }
+    switch status {
+    case .pending(let progress):
+      if awaited[at].progress != progress { awaited[at].progressedAt = now }
+      awaited[at].progress = progress
+    case .done(let digest):
+      awaited.remove(at: at)
+      guard let listed = comparison.replicas.firstIndex(where: { $0.id == replica }) else { return }
+      comparison.replicas[listed].digest = digest
+    case .unavailable: awaited.remove(at: at)
+    }
+  }
+}

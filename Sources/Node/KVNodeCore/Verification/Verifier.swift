@@ -1,0 +1,180 @@
+internal import KVBase
+internal import KVCPEngine
+internal import KVCommand
+internal import KVNodeContract
+internal import KVState
+internal import KVWire
+
+/// Detects cp replicas whose state has diverged.
+///
+/// A group's leader proposes a digest entry, at which every replica takes a view of its state. The
+/// leader then collects the digests of those views (`ComparisonRound`, `DigestQueue`) and sends the
+/// result to the replicas (`ComparisonResults`). An operator, a replica move or the background
+/// schedule requests a comparison. A node leads one comparison at a time, and abandons it if it
+/// loses the group's leadership. Operators and moves repeat their requests at the next leader.
+struct Verifier: Sendable {
+  private let interval: TimeAmount?
+  /// The number of the background schedule's time slot at the last tick.
+  private var slot: UInt64?
+  /// The groups that wait for a comparison, each at most once.
+  private var waiting: [(group: GroupID, isUrgent: Bool)] = []
+  private var round: ComparisonRound?
+  private var digests = DigestQueue()
+  private var results = ComparisonResults()
+
+  init(interval: TimeAmount?) { self.interval = interval }
+
+  var alarm: Alarm? { results.alarm }
+
+  // MARK: Requests
+
+  /// Replies to an operator, who waits for a comparison at an index above `after`. Returns `nil` if
+  /// this node has no replica of the group.
+  mutating func serve(
+    _ group: GroupID, after: LogIndex?, now: Instant, _ host: NodeStatus, _ cp: borrowing CPEngine
+  ) -> Reply? {
+    guard let replica = cp.summary(of: group) else { return nil }
+    if let after, let latest = results.latest(of: group), latest.index > after {
+      return .verify(.done(latest))
+    }
+    if let failure = cp.notLeader(of: group, now: now, host) { return .failed(failure) }
+    request(group, isUrgent: true)
+    return .verify(.running(after: after ?? replica.report.applied))
+  }
+
+  /// Returns the replicas that a move may promote to voters.
+  func verifiedReplicas(of group: GroupID, now: Instant) -> [ReplicaID] {
+    results.recent(of: group, now: now)?.matching ?? []
+  }
+
+  /// Requests a comparison for a move, unless these learners have just failed one.
+  mutating func verify(_ learners: [ReplicaID], of group: GroupID, now: Instant) {
+    let differing = results.recent(of: group, now: now)?.differing ?? []
+    if !learners.contains(where: differing.contains) { request(group, isUrgent: true) }
+  }
+
+  private mutating func request(_ group: GroupID, isUrgent: Bool) {
+    if round?.comparison.group == group {
+      if isUrgent { round?.isUrgent = true }
+    } else if let at = waiting.firstIndex(where: { $0.group == group }) {
+      if isUrgent { waiting[at].isUrgent = true }
+    } else {
+      waiting.append((group, isUrgent))
+    }
+  }
+
+  // MARK: Inputs
+
+  mutating func viewTaken(of group: GroupID, at index: LogIndex, now: Instant) {
+    digests.viewTaken(of: group, at: index, now: now)
+  }
+
+  mutating func digested(
+    _ group: GroupID, _ index: LogIndex, _ step: DigestStep, _ outputs: inout NodeOutputs
+  ) {
+    digests.digested(group, index, step, &outputs)
+  }
+
+  mutating func receive(
+    _ message: VerificationMessage, now: Instant, _ host: NodeStatus, _ cp: borrowing CPEngine,
+    _ outputs: inout NodeOutputs
+  ) {
+    switch message.body {
+    case .query(let group, let index, let isUrgent):
+      var status = VerificationMessage.DigestStatus.unavailable
+      if let replica = cp.summary(of: group), replica.id == message.to {
+        status = digests.query(
+          group, index, isUrgent: isUrgent, applied: replica.report.applied, now: now)
+      }
+      let response = VerificationMessage(
+        from: message.to, to: message.from, body: .response(group, index, status))
+      send(response, now: now, host, cp, &outputs)
+    case .response(let group, let index, let status):
+      guard round?.comparison.group == group, round?.comparison.index == index else { return }
+      round?.receive(status, from: message.from, now: now)
+    case .concluded(let comparison):
+      guard cp.replica(of: comparison.group) == message.to else { return }
+      results.record(comparison, now: now, &outputs)
+    }
+  }
+
+  private mutating func send(
+    _ message: VerificationMessage, now: Instant, _ host: NodeStatus, _ cp: borrowing CPEngine,
+    _ outputs: inout NodeOutputs
+  ) {
+    if message.to.node == host.node {
+      receive(message, now: now, host, cp, &outputs)
+    } else if let connection = host.peers.connection(to: message.to.node) {
+      outputs.peerFrames.append(message, on: connection)
+    }
+  }
+
+  // MARK: Ticks
+
+  mutating func tick(
+    _ map: ClusterMap, now: Now, _ host: NodeStatus, _ cp: inout CPEngine,
+    _ outputs: inout NodeOutputs
+  ) {
+    for found in results.divergences where cp.replica(of: found.group) == nil {
+      results.forget(found.group)
+    }
+    if map.version >= .second, !host.isShuttingDown {
+      schedule(map, now: now, cp)
+      advanceRound(now: now.instant, host, cp, &outputs)
+      while round == nil, !waiting.isEmpty {
+        let next = waiting.removeFirst()
+        beginRound(next.group, isUrgent: next.isUrgent, now: now, host, &cp)
+      }
+    }
+    digests.tick(now: now.instant, &outputs)
+  }
+
+  /// Divides the interval into one time slot per group. The slots follow the wall clock, so the
+  /// groups take turns across the whole cluster, and a restart does not reset the schedule.
+  private mutating func schedule(_ map: ClusterMap, now: Now, _ cp: borrowing CPEngine) {
+    guard let interval, map.isBootstrapped else { return }
+    let groups = UInt64(map.replicaSets.count)
+    let current = now.wallMilliseconds / max(1, interval.milliseconds / groups)
+    defer { slot = current }
+    guard let slot, slot != current else { return }
+    let group = GroupID(UInt32(current % groups))
+    guard cp.leads(group), map.replicaSet(of: group)?.nodes.count != 1 else { return }
+    request(group, isUrgent: false)
+  }
+
+  /// Drops the request if the entry cannot be proposed now.
+  private mutating func beginRound(
+    _ group: GroupID, isUrgent: Bool, now: Now, _ host: NodeStatus, _ cp: inout CPEngine
+  ) {
+    guard let replica = cp.summary(of: group), replica.version >= .second,
+      let index = cp.propose(.digestState, to: group, now: now)
+    else { return }
+    let replicas = host.peers.members.live(of: replica.configuration.members).map {
+      StateComparison.Replica($0, isVoter: replica.configuration.isVoter($0))
+    }
+    round = ComparisonRound(
+      StateComparison(group: group, index: index, replicas: replicas), term: replica.report.term,
+      isUrgent: isUrgent, now: now.instant)
+  }
+
+  private mutating func advanceRound(
+    now: Instant, _ host: NodeStatus, _ cp: borrowing CPEngine, _ outputs: inout NodeOutputs
+  ) {
+    guard var current = round.take() else { return }
+    let (group, index) = (current.comparison.group, current.comparison.index)
+    guard let own = cp.summary(of: group), cp.leads(group), own.report.term == current.term else {
+      return
+    }
+    var body = VerificationMessage.Body.concluded(current.comparison)
+    var recipients = current.comparison.replicas.map(\.id)
+    if !current.isComplete {
+      // A background comparison must not delay an urgent one that waits behind it.
+      body = .query(group, index, isUrgent: current.isUrgent || waiting.contains { $0.isUrgent })
+      recipients = current.poll(host, now: now)
+      round = current
+    }
+    for to in recipients {
+      send(VerificationMessage(from: own.id, to: to, body: body), now: now, host, cp, &outputs)
+    }
+  }
+}

@@ -1,0 +1,96 @@
+package import KVBase
+package import KVWire
+
+/// The output of `kvctl verify`.
+package struct VerificationListing: ClusterListing {
+  private struct Row {
+    var group: GroupID
+    /// `nil` if the group's leader could not be asked.
+    var comparison: StateComparison?
+    var failure: String?
+
+    var differs: Bool { comparison?.differing.isEmpty == false }
+    var isIncomplete: Bool { comparison?.missing.isEmpty != true }
+  }
+
+  private var rows: [Row] = []
+
+  package init() {}
+
+  package mutating func add(_ comparison: StateComparison) {
+    rows.append(Row(group: comparison.group, comparison: comparison))
+  }
+
+  package mutating func add(_ group: GroupID, failure: String) {
+    rows.append(Row(group: group, failure: failure))
+  }
+
+  package var exitCode: ExitCode {
+    rows.contains(where: \.differs)
+      ? .other : rows.contains(where: \.isIncomplete) ? .unavailable : .ok
+  }
+
+  private var counts: (equal: Int, diverged: Int, incomplete: Int) {
+    let diverged = rows.count(where: \.differs)
+    let incomplete = rows.count { $0.isIncomplete && !$0.differs }
+    return (rows.count - diverged - incomplete, diverged, incomplete)
+  }
+
+  private var remedies: [String] {
+    var remedies: [String] = []
+    for row in rows where row.differs {
+      if let remedy = row.comparison?.remedy, !remedies.contains(remedy) { remedies.append(remedy) }
+    }
+    return remedies
+  }
+
+  package func text(width: Int) -> String {
+    var lines: [String] = []
+    for row in rows {
+      let name = row.group == .meta ? "Meta group" : "Partition \(row.group.label)"
+      if let failure = row.failure { lines.append("\(name) was not compared: \(failure).") }
+      if let divergence = row.comparison?.divergence { lines.append("\(name): \(divergence).") }
+      if let missing = row.comparison?.missing, !missing.isEmpty {
+        lines.append("\(name): no digest from \(missing.map(\.node).listed).")
+      }
+    }
+    let (equal, diverged, incomplete) = counts
+    lines.append(
+      "Checked \(Measure.counted(rows.count, "group")): \(equal) equal, \(diverged) diverged,"
+        + " \(incomplete) incomplete.")
+    lines += remedies.map { $0 + "." }
+    if incomplete > 0 {
+      lines.append("Check the nodes with 'kvctl status', then run 'kvctl verify' again.")
+    }
+    return TextLayout.sentences(lines, width: width)
+  }
+
+  package func json() -> JSON {
+    let (equal, diverged, incomplete) = counts
+    return .object([
+      .init("equal", .integer(Int64(equal))), .init("diverged", .integer(Int64(diverged))),
+      .init("incomplete", .integer(Int64(incomplete))),
+      .init("groups", .array(rows.map(Self.json))),
+    ])
+  }
+
+  private static func json(_ row: Row) -> JSON {
+    let comparison = row.comparison
+    let replicas = (comparison?.replicas ?? []).map { replica in
+      JSON.object([
+        .init("node", replica.id.node.json), .init("voter", .bool(replica.isVoter)),
+        .init("digest", replica.digest.map { .text(String($0, radix: 16)) } ?? .null),
+      ])
+    }
+    return .object([
+      .init("partition", row.group.partitionJSON),
+      .init("result", .text(row.differs ? "diverged" : row.isIncomplete ? "incomplete" : "equal")),
+      .init("index", comparison.map { .unsigned($0.index.rawValue) } ?? .null),
+      .init("differing", (comparison?.differing ?? []).map(\.node).json),
+      .init("missing", (comparison?.missing ?? []).map(\.node).json),
+      .init("replicas", .array(replicas)),
+      .init("remedy", comparison.flatMap { row.differs ? .text($0.remedy) : nil } ?? .null),
+      .init("error", row.failure.map { .text($0) } ?? .null),
+    ])
+  }
+}

@@ -1,0 +1,74 @@
+internal import KVBase
+internal import KVClient
+internal import KVClientCore
+internal import KVCommand
+internal import KVCommandLine
+internal import KVWire
+
+/// The `kvctl verify` command, which compares the state of the replicas of each Raft group.
+enum VerifyCommand {
+  /// The number of comparisons of a group after which a replica without a digest is reported. A
+  /// healthy replica misses one if it installs a snapshot or restarts at that moment.
+  private static let attempts = 2
+  private static let longestPollInterval = Duration.milliseconds(500)
+
+  static let command = Kvctl.command(
+    "verify", "check that the replicas of cp keyspaces hold the same data",
+    examples: [
+      ("kvctl verify", "compare the replicas of every partition and of the meta group"),
+      ("kvctl verify 7", "compare the replicas of partition 7"),
+    ],
+    positionals: [Positional("PARTITION", optional: true, "partition number, or meta")],
+    notes: [
+      "Every replica computes a digest of its state at the same log index, while the cluster keeps"
+        + " serving requests. The majority decides which replica differs. The command changes no"
+        + " data. For ap keyspaces, use 'kvctl repair'.",
+      "Exits with 1 if replicas differ. Otherwise exits with 5 if a replica could not be compared."
+        + " Exits with 4 if the cluster version has not been raised yet.",
+    ]
+  ) { context in
+    let options = try context.options()
+    let map = try await context.client.map(options).map
+    guard map.version >= .second else {
+      throw KVError(.rejected, .conditionFailed, VerificationStep.versionMessage)
+    }
+    var groups = map.replicaSets.indices.map { GroupID(UInt32($0)) }
+    if let name = context.positional(0) {
+      groups.removeAll { $0.label != name }
+      guard !groups.isEmpty else {
+        throw UsageError(
+          "invalid partition '\(name)': expected 0 to \(map.partitions - 1), or meta")
+      }
+    }
+    var listing = VerificationListing()
+    for group in groups {
+      do {
+        var comparison = try await compare(group, context.client, options)
+        for _ in 1..<attempts where !comparison.missing.isEmpty && comparison.differing.isEmpty {
+          comparison = try await compare(group, context.client, options)
+        }
+        listing.add(comparison)
+      } catch let error as KVError {
+        listing.add(group, failure: error.message)
+      }
+    }
+    Administration(context).show(listing)
+    return listing.exitCode
+  }
+
+  private static func compare(
+    _ group: GroupID, _ client: Client, _ options: CallOptions
+  ) async throws -> StateComparison {
+    let began = ContinuousClock.now
+    var after: LogIndex?
+    while true {
+      switch await client.perform(.verify(group, after: after), options) {
+      case .verify(.done(let comparison)): return comparison
+      case .verify(.running(let index)): after = index
+      case let outcome: throw KVError(outcome)
+      }
+      let interval = .milliseconds(10) + (ContinuousClock.now - began) / 8
+      try await Task.sleep(for: min(interval, longestPollInterval))
+    }
+  }
+}

@@ -1,0 +1,39 @@
+import GoldenBytes
+import KVBase
+import KVNodeContract
+import KVWire
+import Testing
+
+@testable import KVNodeCore
+
+@Suite struct VerificationGoldenBytesTests {
+  @Test func everyMessageHasItsGoldenBytesAndIsReadBack() throws {
+    let (group, index) = (GroupID(5), LogIndex(77))
+    let (from, to) = (ReplicaID(node: NodeID(1)), ReplicaID(node: NodeID(2), ordinal: 3))
+    let comparison = StateComparison(
+      group: group, index: index,
+      replicas: [.init(from, isVoter: true, digest: 0xABCD), .init(to, isVoter: false)])
+    let bodies: [(String, VerificationMessage.Body)] = [
+      ("query", .query(group, index, isUrgent: true)),
+      ("pending", .response(group, index, .pending(progress: 9))),
+      ("done", .response(group, index, .done(0xABCD))),
+      ("unavailable", .response(group, index, .unavailable)),
+      ("concluded", .concluded(comparison)),
+    ]
+    let samples = try bodies.map { name, body in
+      let payload = PeerPayload.verification(VerificationMessage(from: from, to: to, body: body))
+      var writer = ByteWriter()
+      var envelope: PeerEnvelope?
+      payload.encode(after: &envelope, into: &writer)
+      let bytes = writer.take()
+      var reader = ByteReader(bytes)
+      envelope = nil
+      let decoded = try PeerPayload(from: &reader, after: &envelope)
+      #expect(decoded == payload && reader.isAtEnd)
+      return (name: name, bytes: bytes.hexadecimal)
+    }
+    let problems = try GoldenBytes.problems(
+      "verification", version: Int(ClusterVersion.second.rawValue), samples)
+    #expect(problems.isEmpty, "\(problems.joined(separator: "\n"))")
+  }
+}
