@@ -94,7 +94,13 @@ extension [MemberRecord] {
 extension MemberRecord {
   /// Whether the address stands for all addresses of a machine, so that it is good only for
   /// listening.
-  package var hasWildcardAddress: Bool {
+  package static func isWildcard(_ address: String) -> Bool {
     ["0.0.0.0:", "[::]:", ":::", "*:"].contains(where: address.hasPrefix)
+  }
+
+  /// Whether a member's address in the cluster map tells others where to connect. The address is
+  /// empty if the member had only a wildcard address. Earlier releases stored the wildcard itself.
+  package static func isConnectable(_ address: String) -> Bool {
+    !address.isEmpty && !isWildcard(address)
   }
 }

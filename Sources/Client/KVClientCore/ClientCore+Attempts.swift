@@ -273,7 +273,10 @@ extension ClientCore {
   mutating func connectionReady(
     _ call: CallRef, to peer: Int, _ now: Now, _ outputs: inout ClientOutputs
   ) {
-    guard calls.isLive(call), calls[call.slot].state == .waitingForConnection(peer: peer) else {
+    guard calls.isLive(call) else { return }
+    guard calls[call.slot].state == .waitingForConnection(peer: peer) else {
+      // The call has moved on from this slow connection, but must not count it as unreachable.
+      calls[call.slot].round.blocked &= ~mask(of: peer, for: call.slot)
       return
     }
     switch peers.availability(of: peer, now.instant) {

@@ -17,9 +17,24 @@ enum Bootstrap {
       forming: clusterID,
       members: configuration.members.map {
         MemberRecord(
-          node: $0.node, directoryID: directoryID($0.node), address: $0.address, zone: $0.zone)
+          node: $0.node, directoryID: directoryID($0.node),
+          address: advertised($0.address, configuration), zone: $0.zone)
       }, replicaSets: replicaSets(configuration), defaultMode: configuration.defaultMode,
       quorum: configuration.defaultAPSettings, replication: configuration.replication)
+  }
+
+  /// Returns the address for the cluster map, which is never a wildcard address. If several members
+  /// share one machine, they reach each other's wildcard addresses through loopback. Otherwise the
+  /// map has no address for the member until the member advertises one.
+  private static func advertised(_ address: String, _ configuration: NodeConfiguration) -> String {
+    guard MemberRecord.isWildcard(address) else { return address }
+    let isOneMachine = configuration.members.map(\.address).allSatisfy {
+      MemberRecord.isWildcard($0) || ["127.", "[::1]:", "localhost:"].contains(where: $0.hasPrefix)
+    }
+    guard isOneMachine, configuration.members.count > 1, configuration.peerAddresses.isEmpty,
+      let colon = address.lastIndex(of: ":")
+    else { return "" }
+    return (address.hasPrefix("[") ? "[::1]" : "127.0.0.1") + address[colon...]
   }
 
   /// Returns the initial replica sets, indexed by group ID.

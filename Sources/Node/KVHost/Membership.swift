@@ -52,7 +52,8 @@ struct Membership: Sendable {
     }
   }
 
-  /// A migrated map has no address for a member that has not registered. The flags supply it.
+  /// The map has no address for a migrated member that has not registered, or for a member with
+  /// only a wildcard address. The flags supply it.
   private func address(of member: MemberRecord) -> String {
     guard member.address.isEmpty else { return member.address }
     return configuration.members.first { $0.node == member.node }?.address ?? ""

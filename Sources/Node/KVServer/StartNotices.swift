@@ -39,7 +39,7 @@ struct StartNotices: Sendable {
     let member = map?.member(configuration.node.node)
     // Without `--peers` the node advertises no address, so the cluster map keeps the old one.
     if map?.isBootstrapped == true, let member, configuration.node.address.isEmpty,
-      member.address != configuration.listen
+      !Self.accepts(member.address, on: configuration.listen)
     {
       all.append(
         "warning: other nodes expect this node at \(member.address), but it listens on "
@@ -51,6 +51,13 @@ struct StartNotices: Sendable {
           + "upgrade the library to 8.5.1 or later")
     }
     self.all = all
+  }
+
+  /// Whether a node that listens on `listen` is reachable at its address in the cluster map, or has
+  /// no address there.
+  private static func accepts(_ address: String, on listen: String) -> Bool {
+    let isSamePort = HostPort(parsing: address)?.port == HostPort(parsing: listen)?.port
+    return address.isEmpty || address == listen || MemberRecord.isWildcard(listen) && isSamePort
   }
 
   /// Returns a warning if the node's host name has resolved to the loopback address `bound`,

@@ -22,8 +22,9 @@ enum NodeSettings {
     node.peerAddresses = try peerAddresses(settings, id: id)
     // Without `--peers`, advertise no address, because other nodes may not be able to reach the
     // listen address. They can never reach a wildcard address.
-    let own = MemberRecord(node: node.node, directoryID: 0, address: node.address)
-    if settings.texts("peers").isEmpty || own.hasWildcardAddress { node.address = "" }
+    if settings.texts("peers").isEmpty || MemberRecord.isWildcard(node.address) {
+      node.address = ""
+    }
     node.partitions = try partitions(settings)
     node.replication = try replication(settings, nodes: members.count)
     node.defaultMode = try settings.choice("mode", [("cp", .cp), ("ap", .ap)]) ?? .cp
@@ -70,7 +71,7 @@ enum NodeSettings {
     let member = MemberRecord(
       node: id, directoryID: 0, address: own?.address ?? configuration.listen,
       zone: own?.zone ?? "")
-    if member.hasWildcardAddress {
+    if MemberRecord.isWildcard(member.address) {
       throw UsageError(
         "\(member.address) is a wildcard address that other nodes can't connect to:"
           + " specify this node's address with --peers \(id.rawValue)=HOST:PORT")

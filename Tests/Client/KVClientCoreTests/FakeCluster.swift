@@ -47,6 +47,9 @@ final class FakeCluster {
   var connectCount = 0
   /// Addresses that can't be dialed, and why not.
   var unknownAddresses: [String: String] = [:]
+  /// Addresses whose connections open only when the test calls `finishConnecting`.
+  var slowAddresses: Set<String> = []
+  private(set) var connecting: [(address: String, peer: PeerID)] = []
   var pings = 0
   /// What the client said.
   var goaways: [Goaway] = []
@@ -194,8 +197,19 @@ final class FakeCluster {
     return NodeID(id)
   }
 
+  func finishConnecting(at position: Int) {
+    let (address, peer) = connecting.remove(at: position)
+    slowAddresses.remove(address)
+    connect(peer)
+    drain()
+  }
+
   private func connect(_ peer: PeerID) {
     connectCount += 1
+    if slowAddresses.contains(core.address(of: peer)) {
+      connecting.append((core.address(of: peer), peer))
+      return
+    }
     if let reason = unknownAddresses[core.address(of: peer)] {
       core.closed(peer, refused: false, because: reason, now: clock, into: &outputs)
       return

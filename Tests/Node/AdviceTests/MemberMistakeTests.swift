@@ -47,6 +47,28 @@ import Testing
     #expect(refused.code == 5 && refused.text.contains("start enough nodes"), "\(refused.text)")
   }
 
+  @Test func aNodeWithOnlyAWildcardAddressServesClientsAndRefusesJoins() throws {
+    let nodes = try RealNodes(1...2)
+    nodes.wildcards = [1]
+    for _ in 1...2 {
+      try nodes.start(1, of: 1...1)
+      try nodes.put("a")
+      let members = try nodes.ask("members", "--output", "json")
+      #expect(members.code == 0 && !members.text.contains("0.0.0.0"), "\(members.text)")
+      #expect(!nodes.text(of: 1).contains("other nodes expect"))
+      let refusal = try nodes.refusal(of: 2, members: 2...2, joining: 1)
+      #expect(refusal.contains("start node 1 with --peers 1=HOST:PORT"), "\(refusal)")
+      try nodes.stop(1)
+    }
+    nodes.wildcards = []
+    try nodes.start(1, of: 1...1)
+    try nodes.wait("the address of node 1") {
+      (try? nodes.ask("members"))?.text.contains(nodes.address(1)) ?? false
+    }
+    try nodes.start(2, of: 2...2, joining: 1)
+    try nodes.expect(["a"])
+  }
+
   @Test func noMemberWithAWildcardAddressIsAdded() throws {
     let nodes = try RealNodes(1...1)
     try nodes.startAll()

@@ -13,6 +13,8 @@ final class RealNodes {
   /// A shell command that runs before each start of a node, in the node's process.
   var prelude = ":"
   var extraFlags: [String] = []
+  /// The nodes whose entry in `--peers` is a wildcard address.
+  var wildcards: [Int] = []
 
   init(_ ids: ClosedRange<Int> = 1...3) throws {
     self.ids = ids
@@ -31,6 +33,10 @@ final class RealNodes {
 
   func directory(_ id: Int) -> String { "\(folder)/n\(id)" }
   func address(_ id: Int) -> String { "127.0.0.1:\(ports[id - ids.lowerBound])" }
+
+  private func peer(_ id: Int) -> String {
+    "\(id)=" + (wildcards.contains(id) ? "0.0.0.0:\(ports[id - ids.lowerBound])" : address(id))
+  }
 
   // MARK: Nodes
 
@@ -74,7 +80,7 @@ final class RealNodes {
     process.arguments = [
       "-c", prelude + #"; exec "$0" "$@""#, try Self.tool("kvnode").path,
       "--id", "\(id)", "--peers",
-      (members ?? ids).map { "\($0)=\(address($0))" }.joined(separator: ","), "--data-dir",
+      (members ?? ids).map(peer).joined(separator: ","), "--data-dir",
       directory ?? self.directory(id), "--partitions", "\(partitions)",
     ]
     process.arguments? += extraFlags

@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVCommand
 internal import KVLink
 internal import KVWire
 
@@ -30,7 +31,7 @@ struct PeerAddresses: Sendable {
   /// Adopts the node's address from the cluster map, unless the configured endpoint overrides it. A
   /// new address replaces all others except the peer's own configured endpoint.
   mutating func adopt(fromMap address: String) {
-    guard !isOverride, !all.contains(address) else { return }
+    guard !isOverride, !all.contains(address), MemberRecord.isConnectable(address) else { return }
     all = isConfigured ? [all[0], address] : [address]
   }
 
@@ -64,6 +65,19 @@ struct Peer: Sendable {
   var lastResponseAt: Instant = .zero
 
   var name: String { node.map { "\($0)" } ?? addresses.current }
+
+  /// Whether the connection has completed its handshake, so that it may carry requests.
+  var isEstablished: Bool {
+    switch link.state {
+    case .ready, .draining: true
+    case .idle, .connecting, .greeting, .backingOff: false
+    }
+  }
+
+  mutating func takeWaiting() -> [CallRef] {
+    defer { waiting = [] }
+    return waiting
+  }
 
   mutating func note(_ kind: PeerProblem.Kind, _ now: Instant) {
     problem = PeerProblem(kind: kind, since: problem?.since ?? now, address: addresses.current)

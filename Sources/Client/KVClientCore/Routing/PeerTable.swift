@@ -239,8 +239,7 @@ struct PeerTable: Sendable {
     else { return }
     peers[peer].lastResponseAt = now
     peers[peer].clearProblem()
-    let waiting = peers[peer].waiting
-    peers[peer].waiting = []
+    let waiting = peers[peer].takeWaiting()
     if peers[peer].node == nil { bind(peer, to: hello.node, now, &outputs) }
     events.append(.ready(peer: peer, waiting: waiting))
   }
@@ -263,8 +262,8 @@ struct PeerTable: Sendable {
   }
 
   /// Records the node ID from an endpoint's HELLO. If another peer already represents that node,
-  /// the two are merged. The other peer is kept if it is connected or connecting; otherwise this
-  /// one is.
+  /// the two are merged. The other peer is kept only if it is connected, because its address may
+  /// be unreachable.
   private mutating func bind(
     _ peer: Int, to node: NodeID, _ now: Instant, _ outputs: inout ClientOutputs
   ) {
@@ -273,14 +272,15 @@ struct PeerTable: Sendable {
       indexOfNode[node] = peer
       return
     }
-    let (kept, dropped) = peers[other].link.hasTransport ? (other, peer) : (peer, other)
+    let (kept, dropped) = peers[other].isEstablished ? (other, peer) : (peer, other)
     peers[kept].addresses.merge(peers[dropped].addresses)
-    // The dropped peer has just connected or has no transport, so it has no requests in flight.
+    // The dropped peer has just connected or is not connected, so it has no requests in flight.
     if peers[dropped].link.hasTransport { outputs.steps.append(.close(PeerID(dropped))) }
     _ = peers[dropped].link.hangUp(now: now)
     peers[dropped].isAlias = true
     indexOfNode[node] = kept
     events.append(.merged(kept: kept, dropped: dropped))
+    events.append(.lost(peer: dropped, unanswered: [], waiting: peers[dropped].takeWaiting()))
   }
 
   // MARK: Time
@@ -357,8 +357,7 @@ struct PeerTable: Sendable {
     peers[peer].addresses.advance()
     peers[peer].isSlowToConnect = false
     peers[peer].isSilent = false
-    let waiting = peers[peer].waiting
-    peers[peer].waiting = []
+    let waiting = peers[peer].takeWaiting()
     events.append(
       .lost(peer: peer, unanswered: peers[peer].streams.closeAll(), waiting: waiting))
     if end.reopens { outputs.steps.append(.connect(PeerID(peer))) }

@@ -114,7 +114,9 @@ struct RequestRouter: Sendable {
         return .refused(Refusals.malformed(problem))
       }
     case .meta(.addMember(let new)):
-      if let member = (map.members + [new]).first(where: \.hasWildcardAddress) {
+      // A migrated member has no address until it registers, which must not prevent joins.
+      let known = map.members.filter { $0.directoryID != 0 || !$0.address.isEmpty }
+      for member in known + [new] where !MemberRecord.isConnectable(member.address) {
         return .refused(Self.unreachable(member))
       }
     case .meta(let command) where !command.isInternal: break
@@ -282,8 +284,10 @@ struct RequestRouter: Sendable {
 
   private static func unreachable(_ member: MemberRecord) -> Failure {
     let id = member.node.rawValue
+    let address =
+      member.address.isEmpty ? "only a wildcard address" : "the wildcard address \(member.address)"
     return Refusals.malformed(
-      "node \(id) has the wildcard address \(member.address), which other nodes can't connect to: "
+      "node \(id) has \(address), which other nodes can't connect to: "
         + "start node \(id) with --peers \(id)=HOST:PORT, and keep the wildcard in --listen")
   }
 

@@ -134,13 +134,14 @@ package struct ClusterStatus: Sendable {
     let leaders = self.leaders
     let commits = self.commits
     for row in rows {
+      let address = row.node.address.isEmpty ? "-" : row.node.address
       guard let report = row.report else {
         table.add(
-          ["\(row.node.node)", row.node.address, state(row)] + Array(repeating: "-", count: 7))
+          ["\(row.node.node)", address, state(row)] + Array(repeating: "-", count: 7))
         continue
       }
       table.add([
-        "\(row.node.node)", row.node.address, state(row),
+        "\(row.node.node)", address, state(row),
         "\(leaders.count { $0 == row.node.node })", "\(report.groups.count)",
         "\(lag(report, commits))", Measure.short(bytes: report.logBytes),
         // The data size is measured periodically. It is 0 before the first measurement, and may be

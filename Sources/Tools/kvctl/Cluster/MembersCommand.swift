@@ -121,7 +121,8 @@ enum MembersCommand {
       let clock = isUpOrSuspect ? report?.clockAheadMilliseconds : nil
       let ping = clock == nil ? nil : report?.roundTripMicroseconds
       return [
-        "\(node.node)", node.address, node.zone.isEmpty ? "-" : node.zone, state,
+        "\(node.node)", node.address.isEmpty ? "-" : node.address,
+        node.zone.isEmpty ? "-" : node.zone, state,
         report.map { Measure.short(milliseconds: $0.sinceMilliseconds) } ?? "-",
         load.map { "\((Int($0) + 5) / 10)%" } ?? "-", clock.map { "\($0)ms" } ?? "-",
         ping.map { "\(Double($0 / 10) / 100)ms" } ?? "-", own?.version ?? "-",
