@@ -1,5 +1,4 @@
 internal import CLibUV
-internal import Glibc
 internal import KVBase
 
 /// Receives a listener's events on the event loop's thread.
@@ -40,8 +39,7 @@ package final class Listener: LoopHandle, @unchecked Sendable {
 
   /// Listens on a numeric address or `localhost`. Port 0 selects a free port.
   package init(
-    loop: EventLoop, on address: HostPort, connectionLimit: Int = Listener.defaultConnectionLimit,
-    handler: any ListenerHandler
+    loop: EventLoop, on address: HostPort, connectionLimit: Int, handler: any ListenerHandler
   ) throws(LoopError) {
     let attempt = "listen on \(address)"
     guard !loop.isStopping else { throw LoopError(.loopStopped, attempt: attempt) }
@@ -68,14 +66,6 @@ package final class Listener: LoopHandle, @unchecked Sendable {
       throw LoopError(code: status, attempt: attempt)
     }
     pause = LoopTimer(loop: loop) { [weak self] in self?.pauseEnded() }
-  }
-
-  /// The process's file descriptor limit, minus the descriptors reserved for other uses. At least
-  /// 16, or 1024 if the limit cannot be read.
-  package static var defaultConnectionLimit: Int {
-    var limit = rlimit()
-    guard unsafe getrlimit(__rlimit_resource_t(7), &limit) == 0 else { return 1024 }
-    return max(16, Int(clamping: limit.rlim_cur) - LoopLimits.reservedFileDescriptors)
   }
 
   /// The port that the listener is bound to.

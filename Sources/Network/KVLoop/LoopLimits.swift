@@ -18,9 +18,7 @@ package enum LoopLimits {
   package static var connectionOutputBytes: Int { 64 << 20 }
   /// Maximum number of connections waiting to be accepted. The kernel turns further ones away.
   package static var listenBacklog: Int { 1024 }
-  /// Number of file descriptors kept free of clients, for files, logs and peers. A connection with
-  /// no room is accepted and closed immediately, at most once every `refusalPauseMilliseconds`.
-  package static var reservedFileDescriptors: Int { 256 }
+  /// A connection above a listener's limit is accepted and closed immediately, at most this often.
   package static var refusalPauseMilliseconds: UInt64 { 10 }
   /// Default maximum time to establish a connection. The attempt then fails with `timedOut`.
   package static var connectTimeout: TimeAmount { .seconds(5) }

@@ -18,10 +18,14 @@ final class NameResolver {
     }
   }
 
-  /// The addresses of each name, in the order in which they are to be tried.
-  private var known: [HostPort: [SocketAddress]] = [:]
-  /// When each known name was last looked up, on the loop's clock in milliseconds.
-  private var lookedUpAt: [HostPort: UInt64] = [:]
+  private struct Known {
+    /// In the order in which they are to be tried.
+    var addresses: [SocketAddress]
+    /// When the name is due for another lookup, on the loop's clock in milliseconds.
+    var refreshAt: UInt64
+  }
+
+  private var known: [HostPort: Known] = [:]
   private var lookups: [HostPort: Lookup] = [:]
 
   var hasPendingLookups: Bool { !lookups.isEmpty }
@@ -29,29 +33,28 @@ final class NameResolver {
   /// Calls `connection.resolved`, either at once or when the lookup has finished.
   func resolve(_ target: HostPort, for connection: Connection) {
     let now = unsafe uv_now(connection.loop.raw)
-    let isFresh = lookedUpAt[target].map { now - $0 < LoopLimits.nameRefreshMilliseconds } ?? false
+    let isFresh = now < known[target]?.refreshAt ?? 0
     let status = lookups[target] == nil && !isFresh ? start(Lookup(target, connection.loop)) : 0
-    if let addresses = known[target] { return connection.resolved(addresses, status: 0) }
+    if let known = known[target] { return connection.resolved(known.addresses, status: 0) }
     guard status == 0 else { return connection.resolved([], status: status) }
     lookups[target]?.waiting.removeAll { !$0.isConnecting }
     lookups[target]?.waiting.append(connection)
   }
 
-  /// Makes later attempts try this address last. An address that never responds uses up a whole
-  /// attempt, so the others would otherwise never be tried.
+  /// Makes later attempts try this address last. An address that never responds would otherwise
+  /// delay every attempt by `LoopLimits.addressTimeout`.
   func demote(_ address: SocketAddress, of target: HostPort) {
-    guard let at = known[target]?.firstIndex(of: address) else { return }
-    known[target]?.remove(at: at)
-    known[target]?.append(address)
+    guard let at = known[target]?.addresses.firstIndex(of: address) else { return }
+    known[target]?.addresses.remove(at: at)
+    known[target]?.addresses.append(address)
   }
 
   /// Records the result of a lookup. Addresses that were already known keep their order.
-  func record(_ addresses: [SocketAddress], of target: HostPort) {
-    if known[target] == nil, known.count >= LoopLimits.rememberedNames {
-      (known, lookedUpAt) = ([:], [:])
-    }
-    let kept = known[target, default: []].filter(addresses.contains)
-    known[target] = kept + addresses.filter { !kept.contains($0) }
+  func record(_ addresses: [SocketAddress], of target: HostPort, refreshAt: UInt64 = 0) {
+    if known[target] == nil, known.count >= LoopLimits.rememberedNames { known = [:] }
+    let kept = known[target]?.addresses.filter(addresses.contains) ?? []
+    known[target] = Known(
+      addresses: kept + addresses.filter { !kept.contains($0) }, refreshAt: refreshAt)
   }
 
   private func start(_ lookup: Lookup) -> Int32 {
@@ -80,8 +83,8 @@ final class NameResolver {
     lookup.loop.noteWork()
     resolver.lookups[lookup.target] = nil
     if !addresses.isEmpty {
-      resolver.record(addresses, of: lookup.target)
-      resolver.lookedUpAt[lookup.target] = unsafe uv_now(lookup.loop.raw)
+      let refreshAt = unsafe uv_now(lookup.loop.raw) + LoopLimits.nameRefreshMilliseconds
+      resolver.record(addresses, of: lookup.target, refreshAt: refreshAt)
     }
     for connection in lookup.waiting { connection.resolved(addresses, status: status) }
   }

@@ -18,16 +18,14 @@ struct NodeLogger {
     self.lines = lines
     let node = configuration.node.node
     events = try configuration.eventsFile.map { (path) throws(StorageError) in
-      let file = Locked(Unchecked(try EventsFile(path: path, node: node)))
+      // Only the writer thread uses the file.
+      let file = Unchecked(try EventsFile(path: path, node: node))
       return WriterThread(name: "kv-events", limit: ServerLimits.waitingEvents) { next in
         if let next {
-          return file.withLock {
-            $0.value.append(next.event, wallMilliseconds: next.wallMilliseconds)
-          }
+          return file.value.append(next.event, wallMilliseconds: next.wallMilliseconds)
         }
         do {
-          let reopened = Unchecked(try EventsFile(path: path, node: node))
-          file.withLock { $0 = reopened }
+          try file.value.reopen()
         } catch {
           lines.append("warning: events still go to the previous file: \(error)")
         }

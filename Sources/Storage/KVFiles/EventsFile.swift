@@ -5,21 +5,35 @@ package import KVBase
 /// for debugging. Each line has the fields `time_ms`, `node` and `event`, followed by the event's
 /// own fields.
 package final class EventsFile {
-  private let handle: FileHandle
+  private var handle: FileHandle
+  /// `nil` if the file was given as a descriptor, so that it cannot be reopened.
+  private let path: String?
   private let node: NodeID
   private var line = ""
   /// Whether the last line was only partially written.
   private var isLastLinePartial = false
 
   package convenience init(path: String, node: NodeID) throws(StorageError) {
-    let opened = unsafe open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o644)
-    guard opened >= 0 else { throw systemError("cannot open events file \(path)") }
-    self.init(FileHandle(opened), node: node)
+    self.init(try Self.open(path), path: path, node: node)
   }
 
-  init(_ handle: consuming FileHandle, node: NodeID) {
+  init(_ handle: consuming FileHandle, path: String? = nil, node: NodeID) {
     self.handle = handle
+    self.path = path
     self.node = node
+  }
+
+  private static func open(_ path: String) throws(StorageError) -> FileHandle {
+    let opened = unsafe Glibc.open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o644)
+    guard opened >= 0 else { throw systemError("cannot open events file \(path)") }
+    return FileHandle(opened)
+  }
+
+  /// Opens the path again, after a log rotation. Keeps the previous file if that fails.
+  package func reopen() throws(StorageError) {
+    guard let path else { return }
+    handle = try Self.open(path)
+    isLastLinePartial = false
   }
 
   package func append(_ event: NodeEvent, wallMilliseconds: UInt64) {

@@ -107,7 +107,7 @@ import Testing
       let target = try await first.listen()
       let error = await loop.on {
         do throws(LoopError) {
-          _ = try Listener(loop: loop, on: target, handler: first)
+          _ = try Listener(loop: loop, on: target, connectionLimit: 1024, handler: first)
           return nil as LoopError?
         } catch { return error }
       }
@@ -116,7 +116,8 @@ import Testing
       await #expect(throws: LoopError.self) {
         try await loop.on {
           _ = try Listener(
-            loop: loop, on: HostPort(host: "not-numeric", port: 0), handler: first)
+            loop: loop, on: HostPort(host: "not-numeric", port: 0), connectionLimit: 1024,
+            handler: first)
         }
       }
     }

@@ -38,7 +38,7 @@ private actor BenchServer: ListenerHandler {
 
   func listen() throws -> HostPort {
     let listener = try Listener(
-      loop: loop, on: HostPort(host: "127.0.0.1", port: 0), handler: self)
+      loop: loop, on: HostPort(host: "127.0.0.1", port: 0), connectionLimit: 1024, handler: self)
     return HostPort(host: "127.0.0.1", port: listener.port)
   }
 

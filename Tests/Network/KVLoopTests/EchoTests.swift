@@ -190,7 +190,8 @@ import Testing
       let last = LastWordServer(size: 3 << 20)
       let target = try await loop.on {
         let listener = try Listener(
-          loop: loop, on: HostPort(host: "127.0.0.1", port: 0), handler: last)
+          loop: loop, on: HostPort(host: "127.0.0.1", port: 0), connectionLimit: 1024, handler: last
+        )
         return HostPort(host: "127.0.0.1", port: listener.port)
       }
       let client = try await TestClient.open(loop, target)

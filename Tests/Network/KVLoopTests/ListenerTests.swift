@@ -76,7 +76,8 @@ import Testing
       let worker = EchoWorker(loop)
       let (listener, target) = try await loop.on {
         let listener = try Listener(
-          loop: loop, on: HostPort(host: "localhost", port: 0), handler: worker)
+          loop: loop, on: HostPort(host: "localhost", port: 0), connectionLimit: 1024,
+          handler: worker)
         return (listener, HostPort(host: "127.0.0.1", port: listener.port))
       }
       let client = try await TestClient.open(loop, target)

@@ -64,7 +64,8 @@ final class LoopbackServer: ListenerHandler, @unchecked Sendable {
 
   private func listen() {
     do {
-      listener = try Listener(loop: loop, on: HostPort(host: "127.0.0.1", port: 0), handler: self)
+      listener = try Listener(
+        loop: loop, on: HostPort(host: "127.0.0.1", port: 0), connectionLimit: 1024, handler: self)
     } catch {
       preconditionFailure("\(error)")
     }
