@@ -64,6 +64,7 @@ enum SelfTestCatalogue {
     .neededSegmentRecycled: "a log segment is recycled while a replica still needs it",
     .rewriteCutShort:
       "log entries are lost while they are copied out of an old segment to free its space",
+    .uncommittedReplayed: "a restarted node applies log entries that are not committed",
     .compactedPastFlush: "log entries are discarded before their effects are flushed to disk",
     .installBeforeDurable: "an installed snapshot is used before it is durable",
     .lostDiskAdmitted: "a node that has lost its disk may rejoin under its old ID",

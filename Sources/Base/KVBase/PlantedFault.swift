@@ -59,6 +59,8 @@
   /// When a group's entries are copied to the end of the log to free old segments, only the first
   /// log record is copied.
   case rewriteCutShort
+  /// A restarted node applies its whole log, including the entries after its commit marks.
+  case uncommittedReplayed
   /// The log is compacted up to the applied index, although the state is not yet flushed that
   /// far.
   case compactedPastFlush

@@ -20,6 +20,7 @@ internal import KVWire
 /// | `DigestIO` | computes the digests with which replicas are compared |
 /// | `WriteGate` | holds back work on the state store while it ingests a snapshot |
 /// | `DiskWork` | reads the log, flushes the state and writes the small files |
+/// | `CommitMarker` | saves how far each group has been applied |
 ///
 /// After a storage error the memory may be ahead of the disk, so the driver stops at once.
 package final class NodeDriver<IO: NodeIO> {
@@ -31,6 +32,7 @@ package final class NodeDriver<IO: NodeIO> {
   private let digests: DigestIO<IO>
   private let disk: DiskWork<IO>
   private let gate: WriteGate<IO.Store>
+  private let commits: CommitMarker<IO>
   private let turnLength: TimeAmount
   /// The outputs that are being executed. Otherwise empty, and kept so that its capacity is reused.
   private var executing = NodeOutputs()
@@ -53,6 +55,8 @@ package final class NodeDriver<IO: NodeIO> {
       runner, stores.machines, stores.apStates, gate, digests, limits: limits)
     snapshots = SnapshotIO(runner, stores.machines, gate)
     disk = DiskWork(runner: runner, configuration: configuration, stores: stores, files: files)
+    commits = CommitMarker(
+      runner, stores.machines, files: files, configuration, recovery, limits: limits)
     turnLength = limits.turnLength
   }
 
@@ -99,6 +103,7 @@ package final class NodeDriver<IO: NodeIO> {
     // triggering a retry.
     orStop(gate.resume)
     orStop(reads.resume)
+    commits.saveIfDue(now: io.now.instant)
     step(.tick(gauges))
   }
 

@@ -65,6 +65,8 @@ package class BackgroundJob {
 package enum JobKind: Sendable, CaseIterable {
   /// A flush of the state store, and a write of one of the data directory's small files.
   case flush, file
+  /// A write of the commit marks, which must not wait for a flush.
+  case commitMarks
   /// A step of reading or installing a snapshot, or of a state digest. The bulk loader relies on
   /// the order of these.
   case snapshot

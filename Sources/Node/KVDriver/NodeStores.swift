@@ -11,6 +11,8 @@ package protocol DirectoryFiles {
   func save(upgradeHold: Bool) throws(StorageError)
   func save(incarnation: UInt64) throws(StorageError)
   func save(_ history: DirectoryHistory) throws(StorageError)
+  /// Returns false and keeps the previous marks if the disk is full.
+  func save(_ marks: CommitMarks) throws(StorageError) -> Bool
 }
 
 /// A node's log, and the cp and ap state that share one state store.
@@ -29,8 +31,9 @@ package struct NodeStores<Store: StateStore, Log: LogStore> {
   }
 
   /// Opens the state of every replica that the log knows, deletes all other state, and replays the
-  /// log into the ap replicas.
-  package func recover() throws(StorageError) -> NodeRecovery {
+  /// log: all of it into the ap replicas, and up to the commit marks into the cp replicas. The
+  /// history in `configuration` must not include the start of this process yet.
+  package func recover(_ configuration: NodeConfiguration) throws(StorageError) -> NodeRecovery {
     var recovery = try NodeRecovery(log.recovered) { (group, log) throws(StorageError) in
       try machines.recover(
         group, generation: log.generation, log: (log.baseIndex, log.lastIndex),
@@ -38,6 +41,8 @@ package struct NodeStores<Store: StateStore, Log: LogStore> {
     }
     recovery.orphanedStates = try machines.removeOrphanedState(
       besides: recovery.groups.map(\.group))
+    let committed = CommitReplay(self, configuration)
+    for at in recovery.groups.indices { try committed.replay(&recovery.groups[at]) }
     try recovery.openPartitions(log, apStates)
     try apStates.finishOpening()
     return recovery

@@ -58,9 +58,9 @@ struct NodeLog: Sendable {
     if writes.oldest == nil, sealing.isDue(now: now) { outputs.sealsLog = true }
   }
 
-  /// Schedules a state store flush for cluster map changes that should survive a restart. A node
-  /// restarts with the map of its last flush, and can apply a newer one only when there is a
-  /// leader.
+  /// Schedules a state store flush for cluster map changes that a restart must not lose. Without
+  /// commit marks, as after a rollback to release 1ddabd9, a node restarts with the map of its last
+  /// flush, and can apply a newer one only when there is a leader.
   ///
   /// An address change is flushed immediately; otherwise the restarted node might know no member's
   /// current address. A finished replica move is flushed soon, because an ap replica refuses to

@@ -63,6 +63,8 @@ package struct NodeConfiguration: Sendable {
   /// The data that rollback detection keeps in the data directory. It already includes the start of
   /// this process, and has been saved durably.
   package var history = DirectoryHistory()
+  /// The commit marks that an earlier process saved, or `nil` if they are missing or unreadable.
+  package var commitMarks: CommitMarks?
   /// The address that this node advertises to other nodes.
   package var address: String
   /// The `creationDigest` that is stored in the data directory, or `nil` to compute it from the

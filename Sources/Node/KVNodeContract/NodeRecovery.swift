@@ -9,6 +9,8 @@ package struct NodeRecovery: Sendable {
     package var group: GroupID
     package var log: RecoveredLog
     package var status: GroupStatus
+    /// Set if `status` may be far behind the state that the replica had before the restart.
+    package var unconfirmedTail: UnconfirmedTail?
 
     package init(group: GroupID, log: RecoveredLog, status: GroupStatus) {
       self.group = group

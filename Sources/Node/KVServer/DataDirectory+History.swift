@@ -6,6 +6,8 @@ package import KVNodeContract
 extension DataDirectory: DirectoryFiles {
   /// Maximum size of the `history` file, in bytes. A valid `DirectoryHistory` is always smaller.
   private static let historyBytes = 64 << 10
+  /// Maximum size of the `committed` file, in bytes. Valid `CommitMarks` are always smaller.
+  private static let commitMarkBytes = 256 << 10
 
   /// Reads the `history` file. Returns an empty history if the file does not exist yet.
   func history() throws(StorageError) -> DirectoryHistory {
@@ -16,6 +18,25 @@ extension DataDirectory: DirectoryFiles {
       return try DirectoryHistory(decoding: Bytes(bytes))
     } catch {
       throw .damaged("\(path)/history can't be read (\(error)): \(DirectoryAdvice.lostData)")
+    }
+  }
+
+  /// Reads the `committed` file. Returns `nil` if it is missing or damaged, because a leader can
+  /// supply the commit indexes instead.
+  func commitMarks() throws(StorageError) -> CommitMarks? {
+    try Files.read(path + "/committed", limit: Self.commitMarkBytes).flatMap {
+      try? CommitMarks(decoding: Bytes($0))
+    }
+  }
+
+  package func save(_ marks: CommitMarks) throws(StorageError) -> Bool {
+    do {
+      try Files.replace("committed", in: path, with: marks.encoded)
+      return true
+    } catch {
+      if Self.isGone(path) { throw .deleted(path) }
+      guard error.isOutOfSpace else { throw error }
+      return false
     }
   }
 

@@ -1,16 +1,35 @@
+internal import Glibc
 internal import KVBase
 internal import KVLoop
 
 /// Resolves a node's listen address and turns failures into error messages with a remedy.
 enum ListenAddress {
-  static func find(_ text: String) throws(Server.StartError) -> HostPort {
+  private static let retryMicroseconds: UInt32 = 250_000
+
+  /// Repeats a failed name lookup for up to `timeout`, because the DNS record of a new container
+  /// or machine may appear only after its process has started.
+  static func find(
+    _ text: String, timeout: TimeAmount = .zero, log: (String) -> Void = { _ in },
+    resolve: (HostPort) throws(LoopError) -> HostPort = Listener.numericAddress
+  ) throws(Server.StartError) -> HostPort {
     guard let address = HostPort(parsing: text) else {
       throw Server.StartError("the listen address '\(text)' is not HOST:PORT")
     }
-    do {
-      return try Listener.numericAddress(of: address)
-    } catch {
-      throw Server.StartError(sentence(error.kind, address) ?? error.description)
+    let deadline = SystemClock.instant() + timeout
+    var hasWarned = false
+    while true {
+      do {
+        return try resolve(address)
+      } catch {
+        guard error.kind == .nameNotFound, SystemClock.instant() < deadline else {
+          throw Server.StartError(sentence(error.kind, address) ?? error.description)
+        }
+      }
+      if !hasWarned {
+        log("warning: can't resolve the listen host '\(address.host)' yet; retrying for \(timeout)")
+      }
+      hasWarned = true
+      usleep(retryMicroseconds)
     }
   }
 

@@ -39,7 +39,8 @@ package final class Server: Sendable {
     var configuration = configuration
     // Check the listen address before creating the data directory, so that a failure leaves nothing
     // behind.
-    let listen = try ListenAddress.find(configuration.listen)
+    let listen = try ListenAddress.find(
+      configuration.listen, timeout: configuration.listenNameTimeout, log: log)
     address = listen.description
     let descriptors = try DescriptorBudget(limit: DescriptorBudget.raiseLimit(), configuration.node)
     configuration.node.clientLimit = descriptors.clients
@@ -80,8 +81,10 @@ package final class Server: Sendable {
 
   /// Checks that a new node could use the listen address and the data directory, and can open
   /// enough files. Call it before adding the node to a cluster.
-  package static func checkStart(_ configuration: ServerConfiguration) throws {
-    _ = try ListenAddress.find(configuration.listen)
+  package static func checkStart(_ configuration: ServerConfiguration, log: (String) -> Void) throws
+  {
+    _ = try ListenAddress.find(
+      configuration.listen, timeout: configuration.listenNameTimeout, log: log)
     _ = try DescriptorBudget(limit: DescriptorBudget.raiseLimit(), configuration.node)
     try DataDirectory.checkAccess(configuration.dataDirectory)
   }
@@ -114,7 +117,7 @@ struct OpenedStores: Sendable {
   let apStates: Unchecked<APStates<RocksStore>>
   let recovery: NodeRecovery
 
-  /// The cluster map as of the last flush.
+  /// The cluster map that the node has recovered.
   var map: ClusterMap? { recovery.groups.first { $0.group == .meta }?.status.meta }
 
   /// Opens the stores and fills `configuration` with the identity stored in the data directory. The
@@ -158,9 +161,12 @@ struct OpenedStores: Sendable {
     configuration.node.directoryVersion = directory.identity.version
     configuration.node.incarnation = try directory.incarnation()
     configuration.node.recordedDigest = digest
+    configuration.node.commitMarks = try directory.commitMarks()
+    // `recordStart` reports a damaged history, which must not prevent an export.
+    configuration.node.history = (try? directory.history()) ?? DirectoryHistory()
     apStates = Unchecked(APStates(store: machines.value.store))
     recovery = try NodeStores(log: log, machines: machines.value, apStates: apStates.value)
-      .recover()
+      .recover(configuration.node)
     if directory.isNew { try directory.commit() }
     if configuration.node.holdsUpgrade { try directory.save(upgradeHold: true) }
     configuration.node.holdsUpgrade = directory.holdsUpgrade

@@ -1,3 +1,4 @@
+internal import KVBase
 package import KVCommand
 package import KVNodeContract
 
@@ -10,6 +11,8 @@ package struct ServerConfiguration: Sendable {
   /// The listen address as `host:port`. Other nodes use this node's entry in `node.members`
   /// instead.
   package var listen: String
+  /// How long a start waits for the host name in `listen` to resolve.
+  var listenNameTimeout = TimeAmount.seconds(15)
   package var eventsFile: String?
   /// Size of the state store's block cache in bytes, or `nil` for the default.
   package var cacheBytes: Int?

@@ -58,6 +58,7 @@ struct FileThreads: Sendable {
   let flushes = ThreadPool(name: "kv-flush", threads: 1)
   /// Runs the jobs of the `CompactionSchedule`.
   let compactions = ThreadPool(name: "kv-compact", threads: 1)
+  let commitMarks = ThreadPool(name: "kv-commit", threads: 1)
   let snapshots = ThreadPool(name: "kv-snapshot", threads: 1)
   let lookups = ThreadPool(name: "kv-lookup", threads: StateLimits.readThreads)
   let reads = ThreadPool(name: "kv-read", threads: StateLimits.readThreads)
@@ -67,6 +68,7 @@ struct FileThreads: Sendable {
   func pool(for kind: JobKind) -> ThreadPool {
     switch kind {
     case .flush, .file: flushes
+    case .commitMarks: commitMarks
     case .snapshot: snapshots
     case .applyLookup, .apLookup, .logRead: lookups
     case .recordRead, .replicaRecordRead: reads
@@ -76,6 +78,6 @@ struct FileThreads: Sendable {
 
   /// Stops all pools except `compactions`, which can take seconds and is stopped last.
   func stop() {
-    for pool in [flushes, snapshots, lookups, reads, scans] { pool.stop() }
+    for pool in [flushes, commitMarks, snapshots, lookups, reads, scans] { pool.stop() }
   }
 }

@@ -1,9 +1,9 @@
 internal import Glibc
 package import KVBase
 
-/// A node's data directory, which contains `identity`, `LOCK`, `announcement`, `history`, `log/`
-/// and `state/`. `open` rejects a directory that does not belong to this node before writing
-/// anything to it.
+/// A node's data directory, which contains `identity`, `LOCK`, `announcement`, `history`,
+/// `committed`, `log/` and `state/`. `open` rejects a directory that does not belong to this node
+/// before writing anything to it.
 package struct DataDirectory {
   package let path: String
   package var identity: Identity
@@ -21,6 +21,7 @@ package struct DataDirectory {
     _ path: String, node: NodeID, creationDigest: UInt64, directoryID: @autoclosure () -> UInt64,
     difference: (_ recordedDigest: UInt64) -> String? = { _ in nil }
   ) throws(StorageError) -> DataDirectory {
+    try checkLogLink(path)
     let file = path + "/identity"
     let found = try Files.read(file, limit: 4096)
     let holdsData =
@@ -89,16 +90,24 @@ package struct DataDirectory {
     return try Files.names(in: path).filter { !allowed.contains($0) }
   }
 
-  /// Whether `log` is an empty directory, such as a mount point or a link to another disk.
+  /// Whether `log` is an empty directory, such as a mount point or a link to another disk. A
+  /// dangling link counts too, and `checkLogLink` reports it.
   private static func hasPreparedLog(_ path: String) -> Bool {
     guard Files.exists(path + "/log"), let names = try? Files.names(in: path + "/log") else {
-      return false
+      return Files.missingTarget(ofLink: path + "/log") != nil
     }
     return names.allSatisfy { $0 == "lost+found" }
   }
 
+  private static func checkLogLink(_ path: String) throws(StorageError) {
+    guard let target = Files.missingTarget(ofLink: path + "/log") else { return }
+    throw .io(
+      "\(path)/log is a link to \(target), which does not exist: \(DirectoryAdvice.unmountedLog)")
+  }
+
   /// Throws if the directory cannot be created, is not writable, or is in use.
   package static func checkAccess(_ path: String) throws(StorageError) {
+    try checkLogLink(path)
     try Files.makeDirectory(path)
     Files.unlock(try acquireLock(path))
   }

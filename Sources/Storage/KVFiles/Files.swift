@@ -13,6 +13,15 @@ package enum Files {
     return UInt64(information.f_bavail) * UInt64(information.f_frsize)
   }
 
+  /// Returns the target of a symbolic link if that target does not exist, and otherwise `nil`.
+  static func missingTarget(ofLink path: String) -> String? {
+    guard !exists(path), errno == ENOENT else { return nil }
+    var target = [CChar](repeating: 0, count: Int(PATH_MAX))
+    let count = unsafe readlink(path, &target, Int(PATH_MAX))
+    guard count > 0 else { return nil }
+    return String(decoding: target.prefix(count).map { UInt8(bitPattern: $0) }, as: UTF8.self)
+  }
+
   /// Returns the sorted names in a directory, or an empty list if the directory does not exist.
   package static func names(in path: String) throws(StorageError) -> [String] {
     guard exists(path) else { return [] }

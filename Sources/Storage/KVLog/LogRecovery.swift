@@ -44,7 +44,8 @@ struct LogRecovery<Directory: SegmentDirectory> {
     let present = names.compactMap { LogFormat.sequence(ofSegment: $0) }.sorted()
     guard let last = present.last else {
       throw .damaged(
-        "\(directory.path) contains no log segments: " + "\(DirectoryAdvice.lostData)")
+        "\(directory.path) contains no log segments: \(DirectoryAdvice.unmountedLog). If the log "
+          + "is permanently lost, \(DirectoryAdvice.lostData)")
     }
     let lastFile = try open(last)
     guard lastFile.header.firstNeeded <= last else { throw damagedHeader(last) }

@@ -42,7 +42,7 @@ enum ExportCommand {
       try output.commit()
       Console.err("\(Measure.records(count)) exported")
     } catch {
-      Console.reportError("kvnode", "\(error)")
+      Console.reportError("kvnode", (error as? StorageError)?.withRemedy ?? "\(error)")
       ExitCode.other.exitImmediately()
     }
   }

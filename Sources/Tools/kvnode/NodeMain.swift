@@ -73,7 +73,7 @@ enum NodeMain {
     if let planted { log(planted) }
     if let join = try NodeSettings.join(settings, configuration) {
       do {
-        try Server.checkStart(configuration)
+        try Server.checkStart(configuration, log: log)
         try join.prepare(&configuration)
       } catch {
         Console.err("kvnode \(id): can't join the cluster through \(join.contact): \(error)")

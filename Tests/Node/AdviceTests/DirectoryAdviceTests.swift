@@ -19,6 +19,7 @@ import Testing
     case .migrationFlags: try MigratedCluster().withOtherFlags()
     case .migrationFailed: try MigratedCluster().withoutSpace()
     case .lostData: try lostData()
+    case .unmountedLog: try HostTests().unmountedLog()
     case .lostDisk: try lostDisk()
     case .joins: try joins()
     case .replaced: try replaced()

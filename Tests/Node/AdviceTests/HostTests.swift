@@ -65,6 +65,9 @@ import Testing
     let text = try nodes.refusal(of: 1)
     #expect(text.contains("Corruption:"), "\(text)")
     #expect(text.ranges(of: "\(DirectoryAdvice.lostData)").count == 1, "\(text)")
+    let export = try RealNodes.run(
+      "kvnode", ["export", "--id", "1", "--data-dir", nodes.directory(1)])
+    #expect(export.text.contains("\(DirectoryAdvice.lostData)"), "\(export.text)")
   }
 
   @Test func noWriteIsAcknowledgedAfterTheLogIsDeleted() throws {
@@ -102,6 +105,55 @@ import Testing
     // Deleting the data directory leaves this log intact, but must still stop the node.
     try files.removeItem(atPath: nodes.directory(1))
     try nodes.awaitText("stopped:", of: 1)
+  }
+
+  /// Follows `DirectoryAdvice.unmountedLog`. Moving the disk's folder stands for a mount.
+  func unmountedLog() throws {
+    let nodes = try RealNodes(1...1)
+    let disk = nodes.folder + "/disk"
+    let dangling = "is a link to \(disk), which does not exist: \(DirectoryAdvice.unmountedLog)"
+    try files.createDirectory(atPath: nodes.directory(1), withIntermediateDirectories: true)
+    try files.createSymbolicLink(atPath: nodes.directory(1) + "/log", withDestinationPath: disk)
+    #expect(try nodes.refusal(of: 1).contains(dangling))
+    #expect(try nodes.refusal(of: 1, joining: 1).contains(dangling))
+    try files.createDirectory(atPath: disk, withIntermediateDirectories: true)
+    try nodes.startAll()
+    try nodes.put("a")
+    try nodes.stop(1)
+
+    try files.moveItem(atPath: disk, toPath: disk + "-unmounted")
+    #expect(try nodes.refusal(of: 1).contains(dangling))
+    try files.createDirectory(atPath: disk, withIntermediateDirectories: true)
+    #expect(try nodes.refusal(of: 1).contains("no log segments: \(DirectoryAdvice.unmountedLog)"))
+    try files.removeItem(atPath: disk)
+    try files.moveItem(atPath: disk + "-unmounted", toPath: disk)
+    try nodes.startAll()
+    try nodes.expect(["a"])
+  }
+
+  @Test func aKilledNodeServesItsRecordsWithoutAMajority() throws {
+    let nodes = try RealNodes(1...2)
+    let survivor = try nodes.run(1)
+    try nodes.start(2)
+    try nodes.awaitReady()
+    #expect(try nodes.ask("keyspace", "create", "carts", "--mode", "ap").code == 0)
+    #expect(try nodes.ask("put", "a", "v-a", "-k", "carts").code == 0)
+    try nodes.put("a")
+    // The last of these saves starts well after node 1 has applied the writes above.
+    let file = nodes.directory(1) + "/committed"
+    for _ in 1...3 {
+      let before = files.contents(atPath: file)
+      try nodes.put("b")
+      try nodes.wait("new commit marks") { files.contents(atPath: file) != before }
+    }
+    kill(survivor.processIdentifier, SIGKILL)
+    survivor.waitUntilExit()
+    try nodes.stop(2)
+    try nodes.start(1)
+    for (keyspace, level) in [("default", "stale"), ("carts", "one")] {
+      let got = try nodes.ask("get", "a", "-k", keyspace, "--consistency", level)
+      #expect(got.code == 0 && got.text.contains("v-a"), "\(got.text)")
+    }
   }
 
   @Test func aHangUpSignalReopensTheEventsFile() throws {

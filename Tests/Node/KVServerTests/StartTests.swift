@@ -1,11 +1,11 @@
 import Foundation
 import KVBase
 import KVCommand
-import KVLoop
 import KVNodeContract
 import KVNodeCore
 import Testing
 
+@testable import KVLoop
 @testable import KVServer
 
 /// What a person is told where a node can't start, or starts otherwise than was meant.
@@ -42,6 +42,7 @@ import Testing
     let path = temporary.path + "/n1"
     var configuration = DataDirectoryTests.configuration(path)
     configuration.listen = listen
+    configuration.listenNameTimeout = .milliseconds(300)
     let error = try #require(throws: Server.StartError.self) {
       _ = try Server(configuration, log: { _ in }, onStop: { _ in })
     }
@@ -67,6 +68,20 @@ import Testing
     let text = try refusal(listen: "nobody.invalid:7401")
     #expect(text.hasPrefix("can't resolve the listen host 'nobody.invalid'"), "\(text)")
     #expect(try refusal(listen: "7401").contains("is not HOST:PORT"))
+  }
+
+  @Test func aNameThatResolvesLateIsWaitedFor() throws {
+    var lookups = 0
+    var lines: [String] = []
+    let found = try ListenAddress.find("db1:7401", timeout: .seconds(600)) {
+      lines.append($0)
+    } resolve: { (address) throws(LoopError) in
+      lookups += 1
+      guard lookups == 3 else { throw LoopError(.nameNotFound, attempt: "listen on \(address)") }
+      return HostPort(host: "127.0.0.1", port: address.port)
+    }
+    #expect(found.description == "127.0.0.1:7401")
+    #expect(lines.count == 1 && lines[0].contains("can't resolve the listen host 'db1' yet"))
   }
 
   @Test func aNameOfThisMachineCanBeListenedOn() throws {

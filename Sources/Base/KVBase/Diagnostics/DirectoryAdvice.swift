@@ -26,6 +26,8 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
   case migrationFailed
   /// The directory is damaged, or has lost data that the node had acknowledged as durable.
   case lostData
+  /// The log is on another disk, which is not mounted.
+  case unmountedLog
   /// The cluster has a different data directory registered for this node.
   case lostDisk
   /// The node, or its current disk, is new to an existing cluster, so it must start with `--join`.
@@ -81,6 +83,9 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
         + "majority. Never start the node on an older copy of the directory. A disk image is safe "
         + "to use if it was taken after the node last stopped. To restore full replication, "
         + "\(Self.replace)"
+    case .unmountedLog:
+      "if 'log' is a mount point or a link to another disk, mount that disk or correct the link, "
+        + "and start the node again"
     case .lostDisk:
       "start the node with its previous --data-dir. If that disk is permanently lost, "
         + "\(Self.replace)"

@@ -17,6 +17,12 @@ package enum StorageError: Error, Hashable, Sendable, CustomStringConvertible {
     .damaged("\(path) was deleted while the node was running: \(DirectoryAdvice.lostData)")
   }
 
+  /// Whether a write failed with ENOSPC or EDQUOT. RocksDB reports them only as text.
+  package var isOutOfSpace: Bool {
+    guard case .io(let text) = self else { return false }
+    return text.contains("No space left on device") || text.contains("Disk quota exceeded")
+  }
+
   /// The description, followed by the remedy for damaged data unless it already has a remedy.
   package var withRemedy: String {
     guard case .damaged(let text) = self,

@@ -14,11 +14,16 @@ internal import KVWire
 ///   read arrived. If the index is still beyond the log, no client can have been given that index,
 ///   so the read is rejected.
 /// - A stale read is served immediately, or rejected if the state may be too old.
+/// - Stale reads and session reads without an index are rejected while the state is known to be
+///   incomplete. Otherwise existing records would be reported as missing.
 ///
 /// Every read counts against the node's read budget until it completes. This type releases the
 /// budget if the read fails; `CPEngine` releases it after the driver has read the state.
 struct GroupReads: Sendable {
   private var waiting = WaitingReads()
+  private let unconfirmedTail: UnconfirmedTail?
+
+  init(unconfirmedTail: UnconfirmedTail?) { self.unconfirmedTail = unconfirmedTail }
 
   var waitsForIndex: Bool { waiting.waitsForIndex }
   var all: [PendingRead] { waiting.all }
@@ -49,6 +54,9 @@ struct GroupReads: Sendable {
         return serve(read, own, raft, at: .zero, applied: applied, host, &shared, &outputs)
       }
       waitForRound(read, own, &raft, now: now, host, &shared, &outputs)
+    case .stale where isIncomplete(raft, applied: applied),
+      .session where constraints.after ?? .zero == .zero && isIncomplete(raft, applied: applied):
+      fail(read, Refusals.incomplete(own.group, host.node), &shared, &outputs)
     case .session:
       read.served = .session
       if PlantedFault.sessionReadTooEarly.isPlanted {
@@ -70,6 +78,14 @@ struct GroupReads: Sendable {
       serve(read, own, raft, at: .zero, applied: applied, host, &shared, &outputs)
     case .one, .all: fail(read, Refusals.readLevel(constraints.level), &shared, &outputs)
     }
+  }
+
+  /// Whether the replica has yet to replay its log after a restart, or is new to its group and
+  /// still empty.
+  private func isIncomplete(_ raft: borrowing RaftCore, applied: LogIndex) -> Bool {
+    if applied == .zero, raft.role == .learner { return true }
+    guard let unconfirmedTail else { return false }
+    return !unconfirmedTail.isReplayed(byIndex: applied, term: raft.term(at: applied) ?? .zero)
   }
 
   private mutating func waitForRound(

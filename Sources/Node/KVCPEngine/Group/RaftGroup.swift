@@ -25,7 +25,7 @@ struct RaftGroup: Sendable {
   private var held: HeldMessages
   private var applying: ApplyProgress
   private var proposals = ProposalQueue()
-  var reads = GroupReads()
+  var reads: GroupReads
   private var transfers: SnapshotTransfers
   private var duties: LeaderDuties
   private var backlog = FollowerBacklog()
@@ -35,8 +35,8 @@ struct RaftGroup: Sendable {
   init(_ recovered: NodeRecovery.Group, raft: RaftCore, handle: ReplicaHandle, isDurable: Bool) {
     held = HeldMessages(holdsAll: !isDurable)
     identity = ReplicaIdentity(group: recovered.group, id: raft.id)
-    self.handle = handle
-    self.raft = raft
+    (self.handle, self.raft) = (handle, raft)
+    reads = GroupReads(unconfirmedTail: recovered.unconfirmedTail)
     applying = ApplyProgress(recovered.status, generation: recovered.log.generation)
     transfers = SnapshotTransfers(generation: recovered.log.generation)
     duties = LeaderDuties(dropped: recovered.status.droppedKeyspaces)

@@ -102,6 +102,13 @@ extension Refusals {
     return Failure(.unavailable, .tooOld, notStarted: true, "replica is too stale: \(reason)")
   }
 
+  static func incomplete(_ group: GroupID, _ node: NodeID) -> Failure {
+    Failure(
+      .unavailable, .tooOld, notStarted: true,
+      "replica is incomplete: node \(node.rawValue) needs a leader to recover its records of "
+        + "\(name(of: group)); retry once a majority of the replicas is running")
+  }
+
   static func readLevel(_ level: Consistency) -> Failure {
     wrongMode(level.refusal(in: .cp, isWrite: false))
   }

@@ -109,6 +109,15 @@ extension RaftChecks {
     }
   }
 
+  /// Checks that a restarted node has replayed only committed entries. Call it before `recovered`.
+  mutating func checkReplay(_ node: NodeID, _ id: GroupID, through applied: LogIndex) {
+    let (at, group, index) = (Int(node.rawValue) - 1, Int(id.rawValue), applied.rawValue)
+    guard index > UInt64(groups[group].committed.count) else { return }
+    report(
+      .stateMachineSafety,
+      "\(name(at)) applied entry \(index) of g\(group) at startup, but the entry is not committed")
+  }
+
   /// Checks that a restarted node has recovered everything that was durable in one group.
   package mutating func recovered(
     _ node: NodeID, _ id: GroupID, log: RecoveredLog, entries: [LogEntry], status: GroupStatus

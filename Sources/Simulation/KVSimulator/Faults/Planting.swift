@@ -58,6 +58,7 @@ package enum Planting {
     // Opening the log fails if it lacks entries that the state has already applied.
     ([.skippedSync], "crash-votes", [.durability, .nodeStopped, .sentBeforeDurable]),
     ([.failedSyncIgnored], "disk", [.durability, .nodeStopped, .sentBeforeDurable]),
+    ([.uncommittedReplayed], "crash-votes", [.stateMachineSafety]),
     ([.rewriteCutShort], "members", [.durability, .nodeStopped]),
     (
       [.leaseReadAfterLease, .readWithoutMajority, .readBeforeOwnTermCommit, .readFromFollower],

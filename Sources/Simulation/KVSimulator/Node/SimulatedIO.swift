@@ -90,7 +90,7 @@ final class SimulatedIO: NodeIO {
     case .applyLookup, .apLookup:
       world.observer.counts.parkedApplies += 1
       (start, end) = (world.time, node.disk.lookupEnds(world.time))
-    case .logRead, .recordRead, .replicaRecordRead, .pageRead, .apScan:
+    case .commitMarks, .logRead, .recordRead, .replicaRecordRead, .pageRead, .apScan:
       if job.kind == .logRead { world.observer.counts.logReads += 1 }
       (start, end) = (world.time, node.disk.readEnds(world.time))
     }
@@ -165,4 +165,10 @@ struct SimulatedFiles: DirectoryFiles {
   func save(upgradeHold: Bool) { node.configuration.holdsUpgrade = upgradeHold }
   func save(incarnation: UInt64) { node.configuration.incarnation = incarnation }
   func save(_ history: DirectoryHistory) { node.configuration.history = history }
+
+  /// A process on an old copy of the directory leaves the current directory unchanged.
+  func save(_ marks: CommitMarks) -> Bool {
+    if node.copies.restored == nil { node.configuration.commitMarks = marks }
+    return true
+  }
 }

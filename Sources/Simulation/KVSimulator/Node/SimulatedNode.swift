@@ -128,13 +128,14 @@ final class SimulatedNode {
   private func recoverAndStart() {
     do throws(StorageError) {
       let replayed = try log.replayedPartitions()
-      let recovery = try state.stores(with: log.store).recover()
+      let recovery = try state.stores(with: log.store).recover(configuration)
       try recovered(replayed, recovery.partitions)
       if lostDisk == nil {
         world.observer.raft.recovered(id, only: recovery.groups.map(\.group))
       }
       for group in recovery.groups {
         let entries = try log.readAll(group.group, group.log)
+        world.observer.raft.checkReplay(id, group.group, through: group.status.appliedIndex)
         world.observer.raft.recovered(
           id, group.group, log: group.log, entries: entries, status: group.status)
       }

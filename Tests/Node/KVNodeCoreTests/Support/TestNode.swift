@@ -78,6 +78,9 @@ final class TestNode {
   /// The last change of the upgrade hold in the data directory.
   var savedHold: Bool?
   var clusterID: UInt64
+  /// Every version of the file `committed` that this process has saved.
+  var commitMarks: [CommitMarks] = []
+  var hasSpaceForMarks = true
   /// Groups whose replica was begun in this life of the node.
   var begun: [GroupID] = []
   /// Chunks of snapshots that were installed, by group.
@@ -96,7 +99,7 @@ final class TestNode {
     self.now = now
     let stores = NodeStores(log: log, machines: machines, apStates: quorums)
     started = NodeDriver(
-      configuration: configuration, recovery: try stores.recover(), stores: stores,
+      configuration: configuration, recovery: try stores.recover(configuration), stores: stores,
       files: TestFiles(node: self), io: self,
       random: SeededRandom(seed: UInt64(configuration.node.rawValue)))
     driver.start()
@@ -332,4 +335,9 @@ struct TestFiles: DirectoryFiles {
   func save(upgradeHold: Bool) { node.savedHold = upgradeHold }
   func save(incarnation _: UInt64) {}
   func save(_: DirectoryHistory) {}
+
+  func save(_ marks: CommitMarks) -> Bool {
+    if node.hasSpaceForMarks { node.commitMarks.append(marks) }
+    return node.hasSpaceForMarks
+  }
 }
