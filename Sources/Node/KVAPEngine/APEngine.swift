@@ -9,11 +9,6 @@ package import KVWire
 /// The ap side of a shard. It owns the shard's ap replicas and their shared state, including the
 /// node's hybrid clock, and routes each input to the replica of its partition.
 package struct APEngine: Sendable {
-  /// Interval between queries for the other nodes' clocks while no write is waiting for them.
-  private static let clockQueryInterval = TimeAmount.seconds(1)
-  /// Interval between clock queries while a write is waiting, in case a query was lost.
-  private static let clockRetryInterval = TimeAmount.milliseconds(100)
-
   /// Indexed by partition. `nil` if this node has no replica of the partition.
   private var replicas: [APReplica?] = []
   /// Each partition's status as read from disk at startup, or as it was when its replica was
@@ -29,7 +24,7 @@ package struct APEngine: Sendable {
   /// first map arrives.
   private var keyspaces: [KeyspaceDescriptor] = []
   private var dropped: KeyspaceIDSet?
-  private var clocksQueriedAt: Instant?
+  private var clockQueries = ClockQuerySchedule()
   private var monitor = APMonitor()
   private let hintBounds: HintBounds
   private var sagaWrites = SagaWrites()
@@ -330,15 +325,6 @@ package struct APEngine: Sendable {
 
   // MARK: Timers and event loop iterations
 
-  /// Whether to query the other nodes' clocks now. A new connection triggers a query immediately,
-  /// because a node that has just started has no clock measurements.
-  private func areClocksDue(_ peers: borrowing PeerTable, now: Instant) -> Bool {
-    guard let clocksQueriedAt else { return true }
-    let isAwaited = replicas.contains { $0?.awaitsClocks ?? false }
-    let pause = isAwaited ? Self.clockRetryInterval : Self.clockQueryInterval
-    return now - clocksQueriedAt >= pause || peers.lastUp >= clocksQueriedAt
-  }
-
   package mutating func tick(now: Now, _ host: NodeStatus, _ outputs: inout NodeOutputs) {
     let now = node.corrected(now)
     for at in replicas.indices where replicas[at]?.hasPendingWork ?? false {
@@ -347,8 +333,9 @@ package struct APEngine: Sendable {
     }
     guard isUsed else { return }
     if monitor.isDue(now: now.instant) { runChecks(now: now, host, &outputs) }
-    if areClocksDue(host.peers, now: now.instant) {
-      clocksQueriedAt = now.instant
+    let isAwaited = replicas.contains { $0?.awaitsClocks ?? false }
+    if clockQueries.isDue(isAwaited: isAwaited, lastConnected: host.peers.lastUp, now: now.instant)
+    {
       _ = node.clockRounds.requestRound()
     }
     for at in replicas.indices where replicas[at]?.hasWork(host.peers, now: now) ?? false {

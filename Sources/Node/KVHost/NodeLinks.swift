@@ -173,7 +173,7 @@ struct NodeLinks: Sendable {
   }
 
   /// Disconnects `member` if it runs on a data directory that was declared lost, or runs a build
-  /// that does not support the cluster's `version`. It finds out when it reconnects and is rejected.
+  /// that does not support the cluster's `version`. It is rejected when it reconnects.
   mutating func closeIfExcluded(
     _ member: MemberRecord, version: ClusterVersion, hello: Hello, now: Instant,
     _ outputs: inout NodeOutputs

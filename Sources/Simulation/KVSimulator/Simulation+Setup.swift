@@ -35,19 +35,8 @@ extension Simulation {
       var configuration = NodeConfiguration(
         node: NodeID(UInt32(index + 1)), members: members, directoryID: random.next() | 1)
       configuration.address = Transports.address(of: index)
-      configuration.holdsUpgrade = profile.upgrades
-      configuration.partitions = profile.partitions
-      configuration.replication = min(3, profile.nodes)
-      if let quorum = profile.apSettings {
-        configuration.defaultMode = .ap
-        configuration.defaultAPSettings = quorum
-      }
+      configure(&configuration, for: profile)
       configuration.linearizableReads = usesLease ? .lease : .readIndex
-      configuration.flushBytes = profile.flushBytes
-      configuration.logKeepBytes = profile.logKeepBytes
-      configuration.hintKeepBytes = profile.hintKeepBytes
-      configuration.backlogBytes = profile.backlogBytes
-      configuration.verifyInterval = profile.verifyInterval
       configuration.replicaLimits = replicaLimits(world.options, remembersFewKeys)
       if profile.buffers == .tiny {
         configuration.raft.tailBytes = 1
@@ -81,6 +70,24 @@ extension Simulation {
       }
       return node
     }
+  }
+
+  /// Applies the settings that do not depend on the seed.
+  private static func configure(
+    _ configuration: inout NodeConfiguration, for profile: SimulationProfile
+  ) {
+    configuration.holdsUpgrade = profile.upgrades
+    configuration.partitions = profile.partitions
+    configuration.replication = min(3, profile.nodes)
+    if let quorum = profile.apSettings {
+      configuration.defaultMode = .ap
+      configuration.defaultAPSettings = quorum
+    }
+    configuration.flushBytes = profile.flushBytes
+    configuration.logKeepBytes = profile.logKeepBytes
+    configuration.hintKeepBytes = profile.hintKeepBytes
+    configuration.backlogBytes = profile.backlogBytes
+    configuration.verifyInterval = profile.verifyInterval
   }
 
   /// One seed in three lowers the limits, unless the profile is a baseline without faults. The
