@@ -58,6 +58,7 @@ enum SelfTestCatalogue {
     .lostAppendNotRepeated: "a leader does not resend lost append requests",
     .appliedBeforeDurable: "entries are applied before they are durable in the local log",
     .backlogUnbounded: "a follower keeps accepting entries although its apply backlog is full",
+    .fullDiskPausesForever: "a follower keeps refusing entries after its disk has space again",
     .skippedSync: "the log never syncs",
     .failedSyncIgnored: "a failed sync is treated as successful",
     .persistedBeforeSync: "log writes are reported as durable before they are synced",

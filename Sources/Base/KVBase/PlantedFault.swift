@@ -44,6 +44,7 @@
   case appliedBeforeDurable
   /// A follower that cannot apply entries keeps accepting new ones.
   case backlogUnbounded
+  case fullDiskPausesForever
 
   // Disk.
 

@@ -36,7 +36,8 @@ package struct APMessage: PeerEncodable, Hashable, Sendable {
     /// The update is durable and applied. With `isPeriodic`, it has only been accepted.
     case stored = 1
     /// The update's timestamp is too old (at or below the write fence that anti-entropy has set) or
-    /// too far ahead of the replica's clock. The coordinator stores a hint instead of retrying.
+    /// too far ahead of the replica's clock, or the replica's disk is full. The coordinator stores
+    /// a hint instead of retrying.
     case refused = 2
     /// The replica cannot accept the update now. The coordinator retries while the client is
     /// waiting, and then stores a hint.

@@ -130,9 +130,8 @@ struct APReplica: Sendable {
     _ name: KeyName, _ value: Bytes?, _ request: APRequest, _ caller: Requester, needed: Int,
     now: Now, _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
   ) -> Failure? {
-    if let reason = node.offsets.quarantineReason(now: node.rawNow) {
-      return APRefusals.quarantined(host.node, reason)
-    }
+    let failure = WriteReadiness.refusal(value, by: caller, partition, set, needed, node, host)
+    if let failure { return failure }
     guard !writes.isFull, node.waitingBytes < host.memory.waitingWriteBytes, !host.isUnderPressure,
       !host.isLogFull, !local.isBacklogFull(node, host)
     else {

@@ -170,6 +170,9 @@ struct LocalReplica: Sendable {
     guard latest > (PlantedFault.fenceIgnored.isPlanted ? .zero : log.fence),
       node.clock.observe(latest, physical: now.wallMilliseconds)
     else { return .refused }
+    if record.holdsValue, host.declinesValues(sharedWith: set.replicas) {
+      return .refused
+    }
     guard !host.isLogFull, !host.isUnderPressure, !isBacklogFull(node, host) else {
       return .overloaded
     }
@@ -187,6 +190,12 @@ struct LocalReplica: Sendable {
   ) {
     // A dropped merge is retried. Read repair is exempt from storage pressure: a client waits.
     guard !host.isLogFull, !host.isUnderPressure || Transfer.isAwaited(transfer) else { return }
+    // A full disk stops hints and anti-entropy, but stops read repair only once it is critical.
+    if Transfer.isAwaited(transfer) ? host.disk.level == .critical : host.disk.isFull,
+      records.contains(where: \.holdsValue)
+    {
+      return
+    }
     // Drop the merge without a response. The sender retries until the apply backlog has shrunk and
     // the clocks agree.
     guard !isBacklogFull(node, host) else { return }
@@ -322,4 +331,9 @@ struct LocalReplica: Sendable {
   {
     membership.moveProgress(status, clock: node.clock.read(physical: now.wallMilliseconds))
   }
+}
+
+extension KeyedRecord {
+  /// Whether storing the record can add data. A tombstone only replaces data.
+  fileprivate var holdsValue: Bool { record.live.contains { $0.value != nil } }
 }

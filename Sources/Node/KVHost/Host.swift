@@ -28,6 +28,7 @@ package struct Host: Sendable {
   private var members: MemberMonitor
   private var maintenance: Maintenance
   private var log: NodeLog
+  private var space: SpaceMonitor
   private var transferRate = TransferRate()
   package private(set) var gauges = NodeGauges()
   private var shutdownAt: Instant?
@@ -45,6 +46,7 @@ package struct Host: Sendable {
     maintenance = Maintenance(configuration, random: random.fork(), now: now)
     members = MemberMonitor(configuration, random: random)
     log = NodeLog(configuration)
+    space = SpaceMonitor(configuration)
   }
 
   package var isAdmitted: Bool {
@@ -64,6 +66,8 @@ package struct Host: Sendable {
   }
   package var map: ClusterMap { membership.map }
   package var transferBytesPerSecond: Int { transferRate.bytesPerSecond }
+  package var diskAlarms: [Alarm] { space.alarm.map { [$0] } ?? [] }
+  package var ballastBytes: UInt64? { space.ballastBytes }
   package var clusterID: UInt64 { membership.clusterID }
   package var clientCount: Int { links.inbound.clientCount }
   /// Removes and returns one client connection that has closed, or `nil` if all have been reported.
@@ -98,6 +102,9 @@ package struct Host: Sendable {
     readiness.startIfReady(links.peers, now: now.instant, &shardInputs)
     if gauges.isUnderPressure != self.gauges.isUnderPressure {
       shardInputs.append(.pressure(gauges.isUnderPressure))
+    }
+    if let level = space.measured(gauges.volumes, &outputs) {
+      shardInputs.append(.diskLevel(level))
     }
     self.gauges = gauges
     maintenance.tick(isUnderPressure: gauges.isUnderPressure, now: now.instant)
@@ -137,6 +144,7 @@ package struct Host: Sendable {
     maintenance.run(
       meta, membership, links, &readiness, isShuttingDown: isShuttingDown, now: now.instant,
       &shardInputs)
+    if space.level >= .full, !isShuttingDown { shardInputs.append(.shedLeadership) }
     log.flushIfDue(gauges, now: now.instant, &outputs)
   }
 

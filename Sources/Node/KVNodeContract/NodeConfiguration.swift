@@ -84,6 +84,9 @@ package struct NodeConfiguration: Sendable {
   /// Maximum bytes of hints stored for an unreachable node. Above this, repair is left to
   /// anti-entropy.
   package var hintKeepBytes: Int = NodeLimits.hintBytes
+  /// The free space below which the node refuses writes that add data. If it is `nil`, it depends
+  /// on the size of the file system.
+  package var diskReserveBytes: Int?
   /// Maximum bytes of unapplied entries before a follower or an ap replica stops accepting more. A
   /// follower counts only committed entries. Only the simulator lowers the limit.
   package var backlogBytes: Int = NodeLimits.backlogBytes

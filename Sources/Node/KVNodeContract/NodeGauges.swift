@@ -4,6 +4,8 @@ package struct NodeGauges: Sendable {
   /// Bytes written to the log since the node started.
   package var logWrittenBytes: UInt64
   package var disk: DiskUsage
+  /// The file systems that the node writes to. Empty if their free space is unknown.
+  package var volumes: [Volume]
   /// Whether the state store is about to throttle writes.
   package var isUnderPressure: Bool
   /// Event loop utilization, 0 to 1000.
@@ -12,15 +14,32 @@ package struct NodeGauges: Sendable {
 
   package init(
     logRetainedBytes: Int = 0, logWrittenBytes: UInt64 = 0, disk: DiskUsage = DiskUsage(),
-    isUnderPressure: Bool = false, load: UInt16 = 0,
+    volumes: [Volume] = [], isUnderPressure: Bool = false, load: UInt16 = 0,
     compactions: CompactionStatus = CompactionStatus()
   ) {
     self.logRetainedBytes = logRetainedBytes
     self.logWrittenBytes = logWrittenBytes
     self.disk = disk
+    self.volumes = volumes
     self.isUnderPressure = isUnderPressure
     self.load = load
     self.compactions = compactions
+  }
+}
+
+/// A file system that holds the state store or, if it is a different one, the log.
+package struct Volume: Hashable, Sendable {
+  package enum Contents: Sendable { case state, log }
+
+  package var contents: Contents
+  package var totalBytes: UInt64
+  /// Includes the node's ballast file, which the node can release.
+  package var freeBytes: UInt64
+
+  package init(_ contents: Contents, totalBytes: UInt64, freeBytes: UInt64) {
+    self.contents = contents
+    self.totalBytes = totalBytes
+    self.freeBytes = freeBytes
   }
 }
 

@@ -16,6 +16,7 @@ package struct NodeStatus: Sendable {
   package var clusterVersion = ClusterVersion.first
   package var isUnderPressure = false
   package var isDiskStalled = false
+  package var disk = DiskStatus()
   package var isShuttingDown = false
   /// Whether the log records that are waiting to become durable have reached their memory limit.
   package var isLogFull = false

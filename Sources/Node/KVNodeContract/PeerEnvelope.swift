@@ -8,6 +8,7 @@ package enum PeerService: UInt8, Sendable {
   case saga = 4
   case move = 5
   case verification = 6
+  case disk = 7
 }
 
 /// The header that consecutive messages in a PEER frame share, so that it is encoded only once: u8

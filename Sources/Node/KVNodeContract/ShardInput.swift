@@ -28,6 +28,7 @@ package enum ShardInput: Sendable {
   case suspected([NodeID])
   /// Log writes have stalled (true) or resumed (false).
   case diskStalled(Bool)
+  case diskLevel(DiskLevel)
   /// Whether the state store is about to throttle writes.
   case pressure(Bool)
   /// Refills the transfer rate limits. Until the next refill, the node may send this many bytes of
@@ -39,7 +40,8 @@ package enum ShardInput: Sendable {
   case transferAllLeadership
   /// Make each stalled leader step down (see `ProgressMonitor`).
   case checkProgress
-  /// Transfer leadership to healthy followers, because the local state store cannot keep up.
+  /// Transfer leadership to healthy followers, because the local state store cannot keep up or the
+  /// disk is full.
   case shedLeadership
   /// Advance the replica moves in the cluster map. `isCurrent` means that the map includes
   /// everything committed before this node started, so it is safe to create and remove replicas

@@ -203,6 +203,9 @@ package struct NodeCore: Sendable {
   /// the result in `NodeGauges.compactions`.
   package var requestedCompaction: UInt64? { compactions.admitted }
 
+  /// The size that the driver should give the ballast file, or `nil` to leave it as it is.
+  package var ballastBytes: UInt64? { host.ballastBytes }
+
   /// The rollback detection data, which the driver must save when the process exits.
   package var history: DirectoryHistory { host.history }
 
@@ -220,7 +223,7 @@ package struct NodeCore: Sendable {
       groupsWithLeader: host.holdsPartitions ? UInt32(shard.cp.groupsWithLeader) : 0,
       groups: UInt32(shard.cp.groupCount), isShuttingDown: host.isShuttingDown,
       waitsFor: host.waitsFor,
-      alarms: host.gauges.compactions.alarms + [divergenceAlarm].compactMap { $0 })
+      alarms: host.diskAlarms + host.gauges.compactions.alarms + [divergenceAlarm].compactMap { $0 })
   }
 
   func report(now: Now) -> NodeReport {

@@ -13,6 +13,7 @@ package enum PeerPayload: PeerEncodable, Hashable, Sendable {
   case saga(SagaEnvelope)
   case move(MoveReport)
   case verification(VerificationMessage)
+  case disk(DiskNotice)
 
   package var envelope: PeerEnvelope {
     switch self {
@@ -22,6 +23,7 @@ package enum PeerPayload: PeerEncodable, Hashable, Sendable {
     case .saga(let post): post.envelope
     case .move(let report): report.envelope
     case .verification(let message): message.envelope
+    case .disk(let notice): notice.envelope
     }
   }
 
@@ -33,6 +35,7 @@ package enum PeerPayload: PeerEncodable, Hashable, Sendable {
     case .saga(let post): post.encode(into: &writer)
     case .move(let report): report.encode(into: &writer)
     case .verification(let message): message.encode(into: &writer)
+    case .disk(let notice): notice.encode(into: &writer)
     }
   }
 
@@ -57,6 +60,7 @@ package enum PeerPayload: PeerEncodable, Hashable, Sendable {
     case .move: self = .move(try MoveReport(from: &reader, between: envelope))
     case .verification:
       self = .verification(try VerificationMessage(from: &reader, between: envelope))
+    case .disk: self = .disk(try DiskNotice(from: &reader, between: envelope))
     }
   }
 }

@@ -133,6 +133,7 @@ struct OpenedStores: Sendable {
       path, node: node, creationDigest: configuration.node.creationDigest,
       directoryID: max(1, random.next()),
       difference: CreationDifference(configuration.node).sentence)
+    VolumeMeter.makeRoomToStart(in: path)
     let digest = directory.identity.creationDigest
     var options = LogOptions.randomlySalted
     options.segmentBytes = configuration.segmentBytes

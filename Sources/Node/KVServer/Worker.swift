@@ -25,6 +25,7 @@ actor Worker {
   private var space = DiskSpace()
   private var compactions = CompactionSchedule()
   private var compactor: RocksCompactor
+  private var volumeMeter: VolumeMeter
   private var loadMeter = LoadMeter()
   private var ticksSinceGauges = 0
 
@@ -45,6 +46,7 @@ actor Worker {
     self.stores = stores
     self.onStop = onStop
     compactor = RocksCompactor(stores.machines.value.store)
+    volumeMeter = VolumeMeter(directory: stores.directory.path)
     let io = ServerIO(logger: try NodeLogger(configuration, write: write))
     reports = io.logger.lines
     var seed = SystemRandomNumberGenerator()
@@ -123,8 +125,13 @@ actor Worker {
     driver.tick(
       NodeGauges(
         logRetainedBytes: log.retainedBytes, logWrittenBytes: UInt64(log.bytesWritten),
-        disk: space.usage, isUnderPressure: stores.machines.value.store.isUnderPressure,
+        disk: space.usage, volumes: volumeMeter.volumes,
+        isUnderPressure: stores.machines.value.store.isUnderPressure,
         load: loadMeter.load, compactions: compactions.status))
+    let ballast = driver.withCore { core, _ in core.ballastBytes }
+    if let job = volumeMeter.tick(logBytes: log.bytesWritten, ballastBytes: ballast) {
+      inBackground(io.threads.space, job) { $0.volumeMeter.finished($1) }
+    }
   }
 
   /// Called after the event loop has read all available input.

@@ -3,7 +3,7 @@ extension SimulationProfile {
     "cp", "calm", "crash-votes", "figure-8", "lease", "snapshot", "network", "disk", "clocks",
     "sessions", "links", "forming", "stale", "ap", "ap-siblings", "ap-away", "ap-deleted",
     "ap-clocks", "ap-periodic", "ap-sagas", "ap-members", "pressure", "succession", "disk-queue",
-    "sagas", "restored", "ap-restored", "upgrade", "ap-upgrade",
+    "sagas", "restored", "ap-restored", "upgrade", "ap-upgrade", "full", "ap-full", "saga-full",
     "members", "replaced", "saga-members", "aborts", "ap-aborts", "addresses", SagaRulesRun.profile,
   ]
 
@@ -21,6 +21,9 @@ extension SimulationProfile {
     case "ap-restored": ap.restoring(as: name)
     case "upgrade": sagas.upgrading(as: name)
     case "ap-upgrade": ap.upgrading(as: name)
+    case "full": cp.fillingDisks(as: name)
+    case "ap-full": ap.fillingDisks(as: name)
+    case "saga-full": sagas.fillingDisks(as: name)
     case "clocks": .clocks
     case "sessions": .sessions
     case "links": .links
@@ -70,6 +73,9 @@ extension SimulationProfile {
     case "ap-restored": "an ap keyspace; nodes restart on older copies of their data directories"
     case "upgrade": "the cluster version rises during saga transfers, under all faults"
     case "ap-upgrade": "the cluster version rises under an ap keyspace, under all faults"
+    case "full": "disks fill up and get space again"
+    case "ap-full": "an ap keyspace; disks fill up and get space again"
+    case "saga-full": "sagas run while disks fill up and get space again"
     case "clocks": "clock drift far beyond the bound, with ReadIndex reads"
     case "sessions": "retries with lost responses, evicted sessions and faulty clients"
     case "links": "connections break, are refused, or become half-open"

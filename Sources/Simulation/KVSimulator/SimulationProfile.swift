@@ -85,11 +85,11 @@ package struct SimulationProfile: Sendable {
 }
 
 extension SimulationProfile {
-  /// A cp keyspace under every kind of fault except `restore`.
+  /// A cp keyspace under every kind of fault except `restore` and `fullDisk`.
   package static var cp: SimulationProfile {
     var profile = SimulationProfile(
       name: "cp",
-      faults: FaultKind.allCases.filter { $0 != .restore }.map { kind in
+      faults: FaultKind.allCases.filter { $0 != .restore && $0 != .fullDisk }.map { kind in
         switch kind {
         case .isolateLeader, .crash, .crashLeader, .pauseLeader, .unruly: (kind, 3)
         case .crashAll, .crashMajority: (kind, 1)

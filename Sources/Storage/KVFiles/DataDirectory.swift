@@ -84,9 +84,9 @@ package struct DataDirectory {
 
   /// Returns the entries that a new data directory must not have. It may have `LOCK`, which an
   /// interrupted first start leaves behind, and `lost+found`, which is in the root of a file
-  /// system.
+  /// system. A ballast holds no data.
   private static func foreignNames(in path: String) throws(StorageError) -> [String] {
-    let allowed = ["LOCK", "lost+found"] + (hasPreparedLog(path) ? ["log"] : [])
+    let allowed = ["LOCK", "lost+found", Ballast.name] + (hasPreparedLog(path) ? ["log"] : [])
     return try Files.names(in: path).filter { !allowed.contains($0) }
   }
 

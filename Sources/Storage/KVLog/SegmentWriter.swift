@@ -162,7 +162,7 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
       guard state.segments.count > 1 else { return false }
       return state.findOldestNeeded() ?? state.end >= state.segments[1].begin
     }
-    if hasUnneeded { try beginSegment(room: 0) }
+    if hasUnneeded, try ensureSpare() { try beginSegment(room: 0) }
   }
 
   /// Ends the active segment and starts the next one, with a checkpoint of all replicas and space
@@ -199,6 +199,21 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
   private mutating func spare(for size: Int) throws(StorageError) -> Spare {
     if size <= options.segmentBytes, let spare = spares.popLast() { return spare }
     return try makeSpare(size: max(options.segmentBytes, size))
+  }
+
+  /// Creates a spare if there is none. Returns false if the disk is full. The node can then still
+  /// serve reads, and write deletes to the active segment.
+  private mutating func ensureSpare() throws(StorageError) -> Bool {
+    guard spares.isEmpty else { return true }
+    let name = LogFormat.spareName(nextSpareNumber)
+    do throws(StorageError) {
+      spares.append(try makeSpare(size: options.segmentBytes))
+      return true
+    } catch {
+      guard error.isOutOfSpace else { throw error }
+      try? directory.remove(name)
+      return false
+    }
   }
 
   private mutating func makeSpare(size: Int) throws(StorageError) -> Spare {
@@ -264,7 +279,7 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
   /// At startup, deletes obsolete files and preallocates the file for the next segment.
   mutating func clear(leftovers: [String]) throws(StorageError) {
     for name in leftovers { try directory.remove(name) }
-    if spares.isEmpty { spares.append(try makeSpare(size: options.segmentBytes)) }
+    _ = try ensureSpare()
     try directory.sync()
   }
 }

@@ -36,7 +36,7 @@ enum RocksError {
   /// The C API reports no reason. RocksDB keeps accepting writes only if the reason is a full disk.
   static var compactionFailed: StorageError {
     .io(
-      "compaction failed, probably for lack of disk space (see the file state/LOG): free some "
+      "compaction failed, probably for lack of disk space: free some "
         + "space; the node retries automatically")
   }
 

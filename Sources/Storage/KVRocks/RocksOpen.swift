@@ -88,9 +88,10 @@ extension OptionsHandle {
     unsafe rocksdb_options_set_enable_write_thread_adaptive_yield(raw, 0)
     // Write files back to disk incrementally instead of all at once at the end.
     unsafe rocksdb_options_set_bytes_per_sync(raw, 1 << 20)
-    // Limit RocksDB's info log to warnings and above, in two small files.
-    unsafe rocksdb_options_set_info_log_level(raw, 2)
-    unsafe rocksdb_options_set_max_log_file_size(raw, 1 << 20)
+    // Keep RocksDB's info log empty. After a write to it has failed on a full disk, the next line
+    // fails an assertion in `WritableFileWriter`. Level 5 is above all messages. A size limit must
+    // not be set, because the logger that enforces it writes its headers at any level.
+    unsafe rocksdb_options_set_info_log_level(raw, 5)
     unsafe rocksdb_options_set_keep_log_file_num(raw, 2)
     unsafe rocksdb_options_set_stats_dump_period_sec(raw, 0)
     unsafe rocksdb_options_set_stats_persist_period_sec(raw, 0)

@@ -50,6 +50,10 @@ enum NodeFlags {
       "log-keep", value: "BYTES", default: "64MiB",
       "size of the log retained for lagging followers; a follower further behind gets a snapshot"),
     Flag(
+      "disk-reserve", value: "BYTES",
+      "refuse writes that add data while less disk space than this is free; 0 disables the reserve"
+        + " (default: 1% of the disk, from 1GiB to 8GiB, but at most a quarter of the disk)"),
+    Flag(
       "hint-keep", value: "BYTES", default: "1GiB",
       "maximum size of the hints stored for an unreachable node; 0 disables hinted handoff and"
         + " leaves repair to anti-entropy"),

@@ -34,6 +34,7 @@ enum NodeSettings {
         [("read-index", NodeConfiguration.LinearizableReads.readIndex), ("lease", .lease)])
       ?? .readIndex
     node.logKeepBytes = try settings.bytes("log-keep") ?? node.logKeepBytes
+    node.diskReserveBytes = try settings.bytes("disk-reserve")
     node.hintKeepBytes = try settings.bytes("hint-keep") ?? node.hintKeepBytes
     node.verifyInterval = try verifyInterval(settings)
     var configuration = ServerConfiguration(

@@ -136,6 +136,9 @@ import Testing
       let other = FaultPlan.make(restored, in: 0..<5_000_000_000, random: &random)
       kinds.formUnion(plan.faults.map(\.fault.kind))
       kinds.formUnion(other.faults.map(\.fault.kind).filter { $0 == .restore })
+      let full = SimulationProfile.cp.fillingDisks(as: "full")
+      let third = FaultPlan.make(full, in: 0..<5_000_000_000, random: &random)
+      kinds.formUnion(third.faults.map(\.fault.kind).filter { $0 == .fullDisk })
     }
     #expect(kinds == Set(FaultKind.allCases))
   }

@@ -46,6 +46,8 @@ final class WatchedDirectory: SegmentDirectory {
     let beforeRead = Locked<(@Sendable () throws(StorageError) -> Void)?>(nil)
     /// How many events from now on one fails.
     let failsIn = Locked<Int?>(nil)
+    /// Whether new files get only a part of their space.
+    let isFull = Locked(false)
 
     func note(_ event: Event) throws(StorageError) {
       events.withLock { $0.append(event) }
@@ -73,6 +75,10 @@ final class WatchedDirectory: SegmentDirectory {
   }
   func create(_ name: String, size: Int) throws(StorageError) -> File {
     try watch.note(.create(name))
+    if watch.isFull.withLock({ $0 }) {
+      _ = try base.create(name, size: size / 2)
+      throw .io("cannot write \(name): No space left on device")
+    }
     let file = File(try base.create(name, size: size), name, watch)
     files.withLock { $0[name] = file }
     return file
@@ -100,6 +106,24 @@ final class WatchedDirectory: SegmentDirectory {
   let group = GroupID(1)
   let identity = LogIdentity(node: TestLog.node, creationDigest: TestLog.digest)
   let options = LogOptions(segmentBytes: 1024, saltSeed: 7)
+
+  @Test func aLogOpensWithoutSpaceForASpareSegment() throws {
+    let scratch = try ScratchDirectory()
+    let directory = try WatchedDirectory(scratch.path)
+    do {
+      let log = try SegmentLog.create(in: directory, identity: identity, options: options)
+      try log.append([.begin(group)])
+      try log.sync()
+    }
+    for name in try directory.list() where LogFormat.number(ofSpare: name) != nil {
+      try directory.remove(name)
+    }
+    directory.watch.isFull.withLock { $0 = true }
+    let log = try SegmentLog.open(in: directory, identity: identity, options: options)
+    try log.append([.entries(group, [.test(1)])])
+    try log.sync()
+    #expect(try directory.list().count == 1)
+  }
 
   /// Directory entry not fsynced (etcd#6378, etcd#6368): every name is durable before anything
   /// relies on it.

@@ -20,9 +20,9 @@ package struct FollowerCondition: OptionSet, Hashable, Sendable {
 
   package init(rawValue: UInt8) { self.rawValue = rawValue }
 
-  /// The follower's apply backlog is full.
+  /// The follower's apply backlog is full, or it has no disk space for the next entry.
   package static var refusesEntries: Self { Self(rawValue: 1) }
-  /// The follower's disk is stalled or its state store cannot keep up, so it should not lead.
+  /// The follower's disk is stalled or full, or its state store cannot keep up. It should not lead.
   package static var unhealthy: Self { Self(rawValue: 2) }
   package static var all: Self { [.refusesEntries, .unhealthy] }
 }
@@ -88,4 +88,8 @@ extension RaftCore {
 
   /// Whether a majority currently accepts entries. Always true on a replica that is not the leader.
   package var majorityAcceptsEntries: Bool { replication.majorityAcceptsEntries }
+
+  /// Whether every majority includes a follower that has refused entries and is still unhealthy.
+  /// Followers with full disks appear this way while they accept only entries that add no data.
+  package var isMajorityStrained: Bool { replication.isMajorityStrained }
 }

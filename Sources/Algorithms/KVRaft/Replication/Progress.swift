@@ -42,6 +42,8 @@ struct Progress: Sendable {
   private var voterSince: Instant?
   /// The backpressure and health flags that the peer last reported.
   private(set) var condition: FollowerCondition = []
+  /// Whether the peer has refused entries and has been unhealthy ever since.
+  private(set) var isStrained = false
   /// The latest heartbeat round of this term to which the peer responded.
   private(set) var confirmedRound: UInt64 = 0
   /// Timestamps from the peer's heartbeat responses. The leader echoes them, so that the peer can
@@ -87,6 +89,8 @@ struct Progress: Sendable {
   /// count as lost. Replication resumes after the match index once the peer accepts entries again.
   mutating func noteCondition(_ condition: FollowerCondition) {
     self.condition = condition
+    isStrained =
+      condition.contains(.unhealthy) && (isStrained || condition.contains(.refusesEntries))
     guard condition.contains(.refusesEntries), state == .replicate else { return }
     clearInflight()
     next = match.next

@@ -31,6 +31,7 @@ struct Replication: Sendable {
   private var openLogRead: LogIndex?
   /// Whether a majority accepts entries, so that proposals can be committed.
   private(set) var majorityAcceptsEntries = true
+  private(set) var isMajorityStrained = false
 
   init(settings: RaftSettings) { self.settings = settings }
 
@@ -81,6 +82,7 @@ struct Replication: Sendable {
   mutating func removePeers() {
     peers.removeAll(keepingCapacity: true)
     majorityAcceptsEntries = true
+    isMajorityStrained = false
   }
 
   func position(of replica: ReplicaID) -> Int? {
@@ -139,6 +141,7 @@ struct Replication: Sendable {
   private mutating func noteConditions() {
     majorityAcceptsEntries =
       majority(own: 1) { $0.condition.contains(.refusesEntries) ? 0 : 1 } > 0
+    isMajorityStrained = majority(own: 1) { $0.isStrained ? 0 : 1 } == 0
   }
 
   // MARK: Sending

@@ -23,8 +23,13 @@ package enum StorageError: Error, Hashable, Sendable, CustomStringConvertible {
     return text.contains("No space left on device") || text.contains("Disk quota exceeded")
   }
 
-  /// The description, followed by the remedy for damaged data unless it already has a remedy.
+  /// The description, followed by the remedy for a full disk, or for damaged data unless it already
+  /// has a remedy.
   package var withRemedy: String {
+    if isOutOfSpace {
+      return "\(description): the disk is full, but no data is lost; free or add disk space "
+        + "without deleting files in the data directory, then start the node again"
+    }
     guard case .damaged(let text) = self,
       !DirectoryAdvice.allCases.contains(where: { text.contains($0.description) })
     else { return description }

@@ -79,7 +79,8 @@ struct ReplicaMembership: Sendable {
       return epoch.map { [.append(.join($0), then: nil)] } ?? []
     }
     // Skip the copy if it was completed before a restart, and pause it under storage pressure.
-    guard status.joined < set.epoch, !host.isUnderPressure, !host.isLogFull else { return [] }
+    guard status.joined < set.epoch, !host.isUnderPressure, !host.isLogFull, !host.disk.isFull
+    else { return [] }
     if isCopyDelayed { return pageStored(keyspaces, host, now: now) }
     let reached = set.others.filter { host.peers.connection(to: $0.node) != nil }
     return copy.tick(keyspaces, reached, now: now)
@@ -107,7 +108,7 @@ struct ReplicaMembership: Sendable {
     -> [ReplicaAction]
   {
     let isDue = host.receiveBudget.isDue(ticket)
-    isCopyDelayed = host.isUnderPressure || !isDue
+    isCopyDelayed = host.isUnderPressure || host.disk.isFull || !isDue
     return isCopyDelayed ? [] : copy.pageStored(keyspaces, now: now)
   }
 

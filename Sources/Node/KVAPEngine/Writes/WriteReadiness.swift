@@ -6,6 +6,21 @@ internal import KVWire
 /// The conditions that a write must meet before it gets its version and is sent: clock readings
 /// from a quorum, an available timestamp, and enough replicas with spare capacity.
 enum WriteReadiness {
+  /// Returns an error if the node's clock is quarantined, or if a client's put would depend on a
+  /// full disk. `needed` is the number of replicas that the write's level requires.
+  static func refusal(
+    _ value: Bytes?, by caller: Requester, _ partition: PartitionID, _ set: QuorumSet,
+    _ needed: Int, _ node: borrowing APSharedState, _ host: NodeStatus
+  ) -> Failure? {
+    if let reason = node.offsets.quarantineReason(now: node.rawNow) {
+      return APRefusals.quarantined(host.node, reason)
+    }
+    guard host.disk.isAnyFull, value != nil, case .client = caller else { return nil }
+    let group = GroupID(partition: partition)
+    if let failure = host.lackOfSpace(in: group, set.replicas, needed: needed) { return failure }
+    return host.disk.isFull ? Refusals.diskFull(on: [host.node], in: group, retry: .elsewhere) : nil
+  }
+
   /// Returns a write's first phase after any sibling count. It needs no clock query at level `one`,
   /// with a reserved version, or if this replica is the only one and so forms a quorum by itself.
   static func firstPhase(

@@ -9,7 +9,7 @@ internal import KVBase
 /// because they may have merged ranges.
 struct DropProposals: Sendable {
   /// Keyspaces that this group's state has already dropped.
-  private var dropped: KeyspaceIDSet
+  private(set) var dropped: KeyspaceIDSet
   /// Drops that this leader has proposed and that are not yet applied, in log order.
   private var proposed: [(index: LogIndex, keyspace: KeyspaceID)] = []
   /// Keyspaces whose drop need not be proposed now: it is already applied, is in flight, or was

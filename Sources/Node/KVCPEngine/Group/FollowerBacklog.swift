@@ -11,6 +11,7 @@ struct FollowerBacklog: Sendable {
   /// of the backlog has exceeded the limit, it must fall to half the limit before entries are
   /// accepted again.
   private var isFull = false
+  var space = FollowerSpace()
 
   mutating func condition(
     _ raft: borrowing RaftCore, _ host: NodeStatus, _ shared: inout CPSharedState
@@ -27,8 +28,10 @@ struct FollowerBacklog: Sendable {
     let bound = isFull ? limit / 2 : limit
     isFull = committed > bound || isNodeFull && committed >= small
     if PlantedFault.backlogUnbounded.isPlanted { isFull = false }
-    var condition: FollowerCondition = isFull ? .refusesEntries : []
-    if host.isDiskStalled || host.isUnderPressure { condition.insert(.unhealthy) }
+    var condition: FollowerCondition = isFull || space.isPaused ? .refusesEntries : []
+    if host.isDiskStalled || host.isUnderPressure || host.disk.isFull {
+      condition.insert(.unhealthy)
+    }
     return condition
   }
 

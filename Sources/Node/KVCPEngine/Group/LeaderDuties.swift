@@ -23,6 +23,9 @@ struct LeaderDuties: Sendable {
 
   init(dropped: KeyspaceIDSet) { drops = DropProposals(dropped: dropped) }
 
+  /// The number of keyspaces that the replica's state has dropped.
+  var dropped: Int { drops.dropped.count }
+
   mutating func setPreferredLeader(_ node: NodeID?) {
     if node != preferredLeader { balance.preferenceChanged() }
     preferredLeader = node
@@ -60,7 +63,7 @@ struct LeaderDuties: Sendable {
       guard let best = successor(in: raft, host, now: now) else { return false }
       _ = raft.transferLeadership(to: best.replica, now: now, into: &raftOutputs)
     case .shedLeadership:
-      // The state store cannot keep up. Only a healthy, nearly caught-up follower would do better.
+      // Only a healthy, nearly caught-up follower would do better than this node.
       guard now >= nextTransferAttempt, let best = successor(in: raft, host, now: now), best.isReady
       else { return false }
       nextTransferAttempt = now + Self.transferRetryInterval

@@ -14,7 +14,9 @@ enum LogRetention {
   ) {
     var through = min(flushed.index, applied)
     if PlantedFault.compactedPastFlush.isPlanted { through = applied }
-    if let first = flushed.firstForFollowers, raft.role == .leader || !flushed.isTrimming {
+    // A replica on a full disk needs the space, and will not lead if another one can.
+    let keepsLog = raft.role == .leader || !flushed.isTrimming && !host.disk.isFull
+    if let first = flushed.firstForFollowers, keepsLog {
       through = min(through, lastUnneededByFollowers(before: first, raft, host, now: now))
     }
     if let needed, let first = flushed.firstForTransfers {

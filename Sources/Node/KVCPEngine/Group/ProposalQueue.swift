@@ -31,6 +31,11 @@ struct ProposalQueue: Sendable {
       return Refusals.notLeader(of: own.group, raft, now: now.instant, host)
     }
     if let failure = Refusals.createdAhead(command, in: raft, now: now, host) { return failure }
+    if host.disk.isAnyFull || raft.isMajorityStrained,
+      let failure = LeaderSpace.refusal(of: command, in: own.group, raft, now: now.instant, host)
+    {
+      return failure
+    }
     guard !host.isUnderPressure, !pending.isFull else { return host.overloaded("state store") }
     guard !shared.uncommitted.isFull else { return host.overloaded("Raft log") }
     do {

@@ -52,7 +52,8 @@ extension Refusals {
   static func followersAreFull(of group: GroupID) -> Failure {
     Failure(
       .resourceExhausted, .overloaded, notStarted: true,
-      "\(name(of: group)) is overloaded: too many replicas have a full apply backlog; retry later",
+      "\(name(of: group)) is overloaded: too many replicas have a full apply backlog or a full "
+        + "disk; retry later",
       retryAfter: .milliseconds(50))
   }
 

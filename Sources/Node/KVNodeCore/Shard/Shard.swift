@@ -23,6 +23,7 @@ struct Shard: Sendable {
   private var sagas = SagaRouter()
   private var moves = MoveCoordinator()
   private(set) var verifier: Verifier
+  private var diskNotifier = DiskNotifier()
   private var status: NodeStatus
   private(set) var receiveBudget = ReceiveBudget()
   private var log = LogBatch()
@@ -130,6 +131,7 @@ struct Shard: Sendable {
       case .move(let report): moves.receive(report, now: now, &cp)
       case .verification(let message):
         verifier.receive(message, now: now.instant, status, cp, &outputs)
+      case .disk(let notice): status.disk.noticed(peer, isFull: notice.isFull, now: now.instant)
       }
     }
   }
@@ -224,6 +226,7 @@ struct Shard: Sendable {
     case .diskStalled(let isStalled):
       status.isDiskStalled = isStalled
       if isStalled { cp.perform(.stepDown, now: now, status, &outputs) }
+    case .diskLevel(let level): status.disk.level = level
     case .pressure(let isUnderPressure): status.isUnderPressure = isUnderPressure
     case .budget(let bytes):
       cp.refillSnapshotBudget(bytes)
@@ -259,6 +262,7 @@ struct Shard: Sendable {
     router.update(map)
     status.peers.members = map.members
     status.clusterVersion = map.version
+    status.disk.droppedKeyspaces = map.dropped.count
     cp.setPreferredLeaders(map, status)
     // A node with a replaced disk replays old cluster maps. Ignore their ap placements until the
     // map includes the move that added this data directory. The replicas that older maps place on
@@ -270,6 +274,8 @@ struct Shard: Sendable {
   // MARK: Ticks and event loop iterations
 
   mutating func tick(now: Now, _ outputs: inout NodeOutputs) {
+    status.disk.expireNotices(now: now.instant)
+    diskNotifier.tick(now: now.instant, status, &outputs)
     cp.tick(now: now, status, &sagas.outbox, &outputs)
     ap.tick(now: now, status, &outputs)
     verifier.tick(router.map, now: now, status, &cp, &outputs)

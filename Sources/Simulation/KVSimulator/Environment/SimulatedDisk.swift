@@ -27,6 +27,7 @@ struct SimulatedDisk {
   var failsNextSync = false
   /// Whether the state store is behind with its writes and reports backpressure.
   var isStoreBehind = false
+  var space = SimulatedSpace()
   var counts = DiskCounts()
 
   init(random: SeededRandom) {

@@ -34,6 +34,8 @@ package enum Fault: Hashable, Sendable {
   case failedSync(node: Int)
   /// The node's state store reports backpressure, so the node applies no Raft entries.
   case storePressure(node: Int)
+  /// Another program uses a part of the node's disk reserve, or all of it.
+  case fullDisk(node: Int, completely: Bool)
   /// The node restarts with an empty disk. Its peers must refuse it until its own disk is put back.
   case wipe(node: Int)
   /// The node restarts on an older copy of its data directory. Its peers must refuse it until its
@@ -52,7 +54,7 @@ package enum Fault: Hashable, Sendable {
     case .isolate(let node, _), .slowLinks(let node, _), .crash(let node, _), .shutdown(let node),
       .pause(let node), .slowDisk(let node, _), .stuckDisk(let node), .failedSync(let node),
       .storePressure(let node), .wipe(let node), .restore(let node), .clockRate(let node, _),
-      .wallJump(let node, _):
+      .wallJump(let node, _), .fullDisk(let node, _):
       [node]
     case .oneWay(let from, _): [from]
     case .flapping(let a, let b, _): [a, b]
@@ -87,6 +89,7 @@ package enum Fault: Hashable, Sendable {
     case .stuckDisk: .stuckDisk
     case .failedSync: .failedSync
     case .storePressure: .storePressure
+    case .fullDisk: .fullDisk
     case .wipe: .wipe
     case .restore: .restore
     case .clockRate: .clockRate
@@ -99,7 +102,7 @@ package enum FaultKind: String, Hashable, Sendable, CaseIterable {
   case halves, isolate, isolateLeader, oneWay, deafLeader, muteLeader, muteNewLeaders
   case flapping, unruly, slowLinks, breakConnections, halfOpen, crash, crashLeader, crashMajority,
     crashAll, shutdown, pause, pauseLeader
-  case slowDisk, stuckDisk, failedSync, storePressure, wipe, clockRate, wallJump, restore
+  case slowDisk, stuckDisk, failedSync, storePressure, wipe, clockRate, wallJump, restore, fullDisk
 
   package var index: Int { Self.allCases.firstIndex(of: self) ?? 0 }
 }

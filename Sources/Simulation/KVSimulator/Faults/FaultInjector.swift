@@ -131,6 +131,8 @@ struct FaultInjector {
       nodes[node].machine.disk.stuckUntil = time + planned.lengthNanoseconds
     case .failedSync(let node): nodes[node].machine.disk.failsNextSync = true
     case .storePressure(let node): nodes[node].machine.disk.isStoreBehind = true
+    case .fullDisk(let node, let completely):
+      nodes[node].machine.disk.space.fill(completely: completely)
     case .wipe(let node):
       // At most a minority of the nodes may have wiped disks at the same time.
       guard nodes.count(where: { $0.lostDisk != nil }) < (nodes.count - 1) / 2,
@@ -236,6 +238,10 @@ struct FaultInjector {
       let waiting = world.observer.raft.unappliedEntries(on: node)
       ended.tookEffect = waiting > 0
       return "\(waiting) committed entries were waiting to be applied"
+    case .fullDisk(let node, _):
+      nodes[node].machine.disk.space = SimulatedSpace()
+      ended.tookEffect = nodes[node].isRunning
+      return ended.tookEffect ? "the node was running" : "the node was not running"
     }
   }
 

@@ -85,6 +85,7 @@ package struct FaultPlan: Hashable, Sendable {
     case .stuckDisk: return .stuckDisk(node: node)
     case .failedSync: return .failedSync(node: node)
     case .storePressure: return .storePressure(node: node)
+    case .fullDisk: return .fullDisk(node: node, completely: coin)
     case .wipe: return .wipe(node: node)
     case .restore: return .restore(node: node)
     case .clockRate:

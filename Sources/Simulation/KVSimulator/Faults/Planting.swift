@@ -44,6 +44,7 @@ package enum Planting {
     ([.lostAppendNotRepeated], "network", [.convergence]),
     ([.appliedBeforeDurable], "crash-votes", [.applyOrder]),
     ([.backlogUnbounded], "pressure", [.applyBacklog]),
+    ([.fullDiskPausesForever], "full", [.convergence, .liveness]),
     ([.diskReadsUnbounded], "cp", [.memory]),
     ([.lookupsUnbounded, .heldReadsUnbounded], "pressure", [.memory]),
     ([.snapshotLacksVoter], "snapshot", [.configuration]),

@@ -143,7 +143,7 @@ extension SimulatedNode {
       driver.tick(
         NodeGauges(
           logRetainedBytes: log.measureRetainedBytes(), logWrittenBytes: log.writtenBytes,
-          isUnderPressure: disk.isStoreBehind))
+          volumes: disk.space.volumes, isUnderPressure: disk.isStoreBehind))
     case .completed(let job):
       io.ended(job)
       chooseCacheMisses()

@@ -221,7 +221,7 @@ final class TestCluster {
             .init(
               logRetainedBytes: nodes[at].log.retainedBytes,
               logWrittenBytes: UInt64(nodes[at].log.statistics.bytesWritten),
-              isUnderPressure: nodes[at].isUnderPressure)), now)
+              volumes: nodes[at].volumes, isUnderPressure: nodes[at].isUnderPressure)), now)
       }
       try deliver()
     }

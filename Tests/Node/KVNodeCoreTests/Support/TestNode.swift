@@ -43,6 +43,7 @@ final class TestNode {
   var wallAhead: UInt64 = 0
   /// What the gauge of its store says.
   var isUnderPressure = false
+  var volumes: [Volume] = []
   var stuck: [UInt64] = []
   /// Bytes of what is stuck.
   var stuckBytes = 0

@@ -1,0 +1,121 @@
+internal import KVBase
+internal import KVCommand
+internal import KVNodeContract
+internal import KVRaft
+internal import KVSaga
+internal import KVWire
+
+/// Decides which entries and snapshots a replica stores while its node's disk is full.
+///
+/// Entries that add no data are always stored, so a replica that is up to date keeps following
+/// deletes, drops and configuration changes. The meta group is small and exempt, so the node learns
+/// of every drop. For other entries and for snapshots, a voter uses the reserve in two cases:
+///
+/// - The group needs it. Either no majority has space, or an entry that the replica declined is
+///   still uncommitted when the leader sends it again.
+/// - A keyspace was dropped, and the replica must catch up to reach the entry that deletes its
+///   records. Deleting them earlier would change the results of the entries in between.
+///
+/// Otherwise, and always at `DiskLevel.critical`, the replica pauses: it reports
+/// `FollowerCondition.refusesEntries` for a time that doubles, and then lets the leader try again.
+struct FollowerSpace: Sendable {
+  private static let shortestPause = TimeAmount.milliseconds(250)
+  private static let longestPause = TimeAmount.seconds(4)
+
+  private var pausedUntil: Instant?
+  private var nextPause = FollowerSpace.shortestPause
+  /// The entry that caused the last pause.
+  private var declined = LogIndex.zero
+
+  var isPaused: Bool { pausedUntil != nil }
+
+  /// Updates `isPaused` before a message is handled. Returns false for a part of a snapshot that is
+  /// declined. `dropped` is the number of keyspaces that the replica's state has dropped.
+  mutating func admits(
+    _ message: PeerMessage, _ raft: borrowing RaftCore, dropped: Int, now: Instant,
+    _ host: NodeStatus, _ outputs: inout NodeOutputs
+  ) -> Bool {
+    guard host.disk.isFull, message.group != .meta else { return reset() }
+    let mayUseReserve = host.disk.level < .critical && raft.configuration.isVoter(raft.id)
+    if mayUseReserve,
+      host.disk.droppedKeyspaces > dropped || !host.hasMajorityWithSpace(raft.configuration.voters)
+    {
+      return reset()
+    }
+    if let pausedUntil, now >= pausedUntil { self.pausedUntil = nil }
+    switch message.body {
+    case .raft(.append(let append)) where !isPaused:
+      let last = raft.lastIndex
+      guard let entry = append.entries.first(where: { $0.index > last && Self.addsData($0) })
+      else { return true }
+      if mayUseReserve, append.commit < declined {
+        nextPause = Self.shortestPause
+      } else {
+        declined = entry.index
+        pause(now: now)
+      }
+      return true
+    case .snapshot(.offer(let transfer, _, _)), .snapshot(.chunk(let transfer, _, _, _)):
+      if !isPaused { pause(now: now) }
+      host.send(
+        .snapshot(.done(transfer: transfer, succeeded: false)), term: raft.term,
+        from: ReplicaIdentity(group: message.group, id: raft.id), to: message.from, &outputs)
+      return false
+    case .raft, .snapshot: return true
+    }
+  }
+
+  private mutating func reset() -> Bool {
+    if !PlantedFault.fullDiskPausesForever.isPlanted { self = FollowerSpace() }
+    return true
+  }
+
+  private mutating func pause(now: Instant) {
+    pausedUntil = now + nextPause
+    nextPause = min(nextPause * 2, Self.longestPause)
+  }
+
+  /// A saga's entries count, because the other replicas may keep starting sagas.
+  private static func addsData(_ entry: LogEntry) -> Bool {
+    guard entry.kind == .command, let command = try? Command(decoding: entry.payload) else {
+      return false
+    }
+    if case .saga = command.body { return true }
+    return command.addsData
+  }
+}
+
+/// Decides whether a leader refuses a client's command for lack of disk space.
+enum LeaderSpace {
+  static func refusal(
+    of encoded: Bytes, in group: GroupID, _ raft: borrowing RaftCore, now: Instant,
+    _ host: NodeStatus
+  ) -> Failure? {
+    guard (try? Command(decoding: encoded))?.addsData ?? false else { return nil }
+    if let failure = host.lackOfSpace(in: group, raft.configuration.voters) { return failure }
+    guard host.disk.isFull else {
+      return raft.isMajorityStrained ? Refusals.followersAreFull(of: group) : nil
+    }
+    // A new leader does not know its followers' conditions yet.
+    let mayTransfer =
+      !raft.hasCommittedInOwnTerm || raft.bestSuccessor(.afterCatchUp, now: now)?.isReady ?? false
+    return Refusals.diskFull(on: [host.node], in: group, retry: mayTransfer ? .shortly : .never)
+  }
+}
+
+extension Command {
+  /// Whether this is a client's write that can add data. An operator's command to a saga is sent as
+  /// a put, but only helps the saga to end.
+  fileprivate var addsData: Bool {
+    guard case .mutate(let keyspace, _, let mutation) = body else { return false }
+    switch mutation {
+    case .delete: return false
+    case .add, .append: return true
+    case .put(let put):
+      guard keyspace == .sagas, case .command? = try? SagaRequest(decoding: put.value) else {
+        return true
+      }
+      return false
+    }
+  }
+}

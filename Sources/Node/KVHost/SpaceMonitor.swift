@@ -1,0 +1,87 @@
+internal import KVBase
+internal import KVNodeContract
+
+/// The free space thresholds of one file system.
+struct DiskReserve: Sendable {
+  /// The default is a hundredth of the file system within these bounds, which leave room for the
+  /// largest compaction. It never exceeds a quarter of the file system.
+  private static let defaultBytes: ClosedRange<UInt64> = 1 << 30...8 << 30
+  /// Enough for one log segment and one flush of the state.
+  private static let largestBallast: UInt64 = 32 << 20
+
+  let bytes: UInt64
+  private let warningBytes: UInt64
+
+  /// A `configured` size of 0 disables all thresholds.
+  init(totalBytes: UInt64, configured: Int?) {
+    let share = min(
+      max(totalBytes / 100, Self.defaultBytes.lowerBound), Self.defaultBytes.upperBound)
+    bytes = configured.map { UInt64(clamping: $0) } ?? min(share, totalBytes / 4)
+    warningBytes = bytes == 0 ? 0 : max(bytes + bytes / 2, totalBytes / 20)
+  }
+
+  var ballastBytes: UInt64 { min(bytes / 4, Self.largestBallast) }
+
+  /// A level is left only once a quarter of the reserve is free beyond its threshold. Flushes and
+  /// compactions would otherwise switch writes on and off.
+  func level(freeBytes: UInt64, after previous: DiskLevel) -> DiskLevel {
+    let cautious = level(freeBytes: freeBytes - min(freeBytes, bytes / 4))
+    return max(level(freeBytes: freeBytes), min(previous, cautious))
+  }
+
+  private func level(freeBytes: UInt64) -> DiskLevel {
+    if freeBytes < bytes / 2 { return .critical }
+    if freeBytes < bytes { return .full }
+    return freeBytes < warningBytes ? .low : .ample
+  }
+}
+
+/// Derives the node's `DiskLevel` from the free space of its file systems. The worst one counts.
+struct SpaceMonitor: Sendable {
+  private let configuredReserve: Int?
+  private(set) var level = DiskLevel.ample
+  /// The size that the ballast file should have, or `nil` before the first measurement. The ballast
+  /// holds a part of the reserve, so that other programs cannot use it.
+  private(set) var ballastBytes: UInt64?
+  private var volumes: [Volume] = []
+  /// The level of each element of `volumes`.
+  private var levels: [DiskLevel] = []
+
+  init(_ configuration: NodeConfiguration) { configuredReserve = configuration.diskReserveBytes }
+
+  private func reserve(of volume: Volume) -> DiskReserve {
+    DiskReserve(totalBytes: volume.totalBytes, configured: configuredReserve)
+  }
+
+  /// Returns the new level if it has changed.
+  mutating func measured(_ measured: [Volume], _ outputs: inout NodeOutputs) -> DiskLevel? {
+    guard measured != volumes else { return nil }
+    if measured.count != levels.count { levels = measured.map { _ in .ample } }
+    volumes = measured
+    for (at, volume) in volumes.enumerated() {
+      let reserve = reserve(of: volume)
+      levels[at] = reserve.level(freeBytes: volume.freeBytes, after: levels[at])
+      guard volume.contents == .state else { continue }
+      if levels[at] == .critical { ballastBytes = 0 }
+      if levels[at] < .full { ballastBytes = reserve.ballastBytes }
+    }
+    let worst = levels.max() ?? .ample
+    guard worst != level else { return nil }
+    level = worst
+    let text = alarm?.message ?? "disk space recovered: this node accepts all writes"
+    outputs.events.append(.note(.warning, text))
+    return level
+  }
+
+  var alarm: Alarm? {
+    guard level > .ample, let at = levels.firstIndex(of: level) else { return nil }
+    let volume = volumes[at]
+    let values =
+      "\(volume.freeBytes >> 20) MiB free for the \(volume.contents == .log ? "log" : "data"), and "
+      + "the reserve is \(reserve(of: volume).bytes >> 20) MiB"
+    let remedy = "delete keys, drop a keyspace or add disk space"
+    guard level >= .full else { return Alarm(.diskLow, "disk space low: \(values); \(remedy)") }
+    let effect = level == .critical ? "stores no new data" : "refuses writes that add data"
+    return Alarm(.diskFull, "disk full: \(values); this node \(effect); \(remedy)")
+  }
+}

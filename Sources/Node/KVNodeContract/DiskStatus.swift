@@ -1,0 +1,107 @@
+package import KVBase
+package import KVWire
+
+/// How short of disk space a node is. The host's `SpaceMonitor` has the thresholds.
+package enum DiskLevel: Comparable, Sendable {
+  case ample
+  /// The reserve will soon be reached. The node only warns.
+  case low
+  /// The node is using its reserve. It starts no write that adds data, and stores the data of other
+  /// nodes only if a majority needs it or if that leads to a drop.
+  case full
+  /// The rest of the reserve is needed for flushes and deletes. The node adds no data at all.
+  case critical
+}
+
+/// The disk space of this node and its peers, as far as it affects writes.
+package struct DiskStatus: Sendable {
+  /// A peer counts as full for this long after its last notice.
+  package static var noticeLifetime: TimeAmount { .seconds(2) }
+
+  package var level = DiskLevel.ample
+  /// The number of dropped keyspaces in the cluster map.
+  package var droppedKeyspaces = 0
+  private var fullPeers: [(node: NodeID, until: Instant)] = []
+
+  package var isFull: Bool { level >= .full }
+  /// Whether this node or any peer is known to be full.
+  package var isAnyFull: Bool { isFull || !fullPeers.isEmpty }
+
+  package mutating func noticed(_ peer: NodeID, isFull: Bool, now: Instant) {
+    fullPeers.removeAll { $0.node == peer }
+    if isFull { fullPeers.append((peer, now + Self.noticeLifetime)) }
+  }
+
+  package mutating func expireNotices(now: Instant) {
+    if !fullPeers.isEmpty { fullPeers.removeAll { $0.until <= now } }
+  }
+
+  fileprivate func isFull(peer: NodeID) -> Bool { fullPeers.contains { $0.node == peer } }
+}
+
+/// Writers and replicas apply the same test from opposite sides. While a majority has space, writes
+/// continue and the full replicas decline them. Otherwise writes that add data are refused, so the
+/// full replicas can afford to store the rest, which includes deletes and the steps of sagas.
+extension NodeStatus {
+  /// Whether full nodes notify their peers.
+  package var hasDiskNotices: Bool { clusterVersion >= .second }
+
+  private func isFull(_ replica: ReplicaID) -> Bool {
+    replica.node == node ? disk.isFull : disk.isFull(peer: replica.node)
+  }
+
+  private func countWithSpace(_ replicas: [ReplicaID]) -> Int {
+    replicas.count { !isFull($0) && ($0.node == node || peers.connection(to: $0.node) != nil) }
+  }
+
+  /// Whether a majority of `replicas` is reachable and not known to be full.
+  package func hasMajorityWithSpace(_ replicas: [ReplicaID]) -> Bool {
+    countWithSpace(replicas) > replicas.count / 2
+  }
+
+  /// Whether this node's ap replica declines records that hold values. Without notices, it cannot
+  /// know whether the other `replicas` can do without it, so it uses a part of the reserve.
+  package func declinesValues(sharedWith replicas: [ReplicaID]) -> Bool {
+    disk.level == .critical || disk.isFull && hasDiskNotices && hasMajorityWithSpace(replicas)
+  }
+
+  /// Returns the error for a write that adds data, if it would depend on a full replica. The write
+  /// needs a majority with space, and at least `needed` replicas.
+  package func lackOfSpace(in group: GroupID, _ replicas: [ReplicaID], needed: Int = 0) -> Failure?
+  {
+    let full = replicas.filter(isFull).map(\.node)
+    guard !full.isEmpty, countWithSpace(replicas) < max(needed, replicas.count / 2 + 1) else {
+      return nil
+    }
+    return Refusals.diskFull(on: full, in: group, retry: .never)
+  }
+}
+
+extension Refusals {
+  /// What a client does after `diskFull`. Each case maps to a reason for which the clients of every
+  /// release act that way.
+  package enum DiskFullRetry: Sendable {
+    case never
+    /// The leader is about to transfer its leadership.
+    case shortly
+    /// Another ap replica may be able to coordinate. The call fails once all have refused.
+    case elsewhere
+  }
+
+  package static func diskFull(on nodes: [NodeID], in group: GroupID, retry: DiskFullRetry)
+    -> Failure
+  {
+    let reason: Reason =
+      switch retry {
+      case .never: .malformed
+      case .shortly: .overloaded
+      case .elsewhere: .tooOld
+      }
+    let list = nodes.map { "\($0.rawValue)" }.joined(separator: ", ")
+    return Failure(
+      .resourceExhausted, reason, notStarted: true,
+      "disk full on \(nodes.count == 1 ? "node" : "nodes") \(list): \(name(of: group)) refuses "
+        + "writes that add data; delete keys, drop a keyspace or add disk space",
+      retryAfter: retry == .never ? .zero : .milliseconds(50))
+  }
+}

@@ -1,0 +1,61 @@
+internal import KVFiles
+internal import KVNodeContract
+
+/// Schedules the measurements of free disk space, and keeps the latest one for the core.
+struct VolumeMeter: Sendable {
+  /// Space is measured after this many ticks or bytes of log, so that even the fastest writer uses
+  /// little of the reserve before the core reacts.
+  private static let intervalTicks = 10
+  private static let intervalBytes = 4 << 20
+
+  private(set) var volumes: [Volume]
+  private let directory: String
+  private var isMeasuring = false
+  private var ticks = 0
+  private var measuredAtLogBytes = 0
+  private var ballastBytes: UInt64?
+
+  /// Measures once, so that a node that starts on a full disk knows it from its first tick.
+  init(directory: String) {
+    self.directory = directory
+    volumes = Self.measure(directory)
+  }
+
+  /// Releases the ballast if less than its size is free. Opening the stores writes several files.
+  static func makeRoomToStart(in directory: String) {
+    let ballast = Ballast(in: directory)
+    guard let space = FileSystemSpace(at: directory) else { return }
+    if space.freeBytes < ballast.allocatedBytes { ballast.resize(to: 0) }
+  }
+
+  /// Returns a blocking job if a measurement is due. The job first gives the ballast the size that
+  /// the core has chosen. Its result must be passed to `finished`.
+  mutating func tick(logBytes: Int, ballastBytes wanted: UInt64?) -> (@Sendable () -> [Volume])? {
+    ticks += 1
+    let resized = wanted == ballastBytes ? nil : wanted
+    guard !isMeasuring,
+      resized != nil || ticks >= Self.intervalTicks
+        || logBytes - measuredAtLogBytes >= Self.intervalBytes
+    else { return nil }
+    (isMeasuring, ticks, measuredAtLogBytes, ballastBytes) = (true, 0, logBytes, wanted)
+    return { [directory] in
+      if let resized { Ballast(in: directory).resize(to: resized) }
+      return Self.measure(directory)
+    }
+  }
+
+  mutating func finished(_ measured: [Volume]) {
+    isMeasuring = false
+    if !measured.isEmpty { volumes = measured }
+  }
+
+  private static func measure(_ directory: String) -> [Volume] {
+    guard let state = FileSystemSpace(at: directory + "/state") else { return [] }
+    let free = state.freeBytes + Ballast(in: directory).allocatedBytes
+    var volumes = [Volume(.state, totalBytes: state.totalBytes, freeBytes: free)]
+    if let log = FileSystemSpace(at: directory + "/log"), log.device != state.device {
+      volumes.append(Volume(.log, totalBytes: log.totalBytes, freeBytes: log.freeBytes))
+    }
+    return volumes
+  }
+}

@@ -1,0 +1,66 @@
+import KVBase
+import KVCommand
+import KVWire
+import Testing
+
+@testable import KVNodeContract
+@testable import KVNodeCore
+
+/// The replicas of an ap keyspace on full disks.
+@Suite struct QuorumFullDiskTests {
+  private typealias Quorum = QuorumTests
+
+  @Test func aFullReplicaGetsItsHintsOnceItHasSpace() throws {
+    let (cluster, carts) = try Quorum.cluster()
+    try cluster.fill([2], to: .full)
+    #expect(try Quorum.put(cluster, carts, "x", at: 0, .all)?.diskFullReason == .malformed)
+    #expect(try Quorum.put(cluster, carts, "x", at: 2, .quorum)?.diskFullReason == .tooOld)
+    _ = try Quorum.receipt(try Quorum.put(cluster, carts, "new", at: 0, .quorum))
+    try cluster.run(milliseconds: 15_000)
+    #expect(try Quorum.values(try Quorum.get(cluster, carts, at: 2, .one)) == [])
+    try cluster.fill([2], to: .ample)
+    try cluster.run(milliseconds: 5_000)
+    #expect(try Quorum.values(try Quorum.get(cluster, carts, at: 2, .one)) == ["new"])
+  }
+
+  @Test(arguments: [DiskLevel.full, .critical])
+  func aQuorumReadThroughAFullReplicaFindsTheLatestValue(_ level: DiskLevel) throws {
+    let (cluster, carts) = try Quorum.cluster()
+    try cluster.fill([2], to: level)
+    _ = try Quorum.receipt(try Quorum.put(cluster, carts, "new", at: 0, .quorum))
+    for node in [2, 1, 0] {
+      #expect(try Quorum.values(try Quorum.get(cluster, carts, at: node, .quorum)) == ["new"])
+    }
+  }
+
+  @Test(arguments: [DiskLevel.full, .critical], [false, true])
+  func fullReplicasRefusePutsAndStoreDeletes(_ level: DiskLevel, isHeld: Bool) throws {
+    let (cluster, carts) = try Quorum.cluster { $0.holdsUpgrade = isHeld }
+    _ = try Quorum.receipt(try Quorum.put(cluster, carts, "old", at: 0, .all))
+    try cluster.fill([0, 1, 2], to: level)
+    let reason = try Quorum.put(cluster, carts, "new", at: 0, .one)?.diskFullReason
+    #expect(reason == (isHeld ? .tooOld : .malformed))
+    #expect(try Quorum.values(try Quorum.get(cluster, carts, at: 1, .quorum)) == ["old"])
+    _ = try Quorum.receipt(try Quorum.put(cluster, carts, nil, at: 0, .all))
+    try cluster.fill([0, 1, 2], to: .ample)
+    _ = try Quorum.receipt(try Quorum.put(cluster, carts, "new", at: 0, .all))
+  }
+
+  @Test(arguments: [KeyspaceMode.cp, .ap])
+  func aMoveIntoAFullNodeWaitsForSpace(_ mode: KeyspaceMode) throws {
+    let cluster = try TestCluster(nodes: 4, partitions: 1) { $0.defaultMode = mode }
+    try cluster.run(milliseconds: 3_000)
+    let nodes = cluster.nodes[0].map.replicaSets[1].nodes
+    let spare = try #require(cluster.nodes.firstIndex { !nodes.contains($0.configuration.node) })
+    _ = try cluster.ask(Int(nodes[0].rawValue) - 1, cluster.put("k", "v"), timeout: 500)
+    try cluster.fill([spare], to: .full)
+    let meta = try #require(cluster.leader(of: .meta))
+    _ = try cluster.ask(meta, cluster.mutation(.meta(.removeMember(nodes[2]))), timeout: 500)
+    try cluster.run(milliseconds: 10_000)
+    #expect(cluster.nodes[spare].map.replicaSets[1].move != nil)
+    try cluster.fill([spare], to: .ample)
+    try cluster.run(milliseconds: 15_000)
+    let set = cluster.nodes[spare].map.replicaSets[1]
+    #expect(set.move == nil && set.nodes.contains(cluster.nodes[spare].configuration.node))
+  }
+}

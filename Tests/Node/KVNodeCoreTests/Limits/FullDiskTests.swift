@@ -1,0 +1,199 @@
+import KVBase
+import KVCommand
+import KVSaga
+import KVState
+import KVWire
+import Testing
+
+@testable import KVNodeContract
+@testable import KVNodeCore
+
+/// Raft groups on full disks. A test with the argument `isHeld` also runs at the first cluster
+/// version, in which nodes send no disk notices.
+@Suite struct FullDiskTests {
+  private let group = GroupID(1)
+
+  /// Returns a cluster with one partition and the key "old", and its leader and followers.
+  private func cluster(isHeld: Bool = false, keepsLog: Bool = true) throws
+    -> (TestCluster, leader: Int, followers: [Int])
+  {
+    let cluster = try TestCluster(partitions: 1) {
+      $0.holdsUpgrade = isHeld
+      if !keepsLog { $0.logKeepBytes = 0 }
+    }
+    try cluster.run(milliseconds: 3_000)
+    #expect(cluster.nodes[0].map.version == (isHeld ? .first : .newest))
+    #expect(try isApplied(cluster.put("old", "1"), cluster))
+    let leader = try #require(cluster.leader(of: group))
+    return (cluster, leader, (0..<3).filter { $0 != leader })
+  }
+
+  private func ask(_ request: Request, _ cluster: TestCluster, of group: GroupID = GroupID(1))
+    throws -> Reply?
+  {
+    try cluster.ask(try #require(cluster.leader(of: group)), request, timeout: 2_000)
+  }
+
+  private func isApplied(_ request: Request, _ cluster: TestCluster, of group: GroupID = GroupID(1))
+    throws -> Bool
+  {
+    if case .applied? = try ask(request, cluster, of: group) { true } else { false }
+  }
+
+  private func delete(_ cluster: TestCluster) -> Request {
+    cluster.mutation(.mutate(keyspace: .default, key: "old", .delete()))
+  }
+
+  private func createAndDropKeyspace(_ cluster: TestCluster) throws {
+    for command in [MetaCommand.createKeyspace(name: "k", mode: .cp), .dropKeyspace(name: "k")] {
+      #expect(try isApplied(cluster.mutation(.meta(command)), cluster, of: .meta))
+    }
+    try cluster.run(milliseconds: 1_000)
+  }
+
+  /// Returns the number of entries that node `at` lacks.
+  private func lag(_ at: Int, _ cluster: TestCluster) throws -> Int {
+    let lasts = try cluster.nodes.map { try #require($0.report(group, cluster.now)).last }
+    return try #require(lasts.max()) - lasts[at]
+  }
+
+  @Test func aLowDiskOnlyRaisesAnAlarm() throws {
+    let (cluster, leader, _) = try cluster()
+    try cluster.fill([0, 1, 2], to: .low)
+    #expect(try isApplied(cluster.put("new", "1"), cluster))
+    let health = cluster.nodes[leader].core.health
+    #expect(health.isReady && health.alarms.map(\.kind) == [.diskLow])
+  }
+
+  @Test(arguments: [DiskLevel.full, .critical], [false, true])
+  func aFullClusterRefusesOnlyWritesThatAddData(_ level: DiskLevel, isHeld: Bool) throws {
+    let (cluster, leader, _) = try cluster(isHeld: isHeld)
+    try cluster.fill([0, 1, 2], to: level)
+    let health = cluster.nodes[leader].core.health
+    #expect(health.isReady && health.alarms.map(\.kind) == [.diskFull])
+    let step = SagaOperation(.default, "a", .add(delta: 1), role: .compensatable)
+    let start = SagaRequest.start(SagaPlan(createdMilliseconds: 1, title: "t", steps: [step]))
+    for request in [
+      cluster.put("new", "1"),
+      cluster.mutation(.mutate(keyspace: .default, key: "n", .add(delta: 1))),
+      cluster.mutation(.mutate(keyspace: .sagas, key: "s", .put(value: start.encoded))),
+    ] {
+      #expect(try ask(request, cluster)?.diskFullReason == .malformed)
+    }
+    guard case .read(.record(_?), _)? = try ask(cluster.get("old"), cluster) else {
+      throw QuorumTests.TestFailure("the read failed")
+    }
+    #expect(try isApplied(delete(cluster), cluster))
+    try createAndDropKeyspace(cluster)
+    #expect(cluster.nodes.allSatisfy { $0.machines.status(of: group)?.droppedKeyspaces.count == 1 })
+    try cluster.fill([0, 1, 2], to: .ample)
+    #expect(try isApplied(cluster.put("new", "1"), cluster))
+    #expect(cluster.nodes[leader].core.health.alarms.isEmpty)
+  }
+
+  @Test(arguments: [false, true])
+  func aFullFollowerFollowsDeletesDeclinesPutsAndCatchesUpLater(isHeld: Bool) throws {
+    let (cluster, leader, followers) = try cluster(isHeld: isHeld)
+    try cluster.fill([followers[0]], to: .full)
+    #expect(try isApplied(delete(cluster), cluster))
+    #expect(try lag(followers[0], cluster) == 0)
+    for _ in 0..<5 {
+      #expect(try isApplied(cluster.put("new", "1"), cluster))
+      try cluster.run(milliseconds: 1_000)
+    }
+    #expect(try lag(followers[0], cluster) == 5)
+    #expect(cluster.leader(of: group, seenBy: followers[0]) == leader)
+    try cluster.fill([followers[0]], to: .ample)
+    #expect(try lag(followers[0], cluster) == 0)
+  }
+
+  @Test(arguments: [DiskLevel.full, .critical], [false, true])
+  func onlyADropMakesAFullFollowerCatchUpFromItsReserve(_ level: DiskLevel, keepsLog: Bool) throws {
+    let (cluster, leader, followers) = try cluster(keepsLog: keepsLog)
+    try cluster.fill([followers[0]], to: level)
+    #expect(try isApplied(cluster.put("new", "1"), cluster))
+    try cluster.nodes[leader].flushState(cluster.now)
+    try cluster.run(milliseconds: 3_000)
+    #expect(try lag(followers[0], cluster) == 1)
+    try createAndDropKeyspace(cluster)
+    #expect(cluster.nodes[followers[0]].map.dropped.count == 1)
+    #expect(try lag(followers[0], cluster) == (level == .full ? 0 : 2))
+    let snapshots = cluster.nodes[followers[0]].chunksInstalled[group] ?? 0
+    #expect((snapshots > 0) == (level == .full && !keepsLog))
+  }
+
+  @Test(arguments: [false, true])
+  func aFullLeaderTransfersItsLeaderships(isHeld: Bool) throws {
+    let (cluster, leader, _) = try cluster(isHeld: isHeld)
+    try cluster.fill([leader], to: .full)
+    for _ in 0..<10 {
+      #expect(cluster.leader(of: group) != leader && cluster.leader(of: .meta) != leader)
+      #expect(try isApplied(cluster.put("new", "1"), cluster))
+      try cluster.run(milliseconds: 1_000)
+    }
+  }
+
+  @Test func aLeaderWithSpaceRefusesPutsIfAMajorityIsFull() throws {
+    let (cluster, _, followers) = try cluster()
+    try cluster.fill(followers, to: .full)
+    #expect(try ask(cluster.put("new", "1"), cluster)?.diskFullReason == .malformed)
+    #expect(try isApplied(delete(cluster), cluster))
+    try cluster.fill([followers[0]], to: .ample)
+    #expect(try isApplied(cluster.put("new", "1"), cluster))
+  }
+
+  @Test func withoutNoticesTheFullMajorityStoresThePutThatRevealsIt() throws {
+    let (cluster, _, followers) = try cluster(isHeld: true)
+    try cluster.fill(followers, to: .full)
+    #expect(try isApplied(cluster.put("new", "1"), cluster))
+    let failure = try QuorumTests.failure(try ask(cluster.put("new", "2"), cluster))
+    #expect(failure.code == .resourceExhausted && failure.notStarted)
+    #expect(try isApplied(delete(cluster), cluster))
+    try cluster.fill(followers, to: .ample)
+    #expect(try isApplied(cluster.put("new", "2"), cluster))
+  }
+
+  @Test func aFullFollowerCatchesUpIfTheOtherFollowerFails() throws {
+    let (cluster, leader, followers) = try cluster()
+    try cluster.fill([followers[0]], to: .full)
+    #expect(try isApplied(cluster.put("new", "1"), cluster))
+    try cluster.setDown(followers[1])
+    #expect(try cluster.ask(leader, cluster.put("new", "2"))?.diskFullReason == .malformed)
+    guard case .applied? = try cluster.ask(leader, delete(cluster), timeout: 1_000) else {
+      throw QuorumTests.TestFailure("the delete failed")
+    }
+  }
+
+  @Test(arguments: [false, true])
+  func aRunningSagaCompletesOnFullDisks(isHeld: Bool) throws {
+    let (cluster, leader, _) = try cluster(isHeld: isHeld)
+    let steps = ["a", "b"].map { SagaOperation(.default, $0, .add(delta: 1), role: .compensatable) }
+    let plan = SagaPlan(createdMilliseconds: cluster.now.wallMilliseconds, title: "t", steps: steps)
+    let start = SagaRequest.start(plan).encoded
+    cluster.nodes[leader].isDiskStuck = true
+    let request = cluster.mutation(.mutate(keyspace: .sagas, key: "s", .put(value: start)))
+    #expect(try cluster.ask(leader, request) == nil)
+    for node in cluster.nodes {
+      node.volumes = [Volume(.state, totalBytes: 400 << 20, freeBytes: 80 << 20)]
+    }
+    try cluster.run(milliseconds: 20)
+    try cluster.nodes[leader].releaseDisk(cluster.now)
+    try cluster.run(milliseconds: 10_000)
+    guard case .read(.record(let record?), _)? = try ask(cluster.get("b"), cluster) else {
+      throw QuorumTests.TestFailure("the last step did not take effect")
+    }
+    #expect(record.value == "1")
+  }
+
+  @Test(arguments: [false, true])
+  func aNoticeKeepsItsBytes(isFull: Bool) throws {
+    let notice = DiskNotice(from: NodeID(1), to: NodeID(2), isFull: isFull)
+    var (writer, last) = (ByteWriter(), PeerEnvelope?.none)
+    notice.encode(after: &last, into: &writer)
+    let bytes = writer.take()
+    #expect(bytes.count == 19 && bytes.array[1] == 7 && bytes.array[18] == (isFull ? 1 : 2))
+    var reader = ByteReader(bytes)
+    last = nil
+    #expect(try PeerPayload(from: &reader, after: &last) == .disk(notice))
+  }
+}

@@ -1,0 +1,66 @@
+import KVBase
+import Testing
+
+@testable import KVHost
+@testable import KVNodeContract
+
+@Suite struct SpaceMonitorTests {
+  private static func monitor(reserve: Int? = nil) -> SpaceMonitor {
+    var configuration = TestCluster.configuration(1, of: 1, partitions: 1)
+    configuration.diskReserveBytes = reserve
+    return SpaceMonitor(configuration)
+  }
+
+  /// A disk of 400 MiB, whose default reserve is 100 MiB.
+  private static func volume(_ contents: Volume.Contents = .state, free: UInt64) -> Volume {
+    Volume(contents, totalBytes: 400 << 20, freeBytes: free << 20)
+  }
+
+  @Test func theDefaultReserveSuitsSmallAndLargeDisks() {
+    let sizes: [UInt64] = [300 << 20, 20 << 30, 400 << 30, 2 << 40]
+    let reserves = sizes.map { DiskReserve(totalBytes: $0, configured: nil).bytes }
+    #expect(reserves == [75 << 20, 1 << 30, 4 << 30, 8 << 30])
+    let large = DiskReserve(totalBytes: 2 << 40, configured: nil)
+    #expect(large.level(freeBytes: 100 << 30, after: .ample) == .low)
+  }
+
+  @Test func levelsRiseAtOnceAndFallWithHysteresis() {
+    var (monitor, outputs) = (Self.monitor(), NodeOutputs())
+    let steps: [(free: UInt64, level: DiskLevel)] = [
+      (150, .ample), (149, .low), (99, .full), (124, .full), (49, .critical), (74, .critical),
+      (75, .full), (125, .low), (174, .low), (175, .ample), (0, .critical), (400, .ample),
+    ]
+    for (free, level) in steps {
+      let before = monitor.level
+      let change = monitor.measured([Self.volume(free: free)], &outputs)
+      #expect(monitor.level == level && change == (level == before ? nil : level), "\(free) MiB")
+      #expect(monitor.alarm?.kind == (level == .ample ? nil : level == .low ? .diskLow : .diskFull))
+    }
+    #expect(outputs.events.count == 8)
+  }
+
+  @Test func theFullerFileSystemCounts() {
+    var (monitor, outputs) = (Self.monitor(), NodeOutputs())
+    #expect(
+      monitor.measured([Self.volume(free: 140), Self.volume(.log, free: 80)], &outputs) == .full)
+    #expect(monitor.alarm?.message.contains("80 MiB free for the log") == true)
+  }
+
+  @Test(arguments: [(0, 0, DiskLevel.ample), (10, 99, .ample), (300, 299, .full)])
+  func theReserveCanBeSet(reserve: Int, free: UInt64, level: DiskLevel) {
+    var (monitor, outputs) = (Self.monitor(reserve: reserve << 20), NodeOutputs())
+    _ = monitor.measured([Self.volume(free: free)], &outputs)
+    #expect(monitor.level == level)
+  }
+
+  @Test func theBallastIsReleasedAtTheCriticalLevelAndRestoredOnceWritesResume() {
+    var (monitor, outputs) = (Self.monitor(), NodeOutputs())
+    let steps: [(free: UInt64, ballast: UInt64?)] = [
+      (90, nil), (300, 25 << 20), (60, 25 << 20), (25, 0), (110, 0), (130, 25 << 20),
+    ]
+    for (free, ballast) in steps {
+      _ = monitor.measured([Self.volume(free: free)], &outputs)
+      #expect(monitor.ballastBytes == ballast, "\(free) MiB")
+    }
+  }
+}
