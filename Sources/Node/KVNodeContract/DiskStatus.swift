@@ -18,6 +18,10 @@ package struct DiskStatus: Sendable {
   /// A peer counts as full for this long after its last notice.
   package static var noticeLifetime: TimeAmount { .seconds(2) }
 
+  /// A full node takes no more entries while this many bytes wait for the log. A burst could
+  /// otherwise use up the reserve between two measurements.
+  package static var undurableBytesWhenFull: Int { 1 << 20 }
+
   package var level = DiskLevel.ample
   /// The number of dropped keyspaces in the cluster map.
   package var droppedKeyspaces = 0
@@ -78,7 +82,7 @@ extension NodeStatus {
 }
 
 extension Refusals {
-  /// What a client does after `diskFull`. Each case maps to a reason for which the clients of every
+  /// A client's reaction to `diskFull`. Each case maps to a reason for which the clients of every
   /// release act that way.
   package enum DiskFullRetry: Sendable {
     case never

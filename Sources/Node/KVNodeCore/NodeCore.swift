@@ -223,7 +223,8 @@ package struct NodeCore: Sendable {
       groupsWithLeader: host.holdsPartitions ? UInt32(shard.cp.groupsWithLeader) : 0,
       groups: UInt32(shard.cp.groupCount), isShuttingDown: host.isShuttingDown,
       waitsFor: host.waitsFor,
-      alarms: host.diskAlarms + host.gauges.compactions.alarms + [divergenceAlarm].compactMap { $0 })
+      alarms: host.diskAlarms + host.gauges.compactions.alarms + [divergenceAlarm].compactMap { $0 }
+    )
   }
 
   func report(now: Now) -> NodeReport {

@@ -20,27 +20,38 @@ internal import KVWire
 /// `FollowerCondition.refusesEntries` for a time that doubles, and then lets the leader try again.
 struct FollowerSpace: Sendable {
   private static let shortestPause = TimeAmount.milliseconds(250)
-  private static let longestPause = TimeAmount.seconds(4)
+  private static let longestPause = TimeAmount.seconds(2)
+  /// After a large drop, the leader trims its log and offers a snapshot without the keyspace. The
+  /// replica waits this long for it, because the log would first bring more of the dropped data.
+  private static let snapshotWait = TimeAmount.seconds(15)
 
   private var pausedUntil: Instant?
   private var nextPause = FollowerSpace.shortestPause
   /// The entry that caused the last pause.
   private var declined = LogIndex.zero
+  /// When the replica learned of a drop that it has not applied yet.
+  private var dropSeenAt: Instant?
 
   var isPaused: Bool { pausedUntil != nil }
 
   /// Updates `isPaused` before a message is handled. Returns false for a part of a snapshot that is
-  /// declined. `dropped` is the number of keyspaces that the replica's state has dropped.
+  /// declined.
   mutating func admits(
-    _ message: PeerMessage, _ raft: borrowing RaftCore, dropped: Int, now: Instant,
+    _ message: PeerMessage, _ raft: borrowing RaftCore, _ duties: borrowing LeaderDuties,
+    _ now: Instant,
     _ host: NodeStatus, _ outputs: inout NodeOutputs
   ) -> Bool {
     guard host.disk.isFull, message.group != .meta else { return reset() }
     let mayUseReserve = host.disk.level < .critical && raft.configuration.isVoter(raft.id)
-    if mayUseReserve,
-      host.disk.droppedKeyspaces > dropped || !host.hasMajorityWithSpace(raft.configuration.voters)
-    {
-      return reset()
+    if mayUseReserve, !host.hasMajorityWithSpace(raft.configuration.voters) { return reset() }
+    let awaitsDrop = host.disk.droppedKeyspaces > duties.dropped
+    dropSeenAt = mayUseReserve && awaitsDrop ? dropSeenAt ?? now : nil
+    if let dropSeenAt {
+      let isSnapshot = if case .snapshot = message.body { true } else { false }
+      if isSnapshot || now - dropSeenAt >= Self.snapshotWait {
+        pausedUntil = nil
+        return true
+      }
     }
     if let pausedUntil, now >= pausedUntil { self.pausedUntil = nil }
     switch message.body {

@@ -17,7 +17,9 @@ enum LogRetention {
     // A replica on a full disk needs the space, and will not lead if another one can.
     let keepsLog = raft.role == .leader || !flushed.isTrimming && !host.disk.isFull
     if let first = flushed.firstForFollowers, keepsLog {
-      through = min(through, lastUnneededByFollowers(before: first, raft, host, now: now))
+      let last = lastUnneededByFollowers(
+        before: first, isTrimming: flushed.isTrimming, raft, host, now: now)
+      through = min(through, last)
     }
     if let needed, let first = flushed.firstForTransfers {
       through = min(through, max(needed, first.previous))
@@ -50,7 +52,8 @@ enum LogRetention {
   /// everything from `first` on. Otherwise a lagging follower would need a snapshot after a change
   /// of leader.
   private static func lastUnneededByFollowers(
-    before first: LogIndex, _ raft: borrowing RaftCore, _ host: NodeStatus, now: Instant
+    before first: LogIndex, isTrimming: Bool, _ raft: borrowing RaftCore, _ host: NodeStatus,
+    now: Instant
   ) -> LogIndex {
     guard raft.role == .leader else {
       return raft.role == .learner ? raft.lastIndex : first.previous
@@ -58,6 +61,13 @@ enum LogRetention {
     var last = raft.lastIndex
     for follower in raft.progress {
       guard let heard = follower.lastContact, now - heard < host.electionTimeout * 2 else {
+        continue
+      }
+      // A voter that reports a full disk or an overload is better off with a snapshot, which lacks
+      // the data whose deletion has caused the trimming.
+      if isTrimming, !follower.isLearner, follower.state == .replicate, !follower.isReadyToLead,
+        follower.match < raft.commitIndex
+      {
         continue
       }
       last = min(last, max(follower.match, first.previous))

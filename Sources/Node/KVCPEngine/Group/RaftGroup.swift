@@ -127,9 +127,8 @@ struct RaftGroup: Sendable {
     guard raft.admits(message.term) else {
       throw .invalid("peer message: its Raft term is too far above the group's current term")
     }
-    guard message.to == identity.id, !transfers.isResetting,
-      backlog.space.admits(message, raft, dropped: duties.dropped, now: now.instant, host, &outputs)
-    else { return }
+    guard message.to == identity.id, !transfers.isResetting else { return }
+    guard backlog.space.admits(message, raft, duties, now.instant, host, &outputs) else { return }
     switch message.body {
     // A node with a stalled disk cannot lead, so it ignores requests to campaign.
     case .raft(.timeoutNow) where host.isDiskStalled: return

@@ -153,7 +153,10 @@ struct Shard: Sendable {
   }
 
   private mutating func logChanged() {
-    status.isLogFull = log.bytes + inFlightLogBytes >= status.memory.undurableBytes
+    let bytes = log.bytes + inFlightLogBytes
+    status.isLogFull =
+      bytes >= status.memory.undurableBytes
+      || status.disk.isFull && bytes >= DiskStatus.undurableBytesWhenFull
   }
 
   mutating func applied(_ results: [ApplyResult], now: Now, _ outputs: inout NodeOutputs) {

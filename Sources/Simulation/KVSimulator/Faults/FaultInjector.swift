@@ -133,6 +133,7 @@ struct FaultInjector {
     case .storePressure(let node): nodes[node].machine.disk.isStoreBehind = true
     case .fullDisk(let node, let completely):
       nodes[node].machine.disk.space.fill(completely: completely)
+      active.tookEffect = nodes[node].isRunning
     case .wipe(let node):
       // At most a minority of the nodes may have wiped disks at the same time.
       guard nodes.count(where: { $0.lostDisk != nil }) < (nodes.count - 1) / 2,
@@ -194,10 +195,9 @@ struct FaultInjector {
       ended.tookEffect = seen > 0 && ended.connections > 0
       return "\(ended.connections) connections made half-open, \(seen) frames lost as a result"
     case .breakConnections: return "\(ended.connections) connections broken"
-    case .wallJump, .clockRate:
-      if case .clockRate(let node, _) = fault {
-        nodes[node].machine.restoreClockRate(at: world.time)
-      }
+    case .wallJump, .clockRate, .fullDisk:
+      if case .clockRate(let at, _) = fault { nodes[at].machine.restoreClockRate(at: world.time) }
+      if case .fullDisk(let node, _) = fault { nodes[node].machine.disk.space = SimulatedSpace() }
       // In ap runs, undo the jump: nodes only coordinate ap writes while their wall clocks are
       // roughly synchronized.
       if case .wallJump(let node, let milliseconds) = fault, world.options.profile.apSettings != nil
@@ -238,10 +238,6 @@ struct FaultInjector {
       let waiting = world.observer.raft.unappliedEntries(on: node)
       ended.tookEffect = waiting > 0
       return "\(waiting) committed entries were waiting to be applied"
-    case .fullDisk(let node, _):
-      nodes[node].machine.disk.space = SimulatedSpace()
-      ended.tookEffect = nodes[node].isRunning
-      return ended.tookEffect ? "the node was running" : "the node was not running"
     }
   }
 

@@ -117,6 +117,9 @@ import Testing
     #expect(try lag(followers[0], cluster) == 1)
     try createAndDropKeyspace(cluster)
     #expect(cluster.nodes[followers[0]].map.dropped.count == 1)
+    // Entries are declined at first, in case the leader offers a snapshot.
+    if keepsLog { #expect(try lag(followers[0], cluster) == 2) }
+    try cluster.run(milliseconds: keepsLog ? 16_000 : 3_000)
     #expect(try lag(followers[0], cluster) == (level == .full ? 0 : 2))
     let snapshots = cluster.nodes[followers[0]].chunksInstalled[group] ?? 0
     #expect((snapshots > 0) == (level == .full && !keepsLog))
