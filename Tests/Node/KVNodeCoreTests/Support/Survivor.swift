@@ -5,7 +5,6 @@ import KVWire
 import Testing
 
 @testable import KVNodeContract
-@testable import KVNodeCore
 
 /// A cluster with one partition, in which the partition's leader outlives the other nodes.
 struct Survivor {
