@@ -38,15 +38,7 @@ extension Simulation {
       configure(&configuration, for: profile)
       configuration.linearizableReads = usesLease ? .lease : .readIndex
       configuration.replicaLimits = replicaLimits(world.options, remembersFewKeys)
-      if profile.buffers == .tiny {
-        configuration.raft.tailBytes = 1
-        configuration.raft.appendBytes = 1
-        configuration.raft.inflightBytes = 1
-      } else if hasSmallBuffers {
-        configuration.raft.tailBytes = 1 << 10
-        configuration.raft.appendBytes = 512
-        configuration.raft.inflightBytes = 2 << 10
-      }
+      setBuffers(&configuration, areTiny: profile.buffers == .tiny, areSmall: hasSmallBuffers)
       if world.options.lowersMemoryLimits { lowerMemoryLimits(&configuration) }
       configuration.recordedDigest = configuration.creationDigest
       let drift = Int64(random.below(8_001)) - 4_000
@@ -106,6 +98,15 @@ extension Simulation {
       $0.dueRows = 1
       $0.scannedRecords = 4
     }
+  }
+
+  private static func setBuffers(
+    _ configuration: inout NodeConfiguration, areTiny: Bool, areSmall: Bool
+  ) {
+    guard areTiny || areSmall else { return }
+    configuration.raft.tailBytes = areTiny ? 1 : 1 << 10
+    configuration.raft.appendBytes = areTiny ? 1 : 512
+    configuration.raft.inflightBytes = areTiny ? 1 : 2 << 10
   }
 
   /// Each bound leaves room for only two or three requests of the workload.

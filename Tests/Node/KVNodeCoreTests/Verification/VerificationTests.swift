@@ -1,6 +1,5 @@
 import KVBase
 import KVCommand
-import KVMoves
 import KVNodeContract
 import KVState
 import KVWire
