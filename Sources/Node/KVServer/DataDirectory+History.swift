@@ -36,6 +36,8 @@ extension DataDirectory: DirectoryFiles {
     } catch {
       if Self.isGone(path) { throw .deleted(path) }
       guard error.isOutOfSpace else { throw error }
+      // The next start would take the outdated marks for recent ones, and serve too few records.
+      try Files.remove("committed", in: path)
       return false
     }
   }

@@ -140,10 +140,7 @@ package struct DataDirectory {
 
   package func save(upgradeHold isHeld: Bool) throws(StorageError) {
     if isHeld { return try Files.replace("upgrade-hold", in: path, with: []) }
-    guard unsafe unlink(path + "/upgrade-hold") == 0 || errno == ENOENT else {
-      throw systemError("cannot remove \(path)/upgrade-hold")
-    }
-    try Files.syncDirectory(path)
+    try Files.remove("upgrade-hold", in: path)
   }
 
   // MARK: Gossip incarnation number

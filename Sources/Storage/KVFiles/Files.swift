@@ -117,6 +117,14 @@ package enum Files {
     try syncDirectory(directory)
   }
 
+  /// Durably removes a file, if it exists.
+  package static func remove(_ name: String, in directory: String) throws(StorageError) {
+    guard unsafe unlink(directory + "/" + name) == 0 || errno == ENOENT else {
+      throw systemError("cannot remove \(directory)/\(name)")
+    }
+    try syncDirectory(directory)
+  }
+
   private static func write(_ bytes: [UInt8], to path: String) throws(StorageError) {
     let opened = unsafe open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o644)
     guard opened >= 0 else { throw systemError("cannot create \(path)") }

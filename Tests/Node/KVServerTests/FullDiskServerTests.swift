@@ -1,3 +1,4 @@
+import Glibc
 import KVBase
 import KVCommand
 import KVFiles
@@ -36,6 +37,19 @@ import Testing
     let temporary = try TemporaryDirectory()
     for name in ["state", "log"] { try Files.makeDirectory("\(temporary.path)/\(name)") }
     #expect(VolumeMeter(directory: temporary.path).volumes.map(\.contents) == [.state])
+  }
+
+  @Test func commitMarksThatCannotBeUpdatedAreRemoved() throws {
+    let temporary = try TemporaryDirectory()
+    let path = temporary.path + "/n1"
+    let directory = try DataDirectory.open(path, node: NodeID(1), creationDigest: 1, directoryID: 2)
+    defer { directory.release() }
+    try directory.commit()
+    #expect(try directory.save(CommitMarks(directoryID: 2, start: 1)))
+    let status = unsafe symlink("/dev/full", path + "/committed.new")
+    try #require(status == 0)
+    #expect(try !directory.save(CommitMarks(directoryID: 2, start: 2)))
+    #expect(try directory.commitMarks() == nil)
   }
 
   @Test func runningOutOfSpaceNamesTheRemedy() {
