@@ -155,7 +155,8 @@ class Cluster(Nodes):
         offset = log.stat().st_size if log.exists() else 0
         self.start(*self.command(node, programs), *flags)
         self.running[node] = self.processes[-1]
-        line = f"listening on {self.address(node)}".encode()
+        # Releases differ in the word before this text.
+        line = f" on {self.address(node)}, data in ".encode()
         self.wait_until(lambda: require(line in log.read_bytes()[offset:], "no listener"))
 
     def stop_node(self, node: int, how: signal.Signals = signal.SIGTERM) -> None:
