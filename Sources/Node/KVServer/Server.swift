@@ -137,6 +137,9 @@ struct OpenedStores: Sendable {
     let digest = directory.identity.creationDigest
     var options = LogOptions.randomlySalted
     options.segmentBytes = configuration.segmentBytes
+    var state = RocksOptions()
+    if let openTables { state.maximumOpenFiles = openTables }
+    if let bytes = configuration.cacheBytes { state.blockCacheBytes = bytes }
     if directory.isNew {
       log = try FileLog.create(
         directory: path + "/log", nodeID: node, creationDigest: digest, options: options)
@@ -144,7 +147,8 @@ struct OpenedStores: Sendable {
       let members = configuration.node.members.map {
         MemberRecord(node: $0.node, directoryID: 0, address: $0.address, zone: $0.zone)
       }
-      try Migration(directory, members: members, options: options).run(report: report)
+      try Migration(directory, members: members, options: options, stateOptions: state)
+        .run(holdsUpgrade: configuration.node.holdsUpgrade, report: report)
       log = try FileLog.open(
         directory: path + "/log", nodeID: node, creationDigest: digest, options: options)
     }
@@ -152,9 +156,6 @@ struct OpenedStores: Sendable {
       report("dropped a torn write of \(log.tornTailBytes) unacknowledged bytes at the log's end")
     }
     // `NodeStores` explains why the stores may be shared between threads.
-    var state = RocksOptions()
-    if let openTables { state.maximumOpenFiles = openTables }
-    if let bytes = configuration.cacheBytes { state.blockCacheBytes = bytes }
     machines = Unchecked(
       StateMachines(store: try RocksStore(path: path + "/state", options: state)))
     configuration.node.directoryID = directory.identity.directoryID

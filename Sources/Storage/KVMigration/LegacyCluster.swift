@@ -9,10 +9,12 @@ internal import KVState
 /// Replicas migrate at different applied indexes. Translating a state and then applying a
 /// translated entry therefore gives the same map as applying the entry first. The map uses only
 /// flags that the creation digest covers. These exclude addresses, so a member has no address until
-/// it is registered.
+/// this build registers one. e36daf3 always dialed the addresses in the flags and never updated the
+/// registered ones, so those may be stale and are dropped.
 struct LegacyCluster {
-  /// e36daf3 accepted `--zones` for only some nodes, and the current flags do not. With at most this
-  /// many nodes, the migration finds out which nodes had none. A larger cluster must match exactly.
+  /// e36daf3 accepted `--zones` for only some nodes, and the current flags do not. With at most
+  /// this many nodes, the migration finds out which nodes had none. A larger cluster must match
+  /// exactly.
   private static let searchedZones = 10
 
   /// The map after the meta group's first entry. It has no cluster ID yet.
@@ -129,16 +131,17 @@ struct LegacyCluster {
         throw .invalid("cluster map: a registered node is not a member")
       }
       map.members[at].directoryID = member.directoryID
-      map.members[at].address = member.address
     }
     return map
   }
 
   /// Reads u32 node, u64 data directory ID and the address (u16 length, bytes).
   private static func member(from reader: inout ByteReader) throws(WireError) -> MemberRecord {
-    MemberRecord(
+    let member = MemberRecord(
       node: NodeID(try reader.read(UInt32.self)), directoryID: try reader.read(UInt64.self),
-      address: try reader.readText(limit: Limits.addressBytes, what: "address"))
+      address: "")
+    _ = try reader.readText(limit: Limits.addressBytes, what: "address")
+    return member
   }
 
   static func keyspaceIDs(from reader: inout ByteReader) throws(WireError) -> KeyspaceIDSet {

@@ -20,9 +20,9 @@ struct LegacySegments {
     }
   }
 
-  /// Returns the sequence number of the newest segment in any format.
+  /// Returns the sequence number of the newest segment in any format, except for the marker.
   static func last(in directory: PosixDirectory) throws(StorageError) -> UInt64? {
-    try directory.list().compactMap(LogFormat.sequence(ofSegment:)).max()
+    try directory.list().compactMap(LogFormat.sequence(ofSegment:)).filter { $0 != .max }.max()
   }
 
   init(_ directory: PosixDirectory, identity: LogIdentity) throws(StorageError) {

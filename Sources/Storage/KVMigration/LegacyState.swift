@@ -130,8 +130,8 @@ struct LegacyState {
     return writer.take()
   }
 
-  /// Reads the u64 lowest unacknowledged sequence and the results (u32 count; u64 sequence, result).
-  /// The last use and the fingerprints were not recorded. They become 0, as they do for an
+  /// Reads the u64 lowest unacknowledged sequence and the results (u32 count; u64 sequence,
+  /// result). The last use and the fingerprints were not recorded. They become 0, as they do for an
   /// `ImportedEntry`.
   private static func convertSession(
     _ reader: inout ByteReader, into writer: inout ByteWriter

@@ -12,13 +12,9 @@ struct MigratedCluster {
     return release
   }
 
-  /// Starts nodes with overrides for the addresses in the recorded cluster map.
+  /// Starts nodes at other addresses than those that e36daf3 registered.
   private func start(_ ids: ClosedRange<Int>, of nodes: RealNodes) throws {
-    for id in ids {
-      let others = nodes.ids.filter { $0 != id }.map { "\($0)=\(nodes.address($0))" }
-      nodes.extraFlags = ["--peer-address", others.joined(separator: ",")]
-      try nodes.start(id)
-    }
+    for id in ids { try nodes.start(id) }
   }
 
   /// Compares every record and version with the output of e36daf3. Returns the other records.

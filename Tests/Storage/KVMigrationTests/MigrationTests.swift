@@ -41,6 +41,7 @@ import Testing
       #expect(try map.clusterID == cluster.identity(node).clusterID)
       #expect(
         try map.members.map(\.directoryID) == nodes.map { try cluster.identity($0).directoryID })
+      #expect(map.members.allSatisfy { $0.address.isEmpty })
       let expected = Set(try map.keyspaces.flatMap(cluster.expected))
       #expect(Set(replicas.flatMap(\.records)) == expected && expected.count == 39)
     }
@@ -112,6 +113,42 @@ import Testing
       try FileManager.default.removeItem(atPath: segment)
       #expect(throws: StorageError.damaged("\(segment) is missing")) { try cluster.migrate(2) }
     }
+  }
+
+  @Test func anUpgradeHoldIsRefusedOnlyBeforeTheMigration() throws {
+    let cluster = try OldCluster("killed")
+    try cluster.shortenFirstSegment(1)
+    let (names, before) = (cluster.logNames(1), try Self.oldData(cluster))
+    let error = #expect(throws: StorageError.self) { try cluster.migrate(1, holdsUpgrade: true) }
+    #expect(error?.description.contains("--upgrade-hold cannot be used") == true)
+    #expect(try Self.oldData(cluster) == before && cluster.logNames(1) == names)
+    try cluster.migrate(1)
+    try cluster.migrate(1, holdsUpgrade: true)
+  }
+
+  @Test(arguments: [nil, DirectoryAdvice.lostData])
+  func anErrorHasExactlyOneRemedy(_ given: DirectoryAdvice?) throws {
+    let cluster = try OldCluster("killed")
+    try cluster.shortenFirstSegment(1)
+    let error = #expect(throws: StorageError.self) {
+      try cluster.migrate(1) { () throws(StorageError) in
+        throw .io(given.map { "Corruption: \($0)" } ?? "no space")
+      }
+    }
+    let text = try #require(error).withRemedy
+    let remedies = [DirectoryAdvice.lostData, .migrationFailed]
+    #expect(remedies.filter { text.contains($0.description) } == [given ?? .migrationFailed])
+  }
+
+  @Test func theStateStoreIsOpenedWithTheGivenOptions() throws {
+    let cluster = try OldCluster("killed")
+    try cluster.shortenFirstSegment(1)
+    var options = RocksOptions()
+    options.maximumOpenFiles = 37
+    try cluster.migrate(1, stateOptions: options)
+    let state = cluster.path(1) + "/state/"
+    let name = try #require(try Files.names(in: state).filter { $0.hasPrefix("OPTIONS-") }.max())
+    #expect(try String(contentsOfFile: state + name, encoding: .utf8).contains("open_files=37\n"))
   }
 
   /// The old segment and all rows of node 1.

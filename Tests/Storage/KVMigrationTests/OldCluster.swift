@@ -70,15 +70,41 @@ final class OldCluster {
   }
 
   func migrate(
-    _ node: UInt32,
+    _ node: UInt32, holdsUpgrade: Bool = false, stateOptions: RocksOptions = RocksOptions(),
     afterStep: @escaping () throws(StorageError) -> Void = {}
   ) throws {
     let directory = try DataDirectory.open(
       path(node), node: NodeID(node), creationDigest: 0, directoryID: 0)
     defer { directory.release() }
-    var migration = Migration(directory, members: Self.members, options: Self.options)
+    var migration = Migration(
+      directory, members: Self.members, options: Self.options, stateOptions: stateOptions)
     migration.afterStep = afterStep
-    try migration.run { _ in }
+    try migration.run(holdsUpgrade: holdsUpgrade) { _ in }
+  }
+
+  func logNames(_ node: UInt32) -> [String] {
+    ((try? files.contentsOfDirectory(atPath: path(node) + "/log")) ?? []).sorted()
+  }
+
+  /// Migrates until the names in the log directory satisfy `condition`. Leaves that directory as a
+  /// kill would, without the cleanup that follows an error.
+  func interrupt(_ node: UInt32, when condition: @escaping ([String]) -> Bool) throws {
+    let (log, saved) = (path(node) + "/log", folder + "/saved")
+    #expect(throws: StorageError.self) {
+      try migrate(node) { [self] () throws(StorageError) in
+        guard condition(logNames(node)) else { return }
+        try? files.copyItem(atPath: log, toPath: saved)
+        throw .io("interrupted")
+      }
+    }
+    try files.removeItem(atPath: log)
+    try files.moveItem(atPath: saved, toPath: log)
+  }
+
+  func removeStagedFiles(_ node: UInt32) throws {
+    for name in logNames(node) where name.hasPrefix("migrated-") {
+      try files.removeItem(atPath: path(node) + "/log/" + name)
+    }
   }
 
   func log(_ node: UInt32) throws -> FileLog {

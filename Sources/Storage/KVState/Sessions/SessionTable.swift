@@ -11,8 +11,8 @@ struct SessionUse {
 
   /// The use by an `ImportedEntry`. A migrated session has neither fingerprints nor a last use, so
   /// these entries record none either. Sessions of equal rank are evicted in order of creation, no
-  /// client is ahead of the log, and the total number of results is not limited. These are the rules
-  /// by which other replicas applied the original entry.
+  /// client is ahead of the log, and the total number of results is not limited. These are the
+  /// rules by which other replicas applied the original entry.
   static func imported(_ stamp: SessionStamp) -> SessionUse {
     SessionUse(stamp: stamp, fingerprint: 0, index: .zero, logTimeMilliseconds: .max)
   }
