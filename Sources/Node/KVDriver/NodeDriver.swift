@@ -48,9 +48,9 @@ package final class NodeDriver<IO: NodeIO> {
       configuration: configuration, recovery: recovery, random: random, now: io.now)
     runner = CoreRunner(core, io: io)
     machines = stores.machines
-    reads = ReadScheduler(runner, stores.machines, stores.apStates, limits: limits)
-    digests = DigestIO(runner, stores.machines)
     gate = WriteGate(stores.machines.store)
+    reads = ReadScheduler(runner, stores.machines, stores.apStates, gate, limits: limits)
+    digests = DigestIO(runner, stores.machines)
     applies = ApplyScheduler(
       runner, stores.machines, stores.apStates, gate, digests, limits: limits)
     snapshots = SnapshotIO(runner, stores.machines, gate)
@@ -102,7 +102,7 @@ package final class NodeDriver<IO: NodeIO> {
     // Retry deferred reads on every tick. The reads that blocked them may have ended without
     // triggering a retry.
     orStop(gate.resume)
-    orStop(reads.resume)
+    orStop(resumeReads)
     commits.saveIfDue(now: io.now.instant)
     step(.tick(gauges))
   }
@@ -110,8 +110,11 @@ package final class NodeDriver<IO: NodeIO> {
   /// Reports that a connection is no longer congested.
   package func drained(_ connection: ConnectionID) {
     reads.queue.release(connection)
-    orStop(reads.resume)
+    orStop(resumeReads)
   }
+
+  /// During an ingestion the reads stay deferred, and a later tick retries them.
+  private func resumeReads() throws(StorageError) { _ = try gate.runNow(reads.resume) }
 
   package func complete(_ job: BackgroundJob) {
     orStop(gate.resume)

@@ -7,21 +7,24 @@ internal import KVState
 
 /// Executes the core's cp and ap reads. A read is served on the event loop if its data is in
 /// memory, and otherwise by a background job. It waits in a `ReadQueue` while a resource is
-/// exhausted.
+/// exhausted. Call `begin` and `resume` only through the `WriteGate`, because a read can take the
+/// lock that an ingestion holds.
 final class ReadScheduler<IO: NodeIO> {
   private let runner: CoreRunner<IO>
   private let machines: StateMachines<IO.Store>
   private let apStates: APStates<IO.Store>
+  private let gate: WriteGate<IO.Store>
   private let limits: DriverLimits
   var queue: ReadQueue
 
   init(
     _ runner: CoreRunner<IO>, _ machines: StateMachines<IO.Store>, _ apStates: APStates<IO.Store>,
-    limits: DriverLimits
+    _ gate: WriteGate<IO.Store>, limits: DriverLimits
   ) {
     self.runner = runner
     self.machines = machines
     self.apStates = apStates
+    self.gate = gate
     self.limits = limits
     queue = ReadQueue(limits)
   }
@@ -91,7 +94,9 @@ final class ReadScheduler<IO: NodeIO> {
 
   /// Starts queued reads in the place of one that has finished.
   private func diskReadEnded(_ kind: JobKind) throws(StorageError) {
-    queue[kind].end()
-    while let next = queue[kind].next() { try begin(next) }
+    try gate.run { [self] () throws(StorageError) in
+      queue[kind].end()
+      while let next = queue[kind].next() { try begin(next) }
+    }
   }
 }

@@ -20,6 +20,7 @@ struct LogTrimming: Sendable {
   private let thresholdBytes: UInt64
   private var state = State.idle
   private var trimmedAtBytes: UInt64 = 0
+  private var trimmedAtRanges: UInt64 = 0
 
   init(_ configuration: NodeConfiguration) {
     thresholdBytes = UInt64(max(1, configuration.flushBytes))
@@ -28,14 +29,16 @@ struct LogTrimming: Sendable {
   /// Returns true if the state store must be flushed.
   mutating func tick(_ gauges: NodeGauges, now: Instant, _ outputs: inout NodeOutputs) -> Bool {
     let (reclaimed, written) = (gauges.compactions.reclaimedBytes, gauges.logWrittenBytes)
+    // Dropped data that compresses well frees few bytes, but has its full size in the log.
+    let ranges = gauges.compactions.compactedRanges
     switch state {
     case .idle:
-      guard reclaimed >= trimmedAtBytes + thresholdBytes else { break }
+      guard reclaimed >= trimmedAtBytes + thresholdBytes || ranges > trimmedAtRanges else { break }
       state = .waiting(since: now, writtenBytes: written)
     case .waiting(let since, let before):
       guard now - since >= Self.quietTime else { break }
       guard written >= before + Self.quietBytes else {
-        (state, trimmedAtBytes) = (.awaitingFlush, reclaimed)
+        (state, trimmedAtBytes, trimmedAtRanges) = (.awaitingFlush, reclaimed, ranges)
         return true
       }
       state = .waiting(since: now, writtenBytes: written)

@@ -8,6 +8,8 @@ package struct CompactionStatus: Sendable {
 
   /// Total bytes that compactions have freed since the node started.
   package var reclaimedBytes: UInt64 = 0
+  /// The number of range deletions, such as dropped keyspaces, that have been compacted.
+  package var compactedRanges: UInt64 = 0
   /// The reason why compactions fail, or `nil` if they succeed.
   package var problem: String?
   /// The compactions that clients requested and that have ended, oldest first.

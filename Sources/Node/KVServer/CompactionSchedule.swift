@@ -17,6 +17,7 @@ struct CompactionSchedule: Sendable {
     var bytesBefore: UInt64 = 0
     var bytesAfter: UInt64 = 0
     var reclaimedBytes: UInt64 = 0
+    var compactedRanges: UInt64 = 0
     var problem: String?
   }
 
@@ -28,15 +29,18 @@ struct CompactionSchedule: Sendable {
   private static let retryDelay = TimeAmount.seconds(6)
   /// On a busy node, a pass over deleted rows is followed by a pause this many times as long.
   private static let pauseFactor: UInt64 = 9
+  /// The same factor for a busy node that is short of space.
+  private static let shortPauseFactor: UInt64 = 3
 
   private(set) var status = CompactionStatus()
   private var startedAt: Instant?
   private var busyAt: Instant?
-  private var rowsAt = Instant.zero
+  /// The end and the duration of the last pass over deleted rows.
+  private var lastRows = (end: Instant.zero, milliseconds: UInt64(0))
   private var retryAt = Instant.zero
 
-  /// Compactions compete with clients and replica moves for the disk. Unless space is short, a busy
-  /// node therefore limits the time for deleted rows, and postpones the replicas that have left it.
+  /// Compactions compete with clients and replica moves for the disk. A busy node therefore limits
+  /// the time for deleted rows. Unless space is short, it also postpones replicas that have left.
   mutating func next(
     requested: UInt64?, _ usage: DiskUsage, load: UInt16, isChangingMembers: Bool, now: Instant
   ) -> Job? {
@@ -52,9 +56,11 @@ struct CompactionSchedule: Sendable {
     startedAt = now
     let isShort = usage.freeBytes < usage.stateBytes
     let isQuiet = now - idleSince >= Self.compressionDelay
+    let factor = isShort ? Self.shortPauseFactor : Self.pauseFactor
+    let rowsAt = lastRows.end + .milliseconds(lastRows.milliseconds * factor)
     return .pass(
       RocksCompactor.Scope(
-        rows: isQuiet || isShort || now >= rowsAt || status.problem != nil,
+        rows: isQuiet || now >= rowsAt || status.problem != nil,
         replicas: isIdle || isShort, compresses: isQuiet && !isShort))
   }
 
@@ -70,17 +76,19 @@ struct CompactionSchedule: Sendable {
       result.problem = error.description
     }
     (result.bytesAfter, result.reclaimedBytes) = (compactor.fileBytes, compactor.reclaimedBytes)
+    result.compactedRanges = compactor.compactedRanges
     return result
   }
 
   mutating func ended(_ result: Result, now: Instant) {
     let duration = now - (startedAt.take() ?? now)
     status.reclaimedBytes = result.reclaimedBytes
+    status.compactedRanges = result.compactedRanges
     status.problem = result.problem
     if result.problem != nil { retryAt = now + Self.retryDelay }
     switch result.job {
     case .pass(let scope):
-      if scope.rows { rowsAt = now + .milliseconds(duration.milliseconds * Self.pauseFactor) }
+      if scope.rows { lastRows = (now, duration.milliseconds) }
     case .whole(let id):
       if status.ended.count == CompactionStatus.keptReports { status.ended.removeFirst() }
       status.ended.append(

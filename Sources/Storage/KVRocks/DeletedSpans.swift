@@ -3,13 +3,14 @@ internal import KVState
 
 /// A key range that may contain deleted rows: `from` ≤ key < `to`.
 struct DeletedSpan: Sendable {
-  enum Kind: Sendable {
-    /// Single rows of one area were deleted, or a scan had to skip them.
-    case rows
+  /// The cases are in the order in which a pass compacts them.
+  enum Kind: Comparable, Sendable {
     /// A range deletion within a replica, such as a dropped keyspace.
     case range
     /// A range deletion of a whole copy of a replica's state.
     case replica
+    /// Single rows of one area were deleted, or a scan had to skip them.
+    case rows
   }
 
   var kind: Kind
@@ -84,10 +85,10 @@ struct DeletedSpans: Sendable {
     spans[area] = known
   }
 
-  /// Removes and returns, in key order, the spans with new deletions that `isDue` accepts.
+  /// Removes and returns, in any order, the spans with new deletions that `isDue` accepts.
   mutating func take(where isDue: (DeletedSpan) -> Bool) -> [DeletedSpan] {
     let due = spans.filter { $0.value.sample != nil && isDue($0.value) }
     for area in due.keys { spans[area] = nil }
-    return due.values.sorted { $0.from < $1.from }
+    return Array(due.values)
   }
 }

@@ -1,4 +1,5 @@
 internal import Glibc
+internal import KVBase
 internal import Synchronization
 
 /// Keeps ingestions and the event loop's writes apart, without ever blocking the event loop. Each
@@ -6,6 +7,10 @@ internal import Synchronization
 final class IngestionGate: Sendable {
   private let ingestions = Atomic<Int>(0)
   private let isWriting = Atomic<Bool>(false)
+  /// The number of running calls of `runOutsideIngestions`.
+  private let callers = Atomic<Int>(0)
+  /// Holds at most one entry for each view that was open during the ingestion.
+  private let deferred = Locked<[@Sendable () -> Void]>([])
 
   var isIngesting: Bool { ingestions.load(ordering: .sequentiallyConsistent) > 0 }
 
@@ -18,11 +23,32 @@ final class IngestionGate: Sendable {
 
   func endWrites() { isWriting.store(false, ordering: .releasing) }
 
+  /// Runs `work` at once, or on the ingesting thread when the last ingestion ends. Any thread may
+  /// call this method.
+  func runOutsideIngestions(_ work: @escaping @Sendable () -> Void) {
+    callers.add(1, ordering: .sequentiallyConsistent)
+    defer { callers.subtract(1, ordering: .sequentiallyConsistent) }
+    let isDeferred = deferred.withLock { deferred in
+      guard isIngesting else { return false }
+      deferred.append(work)
+      return true
+    }
+    if !isDeferred { work() }
+  }
+
   /// Waits until the current writes have ended.
   func beginIngestion() {
     ingestions.add(1, ordering: .sequentiallyConsistent)
     while isWriting.load(ordering: .sequentiallyConsistent) { usleep(100) }
+    while callers.load(ordering: .sequentiallyConsistent) > 0 { usleep(100) }
   }
 
-  func endIngestion() { ingestions.subtract(1, ordering: .sequentiallyConsistent) }
+  func endIngestion() {
+    var due: [@Sendable () -> Void] = []
+    deferred.withLock { deferred in
+      let remaining = ingestions.subtract(1, ordering: .sequentiallyConsistent).newValue
+      if remaining == 0 { swap(&due, &deferred) }
+    }
+    for work in due { work() }
+  }
 }

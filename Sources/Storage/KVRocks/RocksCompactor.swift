@@ -39,6 +39,8 @@ package struct RocksCompactor: Sendable {
   private var resetAt: UInt64?
   /// Total bytes by which compactions have shrunk the store's files.
   package private(set) var reclaimedBytes: UInt64 = 0
+  /// The number of range deletions within a replica that have been compacted.
+  package private(set) var compactedRanges: UInt64 = 0
 
   package init(_ store: RocksStore) { self.store = store }
 
@@ -46,31 +48,29 @@ package struct RocksCompactor: Sendable {
   package var fileBytes: UInt64 { database.property("rocksdb.live-sst-files-size") }
 
   /// Compacts the spans that have enough garbage. Throws if a compaction fails, or if one of
-  /// RocksDB's own has failed since the previous call. Unfinished spans remain for the next pass.
+  /// RocksDB's own has failed since the previous call. A span that fails remains for the next pass
+  /// and does not hold up the others.
   package mutating func runPass(_ scope: Scope) throws(StorageError) {
-    // A compaction has to keep the rows that an open view can see.
-    let hasViews = database.property("rocksdb.num-snapshots") > 0
-    let oldest = hasViews ? database.property("rocksdb.oldest-snapshot-sequence") : .max
-    if scope.rows { try survey() }
-    var due = database.deleted.withLock { deleted in
-      deleted.take { span in
-        span.sequence <= oldest && (span.kind != .rows || scope.rows)
-          && (span.kind != .replica || scope.replicas)
-      }
-    }[...]
-    defer { database.deleted.withLock { for span in due { $0.add(span) } } }
-    while var span = due.first {
-      if try isWorthCompacting(span) {
-        try compact(from: span.from, to: span.to, deletedAt: span.sequence)
-      } else if span.kind == .rows, span.sequence > 0 {
-        // Later deletions in the area add to this garbage. The survey's spans are not kept.
-        span.sample = nil
-        database.deleted.withLock { $0.add(span) }
-      }
-      due.removeFirst()
+    var failure: StorageError?
+    var failedAt: UInt64?
+    do throws(StorageError) {
+      if scope.rows { try survey() }
+    } catch {
+      failure = error
     }
+    for span in takeDueSpans(scope) {
+      do throws(StorageError) {
+        try reclaim(span)
+      } catch {
+        database.deleted.withLock { $0.add(span) }
+        (failure, failedAt) = (failure ?? error, max(failedAt ?? 0, span.sequence))
+      }
+    }
+    // The reset comes last, so that the first spans of the next pass benefit from it.
+    if let failedAt { try resetSpaceEstimate(deletedAt: failedAt) }
+    if let failure { throw failure }
     if scope.compresses, levelZeroBytes >= max(Self.minimumCompressedBytes, Int(fileBytes / 2)) {
-      try compact(from: Bytes(), to: Self.lastKey, deletedAt: 0)
+      try compactStore(deletedAt: 0)
     }
     let errors = database.backgroundErrors
     defer { seenErrors = errors }
@@ -83,39 +83,94 @@ package struct RocksCompactor: Sendable {
   package mutating func compactAll(bytesBefore: inout UInt64) throws(StorageError) {
     try store.flush()
     bytesBefore = fileBytes
-    try compact(from: Bytes(), to: Self.lastKey, deletedAt: database.sequence)
+    try compactStore(deletedAt: database.sequence)
   }
 
-  private mutating func compact(from: Bytes, to: Bytes, deletedAt: UInt64) throws(StorageError) {
+  /// Range deletions come first, because they need the least room and free the most.
+  func takeDueSpans(_ scope: Scope) -> [DeletedSpan] {
+    // A compaction has to keep the rows that an open view can see.
+    let hasViews = database.property("rocksdb.num-snapshots") > 0
+    let oldest = hasViews ? database.property("rocksdb.oldest-snapshot-sequence") : .max
+    let due = database.deleted.withLock { deleted in
+      deleted.take { span in
+        span.sequence <= oldest && (span.kind != .rows || scope.rows)
+          && (span.kind != .replica || scope.replicas)
+      }
+    }
+    // Sort outside the lock, which the event loop also takes.
+    return due.sorted { $0.kind == $1.kind ? $0.from < $1.from : $0.kind < $1.kind }
+  }
+
+  /// Compacts the part of the span that has enough garbage, and queues the remainder again.
+  private mutating func reclaim(_ span: DeletedSpan) throws(StorageError) {
+    var rest = span
+    if let (from, to) = try garbage(in: span) {
+      try compact(from: from, to: to)
+      if span.kind == .range { compactedRanges += 1 }
+      if from == span.from { rest.from = to }
+      if to == span.to { rest.to = from }
+      guard rest.from < rest.to else { return }
+      rest.sample = to < rest.to ? to : rest.from
+    } else {
+      // Later deletions in the area add to this garbage. The survey's spans are not kept.
+      guard span.kind == .rows, span.sequence > 0 else { return }
+      rest.sample = nil
+    }
+    database.deleted.withLock { $0.add(rest) }
+  }
+
+  private mutating func compact(from: Bytes, to: Bytes) throws(StorageError) {
     let before = fileBytes
     defer { reclaimedBytes += before - min(before, fileBytes) }
-    do {
-      try store.compact(from: from, to: to)
+    try store.compact(from: from, to: to)
+  }
+
+  private mutating func compactStore(deletedAt: UInt64) throws(StorageError) {
+    do throws(StorageError) {
+      try compact(from: Bytes(), to: Self.lastKey)
     } catch {
-      // Each reset lets RocksDB fill the disk once more, so only new deletions justify one.
-      if !database.isClosing, resetAt.map({ deletedAt > $0 }) ?? true {
-        resetAt = database.sequence
-        try store.checkWritable()
-        try store.makeLoader().resetSpaceEstimate()
-      }
+      try resetSpaceEstimate(deletedAt: deletedAt)
       throw error
     }
   }
 
-  /// Samples the span at its start and at its most recent run of deletions.
-  private func isWorthCompacting(_ span: DeletedSpan) throws(StorageError) -> Bool {
+  /// Each reset lets RocksDB fill the disk once more, so only new deletions justify one.
+  private mutating func resetSpaceEstimate(deletedAt: UInt64) throws(StorageError) {
+    guard !database.isClosing, resetAt.map({ deletedAt > $0 }) ?? true else { return }
+    resetAt = database.sequence
+    try store.checkWritable()
+    try store.makeLoader().resetSpaceEstimate()
+  }
+
+  /// Returns the keys that are worth a compaction, if any. Samples the span at its start and at its
+  /// most recent run of deletions.
+  private func garbage(in span: DeletedSpan) throws(StorageError) -> (Bytes, Bytes)? {
     guard !database.isClosing else { throw RocksError.compactionCancelled }
     let bounds = Self.minimumBytes
     let least = min(max(Int(fileBytes / 1000), bounds.lowerBound), bounds.upperBound)
-    let bytes = Double(store.approximateBytes(from: span.from, to: span.to))
-    for start in Set([span.from, span.sample ?? span.from]) {
-      let sample = try GarbageSample(database, from: start, to: span.to)
+    for start in Set([span.from, span.sample ?? span.from]).sorted() {
+      let (sample, share) = try measure(from: start, to: span.to)
       // This many deleted rows slow down scans, however small they are.
-      if sample.deletedRows >= GarbageSample.rowLimit / 2 { return true }
-      let share = sample.share(fileBytes: store.approximateBytes(from: start, to: sample.end))
-      if share >= Self.minimumShare, share * bytes >= Double(least) { return true }
+      let isDense = sample.deletedRows >= GarbageSample.rowLimit / 2
+      guard isDense || share >= Self.minimumShare else { continue }
+      var (from, to) = (span.from, span.to)
+      // A span of rows can join a few distant deletions. A sample therefore represents it only if
+      // the garbage continues after the sample.
+      if span.kind == .rows {
+        let following = sample.end < to ? try measure(from: sample.end, to: to).share : 0
+        if following < Self.minimumShare / 2 { (from, to) = (start, sample.end) }
+      }
+      let bytes = Double(store.approximateBytes(from: from, to: to))
+      if isDense || share * bytes >= Double(least) { return (from, to) }
     }
-    return false
+    return nil
+  }
+
+  private func measure(
+    from: Bytes, to: Bytes
+  ) throws(StorageError) -> (sample: GarbageSample, share: Double) {
+    let sample = try GarbageSample(database, from: from, to: to)
+    return (sample, sample.share(fileBytes: store.approximateBytes(from: from, to: sample.end)))
   }
 
   /// Adds a span for each of the next areas. It includes the tombstones that precede the area.

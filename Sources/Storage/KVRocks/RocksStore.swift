@@ -9,7 +9,7 @@ internal import Synchronization
 /// which they were filled.
 package final class RocksStore: StateStore, Sendable {
   let database: Database
-  let gate = IngestionGate()
+  var gate: IngestionGate { database.gate }
   private let pressure: PressureGauge
   private let path: String
   private let loaders = Atomic<UInt64>(0)
@@ -178,6 +178,7 @@ final class Database: @unchecked Sendable {
   let readMemory = ReadOptionsHandle(.memory)
   let readPersisted = ReadOptionsHandle(.persisted)
   let deleted = Locked(DeletedSpans())
+  let gate = IngestionGate()
   let closing = Atomic<Bool>(false)
 
   init(_ handle: consuming DatabaseHandle) { self.handle = handle }

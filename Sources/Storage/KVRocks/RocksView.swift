@@ -22,7 +22,11 @@ package final class RocksView: StateView, @unchecked Sendable {
   }
 
   deinit {
-    unsafe rocksdb_release_snapshot(database.handle.raw, snapshot)
+    // The release takes RocksDB's lock, which an ingestion holds during a sync.
+    let address = unsafe UInt(bitPattern: snapshot)
+    database.gate.runOutsideIngestions { [database] in
+      unsafe rocksdb_release_snapshot(database.handle.raw, OpaquePointer(bitPattern: address))
+    }
   }
 
   package func get(_ key: Bytes) throws(StorageError) -> Bytes? { try get(key, options) }

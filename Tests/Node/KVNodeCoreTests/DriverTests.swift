@@ -34,6 +34,19 @@ import Testing
     #expect(!node.driver.hasReads)
   }
 
+  @Test func deferredReadsDoNotResumeDuringAnIngestion() throws {
+    let (cluster, node) = try congestedCluster()
+    #expect(try cluster.ask(0, cluster.get("k"), timeout: 200) == nil)
+    node.machines.store.isIngesting = true
+    node.congested = []
+    node.driver.drained(client)
+    try cluster.run(milliseconds: 200)
+    #expect(node.driver.hasReads)
+    node.machines.store.isIngesting = false
+    try cluster.run(milliseconds: 200)
+    #expect(!node.driver.hasReads)
+  }
+
   @Test func aClientThatNeverReadsIsDisconnectedAndItsReadsAreReleased() throws {
     let (cluster, node) = try congestedCluster()
     #expect(try cluster.ask(0, cluster.get("k"), timeout: 200) == nil)

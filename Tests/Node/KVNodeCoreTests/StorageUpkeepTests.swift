@@ -120,7 +120,8 @@ import Testing
     #expect(try holders() == 0)
   }
 
-  @Test func aQuietFollowerTrimsItsLogAfterSpaceWasReclaimed() throws {
+  @Test(arguments: [false, true])
+  func aQuietFollowerTrimsItsLogAfterSpaceWasReclaimed(isSmallDrop: Bool) throws {
     let cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 3_000)
     let leader = try #require(cluster.leader(of: GroupID(1)))
@@ -128,7 +129,7 @@ import Testing
     try cluster.run(milliseconds: 200)
     let node = cluster.nodes[(leader + 1) % 3]
     var status = CompactionStatus()
-    status.reclaimedBytes = 1 << 30
+    if isSmallDrop { status.compactedRanges = 1 } else { status.reclaimedBytes = 1 << 30 }
     try tick(node, of: cluster, status, at: 100)
     let before = try #require(node.report(GroupID(1), cluster.now))
     #expect(before.base == .zero && before.applied > .zero)

@@ -42,6 +42,11 @@ import Testing
     #expect(scopes.allSatisfy { !$0.compresses })
   }
 
+  @Test mutating func aBusyNodeThatIsShortOfSpaceStillPauses() {
+    usage.freeBytes = 1 << 30
+    #expect((0..<20).compactMap { _ in run(load: 900) }.count(where: \.rows) == 5)
+  }
+
   @Test mutating func onlyANodeThatStaysIdleCompresses() {
     let compresses = (0..<12).map { _ in run(load: 20)?.compresses }
     #expect(compresses.first == false && compresses.last == true)

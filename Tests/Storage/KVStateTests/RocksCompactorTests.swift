@@ -73,6 +73,7 @@ import Testing
     try compactor.runPass(RocksCompactor.Scope(rows: !isDrop, replicas: false, compresses: false))
     #expect(compactor.fileBytes < 10_000 && compactor.reclaimedBytes > 2_000_000)
     #expect(try store.makeView().all().count == 10)
+    #expect(compactor.compactedRanges == (isDrop ? 1 : 0))
   }
 
   @Test(arguments: [false, true])
@@ -193,6 +194,58 @@ import Testing
       #expect(error?.description.contains("Corruption") == true)
     }
     #expect(store.database.deleted.withLock { $0.take { _ in true } }.count == 1)
+  }
+
+  @Test func rangeDeletionsComeBeforeRows() throws {
+    let (store, compactor) = try filled()
+    try write(store) { $0.delete(key: key(0, Self.kept)) }
+    try removeJunk(store, isDrop: true)
+    #expect(compactor.takeDueSpans(Self.everything).map(\.kind) == [.range, .rows])
+  }
+
+  @Test func aFailingSpanDoesNotHoldUpTheOthers() throws {
+    let store = try open()
+    var compactor = RocksCompactor(store)
+    try fill(store, 0..<4, bytes: 8 << 10, in: Self.kept)
+    let damaged = try #require(RocksFiles.matching("*.sst", in: directory.path).first)
+    try fill(store, 0..<32, bytes: 64 << 10)
+    let file = try FileHandle(forWritingTo: URL(filePath: damaged))
+    try file.write(contentsOf: [UInt8](repeating: 0xAA, count: 16))
+    try file.close()
+    store.database.deleted.withLock {
+      $0.noteRange(from: key(0, Self.kept), to: key(4, Self.kept), sequence: 1)
+    }
+    try removeJunk(store, isDrop: true)
+    let scope = RocksCompactor.Scope(rows: false, replicas: false, compresses: false)
+    #expect(throws: StorageError.self) { try compactor.runPass(scope) }
+    #expect(compactor.fileBytes < 100_000)
+    #expect(compactor.takeDueSpans(scope).map(\.from) == [key(0, Self.kept)])
+  }
+
+  @Test func aShortRunOfDeletionsDoesNotRewriteItsWholeSpan() throws {
+    let store = try open()
+    var compactor = RocksCompactor(store)
+    try compactor.runPass(Self.everything)
+    try fill(store, 8_000..<9_000, bytes: 1 << 10)
+    try store.compact(from: key(8_000), to: key(9_000))
+    let distant = try #require(RocksFiles.matching("*.sst", in: directory.path).max())
+    try fill(store, 5_000..<6_000, bytes: 1 << 10)
+    try write(store) { for row in 5_000..<5_200 { $0.delete(key: key(row)) } }
+    store.database.deleted.withLock { $0.noteRow(key(8_999), sequence: 1) }
+    try compactor.runPass(Self.everything)
+    #expect(try deletedRows(store) == 0 && FileManager.default.fileExists(atPath: distant))
+    #expect(compactor.takeDueSpans(Self.everything).map(\.from) == [key(5_456)])
+  }
+
+  @Test func aViewIsReleasedOnlyAfterAnIngestion() throws {
+    let store = try open()
+    var view: RocksView? = try store.makeView()
+    #expect(try view?.get("a") == nil)
+    store.gate.beginIngestion()
+    view = nil
+    #expect(store.property("rocksdb.num-snapshots") == 1)
+    store.gate.endIngestion()
+    #expect(store.property("rocksdb.num-snapshots") == 0)
   }
 
   @Test func aCancelledCompactionIsNotASuccess() throws {
