@@ -29,10 +29,12 @@ package struct StateComparison: Hashable, Sendable {
     self.replicas = replicas
   }
 
-  /// The digest of more than half of the voters that reported one, or `nil` if there is none.
+  /// The digest of more than half of the listed voters, or `nil` if there is none. Voters without a
+  /// digest count toward the total, so that a damaged leader cannot be a majority on its own.
   package var majorityDigest: UInt64? {
-    let digests = replicas.filter(\.isVoter).compactMap(\.digest)
-    return digests.first { digest in digests.count { $0 == digest } > digests.count / 2 }
+    let voters = replicas.filter(\.isVoter)
+    let digests = voters.compactMap(\.digest)
+    return digests.first { digest in digests.count { $0 == digest } > voters.count / 2 }
   }
 
   /// The replicas that have the majority's digest.
@@ -60,9 +62,22 @@ package struct StateComparison: Hashable, Sendable {
       : "the state on \(nodes(differing)) differs from that on \(nodes(matching)) at entry \(index)"
   }
 
+  /// Whether a partition's new replica differs, so that its move cannot finish.
+  package var blocksMove: Bool {
+    let differing = self.differing
+    return group != .meta && replicas.contains { !$0.isVoter && differing.contains($0.id) }
+  }
+
   /// The remedy for `divergence`.
   package var remedy: String {
-    guard matching.isEmpty else { return "\(DirectoryAdvice.diverged)" }
+    if !matching.isEmpty {
+      guard blocksMove else { return "\(DirectoryAdvice.diverged)" }
+      // 'kvctl moves --wait' is not advised here, because it also waits for the paused moves.
+      return "Run 'kvctl moves abort' to discard the new replica. When 'kvctl moves' shows no "
+        + "partition moving, run 'kvctl verify' again. If a node still differs, stop it, keep its "
+        + "data directory, run 'kvctl members replace ID', start it with an empty --data-dir and "
+        + "--join, and repeat the wait and the check. Finally, run 'kvctl moves resume'"
+    }
     return "If no state has a majority, do not replace a node. Start the nodes that are down and "
       + "run 'kvctl verify' again. If there is still no majority, export the data into a new "
       + "cluster, or restore a backup"

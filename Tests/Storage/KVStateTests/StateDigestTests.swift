@@ -89,6 +89,20 @@ import Testing
     #expect(digests[0] != digests[1])
   }
 
+  @Test func theVersionAndTheLogTimeChangeTheDigest() throws {
+    let cases: [(ClusterVersion, UInt64)] = [(.first, 1000), (.second, 1000), (.first, 2000)]
+    var digests: Set<UInt64> = []
+    for (version, time) in cases {
+      let machines = StateMachines(store: MemoryState())
+      try machines.createGroup(group)
+      var log = StateTestLog(group, time: time)
+      log.append(version == .first ? CommandBody.digestState : CommandBody.version(version))
+      _ = try machines.apply([log.request(after: .zero)])
+      digests.insert(try digest(machines))
+    }
+    #expect(digests.count == 3)
+  }
+
   @Test func applyStopsAtTheLastDigestEntryAndTheViewKeepsThatState() throws {
     let machines = try applied()
     let before = try digest(machines)
@@ -115,6 +129,6 @@ import Testing
       SessionStamp(
         client: ClientID(createdMilliseconds: 5, random: 3), sequence: 1, lowestUnacknowledged: 0))
     _ = try machines.apply([log.request(after: .zero)])
-    #expect(try digest(machines) == 0xE2B1_3023_0EBC_31F8)
+    #expect(try digest(machines) == 0x2900_4B65_78E3_D26A)
   }
 }

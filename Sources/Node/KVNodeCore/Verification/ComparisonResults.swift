@@ -5,8 +5,16 @@ internal import KVWire
 /// The latest comparison of each group that this node replicates, and the divergences that are not
 /// resolved yet. Every replica keeps them, so they outlast a change of leader. They are not stored.
 struct ComparisonResults: Sendable {
+  private struct Entry: Sendable {
+    let comparison: StateComparison
+    let at: Instant
+    /// Whether this node led the comparison. Otherwise, the result may be much older than `at`.
+    let isOwn: Bool
+    let retryDelay: TimeAmount
+  }
+
   /// Never iterated, because dictionary order is not deterministic.
-  private var latest: [GroupID: (comparison: StateComparison, at: Instant)] = [:]
+  private var latest: [GroupID: Entry] = [:]
   /// At most one per group, in the order in which they were found.
   private(set) var divergences: [StateComparison] = []
 
@@ -14,12 +22,37 @@ struct ComparisonResults: Sendable {
 
   /// Returns the latest comparison if it is recent enough for a move to rely on.
   func recent(of group: GroupID, now: Instant) -> StateComparison? {
-    latest[group].flatMap { now - $0.at < VerificationLimits.resultLifetime ? $0.comparison : nil }
+    guard let entry = latest[group], entry.isOwn else { return nil }
+    return now - entry.at < VerificationLimits.resultLifetime ? entry.comparison : nil
   }
 
-  mutating func record(_ new: StateComparison, now: Instant, _ outputs: inout NodeOutputs) {
+  /// Returns the replicas that differed in the latest comparison, until the retry delay has passed.
+  func backedOff(in group: GroupID, now: Instant) -> [ReplicaID] {
+    guard let entry = latest[group], now - entry.at < entry.retryDelay else { return [] }
+    return entry.comparison.differing
+  }
+
+  /// Whether it is time to compare a group with an open alarm again.
+  func isRecheckDue(of group: GroupID, now: Instant) -> Bool {
+    guard let entry = latest[group] else { return false }
+    return now - entry.at >= max(entry.retryDelay, VerificationLimits.alarmRecheckDelay)
+  }
+
+  /// Returns the comparisons from which another replica derives the same alarm, oldest first.
+  func history(of group: GroupID) -> [StateComparison] {
+    guard let last = latest(of: group) else { return [] }
+    return divergences.filter { $0.group == group && $0.index < last.index } + [last]
+  }
+
+  mutating func record(
+    _ new: StateComparison, isOwn: Bool, now: Instant, _ outputs: inout NodeOutputs
+  ) {
     guard new.index > latest(of: new.group)?.index ?? .zero else { return }
-    latest[new.group] = (new, now)
+    var delay = VerificationLimits.shortestRetryDelay
+    if let previous = latest[new.group], previous.comparison.differing == new.differing {
+      delay = min(previous.retryDelay * 2, VerificationLimits.longestRetryDelay)
+    }
+    latest[new.group] = Entry(comparison: new, at: now, isOwn: isOwn, retryDelay: delay)
     let known = divergences.firstIndex { $0.group == new.group }
     if !new.differing.isEmpty {
       if known.map({ divergences[$0].differing }) != new.differing {
@@ -33,7 +66,7 @@ struct ComparisonResults: Sendable {
     }
   }
 
-  /// Whether each replica that differed has either left the group or now equals another replica.
+  /// Whether each replica that differed has either left the group or equals the majority.
   private static func resolves(_ clean: StateComparison, _ divergence: StateComparison) -> Bool {
     clean.missing.isEmpty
       || clean.matching.count > 1 && !divergence.differing.contains(where: clean.missing.contains)
@@ -54,7 +87,8 @@ struct ComparisonResults: Sendable {
     }
     if all.count > shown.count { sentences.append("\(all.count - shown.count) more groups differ") }
     // The advice to replace no node takes precedence.
-    let remedy = (all.first { $0.matching.isEmpty } ?? all.first)?.remedy ?? ""
+    let decisive = all.first { $0.matching.isEmpty } ?? all.first(where: \.blocksMove)
+    let remedy = (decisive ?? all.first)?.remedy ?? ""
     return sentences.joined(separator: "; ") + ". " + remedy
   }
 }

@@ -19,6 +19,13 @@ struct DigestQueue: Sendable {
     let index: LogIndex
     var stage = Stage.held
     var expiresAt: Instant
+    /// Whether the view may keep the records of a dropped keyspace on disk.
+    var delaysReclaiming = false
+
+    var isUrgent: Bool {
+      guard case .requested(let isAwaited) = stage else { return false }
+      return isAwaited || delaysReclaiming
+    }
   }
 
   /// At most one per group. The requested views are in the order of their first queries.
@@ -28,6 +35,14 @@ struct DigestQueue: Sendable {
   private var reads: UInt64 = 0
   /// The bytes that may be read until the next tick. It is negative after a large record.
   private var credit = 0
+  private var droppedKeyspaces = 0
+  private var urgentUntil = Instant.zero
+
+  /// Records the number of keyspaces that the cluster has dropped so far.
+  mutating func setDroppedKeyspaces(_ count: Int, now: Instant) {
+    if count > droppedKeyspaces { urgentUntil = now + VerificationLimits.urgencyAfterDrop }
+    droppedKeyspaces = count
+  }
 
   /// Records that the driver has taken a view, which replaces the group's earlier view.
   mutating func viewTaken(of group: GroupID, at index: LogIndex, now: Instant) {
@@ -71,8 +86,11 @@ struct DigestQueue: Sendable {
       outputs.digests.append(.close(view.group, view.index))
     }
     views.removeAll { now >= $0.expiresAt }
+    if now < urgentUntil {
+      for at in views.indices { views[at].delaysReclaiming = true }
+    }
     let rate =
-      views.contains { $0.stage == .requested(isUrgent: true) }
+      views.contains(where: \.isUrgent)
       ? VerificationLimits.urgentBytesPerSecond : VerificationLimits.backgroundBytesPerSecond
     let perTick = rate * Int(NodeConfiguration.tickInterval.milliseconds) / 1000
     credit = min(credit + perTick, perTick)

@@ -14,9 +14,20 @@ enum VerificationLimits {
   static let stallTimeout = TimeAmount.seconds(10)
   /// The longest interval between two queries to a replica.
   static let longestPollInterval = TimeAmount.milliseconds(500)
-  /// A move relies on a comparison for this long. If the learner differed, the move then requests
-  /// another comparison.
+  /// A move relies on a comparison for this long.
   static let resultLifetime = TimeAmount.seconds(30)
+  /// The delay before a move repeats a comparison in which its learner differed. It doubles each
+  /// time that the same replicas differ again.
+  static let shortestRetryDelay = TimeAmount.seconds(30)
+  static let longestRetryDelay = TimeAmount.seconds(1800)
+  /// A leader with an open alarm compares again after this time, or after the retry delay if that
+  /// is longer.
+  static let alarmRecheckDelay = TimeAmount.seconds(120)
+  /// The interval at which results are resent, for replicas that were disconnected or restarted.
+  static let resendInterval = TimeAmount.seconds(30)
+  /// Views that exist within this time after a keyspace is dropped are read at the urgent rate. The
+  /// groups delete the keyspace's records in this time, and an older view keeps them on disk.
+  static let urgencyAfterDrop = TimeAmount.seconds(60)
   /// Maximum number of groups that the alarm describes. It only counts the others.
   static let groupsInAlarm = 3
 }

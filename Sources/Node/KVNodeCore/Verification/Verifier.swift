@@ -11,11 +11,15 @@ internal import KVWire
 /// leader then collects the digests of those views (`ComparisonRound`, `DigestQueue`) and sends the
 /// result to the replicas (`ComparisonResults`). An operator, a replica move or the background
 /// schedule requests a comparison. A node leads one comparison at a time, and abandons it if it
-/// loses the group's leadership. Operators and moves repeat their requests at the next leader.
+/// loses the group's leadership. All three repeat their requests at the next leader.
 struct Verifier: Sendable {
   private let interval: TimeAmount?
   /// The number of the background schedule's time slot at the last tick.
   private var slot: UInt64?
+  /// The slot's group, and its applied index at the start of the slot. A result at a higher index
+  /// completes the slot. `nil` for the slot in which the node started.
+  private var scheduled: (group: GroupID, after: LogIndex)?
+  private var nextResend = Instant.zero
   /// The groups that wait for a comparison, each at most once.
   private var waiting: [(group: GroupID, isUrgent: Bool)] = []
   private var round: ComparisonRound?
@@ -47,9 +51,9 @@ struct Verifier: Sendable {
     results.recent(of: group, now: now)?.matching ?? []
   }
 
-  /// Requests a comparison for a move, unless these learners have just failed one.
+  /// Requests a comparison for a move, unless one of these learners is in its retry delay.
   mutating func verify(_ learners: [ReplicaID], of group: GroupID, now: Instant) {
-    let differing = results.recent(of: group, now: now)?.differing ?? []
+    let differing = results.backedOff(in: group, now: now)
     if !learners.contains(where: differing.contains) { request(group, isUrgent: true) }
   }
 
@@ -94,7 +98,7 @@ struct Verifier: Sendable {
       round?.receive(status, from: message.from, now: now)
     case .concluded(let comparison):
       guard cp.replica(of: comparison.group) == message.to else { return }
-      results.record(comparison, now: now, &outputs)
+      results.record(comparison, isOwn: false, now: now, &outputs)
     }
   }
 
@@ -121,11 +125,13 @@ struct Verifier: Sendable {
     if map.version >= .second, !host.isShuttingDown {
       schedule(map, now: now, cp)
       advanceRound(now: now.instant, host, cp, &outputs)
+      refreshAlarms(now: now.instant, host, cp, &outputs)
       while round == nil, !waiting.isEmpty {
         let next = waiting.removeFirst()
         beginRound(next.group, isUrgent: next.isUrgent, now: now, host, &cp)
       }
     }
+    digests.setDroppedKeyspaces(map.dropped.count, now: now.instant)
     digests.tick(now: now.instant, &outputs)
   }
 
@@ -135,11 +141,51 @@ struct Verifier: Sendable {
     guard let interval, map.isBootstrapped else { return }
     let groups = UInt64(map.replicaSets.count)
     let current = now.wallMilliseconds / max(1, interval.milliseconds / groups)
-    defer { slot = current }
-    guard let slot, slot != current else { return }
-    let group = GroupID(UInt32(current % groups))
-    guard cp.leads(group), map.replicaSet(of: group)?.nodes.count != 1 else { return }
-    request(group, isUrgent: false)
+    if let slot, slot != current {
+      let group = GroupID(UInt32(current % groups))
+      scheduled = (group, cp.summary(of: group)?.report.applied ?? .zero)
+    }
+    slot = current
+    guard let due = scheduled, cp.leads(due.group) else { return }
+    let isCompared = (results.latest(of: due.group)?.index ?? .zero) > due.after
+    if isCompared || map.replicaSet(of: due.group)?.nodes.count == 1 {
+      scheduled = nil
+    } else {
+      request(due.group, isUrgent: false)
+    }
+  }
+
+  /// Keeps the alarms of a group's replicas current. The leader resends its results and repeats the
+  /// comparison while an alarm is open. Other replicas resend theirs only while they have an alarm,
+  /// which informs a leader that has restarted.
+  private mutating func refreshAlarms(
+    now: Instant, _ host: NodeStatus, _ cp: borrowing CPEngine, _ outputs: inout NodeOutputs
+  ) {
+    guard now >= nextResend else { return }
+    nextResend = now + VerificationLimits.resendInterval
+    for group in cp.ledGroups { announce(group, now: now, host, cp, &outputs) }
+    for group in results.divergences.map(\.group) {
+      if !cp.leads(group) {
+        announce(group, now: now, host, cp, &outputs)
+      } else if results.isRecheckDue(of: group, now: now) {
+        request(group, isUrgent: false)
+      }
+    }
+  }
+
+  /// Sends the group's results to its other replicas.
+  private mutating func announce(
+    _ group: GroupID, now: Instant, _ host: NodeStatus, _ cp: borrowing CPEngine,
+    _ outputs: inout NodeOutputs
+  ) {
+    guard let own = cp.summary(of: group) else { return }
+    let members = host.peers.members.live(of: own.configuration.members)
+    for comparison in results.history(of: group) {
+      for to in members where to.node != host.node {
+        let message = VerificationMessage(from: own.id, to: to, body: .concluded(comparison))
+        send(message, now: now, host, cp, &outputs)
+      }
+    }
   }
 
   /// Drops the request if the entry cannot be proposed now.
@@ -165,14 +211,15 @@ struct Verifier: Sendable {
     guard let own = cp.summary(of: group), cp.leads(group), own.report.term == current.term else {
       return
     }
-    var body = VerificationMessage.Body.concluded(current.comparison)
-    var recipients = current.comparison.replicas.map(\.id)
-    if !current.isComplete {
-      // A background comparison must not delay an urgent one that waits behind it.
-      body = .query(group, index, isUrgent: current.isUrgent || waiting.contains { $0.isUrgent })
-      recipients = current.poll(host, now: now)
-      round = current
+    if current.isComplete {
+      results.record(current.comparison, isOwn: true, now: now, &outputs)
+      return announce(group, now: now, host, cp, &outputs)
     }
+    // A background comparison must not delay an urgent one that waits behind it.
+    let isUrgent = current.isUrgent || waiting.contains { $0.isUrgent }
+    let body = VerificationMessage.Body.query(group, index, isUrgent: isUrgent)
+    let recipients = current.poll(host, now: now)
+    round = current
     for to in recipients {
       send(VerificationMessage(from: own.id, to: to, body: body), now: now, host, cp, &outputs)
     }

@@ -5,9 +5,10 @@ internal import KVCommand
 /// a time may use it, and that thread may block on file I/O.
 ///
 /// The digest is a chain of XXH3-64 hashes over the logical state: the configuration, the dropped
-/// keyspaces, the cluster map, the client sessions and the records, which include the sagas. It
-/// does not depend on the size of the steps or on how the replica stores its state. Replicas
-/// compare it, so it may change only with the cluster version.
+/// keyspaces, the cluster map, the client sessions, the records (which include the sagas), the
+/// version of the apply rules and the log time. It does not depend on the size of the steps or on
+/// how the replica stores its state. Replicas compare it, so it may change only with the cluster
+/// version.
 ///
 /// Three values are left out because they describe the history of the state, which migrated data
 /// lacks in part: the digest of the log entries, a session's last use, and command fingerprints.
@@ -20,6 +21,8 @@ package final class StateDigester<View: StateView> {
   private var reader: SnapshotReader<View>?
   /// The key suffix of the next record, or empty before the first.
   private var next = Bytes()
+  /// The encoded version and log time, which are hashed after the last record.
+  private var trailer = Bytes()
   private var digest: UInt64 = 0
   private var bytes = 0
 
@@ -46,11 +49,11 @@ package final class StateDigester<View: StateView> {
       isFull = bytes >= maxBytes
       return true
     }
-    if let following { next = following }
+    if let following { next = following } else { add(trailer) }
     return DigestStep(bytes: bytes, digest: following == nil ? digest : nil)
   }
 
-  /// Returns the reader. The first call hashes everything except the records.
+  /// Returns the reader. The first call hashes everything that precedes the records.
   private func opened() throws(StorageError) -> SnapshotReader<View> {
     if let reader { return reader }
     guard let state = try GroupState.load(key.group, key.generation, from: view, limits: limits)
@@ -74,6 +77,9 @@ package final class StateDigester<View: StateView> {
       }
       add(writer.take())
     }
+    writer.append(state.progress.version.rawValue)
+    writer.append(state.progress.logTimeMilliseconds)
+    trailer = writer.take()
     let new = SnapshotReader(state, view: view)
     reader = new
     return new

@@ -11,6 +11,9 @@ enum VerifyCommand {
   /// healthy replica misses one if it installs a snapshot or restarts at that moment.
   private static let attempts = 2
   private static let longestPollInterval = Duration.milliseconds(500)
+  /// The maximum wait for one comparison. A reply does not show whether the comparison has started,
+  /// so the limit must leave time to read a large partition.
+  private static let longestWait = Duration.seconds(1800)
 
   static let command = Kvctl.command(
     "verify", "check that the replicas of cp keyspaces hold the same data",
@@ -59,13 +62,29 @@ enum VerifyCommand {
   private static func compare(
     _ group: GroupID, _ client: Client, _ options: CallOptions
   ) async throws -> StateComparison {
+    try await poll(for: longestWait) { after in
+      switch await client.perform(.verify(group, after: after), options) {
+      case .verify(let step): return step
+      case let outcome: throw KVError(outcome)
+      }
+    }
+  }
+
+  /// Repeats `request` until it returns a comparison, and throws if `limit` passes first.
+  static func poll(
+    for limit: Duration, _ request: (LogIndex?) async throws -> VerificationStep
+  ) async throws -> StateComparison {
     let began = ContinuousClock.now
     var after: LogIndex?
     while true {
-      switch await client.perform(.verify(group, after: after), options) {
-      case .verify(.done(let comparison)): return comparison
-      case .verify(.running(let index)): after = index
-      case let outcome: throw KVError(outcome)
+      switch try await request(after) {
+      case .done(let comparison): return comparison
+      case .running(let index): after = index
+      }
+      guard ContinuousClock.now - began < limit else {
+        throw KVError(
+          .rejected, .unavailable,
+          "the comparison did not finish within \(limit.components.seconds) s")
       }
       let interval = .milliseconds(10) + (ContinuousClock.now - began) / 8
       try await Task.sleep(for: min(interval, longestPollInterval))

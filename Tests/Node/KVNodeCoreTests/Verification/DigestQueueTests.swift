@@ -46,6 +46,15 @@ import Testing
     #expect(query(first) != waiting)
   }
 
+  @Test(arguments: [0, 1])
+  mutating func aDroppedKeyspaceMakesABackgroundDigestUrgent(dropped: Int) {
+    queue.viewTaken(of: first, at: index, now: .zero)
+    _ = query(first)
+    queue.setDroppedKeyspaces(dropped, now: .zero)
+    let fullStep = NodeOutputs.Digest.read(first, index, maxBytes: VerificationLimits.stepBytes)
+    #expect((tick() == [fullStep]) == (dropped > 0))
+  }
+
   @Test(arguments: [false, true])
   mutating func oneSecondOfTicksReadsTheRate(isUrgent: Bool) {
     queue.viewTaken(of: first, at: index, now: .zero)

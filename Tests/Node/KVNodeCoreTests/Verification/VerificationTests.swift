@@ -58,6 +58,18 @@ import Testing
     throw QuorumTests.TestFailure("the comparison did not end")
   }
 
+  private func loseVerificationMessages(from sender: Int, _ cluster: TestCluster) {
+    cluster.loses = { from, _, frame in
+      guard from == sender, frame.type == .peer else { return false }
+      var reader = ByteReader(frame.payload)
+      var envelope: PeerEnvelope?
+      while let payload = try? PeerPayload(from: &reader, after: &envelope) {
+        if case .verification = payload { return true }
+      }
+      return false
+    }
+  }
+
   private func alarms(_ cluster: TestCluster) -> [String] {
     cluster.nodes.flatMap { $0.core.health.alarms.map(\.message) }
   }
@@ -131,6 +143,38 @@ import Testing
     #expect(alarms(cluster).count == 3)
   }
 
+  @Test func theNextLeaderRepeatsAnInterruptedBackgroundCheck() throws {
+    let cluster = try cluster(interval: .seconds(20))
+    let (first, damaged) = (try leader(cluster), try followers(cluster)[0])
+    func entries() throws -> Int {
+      try cluster.nodes[first].commands(of: group).count { $0.body == .digestState }
+    }
+    try removeRecord("a", from: cluster.nodes[damaged])
+    loseVerificationMessages(from: damaged, cluster)
+    let before = try entries()
+    for _ in 0..<210 where try entries() == before { try cluster.run(milliseconds: 100) }
+    #expect(try entries() == before + 1 && alarms(cluster).isEmpty)
+    try cluster.setDown(first)
+    cluster.loses = { _, _, _ in false }
+    try cluster.run(milliseconds: 5000)
+    #expect(alarms(cluster).count == 2)
+  }
+
+  @Test func aReplicaLearnsAMissedResultAndTheAlarmClearsWithoutARequest() throws {
+    let cluster = try cluster()
+    let followers = try followers(cluster)
+    try removeRecord("a", from: cluster.nodes[followers[0]])
+    try cluster.setDown(followers[1])
+    _ = try verify(cluster)
+    #expect(alarms(cluster).count == 2)
+    try cluster.setUp(followers[1])
+    try cluster.run(milliseconds: 35_000)
+    #expect(alarms(cluster).count == 3)
+    _ = try cluster.ask(try leader(cluster), cluster.put("a", "again"), timeout: 500)
+    try cluster.run(milliseconds: 120_000)
+    #expect(alarms(cluster).isEmpty)
+  }
+
   @Test func onlyTheLeaderStartsAComparisonAndClientsCannotProposeTheEntry() throws {
     let cluster = try cluster()
     func reason(_ at: Int, _ request: Request) throws -> Reason? {
@@ -150,15 +194,7 @@ import Testing
   private func beginMove(_ cluster: TestCluster) throws -> (learner: Int, leaver: Int) {
     let learner = try #require(cluster.nodes.firstIndex { !$0.replicas.contains(group) })
     let leaver = try followers(cluster)[0]
-    cluster.loses = { from, _, frame in
-      guard from == learner, frame.type == .peer else { return false }
-      var reader = ByteReader(frame.payload)
-      var envelope: PeerEnvelope?
-      while let payload = try? PeerPayload(from: &reader, after: &envelope) {
-        if case .verification = payload { return true }
-      }
-      return false
-    }
+    loseVerificationMessages(from: learner, cluster)
     let remove = cluster.mutation(.meta(.removeMember(cluster.nodes[leaver].configuration.node)))
     _ = try cluster.ask(try leader(cluster, of: .meta), remove, timeout: 500)
     try cluster.run(milliseconds: 2000)
