@@ -106,6 +106,11 @@ package struct Host: Sendable {
     if let level = space.measured(gauges.volumes, &outputs) {
       shardInputs.append(.diskLevel(level))
     }
+    if let room = space.changedCatchUpRoom() { shardInputs.append(.catchUpRoom(room)) }
+    if map.version == .first {
+      let older = links.peers.nodes.filter { links.inbound.isOlder($0, than: .second) }
+      shardInputs.append(.peersWithoutReserve(older))
+    }
     self.gauges = gauges
     maintenance.tick(isUnderPressure: gauges.isUnderPressure, now: now.instant)
     for change in links.tick(hello: membership.hello, now: now.instant, &outputs) {

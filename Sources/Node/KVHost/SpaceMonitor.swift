@@ -29,6 +29,11 @@ struct DiskReserve: Sendable {
     return max(level(freeBytes: freeBytes), min(previous, cautious))
   }
 
+  func catchUpRoom(freeBytes: UInt64) -> CatchUpRoom {
+    if freeBytes < bytes / 4 { return .exhausted }
+    return freeBytes < bytes / 4 * 3 ? .dropsOnly : .anyPurpose
+  }
+
   private func level(freeBytes: UInt64) -> DiskLevel {
     if freeBytes < bytes / 2 { return .critical }
     if freeBytes < bytes { return .full }
@@ -43,6 +48,7 @@ struct SpaceMonitor: Sendable {
   /// The size that the ballast file should have, or `nil` before the first measurement. The ballast
   /// holds a part of the reserve, so that other programs cannot use it.
   private(set) var ballastBytes: UInt64?
+  private var catchUpRoom = CatchUpRoom.anyPurpose
   private var volumes: [Volume] = []
   /// The level of each element of `volumes`.
   private var levels: [DiskLevel] = []
@@ -71,6 +77,17 @@ struct SpaceMonitor: Sendable {
     let text = alarm?.message ?? "disk space recovered: this node accepts all writes"
     outputs.events.append(.note(.warning, text))
     return level
+  }
+
+  /// Returns the room for catching up if it has changed since the last call.
+  mutating func changedCatchUpRoom() -> CatchUpRoom? {
+    var room = CatchUpRoom.anyPurpose
+    for volume in volumes {
+      room = max(room, reserve(of: volume).catchUpRoom(freeBytes: volume.freeBytes))
+    }
+    guard room != catchUpRoom else { return nil }
+    catchUpRoom = room
+    return room
   }
 
   var alarm: Alarm? {

@@ -9,8 +9,17 @@ package enum DiskLevel: Comparable, Sendable {
   /// The node is using its reserve. It starts no write that adds data, and stores the data of other
   /// nodes only if a majority needs it or if that leads to a drop.
   case full
-  /// The rest of the reserve is needed for flushes and deletes. The node adds no data at all.
+  /// The rest of the reserve is needed for flushes and deletes. The node adds data only to
+  /// unblock a Raft log or to apply a drop.
   case critical
+}
+
+/// The purposes for which a Raft replica that is far behind may use the remaining reserve.
+package enum CatchUpRoom: Comparable, Sendable {
+  case anyPurpose
+  /// The space is kept for reaching a drop, which frees more.
+  case dropsOnly
+  case exhausted
 }
 
 /// The disk space of this node and its peers, as far as it affects writes.
@@ -23,8 +32,12 @@ package struct DiskStatus: Sendable {
   package static var undurableBytesWhenFull: Int { 1 << 20 }
 
   package var level = DiskLevel.ample
+  package var catchUpRoom = CatchUpRoom.anyPurpose
   /// The number of dropped keyspaces in the cluster map.
   package var droppedKeyspaces = 0
+  /// The connected peers whose builds keep no disk reserve. Their `FollowerCondition` never
+  /// indicates a full disk. It is maintained only at the first cluster version.
+  package var peersWithoutReserve: [NodeID] = []
   private var fullPeers: [(node: NodeID, until: Instant)] = []
 
   package var isFull: Bool { level >= .full }
@@ -44,8 +57,8 @@ package struct DiskStatus: Sendable {
 }
 
 /// Writers and replicas apply the same test from opposite sides. While a majority has space, writes
-/// continue and the full replicas decline them. Otherwise writes that add data are refused, so the
-/// full replicas can afford to store the rest, which includes deletes and the steps of sagas.
+/// continue and the full replicas decline them. Otherwise writes that add data and need a majority
+/// are refused, so the full replicas can afford to store the rest, such as deletes and saga steps.
 extension NodeStatus {
   /// Whether full nodes notify their peers.
   package var hasDiskNotices: Bool { clusterVersion >= .second }
@@ -70,14 +83,13 @@ extension NodeStatus {
   }
 
   /// Returns the error for a write that adds data, if it would depend on a full replica. The write
-  /// needs a majority with space, and at least `needed` replicas.
-  package func lackOfSpace(in group: GroupID, _ replicas: [ReplicaID], needed: Int = 0) -> Failure?
-  {
+  /// needs `needed` replicas with space. The error is final only if the write would fail even with
+  /// every replica reachable.
+  package func lackOfSpace(in group: GroupID, _ replicas: [ReplicaID], needed: Int) -> Failure? {
     let full = replicas.filter(isFull).map(\.node)
-    guard !full.isEmpty, countWithSpace(replicas) < max(needed, replicas.count / 2 + 1) else {
-      return nil
-    }
-    return Refusals.diskFull(on: full, in: group, retry: .never)
+    guard !full.isEmpty, countWithSpace(replicas) < needed else { return nil }
+    let isFinal = replicas.count - full.count < needed
+    return Refusals.diskFull(on: full, in: group, retry: isFinal ? .never : .shortly)
   }
 }
 
@@ -86,7 +98,7 @@ extension Refusals {
   /// release act that way.
   package enum DiskFullRetry: Sendable {
     case never
-    /// The leader is about to transfer its leadership.
+    /// The leader is about to transfer its leadership, or a replica with space is unreachable.
     case shortly
     /// Another ap replica may be able to coordinate. The call fails once all have refused.
     case elsewhere

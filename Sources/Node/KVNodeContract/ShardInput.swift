@@ -29,6 +29,8 @@ package enum ShardInput: Sendable {
   /// Log writes have stalled (true) or resumed (false).
   case diskStalled(Bool)
   case diskLevel(DiskLevel)
+  case catchUpRoom(CatchUpRoom)
+  case peersWithoutReserve([NodeID])
   /// Whether the state store is about to throttle writes.
   case pressure(Bool)
   /// Refills the transfer rate limits. Until the next refill, the node may send this many bytes of

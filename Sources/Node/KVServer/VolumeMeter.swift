@@ -7,11 +7,14 @@ struct VolumeMeter: Sendable {
   /// little of the reserve before the core reacts.
   private static let intervalTicks = 10
   private static let intervalBytes = 4 << 20
+  /// The ballast is resized again after this many ticks, in case its allocation failed.
+  static let ballastRetryTicks = 1_000
 
   private(set) var volumes: [Volume]
   private let directory: String
   private var isMeasuring = false
   private var ticks = 0
+  private var ticksSinceResize = 0
   private var measuredAtLogBytes = 0
   private var ballastBytes: UInt64?
 
@@ -32,12 +35,15 @@ struct VolumeMeter: Sendable {
   /// the core has chosen. Its result must be passed to `finished`.
   mutating func tick(logBytes: Int, ballastBytes wanted: UInt64?) -> (@Sendable () -> [Volume])? {
     ticks += 1
-    let resized = wanted == ballastBytes ? nil : wanted
+    ticksSinceResize += 1
+    let isCurrent = wanted == ballastBytes && ticksSinceResize < Self.ballastRetryTicks
+    let resized = isCurrent ? nil : wanted
     guard !isMeasuring,
       resized != nil || ticks >= Self.intervalTicks
         || logBytes - measuredAtLogBytes >= Self.intervalBytes
     else { return nil }
     (isMeasuring, ticks, measuredAtLogBytes, ballastBytes) = (true, 0, logBytes, wanted)
+    if resized != nil { ticksSinceResize = 0 }
     return { [directory] in
       if let resized { Ballast(in: directory).resize(to: resized) }
       return Self.measure(directory)

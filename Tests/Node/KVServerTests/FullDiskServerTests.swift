@@ -52,6 +52,21 @@ import Testing
     #expect(try directory.commitMarks() == nil)
   }
 
+  @Test func aFailedBallastAllocationIsRetried() throws {
+    let temporary = try TemporaryDirectory()
+    let path = temporary.path + "/n1"
+    var meter = VolumeMeter(directory: path)
+    func tick() {
+      if let job = meter.tick(logBytes: 0, ballastBytes: 1 << 20) { meter.finished(job()) }
+    }
+    // The first allocation fails because the directory is missing.
+    tick()
+    try Files.makeDirectory(path)
+    #expect(Ballast(in: path).allocatedBytes == 0)
+    for _ in 0..<VolumeMeter.ballastRetryTicks { tick() }
+    #expect(Ballast(in: path).allocatedBytes >= 1 << 20)
+  }
+
   @Test func runningOutOfSpaceNamesTheRemedy() {
     let error = StorageError.io("RocksDB flush: IO error: No space left on device")
     #expect(error.withRemedy.contains("free or add disk space"))

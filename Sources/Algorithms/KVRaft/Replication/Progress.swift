@@ -42,7 +42,8 @@ struct Progress: Sendable {
   private var voterSince: Instant?
   /// The backpressure and health flags that the peer last reported.
   private(set) var condition: FollowerCondition = []
-  /// Whether the peer has refused entries and has been unhealthy ever since.
+  /// Whether the peer has reported both flags, which indicates a full disk, and has been unhealthy
+  /// ever since.
   private(set) var isStrained = false
   /// The latest heartbeat round of this term to which the peer responded.
   private(set) var confirmedRound: UInt64 = 0

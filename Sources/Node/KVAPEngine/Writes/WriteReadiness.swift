@@ -17,8 +17,9 @@ enum WriteReadiness {
     }
     guard host.disk.isAnyFull, value != nil, case .client = caller else { return nil }
     let group = GroupID(partition: partition)
-    if let failure = host.lackOfSpace(in: group, set.replicas, needed: needed) { return failure }
-    return host.disk.isFull ? Refusals.diskFull(on: [host.node], in: group, retry: .elsewhere) : nil
+    let failure = host.lackOfSpace(in: group, set.replicas, needed: needed)
+    guard host.disk.isFull, failure?.reason != .malformed else { return failure }
+    return Refusals.diskFull(on: [host.node], in: group, retry: .elsewhere)
   }
 
   /// Returns a write's first phase after any sibling count. It needs no clock query at level `one`,

@@ -29,7 +29,9 @@ struct FollowerBacklog: Sendable {
     isFull = committed > bound || isNodeFull && committed >= small
     if PlantedFault.backlogUnbounded.isPlanted { isFull = false }
     var condition: FollowerCondition = isFull || space.isPaused ? .refusesEntries : []
-    if host.isDiskStalled || host.isUnderPressure || host.disk.isFull {
+    // Both flags together indicate a full disk. Either one keeps the replica from being chosen to
+    // lead.
+    if host.disk.isFull || condition.isEmpty && (host.isDiskStalled || host.isUnderPressure) {
       condition.insert(.unhealthy)
     }
     return condition

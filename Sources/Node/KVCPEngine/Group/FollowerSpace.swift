@@ -12,18 +12,22 @@ internal import KVWire
 /// of every drop. For other entries and for snapshots, a voter uses the reserve in two cases:
 ///
 /// - The group needs it. Either no majority has space, or an entry that the replica declined is
-///   still uncommitted when the leader sends it again.
+///   still uncommitted when the leader sends it again. Only the latter applies at
+///   `DiskLevel.critical`. A replica that is far behind also needs `CatchUpRoom.anyPurpose`.
 /// - A keyspace was dropped, and the replica must catch up to reach the entry that deletes its
-///   records. Deleting them earlier would change the results of the entries in between.
+///   records. Deleting them earlier would change the results of the entries in between. At
+///   `DiskLevel.critical`, only a snapshot is admitted, until the room is exhausted.
 ///
-/// Otherwise, and always at `DiskLevel.critical`, the replica pauses: it reports
-/// `FollowerCondition.refusesEntries` for a time that doubles, and then lets the leader try again.
+/// Otherwise the replica pauses: it reports `FollowerCondition.refusesEntries` for a time that
+/// doubles, and then lets the leader try again.
 struct FollowerSpace: Sendable {
   private static let shortestPause = TimeAmount.milliseconds(250)
   private static let longestPause = TimeAmount.seconds(2)
   /// After a large drop, the leader trims its log and offers a snapshot without the keyspace. The
   /// replica waits this long for it, because the log would first bring more of the dropped data.
   private static let snapshotWait = TimeAmount.seconds(15)
+  /// A replica that lacks more committed entries than this is far behind.
+  private static let shortLag = 64
 
   private var pausedUntil: Instant?
   private var nextPause = FollowerSpace.shortestPause
@@ -42,13 +46,16 @@ struct FollowerSpace: Sendable {
     _ host: NodeStatus, _ outputs: inout NodeOutputs
   ) -> Bool {
     guard host.disk.isFull, message.group != .meta else { return reset() }
-    let mayUseReserve = host.disk.level < .critical && raft.configuration.isVoter(raft.id)
-    if mayUseReserve, !host.hasMajorityWithSpace(raft.configuration.voters) { return reset() }
+    let isVoter = raft.configuration.isVoter(raft.id)
+    let mayUseReserve = isVoter && host.disk.level < .critical
+    let isNeeded = mayUseReserve && !host.hasMajorityWithSpace(raft.configuration.voters)
+    if isNeeded, host.disk.catchUpRoom == .anyPurpose { return reset() }
     let awaitsDrop = host.disk.droppedKeyspaces > duties.dropped
-    dropSeenAt = mayUseReserve && awaitsDrop ? dropSeenAt ?? now : nil
+    let hasRoom = host.disk.catchUpRoom != .exhausted
+    dropSeenAt = isVoter && hasRoom && awaitsDrop ? dropSeenAt ?? now : nil
     if let dropSeenAt {
       let isSnapshot = if case .snapshot = message.body { true } else { false }
-      if isSnapshot || now - dropSeenAt >= Self.snapshotWait {
+      if isSnapshot || mayUseReserve && now - dropSeenAt >= Self.snapshotWait {
         pausedUntil = nil
         return true
       }
@@ -59,7 +66,11 @@ struct FollowerSpace: Sendable {
       let last = raft.lastIndex
       guard let entry = append.entries.first(where: { $0.index > last && Self.addsData($0) })
       else { return true }
-      if mayUseReserve, append.commit < declined {
+      let isFarBehind = append.commit > last && append.commit - last > Self.shortLag
+      // Deletes and drops cannot commit before an earlier entry does. The leader limits the size
+      // of its uncommitted entries.
+      let blocksLog = isVoter && append.commit < min(declined, entry.index)
+      if blocksLog || isNeeded && !isFarBehind {
         nextPause = Self.shortestPause
       } else {
         declined = entry.index
@@ -103,9 +114,14 @@ enum LeaderSpace {
     _ host: NodeStatus
   ) -> Failure? {
     guard (try? Command(decoding: encoded))?.addsData ?? false else { return nil }
-    if let failure = host.lackOfSpace(in: group, raft.configuration.voters) { return failure }
+    let voters = raft.configuration.voters
+    if let failure = host.lackOfSpace(in: group, voters, needed: voters.count / 2 + 1) {
+      return failure
+    }
     guard host.disk.isFull else {
-      return raft.isMajorityStrained ? Refusals.followersAreFull(of: group) : nil
+      let isAmbiguous = voters.contains { host.disk.peersWithoutReserve.contains($0.node) }
+      let mayBeFull = !host.hasDiskNotices && !isAmbiguous && raft.isMajorityStrained
+      return mayBeFull ? Refusals.followersAreFull(of: group) : nil
     }
     // A new leader does not know its followers' conditions yet.
     let mayTransfer =

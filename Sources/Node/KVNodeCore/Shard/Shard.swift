@@ -230,6 +230,8 @@ struct Shard: Sendable {
       status.isDiskStalled = isStalled
       if isStalled { cp.perform(.stepDown, now: now, status, &outputs) }
     case .diskLevel(let level): status.disk.level = level
+    case .peersWithoutReserve(let nodes): status.disk.peersWithoutReserve = nodes
+    case .catchUpRoom(let room): status.disk.catchUpRoom = room
     case .pressure(let isUnderPressure): status.isUnderPressure = isUnderPressure
     case .budget(let bytes):
       cp.refillSnapshotBudget(bytes)

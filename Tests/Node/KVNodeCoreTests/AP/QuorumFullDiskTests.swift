@@ -46,6 +46,14 @@ import Testing
     _ = try Quorum.receipt(try Quorum.put(cluster, carts, "new", at: 0, .all))
   }
 
+  @Test func aFullAndAnUnreachableReplicaDoNotStopPutsAtLevelOne() throws {
+    let (cluster, carts) = try Quorum.cluster()
+    try cluster.setDown(1)
+    try cluster.fill([2], to: .full)
+    _ = try Quorum.receipt(try Quorum.put(cluster, carts, "new", at: 0, .one))
+    #expect(try Quorum.put(cluster, carts, "x", at: 0, .quorum)?.diskFullReason == .overloaded)
+  }
+
   @Test(arguments: [KeyspaceMode.cp, .ap])
   func aMoveIntoAFullNodeWaitsForSpace(_ mode: KeyspaceMode) throws {
     let cluster = try TestCluster(nodes: 4, partitions: 1) { $0.defaultMode = mode }

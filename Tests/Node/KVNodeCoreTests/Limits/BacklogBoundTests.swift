@@ -37,6 +37,19 @@ import Testing
     return core
   }
 
+  @Test func onlyAFullDiskMakesAFollowerReportBothFlags() {
+    var host = NodeStatus(ShardBench.configuration)
+    host.isUnderPressure = true
+    var shared = CPSharedState(
+      linearizableReads: .readIndex, snapshots: SnapshotBudget(firstTransfer: 1))
+    var backlog = FollowerBacklog()
+    let behind = follower(1, holding: UInt64(host.backlogLimit >> 20) + 1)
+    #expect(backlog.condition(behind, host, &shared) == .refusesEntries)
+    #expect(backlog.condition(follower(1, holding: 0), host, &shared) == .unhealthy)
+    host.disk.level = .full
+    #expect(backlog.condition(behind, host, &shared) == .all)
+  }
+
   @Test func theNodesBoundHoldsWhereNoGroupHasReachedItsOwn() {
     let host = NodeStatus(ShardBench.configuration)
     var shared = CPSharedState(

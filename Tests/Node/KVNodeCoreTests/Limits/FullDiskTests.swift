@@ -156,12 +156,44 @@ import Testing
     #expect(try isApplied(cluster.put("new", "2"), cluster))
   }
 
+  @Test func criticalFollowersStoreAnUncommittedPutThatBlocksDeletes() throws {
+    let (cluster, _, followers) = try cluster(isHeld: true)
+    try cluster.fill(followers, to: .critical)
+    #expect(try isApplied(cluster.put("new", "1"), cluster))
+    #expect(try !isApplied(cluster.put("new", "2"), cluster))
+    #expect(try isApplied(delete(cluster), cluster))
+  }
+
+  @Test func aFollowerThatIsFarBehindKeepsAPartOfItsReserveForDrops() throws {
+    let (cluster, _, followers) = try cluster()
+    try cluster.fill([followers[0]], freeMiB: 60)
+    for _ in 0..<70 { #expect(try isApplied(cluster.put("new", "1"), cluster)) }
+    try cluster.run(milliseconds: 1_000)
+    try cluster.setDown(followers[1])
+    try cluster.run(milliseconds: 3_000)
+    #expect(try lag(followers[0], cluster) == 70)
+    try cluster.fill([followers[0]], to: .full)
+    #expect(try lag(followers[0], cluster) == 0)
+  }
+
+  @Test func aCriticalFollowerWithRoomInstallsTheSnapshotAfterADrop() throws {
+    let (cluster, leader, followers) = try cluster(keepsLog: false)
+    try cluster.fill([followers[0]], freeMiB: 40)
+    #expect(try isApplied(cluster.put("new", "1"), cluster))
+    try cluster.nodes[leader].flushState(cluster.now)
+    try cluster.run(milliseconds: 3_000)
+    #expect(try lag(followers[0], cluster) == 1)
+    try createAndDropKeyspace(cluster)
+    try cluster.run(milliseconds: 3_000)
+    #expect(try lag(followers[0], cluster) == 0)
+  }
+
   @Test func aFullFollowerCatchesUpIfTheOtherFollowerFails() throws {
     let (cluster, leader, followers) = try cluster()
     try cluster.fill([followers[0]], to: .full)
     #expect(try isApplied(cluster.put("new", "1"), cluster))
     try cluster.setDown(followers[1])
-    #expect(try cluster.ask(leader, cluster.put("new", "2"))?.diskFullReason == .malformed)
+    #expect(try cluster.ask(leader, cluster.put("new", "2"))?.diskFullReason == .overloaded)
     guard case .applied? = try cluster.ask(leader, delete(cluster), timeout: 1_000) else {
       throw QuorumTests.TestFailure("the delete failed")
     }

@@ -12,6 +12,11 @@ extension TestCluster {
       case .full: 80
       case .critical: 10
       }
+    try fill(positions, freeMiB: free)
+  }
+
+  /// The disks have 400 MiB and a reserve of 100 MiB.
+  func fill(_ positions: [Int], freeMiB free: UInt64) throws {
     for at in positions {
       nodes[at].volumes = [Volume(.state, totalBytes: 400 << 20, freeBytes: free << 20)]
     }
