@@ -99,7 +99,7 @@ enum SelfTestCatalogue {
     .entrySkippedOnOneReplica: "one replica skips the effect of some entries",
     .oneEffectLost: "one replica skips the effect of exactly one entry",
     .digestCoversGeneration: "a state digest includes a number that is local to the node",
-    .learnerPromotedUnverified: "a learner becomes a voter before its state is compared",
+    .learnerNotVerified: "a learner becomes a voter before its state is compared",
     .deleteLostOnRestart: "deletes are skipped when a node replays its log",
     .linkNeverReconnects: "a link that has failed once is never dialed again",
     .linkWithoutBackoff: "a failed link is redialed immediately, without back-off",

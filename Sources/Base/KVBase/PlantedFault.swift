@@ -138,7 +138,7 @@
   /// The digest of a replica's state includes the generation, which is local to each node.
   case digestCoversGeneration
   /// A move promotes a learner without comparing its state with that of the voters.
-  case learnerPromotedUnverified
+  case learnerNotVerified
   /// Deletes are skipped when a node replays its log after a restart.
   case deleteLostOnRestart
 

@@ -74,9 +74,8 @@ package struct StateComparison: Hashable, Sendable {
       guard blocksMove else { return "\(DirectoryAdvice.diverged)" }
       // 'kvctl moves --wait' is not advised here, because it also waits for the paused moves.
       return "Run 'kvctl moves abort' to discard the new replica. When 'kvctl moves' shows no "
-        + "partition moving, run 'kvctl verify' again. If a node still differs, stop it, keep its "
-        + "data directory, run 'kvctl members replace ID', start it with an empty --data-dir and "
-        + "--join, and repeat the wait and the check. Finally, run 'kvctl moves resume'"
+        + "partition moving, run 'kvctl verify' again and replace any node that it names. Then run "
+        + "'kvctl moves resume'"
     }
     return "If no state has a majority, do not replace a node. Start the nodes that are down and "
       + "run 'kvctl verify' again. If there is still no majority, export the data into a new "

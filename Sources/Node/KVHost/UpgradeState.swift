@@ -3,8 +3,7 @@ internal import KVCommand
 internal import KVNodeContract
 internal import KVWire
 
-/// What this node's data directory records about the cluster and its version: the identity file
-/// and the upgrade hold.
+/// Keeps the identity file and the upgrade hold in this node's data directory up to date.
 struct UpgradeState: Sendable {
   /// The identity that was last requested to be saved.
   private var requested: DirectoryIdentity

@@ -58,11 +58,11 @@ private final class Node {
 
   var text: String { (try? String(contentsOfFile: log, encoding: .utf8)) ?? "" }
 
-  func ask(_ words: String...) throws -> (code: Int32, text: String) {
+  func ask(_ words: String..., timeout: String = "3s") throws -> (code: Int32, text: String) {
     let asking = Process()
     let output = Pipe()
     asking.executableURL = tool("kvctl")
-    asking.arguments = ["--endpoints", "127.0.0.1:\(port)", "--timeout", "3s"] + words
+    asking.arguments = ["--endpoints", "127.0.0.1:\(port)", "--timeout", timeout] + words
     asking.standardOutput = output
     asking.standardError = FileHandle.nullDevice
     try asking.run()
@@ -117,7 +117,15 @@ private final class Node {
     var keys: [String] = []
     for round in 0..<3 {
       keys += try node.put(5, "r\(round)-")
+      // Leave a write in the log that is not synced, so that the power loss has something to tear.
+      let handle = node.rig.handle
+      let stalls = handle.counters.stalls
+      handle.stall(forMilliseconds: 600_000, of: "/log/")
+      for _ in 0..<100 where handle.counters.stalls == stalls {
+        #expect(try node.ask("put", "unsynced", "v", timeout: "200ms").code != 0)
+      }
       node.kill()
+      handle.endStall()
       let report = try PowerLoss.apply(node.rig.handle, mode: mode, seed: UInt64(round))
       #expect(report.pendingWrites > 0, "\(report)")
       #expect(report.caveats.isEmpty)

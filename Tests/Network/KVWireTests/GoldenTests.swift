@@ -199,6 +199,10 @@ import Testing
     ("stored", .stored(quorumReceipt)), ("values", .values(found, quorumReceipt)),
     ("values-of-keys", .valuesOfKeys([found, absent], quorumReceipt)),
     ("repair", .repair(step)),
+    (
+      "upgrade",
+      .upgrade(UpgradeReport(clusterVersion: 2, appliedVersion: 1, newestVersion: 3, isHeld: true))
+    ),
     ("verify-running", .verify(.running(after: LogIndex(77)))),
     ("verify-done", .verify(.done(comparison))),
     (

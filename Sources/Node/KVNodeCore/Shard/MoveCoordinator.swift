@@ -50,7 +50,7 @@ struct MoveCoordinator: Sendable {
     }
     for group in cp.ledGroups {
       guard let move = map.replicaSet(of: group)?.move, move.stage == .ready else { continue }
-      let verifies = map.version >= .second && !PlantedFault.learnerPromotedUnverified.isPlanted
+      let verifies = map.version >= .second && !PlantedFault.learnerNotVerified.isPlanted
       let verified = verifies ? verifier.verifiedReplicas(of: group, now: now.instant) : move.voters
       switch cp.advanceMove(move, of: group, verified: verified, now: now, host, &outputs) {
       case .wait, .proposed: continue

@@ -87,7 +87,7 @@ package enum Planting {
     ([.deleteLostOnRestart], "disk", [.stateMachineSafety, .readContent, .equalState]),
     ([.oneEffectLost], "cp", [.equalState]),
     ([.digestCoversGeneration], "cp", [.verification]),
-    ([.learnerPromotedUnverified], "members", [.verification]),
+    ([.learnerNotVerified], "members", [.verification]),
     // These bugs leave a gap between the applied state and the first log entry after a crash.
     ([.compactedPastFlush, .installBeforeDurable], "snapshot", [.nodeStopped]),
     ([.neededSegmentRecycled], "disk", [.nodeStopped]),

@@ -43,8 +43,9 @@ package final class APStates<Store: StateStore> {
   /// Loads a partition from the store at node startup. The status is all zeros if the store has no
   /// data for it.
   package func open(_ partition: PartitionID) throws(StorageError) -> APStatus {
+    let isNew = areAllOpen && states.slot(of: GroupID(partition: partition)) == nil
     let state =
-      areAllOpen ? APState(partition) : try APState.load(partition, from: store.makeView())
+      isNew ? APState(partition) : try APState.load(partition, from: store.makeView())
     states.set(GroupID(partition: partition), to: state)
     publish(state, isChanging: false)
     mayNeedTask.append(partition)

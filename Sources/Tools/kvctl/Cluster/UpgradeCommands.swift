@@ -10,7 +10,7 @@ enum UpgradeCommands {
   static let all: [Subcommand] = [status, hold, finalize]
 
   static let status = Kvctl.command(
-    "upgrade status", "show the cluster version and what keeps it from rising",
+    "upgrade status", "show the cluster version and each node's upgrade state",
     examples: [("kvctl upgrade status", "print a table")],
     notes: [
       "The cluster version selects the formats that the nodes write. It rises when every member"

@@ -211,9 +211,9 @@ import Testing
         try cluster.run(milliseconds: 10)
       }
     }
-    try pass(seconds: 90)
+    try pass(seconds: 50)
     #expect(try cluster.nodes[0].machines.store.makeView().get(row) != nil)
-    try pass(seconds: 600)
+    try pass(seconds: 40)
     for node in cluster.nodes { #expect(try node.machines.store.makeView().get(row) == nil) }
   }
 
