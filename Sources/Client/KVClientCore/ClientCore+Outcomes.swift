@@ -139,8 +139,9 @@ extension ClientCore {
     switch call.route {
     case .group(let group) where answered > 0:
       let others = list.isEmpty ? "" : "; \(list)"
+      let isVerify = if case .verify = call.work { true } else { false }
       let advice =
-        !call.work.isMutation
+        !call.work.isMutation && !isVerify
         ? "; retry, or read with --consistency stale"
         // If the outcome is unknown, `fail` appends the advice instead.
         : call.attempts.uncertain == 0 ? "; retry when more nodes are up" : ""

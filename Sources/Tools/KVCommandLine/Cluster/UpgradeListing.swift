@@ -42,6 +42,7 @@ package struct UpgradeListing: ClusterListing {
   }
 
   package var reports: [UpgradeReport] { rows.compactMap(\.report) }
+  package var unreachable: [NodeID] { rows.filter { $0.newestVersion == nil }.map(\.node) }
   package var isHeld: Bool { reports.contains(where: \.isHeld) }
 
   /// Whether some member supports a newer version than the cluster uses.
@@ -54,10 +55,11 @@ package struct UpgradeListing: ClusterListing {
 
   /// Why the version cannot rise even without a hold, or `nil` if it can.
   package var obstacle: String? {
-    let down = rows.filter { $0.newestVersion == nil }.map(\.node)
-    if !down.isEmpty { return "no response from \(down.listed); start or remove those nodes" }
+    guard unreachable.isEmpty else {
+      return "no response from \(unreachable.listed); every member must be started or removed"
+    }
     let older = rows.filter { $0.report?.newestVersion != newest }.map(\.node)
-    return older.isEmpty ? nil : "an older build runs on \(older.listed); upgrade those nodes"
+    return older.isEmpty ? nil : "an older build runs on \(older.listed); upgrade it first"
   }
 
   private var summary: [String] {

@@ -66,21 +66,26 @@ enum UpgradeCommands {
     if let obstacle = try await listing(.report, context).obstacle {
       throw KVError(.rejected, .conditionFailed, "can't finalize the upgrade: \(obstacle)")
     }
-    let listing = try await poll(.release, context, for: wait) { $0.isFinal }
-    guard listing.isFinal else {
+    // From here on, some holds may be released, so every failure has an unknown outcome.
+    let listing = try? await poll(.release, context, for: wait) { $0.isFinal }
+    guard let listing, listing.isFinal else {
       throw KVError(
         .unknown, .deadlineExceeded,
-        "the upgrade has not finished yet, and continues by itself: see 'kvctl upgrade status'")
+        "the upgrade has not finished, but the version may have risen. Do not start the older "
+          + "build; run 'kvctl upgrade finalize' again when all nodes are up")
     }
     return Administration(context).show(listing)
   }
 
   private static func requireOldVersion(_ listing: UpgradeListing) throws(KVError) {
     guard !listing.isUpgrading else { return }
+    let down =
+      listing.unreachable.isEmpty ? "" : " (no response from \(listing.unreachable.listed))"
     throw KVError(
       .rejected, .conditionFailed,
       "there is no upgrade to hold: the cluster version is already the newest that the responding"
-        + " nodes support. To hold the next one, start the first upgraded node with --upgrade-hold")
+        + " nodes support\(down). To hold the next one, start the first upgraded node with"
+        + " --upgrade-hold")
   }
 
   /// Repeats the action, which is idempotent, until `isDone` holds or `time` has passed.
