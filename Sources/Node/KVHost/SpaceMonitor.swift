@@ -2,18 +2,18 @@ internal import KVBase
 internal import KVNodeContract
 
 /// The free space thresholds of one file system.
-struct DiskReserve: Sendable {
+package struct DiskReserve: Sendable {
   /// The default is a hundredth of the file system within these bounds, which leave room for the
   /// largest compaction. It never exceeds a quarter of the file system.
   private static let defaultBytes: ClosedRange<UInt64> = 1 << 30...8 << 30
   /// Enough for one log segment and one flush of the state.
   private static let largestBallast: UInt64 = 32 << 20
 
-  let bytes: UInt64
+  package let bytes: UInt64
   private let warningBytes: UInt64
 
   /// A `configured` size of 0 disables all thresholds.
-  init(totalBytes: UInt64, configured: Int?) {
+  package init(totalBytes: UInt64, configured: Int?) {
     let share = min(
       max(totalBytes / 100, Self.defaultBytes.lowerBound), Self.defaultBytes.upperBound)
     bytes = configured.map { UInt64(clamping: $0) } ?? min(share, totalBytes / 4)
@@ -75,7 +75,7 @@ struct SpaceMonitor: Sendable {
     guard worst != level else { return nil }
     level = worst
     let text = alarm?.message ?? "disk space recovered: this node accepts all writes"
-    outputs.events.append(.note(.warning, text))
+    outputs.events.append(.note(level == .ample ? .info : .warning, text))
     return level
   }
 
@@ -98,7 +98,10 @@ struct SpaceMonitor: Sendable {
       + "the reserve is \(reserve(of: volume).bytes >> 20) MiB"
     let remedy = "delete keys, drop a keyspace or add disk space"
     guard level >= .full else { return Alarm(.diskLow, "disk space low: \(values); \(remedy)") }
+    let resumesAt = (reserve(of: volume).bytes >> 20) * 5 / 4
     let effect = level == .critical ? "stores no new data" : "refuses writes that add data"
-    return Alarm(.diskFull, "disk full: \(values); this node \(effect); \(remedy)")
+    return Alarm(
+      .diskFull,
+      "disk full: \(values); this node \(effect); writes resume at \(resumesAt) MiB; \(remedy)")
   }
 }

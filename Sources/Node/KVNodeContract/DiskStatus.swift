@@ -113,7 +113,7 @@ extension Refusals {
       case .shortly: .overloaded
       case .elsewhere: .tooOld
       }
-    let list = nodes.map { "\($0.rawValue)" }.joined(separator: ", ")
+    let list = nodes.sorted().map { "\($0.rawValue)" }.joined(separator: ", ")
     return Failure(
       .resourceExhausted, reason, notStarted: true,
       "disk full on \(nodes.count == 1 ? "node" : "nodes") \(list): \(name(of: group)) refuses "

@@ -3,6 +3,7 @@ internal import KVBase
 internal import KVCommand
 internal import KVDriver
 internal import KVFiles
+internal import KVHost
 internal import KVLog
 internal import KVLoop
 internal import KVMigration
@@ -137,9 +138,7 @@ struct OpenedStores: Sendable {
     let digest = directory.identity.creationDigest
     var options = LogOptions.randomlySalted
     options.segmentBytes = configuration.segmentBytes
-    var state = RocksOptions()
-    if let openTables { state.maximumOpenFiles = openTables }
-    if let bytes = configuration.cacheBytes { state.blockCacheBytes = bytes }
+    let state = RocksOptions(configuration, openTables: openTables)
     if directory.isNew {
       log = try FileLog.create(
         directory: path + "/log", nodeID: node, creationDigest: digest, options: options)
@@ -189,6 +188,18 @@ struct OpenedStores: Sendable {
     history.starts.recordStart(nonce: random.next(), logEnd: log.end)
     try directory.save(history)
     configuration.node.history = history
+  }
+}
+
+extension RocksOptions {
+  fileprivate init(_ configuration: ServerConfiguration, openTables: Int?) {
+    self.init()
+    if let openTables { maximumOpenFiles = openTables }
+    if let bytes = configuration.cacheBytes { blockCacheBytes = bytes }
+    guard let space = FileSystemSpace(at: configuration.dataDirectory) else { return }
+    let reserve = DiskReserve(
+      totalBytes: space.totalBytes, configured: configuration.node.diskReserveBytes)
+    if reserve.bytes > 0 { fitCompactions(in: reserve.bytes) }
   }
 }
 

@@ -30,13 +30,16 @@ package struct RocksCompactor: Sendable {
   private static let minimumCompressedBytes = 4 << 20
   /// Maximum number of areas that one pass surveys. The next pass continues.
   private static let surveyedAreas = 1024
+  /// A drop reaches the partitions one by one, so the first attempts may still find much live data.
+  private static let resetsPerDeletion = 3
   private static let lastKey = Bytes([0xFF])
 
   private let store: RocksStore
   private var database: Database { store.database }
   private var seenErrors: UInt64 = 0
-  /// The sequence number at the last call of `RocksLoader.resetSpaceEstimate`.
-  private var resetAt: UInt64?
+  /// The sequence number at the first call of `RocksLoader.resetSpaceEstimate` for the latest
+  /// deletion, and the number of calls since then.
+  private var resets: (sequence: UInt64, count: Int)?
   /// Total bytes by which compactions have shrunk the store's files.
   package private(set) var reclaimedBytes: UInt64 = 0
   /// The number of range deletions within a replica that have been compacted.
@@ -83,7 +86,18 @@ package struct RocksCompactor: Sendable {
   package mutating func compactAll(bytesBefore: inout UInt64) throws(StorageError) {
     try store.flush()
     bytesBefore = fileBytes
+    try requireRoom(freeBytes: store.freeBytes ?? .max)
     try compactStore(deletedAt: database.sequence)
+  }
+
+  /// Refuses to rewrite live data without room for one step. A compaction that fills the disk makes
+  /// the node's other writes fail.
+  func requireRoom(freeBytes: UInt64) throws(StorageError) {
+    let needed = min(fileBytes, UInt64(2 * store.options.usualCompactionBytes))
+    guard freeBytes < needed else { return }
+    throw .io(
+      "a full compaction needs \(needed >> 20 + 1) MiB of free space, but \(freeBytes >> 20) MiB are "
+        + "free: delete keys, drop a keyspace or add disk space")
   }
 
   /// Range deletions come first, because they need the least room and free the most.
@@ -134,10 +148,11 @@ package struct RocksCompactor: Sendable {
     }
   }
 
-  /// Each reset lets RocksDB fill the disk once more, so only new deletions justify one.
+  /// Each reset lets RocksDB fill the disk once more, so only a new deletion justifies a few.
   private mutating func resetSpaceEstimate(deletedAt: UInt64) throws(StorageError) {
-    guard !database.isClosing, resetAt.map({ deletedAt > $0 }) ?? true else { return }
-    resetAt = database.sequence
+    if resets.map({ deletedAt > $0.sequence }) ?? true { resets = (database.sequence, 0) }
+    guard !database.isClosing, resets?.count != Self.resetsPerDeletion else { return }
+    resets?.count += 1
     try store.checkWritable()
     try store.makeLoader().resetSpaceEstimate()
   }

@@ -56,9 +56,9 @@ extension OptionsHandle {
     // A read checks every memtable. A Bloom filter lets it skip the search in most of them.
     unsafe rocksdb_options_set_memtable_prefix_bloom_size_ratio(raw, options.memtableFilterRatio)
     unsafe rocksdb_options_set_memtable_whole_key_filtering(raw, 1)
-    let fileBytes = UInt64(options.memtableBytes * options.mergedMemtables)
+    let fileBytes = UInt64(options.fileBytes)
     unsafe rocksdb_options_set_target_file_size_base(raw, 2 * fileBytes)
-    unsafe rocksdb_options_set_max_bytes_for_level_base(raw, 8 * fileBytes)
+    unsafe rocksdb_options_set_max_bytes_for_level_base(raw, UInt64(options.baseLevelBytes))
     unsafe rocksdb_options_set_level_compaction_dynamic_level_bytes(raw, 1)
     unsafe rocksdb_options_set_level0_file_num_compaction_trigger(
       raw, Int32(options.levelZeroCompactionTrigger))

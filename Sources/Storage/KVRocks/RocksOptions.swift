@@ -39,4 +39,21 @@ package struct RocksOptions: Sendable, Hashable {
     filterBitsPerKey = 10
     compresses = true
   }
+
+  /// Shrinks the files so that a compaction fits in half of `roomBytes`, as far as one memtable per
+  /// file allows. RocksDB starts a compaction without regard to free space, and one that fills the
+  /// disk makes the node's other writes fail.
+  package mutating func fitCompactions(in roomBytes: UInt64) {
+    let room = Int(clamping: roomBytes / 2)
+    guard usualCompactionBytes > room else { return }
+    levelZeroCompactionTrigger = 4
+    while mergedMemtables > 1, usualCompactionBytes > room { mergedMemtables -= 1 }
+  }
+
+  /// The size of a flushed file.
+  var fileBytes: Int { memtableBytes * mergedMemtables }
+  /// The target size of the first level below level 0.
+  var baseLevelBytes: Int { 8 * fileBytes }
+  /// The input of a compaction of level 0, which overlaps all of the next level.
+  var usualCompactionBytes: Int { levelZeroCompactionTrigger * fileBytes + baseLevelBytes }
 }

@@ -12,14 +12,22 @@ package final class RocksStore: StateStore, Sendable {
   var gate: IngestionGate { database.gate }
   private let pressure: PressureGauge
   private let path: String
+  let options: RocksOptions
   private let loaders = Atomic<UInt64>(0)
 
   /// Opens the store in the directory `path`, creating it if necessary.
   package init(path: String, options: RocksOptions = RocksOptions()) throws(StorageError) {
     database = Database(try DatabaseHandle.open(path, options))
-    self.path = path
+    (self.path, self.options) = (path, options)
     RocksLoader.removeLeftoverFiles(in: path)
     pressure = PressureGauge(waitingMemtables: UInt64(max(1, options.maximumMemtables / 2)))
+  }
+
+  /// The space that is available on the store's file system, or `nil` if it is unknown.
+  var freeBytes: UInt64? {
+    var system = statvfs()
+    guard unsafe statvfs(path, &system) == 0, system.f_blocks > 0 else { return nil }
+    return UInt64(system.f_bavail) * UInt64(system.f_frsize)
   }
 
   /// Disables RocksDB's performance counters on the calling thread. They cost a thread-local lookup

@@ -261,6 +261,23 @@ import Testing
     #expect(compactor.fileBytes == before && store.beginWrites())
   }
 
+  @Test(arguments: [50, 100, 256, 639, 640, 8192] as [UInt64])
+  func aCompactionFitsInHalfOfTheReserve(mebibytes: UInt64) {
+    var options = RocksOptions()
+    options.fitCompactions(in: mebibytes << 20)
+    #expect(options.usualCompactionBytes <= Int(mebibytes << 20) / 2)
+    #expect((options == RocksOptions()) == (mebibytes >= 640))
+  }
+
+  @Test func aFullCompactionNeedsRoom() throws {
+    let (_, compactor) = try filled()
+    try compactor.requireRoom(freeBytes: compactor.fileBytes)
+    let error = #expect(throws: StorageError.self) {
+      try compactor.requireRoom(freeBytes: compactor.fileBytes / 2)
+    }
+    #expect(error?.description.contains("add disk space") == true)
+  }
+
   @Test func tooManySpansAreReplacedByASurvey() {
     var spans = DeletedSpans()
     spans.surveyFrom = nil

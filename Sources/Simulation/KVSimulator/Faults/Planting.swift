@@ -23,8 +23,8 @@ package enum Planting {
   }
 
   private static let knownSeeds: [PlantedFault: UInt64] = [
-    .readWithoutMajority: 49, .leaseReadAfterLease: 49, .compactedPastFlush: 41,
-    .sagasJudgedEarly: 27, .rewriteCutShort: 90, .replicaTakenForAnother: 256,
+    .readWithoutMajority: 49, .leaseReadAfterLease: 58, .compactedPastFlush: 28,
+    .sagasJudgedEarly: 16, .rewriteCutShort: 106, .replicaTakenForAnother: 131,
   ]
 
   /// Faults that share a profile and checks. A test verifies that each fault is listed once.

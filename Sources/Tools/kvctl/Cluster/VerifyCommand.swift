@@ -44,12 +44,17 @@ enum VerifyCommand {
       }
     }
     var listing = VerificationListing()
+    // A node that has missed one comparison gets no second attempt in the later groups.
+    var absent: Set<NodeID> = []
     for group in groups {
       do {
         var comparison = try await compare(group, context.client, options)
-        for _ in 1..<attempts where !comparison.missing.isEmpty && comparison.differing.isEmpty {
+        for _ in 1..<attempts
+        where comparison.differing.isEmpty && !absent.isSuperset(of: comparison.missing.map(\.node))
+        {
           comparison = try await compare(group, context.client, options)
         }
+        absent.formUnion(comparison.missing.map(\.node))
         listing.add(comparison)
       } catch let error as KVError {
         listing.add(group, failure: error.message)
