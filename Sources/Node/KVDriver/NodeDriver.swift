@@ -167,10 +167,11 @@ package final class NodeDriver<IO: NodeIO> {
     send(outputs, through: io, now: now.instant)
     // Log the events before any step that can fail, because they may explain the failure.
     for event in outputs.events { io.log(event, at: now) }
-    let isDone = try gate.runNow { () throws(StorageError) in try useState(outputs) }
+    let isDone = try gate.runNow { () throws(StorageError) in try useState(&outputs) }
     if !isDone, let held = outputs.takeStateWork() {
       try gate.run { [unowned self] () throws(StorageError) in
-        try useState(held)
+        var held = held
+        try useState(&held)
         if held.flushState { disk.flushState() }
       }
     }
@@ -188,7 +189,8 @@ package final class NodeDriver<IO: NodeIO> {
   }
 
   /// Reads wait together with the writes, because they may depend on a new or switched replica.
-  private func useState(_ outputs: borrowing NodeOutputs) throws(StorageError) {
+  /// `outputs` is `inout` only for speed, because the calling closure would otherwise copy it.
+  private func useState(_ outputs: inout NodeOutputs) throws(StorageError) {
     try changeReplicas(outputs)
     if !outputs.applies.isEmpty { try applies.apply(outputs.applies) }
     if !outputs.apApplies.isEmpty { try applies.apply(ap: outputs.apApplies) }
