@@ -1,7 +1,7 @@
 package import KVBase
 
 /// How a keyspace is replicated, which determines its side of the CAP trade-off.
-package enum KeyspaceMode: UInt8, Sendable, CaseIterable {
+@usableFromInline package enum KeyspaceMode: UInt8, Sendable, CaseIterable {
   /// Replicated by Raft groups; linearizable.
   case cp = 1
   /// Replicated with Dynamo-style quorums; favors availability.

@@ -1,7 +1,7 @@
 package import KVBase
 
 /// The consistency level of a read or write. See docs/reference/consistency.md.
-package enum Consistency: UInt8, Sendable, CaseIterable {
+@usableFromInline package enum Consistency: UInt8, Sendable, CaseIterable {
   /// Reads the latest value, using ReadIndex or a leader lease depending on the node's
   /// configuration.
   case linearizable = 1

@@ -1,7 +1,7 @@
 package import KVBase
 
 /// The type of a frame. The raw values are part of the wire protocol.
-package enum FrameType: UInt8, Sendable, CaseIterable {
+@usableFromInline package enum FrameType: UInt8, Sendable, CaseIterable {
   /// The first frame in each direction, unless the connection is refused with `goaway`. Carries
   /// versions, features, the cluster ID, the sender's identity and limits.
   case hello = 1

@@ -1,7 +1,7 @@
 package import KVBase
 
 /// The gRPC status codes, with the same numbers.
-package enum StatusCode: UInt8, Sendable, CaseIterable {
+@usableFromInline package enum StatusCode: UInt8, Sendable, CaseIterable {
   case ok = 0
   case cancelled = 1
   case unknown = 2

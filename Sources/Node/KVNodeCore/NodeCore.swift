@@ -55,7 +55,7 @@ package struct NodeCore: Sendable {
   package mutating func step(_ input: NodeInput, now: Now, into outputs: inout NodeOutputs) {
     // Refresh the bootstrap state first, because this input may send a HELLO, which reports that
     // state.
-    if host.bootstrapState != .active { host.update(shard.cp.bootstrapState) }
+    if case .active = host.bootstrapState {} else { host.update(shard.cp.bootstrapState) }
     switch input {
     case .tick(let gauges):
       // Give the host the latest applied cluster map first. `metaStatus` tells the host how recent

@@ -31,7 +31,7 @@ extension DataDirectory: DirectoryFiles {
 
   package func save(_ marks: CommitMarks) throws(StorageError) -> Bool {
     do {
-      try Files.replace("committed", in: path, with: marks.encoded)
+      try Files.overwrite("committed", in: path, with: marks.encoded)
       return true
     } catch {
       if Self.isGone(path) { throw .deleted(path) }

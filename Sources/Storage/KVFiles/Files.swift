@@ -110,11 +110,25 @@ package enum Files {
   ) throws(StorageError) {
     let path = directory + "/" + name
     let temporary = path + ".new"
-    try write(bytes, to: temporary)
+    try write(bytes, to: temporary, flags: O_CREAT | O_TRUNC, sync: fsync)
     guard unsafe rename(temporary, path) == 0 else {
       throw systemError("cannot rename \(temporary) to \(path)")
     }
     try syncDirectory(directory)
+  }
+
+  /// Durably overwrites a small file in place, or creates it. Unlike `replace`, this usually changes
+  /// no metadata, so it does not delay other syncs with a commit of the file system's journal. A
+  /// crash can tear the file, so its contents need a checksum.
+  package static func overwrite(
+    _ name: String, in directory: String, with bytes: [UInt8]
+  ) throws(StorageError) {
+    let path = directory + "/" + name
+    var file = stat()
+    guard unsafe stat(path, &file) == 0, file.st_size == bytes.count else {
+      return try replace(name, in: directory, with: bytes)
+    }
+    try write(bytes, to: path, flags: 0, sync: fdatasync)
   }
 
   /// Durably removes a file, if it exists.
@@ -125,15 +139,17 @@ package enum Files {
     try syncDirectory(directory)
   }
 
-  private static func write(_ bytes: [UInt8], to path: String) throws(StorageError) {
-    let opened = unsafe open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o644)
+  private static func write(_ bytes: [UInt8], to path: String, flags: Int32, sync: (Int32) -> Int32)
+    throws(StorageError)
+  {
+    let opened = unsafe open(path, O_WRONLY | O_CLOEXEC | flags, 0o644)
     guard opened >= 0 else { throw systemError("cannot create \(path)") }
     let handle = FileHandle(opened)
     let transfer = unsafe bytes.withUnsafeBytes { unsafe PosixCalls.write($0, to: opened) }
     guard transfer.done == bytes.count else {
       throw systemError("cannot write \(path)", transfer.failure ?? ENOSPC)
     }
-    guard PosixCalls.succeeds({ fsync(handle.descriptor) }) else {
+    guard PosixCalls.succeeds({ sync(handle.descriptor) }) else {
       throw systemError("cannot sync \(path)")
     }
   }

@@ -48,7 +48,12 @@ import Testing
     #expect(try directory.save(CommitMarks(directoryID: 2, start: 1)))
     let status = unsafe symlink("/dev/full", path + "/committed.new")
     try #require(status == 0)
-    #expect(try !directory.save(CommitMarks(directoryID: 2, start: 2)))
+    // Marks of the same size need no new file.
+    var marks = CommitMarks(directoryID: 2, start: 2)
+    #expect(try directory.save(marks))
+    #expect(try directory.commitMarks() == marks)
+    marks.marks.append(CommitMarks.Mark(group: .meta, index: LogIndex(1), term: Term(1)))
+    #expect(try !directory.save(marks))
     #expect(try directory.commitMarks() == nil)
   }
 

@@ -1,17 +1,17 @@
 package import KVBase
 
 /// Identifies one persist request of one replica. Later requests have higher tokens.
-package struct PersistToken: Hashable, Comparable, Sendable {
-  package var rawValue: UInt64
-  package init(_ rawValue: UInt64) { self.rawValue = rawValue }
-  package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
+@usableFromInline package struct PersistToken: Hashable, Comparable, Sendable {
+  @usableFromInline package var rawValue: UInt64
+  @inlinable package init(_ rawValue: UInt64) { self.rawValue = rawValue }
+  @inlinable package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
 }
 
 /// Identifies a linearizable read. Later reads have higher tickets.
-package struct ReadTicket: Hashable, Comparable, Sendable {
-  package var rawValue: UInt64
-  package init(_ rawValue: UInt64) { self.rawValue = rawValue }
-  package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
+@usableFromInline package struct ReadTicket: Hashable, Comparable, Sendable {
+  @usableFromInline package var rawValue: UInt64
+  @inlinable package init(_ rawValue: UInt64) { self.rawValue = rawValue }
+  @inlinable package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
 }
 
 /// The actions that a `RaftCore` requests. The core appends to it; the caller executes the actions

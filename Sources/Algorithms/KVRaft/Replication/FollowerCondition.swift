@@ -15,16 +15,16 @@ internal import KVBase
 /// Only committed entries count toward the limit. A new leader commits nothing until an entry of
 /// its own term is replicated (Raft paper §5.4.2), so a follower that refused that entry because of
 /// its uncommitted backlog would deadlock.
-package struct FollowerCondition: OptionSet, Hashable, Sendable {
-  package let rawValue: UInt8
+@usableFromInline package struct FollowerCondition: OptionSet, Hashable, Sendable {
+  @usableFromInline package let rawValue: UInt8
 
-  package init(rawValue: UInt8) { self.rawValue = rawValue }
+  @inlinable package init(rawValue: UInt8) { self.rawValue = rawValue }
 
   /// The follower's apply backlog is full, or it has no disk space for the next entry.
-  package static var refusesEntries: Self { Self(rawValue: 1) }
+  @inlinable package static var refusesEntries: Self { Self(rawValue: 1) }
   /// The follower's disk is stalled or full, or its state store cannot keep up. It should not lead.
-  package static var unhealthy: Self { Self(rawValue: 2) }
-  package static var all: Self { [.refusesEntries, .unhealthy] }
+  @inlinable package static var unhealthy: Self { Self(rawValue: 2) }
+  @inlinable package static var all: Self { [.refusesEntries, .unhealthy] }
 }
 
 /// Tracks the size of the entries received from a leader but not yet applied. Sizes are stored per

@@ -1,5 +1,5 @@
 /// A replica's role in its Raft group (Raft paper §5.1; pre-candidate: dissertation §9.6).
-package enum RaftRole: UInt8, Sendable {
+@usableFromInline package enum RaftRole: UInt8, Sendable {
   case follower, preCandidate, candidate, leader, learner
 }
 

@@ -1,6 +1,7 @@
 /// The formats and apply rules that a cluster uses. It only rises, and only after every member runs
 /// a build that supports the new version. See docs/internals/cluster-version.md.
-package enum ClusterVersion: UInt16, Comparable, Sendable, CustomStringConvertible {
+@usableFromInline package enum ClusterVersion: UInt16, Comparable, Sendable, CustomStringConvertible
+{
   /// Log format 4, map format 5 and protocol 7. A format that names no version implies this one.
   case first = 1
   /// Protocol 8, version entries and state comparison.
@@ -15,8 +16,8 @@ package enum ClusterVersion: UInt16, Comparable, Sendable, CustomStringConvertib
     self = number <= 7 ? .first : ClusterVersion(rawValue: number - 6) ?? .newest
   }
 
-  package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
-  package var description: String { "\(rawValue)" }
+  @inlinable package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
+  @usableFromInline package var description: String { "\(rawValue)" }
 
   /// Encoding: u16. Decoding fails for a version that this build does not support.
   package init(from reader: inout ByteReader) throws(WireError) {
