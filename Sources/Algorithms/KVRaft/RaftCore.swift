@@ -63,6 +63,7 @@ package struct RaftCore: Sendable {
   var replication: Replication
   var rounds: ReadRounds
   var leadership: Leadership = .none
+  private let layout: PassedByAddress = nil
 
   package init(
     group: GroupID, id: ReplicaID, settings: RaftSettings, recovery: RaftRecovery,

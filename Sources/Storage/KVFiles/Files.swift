@@ -117,9 +117,9 @@ package enum Files {
     try syncDirectory(directory)
   }
 
-  /// Durably overwrites a small file in place, or creates it. Unlike `replace`, this usually changes
-  /// no metadata, so it does not delay other syncs with a commit of the file system's journal. A
-  /// crash can tear the file, so its contents need a checksum.
+  /// Durably overwrites a small file in place, or creates it. Unlike `replace`, this usually needs
+  /// no commit of the file system's journal, which would delay other syncs. A crash can tear the
+  /// file, so its contents need a checksum.
   package static func overwrite(
     _ name: String, in directory: String, with bytes: [UInt8]
   ) throws(StorageError) {

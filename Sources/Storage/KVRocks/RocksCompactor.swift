@@ -96,8 +96,8 @@ package struct RocksCompactor: Sendable {
     let needed = min(fileBytes, UInt64(2 * store.options.usualCompactionBytes))
     guard freeBytes < needed else { return }
     throw .io(
-      "a full compaction needs \(needed >> 20 + 1) MiB of free space, but \(freeBytes >> 20) MiB are "
-        + "free: delete keys, drop a keyspace or add disk space")
+      "a full compaction needs \(needed >> 20 + 1) MiB of free space, but \(freeBytes >> 20) MiB "
+        + "are free: delete keys, drop a keyspace or add disk space")
   }
 
   /// Range deletions come first, because they need the least room and free the most.

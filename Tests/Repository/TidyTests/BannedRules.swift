@@ -29,6 +29,8 @@ enum Banned {
 
   /// Cores that may say `unsafe`, each for a reason given there.
   static let unsafeCores: Set<String> = ["Sources/Algorithms/KVPlacement/Ring.swift"]
+  /// The existential in this file only affects a memory layout, and never holds a value.
+  private static let layoutMarker = "Sources/Algorithms/KVRaft/PassedByAddress.swift"
 
   /// What can be done about a data directory is said in one place.
   @Sendable private static func mayNotAdvise(_ file: SourceFile) -> Bool {
@@ -91,7 +93,7 @@ enum Banned {
     Rule(word: "Locked", instead: "state owned by one worker", applies: isCore),
     Rule(word: "Mutex", instead: "Locked, the project's one lock") { $0.isSwift },
     Rule(word: "@escaping", instead: "a value that says what to do", applies: isCore),
-    Rule(word: "any ", instead: "a generic or an enum", applies: isHot),
+    Rule(word: "any ", instead: "a generic or an enum") { isHot($0) && $0.path != layoutMarker },
     Rule(word: "unsafe ", instead: "Bytes, ByteReader and ByteWriter") {
       isCore($0) && !unsafeCores.contains($0.path)
     },
