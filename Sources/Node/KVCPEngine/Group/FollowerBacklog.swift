@@ -54,7 +54,7 @@ enum Candidacy {
   /// Returns whether the Raft core's timers may run. They never run while the disk is stalled,
   /// because they could cause a log write. If committed entries are not yet durable or the state
   /// store is under pressure, they run only on the leader or after a long time without a leader.
-  static func mayTick(_ raft: borrowing RaftCore, _ host: NodeStatus, now: Instant) -> Bool {
+  static func mayTick(_ raft: RaftCore, _ host: NodeStatus, now: Instant) -> Bool {
     guard !host.isDiskStalled else { return false }
     guard raft.role != .leader, host.isUnderPressure || raft.stableIndex < raft.commitIndex
     else { return true }

@@ -41,7 +41,7 @@ struct FollowerSpace: Sendable {
   /// Updates `isPaused` before a message is handled. Returns false for a part of a snapshot that is
   /// declined.
   mutating func admits(
-    _ message: PeerMessage, _ raft: borrowing RaftCore, _ duties: borrowing LeaderDuties,
+    _ message: PeerMessage, _ raft: RaftCore, _ duties: borrowing LeaderDuties,
     _ now: Instant,
     _ host: NodeStatus, _ outputs: inout NodeOutputs
   ) -> Bool {
@@ -110,7 +110,7 @@ struct FollowerSpace: Sendable {
 /// Decides whether a leader refuses a client's command for lack of disk space.
 enum LeaderSpace {
   static func refusal(
-    of encoded: Bytes, in group: GroupID, _ raft: borrowing RaftCore, now: Instant,
+    of encoded: Bytes, in group: GroupID, _ raft: RaftCore, now: Instant,
     _ host: NodeStatus
   ) -> Failure? {
     guard (try? Command(decoding: encoded))?.addsData ?? false else { return nil }

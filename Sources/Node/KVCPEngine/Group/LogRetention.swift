@@ -39,7 +39,7 @@ enum LogRetention {
   /// Such entries must be rewritten at the end of the log that all groups on the node share.
   /// Otherwise they would keep everything that the other groups write meanwhile on disk.
   private static func isStranded(
-    _ flushed: FlushedGroup, _ raft: borrowing RaftCore, _ host: NodeStatus, now: Instant
+    _ flushed: FlushedGroup, _ raft: RaftCore, _ host: NodeStatus, now: Instant
   ) -> Bool {
     raft.baseIndex.next < flushed.firstForFollowers ?? raft.lastIndex.next
       && raft.timeWithoutQuorum(now: now) >= host.electionTimeout

@@ -93,7 +93,7 @@ struct ProgressMonitor: Sendable {
   /// Returns whether the leader must step down. Must be called in every role, because progress as a
   /// follower also adapts the timeouts.
   mutating func mustStepDown(
-    _ raft: borrowing RaftCore, applied index: LogIndex, hasHealthySuccessor: Bool, now: Instant
+    _ raft: RaftCore, applied index: LogIndex, hasHealthySuccessor: Bool, now: Instant
   ) -> Bool {
     let isCommitDue =
       raft.lastIndex > raft.commitIndex && raft.majorityAcceptsEntries
