@@ -11,7 +11,8 @@ private final class Node {
   private let log: String
 
   init() throws {
-    rig = try Rig()
+    // The journal must hold a whole log segment, which may be unsynced while syncs are stalled.
+    rig = try Rig(journalBytes: 64 << 20)
     port = try Self.freePort()
     log = rig.folder + "/node.log"
     try start()
