@@ -20,7 +20,8 @@ struct UpgradeOperator {
       }
       let releasesAt = world.loadEnds / (node === nodes.last ? 2 : 4)
       guard world.time >= releasesAt, node.configuration.holdsUpgrade else { continue }
-      let caller = Caller(connection: ConnectionID(0), stream: 0)
+      // No connection has this ID, so the reply is dropped.
+      let caller = Caller(connection: ConnectionID(1 << 62), stream: 0)
       node.enqueue(.core(.request(Request(.upgrade(.release)), from: caller)))
     }
     world.schedule(.upgradeOperatorStep, at: world.time + Self.stepInterval)
