@@ -29,6 +29,7 @@ package struct Host: Sendable {
   private var maintenance: Maintenance
   private var log: NodeLog
   private var space: SpaceMonitor
+  private var peersWithoutReserve: [NodeID] = []
   private var transferRate = TransferRate()
   package private(set) var gauges = NodeGauges()
   private var shutdownAt: Instant?
@@ -107,8 +108,9 @@ package struct Host: Sendable {
       shardInputs.append(.diskLevel(level))
     }
     if let room = space.changedCatchUpRoom() { shardInputs.append(.catchUpRoom(room)) }
-    if map.version == .first {
-      let older = links.peers.nodes.filter { links.inbound.isOlder($0, than: .second) }
+    let older = map.version == .first ? links.inbound.nodes(olderThan: .second) : []
+    if older != peersWithoutReserve {
+      peersWithoutReserve = older
       shardInputs.append(.peersWithoutReserve(older))
     }
     self.gauges = gauges

@@ -93,18 +93,23 @@ struct InboundLinks: Sendable {
 
   /// The version to which `member` allows the cluster to rise, or `nil` if it is not connected.
   func allowedVersion(by member: NodeID) -> ClusterVersion? {
-    timedConnections.compactMap { links[$0] }.compactMap { inbound -> ClusterVersion? in
-      guard case .node(member, _) = inbound.party else { return nil }
+    compactMapNodeLinks { node, inbound -> ClusterVersion? in
+      guard node == member else { return nil }
       let isHeld =
         inbound.features & Hello.holdsUpgrade != 0 && !PlantedFault.upgradeHoldIgnored.isPlanted
       return isHeld ? .first : inbound.newestVersion
     }.min()
   }
 
-  /// Whether `member` is connected with a build that does not support `version`.
-  func isOlder(_ member: NodeID, than version: ClusterVersion) -> Bool {
-    timedConnections.compactMap { links[$0] }.contains {
-      if case .node(member, _) = $0.party { $0.newestVersion < version } else { false }
+  /// Returns the nodes whose builds do not support `version`, once for each connection.
+  func nodes(olderThan version: ClusterVersion) -> [NodeID] {
+    compactMapNodeLinks { node, inbound in inbound.newestVersion < version ? node : nil }
+  }
+
+  private func compactMapNodeLinks<Value>(_ transform: (NodeID, Inbound) -> Value?) -> [Value] {
+    timedConnections.compactMap {
+      guard let inbound = links[$0], case .node(let node, _) = inbound.party else { return nil }
+      return transform(node, inbound)
     }
   }
 

@@ -181,7 +181,7 @@ struct NodeLinks: Sendable {
     let isLinked = member.lostDirectoryIDs.contains {
       !inbound.connections(of: member.node, directoryID: $0).isEmpty
     }
-    guard isLinked || inbound.isOlder(member.node, than: version) else { return .none }
+    guard isLinked || inbound.nodes(olderThan: version).contains(member.node) else { return .none }
     return closeLinks(of: member.node, hello: hello, now: now, &outputs)
   }
 
