@@ -388,7 +388,7 @@ struct APReplica: Sendable {
     if writes.isAnyWaiting {
       var actions: [ReplicaAction] = []
       writes.sendReadyWrites(
-        stable: stable, fence: local.log.fence, now: now, set, host.peers, &node, &actions)
+        stable: stable, fence: local.log.fence, now: now, set, host, &node, &actions)
       local.execute(actions, now: now, &node, host, &outputs)
     }
     antiEntropy.sendMark(below: &writes, now: now, &local, &node, host, &outputs)

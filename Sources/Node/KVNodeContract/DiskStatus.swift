@@ -36,13 +36,17 @@ package struct DiskStatus: Sendable {
   /// The number of dropped keyspaces in the cluster map.
   package var droppedKeyspaces = 0
   /// The connected peers whose builds keep no disk reserve. Their `FollowerCondition` never
-  /// indicates a full disk. It is maintained only at the first cluster version.
+  /// indicates a full disk. It is empty once the cluster version is raised.
   package var peersWithoutReserve: [NodeID] = []
   private var fullPeers: [(node: NodeID, until: Instant)] = []
 
   package var isFull: Bool { level >= .full }
   /// Whether this node or any peer is known to be full.
   package var isAnyFull: Bool { isFull || !fullPeers.isEmpty }
+
+  package func isAnyWithoutReserve(_ replicas: [ReplicaID]) -> Bool {
+    replicas.contains { peersWithoutReserve.contains($0.node) }
+  }
 
   package mutating func noticed(_ peer: NodeID, isFull: Bool, now: Instant) {
     fullPeers.removeAll { $0.node == peer }
@@ -63,7 +67,7 @@ extension NodeStatus {
   /// Whether full nodes notify their peers.
   package var hasDiskNotices: Bool { clusterVersion >= .second }
 
-  private func isFull(_ replica: ReplicaID) -> Bool {
+  package func isFull(_ replica: ReplicaID) -> Bool {
     replica.node == node ? disk.isFull : disk.isFull(peer: replica.node)
   }
 
@@ -77,9 +81,11 @@ extension NodeStatus {
   }
 
   /// Whether this node's ap replica declines records that hold values. Without notices, it cannot
-  /// know whether the other `replicas` can do without it, so it uses a part of the reserve.
+  /// know whether the other `replicas` can do without it, so it uses the part of the reserve that
+  /// is not kept for drops.
   package func declinesValues(sharedWith replicas: [ReplicaID]) -> Bool {
-    disk.level == .critical || disk.isFull && hasDiskNotices && hasMajorityWithSpace(replicas)
+    guard disk.level == .full else { return disk.level == .critical }
+    return hasDiskNotices ? hasMajorityWithSpace(replicas) : disk.catchUpRoom != .anyPurpose
   }
 
   /// Returns the error for a write that adds data, if it would depend on a full replica. The write

@@ -89,8 +89,7 @@ struct APWrites: Sendable {
     var floor = stable
     if let context = operation.context {
       left = left.merged(
-        with: APRecord(.siblings, seen: context.claims), floor: stable,
-        otherFloor: context.floor)
+        with: APRecord(.siblings, seen: context.claims), floor: stable, otherFloor: context.floor)
       floor = max(floor, context.floor)
     }
     let pending = siblings.missing(from: left, floor: floor, of: operation.name)
@@ -116,8 +115,8 @@ struct APWrites: Sendable {
 
   /// Assigns versions to the ready writes and sends them, unless they only reserve a version.
   mutating func sendReadyWrites(
-    stable: HybridTime, fence: HybridTime, now: Now, _ set: QuorumSet,
-    _ peers: borrowing PeerTable, _ node: inout APSharedState, _ actions: inout [ReplicaAction]
+    stable: HybridTime, fence: HybridTime, now: Now, _ set: QuorumSet, _ host: NodeStatus,
+    _ node: inout APSharedState, _ actions: inout [ReplicaAction]
   ) {
     guard !awaitingTimestamp.isEmpty else { return }
     let numbers = awaitingTimestamp
@@ -148,7 +147,7 @@ struct APWrites: Sendable {
       }
       guard
         set.isMet(
-          operation.request.level, by: WriteReadiness.availableReplicas(in: set, peers, node))
+          operation.request.level, by: WriteReadiness.availableReplicas(in: set, host.peers, node))
       else {
         node.hasBlockedWrite = true
         open[number]?.phase = .awaitsTime
@@ -164,7 +163,7 @@ struct APWrites: Sendable {
       if case .reserve = operation.request.versioning {
         reserve(number, version, now: now, set, &node, &actions)
       } else {
-        send(number, as: version, stable: stable, now: now, set, peers, &node, &actions)
+        send(number, as: version, stable: stable, now: now, set, host, &node, &actions)
       }
     }
   }
@@ -184,7 +183,7 @@ struct APWrites: Sendable {
 
   private mutating func send(
     _ number: UInt64, as version: Version, stable: HybridTime, now: Now, _ set: QuorumSet,
-    _ peers: borrowing PeerTable, _ node: inout APSharedState, _ actions: inout [ReplicaAction]
+    _ host: NodeStatus, _ node: inout APSharedState, _ actions: inout [ReplicaAction]
   ) {
     guard var operation = open[number] else { return }
     reserved.remove(version)
@@ -202,8 +201,9 @@ struct APWrites: Sendable {
     let update = APMessage.Body.update(
       operation: number, record, floor: floor, isPeriodic: isPeriodic)
     operation.update = update
+    let skipped = WriteReadiness.skippedReplicas(for: operation, set, node, host)
     for replica in set.others {
-      if WriteReadiness.isAvailable(replica, peers, node) {
+      if WriteReadiness.isAvailable(replica, host.peers, node), !skipped.contains(replica) {
         node.sent(operation.bytes, to: replica.node)
         operation.sentTo.append(replica)
         actions.append(.send(update, to: replica))

@@ -53,6 +53,18 @@ enum WriteReadiness {
     return replicas
   }
 
+  /// Returns the full replicas that a put does not need to meet its level. They get hints instead
+  /// of the update. An update does not carry its level, so they could not decline it themselves.
+  static func skippedReplicas(
+    for operation: WriteOperation, _ set: QuorumSet, _ node: borrowing APSharedState,
+    _ host: NodeStatus
+  ) -> [ReplicaID] {
+    guard host.disk.isAnyFull, operation.value != nil else { return [] }
+    let full = set.others.filter(host.isFull)
+    let rest = availableReplicas(in: set, host.peers, node).filter { !full.contains($0) }
+    return set.isMet(operation.request.level, by: rest) ? full : []
+  }
+
   static func isAvailable(
     _ replica: ReplicaID, _ peers: borrowing PeerTable, _ node: borrowing APSharedState
   ) -> Bool {

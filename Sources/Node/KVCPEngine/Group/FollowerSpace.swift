@@ -35,6 +35,8 @@ struct FollowerSpace: Sendable {
   private var declined = LogIndex.zero
   /// When the replica learned of a drop that it has not applied yet.
   private var dropSeenAt: Instant?
+  /// Whether any other property may differ from its initial value.
+  private var needsReset = false
 
   var isPaused: Bool { pausedUntil != nil }
 
@@ -50,6 +52,7 @@ struct FollowerSpace: Sendable {
     let mayUseReserve = isVoter && host.disk.level < .critical
     let isNeeded = mayUseReserve && !host.hasMajorityWithSpace(raft.configuration.voters)
     if isNeeded, host.disk.catchUpRoom == .anyPurpose { return reset() }
+    needsReset = true
     let awaitsDrop = host.disk.droppedKeyspaces > duties.dropped
     let hasRoom = host.disk.catchUpRoom != .exhausted
     dropSeenAt = isVoter && hasRoom && awaitsDrop ? dropSeenAt ?? now : nil
@@ -70,7 +73,9 @@ struct FollowerSpace: Sendable {
       // Deletes and drops cannot commit before an earlier entry does. The leader limits the size
       // of its uncommitted entries.
       let blocksLog = isVoter && append.commit < min(declined, entry.index)
-      if blocksLog || isNeeded && !isFarBehind {
+      // With a voter that keeps no reserve, the leader does not refuse further writes.
+      let mayUnblock = hasRoom || !host.disk.isAnyWithoutReserve(raft.configuration.voters)
+      if blocksLog && mayUnblock || isNeeded && !isFarBehind {
         nextPause = Self.shortestPause
       } else {
         declined = entry.index
@@ -88,7 +93,7 @@ struct FollowerSpace: Sendable {
   }
 
   private mutating func reset() -> Bool {
-    if !PlantedFault.fullDiskPausesForever.isPlanted { self = FollowerSpace() }
+    if needsReset, !PlantedFault.fullDiskPausesForever.isPlanted { self = FollowerSpace() }
     return true
   }
 
@@ -119,7 +124,7 @@ enum LeaderSpace {
       return failure
     }
     guard host.disk.isFull else {
-      let isAmbiguous = voters.contains { host.disk.peersWithoutReserve.contains($0.node) }
+      let isAmbiguous = host.disk.isAnyWithoutReserve(voters)
       let mayBeFull = !host.hasDiskNotices && !isAmbiguous && raft.isMajorityStrained
       return mayBeFull ? Refusals.followersAreFull(of: group) : nil
     }

@@ -54,6 +54,30 @@ import Testing
     #expect(try Quorum.put(cluster, carts, "x", at: 0, .quorum)?.diskFullReason == .overloaded)
   }
 
+  @Test func putsAtLevelOneDoNotUseTheReserveOfAFullMajority() throws {
+    let (cluster, carts) = try Quorum.cluster()
+    _ = try Quorum.receipt(try Quorum.put(cluster, carts, "old", at: 0, .all, key: "other"))
+    try cluster.fill([1, 2], to: .full)
+    _ = try Quorum.receipt(try Quorum.put(cluster, carts, "new", at: 0, .one))
+    _ = try Quorum.receipt(try Quorum.put(cluster, carts, nil, at: 0, .one, key: "other"))
+    try cluster.run(milliseconds: 2_000)
+    #expect(try Quorum.values(try Quorum.get(cluster, carts, at: 2, .one)) == [])
+    #expect(try Quorum.values(try Quorum.get(cluster, carts, at: 2, .one, key: "other")) == [])
+    try cluster.fill([1, 2], to: .ample)
+    try cluster.run(milliseconds: 5_000)
+    #expect(try Quorum.values(try Quorum.get(cluster, carts, at: 2, .one)) == ["new"])
+  }
+
+  @Test func withoutNoticesAFullReplicaKeepsAPartOfItsReserveForDrops() throws {
+    let (cluster, carts) = try Quorum.cluster { $0.holdsUpgrade = true }
+    try cluster.fill([2], freeMiB: 80)
+    _ = try Quorum.receipt(try Quorum.put(cluster, carts, "old", at: 0, .all))
+    try cluster.fill([2], freeMiB: 70)
+    _ = try Quorum.receipt(try Quorum.put(cluster, carts, "new", at: 0, .one))
+    #expect(try Quorum.values(try Quorum.get(cluster, carts, at: 2, .one)) == ["old"])
+    _ = try Quorum.receipt(try Quorum.put(cluster, carts, nil, at: 0, .all))
+  }
+
   @Test(arguments: [KeyspaceMode.cp, .ap])
   func aMoveIntoAFullNodeWaitsForSpace(_ mode: KeyspaceMode) throws {
     let cluster = try TestCluster(nodes: 4, partitions: 1) { $0.defaultMode = mode }

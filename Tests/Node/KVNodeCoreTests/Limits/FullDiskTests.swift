@@ -1,10 +1,12 @@
 import KVBase
 import KVCommand
+import KVRaft
 import KVSaga
 import KVState
 import KVWire
 import Testing
 
+@testable import KVCPEngine
 @testable import KVNodeContract
 @testable import KVNodeCore
 
@@ -162,6 +164,36 @@ import Testing
     #expect(try isApplied(cluster.put("new", "1"), cluster))
     #expect(try !isApplied(cluster.put("new", "2"), cluster))
     #expect(try isApplied(delete(cluster), cluster))
+  }
+
+  /// The leader sends a put until the follower stores it. The put cannot commit without that.
+  @Test(arguments: [CatchUpRoom.dropsOnly, .exhausted], [false, true])
+  func aLeaderWithoutAReserveCannotFillAFollower(_ room: CatchUpRoom, isOlder: Bool) throws {
+    var bench = ShardBench()
+    let pair = ReplicaSet(epoch: Epoch(1), voters: [ShardBench.own, ShardBench.other])
+    bench.give(.addReplica(group, ShardBench.own, pair))
+    bench.give(.diskLevel(.critical))
+    bench.give(.catchUpRoom(room))
+    bench.give(.peersWithoutReserve(isOlder ? [ShardBench.other.node] : []))
+    var writer = ByteWriter()
+    Command(session: .none, body: .mutate(keyspace: .default, key: "k", .put(value: "1")))
+      .encode(into: &writer)
+    let put = LogEntry(
+      index: LogIndex(1), term: Term(2), kind: .command, logTimeMilliseconds: 1,
+      payload: writer.take())
+    let append = RaftMessage.AppendRequest(
+      previousIndex: .zero, previousTerm: .zero, commit: .zero, round: 1, entries: [put])
+    func isStored() throws -> Bool {
+      for _ in 0..<300 {
+        try bench.receive(.raft(.append(append)), term: Term(2))
+        bench.persisted(bench.endTurn().batch)
+        bench.tick()
+      }
+      return bench.report?.last == put.index
+    }
+    #expect(try isStored() == (!isOlder || room != .exhausted))
+    bench.give(.catchUpRoom(.dropsOnly))
+    #expect(try isStored())
   }
 
   @Test func aFollowerThatIsFarBehindKeepsAPartOfItsReserveForDrops() throws {
