@@ -16,9 +16,10 @@ struct DeletedSpan: Sendable {
   var kind: Kind
   var from: Bytes
   var to: Bytes
-  /// The first key that was deleted since the span was last examined, or `nil` if there is none.
-  var sample: Bytes?
-  /// RocksDB's sequence number after `sample` was deleted. An older view still needs the row.
+  /// The deleted keys that still need a sample. A range deletion contributes only its first key.
+  var unsampled: UnsampledKeys
+  /// RocksDB's sequence number after the first of those deletions. An older view still needs the
+  /// row.
   var sequence: UInt64
 }
 
@@ -53,9 +54,7 @@ struct DeletedSpans: Sendable {
   private static func area(of key: Bytes) -> Bytes { key[0..<min(key.count, areaBytes)] }
 
   mutating func noteRow(_ key: Bytes, sequence: UInt64) {
-    if let span = spans[Self.area(of: key)], span.sample != nil, span.from <= key, key < span.to {
-      return
-    }
+    if spans[Self.area(of: key)]?.unsampled.contains(key) == true { return }
     note(.rows, from: key, to: Bytes(key.array + [0]), sequence: sequence)
   }
 
@@ -64,30 +63,33 @@ struct DeletedSpans: Sendable {
   }
 
   mutating func note(_ kind: DeletedSpan.Kind, from: Bytes, to: Bytes, sequence: UInt64) {
+    guard from < to else { return }
     // Copy the keys, because a slice would keep its whole buffer alive.
     let from = from.detached()
-    add(DeletedSpan(kind: kind, from: from, to: to.detached(), sample: from, sequence: sequence))
+    let keys = UnsampledKeys(from)
+    add(DeletedSpan(kind: kind, from: from, to: to.detached(), unsampled: keys, sequence: sequence))
   }
 
   /// Adds a span, or merges it with the span that starts in the same area.
   mutating func add(_ span: DeletedSpan) {
     let area = Self.area(of: span.from)
-    guard var known = spans[area] else {
+    guard var known = spans.removeValue(forKey: area) else {
       if spans.count >= Self.limit { (spans, surveyFrom) = ([:], Bytes()) }
       spans[area] = span
       return
     }
     (known.from, known.to) = (min(known.from, span.from), max(known.to, span.to))
     if span.kind != .rows { known.kind = span.kind }
-    if span.sample != nil, known.sample == nil || span.kind != .rows {
-      (known.sample, known.sequence) = (span.sample, span.sequence)
+    if !span.unsampled.isEmpty, known.unsampled.isEmpty || span.kind != .rows {
+      known.sequence = span.sequence
     }
+    known.unsampled.formUnion(span.unsampled)
     spans[area] = known
   }
 
-  /// Removes and returns, in any order, the spans with new deletions that `isDue` accepts.
+  /// Removes and returns, in any order, the spans with unsampled keys that `isDue` accepts.
   mutating func take(where isDue: (DeletedSpan) -> Bool) -> [DeletedSpan] {
-    let due = spans.filter { $0.value.sample != nil && isDue($0.value) }
+    let due = spans.filter { !$0.value.unsampled.isEmpty && isDue($0.value) }
     for area in due.keys { spans[area] = nil }
     return Array(due.values)
   }

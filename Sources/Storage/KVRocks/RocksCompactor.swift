@@ -30,6 +30,8 @@ package struct RocksCompactor: Sendable {
   private static let minimumCompressedBytes = 4 << 20
   /// Maximum number of areas that one pass surveys. The next pass continues.
   private static let surveyedAreas = 1024
+  /// Maximum number of places at which one pass samples a span. The next pass continues.
+  private static let samplesPerSpan = 4
   /// A drop reaches the partitions one by one, so the first attempts may still find much live data.
   private static let resetsPerDeletion = 3
   private static let lastKey = Bytes([0xFF])
@@ -115,22 +117,30 @@ package struct RocksCompactor: Sendable {
     return due.sorted { $0.kind == $1.kind ? $0.from < $1.from : $0.kind < $1.kind }
   }
 
-  /// Compacts the part of the span that has enough garbage, and queues the remainder again.
+  /// Compacts the parts of the span that have enough garbage, and queues the remainder again. The
+  /// first sample is at the span's start, where the garbage of earlier passes may have added up.
   private mutating func reclaim(_ span: DeletedSpan) throws(StorageError) {
     var rest = span
-    if let (from, to) = try garbage(in: span) {
-      try compact(from: from, to: to)
-      if span.kind == .range { compactedRanges += 1 }
-      if from == span.from { rest.from = to }
-      if to == span.to { rest.to = from }
-      guard rest.from < rest.to else { return }
-      rest.sample = to < rest.to ? to : rest.from
-    } else {
-      // Later deletions in the area add to this garbage. The survey's spans are not kept.
-      guard span.kind == .rows, span.sequence > 0 else { return }
-      rest.sample = nil
+    var start = span.from
+    for _ in 0..<Self.samplesPerSpan {
+      let (end, garbage) = try examine(rest, at: start)
+      rest.unsampled.remove(start..<end)
+      if let garbage {
+        try compact(from: garbage.lowerBound, to: garbage.upperBound)
+        if span.kind == .range { compactedRanges += 1 }
+        rest.unsampled.remove(garbage)
+        if garbage.lowerBound == rest.from {
+          rest.from = garbage.upperBound
+        } else if garbage.upperBound == rest.to {
+          rest.to = garbage.lowerBound
+        }
+      }
+      guard let next = rest.unsampled.next else { break }
+      start = next
     }
-    database.deleted.withLock { $0.add(rest) }
+    // Later deletions in the area add to the remaining garbage. The survey's spans are not kept.
+    let accumulates = span.kind == .rows && span.sequence > 0 && rest.from < rest.to
+    if accumulates || !rest.unsampled.isEmpty { database.deleted.withLock { $0.add(rest) } }
   }
 
   private mutating func compact(from: Bytes, to: Bytes) throws(StorageError) {
@@ -157,28 +167,27 @@ package struct RocksCompactor: Sendable {
     try store.makeLoader().resetSpaceEstimate()
   }
 
-  /// Returns the keys that are worth a compaction, if any. Samples the span at its start and at its
-  /// most recent run of deletions.
-  private func garbage(in span: DeletedSpan) throws(StorageError) -> (Bytes, Bytes)? {
+  /// Samples the span from `start`. Returns the end of the sample, and the keys that are worth a
+  /// compaction, if any.
+  private func examine(
+    _ span: DeletedSpan, at start: Bytes
+  ) throws(StorageError) -> (end: Bytes, garbage: Range<Bytes>?) {
     guard !database.isClosing else { throw RocksError.compactionCancelled }
     let bounds = Self.minimumBytes
     let least = min(max(Int(fileBytes / 1000), bounds.lowerBound), bounds.upperBound)
-    for start in Set([span.from, span.sample ?? span.from]).sorted() {
-      let (sample, share) = try measure(from: start, to: span.to)
-      // This many deleted rows slow down scans, however small they are.
-      let isDense = sample.deletedRows >= GarbageSample.rowLimit / 2
-      guard isDense || share >= Self.minimumShare else { continue }
-      var (from, to) = (span.from, span.to)
-      // A span of rows can join a few distant deletions. A sample therefore represents it only if
-      // the garbage continues after the sample.
-      if span.kind == .rows {
-        let following = sample.end < to ? try measure(from: sample.end, to: to).share : 0
-        if following < Self.minimumShare / 2 { (from, to) = (start, sample.end) }
-      }
-      let bytes = Double(store.approximateBytes(from: from, to: to))
-      if isDense || share * bytes >= Double(least) { return (from, to) }
+    let (sample, share) = try measure(from: start, to: span.to)
+    // This many deleted rows slow down scans, however small they are.
+    let isDense = sample.deletedRows >= GarbageSample.rowLimit / 2
+    guard isDense || share >= Self.minimumShare else { return (sample.end, nil) }
+    var (from, to) = (span.from, span.to)
+    // A span of rows can join a few distant deletions. A sample therefore represents it only if the
+    // garbage continues after the sample.
+    if span.kind == .rows {
+      let following = sample.end < to ? try measure(from: sample.end, to: to).share : 0
+      if following < Self.minimumShare / 2 { (from, to) = (start, sample.end) }
     }
-    return nil
+    let bytes = Double(store.approximateBytes(from: from, to: to))
+    return (sample.end, isDense || share * bytes >= Double(least) ? from..<to : nil)
   }
 
   private func measure(

@@ -234,7 +234,50 @@ import Testing
     store.database.deleted.withLock { $0.noteRow(key(8_999), sequence: 1) }
     try compactor.runPass(Self.everything)
     #expect(try deletedRows(store) == 0 && FileManager.default.fileExists(atPath: distant))
+    #expect(compactor.takeDueSpans(Self.everything).isEmpty)
+    try write(store) { $0.delete(key: key(8_500)) }
     #expect(compactor.takeDueSpans(Self.everything).map(\.from) == [key(5_456)])
+  }
+
+  /// Each run has its own files, and more than two samples of live rows separate it from the next.
+  /// RocksDB would otherwise remove one run together with another.
+  @Test(arguments: [[0, 1], [1, 0], [2, 0, 3, 1], (0..<24).map { $0 * 7 % 24 }])
+  func everyRunOfDeletionsInAnAreaIsRemoved(runs: [Int]) throws {
+    var options = RocksOptions()
+    (options.levelZeroCompactionTrigger, options.levelZeroSlowdown) = (30, 30)
+    let store = try RocksStore(path: directory.path, options: options)
+    var compactor = RocksCompactor(store)
+    try compactor.runPass(Self.everything)
+    let deleted = runs.map { $0 * 1_000..<$0 * 1_000 + 200 }
+    for run in deleted {
+      try fill(store, run.lowerBound..<run.lowerBound + 1_000, bytes: 8)
+      try store.compact(from: key(run.lowerBound), to: key(run.upperBound))
+      try write(store) { for row in run { $0.delete(key: key(row)) } }
+      try store.flush()
+    }
+    for _ in 0..<2 * runs.count { try compactor.runPass(Self.everything) }
+    let remaining = try deleted.filter {
+      try GarbageSample(store.database, from: key($0.lowerBound), to: key($0.upperBound))
+        .deletedRows > 0
+    }
+    #expect(remaining == [] && compactor.takeDueSpans(Self.everything).isEmpty)
+  }
+
+  @Test func everyDeletedKeyIsSampledWhileDeletionsContinue() throws {
+    var unsampled = UnsampledKeys(key(0))
+    var pending: Set<Int> = [0]
+    for step in 0..<500 {
+      // Later deletions hit only the lowest keys, and must not starve the others.
+      let deleted = step < 300 ? Int(random.next() % 300) : 0
+      unsampled.formUnion(UnsampledKeys(key(deleted)))
+      pending.insert(deleted)
+      let start = try #require(unsampled.next)
+      let row = try #require((0...320).first { key($0) >= start })
+      unsampled.remove(start..<key(row + 10))
+      pending.subtract(row..<row + 10)
+      #expect(pending.allSatisfy { unsampled.contains(key($0)) })
+    }
+    #expect(pending.isSubset(of: [0]))
   }
 
   @Test func aViewIsReleasedOnlyAfterAnIngestion() throws {
