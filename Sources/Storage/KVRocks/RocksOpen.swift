@@ -74,8 +74,7 @@ extension OptionsHandle {
     if compresses {
       unsafe rocksdb_options_set_bottommost_compression(raw, Int32(rocksdb_lz4_compression))
     }
-    // A compaction frees its input only when it ends, so this bounds the free space that it needs.
-    unsafe rocksdb_options_set_max_compaction_bytes(raw, 16 * fileBytes)
+    unsafe rocksdb_options_set_max_compaction_bytes(raw, UInt64(options.compactionStepBytes))
     unsafe rocksdb_options_set_max_background_jobs(raw, Int32(options.backgroundJobs))
     unsafe rocksdb_options_set_max_open_files(raw, Int32(options.maximumOpenFiles))
     // With the default of 64 table cache shards, each shard would keep only four files open and

@@ -56,4 +56,8 @@ package struct RocksOptions: Sendable, Hashable {
   var baseLevelBytes: Int { 8 * fileBytes }
   /// The input of a compaction of level 0, which overlaps all of the next level.
   var usualCompactionBytes: Int { levelZeroCompactionTrigger * fileBytes + baseLevelBytes }
+  /// The target input size of a compaction below level 0, which `fitCompactions` must also cover.
+  /// A compaction frees its input only when it ends. RocksDB may exceed this size, and does not
+  /// apply it to a compaction of level 0 into the next level.
+  var compactionStepBytes: Int { min(16 * fileBytes, usualCompactionBytes) }
 }

@@ -305,11 +305,16 @@ import Testing
   }
 
   @Test(arguments: [50, 100, 256, 639, 640, 8192] as [UInt64])
-  func aCompactionFitsInHalfOfTheReserve(mebibytes: UInt64) {
+  func aCompactionFitsInHalfOfTheReserve(mebibytes: UInt64) throws {
     var options = RocksOptions()
     options.fitCompactions(in: mebibytes << 20)
     #expect(options.usualCompactionBytes <= Int(mebibytes << 20) / 2)
     #expect((options == RocksOptions()) == (mebibytes >= 640))
+    _ = try RocksStore(path: directory.path, options: options)
+    let saved = try #require(RocksFiles.matching("OPTIONS-*", in: directory.path).max())
+    let text = try String(contentsOfFile: saved, encoding: .utf8)
+    let step = try #require(text.firstMatch(of: /\smax_compaction_bytes=(\d+)/))
+    #expect(try #require(UInt64(step.1)) <= (mebibytes << 20) / 2)
   }
 
   @Test func aFullCompactionNeedsRoom() throws {
