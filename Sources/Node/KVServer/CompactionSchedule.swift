@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVFiles
 internal import KVNodeContract
 internal import KVRocks
 internal import KVWire
@@ -34,7 +35,8 @@ struct CompactionSchedule: Sendable {
 
   private(set) var status = CompactionStatus()
   private var startedAt: Instant?
-  private var busyAt: Instant?
+  /// The start of the current idle period. On a busy node, it is the time of the last check.
+  private var idleSince: Instant?
   /// The end and the duration of the last pass over deleted rows.
   private var lastRows = (end: Instant.zero, milliseconds: UInt64(0))
   private var retryAt = Instant.zero
@@ -45,8 +47,8 @@ struct CompactionSchedule: Sendable {
     requested: UInt64?, _ usage: DiskUsage, load: UInt16, isChangingMembers: Bool, now: Instant
   ) -> Job? {
     let isIdle = load < Self.idleLoad && !isChangingMembers
-    let idleSince = isIdle ? busyAt ?? now : now
-    busyAt = idleSince
+    let idleSince = isIdle ? self.idleSince ?? now : now
+    self.idleSince = idleSince
     guard startedAt == nil else { return nil }
     if let requested, status.report(of: requested) == nil {
       startedAt = now
@@ -64,13 +66,16 @@ struct CompactionSchedule: Sendable {
         replicas: isIdle || isShort, compresses: isQuiet && !isShort))
   }
 
-  /// Executes a job. Blocks.
-  static func run(_ job: Job, on compactor: inout RocksCompactor) -> Result {
+  /// Executes a job on the store of the data directory `path`. Blocks.
+  static func run(_ job: Job, on compactor: inout RocksCompactor, in path: String) -> Result {
     var result = Result(job: job, bytesBefore: compactor.fileBytes)
     do throws(StorageError) {
       switch job {
       case .pass(let scope): try compactor.runPass(scope)
-      case .whole: try compactor.compactAll(bytesBefore: &result.bytesBefore)
+      case .whole:
+        try compactor.compactAll(bytesBefore: &result.bytesBefore) {
+          FileSystemSpace(at: path + "/state")?.freeBytes
+        }
       }
     } catch {
       result.problem = error.description

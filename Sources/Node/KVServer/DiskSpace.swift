@@ -16,7 +16,8 @@ struct DiskSpace: Sendable {
     -> DiskUsage
   {
     var usage = DiskUsage()
-    usage.freeBytes = Files.freeBytes(at: path)
+    // Unlike the measurement of `VolumeMeter`, this one does not count the ballast as free.
+    usage.freeBytes = FileSystemSpace(at: path)?.freeBytes ?? 0
     usage.stateBytes = machines.approximateStateBytes
     usage.partitionBytes = loaded.indices.map {
       UInt64(loaded[$0] + machines.approximateBytes(of: PartitionID(UInt16($0))))

@@ -186,9 +186,9 @@ actor Worker {
       requested: driver.withCore { core, _ in core.requestedCompaction }, space.usage,
       load: loadMeter.load, isChangingMembers: map.isChangingMembers, now: SystemClock.instant())
     guard let job, !hasStopped else { return }
-    inBackground(io.threads.compactions) { [compactor] in
+    inBackground(io.threads.compactions) { [compactor, path = stores.directory.path] in
       var compactor = compactor
-      let result = CompactionSchedule.run(job, on: &compactor)
+      let result = CompactionSchedule.run(job, on: &compactor, in: path)
       return (result, compactor)
     } then: { worker, ended in
       worker.compactionEnded(ended.0)

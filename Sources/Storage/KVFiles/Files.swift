@@ -5,14 +5,6 @@ package import KVBase
 package enum Files {
   package static func exists(_ path: String) -> Bool { unsafe access(path, F_OK) == 0 }
 
-  /// Returns the available space on the file system that contains `path`, or 0 if it cannot be
-  /// determined.
-  package static func freeBytes(at path: String) -> UInt64 {
-    var information = statvfs()
-    guard unsafe statvfs(path, &information) == 0 else { return 0 }
-    return UInt64(information.f_bavail) * UInt64(information.f_frsize)
-  }
-
   /// Returns the target of a symbolic link if that target does not exist, and otherwise `nil`.
   static func missingTarget(ofLink path: String) -> String? {
     guard !exists(path), errno == ENOENT else { return nil }

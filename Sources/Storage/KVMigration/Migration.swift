@@ -152,7 +152,7 @@ package struct Migration {
   }
 
   private func require(_ bytes: Int, in path: String) throws(StorageError) {
-    let free = Files.freeBytes(at: path)
+    let free = FileSystemSpace(at: path)?.freeBytes ?? 0
     guard free < UInt64(bytes) else { return }
     throw .io(
       "not enough disk space in \(path): \(free >> 20) MiB are free, and \(bytes >> 20 + 1) MiB "

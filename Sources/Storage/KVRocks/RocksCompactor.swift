@@ -84,11 +84,13 @@ package struct RocksCompactor: Sendable {
   }
 
   /// Compacts the whole store. `bytesBefore` is set to the size of its files, once they include the
-  /// memtables.
-  package mutating func compactAll(bytesBefore: inout UInt64) throws(StorageError) {
+  /// memtables. `freeBytes` measures the free space after that flush, or returns `nil` if it fails.
+  package mutating func compactAll(
+    bytesBefore: inout UInt64, freeBytes: () -> UInt64?
+  ) throws(StorageError) {
     try store.flush()
     bytesBefore = fileBytes
-    try requireRoom(freeBytes: store.freeBytes ?? .max)
+    try requireRoom(freeBytes: freeBytes() ?? .max)
     try compactStore(deletedAt: database.sequence)
   }
 

@@ -23,13 +23,6 @@ package final class RocksStore: StateStore, Sendable {
     pressure = PressureGauge(waitingMemtables: UInt64(max(1, options.maximumMemtables / 2)))
   }
 
-  /// The space that is available on the store's file system, or `nil` if it is unknown.
-  var freeBytes: UInt64? {
-    var system = statvfs()
-    guard unsafe statvfs(path, &system) == 0, system.f_blocks > 0 else { return nil }
-    return UInt64(system.f_bavail) * UInt64(system.f_frsize)
-  }
-
   /// Disables RocksDB's performance counters on the calling thread. They cost a thread-local lookup
   /// for every key comparison.
   package static func disablePerfCounters() { rocksdb_set_perf_level(1) }
