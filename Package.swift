@@ -92,6 +92,7 @@ let package = Package(
       name: "CXXHash", path: "Sources/System/CXXHash", pkgConfig: "libxxhash",
       providers: [.apt(["libxxhash-dev"])]),
     .systemLibrary(name: "CMalloc", path: "Sources/System/CMalloc"),
+    .systemLibrary(name: "CStatx", path: "Sources/System/CStatx"),
     .systemLibrary(name: "CEpoll", path: "Jepsen-lite/CEpoll"),
     // Layer 1.
     library("KVBase", in: .base, ["CXXHash"]),
@@ -117,7 +118,7 @@ let package = Package(
     library("KVAPEngine", in: .node, ["KVNodeContract"]),
     library("KVNodeCore", in: .node, ["KVHost", "KVCPEngine", "KVAPEngine"]),
     library("KVRocks", in: .storage, ["KVState", "CRocksDB"]),
-    library("KVFiles", in: .storage, ["KVLog"]),
+    library("KVFiles", in: .storage, ["KVLog", "CStatx"]),
     library("KVLoop", in: .network, ["KVBase", "CLibUV"]),
     // Layer 5.
     library("KVDriver", in: .node, ["KVNodeCore"]),

@@ -1,3 +1,4 @@
+internal import CStatx
 internal import Glibc
 package import KVBase
 internal import KVLog
@@ -50,11 +51,19 @@ package final class PosixFile: SegmentFile {
 
   /// Fails if the file has been deleted, because its data would vanish when the process exits.
   package func sync() throws(StorageError) {
+    guard PosixCalls.succeeds({ fdatasync(handle.descriptor) }), let linkCount else {
+      throw systemError("cannot sync \(path)")
+    }
+    guard linkCount > 0 else { throw .deleted(path) }
+  }
+
+  /// `fstat` is only the fallback, because it also reads the file's timestamps. From Linux 6.13 on,
+  /// that makes the next write update the inode, which slows down the next sync.
+  private var linkCount: Int? {
+    let count = statx_link_count(handle.descriptor)
+    if count >= 0 { return count }
     var status = stat()
-    guard PosixCalls.succeeds({ fdatasync(handle.descriptor) }),
-      unsafe fstat(handle.descriptor, &status) == 0
-    else { throw systemError("cannot sync \(path)") }
-    guard status.st_nlink > 0 else { throw .deleted(path) }
+    return unsafe fstat(handle.descriptor, &status) == 0 ? Int(status.st_nlink) : nil
   }
 
   /// Syncs the metadata too, including the file's length. Used for a newly created file.

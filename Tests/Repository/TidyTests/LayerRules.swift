@@ -2,7 +2,8 @@
 /// import what those import.
 enum Layers {
   static let table: [(module: String, imports: [String])] = [
-    ("CRocksDB", []), ("CLibUV", []), ("CXXHash", []), ("CMalloc", []), ("CEpoll", []),
+    ("CRocksDB", []), ("CLibUV", []), ("CXXHash", []), ("CMalloc", []), ("CStatx", []),
+    ("CEpoll", []),
     ("KVBase", ["CXXHash"]),
     ("KVCommand", ["KVBase"]),
     ("KVRaft", ["KVBase"]),
@@ -23,7 +24,7 @@ enum Layers {
     ("KVAPEngine", ["KVNodeContract"]),
     ("KVNodeCore", ["KVHost", "KVCPEngine", "KVAPEngine"]),
     ("KVRocks", ["KVState", "CRocksDB"]),
-    ("KVFiles", ["KVLog"]),
+    ("KVFiles", ["KVLog", "CStatx"]),
     ("KVLoop", ["KVBase", "CLibUV"]),
     ("KVDriver", ["KVNodeCore"]),
     ("KVMigration", ["KVRocks", "KVFiles", "KVPlacement"]),
