@@ -21,6 +21,11 @@ struct DeletedSpan: Sendable {
   /// RocksDB's sequence number after the first of those deletions. An older view still needs the
   /// row.
   var sequence: UInt64
+  /// The sequence number after the span's latest deletion.
+  var lastSequence: UInt64
+  /// The first key that was noted since the last pass. It is sampled before the other keys, which
+  /// may take many passes.
+  var priorityKey: Bytes?
 }
 
 /// Remembers where rows were deleted, for `RocksCompactor`. The spans are only hints, so losing one
@@ -54,8 +59,10 @@ struct DeletedSpans: Sendable {
   private static func area(of key: Bytes) -> Bytes { key[0..<min(key.count, areaBytes)] }
 
   mutating func noteRow(_ key: Bytes, sequence: UInt64) {
-    if spans[Self.area(of: key)]?.unsampled.contains(key) == true { return }
-    note(.rows, from: key, to: Bytes(key.array + [0]), sequence: sequence)
+    guard let at = spans.index(forKey: Self.area(of: key)), spans.values[at].priorityKey != nil,
+      spans.values[at].unsampled.contains(key)
+    else { return note(.rows, from: key, to: Bytes(key.array + [0]), sequence: sequence) }
+    spans.values[at].lastSequence = max(spans.values[at].lastSequence, sequence)
   }
 
   mutating func noteRange(from: Bytes, to: Bytes, sequence: UInt64) {
@@ -66,8 +73,10 @@ struct DeletedSpans: Sendable {
     guard from < to else { return }
     // Copy the keys, because a slice would keep its whole buffer alive.
     let from = from.detached()
-    let keys = UnsampledKeys(from)
-    add(DeletedSpan(kind: kind, from: from, to: to.detached(), unsampled: keys, sequence: sequence))
+    add(
+      DeletedSpan(
+        kind: kind, from: from, to: to.detached(), unsampled: UnsampledKeys(from),
+        sequence: sequence, lastSequence: sequence, priorityKey: from))
   }
 
   /// Adds a span, or merges it with the span that starts in the same area.
@@ -83,6 +92,8 @@ struct DeletedSpans: Sendable {
     if !span.unsampled.isEmpty, known.unsampled.isEmpty || span.kind != .rows {
       known.sequence = span.sequence
     }
+    known.lastSequence = max(known.lastSequence, span.lastSequence)
+    known.priorityKey = known.priorityKey ?? span.priorityKey
     known.unsampled.formUnion(span.unsampled)
     spans[area] = known
   }

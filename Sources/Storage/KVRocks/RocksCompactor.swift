@@ -104,11 +104,15 @@ package struct RocksCompactor: Sendable {
         + "are free: delete keys, drop a keyspace or add disk space")
   }
 
+  /// A compaction has to keep the rows that were deleted after this sequence number.
+  private var oldestViewSequence: UInt64 {
+    let hasViews = database.property("rocksdb.num-snapshots") > 0
+    return hasViews ? database.property("rocksdb.oldest-snapshot-sequence") : .max
+  }
+
   /// Range deletions come first, because they need the least room and free the most.
   func takeDueSpans(_ scope: Scope) -> [DeletedSpan] {
-    // A compaction has to keep the rows that an open view can see.
-    let hasViews = database.property("rocksdb.num-snapshots") > 0
-    let oldest = hasViews ? database.property("rocksdb.oldest-snapshot-sequence") : .max
+    let oldest = oldestViewSequence
     let due = database.deleted.withLock { deleted in
       deleted.take { span in
         span.sequence <= oldest && (span.kind != .rows || scope.rows)
@@ -123,22 +127,33 @@ package struct RocksCompactor: Sendable {
   /// first sample is at the span's start, where the garbage of earlier passes may have added up.
   private mutating func reclaim(_ span: DeletedSpan) throws(StorageError) {
     var rest = span
+    rest.priorityKey = nil
+    // The keys of compactions that may have kept deleted rows for an open view.
+    var retained: [Range<Bytes>] = []
     var start = span.from
     for _ in 0..<Self.samplesPerSpan {
       let (end, garbage) = try examine(rest, at: start)
-      rest.unsampled.remove(start..<end)
       if let garbage {
+        if oldestViewSequence < span.lastSequence {
+          retained += [start..<Bytes(start.array + [0])] + rest.unsampled.ranges(in: garbage)
+        }
         try compact(from: garbage.lowerBound, to: garbage.upperBound)
         if span.kind == .range { compactedRanges += 1 }
-        rest.unsampled.remove(garbage)
         if garbage.lowerBound == rest.from {
           rest.from = garbage.upperBound
         } else if garbage.upperBound == rest.to {
           rest.to = garbage.lowerBound
         }
       }
+      rest.unsampled.remove(garbage ?? start..<end)
       guard let next = rest.unsampled.next else { break }
-      start = next
+      start = span.priorityKey.flatMap { rest.unsampled.contains($0) ? $0 : nil } ?? next
+    }
+    if let first = retained.first {
+      // Views that open later cannot see these rows, so overlapping views cause only one retry.
+      (rest.from, rest.to, rest.sequence) = (span.from, span.to, span.lastSequence)
+      rest.priorityKey = first.lowerBound
+      for keys in retained { rest.unsampled.insert(keys) }
     }
     // Later deletions in the area add to the remaining garbage. The survey's spans are not kept.
     let accumulates = span.kind == .rows && span.sequence > 0 && rest.from < rest.to

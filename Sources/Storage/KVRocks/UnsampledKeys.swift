@@ -30,6 +30,11 @@ struct UnsampledKeys: Sendable {
     for range in other.ranges { insert(range) }
   }
 
+  /// Returns the parts of the set that are within `bounds`.
+  func ranges(in bounds: Range<Bytes>) -> [Range<Bytes>] {
+    ranges.map { $0.clamped(to: bounds) }.filter { !$0.isEmpty }
+  }
+
   mutating func remove(_ sampled: Range<Bytes>) {
     if let next, sampled.contains(next) { cursor = sampled.upperBound }
     ranges = ranges.flatMap { range in
@@ -40,7 +45,7 @@ struct UnsampledKeys: Sendable {
     }
   }
 
-  private mutating func insert(_ range: Range<Bytes>) {
+  mutating func insert(_ range: Range<Bytes>) {
     let at = ranges.firstIndex { range.lowerBound < $0.upperBound } ?? ranges.count
     ranges.insert(range, at: at)
     while at + 1 < ranges.count, ranges[at + 1].lowerBound < ranges[at].upperBound { join(at) }

@@ -263,6 +263,35 @@ import Testing
     #expect(remaining == [] && compactor.takeDueSpans(Self.everything).isEmpty)
   }
 
+  @Test func rowsThatAViewKeptAreCompactedAgain() throws {
+    let (store, surveyed) = try filled()
+    var compactor = surveyed
+    try write(store) { $0.delete(key: key(0)) }
+    var view = try store.makeView()
+    try removeJunk(store, isDrop: false)
+    try compactor.runPass(Self.everything)
+    #expect(try compactor.takeDueSpans(Self.everything).isEmpty && view.all().count == 41)
+    view = try store.makeView()
+    try compactor.runPass(Self.everything)
+    #expect(try compactor.fileBytes < 10_000 && view.all().count == 10)
+    #expect(store.database.deleted.withLock { $0.take { _ in true } }.isEmpty)
+  }
+
+  @Test(arguments: [false, true])
+  func aMassDeletionDoesNotWaitForTheCursor(hasView: Bool) throws {
+    let store = try open()
+    var compactor = RocksCompactor(store)
+    try fill(store, 0..<20_000, bytes: 8)
+    try write(store) { for row in 0..<100 { $0.delete(key: key(row * 200)) } }
+    try compactor.runPass(Self.everything)
+    var view = hasView ? try store.makeView() : nil
+    try write(store) { for row in 5_000..<5_500 { $0.delete(key: key(row)) } }
+    if view != nil { try compactor.runPass(Self.everything) }
+    view = nil
+    try compactor.runPass(Self.everything)
+    #expect(try deletedRows(store) == 0)
+  }
+
   @Test func everyDeletedKeyIsSampledWhileDeletionsContinue() throws {
     var unsampled = UnsampledKeys(key(0))
     var pending: Set<Int> = [0]
