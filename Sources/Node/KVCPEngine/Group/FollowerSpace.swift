@@ -14,6 +14,8 @@ internal import KVWire
 /// - The group needs it. Either no majority has space, or an entry that the replica declined is
 ///   still uncommitted when the leader sends it again. Only the latter applies at
 ///   `DiskLevel.critical`. A replica that is far behind also needs `CatchUpRoom.anyPurpose`.
+///   At `CatchUpRoom.exhausted`, the replica declines even an uncommitted entry if a voter runs a
+///   release without a reserve, because the leader may then keep accepting writes.
 /// - A keyspace was dropped, and the replica must catch up to reach the entry that deletes its
 ///   records. Deleting them earlier would change the results of the entries in between. At
 ///   `DiskLevel.critical`, only a snapshot is admitted, until the room is exhausted.
