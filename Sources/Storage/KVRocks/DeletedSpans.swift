@@ -48,8 +48,13 @@ struct DeletedSpans: Sendable {
     key.count >= areaBytes && key[StateKey.prefixSize] >= StateKey.Kind.record.rawValue
   }
 
-  /// Returns the first key after the area of `key`, or `nil` if there is none.
+  /// Returns the first key after the area of `key`, or `nil` if there is none. A replica's metadata
+  /// and session rows count as one area, because each progress row would otherwise be surveyed.
   static func endOfArea(of key: Bytes) -> Bytes? {
+    let records = StateKey.Kind.record.rawValue
+    if key.count > StateKey.prefixSize, key[StateKey.prefixSize] < records {
+      return Bytes(key[0..<StateKey.prefixSize].array + [records])
+    }
     var end = area(of: key).array
     while end.last == .max { end.removeLast() }
     guard let last = end.popLast() else { return nil }

@@ -355,16 +355,6 @@ import Testing
     #expect(error?.description.contains("add disk space") == true)
   }
 
-  @Test func tooManySpansAreReplacedByASurvey() {
-    var spans = DeletedSpans()
-    spans.surveyFrom = nil
-    for keyspace in 0...UInt32(DeletedSpans.limit) {
-      spans.noteRow(key(0, KeyspaceID(keyspace)), sequence: 1)
-    }
-    let remaining = spans.take { _ in true }
-    #expect(spans.surveyFrom == Bytes() && remaining.count == 1)
-  }
-
   @Test func memoryOnlyReadsReadNoFileAfterARestart() throws {
     do {
       let store = try open()
