@@ -133,7 +133,9 @@ enum SelfTestCatalogue {
     .readBeforeApplied: "a read does not wait for acknowledged writes to be applied",
     .updateCountedForever:
       "an update that a replica never acknowledges counts against the in-flight limit forever",
-    .futureClockAccepted: "timestamps are accepted no matter how far in the future they are",
+    .futureClockAccepted: "a client's timestamp is accepted no matter how far in the future it is",
+    .versionTimeStalls: "version time stops while it is ahead of the wall clock",
+    .allWithQuorumClocks: "a write at level all reads the clocks of only a majority",
     .replicaTakenForAnother: "a new replica adopts the ID of an earlier replica on the same node",
     .staleMapObeyed: "a restarted node adds and removes replicas based on a stale cluster map",
     .epochIgnored: "ap replicas accept writes from coordinators with an outdated replica set",

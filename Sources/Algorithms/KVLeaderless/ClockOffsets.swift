@@ -65,10 +65,20 @@ package struct ClockOffsets: Sendable {
     // offset. Possible drift is no proof of a wrong clock, and an isolated node should keep
     // accepting writes.
     guard abs(offset) > Int64(LeaderlessLimits.clockOffset.microseconds) else { return nil }
-    let distance = "\(abs(offset) / 1000) ms \(offset < 0 ? "behind" : "ahead of")"
-    let found = "this node's clock is \(distance) the clocks of the other nodes"
+    let found = "\(Self.describe(offset)) the clocks of the other nodes"
     guard now.instant - heard > Self.silenceLimit else { return "\(found); correct the clock" }
     return "\(found) (measured \(now.instant - heard) ago); correct the clock"
+  }
+
+  /// Describes a disagreement with the only measured peer, which does not stop either node.
+  package func disagreement(now: Now) -> String? {
+    guard let peer = peers.first, !isConclusive(now: now) else { return nil }
+    return "\(Self.describe(offset(from: peer, now))) the clock of node \(peer.node.rawValue); "
+      + "correct the wrong clock"
+  }
+
+  private static func describe(_ offset: Int64) -> String {
+    "this node's clock is \(abs(offset) / 1000) ms \(offset < 0 ? "behind" : "ahead of")"
   }
 
   /// Whether the measurements are sufficient to validate the wall clock: either a peer agrees with
@@ -82,7 +92,7 @@ package struct ClockOffsets: Sendable {
   /// median if the local clock is too far ahead.
   ///
   /// A hybrid clock never decreases. If it followed a brief forward jump of the wall clock, the
-  /// node could not assign versions until the other nodes' clocks reached that time.
+  /// version time of the whole cluster would stay ahead permanently.
   package func physicalMilliseconds(now: Now) -> UInt64 {
     let offset = offsetFromMedian(now)
     guard offset > Int64(LeaderlessLimits.clockOffset.microseconds) else {

@@ -7,6 +7,9 @@ package import KVBase
 /// assigned only up to a *ceiling* that is durable in the node's log. After a restart the clock
 /// resumes at that ceiling, so new timestamps are above all earlier ones. The ceiling is raised in
 /// advance, so writes rarely wait for it.
+///
+/// The clock's value is *version time*. It normally follows the physical clock. Once a wrong
+/// physical clock has moved it ahead, it cannot move back. See `mayRunAhead` for what happens then.
 package struct HybridClock: Sendable {
   /// The *ceiling* is a durable upper bound on the timestamps that this clock may assign. Each new
   /// ceiling is set this far ahead of the clock, and the next one is written when half of that
@@ -15,6 +18,9 @@ package struct HybridClock: Sendable {
   /// A clock that has been unused for this long stops writing new upper bounds (ceilings) to the
   /// log, so that an idle node does not write to its disk.
   private static let idleMilliseconds: UInt64 = 60_000
+  /// The latest timestamp that is accepted from another node, in the year 6429. No clock gets this
+  /// far, so a later timestamp is corrupt.
+  private static let horizon = HybridTime(.max / 2)
 
   /// At least as late as every timestamp that this clock has assigned, accepted in `observe` or
   /// returned from `read`.
@@ -22,10 +28,16 @@ package struct HybridClock: Sendable {
   private var ceiling: HybridTime
   /// The next upper bound on assigned timestamps, while it is being written to the log.
   private var pendingCeiling: HybridTime?
-  /// The hybrid clock's value at startup, which may be ahead of the physical clock. No timestamp is
-  /// assigned until the physical clock is at most half of `LeaderlessLimits.clockAheadMilliseconds`
-  /// behind this value. `nil` once `assignTimestamp` has found that to be so.
+  /// The hybrid clock's value at startup, which may be ahead of the physical clock. `nil` once
+  /// `assignTimestamp` no longer has to wait for the physical clock to approach it.
   private var start: HybridTime?
+  private var pace = ClockPace()
+  private var allowance = ClientAllowance()
+
+  /// Whether version time may stay ahead of the physical clock, as it may from
+  /// `ClusterVersion.second` on. It then advances at the monotonic rate, and other nodes'
+  /// timestamps are accepted. Otherwise nothing is assigned until the physical clock catches up.
+  package var mayRunAhead = false
 
   /// Whether this hybrid clock follows the node's physical clock. False while the physical clock
   /// may be far ahead of the other nodes' clocks, because a hybrid clock can never move back.
@@ -47,11 +59,33 @@ package struct HybridClock: Sendable {
   /// anti-entropy round, a replica's low-water mark must not be later than this time.
   package var mark: HybridTime { min(time, ceiling) }
 
-  /// Advances the clock to a timestamp received from another node or a client. Returns false, and
-  /// changes nothing, if the timestamp is more than `LeaderlessLimits.clockAheadMilliseconds` ahead
-  /// of the physical clock. The caller must then reject any record with that timestamp.
+  /// Keeps version time advancing while it is ahead of the physical clock. Call it before each
+  /// input. `other` is a time that another node's version time has reached. Unlike `observe`, this
+  /// leaves an idle clock idle.
+  package mutating func keepPace(with other: HybridTime = .zero, now: Now) {
+    guard mayRunAhead else { return }
+    pace.advance(to: other <= Self.horizon ? max(time, other) : time, now: now)
+  }
+
+  /// Advances the clock to a timestamp received from another node. Returns false, and changes
+  /// nothing, if the timestamp is too far ahead. The caller must then reject any record with that
+  /// timestamp. Unless `mayRunAhead` is set, the limit is `LeaderlessLimits.clockAheadMilliseconds`
+  /// ahead of the physical clock.
   package mutating func observe(_ other: HybridTime, physical: UInt64) -> Bool {
     guard other <= latestAccepted(physical) else { return false }
+    time = max(time, other)
+    return true
+  }
+
+  /// Advances the clock to a timestamp received from a client. Returns false, and changes nothing,
+  /// if the timestamp is too far ahead of both the physical clock and version time.
+  package mutating func observe(client other: HybridTime, now: Now) -> Bool {
+    let current = current(physical: now.wallMilliseconds)
+    guard
+      other <= max(current, nearFuture(now.wallMilliseconds))
+        || mayRunAhead && allowance.take(from: current, to: other, now: now.instant)
+        || PlantedFault.futureClockAccepted.isPlanted
+    else { return false }
     time = max(time, other)
     return true
   }
@@ -65,24 +99,24 @@ package struct HybridClock: Sendable {
 
   /// Returns the current time without advancing the clock, so that an idle clock stays idle.
   package func current(physical: UInt64) -> HybridTime {
-    followsPhysical ? max(time, HybridTime(milliseconds: physical)) : time
+    max(time, pace.time, followsPhysical ? Self.time(of: physical) : .zero)
   }
 
   /// Assigns a timestamp for a new version, later than `time`. Returns `nil` if:
   ///
   /// - The timestamp would exceed the durable upper bound (`ceiling`).
-  /// - The timestamp would be more than `LeaderlessLimits.clockAheadMilliseconds` ahead of the
-  ///   physical clock. Other nodes would reject it.
-  /// - The node has restarted, and the physical clock is still more than half of that limit behind
-  ///   `start`. A restart moves the hybrid clock forward to the stored ceiling. Waiting leaves a
-  ///   margin for nodes whose physical clocks are behind this node's.
+  /// - Other nodes would reject the timestamp in `observe`.
+  /// - The node has restarted, and the physical clock is still more than half of
+  ///   `LeaderlessLimits.clockAheadMilliseconds` behind `start`. A restart moves the hybrid clock
+  ///   forward to the stored ceiling. Waiting leaves a margin for nodes whose physical clocks are
+  ///   behind this node's. There is no wait while version time advances at the monotonic rate.
   package mutating func assignTimestamp(physical: UInt64) -> HybridTime? {
     let next = read(physical: physical).next
     if PlantedFault.versionGivenAgain.isPlanted { return assign(next) }
     if let start {
       let near = HybridTime(milliseconds: physical)
         .adding(milliseconds: LeaderlessLimits.clockAheadMilliseconds / 2)
-      guard start <= near else { return nil }
+      guard start <= max(near, pace.time.adding(milliseconds: 1)) else { return nil }
       self.start = nil
     }
     guard next > time, next <= ceiling, next <= latestAccepted(physical) else { return nil }
@@ -95,9 +129,16 @@ package struct HybridClock: Sendable {
   }
 
   private func latestAccepted(_ physical: UInt64) -> HybridTime {
-    if PlantedFault.futureClockAccepted.isPlanted { return HybridTime(.max) }
-    return HybridTime(milliseconds: physical).adding(
-      milliseconds: LeaderlessLimits.clockAheadMilliseconds)
+    mayRunAhead ? Self.horizon : nearFuture(physical)
+  }
+
+  private func nearFuture(_ physical: UInt64) -> HybridTime {
+    Self.time(of: physical).adding(milliseconds: LeaderlessLimits.clockAheadMilliseconds)
+  }
+
+  /// Converts a physical time. An absurd reading is capped well below the horizon.
+  private static func time(of physical: UInt64) -> HybridTime {
+    HybridTime(milliseconds: min(physical, horizon.milliseconds / 2))
   }
 
   // MARK: Clock ceiling

@@ -8,8 +8,8 @@ package enum LeaderlessLimits {
   package static var recordBytes: Int { min(Limits.frameBytes, Limits.logDataBytes) - 64 << 10 }
   /// Maximum bytes of the causal context returned by a read. A larger context omits versions.
   package static var contextBytes: Int { 16 << 10 }
-  /// Maximum milliseconds by which a received clock or version may be ahead of the node's physical
-  /// clock. A message that is further ahead is rejected.
+  /// Maximum milliseconds by which a client's timestamp may be ahead of the node's clock. At
+  /// `ClusterVersion.first`, the limit also applies to the clocks and versions of other nodes.
   package static var clockAheadMilliseconds: UInt64 { 1000 }
   /// Maximum offset of a node's clock from the median of the nodes' clocks. Beyond this offset, the
   /// node assigns no versions.

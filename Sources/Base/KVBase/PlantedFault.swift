@@ -197,6 +197,8 @@
   case pieceMergedAsWhole
   /// A `quorum` write is assigned its version without first querying the other replicas' clocks.
   case writeWithoutClocks
+  /// A write at `all` is assigned its version after only a majority has reported its clocks.
+  case allWithQuorumClocks
   /// A read returns before its result has been written back to a majority.
   case readWithoutWriteBack
   /// A read does not wait for writes that were acknowledged but are not yet applied.
@@ -204,8 +206,10 @@
   /// If a replica never acknowledges an update, the update's bytes are counted as in flight
   /// forever.
   case updateCountedForever
-  /// Clocks and versions are accepted no matter how far in the future they are.
+  /// A client's clock is accepted no matter how far in the future it is.
   case futureClockAccepted
+  /// A hybrid clock that is ahead of the wall clock waits for the wall clock to catch up.
+  case versionTimeStalls
 
   // Replica moves.
 

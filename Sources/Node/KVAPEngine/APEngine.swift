@@ -26,6 +26,7 @@ package struct APEngine: Sendable {
   private var dropped: KeyspaceIDSet?
   private var clockQueries = ClockQuerySchedule()
   private var monitor = APMonitor()
+  private var clockMonitor = ClockMonitor()
   private let hintBounds: HintBounds
   private var sagaWrites = SagaWrites()
   /// Whether there is an ap keyspace or an ap replica move. If not, clocks need not be compared.
@@ -39,13 +40,14 @@ package struct APEngine: Sendable {
     self.random = random
     node = APSharedState(
       ceiling: recovered.map(\.ceiling).max() ?? .zero,
-      latest: recovered.map(\.latest).max() ?? .zero, &self.random)
+      latest: recovered.map { max($0.latest, $0.fence) }.max() ?? .zero, &self.random)
     node.siblingLimit = limits.siblings
   }
 
   package var isDrained: Bool { node.isIdle && replicas.allSatisfy { $0?.isDrained ?? true } }
 
   package mutating func update(_ map: ClusterMap, own: NodeID) {
+    if map.version >= .second { node.clock.mayRunAhead = true }
     node.isAlone = map.members.allSatisfy { $0.node == own }
     while replicas.count < map.partitions { replicas.append(nil) }
     for at in 0..<map.partitions {
@@ -174,32 +176,11 @@ package struct APEngine: Sendable {
   package mutating func message(
     _ message: ClockMessage, now: Now, _ host: NodeStatus, _ outputs: inout NodeOutputs
   ) {
-    let uncorrectedWallClock = now.wallMilliseconds
-    let now = node.corrected(now)
-    let peer = message.from.node
-    switch message.body {
-    case .request(let round):
-      let time = node.clock.current(physical: now.wallMilliseconds)
-      send(.response(round: round, time, physical: uncorrectedWallClock), to: peer, host, &outputs)
-    case .response(let round, let time, let physical):
-      if let start = node.clockRounds.start(of: round) {
-        node.offsets.recordMeasurement(
-          peer, physical: physical, sent: start, received: now.instant)
-      }
-      let waiting = replicas.indices.filter { replicas[$0]?.awaitsClocks ?? false }
-      guard !waiting.isEmpty, node.clock.observe(time, physical: now.wallMilliseconds),
-        node.clockRounds.recordResponse(round, by: peer)
-      else { return }
-      for at in waiting { touch(at) }
-    }
-  }
-
-  private func send(
-    _ body: ClockMessage.Body, to peer: NodeID, _ host: NodeStatus, _ outputs: inout NodeOutputs
-  ) {
-    guard let connection = host.peers.connection(to: peer) else { return }
-    outputs.peerFrames.append(
-      ClockMessage(from: host.node, to: peer, body), on: connection)
+    let waiting = replicas.indices.filter { replicas[$0]?.awaitsClocks ?? false }
+    guard
+      ClockExchange.receive(message, isAwaited: !waiting.isEmpty, now: now, &node, host, &outputs)
+    else { return }
+    for at in waiting { touch(at) }
   }
 
   package mutating func persisted(
@@ -287,9 +268,11 @@ package struct APEngine: Sendable {
 
   package func checkInvariants() { APInvariants.check(replicas.compactMap { $0 }, node) }
 
-  package func report(now: Now) -> APReport {
+  package var clockAlarms: [Alarm] { ClockMonitor.alarms(node) }
+
+  package var report: APReport {
     var report = APReport()
-    let time = HybridTime(milliseconds: now.wallMilliseconds)
+    let time = node.versionTime
     for replica in replicas.compactMap({ $0 }) {
       report.tombstones += UInt64(replica.status.tombstones)
       report.stableLagMilliseconds = max(report.stableLagMilliseconds, replica.lag(now: time))
@@ -297,13 +280,13 @@ package struct APEngine: Sendable {
     }
     report.hints.sort { $0.node < $1.node }
     report.alarms = replicas.reduce(0) { $0 + ($1?.local.alarms ?? 0) }
-    report.quarantine = node.offsets.quarantineReason(now: now) ?? ""
+    report.quarantine = node.clockProblem ?? ""
     return report
   }
 
   /// Periodically drops hints that exceed their limits and logs conditions that need attention.
   private mutating func runChecks(now: Now, _ host: NodeStatus, _ outputs: inout NodeOutputs) {
-    let time = HybridTime(milliseconds: now.wallMilliseconds)
+    let time = node.versionTime
     let hinted = replicas.compactMap { $0 }.flatMap { replica in
       replica.status.hints.map { HintBounds.Excess(partition: replica.partition, backlog: $0) }
     }
@@ -320,7 +303,7 @@ package struct APEngine: Sendable {
         partition: $0.partition, milliseconds: $0.lag(now: time),
         reachability: host.peers.describe($0.set.replicas, own: host.node, now: now.instant))
     }
-    monitor.observe(report(now: now), progress, now: now.instant, &outputs.events)
+    monitor.observe(report, progress, now: now.instant, &outputs.events)
   }
 
   // MARK: Timers and event loop iterations
@@ -331,6 +314,7 @@ package struct APEngine: Sendable {
       touch(at)
       replicas[at]?.tickPending(now: now, &node, host, &outputs)
     }
+    clockMonitor.observe(node, &outputs.events)
     guard isUsed else { return }
     if monitor.isDue(now: now.instant) { runChecks(now: now, host, &outputs) }
     let isAwaited = replicas.contains { $0?.awaitsClocks ?? false }
@@ -360,11 +344,7 @@ package struct APEngine: Sendable {
     }
     for at in dirty { replicas[at]?.flush(into: &log) }
     dirty.removeAll(keepingCapacity: true)
-    if let round = node.clockRounds.next(now: now.instant) {
-      for peer in host.peers.peers {
-        send(.request(round: round), to: peer.node, host, &outputs)
-      }
-    }
+    ClockExchange.sendQueries(now: now.instant, &node, host, &outputs)
   }
 
   /// Rotates which partition sends first when writes are blocked by backpressure. Otherwise one

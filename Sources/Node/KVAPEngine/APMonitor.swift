@@ -23,9 +23,8 @@ struct StableLag: Sendable {
   }
 }
 
-/// Logs conditions of the node's ap replicas that an operator should know about: pending hints,
-/// stalled tombstone purging, and writes refused because of clock skew. Each is logged once when it
-/// starts and once when it ends.
+/// Logs conditions of the node's ap replicas that an operator should know about: pending hints
+/// and stalled tombstone purging. Each is logged once when it starts and once when it ends.
 struct APMonitor: Sendable {
   /// Describes the partition whose anti-entropy is furthest behind.
   struct PartitionLag: Sendable {
@@ -42,7 +41,6 @@ struct APMonitor: Sendable {
   private var nextAt = Instant.zero
   private var nodesWithHints: [NodeID] = []
   private var isStalled = false
-  private var isQuarantined = false
 
   mutating func isDue(now: Instant) -> Bool {
     guard now >= nextAt else { return false }
@@ -66,12 +64,6 @@ struct APMonitor: Sendable {
     }
     nodesWithHints = report.hints.map(\.node)
     observe(lag, now: now, &events)
-    guard isQuarantined != !report.quarantine.isEmpty else { return }
-    isQuarantined.toggle()
-    events.append(
-      isQuarantined
-        ? .note(.error, "clock skew: refusing to coordinate ap writes: \(report.quarantine)")
-        : .note(.info, "clock skew resolved: coordinating ap writes again"))
   }
 
   private mutating func observe(

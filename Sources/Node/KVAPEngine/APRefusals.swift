@@ -49,11 +49,12 @@ enum APRefusals {
       retryAfter: .milliseconds(200))
   }
 
-  static func clockAhead(_ node: NodeID) -> Failure {
+  static func clockAhead(_ node: NodeID, by milliseconds: UInt64) -> Failure {
     Failure(
       .failedPrecondition, .clock, notStarted: true,
-      "clock skew: the latest timestamp that the client has seen is more than one second ahead of "
-        + "the clock of node \(node.rawValue); synchronize the nodes' clocks",
+      "clock skew: the latest timestamp that the client has seen is \(milliseconds) ms ahead of "
+        + "the clock of node \(node.rawValue); synchronize the nodes' clocks, and "
+        + "retry when all replicas are reachable",
       retryAfter: .seconds(1))
   }
 

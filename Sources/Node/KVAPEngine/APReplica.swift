@@ -101,8 +101,8 @@ struct APReplica: Sendable {
       let state = host.peers.describe(set.replicas, own: host.node, now: now.instant)
       return node.fail(caller, APRefusals.tooFewReplicas(partition, state, request.level), &outputs)
     }
-    if let clock = request.terms.clock, !node.clock.observe(clock, physical: now.wallMilliseconds) {
-      return node.fail(caller, APRefusals.clockAhead(host.node), &outputs)
+    if let failure = WriteReadiness.observeClientClock(of: request, now: now, set, &node, host) {
+      return node.fail(caller, failure, &outputs)
     }
     switch request.body {
     case .write(let name, let value):
@@ -142,7 +142,7 @@ struct APReplica: Sendable {
     }
     let seen: VersionContext?
     do throws(Failure) {
-      seen = try WriteReadiness.context(of: request, name, now: now, &node)
+      seen = try WriteReadiness.context(of: request, name, now: now, &node, host)
     } catch {
       return error
     }

@@ -44,6 +44,8 @@ struct APSharedState: Sendable {
   /// The last uncorrected reading of this node's wall clock and monotonic clock.
   private(set) var rawNow = Now(instant: .zero, wallMilliseconds: 0)
   private(set) var wallClockSteps = WallClockSteps()
+  /// The wall clock of `rawNow` after correction, in milliseconds.
+  private var correctedWall: UInt64 = 0
   private var validator: ClockValidator
   /// IDs of the ap keyspaces, sorted.
   var keyspaces: [KeyspaceID] = []
@@ -129,7 +131,20 @@ struct APSharedState: Sendable {
     wallClockSteps.observe(now)
     let judgement = validator.correct(now, offsets, isAlone: isAlone)
     clock.followsPhysical = validator.isTrusted
+    clock.keepPace(now: judgement)
+    correctedWall = judgement.wallMilliseconds
     return judgement
+  }
+
+  /// Version time as of the last input. The ages of writes and hints are measured against it.
+  var versionTime: HybridTime { clock.current(physical: correctedWall) }
+
+  /// Returns the reason why the node's clocks prevent it from coordinating writes, if they do.
+  var clockProblem: String? {
+    if let reason = offsets.quarantineReason(now: rawNow) { return reason }
+    guard !clock.mayRunAhead, clock.time.isFarAhead(of: correctedWall) else { return nil }
+    return "this node's clock is \(clock.time.milliseconds - correctedWall) ms behind timestamps "
+      + "that it has already used; correct the clock, or finish the upgrade (kvctl upgrade)"
   }
 
   // MARK: Scrubs

@@ -223,8 +223,8 @@ package struct NodeCore: Sendable {
       groupsWithLeader: host.holdsPartitions ? UInt32(shard.cp.groupsWithLeader) : 0,
       groups: UInt32(shard.cp.groupCount), isShuttingDown: host.isShuttingDown,
       waitsFor: host.waitsFor,
-      alarms: host.diskAlarms + host.gauges.compactions.alarms + [divergenceAlarm].compactMap { $0 }
-    )
+      alarms: host.diskAlarms + host.gauges.compactions.alarms + shard.ap.clockAlarms
+        + [divergenceAlarm].compactMap { $0 })
   }
 
   func report(now: Now) -> NodeReport {
@@ -236,7 +236,7 @@ package struct NodeCore: Sendable {
       clientConnections: UInt32(clamping: host.clientCount), load: host.gauges.load,
       groups: shard.cp.groupReports,
       peers: host.peerReports(now: now.instant), waitsFor: host.waitsFor,
-      apReport: shard.ap.report(now: now),
+      apReport: shard.ap.report,
       replicas: ReplicaReport(
         partitionBytes: host.gauges.disk.partitionBytes, freeBytes: host.gauges.disk.freeBytes,
         receivedBytes: shard.receiveBudget.receivedBytes,

@@ -195,11 +195,11 @@ extension SimulationProfile {
       name: "ap-clocks",
       faults: [
         (.wallJump, 8), (.clockRate, 4), (.crash, 4), (.isolate, 3), (.pause, 3), (.halves, 2),
-        (.slowDisk, 2),
+        (.slowDisk, 2), (.wrongTime, 5), (.slowLinks, 2),
       ])
     profile.apSettings = APSettings()
     profile.meanGapNanoseconds = 500_000_000
-    profile.longestFaultNanoseconds = 1_500_000_000
+    profile.longestFaultNanoseconds = 3_000_000_000
     return profile
   }
 
@@ -290,7 +290,7 @@ extension SimulationProfile {
       name: "clocks",
       faults: [
         (.clockRate, 8), (.wallJump, 6), (.pause, 3), (.pauseLeader, 3), (.isolateLeader, 3),
-        (.crashLeader, 1),
+        (.crashLeader, 1), (.wrongTime, 4),
       ])
     profile.clockBoundPartsPerMillion = 500_000
     profile.reads = .readIndex

@@ -72,18 +72,18 @@ import Testing
   }
 
   @Test func nothingIsTakenFromTheFuture() {
-    let latest = 50 + LeaderlessLimits.clockAheadMilliseconds
+    let latest = 50 + APLogChecks.leadMilliseconds
     #expect(findings([update(latest, of: 2)]) == [])
     #expect(findings([update(latest + 1, of: 2)]) == [.versions])
     #expect(findings([merge(latest + 1, floor: 0)]) == [.versions])
-    // A clock that was set back excuses what had gathered before, and nothing after.
+    // A clock that was set back still counts.
     let found = findings([]) { checks in
-      checks.observeClock(wallMilliseconds: 51, by: 0)
+      checks.observeClock(wallMilliseconds: 51)
       for number in [2, 3] as [UInt64] {
         self.write([self.update(latest + 1, of: 2)], number, &checks)
       }
     }
-    #expect(found == [.versions])
+    #expect(found == [])
   }
 
   @Test func fencesAndStableTimesAreKept() {

@@ -4,8 +4,8 @@ internal import KVLeaderless
 /// Decides whether the node can trust its wall clock, and corrects readings that are too far ahead.
 ///
 /// A `HybridClock` never decreases. If it followed a brief forward jump of the wall clock, the jump
-/// would persist in this node's new versions, in its log and in its clients' clocks. Other nodes
-/// would reject those timestamps until real time caught up.
+/// would persist in this node's new versions, in its log and in its clients' clocks, and would
+/// spread to the other nodes.
 ///
 /// After the wall clock has been compared with other nodes' clocks, `ClockOffsets` provides the
 /// correction. Before that, a starting node checks the wall clock against the time found on its

@@ -141,7 +141,7 @@ struct APWrites: Sendable {
       }
       // Wait for the clocks, and then until enough replicas are available to meet the consistency
       // level. A write that is sent to too few replicas would be left partially applied.
-      guard WriteReadiness.isReady(operation.phase, set, node.clockRounds) else {
+      guard WriteReadiness.isReady(operation, set, node) else {
         awaitingTimestamp.append(number)
         continue
       }

@@ -19,7 +19,7 @@ import KVState
 ///   stable time never exceeds that fence.
 /// - A replica never merges records from a sender with a higher stable time, unless it is a new
 ///   replica that is still copying the partition.
-/// - A replica accepts no timestamp that is too far ahead of its node's clock.
+/// - A replica accepts no timestamp that is far ahead of every wall clock reading of the run.
 /// - A replica that has joined an epoch of the replica set rejects coordinators with an older
 ///   epoch.
 /// - Everything that a replica reports as durable is durable (`APDurabilityChecks`).
@@ -53,8 +53,6 @@ struct APLogChecks {
     /// startup.
     var firstCeiling = HybridTime.zero
     var ceiling = HybridTime.zero
-    /// The highest wall clock reading since the node's last log write.
-    var wallMilliseconds: UInt64 = 0
     /// Clock ceilings (upper bounds on assigned timestamps) that are logged but not durable yet,
     /// each with the sequence number of its log write.
     var undurable: [(number: UInt64, ceiling: HybridTime)] = []
@@ -62,7 +60,15 @@ struct APLogChecks {
     var inFlight: [(partition: PartitionID, time: HybridTime)] = []
   }
 
+  /// How far version time may be ahead of the highest wall clock reading. It keeps advancing after
+  /// a wall clock is set back, so this must exceed the length of a run.
+  static let leadMilliseconds: UInt64 = 86_400_000
+
   private var nodes: [Node]
+  /// The highest wall clock reading of any node so far.
+  private var wallMilliseconds: UInt64 = 0
+  /// For each partition, the latest timestamp of any update that a replica has applied.
+  private(set) var latestApplied: [HybridTime]
   private var durability: APDurabilityChecks
   /// For each update sent, the replica set epoch that its coordinator knew and the value of the
   /// event counter `moment` when it was sent. Never iterated, which keeps runs deterministic.
@@ -73,6 +79,7 @@ struct APLogChecks {
   init(nodes: Int, partitions: Int) {
     self.nodes = Array(
       repeating: Node(replicas: Array(repeating: Replica(), count: partitions)), count: nodes)
+    latestApplied = Array(repeating: .zero, count: partitions)
     durability = APDurabilityChecks(nodes: nodes, partitions: partitions)
   }
 
@@ -99,7 +106,6 @@ struct APLogChecks {
     }
     nodes[node].ceiling = statuses.map(\.ceiling).max() ?? .zero
     nodes[node].firstCeiling = nodes[node].ceiling
-    nodes[node].wallMilliseconds = 0
     nodes[node].undurable = []
     nodes[node].inFlight = []
     durability.recovered(statuses, by: node)
@@ -112,22 +118,17 @@ struct APLogChecks {
 
   // MARK: Log writes
 
-  /// Records the node's wall clock in an event loop iteration that writes nothing to the log.
-  ///
-  /// An update accepted now may be logged much later if the log is stalled, and the clock may be
-  /// set back in between. Its timestamp must then be checked against this earlier, higher reading
-  /// (`sim --profile ap-aborts --seconds 30`, seed 23).
-  mutating func observeClock(wallMilliseconds: UInt64, by node: Int) {
-    nodes[node].wallMilliseconds = max(nodes[node].wallMilliseconds, wallMilliseconds)
+  /// Records a node's wall clock in an event loop iteration that writes nothing to the log.
+  mutating func observeClock(wallMilliseconds: UInt64) {
+    self.wallMilliseconds = max(self.wallMilliseconds, wallMilliseconds)
   }
 
   /// Checks all ap entries that a node writes in one event loop iteration.
   mutating func written(
     _ entries: [WrittenAPEntries], wallMilliseconds: UInt64, by node: Int
   ) {
-    let limit = HybridTime(milliseconds: max(wallMilliseconds, nodes[node].wallMilliseconds))
-      .adding(milliseconds: LeaderlessLimits.clockAheadMilliseconds)
-    nodes[node].wallMilliseconds = 0
+    observeClock(wallMilliseconds: wallMilliseconds)
+    let limit = HybridTime(milliseconds: self.wallMilliseconds + Self.leadMilliseconds)
     var given: [(partition: PartitionID, time: HybridTime)] = []
     for written in entries {
       durability.written(written, by: node)
@@ -210,7 +211,7 @@ struct APLogChecks {
     findings.append(
       (
         .versions,
-        "\(replica) accepted a timestamp too far ahead of its clock: key \(name.key) has timestamp "
+        "\(replica) accepted a timestamp far ahead of all clocks: key \(name.key) has timestamp "
           + "\(time), and the limit is \(limit)"
       ))
   }
@@ -278,8 +279,9 @@ struct APLogChecks {
       nodes[node].replicas[Int(partition.rawValue)].joined = epoch
       nodes[node].replicas[Int(partition.rawValue)].joinedAt = moment
     }
-    guard !nodes[node].inFlight.isEmpty else { return }
     for case .update(let keyed, _, _) in entries {
+      let at = Int(partition.rawValue)
+      latestApplied[at] = max(latestApplied[at], keyed.record.latest)
       let time = keyed.record.assignedVersion?.time
       nodes[node].inFlight.removeAll { $0.partition == partition && $0.time == time }
     }

@@ -47,6 +47,7 @@ struct ResponseChecker {
       operation.endNanoseconds = nil
     case .stored(let receipt):
       client.apSession.wrote(receipt, operation.key)
+      Self.checkSupersedes(receipt, pending, world)
       world.observer.ap.acknowledged(
         pending.operation, receipt, shown: pending.shown, known: pending.known,
         isPeriodic: world.options.profile.apSettings?.isPeriodic ?? false)
@@ -102,6 +103,19 @@ struct ResponseChecker {
     if world.options.profile.apSettings?.conflict == .siblings, let known = pending.known {
       world.observer.ap.checkRead(found, KeyName(key), known: known)
     }
+  }
+
+  /// A write at `all` must be later than every write that any replica held when it started.
+  private static func checkSupersedes(
+    _ receipt: APReceipt, _ pending: SimulatedClient.Pending, _ world: World
+  ) {
+    guard let latest = pending.latestApplied?[Int(receipt.partition.rawValue)],
+      receipt.version.time <= latest
+    else { return }
+    world.violate(
+      .versions,
+      "a write to key \(pending.operation.key) at level all got version \(receipt.version), "
+        + "although a replica already held a write with timestamp \(latest)")
   }
 
   private mutating func add(

@@ -11,6 +11,14 @@ struct APSession {
   /// For each key, the latest version that the client has written or read.
   private var latest: [String: Version] = [:]
 
+  /// The client's session, with a timestamp a century ahead that no node has assigned.
+  var forged: SessionMemory {
+    var forged = memory
+    let time = HybridTime(milliseconds: SimulatedClock.wallStart + 100 * 365 * 86_400_000)
+    forged.add(Version(time: time, replica: ReplicaID(rawValue: 1)), keyspace: "", key: "forged")
+    return forged
+  }
+
   /// Returns `operation`, or a read of its key if it is a delete that cannot be issued yet. In a
   /// `siblings` keyspace, a delete needs the causal context of an earlier read.
   func executable(_ operation: PlannedOperation, _ settings: APSettings?) -> PlannedOperation {

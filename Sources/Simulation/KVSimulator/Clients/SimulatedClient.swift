@@ -28,6 +28,8 @@ final class SimulatedClient {
     /// The writes to the key that were acknowledged before this operation started. Set only for ap
     /// keys that are always accessed at `quorum` or `all`.
     var known: APChecks.Known?
+    /// For an ap write at `all`, the latest timestamp in each partition when the write started.
+    var latestApplied: [HybridTime]?
   }
 
   struct Lane {
@@ -106,6 +108,7 @@ final class SimulatedClient {
     var shown: [Version] = []
     if world.options.profile.apSettings != nil {
       shown = apSession.fill(&options, operation, &random)
+      if lastCall % 61 == 0 { options.session = apSession.forged }
       world.observer.ap.siblings.begins(KeyName(operation.key), shown: shown)
     } else if case .read(let level) = operation.kind {
       options.consistency = level
@@ -122,6 +125,10 @@ final class SimulatedClient {
       call: call, operation: operation, start: world.time, floors: world.observer.effects.floors,
       after: after, maximumAge: maximumAge)
     lanes[lane].pending?.shown = shown
+    // A membership change can lose a disk, and with it the only copy of a write.
+    if operation.level == .all, !world.options.profile.changesMembers {
+      lanes[lane].pending?.latestApplied = world.observer.apLogs.latestApplied
+    }
     if world.options.profile.apSettings != nil, operation.isStrictQuorumKey {
       lanes[lane].pending?.known = world.observer.ap.known(of: KeyName(operation.key))
     }

@@ -135,7 +135,7 @@ package struct Workload: Sendable {
     let isStrict = number % 2 == 0
     let level: Consistency =
       if isStrict { random.chance(1, in: 12) ? .all : .quorum } else {
-        random.chance(1, in: 3) ? .quorum : .one
+        [.all, .quorum, .quorum, .one, .one, .one, .one, .one, .one][Int(random.below(9))]
       }
     switch random.below(20) {
     case 0..<8:

@@ -45,6 +45,9 @@ package enum Fault: Hashable, Sendable {
   /// drift bound.
   case clockRate(node: Int, partsPerMillion: Int64)
   case wallJump(node: Int, milliseconds: Int64)
+  /// The nodes' wall clocks are wrong by the same large amount until the fault ends. With
+  /// `restarts`, the nodes are killed at both steps, so that they cannot observe the steps.
+  case wrongTime(nodes: [Int], milliseconds: Int64, restarts: Bool)
 
   /// The target nodes that the plan names. Empty if the fault has no target, or if its target (a
   /// leader or a majority) is only chosen when the fault starts.
@@ -56,6 +59,7 @@ package enum Fault: Hashable, Sendable {
       .storePressure(let node), .wipe(let node), .restore(let node), .clockRate(let node, _),
       .wallJump(let node, _), .fullDisk(let node, _):
       [node]
+    case .wrongTime(let nodes, _, _): nodes
     case .oneWay(let from, _): [from]
     case .flapping(let a, let b, _): [a, b]
     case .isolateLeader, .deafLeader, .muteLeader, .muteNewLeaders, .unruly, .breakConnections,
@@ -94,6 +98,7 @@ package enum Fault: Hashable, Sendable {
     case .restore: .restore
     case .clockRate: .clockRate
     case .wallJump: .wallJump
+    case .wrongTime: .wrongTime
     }
   }
 }
@@ -103,6 +108,7 @@ package enum FaultKind: String, Hashable, Sendable, CaseIterable {
   case flapping, unruly, slowLinks, breakConnections, halfOpen, crash, crashLeader, crashMajority,
     crashAll, shutdown, pause, pauseLeader
   case slowDisk, stuckDisk, failedSync, storePressure, wipe, clockRate, wallJump, restore, fullDisk
+  case wrongTime
 
   package var index: Int { Self.allCases.firstIndex(of: self) ?? 0 }
 }

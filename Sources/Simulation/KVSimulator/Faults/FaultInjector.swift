@@ -148,6 +148,9 @@ struct FaultInjector {
     case .wallJump(let node, let milliseconds):
       nodes[node].machine.clock.jumpWall(milliseconds: milliseconds)
       active.tookEffect = nodes[node].isRunning
+    case .wrongTime(let chosen, let milliseconds, let restarts):
+      active.tookEffect = chosen.contains { nodes[$0].isRunning }
+      for node in chosen { nodes[node].stepWallClock(by: milliseconds, restarts: restarts) }
     }
   }
 
@@ -195,6 +198,9 @@ struct FaultInjector {
       ended.tookEffect = seen > 0 && ended.connections > 0
       return "\(ended.connections) connections made half-open, \(seen) frames lost as a result"
     case .breakConnections: return "\(ended.connections) connections broken"
+    case .wrongTime(let chosen, let milliseconds, let restarts):
+      for node in chosen { nodes[node].stepWallClock(by: -milliseconds, restarts: restarts) }
+      return ended.tookEffect ? "a node was running" : "no node was running"
     case .wallJump, .clockRate, .fullDisk:
       if case .clockRate(let at, _) = fault { nodes[at].machine.restoreClockRate(at: world.time) }
       if case .fullDisk(let node, _) = fault { nodes[node].machine.disk.space = SimulatedSpace() }

@@ -99,6 +99,18 @@ package struct FaultPlan: Hashable, Sendable {
       let limit: Int64 = profile.apSettings != nil && coin ? 240 : 10_000
       return .wallJump(
         node: node, milliseconds: Int64(random.below(UInt64(2 * limit))) - limit)
+    case .wrongTime: return wrongTime(on: node, of: profile.nodes, &random)
     }
+  }
+
+  /// Steps the clock of `node` alone, of all nodes, or of a random subset, by up to a year.
+  private static func wrongTime(on node: Int, of count: Int, _ random: inout SeededRandom) -> Fault
+  {
+    let share = random.below(3)
+    let nodes = (0..<count).filter { $0 == node || random.chance(share, in: 2) }
+    let limit: UInt64 = [60_000, 86_400_000, 365 * 86_400_000][Int(random.below(3))]
+    return .wrongTime(
+      nodes: nodes, milliseconds: Int64(random.below(2 * limit + 1)) - Int64(limit),
+      restarts: random.chance(1, in: 3))
   }
 }

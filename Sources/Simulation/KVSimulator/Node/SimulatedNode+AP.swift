@@ -28,7 +28,7 @@ extension SimulatedNode {
       world.observer.jointQuorums.recordMap(map, node: index, at: world.time)
     }
     guard !carried.persists.isEmpty else {
-      return world.observer.apLogs.observeClock(wallMilliseconds: now.wallMilliseconds, by: index)
+      return world.observer.apLogs.observeClock(wallMilliseconds: now.wallMilliseconds)
     }
     var written: [WrittenAPEntries] = []
     for persist in carried.persists {

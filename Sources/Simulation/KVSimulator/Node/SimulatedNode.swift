@@ -76,6 +76,12 @@ final class SimulatedNode {
 
   func now(_ time: UInt64) -> Now { machine.clock.now(at: time) }
 
+  /// Steps the wall clock. With `restarts`, the process is killed first and restarted later.
+  func stepWallClock(by milliseconds: Int64, restarts: Bool) {
+    if restarts { stop(losesPower: false) }
+    machine.clock.jumpWall(milliseconds: milliseconds)
+  }
+
   // MARK: Stopping
 
   /// Kills the process. The state store loses a random suffix of its unflushed write batches. After

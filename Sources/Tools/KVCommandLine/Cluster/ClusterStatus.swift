@@ -10,6 +10,8 @@ package struct ClusterStatus: Sendable {
     /// The node's report, or `nil` if it did not respond. `problem` then holds the error.
     package var report: NodeReport?
     package var problem: String
+    /// The node's alarms about its wall clock.
+    package var clockAlarms: [Alarm] = []
 
     package init(node: MemberRecord, report: NodeReport?, problem: String = "") {
       self.node = node
@@ -155,7 +157,11 @@ package struct ClusterStatus: Sendable {
     for row in rows {
       if let report = row.report {
         let apSummary = hasAPKeyspaces && !report.apReport.isQuiet ? report.apReport.summary : ""
-        for text in [report.waitsFor, apSummary] where !text.isEmpty {
+        // The ap summary already names skew that stops writes.
+        let clock = row.clockAlarms.filter {
+          $0.kind != .clockSkew || apSummary.isEmpty || report.apReport.quarantine.isEmpty
+        }
+        for text in [report.waitsFor, apSummary] + clock.map(\.message) where !text.isEmpty {
           lines += TextLayout.wrapped("\(row.node.node): \(text)", width: width)
         }
       } else {
@@ -216,6 +222,7 @@ package struct ClusterStatus: Sendable {
         .init("version", .text(report.version)),
       ]
       if hasAPKeyspaces { members.append(.init("ap", report.apReport.json())) }
+      for alarm in row.clockAlarms { members.append(.init(alarm.kind.name, .text(alarm.message))) }
       if !report.waitsFor.isEmpty { members.append(.init("waits_for", .text(report.waitsFor))) }
       return .object(members)
     }

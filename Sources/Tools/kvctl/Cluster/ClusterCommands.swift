@@ -47,8 +47,13 @@ enum ClusterCommands {
     case .map(let found): view = found
     case let failure: return try await showEndpoints(context, options, KVError(failure))
     }
-    return Administration(context).show(
-      ClusterStatus(view: view, rows: await rows(view, client, options)))
+    var rows = await rows(view, client, options)
+    for at in rows.indices where rows[at].report != nil {
+      guard case .health(let health) = await client.perform(.health(rows[at].node.node), options)
+      else { continue }
+      rows[at].clockAlarms = health.alarms.filter { [.clockSkew, .clockStep].contains($0.kind) }
+    }
+    return Administration(context).show(ClusterStatus(view: view, rows: rows))
   }
 
   /// Requests the status report of every member concurrently. The rows are sorted by node ID.

@@ -62,7 +62,7 @@ import Testing
     #expect(clock.isTrusted && back.wallMilliseconds == now(40).wallMilliseconds)
   }
 
-  private static func start(
+  static func start(
     _ cluster: TestCluster, _ at: Int, downFor milliseconds: UInt64, wallAhead: UInt64 = 0
   ) throws {
     try cluster.setDown(at)
