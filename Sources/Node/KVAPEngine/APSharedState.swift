@@ -43,6 +43,7 @@ struct APSharedState: Sendable {
   var offsets = ClockOffsets()
   /// The last uncorrected reading of this node's wall clock and monotonic clock.
   private(set) var rawNow = Now(instant: .zero, wallMilliseconds: 0)
+  private(set) var wallClockSteps = WallClockSteps()
   private var validator: ClockValidator
   /// IDs of the ap keyspaces, sorted.
   var keyspaces: [KeyspaceID] = []
@@ -125,6 +126,7 @@ struct APSharedState: Sendable {
   /// the other nodes' clocks.
   mutating func corrected(_ now: Now) -> Now {
     rawNow = now
+    wallClockSteps.observe(now)
     let judgement = validator.correct(now, offsets, isAlone: isAlone)
     clock.followsPhysical = validator.isTrusted
     return judgement
