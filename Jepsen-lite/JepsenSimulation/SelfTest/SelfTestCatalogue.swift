@@ -107,6 +107,7 @@ enum SelfTestCatalogue {
     .helloAwaitedTooLong: "a link waits for HELLO beyond its timeout",
     .helloInsteadOfPing: "a node sends a second HELLO instead of PING",
     .hintCountedAsCopy: "a hint stored for a replica counts toward the write quorum",
+    .purgedBeforeExpiry: "values are purged a minute before they expire",
     .deletionForgottenByAge: "tombstones are purged after two seconds, even if not replicated",
     .committedBeforeExchange: "anti-entropy declares replicas in sync before they converge",
     .fenceIgnored:

@@ -21,6 +21,9 @@ package enum APEntry: Hashable, Sendable {
   /// Raises the replica's stable time, up to which all replicas agree. The new time is at or below
   /// that of the last `fence` entry.
   case commit(HybridTime)
+  /// Adds the purge points of anti-entropy commits. Requires the second cluster version, from which
+  /// on `commit` alone purges no expired values.
+  case purge(PurgePoints)
   /// An upper bound on the timestamps that the node's hybrid clock may assign. The entry must be
   /// durable before any write that relies on the new bound is sent.
   case ceiling(HybridTime)
@@ -35,8 +38,8 @@ package enum APEntry: Hashable, Sendable {
   /// Adopts an epoch (version) of the partition's replica set. From this entry on, the replica
   /// ignores coordinators with an older epoch.
   case join(Epoch)
-  /// Deletes all records and hints and resets the stable time to zero. Appended before a new
-  /// replica copies the partition, and after a replica has left the partition.
+  /// Deletes all records and hints and resets the stable time and purge points. Appended before a
+  /// new replica copies the partition, and after a replica has left the partition.
   case clear
   /// The replica applies all later entries by the rules of this cluster version.
   case version(ClusterVersion)
@@ -66,6 +69,7 @@ extension APEntries {
     case merge = 2
     case fence = 3
     case commit = 4
+    case purge = 15
     case ceiling = 5
     case hint = 6
     case hintsDone = 7
@@ -110,6 +114,9 @@ extension APEntries {
       for record in records { record.encode(into: &writer) }
     case .fence(let through): time(.fence, through)
     case .commit(let through): time(.commit, through)
+    case .purge(let points):
+      writer.append(Kind.purge.rawValue)
+      points.encode(into: &writer)
     case .ceiling(let through): time(.ceiling, through)
     case .hint(let replica, let keys): names(.hint, replica, keys)
     case .hintsDone(let replica, let keys): names(.hintsDone, replica, keys)
@@ -163,6 +170,7 @@ extension APEntries {
       return .merge(records, floor: floor)
     case .fence: return .fence(HybridTime(try reader.read(UInt64.self)))
     case .commit: return .commit(HybridTime(try reader.read(UInt64.self)))
+    case .purge: return .purge(try PurgePoints(from: &reader))
     case .ceiling: return .ceiling(HybridTime(try reader.read(UInt64.self)))
     case .hint, .hintsDone:
       let replica = ReplicaID(rawValue: try reader.read(UInt64.self))

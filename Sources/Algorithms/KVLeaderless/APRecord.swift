@@ -5,7 +5,7 @@ package struct VersionedValue: Hashable, Sendable {
   package var version: Version
   /// `nil` for a tombstone. Only `lastWriteWins` records contain tombstones.
   package var value: Bytes?
-  /// The time from which the value counts as deleted. Zero means that the value never expires.
+  /// The wall time from which the value counts as deleted. Zero means that the value never expires.
   package var expiry: HybridTime
 
   package init(_ version: Version, _ value: Bytes?, expiry: HybridTime = .zero) {
@@ -18,6 +18,9 @@ package struct VersionedValue: Hashable, Sendable {
   package func isGone(at time: HybridTime) -> Bool {
     value == nil || expiry > .zero && expiry <= time
   }
+
+  /// Whether a replica removes this tombstone or value once its stable time covers the version.
+  package func isPurgeable(_ purge: PurgePoints) -> Bool { value == nil || purge.covers(self) }
 }
 
 /// A replica's record of one key in an ap keyspace.
@@ -105,12 +108,12 @@ package struct APRecord: Hashable, Sendable {
   /// an operator must be alerted.
   ///
   /// No conclusion is possible from a replica whose stable time is behind the other's. That replica
-  /// must adopt the higher stable time first.
+  /// must adopt the higher stable time first. `purge` must include both replicas' purge points.
   package func lost(
-    by other: APRecord, floor: HybridTime, otherFloor: HybridTime
+    by other: APRecord, floor: HybridTime, otherFloor: HybridTime, purge: PurgePoints
   ) -> [Version] {
     let missing = live.filter { value in
-      value.version.time <= otherFloor && !value.isGone(at: floor)
+      value.version.time <= otherFloor && !value.isPurgeable(purge)
         && !other.seen.contains(value.version)
         && !other.live.contains { $0.version == value.version }
     }
@@ -166,18 +169,18 @@ package struct APRecord: Hashable, Sendable {
   /// Purges data that is no longer needed once all replicas agree up to `floor`:
   ///
   /// - tombstones at or below `floor`,
-  /// - expired values whose version and expiry are both at or below `floor`,
+  /// - expired values at or below `floor` that `purge` covers,
   /// - the part of `seen` up to `floor`.
-  package mutating func trim(through floor: HybridTime) {
-    if live.contains(where: { $0.version.time <= floor && $0.isGone(at: floor) }) {
-      live.removeAll { $0.version.time <= floor && $0.isGone(at: floor) }
+  package mutating func trim(through floor: HybridTime, purge: PurgePoints = PurgePoints()) {
+    if live.contains(where: { $0.version.time <= floor && $0.isPurgeable(purge) }) {
+      live.removeAll { $0.version.time <= floor && $0.isPurgeable(purge) }
     }
     seen.trim(through: floor)
   }
 
-  package func trimmed(through floor: HybridTime) -> APRecord {
+  package func trimmed(through floor: HybridTime, purge: PurgePoints = PurgePoints()) -> APRecord {
     var copy = self
-    copy.trim(through: floor)
+    copy.trim(through: floor, purge: purge)
     return copy
   }
 

@@ -161,6 +161,8 @@
   case hintCountedAsCopy
   /// Tombstones are purged after two seconds, even if some replica has not received them.
   case deletionForgottenByAge
+  /// The purge point of an anti-entropy commit is a minute ahead of the replicas' wall clocks.
+  case purgedBeforeExpiry
   /// Anti-entropy advances the stable time (up to which all replicas are known to agree) before
   /// all replicas have received the records that they lack.
   case committedBeforeExchange

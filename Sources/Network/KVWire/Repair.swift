@@ -68,7 +68,7 @@ package struct RepairStep: Hashable, Sendable {
   /// The replicas that took part. `absent` lists the unreachable ones.
   package var replicas: [NodeID] = []
   package var absent: [NodeID] = []
-  /// The latest hybrid clock of the replica that ran the comparison.
+  /// The time by which the replica that ran the comparison checks expiry.
   package var clock = HybridTime.zero
   /// The key after which the next step starts, or `nil` if this was the last step.
   package var next: Bytes?

@@ -41,6 +41,9 @@ package struct APEngine: Sendable {
       ceiling: recovered.map(\.ceiling).max() ?? .zero,
       latest: recovered.map(\.latest).max() ?? .zero, &self.random)
     node.siblingLimit = limits.siblings
+    node.expiryClock = ExpiryClock(
+      hold: configuration.purgeHold, hasOlderData: recovered.contains { $0.latest > .zero })
+    node.usesExpiryClock = recovered.contains { $0.version > .first }
   }
 
   package var isDrained: Bool { node.isIdle && replicas.allSatisfy { $0?.isDrained ?? true } }
@@ -85,6 +88,7 @@ package struct APEngine: Sendable {
       !node.keyspaces.isEmpty
       || map.replicaSets.contains { ($0.move?.stage ?? .ready) != .ready }
     dropped = map.dropped
+    if map.version > .first { node.usesExpiryClock = true }
     for at in replicas.indices where isUsed && replicas[at]?.raise(to: map.version) == true {
       touch(at)
     }

@@ -67,6 +67,8 @@ struct APLog: Sendable {
   /// later entry is validated against the new values.
   private(set) var stable: HybridTime
   private(set) var fence: HybridTime
+  /// The purge points, including those of entries that are not applied yet.
+  private(set) var purge: PurgePoints
   /// The version of the last appended version entry.
   private(set) var version: ClusterVersion
 
@@ -76,6 +78,7 @@ struct APLog: Sendable {
     applied = status.sequence
     stable = status.stable
     fence = status.fence
+    purge = status.purge
     version = status.version
   }
 
@@ -113,8 +116,10 @@ struct APLog: Sendable {
       APInvariants.require(
         through <= fence, "\(partition): commit of \(through) above the write fence \(fence)")
       stable = max(stable, through)
+      if version == .first { purge = PurgePoints(impliedBy: stable) }
+    case .purge(let points): purge = purge.union(points)
     case .version(let new): version = max(version, new)
-    case .clear: (stable, fence) = (.zero, .zero)
+    case .clear: (stable, fence, purge) = (.zero, .zero, PurgePoints())
     default: break
     }
     let end = buffer.writer.count

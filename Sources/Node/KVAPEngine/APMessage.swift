@@ -5,7 +5,8 @@ package import KVNodeContract
 /// A message between the ap replicas of one partition.
 ///
 /// Encoding: u8 kind, u16 partition, u64 epoch, u64 stable time, u64 clock, then the fields of the
-/// kind. The preceding `PeerEnvelope` identifies the sending and receiving replicas.
+/// kind. The preceding `PeerEnvelope` identifies the sending and receiving replicas. If the message
+/// has an `ExpiryHeader`, the byte 27 and that header come before the kind.
 package struct APMessage: PeerEncodable, Hashable, Sendable {
   package enum Body: Hashable, Sendable {
     /// A write from a coordinator. `floor` is the stable time in the client's causal context: the
@@ -55,10 +56,11 @@ package struct APMessage: PeerEncodable, Hashable, Sendable {
   /// The sender's hybrid clock.
   package var clock: HybridTime
   package var body: Body
+  package var expiry: ExpiryHeader?
 
   package init(
     partition: PartitionID, from: ReplicaID, to: ReplicaID, epoch: Epoch, stable: HybridTime,
-    clock: HybridTime, body: Body
+    clock: HybridTime, body: Body, expiry: ExpiryHeader? = nil
   ) {
     self.partition = partition
     self.from = from
@@ -67,6 +69,7 @@ package struct APMessage: PeerEncodable, Hashable, Sendable {
     self.stable = stable
     self.clock = clock
     self.body = body
+    self.expiry = expiry
   }
 }
 
@@ -95,7 +98,7 @@ package enum AntiEntropyMessage: Hashable, Sendable {
   /// counted from the first key.
   case fetched(round: UInt64, [KeyedRecord], of: Int)
   /// Ends the round. All replicas have every version up to this time, so each adopts it as its
-  /// stable time.
+  /// stable time. The round's purge point is in the message's `ExpiryHeader`.
   case commit(through: HybridTime)
 }
 
@@ -121,6 +124,8 @@ extension APMessage {
     case fetched = 23
     case commit = 24
   }
+
+  private static let expiryHeaderKind: UInt8 = 27
 
   package var envelope: PeerEnvelope { PeerEnvelope(service: .ap, from: from, to: to) }
 
@@ -149,6 +154,10 @@ extension APMessage {
   }
 
   package func encode(into writer: inout ByteWriter) {
+    if let expiry {
+      writer.append(Self.expiryHeaderKind)
+      expiry.encode(into: &writer)
+    }
     writer.append(kind.rawValue)
     writer.append(partition.rawValue)
     writer.append(epoch.rawValue)
@@ -196,7 +205,11 @@ extension APMessage {
   package init(
     from reader: inout ByteReader, between envelope: PeerEnvelope
   ) throws(WireError) {
-    let raw = try reader.read(UInt8.self)
+    var raw = try reader.read(UInt8.self)
+    if raw == Self.expiryHeaderKind {
+      expiry = try ExpiryHeader(from: &reader)
+      raw = try reader.read(UInt8.self)
+    }
     guard let kind = Kind(rawValue: raw) else {
       throw .unknownValue(what: "ap message kind", value: UInt64(raw))
     }

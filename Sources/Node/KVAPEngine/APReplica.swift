@@ -162,7 +162,8 @@ struct APReplica: Sendable {
     _ outputs: inout NodeOutputs
   ) {
     var actions = reads.responded(
-      number, record, by: replica, stable: stable, clock: clock, set, host.peers, &node.reads)
+      number, record, by: replica, stable: stable, clock: clock, purge: local.log.purge, set,
+      host.peers, &node.reads)
     local.report(&reads.losses, now: now.instant, &outputs)
     if PlantedFault.readWithoutWriteBack.isPlanted { reads.skipRepair(of: number, set, &actions) }
     local.execute(actions, now: now, &node, host, &outputs)
@@ -173,7 +174,9 @@ struct APReplica: Sendable {
     _ number: UInt64, now: Now, _ node: inout APSharedState, _ outputs: inout NodeOutputs
   ) {
     let clock = node.clock.read(physical: now.wallMilliseconds)
-    let end = reads.finish(number, partition, set, clock: clock, now: now.instant, &node.reads)
+    let end = reads.finish(
+      number, partition, set, clock: clock, expiryTime: node.expiryTime(now), now: now.instant,
+      &node.reads)
     switch end {
     case .reply(let caller, let reply): node.reply(caller, reply, &outputs)
     case .query(let query, let purpose, let caller):
@@ -230,8 +233,8 @@ struct APReplica: Sendable {
       local.submit(.record(name, policy), for: purpose, &node, &outputs)
     case .readAnswer(let operation, let record):
       readResponded(
-        operation, record, by: from, stable: message.stable, clock: message.clock, now: now, &node,
-        host, &outputs)
+        operation, record, by: from, stable: message.stable, clock: message.expiryTime, now: now,
+        &node, host, &outputs)
     case .page(let operation, let range):
       local.submit(.page(range), for: .page(operation: operation, to: from), &node, &outputs)
     case .pageAnswer(let operation, let records, let more):
@@ -302,8 +305,7 @@ struct APReplica: Sendable {
     switch (purpose, answer.result) {
     case (.siblings(let operation), .record(let record)):
       var actions: [ReplicaAction] = []
-      writes.siblingsCounted(
-        operation, record, stable: stable, now: now.instant, set, &node, &actions)
+      writes.siblingsCounted(operation, record, stable: stable, now: now, set, &node, &actions)
       local.execute(actions, now: now, &node, host, &outputs)
     case (.hints(let replica), .hints(let names, _)):
       local.hintsFound(names, for: replica, now: now, &node, host, &outputs)
@@ -314,10 +316,9 @@ struct APReplica: Sendable {
     default:
       guard let (body, replica) = APMessage.Body.response(purpose, answer.result) else { return }
       if replica == set.own, case .readAnswer(let operation, let record) = body {
-        let clock = node.clock.read(physical: now.wallMilliseconds)
         return readResponded(
-          operation, record, by: replica, stable: stable, clock: clock, now: now, &node, host,
-          &outputs)
+          operation, record, by: replica, stable: stable, clock: node.expiryTime(now), now: now,
+          &node, host, &outputs)
       }
       local.send(body, to: replica, stable: stable, now: now, &node, host, &outputs)
     }

@@ -44,6 +44,9 @@ struct APSharedState: Sendable {
   /// The last uncorrected reading of this node's wall clock and monotonic clock.
   private(set) var rawNow = Now(instant: .zero, wallMilliseconds: 0)
   private(set) var wallClockSteps = WallClockSteps()
+  var expiryClock = ExpiryClock(hold: .zero, hasOlderData: false)
+  /// Whether the cluster version has separated expiry from the hybrid clock.
+  var usesExpiryClock = false
   private var validator: ClockValidator
   /// IDs of the ap keyspaces, sorted.
   var keyspaces: [KeyspaceID] = []
@@ -127,10 +130,21 @@ struct APSharedState: Sendable {
   mutating func corrected(_ now: Now) -> Now {
     rawNow = now
     wallClockSteps.observe(now)
+    expiryClock.start(at: now.instant)
     let judgement = validator.correct(now, offsets, isAlone: isAlone)
     clock.followsPhysical = validator.isTrusted
     return judgement
   }
+
+  // MARK: Expiry
+
+  /// Returns the time from which a time to live counts, and by which values have expired.
+  mutating func expiryTime(_ now: Now) -> HybridTime {
+    usesExpiryClock ? expiryClock.read(now) : clock.read(physical: now.wallMilliseconds)
+  }
+
+  /// Whether values that have expired by `expiryTime` may be removed permanently.
+  var trustsExpiryTime: Bool { expiryClock.isTrusted(wallClockSteps, now: rawNow.instant) }
 
   // MARK: Scrubs
 

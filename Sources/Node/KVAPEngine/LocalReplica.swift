@@ -40,10 +40,14 @@ struct LocalReplica: Sendable {
       alarms += longRecords.report(body, partition, now: now.instant, &outputs.events)
       return
     }
-    let message = APMessage(
+    var message = APMessage(
       partition: partition, from: set.own, to: replica, epoch: set.epoch,
       stable: stable ?? status.stable, clock: node.clock.read(physical: now.wallMilliseconds),
       body: body)
+    if log.version > .first {
+      message.expiry = ExpiryHeader(
+        time: node.expiryTime(now), isTrusted: node.trustsExpiryTime, purge: log.purge)
+    }
     if replica == set.own {
       node.localMessages.append(message)
     } else if let connection = host.peers.connection(to: replica.node) {
@@ -118,8 +122,25 @@ struct LocalReplica: Sendable {
   mutating func accept(
     _ message: APMessage, now: Now, _ node: inout APSharedState, _ outputs: inout NodeOutputs
   ) -> Bool {
-    message.to == set.own && membership.accepts(message, status)
-      && adoptStableTime(message, now: now, &node, &outputs)
+    guard message.to == set.own, membership.accepts(message, status) else { return false }
+    adoptExpiry(message, now: now, &node)
+    return adoptStableTime(message, now: now, &node, &outputs)
+  }
+
+  /// Adopts the sender's purge points, so that a value that it purged is not mistaken for lost.
+  private mutating func adoptExpiry(_ message: APMessage, now: Now, _ node: inout APSharedState) {
+    node.expiryClock.observe(message.expiryTime, now: now)
+    // The header proves that the cluster version was raised. Do not wait for the cluster map,
+    // because the old rule would purge values by the sender's stable time.
+    if message.expiry != nil, log.version == .first {
+      log.append(.version(.second))
+      node.usesExpiryClock = true
+    }
+    if message.expiry != nil || message.stable <= log.fence || set.isCopying { add(message.purge) }
+  }
+
+  mutating func add(_ points: PurgePoints) {
+    if log.version > .first, log.purge.union(points) != log.purge { log.append(.purge(points)) }
   }
 
   /// Adopts the sender's stable time (up to which all replicas agree) if it is higher than the
@@ -323,6 +344,8 @@ struct LocalReplica: Sendable {
     guard message.to == set.own,
       let actions = membership.receivePage(message, now: now, &node, &incoming)
     else { return false }
+    node.expiryClock.hasOlderData = true
+    adoptExpiry(message, now: now, &node)
     execute(actions, now: now, &node, host, &outputs)
     return true
   }

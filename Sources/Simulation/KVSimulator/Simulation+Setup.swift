@@ -78,6 +78,11 @@ extension Simulation {
     configuration.flushBytes = profile.flushBytes
     configuration.logKeepBytes = profile.logKeepBytes
     configuration.hintKeepBytes = profile.hintKeepBytes
+    // Runs are short. The default hold outlasts every clock fault, and a short one lets purging
+    // resume after restarts.
+    if !profile.faults.contains(where: { $0.kind == .wallJump }) {
+      configuration.purgeHold = .seconds(1)
+    }
     configuration.backlogBytes = profile.backlogBytes
     configuration.verifyInterval = profile.verifyInterval
   }

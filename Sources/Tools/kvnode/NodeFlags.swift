@@ -58,6 +58,10 @@ enum NodeFlags {
       "maximum size of the hints stored for an unreachable node; 0 disables hinted handoff and"
         + " leaves repair to anti-entropy"),
     Flag(
+      "purge-hold", value: "TIME", default: "10m",
+      "time after a restart or a step of the wall clock in which expired ap values are not purged,"
+        + " so that a wrong clock can be corrected without losing them"),
+    Flag(
       "verify-interval", value: "TIME", default: "24h",
       "time in which the background check compares the replicas of every partition once, like"
         + " 'kvctl verify'; 0 disables it for the partitions that this node leads"),

@@ -36,6 +36,7 @@ enum NodeSettings {
     node.logKeepBytes = try settings.bytes("log-keep") ?? node.logKeepBytes
     node.diskReserveBytes = try settings.bytes("disk-reserve")
     node.hintKeepBytes = try settings.bytes("hint-keep") ?? node.hintKeepBytes
+    node.purgeHold = try settings.duration("purge-hold").map { TimeAmount($0) } ?? node.purgeHold
     node.verifyInterval = try verifyInterval(settings)
     var configuration = ServerConfiguration(
       node: node, dataDirectory: settings.text("data-dir") ?? "./kvnode-\(id)",

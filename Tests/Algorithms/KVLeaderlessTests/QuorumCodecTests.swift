@@ -48,6 +48,7 @@ import Testing
       ("update", .update(keyed[1], floor: HybridTime(0x11), hints: [replica])),
       ("merge", .merge([keyed[2], keyed[4]], floor: HybridTime(0x12))),
       ("fence", .fence(HybridTime(0x13))), ("commit", .commit(HybridTime(0x14))),
+      ("purge", .purge(PurgePoints(stable: HybridTime(0x14), wallTime: HybridTime(0x17)))),
       ("ceiling", .ceiling(HybridTime(0x15))), ("hint", .hint(replica, names)),
       ("hints-done", .hintsDone(replica, names)), ("drop-hints", .dropHints(replica)),
       ("drop-keyspace", .dropKeyspace(KeyspaceID(8))), ("join", .join(Epoch(0x16))),

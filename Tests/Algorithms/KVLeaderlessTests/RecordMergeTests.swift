@@ -36,7 +36,9 @@ import Testing
         #expect(RecordHistory.merged(a, a).record == a.record, "seed \(seed)")
         // Whoever keeps to the protocol has lost nothing, however old what it said is.
         #expect(
-          a.record.lost(by: b.record, floor: a.floor, otherFloor: b.floor).isEmpty, "seed \(seed)")
+          a.record.lost(
+            by: b.record, floor: a.floor, otherFloor: b.floor, purge: .init(impliedBy: a.floor)
+          ).isEmpty, "seed \(seed)")
       }
     }
   }
@@ -88,30 +90,43 @@ import Testing
     let floor = HybridTime(20)
     for policy in ConflictPolicy.allCases {
       let (whole, nothing) = (APRecord(policy, live: [old]), APRecord(policy))
-      #expect(whole.lost(by: nothing, floor: floor, otherFloor: floor) == [old.version])
-      #expect(nothing.lost(by: whole, floor: floor, otherFloor: floor).isEmpty)
+      #expect(
+        whole.lost(by: nothing, floor: floor, otherFloor: floor, purge: .init(impliedBy: floor))
+          == [old.version])
+      #expect(
+        nothing.lost(by: whole, floor: floor, otherFloor: floor, purge: .init(impliedBy: floor))
+          .isEmpty)
       #expect(whole.merged(with: nothing, floor: floor, otherFloor: floor) == whole)
       #expect(nothing.merged(with: whole, floor: floor, otherFloor: floor) == whole)
       // One that is behind may not have heard of the deletion.
       let behind = HybridTime(15)
-      #expect(whole.lost(by: nothing, floor: behind, otherFloor: floor).isEmpty)
+      #expect(
+        whole.lost(by: nothing, floor: behind, otherFloor: floor, purge: .init(impliedBy: behind))
+          .isEmpty)
       #expect(whole.merged(with: nothing, floor: behind, otherFloor: floor).live.isEmpty)
       // The later write may have superseded it.
       var replaced = APRecord(policy, live: [later])
       if policy == .siblings { replaced.seen = SeenVersions([later.version]) }
-      #expect(whole.lost(by: replaced, floor: floor, otherFloor: floor).isEmpty)
+      #expect(
+        whole.lost(by: replaced, floor: floor, otherFloor: floor, purge: .init(impliedBy: floor))
+          .isEmpty)
       #expect(whole.merged(with: replaced, floor: floor, otherFloor: floor) == replaced)
     }
     // The one that has lost it has heard of nothing that the other one does not know.
     let seen = SeenVersions([later.version])
     let whole = APRecord(.siblings, live: [old, later], seen: seen)
     for other in [APRecord(.siblings), APRecord(.siblings, live: [later], seen: seen)] {
-      #expect(whole.lost(by: other, floor: floor, otherFloor: floor) == [old.version])
+      #expect(
+        whole.lost(by: other, floor: floor, otherFloor: floor, purge: .init(impliedBy: floor)) == [
+          old.version
+        ])
       #expect(other.merged(with: whole, floor: floor, otherFloor: floor) == whole)
     }
     // What has deleted `later` there may have superseded `old` too.
     let deleted = APRecord(.siblings, seen: SeenVersions([later.version, version(31, 2)]))
-    #expect(whole.lost(by: deleted, floor: floor, otherFloor: floor).isEmpty)
+    #expect(
+      whole.lost(by: deleted, floor: floor, otherFloor: floor, purge: .init(impliedBy: floor))
+        .isEmpty)
   }
 
   /// Each side's floor would delete the other's value, and nothing would be left.
@@ -122,8 +137,12 @@ import Testing
     for policy in ConflictPolicy.allCases {
       let one = APRecord(policy, live: [first])
       let other = APRecord(policy, live: [second])
-      #expect(one.lost(by: other, floor: floor, otherFloor: floor) == [first.version])
-      #expect(one.lost(by: one, floor: floor, otherFloor: floor).isEmpty)
+      #expect(
+        one.lost(by: other, floor: floor, otherFloor: floor, purge: .init(impliedBy: floor)) == [
+          first.version
+        ])
+      #expect(
+        one.lost(by: one, floor: floor, otherFloor: floor, purge: .init(impliedBy: floor)).isEmpty)
       let merged = one.merged(with: other, floor: floor, otherFloor: floor)
       #expect(merged.live == (policy == .siblings ? [first, second] : [second]))
       #expect(merged == other.merged(with: one, floor: floor, otherFloor: floor))

@@ -193,7 +193,7 @@ import Testing
       #expect(!checks.hasFound)
       if isWritten { write(update(20), by: [0], &checks) }
       guard case .update(let record, _, _) = update(20) else { return }
-      checks.checkEnd(isWritten ? [record] : [], stable: .zero, holds: { _ in true }, "n1")
+      checks.checkEnd(isWritten ? [record] : [], holds: { _ in true }, "n1")
       #expect(checks.removeFindings().map(\.0) == (isWritten ? [] : [.acknowledgedWrite]))
     }
   }
@@ -204,7 +204,7 @@ import Testing
     write(update(20), by: holders, &checks)
     acknowledge(version(20), of: "o1", at: .one, &checks)
     checks.forget(0, isLost: isLost)
-    checks.checkEnd([], stable: .zero, holds: { _ in true }, "n3")
+    checks.checkEnd([], holds: { _ in true }, "n3")
     #expect(checks.hasFound != (isLost && holders == [0]))
   }
 
@@ -217,7 +217,7 @@ import Testing
     (status.stable, status.fence) = (time(stable), time(stable))
     _ = checks.reported(status, by: 1, "n2")
     checks.forget(0, isLost: true)
-    checks.checkEnd([], stable: .zero, holds: { _ in true }, "n3")
+    checks.checkEnd([], holds: { _ in true }, "n3")
     #expect(checks.hasFound == (stable == 20))
   }
 
@@ -234,7 +234,7 @@ import Testing
     checks.forget(0, isLost: true)
     let live = [10, 30].map { VersionedValue(version($0), Bytes("v")) }
     let record = KeyedRecord(KeyName("o1"), APRecord(.siblings, live: live))
-    checks.checkEnd([record], stable: .zero, holds: { _ in true }, "n3")
+    checks.checkEnd([record], holds: { _ in true }, "n3")
     #expect(checks.hasFound == isSupersededTwice)
   }
 
@@ -273,13 +273,13 @@ import Testing
   @Test func aWriteIsOneOnceAnyLogHasIt() {
     var checks = checks()
     guard case .update(let record, _, _) = update(20) else { return }
-    checks.checkEnd([record], stable: .zero, holds: { _ in true }, "n1")
+    checks.checkEnd([record], holds: { _ in true }, "n1")
     #expect(!checks.hasFound)
     checks.written([update(30)], by: 1)
-    checks.checkEnd([record], stable: .zero, holds: { _ in true }, "n1")
+    checks.checkEnd([record], holds: { _ in true }, "n1")
     #expect(checks.removeFindings().map(\.0) == [.acknowledgedWrite])
     checks.written([update(20)], by: 1)
-    checks.checkEnd([record], stable: .zero, holds: { _ in true }, "n1")
+    checks.checkEnd([record], holds: { _ in true }, "n1")
     #expect(!checks.hasFound)
   }
 

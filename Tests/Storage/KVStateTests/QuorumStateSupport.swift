@@ -38,6 +38,7 @@ extension APStates {
     let status = try #require(try apply([nothing], tier: .all).results.last)
     #expect(status.sequence == sequence)
     #expect(status.stable == dumb.stable)
+    #expect(status.purge == dumb.purge)
     #expect(status.fence == dumb.fence)
     #expect(status.ceiling == dumb.ceiling)
     #expect(status.hints.map(\.replica) == dumb.hints.keys.sorted())
@@ -77,7 +78,8 @@ extension APStates {
     guard case .sums(let sums?)? = result else { return }
     let other = APStates<MemoryState>(store: MemoryState())
     let given = APEntries(
-      sequence: 1, entries: [.merge(dumb.all, floor: .zero), .commit(dumb.stable)])
+      sequence: 1,
+      entries: [.version(dumb.version), .merge(dumb.all, floor: .zero), .commit(dumb.stable)])
     try other.run([given])
     #expect(try other.read(partition, all, tier: .memory)?.result == result)
     let slots = APQuery.outlines(sums.map(\.slot))

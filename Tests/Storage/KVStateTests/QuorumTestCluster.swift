@@ -8,6 +8,8 @@ struct DumbQuorum {
   var stable = HybridTime.zero
   var fence = HybridTime.zero
   var ceiling = HybridTime.zero
+  var version = ClusterVersion.first
+  var purge = PurgePoints()
   var records: [KeyName: APRecord] = [:]
   var hints: [ReplicaID: Set<KeyName>] = [:]
   var dropped: Set<KeyspaceID> = []
@@ -25,7 +27,11 @@ struct DumbQuorum {
     case .fence(let through): fence = max(fence, through)
     case .commit(let through):
       stable = max(stable, through)
-      for (name, record) in records { set(name, record.trimmed(through: stable)) }
+      apply(.purge(version == .first ? PurgePoints(impliedBy: stable) : purge))
+    case .purge(let points):
+      purge = purge.union(points)
+      for (name, record) in records { set(name, record.trimmed(through: stable, purge: purge)) }
+    case .version(let new): version = new
     case .ceiling(let through): ceiling = max(ceiling, through)
     case .hint(let target, let names):
       let kept = names.filter { !dropped.contains($0.keyspace) }
@@ -36,8 +42,8 @@ struct DumbQuorum {
       dropped.insert(keyspace)
       records = records.filter { $0.key.keyspace != keyspace }
       hints = hints.mapValues { $0.filter { $0.keyspace != keyspace } }
-    case .join, .version: break
-    case .clear: (stable, fence, records, hints) = (.zero, .zero, [:], [:])
+    case .join: break
+    case .clear: (stable, fence, records, hints, purge) = (.zero, .zero, [:], [:], PurgePoints())
     }
     hints = hints.filter { !$0.value.isEmpty }
   }
@@ -46,7 +52,7 @@ struct DumbQuorum {
     let own = records[keyed.name] ?? APRecord(keyed.record.policy)
     let incoming = isFromCoordinator ? keyed.record : own.admitted(of: keyed.record, floor: stable)
     let merged = own.merged(with: incoming, floor: stable, otherFloor: floor)
-    set(keyed.name, merged.trimmed(through: stable))
+    set(keyed.name, merged.trimmed(through: stable, purge: purge))
   }
 
   private mutating func set(_ name: KeyName, _ record: APRecord) {
@@ -74,11 +80,14 @@ struct QuorumTestCluster {
   private var late: [(entry: APEntry, version: Version, to: Int)] = []
   private var gathered: [[APEntry]] = [[], []]
   private var committed = HybridTime.zero
+  /// If set, the replicas raise the cluster version after their first round.
+  private let upgrades: Bool
   private var random: SeededRandom
   private let names: [(name: KeyName, policy: ConflictPolicy)]
 
   init(seed: UInt64, keys: Int = 10) {
     random = SeededRandom(seed: seed)
+    upgrades = seed % 2 == 1
     let spaces: [(KeyspaceID, ConflictPolicy)] = [
       (KeyspaceID(1), .lastWriteWins), (KeyspaceID(2), .siblings), (Self.dropped, .lastWriteWins),
     ]
@@ -121,6 +130,7 @@ struct QuorumTestCluster {
     }
     append(.fence(other.fence), at)
     append(.commit(other.stable), at)
+    if other.version > .first { append(.purge(other.purge), at) }
     append(.join(Epoch(1)), at)
   }
 
@@ -189,21 +199,28 @@ struct QuorumTestCluster {
   }
 
   /// A whole round. One of them may hear of its end later.
-  mutating func raise(to through: HybridTime) {
+  mutating func raise(to through: HybridTime, wallTime: HybridTime? = nil) {
     let through = through.wholeSecond
     guard through > committed else { return }
     committed = through
     for at in 0..<2 { append(.fence(through), at) }
     for at in 0..<2 { give(holds[at].all, from: at) }
+    // Some commits have no purge point, and the wall time of the others does not always rise.
+    if holds[0].version > .first, wallTime != nil || random.chance(2, in: 3) {
+      let time = wallTime ?? HybridTime(milliseconds: clock.milliseconds - random.below(20_000))
+      for at in 0..<2 { append(.purge(PurgePoints(stable: through, wallTime: time)), at) }
+    }
     let first = Int(random.below(2))
     append(.commit(through), first)
-    if random.chance(2, in: 3) { append(.commit(through), 1 - first) }
+    let isUpgrade = upgrades && holds[0].version == .first
+    if isUpgrade || random.chance(2, in: 3) { append(.commit(through), 1 - first) }
+    for at in 0..<2 where isUpgrade { append(.version(.second), at) }
   }
 
   /// Both hold the same, and nothing is remembered that need not be.
   mutating func settle() {
     clock = clock.adding(milliseconds: 20_000)
-    raise(to: clock)
+    raise(to: clock, wallTime: clock)
     for at in 0..<2 {
       append(.commit(committed), at)
       append(.dropHints(ReplicaID(rawValue: 8)), at)

@@ -177,6 +177,8 @@ extension FuzzTarget {
     .snapshot(.done(transfer: 8, succeeded: false)),
   ]
   let (from, to) = (ReplicaID(node: NodeID(1)), ReplicaID(node: NodeID(3)))
+  let purge = PurgePoints(stable: HybridTime(7), wallTime: HybridTime(8))
+  let expiry = ExpiryHeader(time: HybridTime(9), isTrusted: true, purge: purge)
   return bodies.map {
     .group(PeerMessage(group: GroupID(2), from: from, to: to, term: Term(3), body: $0))
   }
@@ -184,7 +186,8 @@ extension FuzzTarget {
       .partition(
         APMessage(
           partition: PartitionID(2), from: from, to: to, epoch: Epoch(6),
-          stable: HybridTime(milliseconds: 7), clock: HybridTime(milliseconds: 9), body: $0))
+          stable: HybridTime(milliseconds: 7), clock: HybridTime(milliseconds: 9), body: $0,
+          expiry: $0 == .updateAnswer(operation: 1, .stored) ? expiry : nil))
     }
 }
 

@@ -17,7 +17,7 @@ internal import KVLeaderless
 ///
 /// After T is committed, every version at or below T that was or ever will be acknowledged is
 /// merged on all replicas. The values that those versions superseded cannot reappear, so tombstones
-/// up to T can be purged.
+/// up to T can be purged. Expired values also need the commit's purge point (`PurgePoints`).
 struct AntiEntropyDriver: Sendable {
   /// An action for the replica to execute.
   enum Action: Sendable {
@@ -81,6 +81,10 @@ struct AntiEntropyDriver: Sendable {
   /// The start time of the last round that committed.
   private(set) var lastCommittedStart = Instant.zero
 
+  /// The lowest wall time that a replica reported with its low-water mark in this round. Zero if
+  /// any replica does not trust its clock, in which case the commit has no purge point.
+  private(set) var purgeTime = HybridTime.zero
+
   var isIdle: Bool { if case .idle = phase { true } else { false } }
 
   /// Starts a round. `number` is the current hybrid time, from which the round ID is derived.
@@ -98,6 +102,7 @@ struct AntiEntropyDriver: Sendable {
     startedAt = now
     progressedAt = now
     cost = Cost()
+    purgeTime = HybridTime(.max)
     phase = .preparing(ReplicaResponses())
     return [.request(.prepare(round: round), replicas)]
   }
@@ -144,15 +149,17 @@ struct AntiEntropyDriver: Sendable {
   /// - Parameter stable: The sender's stable time, up to which all replicas already agree.
   /// - Parameter floor: This replica's stable time. The round is abandoned if its target time is
   ///   not later than `floor`.
+  /// - Parameter trustedTime: The sender's wall time, or zero if the sender does not trust it.
   mutating func receive(
     _ message: AntiEntropyMessage, from replica: ReplicaID, stable: HybridTime, floor: HybridTime,
-    now: Instant
+    trustedTime: HybridTime = .zero, now: Instant
   ) -> [Action] {
     guard message.round == round, replicas.contains(replica) else { return [] }
     progressedAt = now
     switch (phase, message) {
     case (.preparing(var marks), .mark(_, let mark)):
       marks.add(mark, of: replica)
+      purgeTime = min(purgeTime, trustedTime)
       phase = .preparing(marks)
       guard marks.values.count == replicas.count else { return [] }
       return fence(marks.values.map(\.value).min() ?? .zero, floor: floor)

@@ -34,6 +34,7 @@ struct AntiEntropyMember: Sendable {
   /// The highest low-water mark that this replica has reported since it was opened.
   private(set) var reportedMark = HybridTime.zero
   private var driver = AntiEntropyDriver()
+  private var unconfirmed = UnconfirmedCommit()
   private var scrubs: ScrubMember
   private var nextAt = Instant.zero
   private var wereAllReachable = false
@@ -45,9 +46,13 @@ struct AntiEntropyMember: Sendable {
 
   func hasWork(_ local: borrowing LocalReplica, _ peers: borrowing PeerTable, now: Now) -> Bool {
     !driver.isIdle || pendingMark != nil || isDue(local, peers, now: now)
+      || unconfirmed.isDue(now: now.instant)
   }
 
-  mutating func abandonRound() { driver.abandon() }
+  mutating func abandonRound() {
+    driver.abandon()
+    unconfirmed = UnconfirmedCommit()
+  }
 
   // MARK: Messages
 
@@ -56,10 +61,12 @@ struct AntiEntropyMember: Sendable {
     _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
   ) {
     let (from, stable) = (envelope.from, envelope.stable)
+    unconfirmed.received(envelope, local.log)
     if case .fetched(let number, let records, let count) = message,
       case .scrub(let number)? = Transfer(number)
     {
-      let held = FetchedRecords(records: records, count: count, stable: stable)
+      let held = FetchedRecords(
+        records: records, count: count, stable: stable, purge: local.log.purge)
       var actions: [ReplicaAction] = []
       scrubs.fetched(number, held, by: from, now: now, &node, &actions)
       return execute(actions, now: now, &local, &node, host, &outputs)
@@ -71,8 +78,10 @@ struct AntiEntropyMember: Sendable {
         message, by: from, of: envelope.epoch, clock: clock, &local)
       if let deferredAction { local.run(deferredAction, now: now, &node, host, &outputs) }
     case .mark, .fenced, .listed, .fetched:
+      let trustedTime = envelope.expiry?.isTrusted == true ? envelope.expiryTime : .zero
       let actions = driver.receive(
-        message, from: from, stable: stable, floor: local.log.stable, now: now.instant)
+        message, from: from, stable: stable, floor: local.log.stable, trustedTime: trustedTime,
+        now: now.instant)
       execute(actions, now: now, &local, &node, host, &outputs)
     }
   }
@@ -155,7 +164,7 @@ struct AntiEntropyMember: Sendable {
   /// - There are writes that no round has covered (`latest` > `stable`).
   /// - A peer has reconnected, so this replica may have missed writes.
   /// - The last round was long ago, and the replica has stored at least one write.
-  /// - Values have expired, and are purged only once the stable time passes their expiry.
+  /// - Values have expired, and only a commit can purge them.
   /// - A move is in its joint phase. It waits until the stable time passes the time when each
   ///   replica joined its epoch.
   private func isDue(_ local: borrowing LocalReplica, _ peers: borrowing PeerTable, now: Now)
@@ -164,10 +173,10 @@ struct AntiEntropyMember: Sendable {
     guard local.set.drivesAntiEntropy, local.set.canAdvanceStable else { return false }
     let latest = local.status.latest
     let idleTime = now.instant - driver.lastCommittedStart
-    if idleTime > Self.expiryInterval, let purge = local.status.nextPurge,
-      purge > local.log.stable, purge.milliseconds < now.wallMilliseconds
-    {
-      return true
+    if idleTime > Self.expiryInterval {
+      let wall = HybridTime(milliseconds: now.wallMilliseconds)
+      if let next = local.status.nextPurge, next > local.log.stable, next < wall { return true }
+      if let next = local.status.nextExpiry, next < wall { return true }
     }
     return local.set.stage == .joint || latest > local.log.stable
       || peers.lastUp > driver.lastCommittedStart
@@ -180,10 +189,16 @@ struct AntiEntropyMember: Sendable {
     now: Now, _ local: inout LocalReplica, _ node: inout APSharedState, _ host: NodeStatus,
     _ outputs: inout NodeOutputs
   ) {
-    let areAllReachable = local.set.reachable(host.peers).count == local.set.count
+    let reachable = local.set.reachable(host.peers)
+    let areAllReachable = reachable.count == local.set.count
     let isDue = isDue(local, host.peers, now: now)
     defer { wereAllReachable = areAllReachable }
     driver.tick(areAllReachable: areAllReachable, now: now.instant)
+    // A round that is due repeats the last commit by itself, if it can start.
+    let lagging = unconfirmed.takeDue(reachable: reachable, now: now.instant)
+    for replica in lagging where !isDue || !areAllReachable {
+      local.send(UnconfirmedCommit.probe, to: replica, now: now, &node, host, &outputs)
+    }
     guard isDue, areAllReachable, driver.isIdle, now.instant >= nextAt || !wereAllReachable else {
       return
     }
@@ -193,13 +208,19 @@ struct AntiEntropyMember: Sendable {
     execute(actions, now: now, &local, &node, host, &outputs)
   }
 
-  private func execute(
+  private mutating func execute(
     _ actions: [AntiEntropyDriver.Action], now: Now, _ local: inout LocalReplica,
     _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
   ) {
     let commitsEarly = PlantedFault.committedBeforeExchange.isPlanted
     for action in commitsEarly ? actions.committingFirst(local.log.fence, local.set) : actions {
       if case .committed(let cost) = action { outputs.events.append(cost.event(local.partition)) }
+      if case .request(.commit(let through), _) = action {
+        unconfirmed = UnconfirmedCommit(local.set.others, now: now.instant)
+        let time = driver.purgeTime.adding(
+          milliseconds: PlantedFault.purgedBeforeExpiry.isPlanted ? 60_000 : 0)
+        if driver.purgeTime > .zero { local.add(PurgePoints(stable: through, wallTime: time)) }
+      }
       for (body, replica) in action.messages {
         // The receiver deletes its versions up to this time if the sender's record lacks them.
         var stable = local.log.stable

@@ -7,13 +7,16 @@ internal import KVWire
 struct RecordComparison: Sendable {
   private let name: KeyName
   private let stable: HybridTime
+  private let purge: PurgePoints
   /// One record per replica.
   private let records: [APRecord]
 
   init(_ name: KeyName, _ held: [FetchedRecords], stable: HybridTime) {
     self.name = name
     self.stable = stable
-    let found = held.map { $0.record(of: name)?.trimmed(through: stable) }
+    let purge = held.reduce(PurgePoints()) { $0.union($1.purge) }
+    self.purge = purge
+    let found = held.map { $0.record(of: name)?.trimmed(through: stable, purge: purge) }
     let policy = found.compactMap { $0 }.first?.policy ?? .lastWriteWins
     records = found.map { $0 ?? APRecord(policy) }
   }
@@ -26,7 +29,9 @@ struct RecordComparison: Sendable {
   var isUndecidable: Bool {
     !isMergeable
       || records.contains { record in
-        records.contains { !record.lost(by: $0, floor: stable, otherFloor: stable).isEmpty }
+        records.contains {
+          !record.lost(by: $0, floor: stable, otherFloor: stable, purge: purge).isEmpty
+        }
       }
   }
 
@@ -59,7 +64,7 @@ struct RecordComparison: Sendable {
       FoundKey(
         key: name.key,
         found: ReadResponse(replica: own, record: records[most], stable: stable)
-          .found(of: name, at: stable)),
+          .found(of: name, at: .zero)),
       holders: nodes.indices.filter { earlier[$0] == earlier[most] }.map { nodes[$0] },
       others: nodes.indices.filter { earlier[$0] != earlier[most] }.map { nodes[$0] })
   }

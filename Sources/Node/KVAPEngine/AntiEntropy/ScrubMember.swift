@@ -149,7 +149,7 @@ struct ScrubMember: Sendable {
     if case .client(let caller, let absent)? = purpose {
       var step = step
       step.absent = absent
-      step.clock = node.clock.read(physical: now.wallMilliseconds)
+      step.clock = node.expiryTime(now)
       return actions.append(.reply(caller, .repair(step)))
     }
     // Differences that a merge cannot resolve (`undecided`) do not block the anti-entropy round.

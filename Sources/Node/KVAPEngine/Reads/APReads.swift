@@ -97,11 +97,13 @@ struct APReads: Sendable {
   /// means that the replica has the same record as the coordinator.
   mutating func responded(
     _ number: UInt64, _ record: APRecord?, by replica: ReplicaID, stable: HybridTime,
-    clock: HybridTime, _ set: QuorumSet, _ peers: borrowing PeerTable, _ room: inout ReadUsage
+    clock: HybridTime, purge: PurgePoints, _ set: QuorumSet, _ peers: borrowing PeerTable,
+    _ room: inout ReadUsage
   ) -> [ReplicaAction] {
     guard keys[number]?.quorumEpoch == quorumEpoch, let record = record ?? keys[number]?.known
     else { return [] }
-    let answer = ReadResponse(replica: replica, record: record, stable: stable, clock: clock)
+    let answer = ReadResponse(
+      replica: replica, record: record, stable: stable, clock: clock, purge: purge)
     let held = keys[number]?.heldBytes ?? 0
     guard let lacking = keys[number]?.add(answer, set) else { return [] }
     room.heldBytes += (keys[number]?.heldBytes ?? 0) - held
@@ -169,7 +171,8 @@ struct APReads: Sendable {
   /// Finishes the read if it is complete. Returns the client's reply, or the query for the next key
   /// of a multi-get. Returns `nil` if there is nothing to do yet.
   mutating func finish(
-    _ number: UInt64, _ partition: PartitionID, _ set: QuorumSet, clock: HybridTime, now: Instant,
+    _ number: UInt64, _ partition: PartitionID, _ set: QuorumSet, clock: HybridTime,
+    expiryTime: HybridTime, now: Instant,
     _ room: inout ReadUsage
   ) -> Outcome? {
     func receipt(_ level: Consistency, _ version: Version, _ answered: [ReplicaID]) -> APReceipt {
@@ -178,7 +181,7 @@ struct APReads: Sendable {
         responders: answered.map(\.node))
     }
     if let scan = scans[number], scan.quorumEpoch == quorumEpoch,
-      let (found, more) = scan.result(at: clock, set)
+      let (found, more) = scan.result(at: expiryTime, set)
     {
       scans.remove(number)
       room.heldBytes -= scan.heldBytes
@@ -186,11 +189,11 @@ struct APReads: Sendable {
       return .reply(scan.caller, .keyPage(found, more: more, receipt))
     }
     guard keys[number]?.quorumEpoch == quorumEpoch,
-      let result = keys[number]?.result(at: clock, set),
+      let result = keys[number]?.result(at: expiryTime, set),
       let read = keys.remove(number)
     else { return nil }
     room.heldBytes -= read.heldBytes
-    let found = result.found(of: read.name, at: clock)
+    let found = result.found(of: read.name, at: expiryTime)
     switch read.caller {
     case .client(let caller):
       var receipt = receipt(read.request.level, result.version, read.responders)

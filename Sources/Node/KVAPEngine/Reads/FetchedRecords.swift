@@ -17,6 +17,8 @@ struct FetchedRecords: Sendable {
   var records: [KeyedRecord]
   var count: Int
   var stable: HybridTime
+  /// Covers every expired value that the replica had purged.
+  var purge = PurgePoints()
 
   func record(of name: KeyName) -> APRecord? { records.first { $0.name == name }?.record }
 

@@ -9,13 +9,16 @@ struct ReadResponse: Sendable {
   var record: APRecord
   /// The replica's stable time (up to which all replicas agree) when it read the record.
   var stable: HybridTime
-  /// The replica's hybrid clock, which never decreases.
+  /// The time by which the replica checks expiry. See `ExpiryClock`.
   var clock = HybridTime.zero
+  /// Covers every expired value that the replica had purged.
+  var purge = PurgePoints()
 
   fileprivate mutating func merge(_ other: ReadResponse) {
     record = record.merged(with: other.record, floor: stable, otherFloor: other.stable)
     stable = max(stable, other.stable)
-    record.trim(through: stable)
+    purge = purge.union(other.purge)
+    record.trim(through: stable, purge: purge)
   }
 
   /// Merges the responses. `answers` must not be empty.
@@ -27,7 +30,8 @@ struct ReadResponse: Sendable {
 
   /// Returns the versions in this response that are missing from `other` because of data loss.
   fileprivate func lost(by other: ReadResponse) -> [Version] {
-    record.lost(by: other.record, floor: stable, otherFloor: other.stable)
+    record.lost(
+      by: other.record, floor: stable, otherFloor: other.stable, purge: purge.union(other.purge))
   }
 
   /// Whether this response is too outdated to use. That is the case if its stable time is lower
@@ -37,7 +41,7 @@ struct ReadResponse: Sendable {
   fileprivate func isBehind(_ merged: ReadResponse) -> Bool {
     guard stable < merged.stable else { return false }
     let rest = record.live.filter { value in
-      value.version.time <= merged.stable && !value.isGone(at: merged.stable)
+      value.version.time <= merged.stable && !value.isPurgeable(merged.purge)
         && !merged.record.seen.contains(value.version)
         && !merged.record.live.contains { $0.version == value.version }
     }
@@ -277,7 +281,8 @@ struct ReadOperation: Sendable {
         both.record.live.removeAll { lost.contains($0.version) }
       }
       let holdsAll = both.record.isEqual(
-        to: answer.record, floor: both.stable, otherFloor: answer.stable)
+        to: answer.record.trimmed(through: both.stable, purge: both.purge), floor: both.stable,
+        otherFloor: answer.stable)
       if holdsAll { holders.append(answer.replica) } else { lacking.append(answer.replica) }
     }
     repaired += lacking

@@ -81,34 +81,22 @@ struct APWrites: Sendable {
   /// Enforces the sibling limits, given the key's current record. Values that were admitted but are
   /// not in the record yet count too.
   mutating func siblingsCounted(
-    _ number: UInt64, _ record: APRecord, stable: HybridTime, now: Instant, _ set: QuorumSet,
+    _ number: UInt64, _ record: APRecord, stable: HybridTime, now: Now, _ set: QuorumSet,
     _ node: inout APSharedState, _ actions: inout [ReplicaAction]
   ) {
     guard let operation = open[number], let caller = operation.caller else { return }
-    var left = record
-    var floor = stable
-    if let context = operation.context {
-      left = left.merged(
-        with: APRecord(.siblings, seen: context.claims), floor: stable, otherFloor: context.floor)
-      floor = max(floor, context.floor)
-    }
-    let pending = siblings.missing(from: left, floor: floor, of: operation.name)
-    let added = operation.value?.count ?? 0
-    let count = left.live.count + pending.count
-    let bytes = left.valueBytes + pending.bytes + added
-    let limit = APLimits.siblingBytes(ofReplicas: set.count)
-    // Always allow a write that shrinks an oversized record. Clients can read and supersede only a
-    // part of such a record at a time.
-    let shrinks = record.encodedSize > LeaderlessLimits.recordBytes && bytes < record.valueBytes
-    guard shrinks || count < node.siblingLimit && bytes <= limit else {
+    do throws(Failure) {
+      open[number]?.evicted = try SiblingLimits.check(
+        operation, against: record, siblings, stable: stable, now: now, set, &node)
+    } catch {
       remove(waiting: number, &node)
       siblings.cancel(number, operation.name)
-      return actions.append(.reply(caller, .failed(APRefusals.tooManySiblings(count, limit, node))))
+      return actions.append(.reply(caller, .failed(error)))
     }
-    siblings.admit(number, operation.name, bytes: added)
+    siblings.admit(number, operation.name, bytes: operation.value?.count ?? 0)
     let phase = WriteReadiness.firstPhase(operation.request, set, &node)
     open[number]?.phase = phase
-    open[number]?.startedAt = now
+    open[number]?.startedAt = now.instant
   }
 
   // MARK: Sending
@@ -191,7 +179,8 @@ struct APWrites: Sendable {
     operation.version = version
     if operation.addsSibling { siblings.assign(operation.version, to: number, operation.name) }
     if PlantedFault.claimCoversUnseen.isPlanted { assigned = AssignedVersions(since: .zero) }
-    let record = KeyedRecord(operation.name, record(of: operation, stable: stable))
+    let start = node.usesExpiryClock ? node.expiryTime(now) : version.time
+    let record = KeyedRecord(operation.name, record(of: operation, stable: stable, from: start))
     operation.phase = .sent
     operation.sentAt = now.instant
     operation.retransmitAt = now.instant + Self.acknowledgementTimeout
@@ -222,16 +211,20 @@ struct APWrites: Sendable {
   }
 
   /// Builds the record that represents this write alone, before it is merged with existing data.
-  private mutating func record(of operation: WriteOperation, stable: HybridTime) -> APRecord {
+  /// A time to live counts from `start`.
+  private mutating func record(
+    of operation: WriteOperation, stable: HybridTime, from start: HybridTime
+  ) -> APRecord {
     let version = operation.version
     let life = operation.request.terms.timeToLive
-    let expiry = life.map { version.time.adding(milliseconds: $0.milliseconds) } ?? .zero
+    let expiry = life.map { start.adding(milliseconds: $0.milliseconds) } ?? .zero
     let value = VersionedValue(version, operation.value, expiry: expiry)
     let policy = operation.request.settings.conflict
     guard policy == .siblings else { return APRecord(policy, live: [value]) }
     let before = assigned.recordAssignment(operation.name, version.time, stable: stable)
     var seen = SeenVersions(version.replica, after: before, through: version.time)
     if let context = operation.context { seen.formUnion(context.claims) }
+    seen.formUnion(operation.evicted)
     return APRecord(policy, live: operation.value == nil ? [] : [value], seen: seen)
   }
 

@@ -19,6 +19,8 @@ struct WriteOperation: Sendable {
   /// The value to write, or `nil` for a delete.
   let value: Bytes?
   let context: VersionContext?
+  /// Expired siblings that the write supersedes to make room for its value.
+  var evicted = SeenVersions()
   let needed: Int
   /// The epoch of the replica set whose clocks the write waits for. See `QuorumSet.quorumEpoch`.
   var quorumEpoch: Epoch

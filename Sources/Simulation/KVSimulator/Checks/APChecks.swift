@@ -18,7 +18,8 @@ import KVWire
 ///   keys that were written later.
 /// - Every acknowledged write is present at the end, unless it was superseded or has expired. A
 ///   write at level `one` may be lost with the disks that held it.
-/// - At the end, replicas have converged, have no hints, and their stable time covers all writes.
+/// - At the end, replicas have converged, have the same purge points and no hints, and their stable
+///   time covers all writes.
 struct APChecks {
   /// A copy of the records of the first replica that reported agreement up to time `stable`.
   private struct Committed {
@@ -45,6 +46,8 @@ struct APChecks {
   private var committed: [[Committed]]
   /// For each node and key, the timestamp of the newest write that the node has applied.
   private var latest: [[KeyName: HybridTime]]
+  /// For each partition, all purge points that any replica has reported.
+  private var purges: [PurgePoints]
   var siblings = SiblingChecks()
   /// For each key that is always accessed at `quorum` or `all`, the highest acknowledged version.
   private var highest: [KeyName: Version] = [:]
@@ -57,6 +60,7 @@ struct APChecks {
     statuses = Array(repeating: Array(repeating: nil, count: partitions), count: nodes)
     committed = Array(repeating: [], count: partitions)
     latest = Array(repeating: [:], count: nodes)
+    purges = Array(repeating: PurgePoints(), count: partitions)
     self.partitions = partitions
   }
 
@@ -177,6 +181,7 @@ struct APChecks {
       checkExchange(status.partition, through: status.stable, name)
     }
     statuses[node][at] = status
+    purges[at] = purges[at].union(status.purge)
     return status.stable > before.stable
   }
 
@@ -213,8 +218,10 @@ struct APChecks {
       return
     }
     for key in Set(records.map(\.name) + first.records.map(\.name)).sorted() {
-      let theirs = first.records.first { $0.name == key }?.record
-      let mine = records.first { $0.name == key }?.record
+      let theirs = first.records.first { $0.name == key }?.record.trimmed(
+        through: stable, purge: purges[at])
+      let mine = records.first { $0.name == key }?.record.trimmed(
+        through: stable, purge: purges[at])
       // Skip keys written after `stable`: the newer write may have superseded older versions.
       guard !Self.isAbove(stable, theirs), !Self.isAbove(stable, mine) else { continue }
       let (a, b) = (theirs?.live.map(\.version) ?? [], mine?.live.map(\.version) ?? [])
@@ -326,7 +333,7 @@ struct APChecks {
       let latest = max(latestApplied(partition), all.map(\.1.latest).max() ?? .zero)
       for (name, status) in all
       where status.stable < latest || !status.hints.isEmpty || all[0].1.stable != status.stable
-        || status.tombstones > 0
+        || status.tombstones > 0 || all[0].1.purge != status.purge
       {
         unsettled.append("the replica on \(name) has status \(status)")
       }
@@ -343,7 +350,7 @@ struct APChecks {
 
   /// Checks the final records of a converged replica against all recorded writes.
   mutating func checkEnd(
-    _ records: [KeyedRecord], stable: HybridTime, holds: (KeyName) -> Bool, _ name: String
+    _ records: [KeyedRecord], holds: (KeyName) -> Bool, _ name: String
   ) {
     statesCompared += 1
     for (key, version) in early {
@@ -364,7 +371,7 @@ struct APChecks {
         }
       }
       for update in updates[key] ?? [] where update.isAcknowledged && !update.mayBeLost {
-        guard update.record.policy == .lastWriteWins, !isAccountedFor(update, record, key, stable)
+        guard update.record.policy == .lastWriteWins, !isAccountedFor(update, record, key)
         else {
           continue
         }
@@ -384,12 +391,13 @@ struct APChecks {
   /// Whether a replica's final record contains the write or a later one. If the key has no value,
   /// this write or a later one must be a deletion or must have expired.
   private func isAccountedFor(
-    _ update: ObservedUpdate, _ record: APRecord?, _ key: KeyName, _ stable: HybridTime
+    _ update: ObservedUpdate, _ record: APRecord?, _ key: KeyName
   ) -> Bool {
     if record?.live.contains(where: { $0.version == update.version }) ?? false { return true }
     if let last = record?.live.last { return last.version > update.version }
+    let purge = purges[Int(Ring.partition(of: key.key, partitions: partitions).rawValue)]
     return (updates[key] ?? []).contains { later in
-      later.version >= update.version && later.record.live.last?.isGone(at: stable) ?? true
+      later.version >= update.version && later.record.live.last?.isPurgeable(purge) ?? true
     }
   }
 }

@@ -199,7 +199,7 @@ struct APLogChecks {
       nodes[node].replicas[at].stable = .zero
       nodes[node].replicas[at].isFilling = true
     case .join: nodes[node].replicas[at].isFilling = false
-    case .ceiling, .hint, .hintsDone, .dropHints, .dropKeyspace, .version: return
+    case .purge, .ceiling, .hint, .hintsDone, .dropHints, .dropKeyspace, .version: return
     }
   }
 

@@ -129,6 +129,7 @@ package enum Planting {
       [.acknowledgedWrite, .stableTime, .linearizability, .durability]
     ),
     ([.committedBeforeExchange, .fenceIgnored, .commitNotTakenFirst], "ap-away", [.stableTime]),
+    ([.purgedBeforeExpiry], "ap", [.acknowledgedWrite]),
     ([.markAboveOpenWrite], "ap", [.stableTime]),
     ([.fencedBeforeDurable], "ap", [.sentBeforeDurable]),
     ([.exchangeDeletes, .gossipDecidesOwnership], "ap-away", [.stableTime, .acknowledgedWrite]),

@@ -95,11 +95,25 @@ extension SimulatedNode {
     _ statuses: [APStatus]
   ) throws(StorageError) {
     for status in statuses {
+      checkPurgePoint(status)
       guard world.observer.ap.reported(status, by: index, "\(id)") else { continue }
       world.observer.ap.compare(
         try records(of: status.partition), status.partition, stable: status.stable, "\(id)")
     }
     world.collectFindings()
+  }
+
+  /// Checks that the replica purges no value that has not expired yet by the true time.
+  private func checkPurgePoint(_ status: APStatus) {
+    let time = SimulatedClock.wallStart + world.time / 1_000_000
+    let purged = status.purge.last.wallTime.milliseconds
+    // Clocks have small offsets, and a small step is not detected.
+    let limit =
+      time + WallClockSteps.toleranceMilliseconds + LeaderlessLimits.clockAheadMilliseconds
+    guard status.version > .first, purged > limit else { return }
+    world.violate(
+      .acknowledgedWrite,
+      "\(id) purges values of \(status.partition) \(purged - time) ms before they expire")
   }
 
   /// Returns all records of the clients' keyspace in the node's replica of `partition`.
@@ -119,9 +133,6 @@ extension SimulatedNode {
     let partitions = world.options.profile.partitions
     for at in 0..<partitions {
       let partition = PartitionID(UInt16(at))
-      let status = world.observer.ap.lastStatuses(of: index).first {
-        $0.partition == partition
-      }
       do throws(StorageError) {
         guard process.map?.replicaSets[at + 1].replica(on: id) != nil else {
           let left = try records(of: partition).count
@@ -134,7 +145,7 @@ extension SimulatedNode {
           continue
         }
         world.observer.ap.checkEnd(
-          try records(of: partition), stable: status?.stable ?? .zero,
+          try records(of: partition),
           holds: { Ring.partition(of: $0.key, partitions: partitions) == partition }, "\(id)")
       } catch {
         world.violate(.acknowledgedWrite, "cannot read the state of \(id): \(error)")

@@ -61,6 +61,7 @@ struct APApplier<Store: StateStore> {
       state.progress.stable = through
       state.recent.raise(to: through, &digests)
       if state.knowsRecentKeys { state.scanCursor = nil }
+    case .purge(let points): state.progress.add(points)
     case .ceiling(let through): state.progress.ceiling = max(state.progress.ceiling, through)
     case .hint(let replica, let names):
       for name in names where !state.isDropped(name.keyspace) {
@@ -84,7 +85,7 @@ struct APApplier<Store: StateStore> {
     case .join(let epoch):
       state.progress.joined = max(state.progress.joined, epoch)
       state.findRecentKeys()
-    case .version(let version): state.progress.version = max(state.progress.version, version)
+    case .version(let version): state.progress.raise(to: version)
     case .clear:
       writes.clear(state.partition)
       state.clear(in: &batch)
@@ -180,7 +181,10 @@ struct APApplier<Store: StateStore> {
     if due.isDeletion { state.progress.countTombstone(due.name.keyspace, by: -1) }
     guard due.isGone,
       state.recent.position(of: due.name, hash: digests.hash(of: due.name)) == nil
-    else { return }
+    else {
+      if let retry = due.retry { state.schedule(due.name, at: retry, isDeletion: false, &batch) }
+      return
+    }
     batch.delete(key: state.key.record(due.name.keyspace, due.name.key))
   }
 
@@ -239,16 +243,16 @@ struct APApplier<Store: StateStore> {
       write(incoming.record, incoming, at: position, before: due, &state)
       return true
     case .none:
-      let stable = state.progress.stable
+      let (stable, purge) = (state.progress.stable, state.progress.purge)
       guard var own = try find(name, incoming.record.policy, state, store) else { return false }
       // If the old record is already due, the background purge removes its purge index entry.
-      let due = PurgeTime(own).flatMap { $0.time > stable ? $0 : nil }
-      own.trim(through: stable)
+      let due = PurgeTime(own).flatMap { state.isScheduledLater($0) ? $0 : nil }
+      own.trim(through: stable, purge: purge)
       let admitted =
         incoming.isFromCoordinator
         ? incoming.record : own.admitted(of: incoming.record, floor: stable)
       var merged = own.merged(with: admitted, floor: stable, otherFloor: incoming.floor)
-      merged.trim(through: stable)
+      merged.trim(through: stable, purge: purge)
       if merged != own { write(merged, incoming, at: position, before: due, &state) }
       return true
     }
@@ -359,12 +363,11 @@ struct APApplier<Store: StateStore> {
   private mutating func setDue(
     _ due: PurgeTime, _ name: KeyName, isPresent: Bool, _ state: inout APState
   ) {
-    let row = state.key.due(name.keyspace, due.time, name.key)
+    let time = due.rowTime(at: state.progress.version)
     if isPresent {
-      batch.put(key: row, header: Bytes(), value: APRowFormat.due(isDeletion: due.isDeletion))
-      state.due.note(name.keyspace, due.time)
+      state.schedule(name, at: time, isDeletion: due.isDeletion, &batch)
     } else {
-      batch.delete(key: row)
+      batch.delete(key: state.key.due(name.keyspace, time, name.key))
     }
     if due.isDeletion { state.progress.countTombstone(name.keyspace, by: isPresent ? 1 : -1) }
   }

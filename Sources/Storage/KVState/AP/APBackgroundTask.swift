@@ -13,6 +13,9 @@ struct APBackgroundTask: Sendable {
     var isDeletion: Bool
     /// Whether the record exists and can be purged. A later write may have given it a new value.
     var isGone: Bool
+    /// The row time at which to check the record again if it is not purged now. Set for expiring
+    /// values from the second cluster version on, because a due row covers only one of two clocks.
+    var retry: HybridTime?
   }
 
   struct Recent: Sendable {
@@ -23,8 +26,9 @@ struct APBackgroundTask: Sendable {
   let partition: PartitionID
   private let key: StateKey
   private let limits: ReplicaLimits
-  /// The replica's stable time when the task was created. Records due by then can be purged.
-  let stable: HybridTime
+  /// The replica's progress when the task was created. Records due by then can be purged.
+  private let progress: APProgress
+  var stable: HybridTime { progress.stable }
   let emptied: Int
   let requested: [PurgeSchedule.Next]
   /// The store key at which the scan for recently written keys continues, or `nil` if no scan is
@@ -43,7 +47,7 @@ struct APBackgroundTask: Sendable {
     self.limits = limits
     partition = state.partition
     key = state.key
-    stable = state.progress.stable
+    progress = state.progress
     emptied = state.recent.emptied
     self.requested = requested
     scanCursor = state.scanCursor
@@ -62,6 +66,7 @@ struct APBackgroundTask: Sendable {
     var found: [Due] = []
     var next: PurgeSchedule.Next?
     let room = limits.dueRows - due.count
+    let through = requested.section.dueThrough(progress)
     try view.scan(
       from: key.due(requested.keyspace, requested.time, Bytes()),
       to: key.due(requested.keyspace).to,
@@ -69,7 +74,8 @@ struct APBackgroundTask: Sendable {
     ) { row, value in
       do throws(WireError) {
         let (name, time) = try StateKey.due(inSuffix: StateKey.suffix(of: row))
-        guard time <= stable, found.count < room else {
+        guard PurgeSchedule.Section(of: time) == requested.section else { return false }
+        guard time <= through, found.count < room else {
           next = PurgeSchedule.Next(keyspace: requested.keyspace, time: time)
           return false
         }
@@ -89,7 +95,12 @@ struct APBackgroundTask: Sendable {
       let name = found[at].name
       guard let stored = try view.get(key.record(name.keyspace, name.key)) else { continue }
       let record = try APRecord(stored: stored, name)
-      found[at].isGone = record.trimmed(through: stable).isEmpty
+      found[at].isGone = record.trimmed(through: stable, purge: progress.purge).isEmpty
+      guard progress.version > .first, !found[at].isDeletion, let time = PurgeTime(record),
+        !time.isDeletion
+      else { continue }
+      found[at].retry = PurgeSchedule.Section.wallTime.rowTime(
+        max(time.expiry, progress.expiredThrough.next))
     }
     due += found
   }

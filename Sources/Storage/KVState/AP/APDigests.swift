@@ -82,20 +82,29 @@ struct RecentRecord {
   }
 }
 
-/// The time from which a record has only tombstones and expired values. The record can be purged
-/// once all replicas agree up to that time.
+/// The time from which a record has only tombstones and expired values. See `PurgeSchedule`.
 struct PurgeTime: Equatable {
+  /// The latest of the record's timestamps and expiries.
   var time: HybridTime
-  var isDeletion: Bool
+  /// The latest expiry, or zero if the record has no values.
+  var expiry = HybridTime.zero
+
+  var isDeletion: Bool { expiry == .zero }
+
+  /// The time of the record's row in the purge index.
+  func rowTime(at version: ClusterVersion) -> HybridTime {
+    isDeletion || version == .first
+      ? PurgeSchedule.Section.stableTime.rowTime(time)
+      : PurgeSchedule.Section.wallTime.rowTime(expiry)
+  }
 
   /// Returns `nil` if the record is empty or has a value that never expires.
   init?(_ record: APRecord) {
     time = record.seen.latest
-    isDeletion = true
     for value in record.live {
       if value.value != nil {
         guard value.expiry > .zero else { return nil }
-        isDeletion = false
+        expiry = max(expiry, value.expiry)
       }
       time = max(time, value.version.time, value.value == nil ? .zero : value.expiry)
     }

@@ -1,4 +1,5 @@
 package import KVBase
+package import KVLeaderless
 
 /// How much of its log an ap replica has applied, and the replica's metadata at that point. Every
 /// write batch that changes the replica stores it atomically with the data that it describes.
@@ -24,7 +25,29 @@ package struct APProgress: Hashable, Sendable {
   /// Tombstone counts, sorted by keyspace. Keyspaces without tombstones are omitted.
   package var tombstones: [TombstoneCount] = []
 
+  /// The purge points from the second cluster version on. See `purge`.
+  private var storedPurge = PurgePoints()
+
   package init() {}
+
+  package var purge: PurgePoints {
+    version == .first ? PurgePoints(impliedBy: stable) : storedPurge
+  }
+
+  /// The wall time up to which the purge index is due. Zero if the last commit had no purge point,
+  /// because an older point does not cover the values that were written since.
+  var expiredThrough: HybridTime {
+    storedPurge.last.stable >= stable ? storedPurge.last.wallTime : .zero
+  }
+
+  mutating func add(_ points: PurgePoints) { storedPurge = storedPurge.union(points) }
+
+  /// Raises the cluster version. Values that the old rule has purged stay purged.
+  mutating func raise(to new: ClusterVersion) {
+    guard new > version else { return }
+    storedPurge = purge
+    version = new
+  }
 
   mutating func countTombstone(_ keyspace: KeyspaceID, by change: Int) {
     let at = tombstones.firstIndex { $0.keyspace >= keyspace } ?? tombstones.count
@@ -41,7 +64,8 @@ package struct APProgress: Hashable, Sendable {
 ///
 /// - `APProgress`: u8 1, u64 sequence, u32 entries, u64 stable, u64 fence, u64 ceiling, u64 latest,
 ///   u64 joined epoch, u32 number of keyspaces with tombstones, and for each: u32 keyspace, u64
-///   count. Above the first cluster version, the `ClusterVersion` follows.
+///   count. Above the first cluster version, the `ClusterVersion` follows, and then the
+///   `PurgePoints` if there are any.
 /// - dropped keyspaces: as in `GroupMetaFormat`
 /// - header of a replica's hints: u8 1, u64 `HintBacklog.since`
 /// - hint for a key: u8 1, u32 record size
@@ -63,7 +87,9 @@ package enum APRowFormat {
       writer.append(deletions.keyspace.rawValue)
       writer.append(deletions.count)
     }
-    if progress.version != .first { writer.append(progress.version.rawValue) }
+    guard progress.version != .first else { return }
+    writer.append(progress.version.rawValue)
+    if !progress.purge.isEmpty { progress.purge.encode(into: &writer) }
   }
 
   package static func progress(_ row: Bytes) throws(WireError) -> APProgress {
@@ -84,6 +110,7 @@ package enum APRowFormat {
       progress.tombstones.append(.init(keyspace: keyspace, count: try reader.read(UInt64.self)))
     }
     if !reader.isAtEnd { progress.version = try ClusterVersion(from: &reader) }
+    if !reader.isAtEnd { progress.add(try PurgePoints(from: &reader)) }
     try reader.finish()
     return progress
   }

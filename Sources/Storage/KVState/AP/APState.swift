@@ -91,19 +91,36 @@ struct APState {
     status.joined = progress.joined
     status.version = progress.version
     status.tombstones = progress.tombstones.reduce(0) { $0 + Int($1.count) }
-    status.nextPurge = due.earliest
+    status.purge = progress.purge
+    status.nextPurge = due.earliest(by: .stableTime)
+    status.nextExpiry = due.earliest(by: .wallTime)
     status.hints = hints.backlogs
     status.knowsRecentKeys = knowsRecentKeys
     return status
   }
 
+  /// Adds a row to the purge index.
+  mutating func schedule<Batch: StateBatch>(
+    _ name: KeyName, at rowTime: HybridTime, isDeletion: Bool, _ batch: inout Batch
+  ) {
+    let row = key.due(name.keyspace, rowTime, name.key)
+    batch.put(key: row, header: Bytes(), value: APRowFormat.due(isDeletion: isDeletion))
+    due.note(name.keyspace, rowTime)
+  }
+
+  /// Whether a record's row in the purge index is not due yet.
+  func isScheduledLater(_ time: PurgeTime) -> Bool {
+    let rowTime = time.rowTime(at: progress.version)
+    return rowTime > PurgeSchedule.Section(of: rowTime).dueThrough(progress)
+  }
+
   /// Returns the next background task, or `nil` if one is already running or none is needed.
   mutating func nextBackgroundTask(_ limits: ReplicaLimits) -> APBackgroundTask? {
-    guard !hasBackgroundTask, scanCursor != nil || due.isAnyDue(at: progress.stable) else {
+    guard !hasBackgroundTask, scanCursor != nil || due.isAnyDue(progress) else {
       return nil
     }
     hasBackgroundTask = true
-    let requested = due.take(through: progress.stable)
+    let requested = due.takeDue(progress)
     return APBackgroundTask(self, requested: requested, limits)
   }
 

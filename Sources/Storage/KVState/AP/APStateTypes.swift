@@ -36,8 +36,10 @@ package struct APStatus: Sendable, Hashable {
   package var version = ClusterVersion.first
   /// Number of tombstones that have not been purged yet.
   package var tombstones = 0
-  /// No tombstone or expiring value can be purged before the stable time reaches this time.
+  package var purge = PurgePoints()
+  /// The earliest stable time and the earliest wall time for which a purge is scheduled.
   package var nextPurge: HybridTime?
+  package var nextExpiry: HybridTime?
   /// Pending hints, sorted by replica. Replicas without hints are omitted.
   package var hints: [HintBacklog] = []
   /// Keyspaces that had records after the log was replayed at node startup. Empty in later

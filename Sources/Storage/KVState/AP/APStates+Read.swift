@@ -39,7 +39,7 @@ extension APStates {
     case .incomplete: return nil
     }
     guard published.withLock({ $0[partition]?.changes }) == before?.changes else { return nil }
-    record.trim(through: stable)
+    record.trim(through: stable, purge: before?.purge ?? PurgePoints())
     return APQueryResponse(.record(record), stable: stable)
   }
 }
@@ -51,6 +51,7 @@ struct APView<View: StateView> {
   private let view: View
   private let limits: ReplicaLimits
   private let stable: HybridTime
+  private let purge: PurgePoints
   private let dropped: KeyspaceIDSet
 
   init(_ partition: PartitionID, _ view: View, _ limits: ReplicaLimits) throws(StorageError) {
@@ -59,6 +60,7 @@ struct APView<View: StateView> {
     self.view = view
     let head = try APState.loadHead(partition, from: view)
     stable = head.progress.stable
+    purge = head.progress.purge
     dropped = head.dropped
   }
 
@@ -86,7 +88,7 @@ struct APView<View: StateView> {
   /// Returns the key's record without its purgeable data, or `nil` if nothing is left.
   private func find(_ name: KeyName) throws(StorageError) -> APRecord? {
     guard let stored = try view.get(key.record(name.keyspace, name.key)) else { return nil }
-    let record = try APRecord(stored: stored, name).trimmed(through: stable)
+    let record = try APRecord(stored: stored, name).trimmed(through: stable, purge: purge)
     return record.isEmpty ? nil : record
   }
 
@@ -116,7 +118,7 @@ struct APView<View: StateView> {
       do throws(StorageError) {
         let name = KeyName(range.keyspace, StateKey.userKey(in: row))
         let record = KeyedRecord(
-          name, try APRecord(stored: stored, name).trimmed(through: stable))
+          name, try APRecord(stored: stored, name).trimmed(through: stable, purge: purge))
         guard !record.record.isEmpty else { return true }
         bytes += record.size
         guard records.count < limit, records.isEmpty || bytes <= Limits.pageBytes else {
@@ -183,7 +185,7 @@ struct APView<View: StateView> {
       limit: min(max(1, range.limit), limits.scannedRecords)
     ) { name, record in
       visited = name.key
-      let record = record.trimmed(through: stable)
+      let record = record.trimmed(through: stable, purge: purge)
       guard !record.isEmpty else { return }
       var sum = open ?? RangeSum(last: name.key, sum: RecordSum())
       sum.last = name.key

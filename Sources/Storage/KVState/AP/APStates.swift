@@ -14,10 +14,10 @@ internal import KVLeaderless
 /// records, hints, purge index rows and each partition's progress. Even after a crash, the store
 /// therefore has each replica's state as of a single entry, and replay resumes from there.
 ///
-/// **Purging.** When the stable time advances, deleted, expired and superseded data at or below it
-/// disappears immediately, because every record is trimmed when it is read. The rows are removed
-/// later: a background task (`APApplyOutcome.backgroundTasks`) finds up to `ReplicaLimits.dueRows`
-/// of them, and the next `apply` deletes them.
+/// **Purging.** Data that the stable time and the purge points cover disappears immediately,
+/// because every record is trimmed when it is read. The rows are removed later: a background task
+/// (`APApplyOutcome.backgroundTasks`) finds up to `ReplicaLimits.dueRows` of them, and the next
+/// `apply` deletes them.
 ///
 /// If a mutating call throws, the in-memory state may be ahead of the store, and the node must
 /// stop.
@@ -183,17 +183,17 @@ package final class APStates<Store: StateStore> {
 
   private func needsPublishing(_ state: borrowing APState) -> Bool {
     guard !state.isDropChanged else { return true }
-    let stable = state.progress.stable
+    let (stable, purge) = (state.progress.stable, state.progress.purge)
     let partition = state.partition
-    return published.withLock { $0[partition]?.stable != stable }
+    return published.withLock { $0[partition]?.stable != stable || $0[partition]?.purge != purge }
   }
 
   private func publish(_ state: APState, isChanging: Bool) {
     published.withLock {
       let changes = ($0[state.partition]?.changes ?? 0) + 1
       $0[state.partition] = PublishedAPState(
-        stable: state.progress.stable, dropped: state.dropped, isChanging: isChanging,
-        changes: changes)
+        stable: state.progress.stable, purge: state.progress.purge, dropped: state.dropped,
+        isChanging: isChanging, changes: changes)
     }
   }
 
@@ -274,8 +274,9 @@ package final class APStates<Store: StateStore> {
 /// The part of a partition's state that threads other than the apply thread may read.
 struct PublishedAPState: Sendable {
   var stable: HybridTime
+  var purge: PurgePoints
   var dropped: KeyspaceIDSet
-  /// Whether the store is writing a batch that changes `stable` or `dropped`. If so, the store may
+  /// Whether the store is writing a batch that changes the properties above. If so, the store may
   /// not reflect the new values yet.
   var isChanging: Bool
   var changes: UInt64

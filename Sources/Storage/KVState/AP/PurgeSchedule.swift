@@ -1,21 +1,48 @@
 internal import KVBase
 internal import KVLeaderless
 
-/// Tracks when the next tombstone or expiring value of each keyspace is due to be purged. A record
-/// is due when the replica's stable time (up to which all replicas agree) reaches its purge time.
-/// It is then invisible to readers and can be removed from the store.
+/// Tracks when the next tombstone or expiring value of each keyspace is due to be purged. A due
+/// record is invisible to readers and can be removed from the store.
 ///
 /// The store has a *purge index* with one row for each such record, ordered by keyspace and time. A
 /// record can be overwritten without its index row being removed, so the record is checked again
 /// before it is purged.
 struct PurgeSchedule {
-  struct Next: Sendable {
-    var keyspace: KeyspaceID
-    /// Nothing in the keyspace is due to be purged before this time.
-    var time: HybridTime
+  /// The clock that makes a row due. Each keyspace's index has one section per clock, selected by
+  /// the top bit of the row's time.
+  enum Section: Sendable {
+    /// Tombstones, and expiring values that were written at the first cluster version.
+    case stableTime
+    /// Expiring values, which wait for a purge point.
+    case wallTime
+
+    private static let bit: UInt64 = 1 << 63
+
+    init(of rowTime: HybridTime) { self = rowTime.rawValue < Self.bit ? .stableTime : .wallTime }
+
+    func rowTime(_ time: HybridTime) -> HybridTime {
+      HybridTime(min(time.rawValue, Self.bit - 1) | (self == .wallTime ? Self.bit : 0))
+    }
+
+    static func time(of rowTime: HybridTime) -> HybridTime { HybridTime(rowTime.rawValue & ~bit) }
+
+    /// The section's rows are due up to this row time.
+    func dueThrough(_ progress: APProgress) -> HybridTime {
+      rowTime(self == .stableTime ? progress.stable : progress.expiredThrough)
+    }
   }
 
-  /// Sorted by keyspace.
+  struct Next: Sendable {
+    var keyspace: KeyspaceID
+    /// This section of the keyspace's index has no row before this row time.
+    var time: HybridTime
+
+    var section: Section { Section(of: time) }
+
+    fileprivate func isDue(_ progress: APProgress) -> Bool { time <= section.dueThrough(progress) }
+  }
+
+  /// Sorted by keyspace and time, with at most one element per section.
   private var next: [Next] = []
 
   init() {}
@@ -25,7 +52,10 @@ struct PurgeSchedule {
     while let start = from {
       let found = try Self.first(from: start, to: key.end, view)
       if let found { note(found.keyspace, found.time) }
-      from = found.map { key.due($0.keyspace).to }
+      from = found.map {
+        $0.section == .wallTime
+          ? key.due($0.keyspace).to : key.due($0.keyspace, Section.wallTime.rowTime(.zero), Bytes())
+      }
     }
   }
 
@@ -51,22 +81,26 @@ struct PurgeSchedule {
   }
 
   mutating func note(_ keyspace: KeyspaceID, _ time: HybridTime) {
-    let at = next.firstIndex { $0.keyspace >= keyspace } ?? next.count
-    if at < next.count, next[at].keyspace == keyspace {
+    let section = Section(of: time)
+    let start = (keyspace, section.rowTime(.zero))
+    let at = next.firstIndex { ($0.keyspace, $0.time) >= start } ?? next.count
+    if at < next.count, next[at].keyspace == keyspace, next[at].section == section {
       next[at].time = min(next[at].time, time)
     } else {
       next.insert(Next(keyspace: keyspace, time: time), at: at)
     }
   }
 
-  var earliest: HybridTime? { next.lazy.map(\.time).min() }
+  func earliest(by section: Section) -> HybridTime? {
+    next.lazy.filter { $0.section == section }.map { Section.time(of: $0.time) }.min()
+  }
 
-  func isAnyDue(at stable: HybridTime) -> Bool { next.contains { $0.time <= stable } }
+  func isAnyDue(_ progress: APProgress) -> Bool { next.contains { $0.isDue(progress) } }
 
-  /// Removes and returns the keyspaces that may have records due at or before `stable`.
-  mutating func take(through stable: HybridTime) -> [Next] {
-    let due = next.filter { $0.time <= stable }
-    next.removeAll { $0.time <= stable }
+  /// Removes and returns the sections that may have due records.
+  mutating func takeDue(_ progress: APProgress) -> [Next] {
+    let due = next.filter { $0.isDue(progress) }
+    next.removeAll { $0.isDue(progress) }
     return due
   }
 

@@ -1,0 +1,49 @@
+internal import KVBase
+internal import KVLeaderless
+internal import KVWire
+
+/// Enforces the limits on the number and size of a key's siblings.
+///
+/// Expired siblings do not count. They stay in the record until they are purged, which can take
+/// long, so a put that needs their room supersedes them. That requires a trusted clock. Without
+/// one, they remain, and count against the size limit so that the record still fits in a message.
+enum SiblingLimits {
+  /// Throws if the put would exceed a limit. Returns the expired siblings that it must supersede.
+  static func check(
+    _ put: WriteOperation, against record: APRecord, _ siblings: PendingSiblings,
+    stable: HybridTime, now: Now, _ set: QuorumSet, _ node: inout APSharedState
+  ) throws(Failure) -> SeenVersions {
+    var left = record
+    var floor = stable
+    if let context = put.context {
+      left = left.merged(
+        with: APRecord(.siblings, seen: context.claims), floor: stable, otherFloor: context.floor)
+      floor = max(floor, context.floor)
+    }
+    let pending = siblings.missing(from: left, floor: floor, of: put.name)
+    let time = node.expiryTime(now)
+    let expired = left.live.filter { $0.isGone(at: time) }
+    left.live.removeAll { $0.isGone(at: time) }
+    let count = left.live.count + pending.count
+    var bytes = left.valueBytes + pending.bytes + (put.value?.count ?? 0)
+    let limit = APLimits.siblingBytes(ofReplicas: set.count)
+    let expiredBytes = expired.reduce(0) { $0 + APRecord.headerSize + ($1.value?.count ?? 0) }
+    let needsRoom = count + expired.count >= node.siblingLimit || bytes + expiredBytes > limit
+    var evicted = SeenVersions()
+    if needsRoom, node.trustsExpiryTime {
+      for version in expired.map(\.version) {
+        let before = HybridTime(version.time.rawValue - 1)
+        evicted.formUnion(SeenVersions(version.replica, after: before, through: version.time))
+      }
+    } else {
+      bytes += expiredBytes
+    }
+    // Always allow a write that shrinks an oversized record. Clients can read and supersede only a
+    // part of such a record at a time.
+    let shrinks = record.encodedSize > LeaderlessLimits.recordBytes && bytes < record.valueBytes
+    guard shrinks || count < node.siblingLimit && bytes <= limit else {
+      throw APRefusals.tooManySiblings(count, limit, node)
+    }
+    return evicted
+  }
+}
