@@ -361,6 +361,7 @@ struct APChecks {
     for key in names where holds(key) {
       let record = records.first { $0.name == key }?.record
       let live = record?.live.map(\.version) ?? []
+      let purge = purges[Int(Ring.partition(of: key.key, partitions: partitions).rawValue)]
       if updates[key]?.first?.record.policy == .siblings {
         var known = siblings.known(of: key)
         for lost in updates[key] ?? [] where lost.mayBeLost {
@@ -371,10 +372,9 @@ struct APChecks {
         }
       }
       for update in updates[key] ?? [] where update.isAcknowledged && !update.mayBeLost {
-        guard update.record.policy == .lastWriteWins, !isAccountedFor(update, record, key)
-        else {
-          continue
-        }
+        guard update.record.policy == .lastWriteWins,
+          !update.isAccountedFor(by: record, among: updates[key] ?? [], purge)
+        else { continue }
         let what =
           "acknowledged write \(update.version) of key \(key.key) was lost: no later write "
           + "superseded it, and \(name) holds only versions \(live)"
@@ -385,19 +385,6 @@ struct APChecks {
         let what = "\(name) holds version \(value.version) of key \(key.key), which no client wrote"
         findings.append((.acknowledgedWrite, what))
       }
-    }
-  }
-
-  /// Whether a replica's final record contains the write or a later one. If the key has no value,
-  /// this write or a later one must be a deletion or must have expired.
-  private func isAccountedFor(
-    _ update: ObservedUpdate, _ record: APRecord?, _ key: KeyName
-  ) -> Bool {
-    if record?.live.contains(where: { $0.version == update.version }) ?? false { return true }
-    if let last = record?.live.last { return last.version > update.version }
-    let purge = purges[Int(Ring.partition(of: key.key, partitions: partitions).rawValue)]
-    return (updates[key] ?? []).contains { later in
-      later.version >= update.version && later.record.live.last?.isPurgeable(purge) ?? true
     }
   }
 }

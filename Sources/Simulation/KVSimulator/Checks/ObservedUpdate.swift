@@ -21,4 +21,15 @@ struct ObservedUpdate {
   /// node that leaves the cluster in an orderly way does not count, because it loses nothing.
   var hasLostHolder = false
   var mayBeLost: Bool { isLevelOne && hasLostHolder && departed == holders }
+
+  /// Whether a replica's final record contains this write or a later one. If the key has no value,
+  /// this write or a later one must be a deletion, or `purge` must cover it.
+  func isAccountedFor(
+    by final: APRecord?, among updates: [ObservedUpdate], _ purge: PurgePoints
+  ) -> Bool {
+    if let last = final?.live.last { return last.version >= version }
+    return updates.contains { later in
+      later.version >= version && later.record.live.last?.isPurgeable(purge) ?? true
+    }
+  }
 }
