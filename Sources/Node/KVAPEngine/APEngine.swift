@@ -42,6 +42,10 @@ package struct APEngine: Sendable {
       ceiling: recovered.map(\.ceiling).max() ?? .zero,
       latest: recovered.map { max($0.latest, $0.fence) }.max() ?? .zero, &self.random)
     node.siblingLimit = limits.siblings
+    node.expiryClock = ExpiryClock(
+      hold: configuration.purgeHold, hasOlderData: recovered.contains { $0.latest > .zero })
+    node.usesExpiryClock = recovered.contains { $0.version > .first }
+    node.clock.mayRunAhead = node.usesExpiryClock
   }
 
   package var isDrained: Bool { node.isIdle && replicas.allSatisfy { $0?.isDrained ?? true } }
@@ -87,6 +91,7 @@ package struct APEngine: Sendable {
       !node.keyspaces.isEmpty
       || map.replicaSets.contains { ($0.move?.stage ?? .ready) != .ready }
     dropped = map.dropped
+    if map.version > .first { node.usesExpiryClock = true }
     for at in replicas.indices where isUsed && replicas[at]?.raise(to: map.version) == true {
       touch(at)
     }

@@ -46,6 +46,9 @@ struct APSharedState: Sendable {
   private(set) var wallClockSteps = WallClockSteps()
   /// The wall clock of `rawNow` after correction, in milliseconds.
   private var correctedWall: UInt64 = 0
+  var expiryClock = ExpiryClock(hold: .zero, hasOlderData: false)
+  /// Whether the cluster version has separated expiry from the hybrid clock.
+  var usesExpiryClock = false
   private var validator: ClockValidator
   /// IDs of the ap keyspaces, sorted.
   var keyspaces: [KeyspaceID] = []
@@ -129,6 +132,7 @@ struct APSharedState: Sendable {
   mutating func corrected(_ now: Now) -> Now {
     rawNow = now
     wallClockSteps.observe(now)
+    expiryClock.start(at: now.instant)
     let judgement = validator.correct(now, offsets, isAlone: isAlone)
     clock.followsPhysical = validator.isTrusted
     clock.keepPace(now: judgement)
@@ -146,6 +150,16 @@ struct APSharedState: Sendable {
     return "this node's clock is \(clock.time.milliseconds - correctedWall) ms behind timestamps "
       + "that it has already used; correct the clock, or finish the upgrade (kvctl upgrade)"
   }
+
+  // MARK: Expiry
+
+  /// Returns the time from which a time to live counts, and by which values have expired.
+  mutating func expiryTime(_ now: Now) -> HybridTime {
+    usesExpiryClock ? expiryClock.read(now) : clock.read(physical: now.wallMilliseconds)
+  }
+
+  /// Whether values that have expired by `expiryTime` may be removed permanently.
+  var trustsExpiryTime: Bool { expiryClock.isTrusted(wallClockSteps, now: rawNow.instant) }
 
   // MARK: Scrubs
 
