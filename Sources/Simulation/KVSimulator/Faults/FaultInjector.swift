@@ -198,18 +198,8 @@ struct FaultInjector {
       ended.tookEffect = seen > 0 && ended.connections > 0
       return "\(ended.connections) connections made half-open, \(seen) frames lost as a result"
     case .breakConnections: return "\(ended.connections) connections broken"
-    case .wrongTime(let chosen, let milliseconds, let restarts):
-      for node in chosen { nodes[node].stepWallClock(by: -milliseconds, restarts: restarts) }
-      return ended.tookEffect ? "a node was running" : "no node was running"
-    case .wallJump, .clockRate, .fullDisk:
-      if case .clockRate(let at, _) = fault { nodes[at].machine.restoreClockRate(at: world.time) }
-      if case .fullDisk(let node, _) = fault { nodes[node].machine.disk.space = SimulatedSpace() }
-      // In ap runs, undo the jump: nodes only coordinate ap writes while their wall clocks are
-      // roughly synchronized.
-      if case .wallJump(let node, let milliseconds) = fault, world.options.profile.apSettings != nil
-      {
-        nodes[node].machine.clock.jumpWall(milliseconds: -milliseconds)
-      }
+    case .wallJump, .wrongTime, .clockRate, .fullDisk:
+      restoreMachines(after: fault, world)
       return ended.tookEffect ? "the node was running" : "the node was not running"
     case .crash, .crashLeader, .crashMajority, .crashAll, .shutdown:
       let died = ended.ended.count { !nodes[$0.index].isRunning || nodes[$0.index].life != $0 }
@@ -244,6 +234,19 @@ struct FaultInjector {
       let waiting = world.observer.raft.unappliedEntries(on: node)
       ended.tookEffect = waiting > 0
       return "\(waiting) committed entries were waiting to be applied"
+    }
+  }
+
+  private func restoreMachines(after fault: Fault, _ world: World) {
+    switch fault {
+    case .clockRate(let node, _): nodes[node].machine.restoreClockRate(at: world.time)
+    case .fullDisk(let node, _): nodes[node].machine.disk.space = SimulatedSpace()
+    // Nodes coordinate ap writes only while their wall clocks are roughly synchronized.
+    case .wallJump(let node, let milliseconds) where world.options.profile.apSettings != nil:
+      nodes[node].machine.clock.jumpWall(milliseconds: -milliseconds)
+    case .wrongTime(let chosen, let milliseconds, let restarts):
+      for node in chosen { nodes[node].stepWallClock(by: -milliseconds, restarts: restarts) }
+    default: break
     }
   }
 
