@@ -36,7 +36,7 @@ enum NodeSettings {
     node.logKeepBytes = try settings.bytes("log-keep") ?? node.logKeepBytes
     node.diskReserveBytes = try settings.bytes("disk-reserve")
     node.hintKeepBytes = try settings.bytes("hint-keep") ?? node.hintKeepBytes
-    node.purgeHold = try settings.duration("purge-hold").map { TimeAmount($0) } ?? node.purgeHold
+    node.purgeHold = try purgeHold(settings)
     node.verifyInterval = try verifyInterval(settings)
     var configuration = ServerConfiguration(
       node: node, dataDirectory: settings.text("data-dir") ?? "./kvnode-\(id)",
@@ -128,6 +128,12 @@ enum NodeSettings {
       interval == .zero || interval >= .seconds(1)
     else { throw settings.invalidValue("verify-interval", "0, or at least 1s, such as 24h") }
     return interval == .zero ? nil : .seconds(UInt64(interval.components.seconds))
+  }
+
+  private static func purgeHold(_ settings: Settings) throws(UsageError) -> TimeAmount {
+    guard let hold = settings.text("purge-hold").flatMap(Measure.duration), hold >= .seconds(1)
+    else { throw settings.invalidValue("purge-hold", "at least 1s, such as 10m") }
+    return .seconds(UInt64(hold.components.seconds))
   }
 
   private static func partitions(_ settings: Settings) throws(UsageError) -> Int {
