@@ -83,10 +83,13 @@ struct QuorumTestCluster {
   /// If set, the replicas raise the cluster version after their first round.
   private let upgrades: Bool
   private var random: SeededRandom
+  /// Separate, so that purge points do not change the history of a seed.
+  private var purges: SeededRandom
   private let names: [(name: KeyName, policy: ConflictPolicy)]
 
   init(seed: UInt64, keys: Int = 10) {
     random = SeededRandom(seed: seed)
+    purges = SeededRandom(seed: ~seed)
     upgrades = seed % 2 == 1
     let spaces: [(KeyspaceID, ConflictPolicy)] = [
       (KeyspaceID(1), .lastWriteWins), (KeyspaceID(2), .siblings), (Self.dropped, .lastWriteWins),
@@ -206,14 +209,14 @@ struct QuorumTestCluster {
     for at in 0..<2 { append(.fence(through), at) }
     for at in 0..<2 { give(holds[at].all, from: at) }
     // Some commits have no purge point, and the wall time of the others does not always rise.
-    if holds[0].version > .first, wallTime != nil || random.chance(2, in: 3) {
-      let time = wallTime ?? HybridTime(milliseconds: clock.milliseconds - random.below(20_000))
+    if holds[0].version > .first, wallTime != nil || purges.chance(2, in: 3) {
+      let time = wallTime ?? HybridTime(milliseconds: clock.milliseconds - purges.below(20_000))
       for at in 0..<2 { append(.purge(PurgePoints(stable: through, wallTime: time)), at) }
     }
     let first = Int(random.below(2))
     append(.commit(through), first)
     let isUpgrade = upgrades && holds[0].version == .first
-    if isUpgrade || random.chance(2, in: 3) { append(.commit(through), 1 - first) }
+    if random.chance(2, in: 3) || isUpgrade { append(.commit(through), 1 - first) }
     for at in 0..<2 where isUpgrade { append(.version(.second), at) }
   }
 
