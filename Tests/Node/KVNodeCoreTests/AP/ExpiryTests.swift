@@ -1,6 +1,7 @@
 import KVBase
 import KVCommand
 import KVLeaderless
+import KVLog
 import KVState
 import KVWire
 import Testing
@@ -78,7 +79,7 @@ import Testing
     }
 
     func expectNoLoss() {
-      #expect(!cluster.nodes.flatMap(\.errors).contains { $0.contains("data loss") })
+      for node in cluster.nodes { #expect(node.errors.filter { $0.contains("data loss") } == []) }
     }
   }
 
