@@ -174,6 +174,8 @@ enum SelfTestCatalogue {
       "a saga's pivot step (point of no return) is treated as refused when it only timed out",
     .versionGivenAnew:
       "each retry of a saga's ap write gets a new version, so the write can take effect twice",
+    .retentionByLogTime: "ended sagas are purged early when a leader's wall clock jumps ahead",
+    .elapsedCountedTwice: "a new leader adds the time before its election to the elapsed time",
     .idStartsAnew: "a duplicate start request runs a saga again after the saga's record is purged",
     .upgradeHoldIgnored: "the cluster version rises although a node holds the upgrade",
     .diskReadsUnbounded: "client reads from disk start at once, however many are running",

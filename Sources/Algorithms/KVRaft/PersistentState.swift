@@ -16,9 +16,8 @@ struct PersistentState: Sendable {
   private(set) var hardState: HardState
   private(set) var log: RaftLog
   private(set) var durability: Durability
-  /// The highest entry timestamp ("log time") that this replica has seen, in milliseconds. New
-  /// entries are never stamped earlier.
-  private(set) var logTime: UInt64
+  /// Stamps this replica's entries. It is not stored, but recovered from the state machine.
+  var clock: EntryClock
   /// The current configuration, the index of its entry, and whether this replica is a voter in it.
   /// These are cached from the log because they are read much more often than they change.
   private(set) var configuration: GroupConfiguration
@@ -33,7 +32,7 @@ struct PersistentState: Sendable {
     hardState = recovery.hardState
     log = RaftLog(recovery.outline)
     durability = Durability(stableIndex: recovery.outline.lastIndex)
-    logTime = recovery.logTimeMilliseconds
+    clock = EntryClock(logTime: recovery.logTimeMilliseconds, version: recovery.version)
     let present = recovery.outline.configuration
     configuration = present.configuration
     configurationIndex = present.index
@@ -79,21 +78,20 @@ struct PersistentState: Sendable {
 
   // MARK: Log
 
-  /// Appends an entry of the current term. Its timestamp is the wall clock time, or the highest
-  /// timestamp seen so far if that is later. Leader only.
+  /// Appends an entry of the current term. Returns its index and encoded size. Leader only.
   mutating func appendAsLeader(
-    _ kind: EntryKind, payload: Bytes, wallMilliseconds: UInt64,
+    _ kind: EntryKind, payload: Bytes, wallMilliseconds: UInt64, now: Instant,
     configuration: GroupConfiguration? = nil
-  ) -> LogIndex {
-    logTime = max(logTime, wallMilliseconds)
+  ) -> (index: LogIndex, bytes: Int) {
     let index = log.lastIndex.next
-    log.append(
-      LogEntry(
-        index: index, term: term, kind: kind, logTimeMilliseconds: logTime, payload: payload),
-      configuration: configuration)
+    var entry = LogEntry(
+      index: index, term: term, kind: kind, logTimeMilliseconds: 0, payload: payload)
+    clock.stamp(&entry, wallMilliseconds: wallMilliseconds, now: now)
+    let bytes = entry.encodedSize
+    log.append(entry, configuration: configuration)
     durability.appended(from: index)
     if configuration != nil { refreshConfiguration() }
-    return index
+    return (index, bytes)
   }
 
   enum MergeResult: Sendable {
@@ -137,7 +135,7 @@ struct PersistentState: Sendable {
   }
 
   private mutating func append(_ entry: consuming LogEntry, into outputs: inout RaftOutputs) {
-    logTime = max(logTime, entry.logTimeMilliseconds)
+    clock.note(logTime: entry.logTimeMilliseconds)
     guard entry.kind == .configuration else {
       log.append(entry)
       return
@@ -175,10 +173,6 @@ struct PersistentState: Sendable {
     durability.reset(to: index)
     refreshConfiguration()
   }
-
-  /// Raises the highest known entry timestamp to that of the state machine. The state machine may
-  /// have applied entries that this process has not seen.
-  mutating func note(logTime: UInt64) { self.logTime = max(self.logTime, logTime) }
 
   /// Records that the log store has discarded the entries up to and including `index`.
   mutating func compact(through index: LogIndex) { log.compact(through: index) }

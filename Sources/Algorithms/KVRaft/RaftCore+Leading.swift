@@ -8,12 +8,13 @@ extension RaftCore {
 
   /// The highest entry timestamp ("log time") that this replica has seen, even in an entry that was
   /// later truncated. The next entry is not stamped earlier than this.
-  package var logTimeMilliseconds: UInt64 { persistent.logTime }
+  package var logTimeMilliseconds: UInt64 { persistent.clock.logTime }
 
   /// Reports the timestamp of the last entry that the state machine has applied. The core may not
   /// have seen that entry, if it came in a snapshot or was written before this process started.
-  package mutating func noteLogTime(_ milliseconds: UInt64) {
-    persistent.note(logTime: milliseconds)
+  /// The state machine's `version` determines the time fields of new entries.
+  package mutating func noteLogTime(_ milliseconds: UInt64, version: ClusterVersion = .first) {
+    persistent.clock.note(logTime: milliseconds, version: version)
   }
 
   /// Whether the current configuration is committed, so that it can no longer be rolled back.
@@ -189,8 +190,8 @@ extension RaftCore {
     _ configuration: GroupConfiguration, wallMilliseconds: UInt64, now: Instant,
     into outputs: inout RaftOutputs
   ) -> LogIndex {
-    let index = persistent.appendAsLeader(
-      .configuration, payload: configuration.encoded, wallMilliseconds: wallMilliseconds,
+    let (index, _) = persistent.appendAsLeader(
+      .configuration, payload: configuration.encoded, wallMilliseconds: wallMilliseconds, now: now,
       configuration: configuration)
     replication.setPeers(
       as: configuration, without: id, lastIndex: persistent.log.lastIndex, now: now)

@@ -60,9 +60,9 @@ extension RaftCore {
     replication.begin(
       as: persistent.configuration, without: id, electedBy: election.grantedBy,
       lastIndex: persistent.log.lastIndex, now: now)
-    leadership = Leadership(
-      firstIndex: persistent.appendAsLeader(.noop, payload: Bytes(), wallMilliseconds: 0),
-      heartbeatAt: now + settings.heartbeatInterval)
+    persistent.clock.leadershipBegan(now: now)
+    let noop = persistent.appendAsLeader(.noop, payload: Bytes(), wallMilliseconds: 0, now: now)
+    leadership = Leadership(firstIndex: noop.index, heartbeatAt: now + settings.heartbeatInterval)
     startFirstRound(now: now, into: &outputs)
   }
 

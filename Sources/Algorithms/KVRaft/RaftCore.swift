@@ -219,10 +219,10 @@ package struct RaftCore: Sendable {
     guard leadership.admits(bytes: bytes, limit: settings.uncommittedBytes) else {
       throw .tooMuchUncommitted
     }
-    let index = persistent.appendAsLeader(
-      kind, payload: payload, wallMilliseconds: wallMilliseconds)
-    leadership.proposed(upTo: index, bytes: bytes)
-    return index
+    let entry = persistent.appendAsLeader(
+      kind, payload: payload, wallMilliseconds: wallMilliseconds, now: now)
+    leadership.proposed(upTo: entry.index, bytes: entry.bytes)
+    return entry.index
   }
 
   /// Changes the membership to `voters` and `learners`. If the voters change, the group passes

@@ -45,6 +45,8 @@ package struct RaftRecovery: Sendable {
   let outline: LogOutline
   let appliedIndex: LogIndex
   let logTimeMilliseconds: UInt64
+  /// The version of the last applied version entry.
+  private(set) var version = ClusterVersion.first
 
   /// Creates the starting state from the log's metadata (`outline`).
   ///
@@ -73,7 +75,7 @@ package struct RaftRecovery: Sendable {
   package init(
     hardState: HardState, baseIndex: LogIndex, baseTerm: Term, lastIndex: LogIndex,
     termRuns: [TermRun], configurations: [IndexedConfiguration], appliedIndex: LogIndex,
-    logTimeMilliseconds: UInt64 = 0
+    logTimeMilliseconds: UInt64 = 0, version: ClusterVersion = .first
   ) {
     guard
       let outline = LogOutline(
@@ -87,5 +89,6 @@ package struct RaftRecovery: Sendable {
     self.init(
       hardState: hardState, outline: outline, appliedIndex: appliedIndex,
       logTimeMilliseconds: logTimeMilliseconds)
+    self.version = version
   }
 }

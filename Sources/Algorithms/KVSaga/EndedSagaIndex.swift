@@ -14,6 +14,9 @@ struct EndedSagaIndex: Sendable {
   /// Maps a remembered saga's name to its index in `sagas` plus `dropped`. Never iterated, because
   /// dictionary order is not deterministic.
   private var positions: [Bytes: Int] = [:]
+  /// The elapsed time at which each saga ended, by name. Never iterated. A saga that ended before
+  /// the version entry has none, and counts as ended at that entry, when elapsed time was 0.
+  private var endTimes: [Bytes: UInt64] = [:]
   /// The number of elements removed from the front of `sagas`.
   private var dropped = 0
   /// The latest creation time of any purged saga ID; `nil` if none was purged. Unknown IDs created
@@ -35,19 +38,24 @@ struct EndedSagaIndex: Sendable {
     sagas.append(saga)
   }
 
+  mutating func noteEnd(of name: Bytes, at elapsed: UInt64) { endTimes[name] = elapsed }
+
   mutating func restore(floorMilliseconds floor: UInt64?) { floorMilliseconds = floor }
 
   /// Purges the ended sagas that are too old or exceed the count limit, and returns their IDs.
-  /// `milliseconds` is the timestamp of the current log entry. One call purges at most
-  /// `ReplicaLimits.sagasPurgedAtOnce` sagas.
-  mutating func purge(at milliseconds: UInt64) -> [SagaID] {
+  /// Age is measured in `elapsed` time or, before the version entry, in the log time
+  /// `milliseconds`. One call purges at most `ReplicaLimits.sagasPurgedAtOnce` sagas.
+  mutating func purge(at milliseconds: UInt64, elapsed: UInt64?) -> [SagaID] {
+    let elapsed = PlantedFault.retentionByLogTime.isPlanted ? nil : elapsed
     var forgotten: [SagaID] = []
     while first < sagas.count, forgotten.count < limits.sagasPurgedAtOnce {
       let oldest = sagas[first]
-      let isTooOld = oldest.milliseconds + limits.keptSagaMilliseconds < milliseconds
+      let end = elapsed == nil ? oldest.milliseconds : endTimes[oldest.id.name] ?? 0
+      let isTooOld = end + limits.keptSagaMilliseconds < elapsed ?? milliseconds
       guard isTooOld || sagas.count - first > limits.keptSagas else { break }
       first += 1
       positions[oldest.id.name] = nil
+      endTimes[oldest.id.name] = nil
       forgotten.append(oldest.id)
       floorMilliseconds = max(floorMilliseconds ?? 0, oldest.id.createdMilliseconds)
     }

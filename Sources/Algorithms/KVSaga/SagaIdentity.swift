@@ -47,7 +47,7 @@ package struct SagaRun: Hashable, Comparable, Sendable, CustomStringConvertible 
 /// restarts. If it keeps restarting, it becomes the oldest, and younger sagas can then no longer
 /// take a key ahead of it.
 package struct SagaAge: Hashable, Comparable, Sendable {
-  /// The timestamp of the coordinator's log entry that first started the saga.
+  /// The time at which the coordinator first started the saga. See `SagaTime`.
   package var milliseconds: UInt64
   package var first: SagaRun
 

@@ -284,6 +284,10 @@
   case pivotTakenForRefused
   /// A step in an ap keyspace is written with a new version each time that it is sent.
   case versionGivenAnew
+  /// Ended sagas are purged by log time, which jumps with a leader's wall clock.
+  case retentionByLogTime
+  /// A new leader adds the time before its election to the group's elapsed time.
+  case elapsedCountedTwice
   /// A saga ID can start a second saga once the first one has been purged.
   case idStartsAnew
 

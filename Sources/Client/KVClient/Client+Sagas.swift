@@ -27,7 +27,7 @@ extension Client {
   /// - Returns: The saga ID.
   /// - Throws: `KVError`: `invalidArgument` if the definition or the inputs are invalid (the
   ///   message gives the location); `aborted` if a different saga has the ID, a generated ID's
-  ///   timestamp is too old or in the future, or too many sagas are unfinished; or a common error
+  ///   timestamp is too old, or too many sagas are unfinished; or a common error
   ///   (see `Client`). If the outcome is `unknown`, the saga may have started. Repeating the call
   ///   is then safe only if you passed an `id`.
   @discardableResult
@@ -48,7 +48,7 @@ extension Client {
   ///     ignored.
   /// - Returns: The saga ID.
   /// - Throws: `KVError`: `invalidArgument` if a step is invalid; `aborted` if a different saga has
-  ///   the ID, a generated ID's timestamp is too old or in the future, or too many sagas are
+  ///   the ID, a generated ID's timestamp is too old, or too many sagas are
   ///   unfinished; or a common error (see `Client`). If the outcome is `unknown`, the saga may have
   ///   started. Repeating the call is then safe only if you passed an `id`.
   @discardableResult
@@ -113,10 +113,15 @@ extension Client {
     _ plan: SagaPlan, _ id: String?, _ options: Options
   ) async throws(KVError) -> String {
     var plan = plan
-    if let id, let created = GeneratedSagaID.createdMilliseconds(of: id) {
-      plan.createdMilliseconds = created
-      try await request(.start(plan), of: id, options)
-      return id
+    if let id, let created = GeneratedSagaID.createdMilliseconds(of: id, title: plan.title) {
+      var repeated = plan
+      repeated.createdMilliseconds = created
+      switch await submit(.start(repeated), of: id, options) {
+      case .applied(.written, _): return id
+      // The partition never accepted a generated ID with this time, so the caller chose the ID.
+      case .applied(.sagaAhead, _): break
+      case let outcome: throw KVError(outcome)
+      }
     }
     var outcome = Outcome.sessionsEnded
     for _ in 0..<Self.maximumStartAttempts {
@@ -309,23 +314,31 @@ enum GeneratedSagaID {
   private static let digits = 16
   private static let sinceMilliseconds: UInt64 = 1_750_000_000_000
 
-  /// Returns a new saga ID: the first 40 characters of `title`, a hyphen, and 16 base-36 digits.
-  /// The digits hold the timestamp, a random part and a check digit. If a user chooses an ID of the
-  /// same form, its check digit is correct by accident with a probability of 1 in 36.
+  /// Returns a new saga ID: the start of `title`, a hyphen, and 16 lowercase base-36 digits. The
+  /// digits hold the timestamp, a random part and a check digit.
   static func make(_ title: String, createdMilliseconds: UInt64) -> String {
     let time = text(createdMilliseconds, digits: timeDigits)
     let chance = text(UInt64.random(in: 0...UInt64.max), digits: digits - timeDigits - 1)
-    return "\(title.prefix(40))-\(time)\(chance)\(checkDigit(of: time + chance))"
+    return "\(prefix(for: title))\(time)\(chance)\(checkDigit(of: time + chance))"
   }
 
   /// Returns the time at which `id` was generated, in milliseconds since 1970, or `nil` if `id` is
-  /// not a generated ID.
-  static func createdMilliseconds(of id: String) -> UInt64? {
-    let last = String(id.split(separator: "-", omittingEmptySubsequences: false).last ?? "")
-    guard last.utf8.count == digits, last.last == checkDigit(of: String(last.dropLast())),
+  /// not an ID that `make` can return for `title`.
+  static func createdMilliseconds(of id: String, title: String) -> UInt64? {
+    let last = String(decoding: id.utf8.suffix(digits), as: UTF8.self)
+    guard id.utf8.dropLast(digits).elementsEqual(prefix(for: title).utf8),
+      last.allSatisfy({ $0.isASCII && ($0.isNumber || $0.isLowercase) }),
+      last.last == checkDigit(of: String(last.dropLast())),
       let time = UInt64(last.prefix(timeDigits), radix: 36), time >= sinceMilliseconds
     else { return nil }
     return time
+  }
+
+  /// Returns up to 40 characters of `title`, as many as fit in an ID, followed by a hyphen.
+  private static func prefix(for title: String) -> String {
+    var start = title.prefix(40)
+    while start.utf8.count + 1 + digits > Limits.sagaIDBytes { start.removeLast() }
+    return "\(start)-"
   }
 
   /// Returns the last `digits` base-36 digits of `number`, padded with leading zeros.

@@ -52,7 +52,8 @@ package struct CPEngine: Sendable {
         hardState: log.hardState, baseIndex: log.baseIndex, baseTerm: log.baseTerm,
         lastIndex: log.lastIndex, termRuns: log.termRuns, configurations: log.configurations,
         appliedIndex: recovered.status.appliedIndex,
-        logTimeMilliseconds: recovered.status.logTimeMilliseconds),
+        logTimeMilliseconds: recovered.status.logTimeMilliseconds, version: recovered.status.version
+      ),
       random: random.fork(), now: now)
     let handle = table.nextHandle
     table.add(RaftGroup(recovered, raft: raft, handle: handle, isDurable: isDurable))

@@ -37,6 +37,8 @@ package struct ApplyResult: Sendable {
   package var isComplete: Bool
   /// The group's log time (the latest leader timestamp in its log) after these entries.
   package var logTimeMilliseconds: UInt64
+  /// See `GroupProgress.elapsedMilliseconds`.
+  package var elapsedMilliseconds: UInt64 = 0
   /// The saga changes that these entries caused, or `nil` if there are none.
   package var sagas: SagaUpdates?
   /// See `GroupProgress.version`.

@@ -34,6 +34,26 @@ import Testing
     try reader.finish()
   }
 
+  @Test func optionalTimeFieldsFollowTheHeader() throws {
+    var timed = entry
+    (timed.elapsedDelta, timed.logTimeLead) = (7, 2)
+    let bytes = encoded(timed)
+    #expect(
+      bytes.hexadecimal
+        == "00000003" + "c1" + "0000000000000005" + "0000000000000002" + "0000000000000102"
+        + "00000007" + "0000000000000002" + "707574")
+    #expect(bytes.count == timed.encodedSize)
+    var reader = ByteReader(bytes)
+    #expect(try LogEntry(from: &reader) == timed)
+    // A delta that is announced but 0, and a lead above log time.
+    for (offset, byte) in [(32, 0), (33, 1)] as [(Int, UInt8)] {
+      var damaged = bytes.array
+      damaged[offset] = byte
+      var reader = ByteReader(Bytes(damaged))
+      #expect(throws: WireError.self) { try LogEntry(from: &reader) }
+    }
+  }
+
   /// The payload is the client's own bytes: a slice, not a copy.
   @Test func thePayloadIsASliceOfWhatWasRead() throws {
     let bytes = encoded(entry)

@@ -64,9 +64,23 @@ import Testing
   /// An id that was made here says when: a home that has forgotten it does not start it again.
   @Test func anIDSaysWhenItWasMade() {
     let now: UInt64 = 1_780_000_000_000
-    #expect(
-      GeneratedSagaID.createdMilliseconds(of: GeneratedSagaID.make("a-b", createdMilliseconds: now))
-        == now)
-    #expect(GeneratedSagaID.createdMilliseconds(of: "order-17") == nil)
+    for title in ["a-b", "", String(repeating: "转", count: 60), String(repeating: "👩‍👩‍👧", count: 9)] {
+      let id = GeneratedSagaID.make(title, createdMilliseconds: now)
+      #expect(id.utf8.count <= Limits.sagaIDBytes)
+      #expect(GeneratedSagaID.createdMilliseconds(of: id, title: title) == now)
+    }
+    #expect(GeneratedSagaID.createdMilliseconds(of: "order-17", title: "order") == nil)
+  }
+
+  /// One of the 36 last digits is a correct check digit.
+  @Test(arguments: [
+    ("order0000000000", 0), ("other-mfzzzzzz0000000", 0), ("order-MFZZZZZZ0000000", 0),
+    ("order-mfzzzzzz000000_", 0), ("order-mfzzzzzz0000000", 1),
+  ])
+  func onlyTheExactFormCountsAsGenerated(_ start: String, _ expected: Int) {
+    let generated = (0..<36).count {
+      GeneratedSagaID.createdMilliseconds(of: start + String($0, radix: 36), title: "order") != nil
+    }
+    #expect(generated == expected)
   }
 }

@@ -24,6 +24,9 @@ package struct SagaCoordinator: Sendable {
   package private(set) var live: [SagaRecord] = []
   private var ended: EndedSagaIndex
   private var applied = LogIndex.zero
+  /// The times of the entry being applied. While this is `nil`, before the version entry of
+  /// `ClusterVersion.second`, the entry's log time takes their place.
+  package var time: SagaTime?
 
   package init(_ group: GroupID, liveLimit: Int, limits: ReplicaLimits) {
     precondition(
@@ -68,7 +71,7 @@ package struct SagaCoordinator: Sendable {
     else { return .tooMany }
     let record = SagaRecord(
       id, title: title, digest: digest, operations, run: SagaRun(coordinator: group, index: index),
-      milliseconds: milliseconds)
+      milliseconds: time?.wallMilliseconds ?? milliseconds)
     live.insert(record, at: live.firstIndex { id < $0.id } ?? live.endIndex)
     return .started
   }
@@ -90,11 +93,15 @@ package struct SagaCoordinator: Sendable {
     }
     let before = live[at]
     change(&live[at])
-    live[at].finish(next: SagaRun(coordinator: group, index: index), at: milliseconds)
+    // A wall clock may step back, but the times within one record never decrease.
+    let latest = before.events.last?.milliseconds ?? before.age.milliseconds
+    let date = time.map { max($0.wallMilliseconds, latest) } ?? milliseconds
+    live[at].finish(next: SagaRun(coordinator: group, index: index), at: date)
     let after = live[at]
     if after.outcome != nil {
       live.remove(at: at)
       ended.add(EndedSaga(after))
+      if let time { ended.noteEnd(of: after.id.name, at: time.elapsedMilliseconds) }
     }
     return after == before ? nil : after
   }
@@ -102,12 +109,17 @@ package struct SagaCoordinator: Sendable {
   /// Purges old ended sagas, and returns the IDs whose records can be deleted. Must be called after
   /// each `start` and `apply`, with the same timestamp.
   package mutating func purge(at milliseconds: UInt64) -> [SagaID] {
-    ended.purge(at: milliseconds)
+    ended.purge(at: milliseconds, elapsed: time?.elapsedMilliseconds)
   }
 
   /// The latest creation time of any purged saga ID; `nil` if none was purged. Unknown IDs created
   /// at or before this time are rejected, because they may already have been used.
   package var floorMilliseconds: UInt64? { ended.floorMilliseconds }
+
+  /// Restores the elapsed time at which a saga ended.
+  package mutating func restoreEnd(of name: Bytes, at elapsedMilliseconds: UInt64) {
+    ended.noteEnd(of: name.detached(), at: elapsedMilliseconds)
+  }
 
   /// Restores the stored state. `ended` must be in the order in which the sagas ended.
   package mutating func restore(

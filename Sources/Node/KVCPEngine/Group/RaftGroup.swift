@@ -280,7 +280,7 @@ struct RaftGroup: Sendable {
   ) -> ClusterMap? {
     guard let first = applying.applied(result) else { return nil }
     raft.applied(through: result.index)
-    raft.noteLogTime(result.logTimeMilliseconds)
+    raft.noteLogTime(result.logTimeMilliseconds, version: result.version)
     _ = backlog.condition(raft, host, &shared)
     duties.applied(through: result.index, dropped: result.droppedKeyspaces)
     if isLeader, let sagas = result.sagas {

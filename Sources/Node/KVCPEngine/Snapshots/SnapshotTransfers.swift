@@ -277,7 +277,7 @@ struct SnapshotTransfers: Sendable {
     raft.installed(
       index: status.appliedIndex, term: status.appliedTerm, configuration: status.configuration,
       from: from, now: now, into: &raftOutputs)
-    raft.noteLogTime(status.logTimeMilliseconds)
+    raft.noteLogTime(status.logTimeMilliseconds, version: status.version)
     host.send(.snapshot(done), term: raft.term, from: own.identity, to: from, &outputs)
     return status
   }

@@ -19,6 +19,7 @@ struct Observer {
   var states = StateChecks()
   var verification = VerificationChecks()
   var staleness: StalenessChecks
+  var elapsed: ElapsedTimeChecks
   var ap: APChecks
   var apLogs: APLogChecks
 
@@ -34,6 +35,8 @@ struct Observer {
     jointQuorums = JointQuorumChecks(nodes: options.profile.nodes)
     raft.backlogBytes = options.profile.backlogBytes
     effects = EffectChecks(groups: options.profile.groups)
+    elapsed = ElapsedTimeChecks(
+      clockBoundPartsPerMillion: options.profile.clockBoundPartsPerMillion)
     staleness = StalenessChecks(
       groups: options.profile.groups,
       clockBoundPartsPerMillion: options.profile.clockBoundPartsPerMillion)

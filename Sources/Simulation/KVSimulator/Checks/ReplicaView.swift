@@ -14,7 +14,7 @@ struct EntryFingerprint: Hashable, Sendable {
     term = entry.term.rawValue
     hash =
       XXH3.hash(entry.payload) &+ entry.logTimeMilliseconds &* 0x9E37_79B9_7F4A_7C15
-      &+ UInt64(entry.kind.rawValue)
+      &+ UInt64(entry.kind.rawValue) &+ UInt64(entry.elapsedDelta) << 8 &+ entry.logTimeLead << 24
   }
 }
 

@@ -47,6 +47,9 @@ package enum Check: String, Sendable, CaseIterable {
   /// A client ID contains the time at which the client was created. A command must not be committed
   /// if that time is too far ahead of the timestamp of its log entry.
   case creationTime = "creation time"
+  /// A group's elapsed time is equal on all replicas, never decreases, and never runs faster than
+  /// real time, apart from clock drift.
+  case elapsedTime = "elapsed time"
   /// A linearizable operation observes everything that was acknowledged before it started.
   case realTime = "real-time order"
   /// A read returns the value that the key had at the log index reported in the response.

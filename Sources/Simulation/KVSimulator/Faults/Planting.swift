@@ -72,6 +72,7 @@ package enum Planting {
     ([.lastUseForgotten], "sessions", [.stateMachineSafety, .equalState]),
     ([.forgetSessionsInSnapshot], "snapshot", [.stateMachineSafety, .equalState]),
     ([.creationTimeUnchecked], "sessions", [.creationTime]),
+    ([.elapsedCountedTwice], "network", [.elapsedTime]),
     ([.fingerprintIgnored], "sessions", [.commandIdentity]),
     ([.ageFromArrival], "stale", [.staleness]),
     ([.echoBeforeConfirmation], "succession", [.staleness]),
@@ -107,6 +108,7 @@ package enum Planting {
         .undoneTwice, .fenceForgotten, .lockLeftBehind, .pivotNotAwaited, .rowRemovedEarly,
         .silenceTakenForRefusal, .pendingShown, .watermarkPassesLive, .ageForgotten,
         .reservationForgotten, .markOfSaga, .diedWithoutRow, .undoOverwrites, .lockShared,
+        .retentionByLogTime,
         .abortForgetsLastStep, .pivotTakenForRefused, .versionGivenAnew, .idStartsAnew,
       ], SagaRulesRun.profile, [.sagas]
     ),

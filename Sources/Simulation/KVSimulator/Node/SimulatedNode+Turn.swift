@@ -216,6 +216,9 @@ extension SimulatedNode {
       guard var request = requests.first(where: { $0.group == result.group }) else { continue }
       request.entries.removeSubrange(result.results.count...)
       let firstApplied = world.observer.raft.applied(request, result, by: id)
+      let problem = world.observer.elapsed.problem(
+        applying: request.entries, result, at: world.time)
+      if let problem { world.violate(.elapsedTime, problem) }
       for at in firstApplied {
         world.observer.effects.applied(
           request.entries[at], result.results[at], group: request.group)

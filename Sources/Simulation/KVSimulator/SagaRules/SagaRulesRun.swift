@@ -26,7 +26,8 @@ package struct SagaRulesRun {
     /// Entries that are proposed but not committed yet.
     var pending: [Entry] = []
 
-    mutating func next() -> LogIndex {
+    mutating func next(at now: UInt64) -> LogIndex {
+      sagas.time = SagaTime(wallMilliseconds: now, elapsedMilliseconds: now)
       index = LogIndex(index.rawValue + 1)
       return index
     }
@@ -45,6 +46,7 @@ package struct SagaRulesRun {
   private var nextSaga = 0
   private var sagas: RandomSagas
   private var started: Set<SagaID> = []
+  private var retention = RetentionCheck()
   private var register = APRegister()
   private var wasStuck = false
   /// Percentages for message loss, duplication and step timeouts, chosen by the seed.
@@ -137,7 +139,7 @@ package struct SagaRulesRun {
       try deliver(message, watermark, coordinator)
     case .toCoordinator(let coordinator, let entry): coordinators[coordinator].pending.append(entry)
     case .start(let coordinator, let id, let digest, let operations):
-      let index = coordinators[coordinator].next()
+      let index = coordinators[coordinator].next(at: now)
       let start = coordinators[coordinator].sagas.start(
         id, digest: digest, operations, at: index, milliseconds: now)
       guard start == .started else { return }
@@ -222,10 +224,10 @@ package struct SagaRulesRun {
     _ coordinator: Int, _ id: SagaID, _ run: SagaRun?, _ change: (inout SagaRecord) -> Void
   ) throws {
     let before = coordinators[coordinator].sagas.record(of: id)
-    let index = coordinators[coordinator].next()
+    let index = coordinators[coordinator].next(at: now)
     let after = coordinators[coordinator].sagas.apply(
       id, run: run, at: index, milliseconds: now, change)
-    _ = coordinators[coordinator].sagas.purge(at: now)
+    try retention.purge(&coordinators[coordinator].sagas, after: after, now: now, limits)
     if let after { try checkStored(after) }
     guard let before, let after, after.run != before.run || after.outcome != nil else { return }
     if coordinators.contains(where: { $0.sagas.live.contains(where: \.isStuck) }) {

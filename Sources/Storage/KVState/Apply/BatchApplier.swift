@@ -104,6 +104,7 @@ struct BatchApplier<Store: StateStore> {
       state.progress.term = entry.term
       state.progress.logTimeMilliseconds = max(
         state.progress.logTimeMilliseconds, entry.logTimeMilliseconds)
+      if state.progress.version >= .second { advanceTime(to: entry, command, of: &state) }
       let digest = state.progress.digest
       if command?.isImported == true, let original = ImportedEntry.unwrapping(entry)?.original {
         state.progress.digest = EntryDigest.chain(digest, original, scratch: &digestScratch)
@@ -126,9 +127,23 @@ struct BatchApplier<Store: StateStore> {
       droppedKeyspaces: state.changed.contains(.dropped) ? state.dropped : nil,
       isComplete: results.count == count, logTimeMilliseconds: state.progress.logTimeMilliseconds)
     result.version = state.progress.version
+    result.elapsedMilliseconds = state.progress.elapsedMilliseconds
     result.sagas = state.sagas.takeUpdates()
     result.endsAtDigestEntry = endsAtDigestEntry
     return result
+  }
+
+  /// Advances the group's elapsed time, and passes the times of a saga entry to the saga table.
+  private func advanceTime(to entry: LogEntry, _ decoded: Decoded?, of state: inout GroupState) {
+    state.progress.elapsedMilliseconds += UInt64(entry.elapsedDelta)
+    switch decoded?.command.body {
+    case .saga?, .mutate(.sagas, _, _)?:
+      state.sagas.advance(
+        to: SagaTime(
+          wallMilliseconds: entry.wallMilliseconds,
+          elapsedMilliseconds: state.progress.elapsedMilliseconds))
+    default: break
+    }
   }
 
   /// Returns `nil` if the entry is not a command.

@@ -9,6 +9,7 @@ enum SagaRowName {
     case step = 2
     case watermark = 3
     case floor = 4
+    case endTime = 8
   }
 
   /// The key under which the sagas' write intents on a user key are stored.
@@ -26,6 +27,14 @@ enum SagaRowName {
     var writer = ByteWriter()
     writer.append(Kind.watermark.rawValue)
     writer.append(coordinator.rawValue)
+    return writer.take()
+  }
+
+  /// The key under which a coordinator stores the elapsed time at which a saga ended.
+  static func ofEndTime(_ saga: SagaID) -> Bytes {
+    var writer = ByteWriter()
+    writer.append(Kind.endTime.rawValue)
+    writer.append(raw: saga.name)
     return writer.take()
   }
 

@@ -1,30 +1,6 @@
-package import KVBase
+internal import KVBase
 internal import KVCommand
-package import KVSaga
-
-/// The saga changes caused by a group's entries. The group's leader acts on them.
-package struct SagaUpdates: Sendable {
-  /// Whether `records` includes every unfinished saga. A new leader starts from such a full list.
-  package var isFullState = false
-  /// The sagas coordinated by this group that changed or ended.
-  package var records: [SagaRecord] = []
-  /// Responses to send to the coordinator partitions of sagas that use keys in this group.
-  package var responses: [SagaResponse] = []
-  /// Coordinator partitions for whose sagas this group still stores steps; `nil` if unchanged.
-  package var trackedCoordinators: [GroupID]?
-  /// Participant groups that have asked which of this group's sagas have ended.
-  package var reminders: [GroupID] = []
-  /// Coordinator partitions that have answered this group's query about which sagas have ended.
-  package var respondedCoordinators: [GroupID] = []
-
-  package init() {}
-
-  var isEmpty: Bool {
-    !isFullState && records.isEmpty && responses.isEmpty && trackedCoordinators == nil
-      && reminders.isEmpty
-      && respondedCoordinators.isEmpty
-  }
-}
+internal import KVSaga
 
 /// A group's saga state, both as a coordinator partition and as a participant.
 ///
@@ -36,6 +12,7 @@ package struct SagaUpdates: Sendable {
 /// - 2, a step: the saga attempt (`SagaRun`), u8 step number
 /// - 3, a watermark: u32 coordinator group
 /// - 4, the creation time up to which unknown saga IDs are rejected: no fields
+/// - 8, the elapsed time at which a saga ended: the saga ID
 struct SagaTable {
   private struct Target: Hashable {
     var keyspace: KeyspaceID
@@ -209,6 +186,8 @@ struct SagaTable {
 
   // MARK: Coordinator
 
+  mutating func advance(to time: SagaTime) { coordinator.time = time }
+
   /// Executes a client's request to start a saga, or an operator command for a saga.
   mutating func request(
     _ name: Bytes, _ request: SagaRequest, at index: LogIndex, milliseconds: UInt64
@@ -273,6 +252,8 @@ struct SagaTable {
     record.encode(into: &writer)
     changes.append(Change(keyspace: .sagas, key: record.id.name, value: writer.take()))
     updates.records.append(record)
+    guard record.outcome != nil, let time = coordinator.time else { return }
+    change(SagaRowName.ofEndTime(record.id)) { $0.append(time.elapsedMilliseconds) }
   }
 
   private mutating func purgeEnded(at milliseconds: UInt64) {
@@ -280,6 +261,7 @@ struct SagaTable {
     guard !purged.isEmpty, let floor = coordinator.floorMilliseconds else { return }
     for id in purged {
       changes.append(Change(keyspace: .sagas, key: id.name, value: nil))
+      changes.append(Change(keyspace: .sagaState, key: SagaRowName.ofEndTime(id), value: nil))
     }
     change(Bytes([SagaRowName.Kind.floor.rawValue])) { $0.append(floor) }
   }
@@ -378,6 +360,7 @@ extension SagaTable {
     case .watermark:
       let coordinator = GroupID(try name.read(UInt32.self))
       _ = watermarks.note(try SagaWatermark(from: &reader), of: coordinator)
+    case .endTime: coordinator.restoreEnd(of: name.readRest(), at: try reader.read(UInt64.self))
     case .floor: floor = try reader.read(UInt64.self)
     case nil: throw .unknownValue(what: "saga state", value: UInt64(raw))
     }

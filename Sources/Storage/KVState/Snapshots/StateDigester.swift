@@ -6,9 +6,9 @@ internal import KVCommand
 ///
 /// The digest is a chain of XXH3-64 hashes over the logical state: the configuration, the dropped
 /// keyspaces, the cluster map, the client sessions, the records (which include the sagas), the
-/// version of the apply rules and the log time. It does not depend on the size of the steps or on
-/// how the replica stores its state. Replicas compare it, so it may change only with the cluster
-/// version.
+/// version of the apply rules, the log time and the elapsed time. It does not depend on the size of
+/// the steps or on how the replica stores its state. Replicas compare it, so it may change only
+/// with the cluster version.
 ///
 /// Three values are left out because they describe the history of the state, which migrated data
 /// lacks in part: the digest of the log entries, a session's last use, and command fingerprints.
@@ -21,7 +21,7 @@ package final class StateDigester<View: StateView> {
   private var reader: SnapshotReader<View>?
   /// The key suffix of the next record, or empty before the first.
   private var next = Bytes()
-  /// The encoded version and log time, which are hashed after the last record.
+  /// The encoded version, log time and elapsed time, which are hashed after the last record.
   private var trailer = Bytes()
   private var digest: UInt64 = 0
   private var bytes = 0
@@ -79,6 +79,7 @@ package final class StateDigester<View: StateView> {
     }
     writer.append(state.progress.version.rawValue)
     writer.append(state.progress.logTimeMilliseconds)
+    if state.progress.version >= .second { writer.append(state.progress.elapsedMilliseconds) }
     trailer = writer.take()
     let new = SnapshotReader(state, view: view)
     reader = new

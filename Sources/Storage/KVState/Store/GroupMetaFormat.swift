@@ -7,6 +7,9 @@ package struct GroupProgress: Hashable, Sendable {
   package var index: LogIndex = .zero
   package var term: Term = .zero
   package var logTimeMilliseconds: UInt64 = 0
+  /// The sum of `LogEntry.elapsedDelta` since the version entry of `ClusterVersion.second`. Apply
+  /// rules measure durations with it, because log time jumps with the leaders' wall clocks.
+  package var elapsedMilliseconds: UInt64 = 0
   package var digest: UInt64 = 0
   package var sessionFloorMilliseconds: UInt64 = 0
   /// The version of the last applied version entry. Apply rules may depend on it, but never on the
@@ -32,7 +35,8 @@ package struct ProgressRow: Hashable, Sendable {
 /// - progress: u8 2, u64 index, u64 term, u64 log time, u64 digest, u64 session floor (all from
 ///   `GroupProgress`); then u64 index at which the sessions were last stored in full, u32 count,
 ///   and the session changes that this batch made (`SessionFormat`). Above the first cluster
-///   version, the first byte is 3 and the `ClusterVersion` follows the session floor.
+///   version, the first byte is 3 and the `ClusterVersion` and the u64 elapsed time follow the
+///   session floor.
 /// - configuration: see `GroupConfiguration`
 /// - dropped keyspaces: u8 2, `KeyspaceIDSet`
 /// - cluster map: see `ClusterMap`
@@ -53,7 +57,9 @@ package enum GroupMetaFormat {
       unsafe row.storeBytes(
         of: progress.sessionFloorMilliseconds.bigEndian, toByteOffset: 33, as: UInt64.self)
     }
-    if isVersioned { writer.append(progress.version.rawValue) }
+    guard isVersioned else { return }
+    writer.append(progress.version.rawValue)
+    writer.append(progress.elapsedMilliseconds)
   }
 
   package static func progress(from reader: inout ByteReader) throws(WireError) -> GroupProgress {
@@ -67,7 +73,9 @@ package enum GroupMetaFormat {
     progress.logTimeMilliseconds = try reader.read(UInt64.self)
     progress.digest = try reader.read(UInt64.self)
     progress.sessionFloorMilliseconds = try reader.read(UInt64.self)
-    if format == versionedFormat { progress.version = try ClusterVersion(from: &reader) }
+    guard format == versionedFormat else { return progress }
+    progress.version = try ClusterVersion(from: &reader)
+    progress.elapsedMilliseconds = try reader.read(UInt64.self)
     return progress
   }
 

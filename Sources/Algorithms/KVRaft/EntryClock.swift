@@ -1,0 +1,57 @@
+internal import KVBase
+
+/// Computes the time fields of a leader's entries. See docs/internals/time.md.
+///
+/// Each entry carries the monotonic time since the leader's previous entry, and the first entry of
+/// a term carries none. A leader appends its first entry after it has received all earlier entries
+/// of its log. The intervals of a log's entries therefore never overlap, and their sum cannot grow
+/// faster than real time, apart from clock drift.
+struct EntryClock: Sendable {
+  /// A smaller lead of log time over the wall clock is ordinary skew, and entries omit it.
+  private static let smallestLeadMilliseconds: UInt64 = 1_000
+
+  /// The highest entry timestamp ("log time") that this replica has seen, in milliseconds. New
+  /// entries are never stamped earlier.
+  private(set) var logTime: UInt64
+  /// The group's applied version. Builds of the first version cannot decode the optional fields.
+  private var version: ClusterVersion
+  /// The instant up to which this leader's entries account for the time.
+  private var countedThrough = Instant.zero
+
+  init(logTime: UInt64, version: ClusterVersion) {
+    self.logTime = logTime
+    self.version = version
+  }
+
+  mutating func note(logTime: UInt64, version: ClusterVersion = .first) {
+    self.logTime = max(self.logTime, logTime)
+    self.version = max(self.version, version)
+  }
+
+  mutating func leadershipBegan(now: Instant) {
+    if PlantedFault.elapsedCountedTwice.isPlanted { return }
+    countedThrough = now
+  }
+
+  /// Sets the time fields of a new entry. `wallMilliseconds` is 0 if the entry ignores that clock.
+  mutating func stamp(_ entry: inout LogEntry, wallMilliseconds: UInt64, now: Instant) {
+    let before = countedThrough.nanoseconds
+    // The fraction of a millisecond is left for the next entry.
+    let delta = (max(before, now.nanoseconds) - before) / 1_000_000
+    countedThrough = countedThrough + .milliseconds(delta)
+    if version >= .second {
+      entry.elapsedDelta = UInt32(clamping: delta)
+      // Log time that is ahead of the wall clock must keep moving, or the session floor and the
+      // saga floor would reach it and leave no creation time for new IDs. It moves at half speed,
+      // so that the wall clock catches up.
+      let half = countedThrough.nanoseconds / 2_000_000 - before / 2_000_000
+      logTime += min(half, .max - logTime)
+    }
+    logTime = max(logTime, wallMilliseconds)
+    entry.logTimeMilliseconds = logTime
+    let lead = logTime - wallMilliseconds
+    if version >= .second, wallMilliseconds > 0, lead >= Self.smallestLeadMilliseconds {
+      entry.logTimeLead = lead
+    }
+  }
+}
