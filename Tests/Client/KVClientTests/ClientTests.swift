@@ -78,6 +78,17 @@ import Testing
     }
   }
 
+  /// One of these IDs has the form of an ID that was generated in 2059.
+  @Test func aChosenSagaIDMayResembleAFutureGeneratedOne() async throws {
+    try await with { _, client in
+      var saga = SagaBuilder("order")
+      saga.add("counter", 1, as: SagaStepOptions(keyspace: "default"))
+      for id in (0..<36).map({ "order-zzzzzzzz0000000" + String($0, radix: 36) }) {
+        #expect(try await client.startSaga(saga, id: id) == id)
+      }
+    }
+  }
+
   @Test func conditionsAreErrorsWithTheVersionThatWasThere() async throws {
     try await with { _, client in
       let first = try await client.put("lock", "me", if: .absent)

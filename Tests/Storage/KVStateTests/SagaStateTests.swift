@@ -11,6 +11,25 @@ import Testing
   private static let signUp = ["user": "al", "email": "al@example.org"]
   private static let checkout = ["id": "7", "customer": "al", "price": "30"]
 
+  @Test func retentionRestartsAtTheVersionEntry() throws {
+    var stage = try SagaStage(MemoryFixture())
+    let start = try SagaExample.start("transfer.json", ["from": "al", "to": "bo", "amount": "3"])
+    let started = try stage.apply(start)
+    while try stage.step() {}
+    try stage.apply(.version(.second))
+    let kept = ReplicaLimits().keptSagaMilliseconds
+    stage.log.time += 10 * kept
+    for delta in [UInt32(kept), 1] {
+      try stage.restart()
+      stage.log.append(.noop)
+      stage.log.entries[stage.log.entries.count - 1].elapsedDelta = delta
+      _ = try stage.machines.apply([stage.log.request(after: stage.log.lastIndex.previous)])
+      // A start request purges old sagas after it has looked up its own ID.
+      #expect(try stage.apply(start) == started)
+    }
+    #expect(try stage.apply(start) == .sagaRefused(.expired))
+  }
+
   /// A crash of home and participants after any entry changes nothing of how a saga ends.
   @Test(arguments: [
     ("transfer.json", ["from": "al", "to": "bo", "amount": "30"], "70", ["70", "30", "2", nil]),

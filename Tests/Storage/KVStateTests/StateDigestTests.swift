@@ -103,6 +103,27 @@ import Testing
     #expect(digests.count == 3)
   }
 
+  @Test func snapshotsAndTheDigestCarryTheElapsedTime() throws {
+    let digests = try [5, 6].map { (delta: UInt32) in
+      let (source, target) = (
+        StateMachines(store: MemoryState()), StateMachines(store: MemoryState())
+      )
+      try source.createGroup(group)
+      var log = StateTestLog(group)
+      log.append(.version(.second))
+      log.append(.noop)
+      log.entries[1].elapsedDelta = delta
+      _ = try source.apply([log.request(after: .zero)])
+      try target.install(try source.snapshot(group), group, firstGeneration)
+      #expect(try digest(target) == digest(source))
+      log.append(.noop)
+      #expect(
+        try target.apply([log.request(after: LogIndex(2))])[0].elapsedMilliseconds == UInt64(delta))
+      return try digest(source)
+    }
+    #expect(digests[0] != digests[1])
+  }
+
   @Test func applyStopsAtTheLastDigestEntryAndTheViewKeepsThatState() throws {
     let machines = try applied()
     let before = try digest(machines)

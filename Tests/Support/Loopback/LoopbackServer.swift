@@ -209,6 +209,10 @@ extension LoopbackServer {
     let version = LogIndex(index)
     let result: CommandResult
     switch command.body {
+    // The creation time follows the kind of a saga's start request.
+    case .mutate(.sagas, _, .put(let put))
+    where put.value.load(UInt64.self, at: 1) > SystemClock.wallMilliseconds():
+      result = .sagaAhead(milliseconds: SystemClock.wallMilliseconds())
     case .mutate(_, let key, .put(let put)):
       let current = data[key]
       let holds =
