@@ -45,8 +45,8 @@ package struct LogEntry: Hashable, Sendable {
   package var wallMilliseconds: UInt64 { logTimeMilliseconds - logTimeLead }
 
   /// Size in bytes of the entry header, both in the log and in append messages: u32 payload length,
-  /// u8 kind, u64 index, u64 term, u64 log time. `elapsedDelta` and `logTimeLead` follow unless they
-  /// are 0, and a flag in the kind byte announces each.
+  /// u8 kind, u64 index, u64 term, u64 log time. `elapsedDelta` and `logTimeLead` follow unless
+  /// they are 0, and a flag in the kind byte announces each.
   @inlinable package static var headerSize: Int { 29 }
   @inlinable static var deltaFlag: UInt8 { 0x80 }
   @inlinable static var leadFlag: UInt8 { 0x40 }
