@@ -169,8 +169,9 @@ enum NodeSettings {
       members.append(.init(node: NodeID(node), address: address, zone: zone))
     }
     if members.isEmpty {
-      members = [.init(node: NodeID(id), address: listen, zone: settings.text("zone") ?? "")]
+      members = [.init(node: NodeID(id), address: listen)]
     }
+    if members.count == 1, members[0].zone.isEmpty { members[0].zone = settings.text("zone") ?? "" }
     guard let own = members.firstIndex(where: { $0.node.rawValue == id }) else {
       throw UsageError("--peers does not list this node (\(id)): add \(id)=HOST:PORT")
     }

@@ -78,6 +78,11 @@ import Testing
   }
 
   /// The map would be committed, and nobody could read it.
+  @Test func theZoneIsKeptIfPeersListsOnlyThisNode() throws {
+    let flags = ["--id", "4", "--join", "a:1", "--peers", "4=d:1", "--zone", "east"]
+    #expect(try node(flags).members.map(\.zone) == ["east"])
+  }
+
   @Test func aZoneThatTheMapCannotHoldIsRefused() throws {
     let long = String(repeating: "z", count: 257)
     #expect(try refusal(["--id", "1", "--zone", long]).contains("257 bytes"))
