@@ -32,6 +32,9 @@ package final class Simulation {
   private var faults: FaultInjector
   private var members: MemberOperator
   private var addresses: AddressOperator?
+  /// When a node last lost power during a log write. That can be long after the fault has ended,
+  /// because the power loss waits for the node's next write.
+  private var lastPowerLoss: UInt64 = 0
 
   package init(_ options: SimulationOptions) throws {
     let profile = options.profile
@@ -148,7 +151,9 @@ package final class Simulation {
     case .jobRuns(let life, let job, let end): running(life)?.run(job, endsAt: end)
     case .input(let life, let input): running(life)?.receive(input)
     case .start(let index): nodes[index].start()
-    case .powerLoss(let life): running(life)?.stop(losesPower: true)
+    case .powerLoss(let life):
+      lastPowerLoss = world.time
+      running(life)?.stop(losesPower: true)
     case .drainCheck(let life, let giveUpAt):
       running(life)?.stopWhenDrained(giveUpAt: giveUpAt)
     case .clientWake(let index): clients.wake(index, world)
@@ -183,8 +188,10 @@ package final class Simulation {
   }
 
   /// Reports a violation for each node that has not bootstrapped. Runs a fixed time after the
-  /// faults at the beginning of the run have ended.
+  /// faults at the beginning of the run have ended, and after their last power loss.
   private func checkBootstrap() {
+    let deadline = lastPowerLoss + (world.options.profile.bootstrapLimitNanoseconds ?? 0)
+    guard world.time >= deadline else { return world.schedule(.bootstrapDeadline, at: deadline) }
     for node in nodes where !node.knowsCluster {
       world.violate(
         .liveness, "\(node.id) did not bootstrap within the time limit after the faults ended")
