@@ -138,6 +138,7 @@ enum SelfTestCatalogue {
     .staleMapObeyed: "a restarted node adds and removes replicas based on a stale cluster map",
     .epochIgnored: "ap replicas accept writes from coordinators with an outdated replica set",
     .joinerNotFilled: "old ap replicas are removed before the new one has copied their data",
+    .removedDiskAdmitted: "a removed data directory is admitted after its node ID was reused",
     .lostReplicasMadeAnew:
       "a node that lost its disk recreates its replicas, empty and under their old IDs",
     .configurationAtApply: "elections use the last applied configuration, not the last appended",

@@ -46,8 +46,20 @@ package struct MoveForecast: Sendable {
 
   /// The number of partitions that, after all moves, would lose their majority if a single zone
   /// failed.
-  package var partitionsDependingOnAZone: Int {
-    targets.dropFirst().count { nodes in
+  package var partitionsDependingOnAZone: Int { dependingOnAZone(targets) }
+
+  /// The weaker values of `copies` and `partitionsDependingOnAZone` before and after the moves. A
+  /// change that cancels a planned improvement does not fall below them.
+  package var baseline: (copies: Int, partitionsDependingOnAZone: Int) {
+    let present = map.replicaSets.map { $0.voters.map(\.node) }
+    return (
+      min(copies, present.dropFirst().map(\.count).min() ?? 0),
+      max(partitionsDependingOnAZone, dependingOnAZone(present))
+    )
+  }
+
+  private func dependingOnAZone(_ voters: [[NodeID]]) -> Int {
+    voters.dropFirst().count { nodes in
       let zones = nodes.map { map.member($0)?.zone }
       return zones.contains { zone in zones.count { $0 != zone } <= zones.count / 2 }
     }
@@ -55,8 +67,8 @@ package struct MoveForecast: Sendable {
 
   /// Returns each group's redundancy during its move. A joint configuration needs majorities of
   /// both the old and the new voters, so the weaker of the two sets counts.
-  package func redundancy(without down: [NodeID]) -> [Redundancy] {
-    zip(map.redundancy(without: down), targets).map { present, nodes in
+  package func redundancy(without down: [NodeID], known: [GroupID: [ReplicaID]]) -> [Redundancy] {
+    zip(map.redundancy(without: down, known: known), targets).map { present, nodes in
       let next = Redundancy(live: nodes.count { !down.contains($0) }, voters: nodes.count)
       return next.failuresSurvived < present.failuresSurvived ? next : present
     }

@@ -15,12 +15,17 @@ package struct Redundancy: Hashable, Sendable {
 extension ClusterMap {
   /// Returns the redundancy of each group if the nodes in `down` are down. For a group that may be
   /// in a joint configuration, returns that of the weaker voter set.
-  package func redundancy(without down: [NodeID]) -> [Redundancy] {
+  ///
+  /// - Parameter known: The actual voters of the moving groups whose voters cannot change for now.
+  package func redundancy(
+    without down: [NodeID], known: [GroupID: [ReplicaID]] = [:]
+  ) -> [Redundancy] {
     func redundancy(_ voters: [ReplicaID]) -> Redundancy {
       Redundancy(
         live: members.live(of: voters).count { !down.contains($0.node) }, voters: voters.count)
     }
-    return replicaSets.map { set in
+    return replicaSets.enumerated().map { at, set in
+      if let voters = known[GroupID(UInt32(at))] { return redundancy(voters) }
       // Replicas of an aborted move may still be voters. Assume the worst case, in which each such
       // replica that is down or lost has taken the place of a live voter.
       let aborted = redundancy(set.move?.leaving ?? [])

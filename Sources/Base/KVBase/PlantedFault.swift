@@ -73,6 +73,8 @@
   /// Data directory IDs are not compared, so a node that lost its disk is admitted under its old
   /// node ID.
   case lostDiskAdmitted
+  /// The data directory of a removed node is admitted once its node ID is in use again.
+  case removedDiskAdmitted
   /// Rollback detection compares only how often a node was started on its data directory, and not
   /// how much it had written.
   case copyJudgedByStartCount

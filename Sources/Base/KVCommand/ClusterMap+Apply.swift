@@ -68,13 +68,13 @@ extension ClusterMap {
   }
 
   /// Records a member's data directory ID and address. Returns `directoryIDConflict` if the ID was
-  /// declared lost, another ID is recorded, or the node is not a member.
+  /// banned, another ID is recorded, or the node is not a member.
   private mutating func register(_ member: MemberRecord) -> CommandResult {
     guard let at = members.firstIndex(where: { $0.node == member.node }) else {
       return .directoryIDConflict(recorded: 0)
     }
     let recorded = members[at].directoryID
-    guard !members[at].lostDirectoryIDs.contains(member.directoryID) else {
+    guard !isBanned(member.directoryID, of: member.node) else {
       return .directoryIDConflict(recorded: recorded)
     }
     guard recorded == 0 || recorded == member.directoryID else {

@@ -12,6 +12,24 @@ extension ClusterMap {
       }
   }
 
+  /// Whether the data directory was declared lost or belongs to a deleted member. No later cluster
+  /// map admits it again.
+  package func isBanned(_ directoryID: UInt64, of node: NodeID) -> Bool {
+    member(node)?.lostDirectoryIDs.contains(directoryID) ?? false
+      || removedDirectoryIDs.contains(directoryID) && !PlantedFault.removedDiskAdmitted.isPlanted
+  }
+
+  /// Returns the number of partitions that may have no replica except the one on `node`. They could
+  /// never be rebuilt without that node's disk.
+  package func soleCopies(on node: NodeID) -> Int {
+    replicaSets.dropFirst().count { set in
+      if members.live(of: set.voters).map(\.node) == [node] { return true }
+      // The group may have switched to the move's replica without having reported it yet.
+      guard replication == 1, let move = set.move, move.stage == .ready else { return false }
+      return members.live(of: move.voters + move.leaving).contains { $0.node == node }
+    }
+  }
+
   mutating func add(_ member: MemberRecord) -> CommandResult {
     if let known = self.member(member.node) {
       // Accept a repeated request, as long as no data directory is recorded for the node.
@@ -47,19 +65,45 @@ extension ClusterMap {
 
   /// Declares the node's data directory with this ID lost. Does nothing if the node has a different
   /// ID by now, so that a repeated command cannot declare the replacement directory lost too.
+  ///
+  /// The ID 0 stands for a founder that has never registered. Its replicas then count as lost, so
+  /// that moves no longer wait for them.
   mutating func replace(_ node: NodeID, _ directoryID: UInt64) -> CommandResult {
     guard let at = members.firstIndex(where: { $0.node == node }) else {
       return .memberRefused(.unknown)
     }
-    guard members[at].directoryID == directoryID, directoryID != 0 else { return .done }
-    members[at].declareDiskLost(firstMove: lastMove + 1)
+    guard members[at].directoryID == directoryID, !members[at].isExpected,
+      directoryID != 0 || version >= .second
+    else { return .done }
+    if version >= .second, soleCopies(on: node) > 0 { return .memberRefused(.last) }
     advanceEpoch()
+    if version >= .second { startEpoch(without: node) }
+    members[at].declareDiskLost(firstMove: lastMove + 1)
     return .done
+  }
+
+  /// Starts a new epoch in each partition that has a replica on `node`. The other ap replicas join
+  /// it before they run an anti-entropy round by themselves, and then ignore the lost replica. That
+  /// replica may still be running, and must not learn a stable time whose records it lacks.
+  ///
+  /// A move in an early stage needs no new epoch. It allows no rounds, and starts an epoch of its
+  /// own when it becomes joint.
+  private mutating func startEpoch(without node: NodeID) {
+    for (at, set) in replicaSets.enumerated().dropFirst() where set.move?.stage.isJoint ?? true {
+      guard members.live(of: set.voters + set.incoming).contains(where: { $0.node == node }) else {
+        continue
+      }
+      replicaSets[at].epoch = epoch
+    }
   }
 
   mutating func deleteMember(_ node: NodeID) -> CommandResult {
     guard let member = member(node), canDelete(member) else { return .done }
     members.removeAll { $0.node == node }
+    if version >= .second {
+      let removed = (member.lostDirectoryIDs + [member.directoryID]).filter { $0 != 0 }
+      removedDirectoryIDs = (removedDirectoryIDs + removed).suffix(MapLimits.removedDirectories)
+    }
     advanceEpoch()
     return .done
   }

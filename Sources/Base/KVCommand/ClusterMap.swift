@@ -15,6 +15,9 @@ package struct ClusterMap: Hashable, Sendable {
   package var version = ClusterVersion.first
   /// Sorted by node ID.
   package var members: [MemberRecord]
+  /// The data directories of deleted members, oldest first. They stay banned if their node IDs are
+  /// reused. Always empty at the first cluster version.
+  package var removedDirectoryIDs: [UInt64] = []
   /// Indexed by group ID: the meta group first, then one group per partition.
   package var replicaSets: [ReplicaSet]
   /// Target number of replicas per partition, provided that the cluster has that many nodes.
@@ -93,9 +96,10 @@ package struct ClusterMap: Hashable, Sendable {
   /// keyspace has ever existed, u32 next keyspace, keyspaces (u32 count; `KeyspaceDescriptor`),
   /// dropped (`KeyspaceIDSet`), `MovePolicy`, `LeaderChoices`. Version 4 can still be decoded; it
   /// lacks the last two fields. Above the first cluster version, the format version is 6 and the
-  /// `ClusterVersion` follows it.
+  /// `ClusterVersion` follows it. Format 7 appends the removed directories (u32 count; u64 each).
   package func encode(into writer: inout ByteWriter) {
-    writer.append(version == .first ? Self.formatVersion - 1 : Self.formatVersion)
+    let format = version == .first ? 5 : removedDirectoryIDs.isEmpty ? 6 : Self.formatVersion
+    writer.append(format)
     if version > .first { writer.append(version.rawValue) }
     writer.append(epoch.rawValue)
     writer.append(clusterID)
@@ -112,9 +116,12 @@ package struct ClusterMap: Hashable, Sendable {
     dropped.encode(into: &writer)
     movePolicy.encode(into: &writer)
     leaderChoices.encode(into: &writer)
+    guard format > 6 else { return }
+    writer.append(UInt32(removedDirectoryIDs.count))
+    for directoryID in removedDirectoryIDs { writer.append(directoryID) }
   }
 
-  private static let formatVersion: UInt8 = 6
+  private static let formatVersion: UInt8 = 7
 
   package init(from reader: inout ByteReader) throws(WireError) {
     let format = try reader.read(UInt8.self)
@@ -145,5 +152,9 @@ package struct ClusterMap: Hashable, Sendable {
     guard format > 4 else { return }
     movePolicy = try MovePolicy(from: &reader)
     leaderChoices = try LeaderChoices(from: &reader)
+    guard format > 6 else { return }
+    let removed = try reader.readCount(
+      limit: MapLimits.removedDirectories, minimumSize: 8, what: "removed directories")
+    for _ in 0..<removed { removedDirectoryIDs.append(try reader.read(UInt64.self)) }
   }
 }

@@ -76,7 +76,7 @@ package enum MemberRefusal: UInt8, Sendable {
     case .unknown: "no such node: list the nodes with 'kvctl members'"
     case .exists: "a node with this ID already exists: start the new node with a different --id"
     case .tooMany: "node limit reached: a cluster can have at most \(Limits.nodes) nodes"
-    case .last: "cannot remove the last remaining node"
+    case .last: "cannot remove the last remaining node or the only copy of a partition"
     case .moving:
       "cannot create the first ap keyspace while replicas are moving: retry when 'kvctl moves' "
         + "shows no moves"

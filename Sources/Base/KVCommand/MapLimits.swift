@@ -6,6 +6,8 @@ package enum MapLimits {
   package static var keyspaces: Int { 1024 }
   /// Maximum number of replaced disks recorded per member. The oldest record is dropped.
   package static var replacedDisksPerMember: Int { 32 }
+  /// Maximum number of recorded data directories of removed members. The oldest record is dropped.
+  package static var removedDirectories: Int { 1024 }
   /// Maximum number of voters in the meta group. Additional nodes are learners.
   package static var metaVoters: Int { 5 }
   /// Default maximum number of concurrent partition moves; the rest wait unless they replace a lost

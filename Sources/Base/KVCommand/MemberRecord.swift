@@ -48,7 +48,7 @@ package struct MemberRecord: Hashable, Sendable {
   }
 
   package mutating func declareDiskLost(firstMove: UInt32) {
-    lostDirectoryIDs.append(directoryID)
+    if directoryID != 0 { lostDirectoryIDs.append(directoryID) }
     if lostDirectoryIDs.count > MapLimits.replacedDisksPerMember { lostDirectoryIDs.removeFirst() }
     directoryID = 0
     self.firstMove = firstMove

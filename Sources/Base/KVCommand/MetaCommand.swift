@@ -14,7 +14,7 @@ package enum MetaCommand: Hashable, Sendable {
   /// Marks the node as leaving, so that its replicas move to other nodes.
   case removeMember(NodeID)
   /// Declares the node's data directory with the given ID permanently lost. A new data directory
-  /// may then join under the same node ID.
+  /// may then join under the same node ID. Rejected if the node has a partition's only copy.
   case replaceMember(NodeID, directoryID: UInt64)
   /// Makes the node transfer leadership of its groups where possible. Rejected if the node is
   /// leaving.

@@ -2,8 +2,8 @@ package import KVBase
 
 /// The replicas of one group.
 package struct ReplicaSet: Hashable, Sendable {
-  /// The cluster map epoch at which this replica set took effect. Changes to other parts of the map
-  /// do not affect it.
+  /// The cluster map epoch at which this replica set took effect, or at which one of its replicas
+  /// was declared lost. Changes to other parts of the map do not affect it.
   package var epoch: Epoch
   /// The first voter is the preferred leader, unless `LeaderChoices` overrides it.
   package var voters: [ReplicaID]

@@ -14,6 +14,9 @@ package struct NodeReport: Hashable, Sendable {
     package var base: LogIndex
     /// The digest of all entries up to `applied`.
     package var digest: UInt64
+    /// The group's voters, if this replica is the leader and no change of the configuration is in
+    /// progress. Otherwise empty. The list needs protocol version 8.
+    package var voters: [ReplicaID] = []
 
     package init(
       group: GroupID, role: RaftRole, term: Term, leader: NodeID, commit: LogIndex,
@@ -99,7 +102,8 @@ package struct NodeReport: Hashable, Sendable {
   }
 
   package func encode(into writer: inout ByteWriter) {
-    writer.append(Self.formatVersion)
+    let hasVoters = groups.contains { !$0.voters.isEmpty }
+    writer.append(hasVoters ? Self.formatVersion : Self.formatVersion - 1)
     writer.append(node.rawValue)
     writer.append(directoryID)
     writer.append(clusterID)
@@ -121,6 +125,9 @@ package struct NodeReport: Hashable, Sendable {
       writer.append(group.last.rawValue)
       writer.append(group.base.rawValue)
       writer.append(group.digest)
+      guard hasVoters else { continue }
+      writer.append(UInt32(group.voters.count))
+      for voter in group.voters { writer.append(voter.rawValue) }
     }
     writer.append(UInt32(peers.count))
     for peer in peers {
@@ -134,11 +141,12 @@ package struct NodeReport: Hashable, Sendable {
     replicas.encode(into: &writer)
   }
 
-  private static let formatVersion: UInt8 = 5
+  /// Version 5 lacks the voters of the groups.
+  private static let formatVersion: UInt8 = 6
 
   package init(from reader: inout ByteReader) throws(WireError) {
     let format = try reader.read(UInt8.self)
-    guard format == Self.formatVersion else {
+    guard (5...Self.formatVersion).contains(format) else {
       throw .unknownValue(what: "report version", value: UInt64(format))
     }
     node = NodeID(try reader.read(UInt32.self))
@@ -154,7 +162,7 @@ package struct NodeReport: Hashable, Sendable {
     groups = []
     let groupCount = try reader.readCount(
       limit: Limits.partitions + 1, minimumSize: 57, what: "groups")
-    for _ in 0..<groupCount { groups.append(try Group(from: &reader)) }
+    for _ in 0..<groupCount { groups.append(try Group(from: &reader, format: format)) }
     peers = []
     for _ in 0..<(try reader.readCount(limit: Limits.nodes, minimumSize: 39, what: "peers")) {
       let node = NodeID(try reader.read(UInt32.self))
@@ -173,7 +181,7 @@ package struct NodeReport: Hashable, Sendable {
 }
 
 extension NodeReport.Group {
-  init(from reader: inout ByteReader) throws(WireError) {
+  init(from reader: inout ByteReader, format: UInt8) throws(WireError) {
     group = GroupID(try reader.read(UInt32.self))
     let raw = try reader.read(UInt8.self)
     guard let role = RaftRole(rawValue: raw) else {
@@ -187,6 +195,9 @@ extension NodeReport.Group {
     last = LogIndex(try reader.read(UInt64.self))
     base = LogIndex(try reader.read(UInt64.self))
     digest = try reader.read(UInt64.self)
+    guard format > 5 else { return }
+    let count = try reader.readCount(limit: Limits.replicasPerGroup, minimumSize: 8, what: "voters")
+    for _ in 0..<count { voters.append(ReplicaID(rawValue: try reader.read(UInt64.self))) }
   }
 }
 

@@ -12,11 +12,15 @@ package struct ReplicaSummary: Sendable {
 
   init(_ raft: borrowing RaftCore, _ applying: ApplyProgress) {
     id = raft.id
-    report = NodeReport.Group(
+    var report = NodeReport.Group(
       group: raft.group, role: raft.role, term: raft.term, leader: raft.leader?.node ?? NodeID(0),
       commit: raft.commitIndex, applied: applying.index, last: raft.lastIndex,
       base: raft.baseIndex, digest: applying.digest)
     configuration = raft.configuration
+    if raft.role == .leader, raft.isConfigurationCommitted, !configuration.isJoint {
+      report.voters = configuration.voters
+    }
+    self.report = report
     version = applying.version
   }
 }

@@ -202,7 +202,8 @@ package struct Host: Sendable {
       fence((Membership.replaced(own).message, .declaredLost), now: now, &shardInputs)
     }
     guard !readiness.participation.isFenced else { return }
-    log.mapChanged(from: membership.map, to: map, now: now)
+    let old = membership.map
+    log.mapChanged(from: old, to: map, now: now)
     membership.update(map)
     membership.saveIdentity(&outputs)
     readiness.mapChanged()
@@ -210,7 +211,7 @@ package struct Host: Sendable {
     setPeers(now: now, &shardInputs, &outputs)
     for member in map.members {
       let change = links.closeIfExcluded(
-        member, version: map.version, hello: membership.hello, now: now, &outputs)
+        member, was: old.member(member.node), membership, now: now, &outputs)
       apply(change, now: now, &shardInputs, &outputs)
     }
   }

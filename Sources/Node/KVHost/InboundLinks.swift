@@ -85,6 +85,14 @@ struct InboundLinks: Sendable {
     timedConnections.filter { links[$0]?.party == .node(node, directoryID: directoryID) }
   }
 
+  /// Returns the data directory ID of each connection from `node`.
+  func directoryIDs(of node: NodeID) -> [UInt64] {
+    timedConnections.compactMap {
+      guard case .node(node, let directoryID)? = links[$0]?.party else { return nil }
+      return directoryID
+    }
+  }
+
   /// The newest cluster version that the other side supports. A front end that manages its own
   /// connections gets this build's newest version.
   func newestVersion(of connection: ConnectionID) -> ClusterVersion {

@@ -13,7 +13,7 @@ struct Membership: Sendable {
   var upgrade: UpgradeState
   /// Nodes that have asked for admission, with their data directory ID and the time of their first
   /// request. There is at most one entry per node.
-  private var applicants: [(node: NodeID, directoryID: UInt64, since: Instant)] = []
+  private var applicants: [(node: NodeID, directoryID: UInt64, isActive: Bool, since: Instant)] = []
   /// Members whose last HELLO was rejected because their data directory differs from the one in the
   /// cluster map.
   private(set) var wiped: [NodeID] = []
@@ -136,10 +136,10 @@ struct Membership: Sendable {
   /// - Parameter mapAsOf: The local cluster map includes everything that was committed at this
   ///   time.
   mutating func problem(withDialing hello: Hello, mapAsOf: Instant?, now: Instant) -> Goaway? {
-    var problem = problem(withNode: hello)
+    var problem = problem(withNode: hello) ?? problem(withUnregistered: hello)
     // The node may have joined through a cluster map that is newer than the local one.
     let mayHaveJoined =
-      problem?.reason == .notAMember && !isReplaced(hello)
+      problem?.reason == .notAMember && !isBanned(hello)
       || problem?.reason == .wipedDisk && hello.features & Hello.joins != 0
     if mayHaveJoined || problem == nil && isMissingJoin(hello) {
       let since = recordApplicant(hello, now: now)
@@ -186,21 +186,45 @@ struct Membership: Sendable {
       && hello.features & Hello.joins == 0
   }
 
-  /// Whether the node's data directory was declared lost. No later cluster map can reverse that.
-  private func isReplaced(_ hello: Hello) -> Bool {
-    map.member(hello.node)?.lostDirectoryIDs.contains(hello.directoryID) ?? false
+  /// Whether the node's data directory was declared lost or removed. No later cluster map can
+  /// reverse that.
+  private func isBanned(_ hello: Hello) -> Bool {
+    if map.isBanned(hello.directoryID, of: hello.node) { return true }
+    // The map lacks the directory ID of a founder that never registered. But once a node ID has
+    // been replaced or reused, its directory must have joined, and the creation digest of such a
+    // directory is the cluster ID. `isMissingJoin` covers empty directories.
+    guard let member = map.member(hello.node), member.firstMove > 0, !hello.isEmptyNode else {
+      return false
+    }
+    return member.directoryID != hello.directoryID && hello.creationDigest != clusterID
+      && !PlantedFault.removedDiskAdmitted.isPlanted
+  }
+
+  /// Rejects an active sender if the map has a different data directory for its node ID. The sender
+  /// is either a predecessor of that directory or a successor that the local map does not have yet,
+  /// so only a current map can decide.
+  private func problem(withUnregistered hello: Hello) -> Goaway? {
+    guard let member = map.member(hello.node), member.directoryID != 0,
+      member.directoryID != hello.directoryID, !PlantedFault.lostDiskAdmitted.isPlanted,
+      !PlantedFault.removedDiskAdmitted.isPlanted
+    else { return nil }
+    return Self.removed(hello.node)
   }
 
   /// Records the admission request and returns when this node first saw that data directory.
+  ///
+  /// The time is taken again when the directory becomes active. It may have been rejected earlier
+  /// and admitted since, and a map from the time in between would reject it wrongly.
   private mutating func recordApplicant(_ hello: Hello, now: Instant) -> Instant {
+    let isActive = hello.bootstrapState == .active
     if let known = applicants.first(where: { $0.node == hello.node }),
-      known.directoryID == hello.directoryID
+      known.directoryID == hello.directoryID, known.isActive == isActive
     {
       return known.since
     }
     applicants.removeAll { $0.node == hello.node }
     if applicants.count >= Limits.nodes { applicants.removeFirst() }
-    applicants.append((hello.node, hello.directoryID, now))
+    applicants.append((hello.node, hello.directoryID, isActive, now))
     return now
   }
 
@@ -232,7 +256,10 @@ struct Membership: Sendable {
           + "different --peers ids, --zones, --partitions, --replication or --mode: use the same "
           + "values on all nodes")
     }
-    if isReplaced(hello) { return Self.replaced(hello.node) }
+    if isBanned(hello) {
+      let isRemoved = map.removedDirectoryIDs.contains(hello.directoryID)
+      return isRemoved ? Self.removed(hello.node) : Self.replaced(hello.node)
+    }
     guard hello.newestVersion >= map.version else {
       return Goaway(
         .version,
@@ -242,7 +269,7 @@ struct Membership: Sendable {
     }
     // Compare data directory IDs only if the sender is not `active` yet. An active sender was
     // already admitted with its current disk, and the local cluster map may be older than that
-    // admission.
+    // admission. See `problem(withUnregistered:)`.
     if hello.bootstrapState != .active, let member = map.member(hello.node),
       member.directoryID != 0,
       member.directoryID != hello.directoryID, !PlantedFault.lostDiskAdmitted.isPlanted
@@ -260,6 +287,13 @@ struct Membership: Sendable {
       .notAMember,
       "this data directory of node \(node.rawValue) was declared lost: "
         + "\(DirectoryAdvice.replaced)")
+  }
+
+  private static func removed(_ node: NodeID) -> Goaway {
+    Goaway(
+      .notAMember,
+      "this data directory of node \(node.rawValue) was removed from the cluster, and the node ID "
+        + "has been reused: \(DirectoryAdvice.replaced)")
   }
 
   private func notAMember(_ hello: Hello) -> Goaway {

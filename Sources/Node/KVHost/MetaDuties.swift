@@ -45,12 +45,15 @@ struct MetaDuties: Sendable {
       let hasMoved =
         member.directoryID == met.directoryID && !met.address.isEmpty
         && member.address != met.address
-      let isReplaced = member.lostDirectoryIDs.contains(met.directoryID)
-      if !isReplaced, isNew || hasMoved { return .meta(.registerMember(met)) }
+      if isNew || hasMoved, !map.isBanned(met.directoryID, of: member.node) {
+        return .meta(.registerMember(met))
+      }
     }
     if map.version < .newest {
-      // A member that is not connected may come back with an older build, or with a hold.
-      let version = map.members.map { allowed(by: $0.node) ?? .first }.min() ?? .first
+      // A member that is not connected may come back with an older build, or with a hold. The
+      // exception is a leaving member without a data directory, whose removal may need the version.
+      let awaited = map.members.filter { !$0.isLeaving || $0.directoryID != 0 }
+      let version = awaited.map { allowed(by: $0.node) ?? .first }.min() ?? .first
       if version > map.version { return .version(version) }
     }
     let unreachable = peers.unreachable(for: HostLimits.moveTargetTimeout, now: now)

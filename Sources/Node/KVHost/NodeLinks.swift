@@ -172,17 +172,25 @@ struct NodeLinks: Sendable {
     return gone
   }
 
-  /// Disconnects `member` if it runs on a data directory that was declared lost, or runs a build
-  /// that does not support the cluster's `version`. It is rejected when it reconnects.
+  /// Disconnects `member` if it runs a build that does not support the cluster's version, or if its
+  /// record has changed from `old` and does not name the connected data directory. The directory
+  /// may have been declared lost or removed. Its HELLO is validated again when it reconnects.
   mutating func closeIfExcluded(
-    _ member: MemberRecord, version: ClusterVersion, hello: Hello, now: Instant,
-    _ outputs: inout NodeOutputs
+    _ member: MemberRecord, was old: MemberRecord?, _ membership: borrowing Membership,
+    now: Instant, _ outputs: inout NodeOutputs
   ) -> Change {
-    let isLinked = member.lostDirectoryIDs.contains {
-      !inbound.connections(of: member.node, directoryID: $0).isEmpty
+    let node = member.node
+    let isAbsentFounder = member.directoryID == 0 && !member.isExpected
+    let isUnregistered =
+      member != old && !isAbsentFounder
+      && (inbound.directoryIDs(of: node) + [peers.advertised(by: node).directoryID]).contains {
+        $0 != 0 && $0 != member.directoryID
+      }
+    guard isUnregistered || inbound.nodes(olderThan: membership.map.version).contains(node) else {
+      return .none
     }
-    guard isLinked || inbound.nodes(olderThan: version).contains(member.node) else { return .none }
-    return closeLinks(of: member.node, hello: hello, now: now, &outputs)
+    peers.forgetDirectory(of: node)
+    return closeLinks(of: node, hello: membership.hello, now: now, &outputs)
   }
 
   /// Closes the established links to and from `node`. If the outbound link was established, it is

@@ -72,6 +72,11 @@ struct PeerDirectory: Sendable {
       ?? MemberRecord(node: node, directoryID: 0, address: "")
   }
 
+  /// Discards the advertised data directory ID, so that only a new HELLO can get it registered.
+  mutating func forgetDirectory(of node: NodeID) {
+    for at in peers.indices where peers[at].node == node { peers[at].advertised.directoryID = 0 }
+  }
+
   func address(of node: NodeID) -> String { peers.first { $0.node == node }?.address ?? "" }
   /// Returns the connection to `node` if its link is ready, otherwise `nil`.
   func connection(to node: NodeID) -> ConnectionID? {

@@ -152,7 +152,12 @@ package struct NodeCore: Sendable {
       var view = clusterView
       view.map.version = min(view.map.version, host.newestVersion(of: caller.connection))
       outputs.reply(caller, .map(view))
-    case .status: outputs.reply(caller, .status(report(now: now)))
+    case .status:
+      var report = report(now: now)
+      if host.newestVersion(of: caller.connection) == .first {
+        for at in report.groups.indices { report.groups[at].voters = [] }
+      }
+      outputs.reply(caller, .status(report))
     case .health:
       var report = health
       if host.newestVersion(of: caller.connection) == .first { report.alarms = [] }

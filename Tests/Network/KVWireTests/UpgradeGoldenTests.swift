@@ -15,6 +15,16 @@ import Testing
   @Test func theAdditionsHaveTheirGoldenBytes() throws {
     var map = ClusterMap.empty
     map.version = .second
+    var later = map
+    later.removedDirectoryIDs = [0xBEEF]
+    var group = NodeReport.Group(
+      group: .meta, role: .leader, term: Term(1), leader: NodeID(1), commit: .zero, applied: .zero,
+      last: .zero, base: .zero, digest: 0)
+    group.voters = [ReplicaID(node: NodeID(1), ordinal: 2)]
+    let status = NodeReport(
+      node: NodeID(1), directoryID: 2, clusterID: 3, epoch: Epoch(4), version: "",
+      uptimeMilliseconds: 0, logBytes: 0, stateBytes: 0, clientConnections: 0, groups: [group],
+      peers: [])
     let entry = Command(session: .none, body: .version(.second))
     let report = UpgradeReport(clusterVersion: 2, appliedVersion: 1, newestVersion: 3, isHeld: true)
     let health = HealthReport(
@@ -24,12 +34,15 @@ import Testing
       ("map", bytes(map.encode)), ("version-entry", bytes(entry.encode)),
       ("report", bytes(Reply.upgrade(report).encode)),
       ("health-with-alarms", bytes(Reply.health(health).encode)),
+      ("status-with-voters", bytes(Reply.status(status).encode)),
+      ("map-with-removed-directory", bytes(later.encode)),
     ]
     var reader = ByteReader(samples[0].1)
     #expect(try ClusterMap(from: &reader) == map)
     #expect(try Command(decoding: samples[1].1) == entry)
     guard case .upgrade(report) = try Reply(decoding: samples[2].1),
-      case .health(health) = try Reply(decoding: samples[3].1)
+      case .health(health) = try Reply(decoding: samples[3].1),
+      case .status(status) = try Reply(decoding: samples[4].1)
     else { throw WireError.invalid("a sample does not decode to its value") }
     let problems = try GoldenBytes.problems(
       "upgrade", version: 8, samples.map { ($0.0, $0.1.hexadecimal) })

@@ -86,6 +86,32 @@ import Testing
     }
   }
 
+  /// Node 2 has registered but was never reached, so it is a learner in every group.
+  @Test func aJoinerThatDoesNotVoteCanBeRemoved() {
+    let alone = ReplicaSet(epoch: Epoch(1), voters: [ReplicaID(node: NodeID(1))])
+    var map = ClusterMap(
+      forming: 9, members: [Self.member(1)], replicaSets: Array(repeating: alone, count: 5),
+      defaultMode: .cp)
+    _ = map.apply(.addMember(Self.member(2)))
+    _ = map.apply(.registerMember(Self.member(2)))
+    for group in UInt32(0)...4 {
+      _ = map.apply(.move(GroupID(group), voters: [NodeID(1), NodeID(2)], learners: []))
+    }
+    var after = map
+    _ = after.apply(.removeMember(NodeID(2)))
+    func reporting(down: UInt32?, _ voters: (ReplicaSet) -> [ReplicaID]) -> ClusterStatus {
+      var status = status(map, down: down)
+      for at in 0...4 { status.rows[0].report?.groups[at].voters = voters(map.replicaSets[at]) }
+      return status
+    }
+    #expect(PlanListing(reporting(down: 2) { $0.voters }, after: after).objection == nil)
+    #expect(PlanListing(reporting(down: 2) { $0.nextVoters }, after: after).objection != nil)
+    // The leader runs an older build, or is changing the voters.
+    #expect(PlanListing(reporting(down: 2) { _ in [] }, after: after).objection != nil)
+    // A learner that is up may be promoted at any moment.
+    #expect(PlanListing.objection(toDraining: NodeID(2), reporting(down: nil) { $0.voters }) != nil)
+  }
+
   /// Removing the expected node, too, would be refused.
   @Test func aRemovalThatWaitsForASuccessorIsToBeCalledOff() {
     let successor = MemberRecord(node: NodeID(4), directoryID: 0, address: "h:4")

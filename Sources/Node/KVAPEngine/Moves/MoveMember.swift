@@ -9,7 +9,8 @@ internal import KVState
 /// The replica also joins the epoch that ends a move, before it takes part in an anti-entropy round
 /// of that epoch. Such a round raises the stable time without the replicas that have left. They may
 /// lack records below that time, so they must never adopt it. A replica that has joined no longer
-/// communicates with them, even if it restarts with an older cluster map.
+/// communicates with them, even if it restarts with an older cluster map. The same holds for the
+/// epoch that starts when a replica is declared lost.
 struct MoveMember: Sendable {
   /// Delay before the replica starts to reject coordinators that use the previous replica set. It
   /// gives other nodes time to receive the cluster map, so that their operations in progress are
@@ -41,10 +42,10 @@ struct MoveMember: Sendable {
   }
 
   /// Whether a replica may take part in anti-entropy rounds of the replica set `epoch`. It must
-  /// have durably adopted that epoch or a later one (`joined`). A replica that has never adopted
-  /// any epoch may also take part, because it has never been in the joint phase of a move.
+  /// have durably adopted that epoch or a later one (`joined`). The first epoch needs no such
+  /// record, because no replica was left out of it.
   static func takesPart(in epoch: Epoch, joined: Epoch) -> Bool {
-    joined >= epoch || joined == Epoch(0)
+    joined >= epoch || epoch <= Epoch(1)
   }
 
   /// Returns the replica's progress in the move. `clock` is the node's hybrid clock, which is above

@@ -112,6 +112,7 @@ package enum Planting {
     ),
     ([.copyJudgedByStartCount, .positionsForgotten], "restored", [.admission]),
     ([.replicaTakenForAnother], "replaced", [.admission]),
+    ([.removedDiskAdmitted], "members", [.admission]),
     ([.upgradeHoldIgnored], "upgrade", [.upgrade]),
     ([.clustersMerged], "addresses", [.admission]),
     ([.configurationAtApply, .removedReplicaVotes], "members", [.electionQuorum]),

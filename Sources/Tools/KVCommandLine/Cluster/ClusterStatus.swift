@@ -51,6 +51,26 @@ package struct ClusterStatus: Sendable {
   /// The members that did not respond.
   package var unresponsive: [NodeID] { rows.filter { $0.report == nil }.map(\.node.node) }
 
+  /// The actual voters of the moving groups, as reported by their leaders. The map cannot tell
+  /// whether a move has changed the voters yet.
+  ///
+  /// A group is left out if its move may still change them. That is not the case while a future
+  /// voter is down, because a learner is promoted only after it has caught up.
+  package var fixedVoters: [GroupID: [ReplicaID]] {
+    var found: [GroupID: [ReplicaID]] = [:]
+    let down = unresponsive
+    for (at, leader) in leaders.enumerated() {
+      let group = GroupID(UInt32(at))
+      guard let next = view.map.replicaSet(of: group)?.move?.voters, let leader,
+        let voters = report(of: leader)?.groups.first(where: { $0.group == group })?.voters,
+        !voters.isEmpty
+      else { continue }
+      let isBlocked = next.contains { !voters.contains($0) && down.contains($0.node) }
+      if isBlocked || Set(next) == Set(voters) { found[group] = voters }
+    }
+    return found
+  }
+
   /// The size of one replica of `group`, in bytes. Uses the smallest nonzero size that a voter
   /// reports, because the files of the other voters may still contain overwritten values.
   func bytes(of group: GroupID) -> UInt64 {

@@ -68,12 +68,14 @@ package struct PlanListing: ClusterListing {
 
   /// The number of live replicas and of voters that each group has during the change, indexed by
   /// group ID.
-  private var redundancy: [Redundancy] { forecast.redundancy(without: down) }
+  private var redundancy: [Redundancy] {
+    forecast.redundancy(without: down, known: status.fixedVoters)
+  }
 
   /// The reason why the change is unsafe, or `nil` if it is safe.
   package var objection: String? {
     if let lost = Self.lostMajorities(redundancy, down: down) { return lost }
-    let before = MoveForecast(status.view.map)
+    let before = MoveForecast(status.view.map).baseline
     guard forecast.copies < before.copies else {
       let exposed = forecast.partitionsDependingOnAZone - before.partitionsDependingOnAZone
       guard exposed > 0 else { return nil }
@@ -91,7 +93,7 @@ package struct PlanListing: ClusterListing {
     let down = map.members.filter {
       $0.node == node || $0.state == .drained || status.unresponsive.contains($0.node)
     }.map(\.node)
-    return lostMajorities(map.redundancy(without: down), down: down)
+    return lostMajorities(map.redundancy(without: down, known: status.fixedVoters), down: down)
   }
 
   private static func lostMajorities(_ groups: [Redundancy], down: [NodeID]) -> String? {

@@ -101,6 +101,16 @@ struct Administration {
   {
     var map = status.view.map
     for command in commands {
+      // The meta group checks this too, but only from the second cluster version on.
+      if case .replaceMember(let node, _) = command, case let count = map.soleCopies(on: node),
+        count > 0
+      {
+        throw KVError(
+          .rejected, .conditionFailed,
+          "cannot declare the disk lost: node \(node.rawValue) has the only copy of"
+            + " \(Measure.counted(count, "partition")). Start the node again, or restore the"
+            + " cluster from a backup. If replicas are moving to the node, run 'kvctl moves abort'")
+      }
       if case .memberRefused(let refusal) = map.apply(command) { throw error(refusal) }
     }
     return PlanListing(status, after: map)

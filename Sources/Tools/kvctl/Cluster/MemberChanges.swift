@@ -57,7 +57,8 @@ enum MemberChanges {
         + " the moves and 'kvctl members undrain' to cancel the removal.",
       "The command fails with exit code 4 if the removal is unsafe: a Raft group would lack a"
         + " majority of live replicas, too few nodes would remain for the current number of"
-        + " replicas, or a partition would no longer survive the loss of a zone.",
+        + " replicas, or a partition would no longer survive the loss of a zone. Even with"
+        + " --force, --lost is refused if the node has the only copy of a partition.",
     ]
   ) { context in
     let cluster = Administration(context)
@@ -87,7 +88,8 @@ enum MemberChanges {
         + " different ID, do not use this command: let the new node join, then run 'kvctl members"
         + " remove OLD_ID --lost'.",
       "The command fails with exit code 4 if the node is still running on the old disk, or if a"
-        + " group would lack a majority of live replicas.",
+        + " group would lack a majority of live replicas. Even with --force, it is refused if the"
+        + " node has the only copy of a partition.",
     ]
   ) { context in
     let cluster = Administration(context)
@@ -145,7 +147,8 @@ enum MemberChanges {
   private static func changeableStatus(_ cluster: Administration) async throws -> ClusterStatus {
     let status = try await cluster.confirmedStatus()
     guard !cluster.context.settings.isOn("force"), !status.unresponsive.isEmpty,
-      let meta = status.view.map.redundancy(without: status.unresponsive).first,
+      let meta = status.view.map.redundancy(without: status.unresponsive, known: status.fixedVoters)
+        .first,
       meta.failuresSurvived < 0
     else { return status }
     throw KVError(

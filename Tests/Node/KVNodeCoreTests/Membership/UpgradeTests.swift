@@ -123,6 +123,24 @@ import Testing
     #expect(formats == [5, 6])
   }
 
+  @Test func onlyANewerClientGetsTheVotersOfTheGroups() throws {
+    let cluster = try TestCluster()
+    try cluster.run(milliseconds: 2000)
+    let leader = try #require(cluster.leader(of: GroupID.meta))
+    #expect(try greet(cluster, as: .client, on: ConnectionID(77), at: leader)?.type == .hello)
+    var core = cluster.nodes[leader].core
+    var outputs = NodeOutputs()
+    for id in [ConnectionID(77), ConnectionID(78)] {
+      let caller = Caller(connection: id, stream: 1)
+      core.step(.request(Request(.status), from: caller), now: cluster.now, into: &outputs)
+    }
+    let counts = outputs.replies.map { _, reply -> Int? in
+      guard case .status(let report) = reply else { return nil }
+      return report.groups.first { $0.group == .meta }?.voters.count
+    }
+    #expect(counts == [0, 3])
+  }
+
   @Test func apReplicasChangeVersionAtARecordOfTheirOwnLog() throws {
     let cluster = try held(mode: .ap)
     func stored() throws -> [ClusterVersion] {
