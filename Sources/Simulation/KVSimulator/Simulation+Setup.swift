@@ -14,7 +14,7 @@ extension Simulation {
     _ world: World, _ random: inout SeededRandom
   ) throws -> [SimulatedNode] {
     let profile = world.options.profile
-    let members = (0..<profile.bootstrapNodes).map {
+    let members = (0..<world.options.founders).map {
       NodeConfiguration.Member(
         node: NodeID(UInt32($0 + 1)), address: Transports.address(of: $0))
     }
@@ -55,7 +55,7 @@ extension Simulation {
       node.machine.disk.queueNanoseconds = profile.diskQueueNanoseconds
       let delay = late?.node == index ? late?.delay ?? 0 : 0
       let startsAt = delay + random.below(50_000_000)
-      if index < members.count {
+      if index < members.count, index != world.options.absentFounder {
         world.schedule(.start(node: index), at: startsAt)
       } else {
         node.process.holdDown()

@@ -18,6 +18,9 @@ struct DirectoryCopies {
   /// The old copy that currently replaces the node's data directory, if any.
   var restored: Copy?
   var isRefused = false
+  /// The peers that have accepted `restored`, if it is a removed directory (`RemovedDirectories`).
+  /// Otherwise `nil`.
+  var acceptedBy: [NodeID]?
 
   mutating func add(_ copy: Copy) { taken = (taken + [copy]).suffix(Self.limit) }
 }
@@ -68,7 +71,8 @@ extension SimulatedNode {
   /// Drops all outputs of a node on a rolled-back data directory, except its network traffic and
   /// its request to stop.
   func dropDiskRequests(_ outputs: inout NodeOutputs) {
-    if !outputs.peerFrames.isEmpty {
+    for case .peer(let peer, connected: true) in outputs.events { copies.acceptedBy?.append(peer) }
+    if !outputs.peerFrames.isEmpty, copies.acceptedBy == nil {
       world.violate(.admission, "\(id) sent replica messages from a rolled-back data directory")
     }
     let all = outputs

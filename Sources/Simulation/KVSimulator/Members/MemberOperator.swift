@@ -18,6 +18,8 @@ struct MemberOperator {
     /// replica.
     case joining
     case leaving
+    /// The node's disk is gone, and the node is being removed without it.
+    case lost
     case outside
   }
 
@@ -28,12 +30,15 @@ struct MemberOperator {
   /// ignored.
   private var seen = Epoch(0)
 
+  private var removed: RemovedDirectories
   private var interference: MoveInterference?
   private let onlyChange: MoveScenario?
   /// Index of the node that joins, leaves or is replaced if the run makes a single membership
   /// change.
   private let subject: Int
   private var hasStarted = false
+  /// The founder that never started, until the operator removes or replaces it.
+  private var absentFounder: Int?
   private var hasSeenAbort = false
   /// Whether the scenario still has to abort the move or replace a node, which it does after the
   /// join.
@@ -41,18 +46,20 @@ struct MemberOperator {
 
   init(_ nodes: [SimulatedNode], _ options: SimulationOptions) {
     self.nodes = nodes
+    removed = RemovedDirectories(nodes)
     random = SeededRandom(seed: options.seed)
     if options.profile.interferesWithMoves { interference = MoveInterference(seed: options.seed) }
     onlyChange = options.profile.onlyChange
     awaitsFollowUp = onlyChange == .joinAndReplace || onlyChange == .joinAndAbort
-    let initial = options.profile.bootstrapNodes
+    let initial = options.founders
     subject = onlyChange?.addsNode ?? false ? initial : Int(options.seed % UInt64(initial))
     states = nodes.indices.map { $0 < initial ? .member : .outside }
+    absentFounder = options.absentFounder
   }
 
   /// Whether all membership changes are complete and no replica is moving.
   var isComplete: Bool {
-    guard let map = nodes.newestMap else { return false }
+    guard let map = nodes.newestMap, !removed.isRunning else { return false }
     let gone = onlyChange?.removesNode ?? false ? subject : nil
     if onlyChange != nil {
       guard hasStarted, !awaitsFollowUp, map.holdsPartition(nodes[subject].id) == (gone == nil)
@@ -80,7 +87,9 @@ struct MemberOperator {
 
   mutating func act(_ world: World) {
     world.schedule(.memberOperatorStep, at: world.time + Self.pause)
-    guard let map = nodes.newestMap, map.isBootstrapped, map.epoch >= seen else { return }
+    removed.stopIfDue(world)
+    guard !removed.isRunning, let map = nodes.newestMap, map.isBootstrapped, map.epoch >= seen
+    else { return }
     seen = map.epoch
     if !hasSeenAbort, map.replicaSets.dropFirst().contains(where: \.isMovingBack) {
       hasSeenAbort = true
@@ -92,6 +101,7 @@ struct MemberOperator {
     }
     if let onlyChange { return make(onlyChange, map, world) }
     guard !map.isChangingMembers, states.allSatisfy({ $0 == .member || $0 == .outside }),
+      !removed.isRunning,
       world.time > 2_000_000_000
     else { return }
     begin(map, world)
@@ -137,11 +147,26 @@ struct MemberOperator {
 
   private mutating func replace(_ at: Int, _ world: World) {
     nodes[at].process.holdDown()
-    nodes[at].replaceDisk()
+    takeDisk(of: at, world)
     states[at] = .joining
   }
 
+  private mutating func takeDisk(of at: Int, _ world: World) {
+    if onlyChange == nil { removed.keepDirectory(of: at, world) }
+    nodes[at].replaceDisk()
+  }
+
   private mutating func begin(_ map: ClusterMap, _ world: World) {
+    if let at = absentFounder.take() {
+      world.observer.counts.memberChanges += 1
+      takeDisk(of: at, world)
+      states[at] = random.chance(1, in: 2) ? .lost : .joining
+      return
+    }
+    let returning = Int(random.below(UInt64(nodes.count)))
+    if states[returning] == .member, removed.start(on: returning, isHeld: false, map, world) {
+      return
+    }
     let outside = states.indices.filter { states[$0] == .outside }
     let members = states.indices.filter { states[$0] == .member }
     if let next = outside.first, world.time >= world.loadEnds || random.chance(1, in: 2) {
@@ -159,6 +184,7 @@ struct MemberOperator {
     {
       world.observer.counts.memberChanges += 1
       replace(chosen, world)
+      if members.count > 3, random.chance(1, in: 2) { states[chosen] = .lost }
     }
   }
 
@@ -170,26 +196,33 @@ struct MemberOperator {
     case .leaving:
       guard let member else {
         if !node.hasLeft { node.process.holdDown() }
-        node.replaceDisk()
+        takeDisk(of: at, world)
         (node.isLeaving, node.hasLeft) = (false, false)
         states[at] = .outside
         return
       }
       node.isLeaving = true
       if !member.isLeaving { propose(.removeMember(node.id), world) }
+    case .lost:
+      guard let member else { return states[at] = .outside }
+      let declaration = MetaCommand.replaceMember(node.id, directoryID: member.directoryID)
+      if !member.isLeaving {
+        propose(member.isExpected ? .removeMember(node.id) : declaration, world)
+      }
     case .joining:
       guard let member else {
         let record = MemberRecord(
           node: node.id, directoryID: 0, address: Transports.address(of: at))
         return propose(.addMember(record), world)
       }
-      if member.directoryID != 0, member.directoryID != node.configuration.directoryID {
+      if !member.isExpected, member.directoryID != node.configuration.directoryID {
         return propose(.replaceMember(node.id, directoryID: member.directoryID), world)
       }
       guard
         let replica = map.replicaSets[0].move?.replica(on: node.id)
           ?? map.replicaSets[0].replica(on: node.id), !member.hasLost(replica)
       else { return }
+      if random.chance(1, in: 2), removed.start(on: at, isHeld: true, map, world) { return }
       node.configuration.members = map.members.map { .init(node: $0.node, address: $0.address) }
       node.configuration.joining = .init(clusterID: map.clusterID, replica: replica)
       node.configuration.recordedDigest = map.clusterID

@@ -1,3 +1,16 @@
+extension SimulationOptions {
+  /// The index of a founder that never starts. One seed in four has one if five nodes make random
+  /// membership changes. All five are founders then, because three cannot bootstrap without one.
+  var absentFounder: Int? {
+    guard profile.changesMembers, profile.onlyChange == nil, profile.nodes == 5, seed % 4 == 2
+    else { return nil }
+    return Int(seed / 4 % 5)
+  }
+
+  /// Number of nodes in the cluster's first map.
+  var founders: Int { absentFounder == nil ? profile.bootstrapNodes : profile.nodes }
+}
+
 /// Profiles with membership or address changes.
 extension SimulationProfile {
   /// Number of nodes that bootstrap the cluster.
