@@ -178,6 +178,7 @@ enum SelfTestCatalogue {
     .upgradeHoldIgnored: "the cluster version rises although a node holds the upgrade",
     .diskReadsUnbounded: "client reads from disk start at once, however many are running",
     .lookupsUnbounded: "lookups for entries that wait to be applied ignore their memory limit",
+    .batchesUnbounded: "apply batches ignore their size limit",
     .heldReadsUnbounded: "a connection's unanswered cp reads ignore their memory limit",
   ]
 }

@@ -298,6 +298,8 @@
   case diskReadsUnbounded
   /// The driver looks up the records that entries wait for regardless of the memory limit.
   case lookupsUnbounded
+  /// An apply batch takes further entries regardless of its size limit.
+  case batchesUnbounded
   /// The unanswered cp reads of one connection may exceed their memory limit.
   case heldReadsUnbounded
 }

@@ -10,6 +10,10 @@ package struct ReplicaLimits: Sendable {
   /// spared. A client without a session is then rejected unless it is newer than the evicted one.
   package var sessionsPerGroup = 4096
 
+  /// Bytes written, or bytes of records read, at which an apply batch ends. The remaining entries
+  /// are applied in later event loop iterations. Must be positive.
+  package var batchBytes = 8 << 20
+
   /// Maximum number of sagas that add to one record concurrently. Others wait.
   package var sagaIntentsPerKey = 64
   /// Maximum number and age (in milliseconds) of finished sagas that a partition remembers. The

@@ -4,7 +4,8 @@ internal import KVState
 
 /// Applies cp and ap entries. Entries are applied on the event loop if the records that they need
 /// are in memory. Otherwise the entry and the later entries of its replica wait until a background
-/// job has read those records (`ParkedApply`, `ParkedAPApply`).
+/// job has read those records (`ParkedApply`, `ParkedAPApply`). Entries that do not fit in the
+/// current batch wait in the same way.
 final class ApplyScheduler<IO: NodeIO> {
   private let runner: CoreRunner<IO>
   private let machines: StateMachines<IO.Store>

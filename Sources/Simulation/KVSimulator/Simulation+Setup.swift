@@ -94,6 +94,7 @@ extension Simulation {
       guard options.lowersReplicaLimits else { return }
       $0.sagaIntentsPerKey = 2
       $0.siblings = 3
+      $0.batchBytes = 128
       $0.hintAgeMilliseconds = 1000
       $0.dueRows = 1
       $0.scannedRecords = 4

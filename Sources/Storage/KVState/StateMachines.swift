@@ -24,7 +24,7 @@ struct PublishedGroup: Sendable {
 /// `beginSnapshot`, `prepareActivation` and `flush`. These methods access only the store and the
 /// lock-protected `published` state.
 ///
-/// **Atomicity.** All changes of one `apply` call, for all groups, go into one batch. The batch
+/// **Atomicity.** The changes of all groups share a batch of bounded size (`ApplyBatch`). The batch
 /// contains the records and, for each group that had entries, its applied index, its session
 /// changes and its changed metadata. Even after a crash, the store therefore holds each group as of
 /// a single entry: its records, sessions and applied index agree, and the log is replayed from that
@@ -55,22 +55,30 @@ package final class StateMachines<Store: StateStore> {
   /// data for other groups, unless they are open. `nil` means that any group may have had data.
   var groupsAtStart: [GroupID]?
   let published = Locked(GroupSlots<PublishedGroup>())
-  var applier = BatchApplier<Store>()
+  var applier: BatchApplier<Store>
 
   package init(store: Store, limits: ReplicaLimits = ReplicaLimits()) {
     self.store = store
     self.limits = limits
+    applier = BatchApplier(limits)
   }
 
   /// Applies entries of several groups, reading from disk if necessary. Returns one result per
-  /// request, in order. Throws `.damaged` if an entry cannot be decoded. Every entry was decoded
-  /// successfully before it was proposed, so such an entry must be corrupt, and the node stops.
+  /// request, in order, unless the entries need several batches. Throws `.damaged` if an entry
+  /// cannot be decoded. Every entry was decoded successfully before it was proposed, so such an
+  /// entry must be corrupt, and the node stops.
   package func apply(_ requests: [ApplyRequest]) throws(StorageError) -> [ApplyResult] {
-    try apply(requests, tier: .all).results
+    var outcome = try apply(requests, tier: .all)
+    while !outcome.parked.isEmpty {
+      let next = try apply(outcome.parked.map(\.request), tier: .all)
+      outcome.results += next.results
+      outcome.parked = next.parked
+    }
+    return outcome.results
   }
 
-  /// Like `apply`, but never waits for file I/O. Stops each request at the first entry whose record
-  /// is not in memory. `ParkedApply` describes how to continue.
+  /// Like `apply`, but writes one batch and never waits for file I/O. Stops each request at the
+  /// first entry whose record is not in memory or that does not fit. See `ParkedApply`.
   package func applyInMemory(_ requests: [ApplyRequest]) throws(StorageError) -> ApplyOutcome {
     try apply(requests, tier: .memory)
   }

@@ -1,7 +1,8 @@
 import KVBase
 import KVLeaderless
-import KVState
 import Testing
+
+@testable import KVState
 
 extension APStates {
   /// Applies entries of the test's partition, with all that follows from them: records that are
@@ -22,7 +23,7 @@ extension APStates {
       }
       #expect(tier == .memory || outcome.parked.isEmpty)
       requests = try outcome.parked.map { parked in
-        #expect(!parked.keys.isEmpty)
+        #expect(!parked.keys.isEmpty || limits.batchBytes < ReplicaLimits().batchBytes)
         return parked.resumed(with: try machines.lookUp(parked.keys[...]))
       }
       let isLater = defers()

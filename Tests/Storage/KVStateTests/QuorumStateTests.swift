@@ -16,7 +16,11 @@ import Testing
       var cluster = QuorumTestCluster(seed: seed)
       cluster.run(400)
       let limit = seed % 3 == 0 ? 6 : 1000
-      let states = APStates(store: fixture.store, limits: ReplicaLimits { $0.recentKeys = limit })
+      let limits = ReplicaLimits {
+        $0.recentKeys = limit
+        if seed % 4 == 1 { $0.batchBytes = 100 }
+      }
+      let states = APStates(store: fixture.store, limits: limits)
       var dumb = DumbQuorum()
       var rest = cluster.logs[0][...]
       while !rest.isEmpty {
@@ -54,7 +58,9 @@ import Testing
       let reference = APStates(store: MemoryState())
       try reference.run(log)
       var fixture = start
-      var states = APStates(store: fixture.store)
+      // Small batches let a crash fall between the records of one entry.
+      let limits = ReplicaLimits { if seed % 2 == 1 { $0.batchBytes = 1 } }
+      var states = APStates(store: fixture.store, limits: limits)
       var next = 0
       var applied = 0
       while next < log.count {
@@ -65,7 +71,7 @@ import Testing
         if random.chance(1, in: 5) { try fixture.store.flush() }
         guard random.chance(1, in: 4) else { continue }
         fixture = try fixture.crashed(&random)
-        states = APStates(store: fixture.store)
+        states = APStates(store: fixture.store, limits: limits)
         let status = try states.open(Self.partition)
         #expect(status.sequence <= UInt64(applied))
         // More than is needed: what is applied is passed over.
@@ -157,9 +163,8 @@ import Testing
     #expect(try ask(.outlines(slots)) == .sums(nil))
   }
 
-  /// The table of recent keys becomes full in the middle of an entry whose first record was looked
-  /// up: were it emptied there, the last record would need a look-up too, and the first be counted
-  /// again after that.
+  /// The table of recent keys becomes full in the middle of an entry that waits for lookups. No
+  /// record of that entry may be counted twice.
   @Test func aDeletionIsCountedOnceThoughTheRecentKeysBecomeTooMany() throws {
     let store = MemoryState()
     let states = APStates(store: store, limits: ReplicaLimits { $0.recentKeys = 2 })

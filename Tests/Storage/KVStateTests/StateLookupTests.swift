@@ -53,7 +53,8 @@ import Testing
   func itComesToTheSame(_ seed: UInt64) throws {
     var random = SeededRandom(seed: seed)
     let store = MemoryState()
-    let machines = StateMachines(store: store)
+    let limits = ReplicaLimits { if seed % 4 == 0 { $0.batchBytes = 50 } }
+    let machines = StateMachines(store: store, limits: limits)
     let reference = StateMachines(store: MemoryState())
     try machines.createGroup(group)
     try reference.createGroup(group)
@@ -89,7 +90,7 @@ import Testing
           digest = result.digest
         }
         guard let parked = outcome.parked.first else { continue }
-        let count = 1 + Int(random.below(UInt64(parked.keys.count)))
+        let count = parked.keys.isEmpty ? 0 : 1 + Int(random.below(UInt64(parked.keys.count)))
         request = parked.request
         request?.records = try machines.lookUp(parked.keys[..<count])
       }

@@ -1,8 +1,10 @@
 import KVBase
+import KVCommand
 import KVHost
 import KVLog
 import KVNodeContract
 import KVRaft
+import KVState
 
 /// A documented bound on the memory of a node's core.
 package enum MemoryBound: CaseIterable, Sendable {
@@ -27,6 +29,27 @@ struct MemoryChecks {
     limits = node.configuration.memory
     raft = node.configuration.raft
     world = node.world
+  }
+
+  // MARK: Apply batches
+
+  /// Checks the clients' records in the batch that the node has just written. An entry writes one
+  /// such record at a time, so a batch may exceed its bound only by the record that reaches it.
+  func applied(_ plane: Plane, _ machines: StateMachines<MemoryState>) {
+    let sizes = machines.store.lastBatchRows.filter { Self.isRecord($0.key, of: plane) }
+      .map(\.bytes)
+    let (total, limit) = (sizes.reduce(0, +), machines.limits.batchBytes)
+    guard total - (sizes.max() ?? 0) >= limit else { return }
+    violate("writes \(sizes.count) records (\(total) bytes) in one batch; the limit is \(limit)")
+  }
+
+  private static func isRecord(_ key: Bytes, of plane: Plane) -> Bool {
+    var suffix = ByteReader(key[StateKey.prefixSize..<key.count])
+    guard key[0] == plane.rawValue,
+      (try? suffix.read(UInt8.self)) == StateKey.Kind.record.rawValue,
+      let keyspace = try? KeyspaceID(suffix.read(UInt32.self))
+    else { return false }
+    return keyspace != .sagas && keyspace != .sagaState
   }
 
   // MARK: The log

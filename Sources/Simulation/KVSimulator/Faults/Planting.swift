@@ -45,7 +45,7 @@ package enum Planting {
     ([.appliedBeforeDurable], "crash-votes", [.applyOrder]),
     ([.backlogUnbounded], "pressure", [.applyBacklog]),
     ([.fullDiskPausesForever], "full", [.convergence, .liveness]),
-    ([.diskReadsUnbounded], "cp", [.memory]),
+    ([.diskReadsUnbounded, .batchesUnbounded], "cp", [.memory]),
     ([.lookupsUnbounded, .heldReadsUnbounded], "pressure", [.memory]),
     ([.snapshotLacksVoter], "snapshot", [.configuration]),
     ([.countLeaderBeforeDurable], "crash-votes", [.durableMajority]),

@@ -53,10 +53,12 @@ final class SimulatedIO: NodeIO {
   }
 
   func didApply(_ requests: [ApplyRequest], _ results: [ApplyResult]) throws(StorageError) {
+    if results.contains(where: { !$0.results.isEmpty }) { memory.applied(.cp, node.state.machines) }
     try node.didApply(requests, results)
   }
 
   func didApply(_ requests: [APApplyRequest], _ results: [APStatus]) throws(StorageError) {
+    memory.applied(.ap, node.state.machines)
     try node.didApply(requests, results)
   }
 

@@ -11,12 +11,14 @@ struct APApplier<Store: StateStore> {
   var tier = ReadTier.all
   /// Limit on the `weight` of one replica's `RecentKeys`.
   var maxRecentKeys = 0
-  private var batch = Store.Batch()
+  private var batch = ApplyBatch<Store.Batch, APRecord>()
   private var writes = APBatchWrites()
   private var scratch = RowScratch()
   private var digests = APDigests()
 
-  mutating func write(to store: Store) throws(StorageError) { try store.write(&batch) }
+  init(_ limits: ReplicaLimits) { batch.byteLimit = limits.batchBytes }
+
+  mutating func write(to store: Store) throws(StorageError) { try batch.write(to: store) }
 
   /// Resets the batch and releases the buffers that it references.
   mutating func end() {
@@ -30,10 +32,12 @@ struct APApplier<Store: StateStore> {
 
   // MARK: Entries
 
-  /// Applies one entry. Returns false if it needs a record outside `tier` and must be retried.
+  /// Applies one entry. Returns false if it must be retried in a later batch, because it needs a
+  /// record outside `tier` or this batch is full.
   mutating func apply(
     _ entry: APEntry, to state: inout APState, _ store: Store
   ) throws(StorageError) -> Bool {
+    guard !batch.isFull else { return false }
     if PlantedFault.deletionForgottenByAge.isPlanted { forgetByAge(&state) }
     switch entry {
     case .update(let record, let floor, let hints):
@@ -46,14 +50,14 @@ struct APApplier<Store: StateStore> {
       }
       forgetTooManyRecentKeys(&state)
     case .merge(let records, let floor):
-      // Check all records first, so that one trip to the disk can fetch every missing record.
-      if tier == .memory, records.count > 1 {
-        guard try areReady(records, floor: floor, &state, store) else { return false }
+      for record in records.dropFirst(state.mergedRecords) {
+        if !state.isDropped(record.name.keyspace) {
+          let incoming = Incoming(record, floor: floor, isFromCoordinator: false, &digests)
+          guard !batch.isFull, try merge(incoming, into: &state, store) else { return false }
+        }
+        state.mergedRecords += 1
       }
-      for record in records where !state.isDropped(record.name.keyspace) {
-        let incoming = Incoming(record, floor: floor, isFromCoordinator: false, &digests)
-        guard try merge(incoming, into: &state, store) else { return false }
-      }
+      state.mergedRecords = 0
       forgetTooManyRecentKeys(&state)
     case .fence(let through): state.progress.fence = max(state.progress.fence, through)
     case .commit(let through):
@@ -92,9 +96,6 @@ struct APApplier<Store: StateStore> {
     return true
   }
 
-  /// Empties `RecentKeys` if it is too large. Call only at the end of an entry, because `areReady`
-  /// relies on that table. Otherwise the entry could stop midway for a disk read, and the retry
-  /// would write and count its first records twice.
   private func forgetTooManyRecentKeys(_ state: inout APState) {
     if state.recent.weight > maxRecentKeys { state.forgetRecentKeys() }
   }
@@ -264,33 +265,18 @@ struct APApplier<Store: StateStore> {
     scratch.key.removeAll()
     state.key.appendRecord(name.keyspace, name.key, to: &scratch.key)
     let key = Bytes(scratch.key.bytes)
-    if let stored = state.records.stored(key) {
+    switch try state.records.get(key, orFrom: store, tier: tier) {
+    case .value(let stored):
+      batch.noteRead(stored)
       return try APRecord(stored: stored, name, policy)
-    }
-    switch try store.get(key, tier: tier) {
-    case .value(let stored): return try APRecord(stored: stored, name, policy)
     case .absent: return APRecord(policy)
     case .incomplete: return nil
     }
   }
 
-  /// Returns whether all records can be merged without a disk read. Caches the records it finds.
-  private mutating func areReady(
-    _ records: [KeyedRecord], floor: HybridTime, _ state: inout APState, _ store: Store
-  ) throws(StorageError) -> Bool {
-    for key in missing(of: records, floor: floor, &state) {
-      switch try store.get(key, tier: tier) {
-      case .value(let stored): state.records.set(key, to: stored)
-      case .absent: state.records.set(key, to: nil)
-      case .incomplete: return false
-      }
-    }
-    return true
-  }
-
   /// Returns the store keys that must be read to merge `records` and are not cached yet.
   private mutating func missing(
-    of records: [KeyedRecord], floor: HybridTime, _ state: inout APState
+    of records: ArraySlice<KeyedRecord>, floor: HybridTime, _ state: inout APState
   ) -> [Bytes] {
     var keys: [Bytes] = []
     guard !writes.isCleared(state.partition) else { return keys }
@@ -300,6 +286,7 @@ struct APApplier<Store: StateStore> {
       guard case .none = shortcut(incoming, at: position, state) else { continue }
       let key = state.key.record(record.name.keyspace, record.name.key)
       if state.records.stored(key) == nil { keys.append(key) }
+      if keys.count == StateLimits.applyLookups { break }
     }
     return keys
   }
@@ -310,6 +297,7 @@ struct APApplier<Store: StateStore> {
     of batches: some Sequence<APEntries>, _ state: inout APState
   ) -> [Bytes] {
     var keys: [Bytes] = []
+    var merged = state.mergedRecords
     for entries in batches {
       let applied = entries.sequence == state.progress.sequence + 1 ? state.progress.entries : 0
       for entry in entries.entries.dropFirst(Int(applied)) {
@@ -317,7 +305,8 @@ struct APApplier<Store: StateStore> {
         case .update(let record, let floor, _):
           keys += missing(of: [record], floor: floor, &state)
         case .merge(let records, let floor):
-          keys += missing(of: records, floor: floor, &state)
+          keys += missing(of: records.dropFirst(merged), floor: floor, &state)
+          merged = 0
         default: continue
         }
         if keys.count >= StateLimits.applyLookups {
@@ -338,10 +327,10 @@ struct APApplier<Store: StateStore> {
     state.key.appendRecord(name.keyspace, name.key, to: &scratch.key)
     if record.isEmpty {
       batch.delete(key: Bytes(scratch.key.bytes))
+    } else if record.policy == .siblings {
+      batch.rewrite(key: Bytes(scratch.key.bytes), record)
     } else {
-      scratch.value.removeAll()
-      let value = record.encodeHeader(into: &scratch.value)
-      batch.put(key: Bytes(scratch.key.bytes), header: Bytes(scratch.value.bytes), value: value)
+      batch.put(key: Bytes(scratch.key.bytes), record)
     }
     writes.note(state.partition, name, record)
     state.isTouched = true
@@ -379,14 +368,8 @@ extension APRecord {
     }
   }
 
-  /// Decodes a stored record and checks its policy. Creates an empty record if `stored` is `nil`.
-  fileprivate init(
-    stored: Bytes?, _ name: KeyName, _ policy: ConflictPolicy
-  ) throws(StorageError) {
-    guard let stored else {
-      self.init(policy)
-      return
-    }
+  /// Decodes a stored record and checks its policy.
+  fileprivate init(stored: Bytes, _ name: KeyName, _ policy: ConflictPolicy) throws(StorageError) {
     try self.init(stored: stored, name)
     guard self.policy == policy else {
       throw .damaged(

@@ -25,11 +25,14 @@ struct APState {
   /// yet come after it.
   var end: LogPosition?
   /// Requests that are not fully applied yet, in order. The first one is waiting for records to be
-  /// read from disk.
+  /// read from disk, or for the next batch.
   var waiting: [APApplyRequest] = []
   var isParked: Bool { !waiting.isEmpty }
   /// Records that were read in advance for the waiting requests.
   var records = LookedUpRecords()
+  /// Number of records of the next entry that are already merged. It is not stored, because merging
+  /// these records again after a crash changes nothing.
+  var mergedRecords = 0
 
   /// Creates the state of an empty replica.
   init(_ partition: PartitionID) {

@@ -72,14 +72,14 @@ package struct HintBacklog: Sendable, Hashable {
   }
 }
 
-/// A partition whose next entry needs records that are not in memory. `APStates` holds back that
-/// entry and all later ones.
+/// A partition whose next entry needs records that are not in memory, or did not fit in the batch.
+/// `APStates` holds back that entry and all later ones.
 ///
 /// To resume, read `keys` on any thread with `StateMachines.lookUp`, which may return only some of
 /// them. Then pass the result of `resumed(with:)` to `APStates.apply`.
 package struct ParkedAPApply: Sendable {
   package let partition: PartitionID
-  /// Store keys to read: at least one and at most `StateLimits.applyLookups`.
+  /// Store keys to read: at most `StateLimits.applyLookups`. It can be empty after a full batch.
   package let keys: [Bytes]
 
   package func resumed(with records: LookedUpRecords) -> APApplyRequest {

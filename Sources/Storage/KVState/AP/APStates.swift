@@ -10,9 +10,10 @@ internal import KVLeaderless
 /// any other partition on first use. `runBackgroundTask` and most `read` queries may run on any
 /// thread.
 ///
-/// **Atomicity.** One call of `apply` writes all of its changes, for all partitions, in one batch:
-/// records, hints, purge index rows and each partition's progress. Even after a crash, the store
-/// therefore has each replica's state as of a single entry, and replay resumes from there.
+/// **Atomicity.** One batch has the changes of all partitions: records, hints, purge index rows and
+/// each partition's progress. Even after a crash, the store therefore has each replica's state as
+/// of a single entry, and replay resumes from there. The store may also have the first records of
+/// a `merge` entry that follows, which replay merges again without effect.
 ///
 /// **Purging.** When the stable time advances, deleted, expired and superseded data at or below it
 /// disappears immediately, because every record is trimmed when it is read. The rows are removed
@@ -25,7 +26,7 @@ package final class APStates<Store: StateStore> {
   package let store: Store
   let limits: ReplicaLimits
   private var states = GroupSlots<APState>()
-  private var applier = APApplier<Store>()
+  private var applier: APApplier<Store>
   /// Partitions that may need a background task, without duplicates.
   private var mayNeedTask: [PartitionID] = []
   /// Partitions with a background task whose result has not been applied yet.
@@ -38,6 +39,7 @@ package final class APStates<Store: StateStore> {
   package init(store: Store, limits: ReplicaLimits = ReplicaLimits()) {
     self.store = store
     self.limits = limits
+    applier = APApplier(limits)
   }
 
   /// Loads a partition from the store at node startup. The status is all zeros if the store has no
@@ -87,10 +89,24 @@ package final class APStates<Store: StateStore> {
 
   // MARK: Applying
 
-  /// Applies entries of several partitions. If an entry needs a record that cannot be read in
-  /// `tier` (for example, from memory), its partition is returned in `parked`. Throws `.misuse` if
-  /// there is a gap in the sequence numbers.
+  /// Applies entries of several partitions. With the `memory` tier, writes one batch, and returns a
+  /// partition in `parked` if its next entry needs a disk read or does not fit. With `all`, writes
+  /// as many batches as necessary. Throws `.misuse` if there is a gap in the sequence numbers.
   package func apply(
+    _ requests: [APApplyRequest], tier: ReadTier
+  ) throws(StorageError) -> APApplyOutcome {
+    var outcome = try applyBatch(requests, tier: tier)
+    while tier == .all, !outcome.parked.isEmpty {
+      let resumed = outcome.parked.map { $0.resumed(with: LookedUpRecords()) }
+      let next = try applyBatch(resumed, tier: tier)
+      outcome.results.removeAll { old in next.results.contains { $0.partition == old.partition } }
+      outcome.results += next.results
+      outcome.parked = next.parked
+    }
+    return outcome
+  }
+
+  private func applyBatch(
     _ requests: [APApplyRequest], tier: ReadTier
   ) throws(StorageError) -> APApplyOutcome {
     var outcome = APApplyOutcome()
@@ -122,16 +138,17 @@ package final class APStates<Store: StateStore> {
       // An earlier request is still waiting for a disk read, so this one stays queued.
       guard state.waiting.count == 1 else { return nil }
     }
-    let before = (state.progress.sequence, state.progress.entries)
+    var position: (UInt64, Int, Int) {
+      (state.progress.sequence, Int(state.progress.entries), state.mergedRecords)
+    }
+    let before = position
     while let next = state.waiting.first {
       guard try apply(next.batches, to: &state) else { break }
       state.end = next.end
       state.waiting.removeFirst()
     }
     // Discard the records that were read in advance, because applied entries may have changed them.
-    if before != (state.progress.sequence, state.progress.entries) || !state.isParked {
-      state.records = LookedUpRecords()
-    }
+    if before != position || !state.isParked { state.records = LookedUpRecords() }
     guard state.isParked else { return nil }
     let applied = state.progress.sequence
     state.waiting[0].batches.removeAll { $0.sequence <= applied }
@@ -140,7 +157,7 @@ package final class APStates<Store: StateStore> {
     return ParkedAPApply(partition: state.partition, keys: keys)
   }
 
-  /// Returns false if an entry needs a record that must first be read from disk.
+  /// Returns false if an entry must wait for a disk read or for the next batch.
   private func apply(
     _ batches: [APEntries], to state: inout APState
   ) throws(StorageError) -> Bool {

@@ -43,7 +43,8 @@ package struct ApplyLookups: Sendable {
     else { return nil }
     let keys = waiting[at].keys
     let size = max(1, (keys.count + StateLimits.readThreads - 1) / StateLimits.readThreads)
-    let parts = stride(from: 0, to: keys.count, by: size).map {
+    // Without keys there is still one part, whose result resumes the entries.
+    let parts = stride(from: 0, to: max(1, keys.count), by: size).map {
       keys[$0..<min($0 + size, keys.count)]
     }
     let bytes = parts.count * Self.partBytes

@@ -11,7 +11,7 @@ internal import KVSaga
 /// in the store. The change goes into the batch and the result into the session. Finally, each
 /// group that had entries adds its own rows to the batch.
 struct BatchApplier<Store: StateStore> {
-  private var batch = Store.Batch()
+  private var batch = ApplyBatch<Store.Batch, Record>()
   /// Indexes (in `GroupSlots`) of the groups that applied entries in this batch, without
   /// duplicates.
   private(set) var touched: [Int] = []
@@ -36,6 +36,8 @@ struct BatchApplier<Store: StateStore> {
   /// Planted fault: each group's last log index at startup. Empty unless `deleteLostOnRestart` is
   /// active.
   var replayedThrough: [GroupID: LogIndex] = [:]
+
+  init(_ limits: ReplicaLimits) { batch.byteLimit = limits.batchBytes }
 
   /// Fills the batch. The caller then calls `write` and `end`.
   mutating func apply(
@@ -69,7 +71,7 @@ struct BatchApplier<Store: StateStore> {
     return outcome
   }
 
-  mutating func write(to store: Store) throws(StorageError) { try store.write(&batch) }
+  mutating func write(to store: Store) throws(StorageError) { try batch.write(to: store) }
 
   /// Clears the batch and releases the buffers that it references.
   mutating func end() {
@@ -98,7 +100,7 @@ struct BatchApplier<Store: StateStore> {
       }
       let at = BatchWrites.Position(request: request, entry: position)
       let command = try decode(entry, of: state)
-      guard try isReady(command, at, state, store) else { break }
+      guard !batch.isFull, try isReady(command, at, state, store) else { break }
       state.progress.index = entry.index
       if entry.term != state.progress.term { state.sagas.termStarted() }
       state.progress.term = entry.term
@@ -266,7 +268,7 @@ struct BatchApplier<Store: StateStore> {
         return try execute(mutation, keyspace, key, at: index, on: &state, store)
       }
       let effect = mutation.effect(on: nil, at: index)
-      if write(effect.change, keyspace, key, at: index, on: state) {
+      if write(effect.change, keyspace, key, at: index, on: state, isBlind: true) {
         writes.note(position)
         noteWrite(mutation, keyspace, key, at: index, on: &state)
       }
@@ -380,15 +382,14 @@ struct BatchApplier<Store: StateStore> {
   }
 
   private mutating func write(
-    _ record: Record?, _ keyspace: KeyspaceID, _ key: Bytes, of state: GroupState
+    _ record: Record?, _ keyspace: KeyspaceID, _ key: Bytes, of state: GroupState,
+    isBlind: Bool = false
   ) {
     scratch.key.removeAll()
     state.key.appendRecord(keyspace, key, to: &scratch.key)
-    guard let record else { return batch.delete(key: Bytes(scratch.key.bytes)) }
-    scratch.value.removeAll()
-    RecordFormat.appendHeader(version: record.version, to: &scratch.value)
-    batch.put(
-      key: Bytes(scratch.key.bytes), header: Bytes(scratch.value.bytes), value: record.value)
+    let row = Bytes(scratch.key.bytes)
+    guard let record else { return batch.delete(key: row) }
+    if isBlind { batch.put(key: row, record) } else { batch.rewrite(key: row, record) }
   }
 
   /// Returns the record as the current entry sees it.
@@ -425,22 +426,20 @@ struct BatchApplier<Store: StateStore> {
     }
     scratch.key.removeAll()
     state.key.appendRecord(keyspace, key, to: &scratch.key)
-    let stateKey = Bytes(scratch.key.bytes)
-    if let stored = records.stored(stateKey) {
-      guard let stored else { return .found(nil) }
+    switch try records.get(Bytes(scratch.key.bytes), orFrom: store, tier: tier) {
+    case .value(let stored):
+      batch.noteRead(stored)
       return .found(try RecordFormat.record(stored, of: state.group, key))
-    }
-    switch try store.get(stateKey, tier: tier) {
-    case .value(let stored): return .found(try RecordFormat.record(stored, of: state.group, key))
     case .absent: return .found(nil)
     case .incomplete: return .inFiles
     }
   }
 
-  /// Adds a change to the batch. Returns false if there is nothing to write.
+  /// Adds a change to the batch. Returns false if there is nothing to write. A change `isBlind` if
+  /// it does not depend on the current record.
   private mutating func write(
     _ change: MutationEffect.Change, _ keyspace: KeyspaceID, _ key: Bytes, at index: LogIndex,
-    on state: GroupState
+    on state: GroupState, isBlind: Bool = false
   ) -> Bool {
     if PlantedFault.oneEffectLost.targets(index, of: state.group) { return false }
     switch change {
@@ -449,7 +448,8 @@ struct BatchApplier<Store: StateStore> {
       return false
     case .delete where PlantedFault.deleteLostOnRestart.isPlanted && isReplayed(index, state):
       return false
-    case .put(let value): write(Record(version: index, value: value), keyspace, key, of: state)
+    case .put(let value):
+      write(Record(version: index, value: value), keyspace, key, of: state, isBlind: isBlind)
     case .delete: write(nil, keyspace, key, of: state)
     }
     return true

@@ -15,11 +15,14 @@ internal import KVCommand
 /// precedence over the records that were read. The group's state is therefore the result of
 /// applying its entries in order, wherever the records came from. Other groups keep applying while
 /// one group is parked.
+///
+/// Entries are also parked when the batch is full (`ApplyBatch`), even if they need no record. They
+/// continue in the same way, so the apply thread does other work between the batches.
 package struct ParkedApply: Sendable {
   /// The entries that have not been applied yet.
   package var request: ApplyRequest
   /// The store keys of the records that the next entries need; at most `StateLimits.applyLookups`.
-  /// It can be empty only after a digest entry (`ApplyResult.endsAtDigestEntry`).
+  /// It can be empty after a full batch or a digest entry (`ApplyResult.endsAtDigestEntry`).
   package let keys: [Bytes]
 }
 
@@ -41,6 +44,14 @@ package struct LookedUpRecords: Sendable {
   mutating func set(_ key: Bytes, to stored: Bytes?) { records[key] = .some(stored) }
 
   func stored(_ key: Bytes) -> Bytes?? { records.isEmpty ? .none : records[key] }
+
+  /// Reads a record from the store, unless it was read in advance.
+  func get(
+    _ key: Bytes, orFrom store: some StateStore, tier: ReadTier
+  ) throws(StorageError) -> StateLookup {
+    guard let found = stored(key) else { return try store.get(key, tier: tier) }
+    return found.map(StateLookup.value) ?? .absent
+  }
 
   package mutating func merge(_ other: LookedUpRecords) {
     records.merge(other.records) { _, new in new }

@@ -119,6 +119,13 @@ extension MemoryState {
   /// Number of batches that a crash may lose.
   package var unflushedBatches: Int { contents.withLock { $0.unflushed.count } }
 
+  /// The key and the total size of each row that the last unflushed batch put, in order.
+  package var lastBatchRows: [(key: Bytes, bytes: Int)] {
+    contents.withLock { $0.unflushed.last ?? [] }.compactMap {
+      if case .put(let key, let value) = $0 { (key, key.count + value.count) } else { nil }
+    }
+  }
+
   /// Returns the store as it would be after a crash in which the oldest `count` unflushed batches
   /// survived.
   package func crash(keeping count: Int) -> MemoryState {
