@@ -262,7 +262,7 @@ struct APReplica: Sendable {
     case .read(let operation):
       reads.repairAcknowledged(operation, replica)
       finishRead(operation, now: now, &node, &outputs)
-    case .hint(let number): local.hintsDelivered(number, to: replica)
+    case .hint(let id): local.hintsDelivered(id, to: replica, now: now, &node, host, &outputs)
     case let transfer?:
       antiEntropy.acknowledged(transfer, by: replica, now: now, &local, &node, host, &outputs)
     case nil: return
@@ -305,8 +305,8 @@ struct APReplica: Sendable {
       writes.siblingsCounted(
         operation, record, stable: stable, now: now.instant, set, &node, &actions)
       local.execute(actions, now: now, &node, host, &outputs)
-    case (.hints(let replica), .hints(let names, _)):
-      local.hintsFound(names, for: replica, now: now, &node, host, &outputs)
+    case (.hints(let replica), .hints(let names, let more)):
+      local.hintsFound(names, more: more, for: replica, now: now, &node, host, &outputs)
     case (.hintRecords(let replica, let names), .records(let records, let count)):
       // Send even an empty batch, because the response shows that the target is still reachable.
       let body = local.handoff(Array(names.prefix(count)), records, to: replica, now: now.instant)

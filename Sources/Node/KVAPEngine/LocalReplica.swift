@@ -269,10 +269,11 @@ struct LocalReplica: Sendable {
   }
 
   mutating func hintsFound(
-    _ names: [KeyName], for replica: ReplicaID, now: Now, _ node: inout APSharedState,
+    _ names: [KeyName], more: Bool, for replica: ReplicaID, now: Now, _ node: inout APSharedState,
     _ host: NodeStatus, _ outputs: inout NodeOutputs
   ) {
-    guard !names.isEmpty else { return hints.endLookup(replica) }
+    hints.found(names, more: more, for: replica)
+    guard !names.isEmpty else { return }
     // Read the records once all earlier writes are applied. `HintDelivery` tracks later writes.
     let read = log.whenApplied(.query(.records(names), .hintRecords(replica, names)))
     if let read { run(read, now: now, &node, host, &outputs) }
@@ -286,9 +287,15 @@ struct LocalReplica: Sendable {
     return .merge(transfer: Transfer.hint(number).number, records)
   }
 
-  mutating func hintsDelivered(_ number: UInt64, to replica: ReplicaID) {
+  /// Removes the delivered hints, and continues the pass without waiting for the next tick.
+  mutating func hintsDelivered(
+    _ number: UInt64, to replica: ReplicaID, now: Now, _ node: inout APSharedState,
+    _ host: NodeStatus, _ outputs: inout NodeOutputs
+  ) {
     let names = hints.delivered(number, to: replica)
     if !names.isEmpty { log.append(.hintsDone(replica, names)) }
+    guard hints.isInPass(replica), !membership.hasLeft, membership.serves(status) else { return }
+    tickHints(now: now, &node, host, &outputs)
   }
 
   /// Discards all hints for `replica`, leaving its repair to anti-entropy.

@@ -5,11 +5,15 @@ internal import KVState
 /// Hinted handoff: sends a replica that is reachable again the current record of each hinted key,
 /// one batch at a time. A hint is removed when the target has acknowledged the record and the key
 /// has not changed locally in the meantime.
+///
+/// Delivery makes passes over the hints in key order. Each lookup continues after the previous
+/// batch, because a lookup from the start would cross the tombstones of all delivered hints.
 struct HintDelivery: Sendable {
   private enum Phase: Sendable {
     case idle
     /// The hinted keys or their records are being read from the state.
     case lookingUp
+    /// The keys are sorted, and so are the records.
     case sent(transfer: UInt64, [KeyName], [KeyedRecord])
   }
 
@@ -20,23 +24,28 @@ struct HintDelivery: Sendable {
     /// Keys that were written locally while the current batch was in progress. Their hints are
     /// kept.
     var changed: Set<KeyName> = []
-    /// The next lookup starts after this key. Set when a record is too large to send, so that it
-    /// does not block the keys after it.
+    /// The next lookup starts after this key. `nil` at the start of a pass.
     var after: KeyName?
+    /// The key that ends this pass, if the latest lookup reached it.
+    var last: KeyName?
+    /// Whether this pass has skipped a record that is too large to send.
+    var hasSkipped = false
 
     mutating func note(_ record: KeyedRecord) {
       switch phase {
       case .idle: return
       case .lookingUp: break
       case .sent(_, let names, let records):
-        guard names.contains(record.name), !records.contains(record) else { return }
+        guard names.element(named: record.name, { $0 }) != nil,
+          records.element(named: record.name, \.name) != record
+        else { return }
       }
       changed.insert(record.name.detached())
     }
   }
 
   private static let timeout = TimeAmount.seconds(2)
-  static let keysAtOnce = 64
+  static let keysAtOnce = Limits.pageRecords
 
   private var targets: [Target] = []
   /// ID of the last transfer that was sent.
@@ -76,6 +85,13 @@ struct HintDelivery: Sendable {
     return targets.count - 1
   }
 
+  /// Notes the keys that a lookup found. `more` is whether other hints follow them.
+  mutating func found(_ names: [KeyName], more: Bool, for replica: ReplicaID) {
+    let at = position(of: replica)
+    targets[at].last = more ? nil : names.last
+    if names.isEmpty { endPass(at) }
+  }
+
   /// Records that a batch is being sent, and returns its transfer ID. If the first record is too
   /// large to send, ends the batch so that the next lookup skips that key.
   mutating func send(
@@ -86,8 +102,8 @@ struct HintDelivery: Sendable {
     targets[at].phase = .sent(transfer: transfer, names, records)
     targets[at].since = now
     if let first = records.first, first.record.encodedSize > LeaderlessLimits.recordBytes {
-      targets[at].after = first.name
-      end(at)
+      targets[at].hasSkipped = true
+      advance(at, past: first.name)
     }
     return transfer
   }
@@ -106,19 +122,17 @@ struct HintDelivery: Sendable {
   mutating func delivered(_ transfer: UInt64, to replica: ReplicaID) -> [KeyName] {
     let at = position(of: replica)
     guard case .sent(transfer, let names, _) = targets[at].phase else { return [] }
-    defer { end(at) }
+    defer { advance(at, past: names.last) }
     return names.filter { !targets[at].changed.contains($0) }
   }
 
-  /// Ends a lookup that found no hints or could not be issued.
-  mutating func endLookup(_ replica: ReplicaID) {
-    let at = position(of: replica)
-    guard targets[at].after != nil else { return end(at) }
-    // The end of the hints is reached. Retry the oversized records that were skipped, but only
-    // after `timeout`.
-    targets[at].after = nil
-    targets[at].phase = .sent(transfer: 0, [], [])
+  /// Whether a pass over the replica's hints has begun and has not reached its end.
+  func isInPass(_ replica: ReplicaID) -> Bool {
+    targets.contains { $0.replica == replica && $0.after != nil }
   }
+
+  /// Ends a lookup that could not be issued.
+  mutating func endLookup(_ replica: ReplicaID) { end(position(of: replica)) }
 
   /// Ends delivery to a replica whose hints were dropped. A lookup in progress finishes on its own.
   mutating func cancel(_ replica: ReplicaID) {
@@ -126,9 +140,35 @@ struct HintDelivery: Sendable {
     if case .sent = targets[at].phase { end(at) }
   }
 
+  private mutating func advance(_ at: Int, past name: KeyName?) {
+    guard name != targets[at].last else { return endPass(at) }
+    targets[at].after = name
+    end(at)
+  }
+
+  private mutating func endPass(_ at: Int) {
+    targets[at].after = nil
+    guard targets[at].hasSkipped else { return end(at) }
+    // Retry the oversized records, but only after `timeout`.
+    targets[at].hasSkipped = false
+    targets[at].phase = .sent(transfer: 0, [], [])
+  }
+
   private mutating func end(_ at: Int) {
     targets[at].phase = .idle
     targets[at].changed = []
     isDelivering = targets.contains { if case .idle = $0.phase { false } else { true } }
+  }
+}
+
+extension Array {
+  /// Binary search in an array that is sorted by `nameOf`.
+  fileprivate func element(named name: KeyName, _ nameOf: (Element) -> KeyName) -> Element? {
+    var (low, high) = (0, count)
+    while low < high {
+      let middle = (low + high) / 2
+      if nameOf(self[middle]) < name { low = middle + 1 } else { high = middle }
+    }
+    return low < count && nameOf(self[low]) == name ? self[low] : nil
   }
 }

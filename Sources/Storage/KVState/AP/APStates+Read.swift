@@ -141,6 +141,7 @@ struct APView<View: StateView> {
     // Appending a zero byte gives the smallest key after `after`.
     let from = after.map { Bytes(key.hint(replica, $0.keyspace, $0.key).array + [0]) } ?? all.from
     var names: [KeyName] = []
+    var bytes = 0
     var more = false
     var problem: WireError?
     try view.scan(from: from, to: all.to, descending: false) { row, _ in
@@ -148,11 +149,12 @@ struct APView<View: StateView> {
         guard let name = try StateKey.hint(inSuffix: StateKey.suffix(of: row)).1 else {
           return true
         }
-        guard names.count < limit else {
+        guard names.count < limit, bytes < StateLimits.hintPageBytes else {
           more = true
           return false
         }
         names.append(name)
+        bytes += name.key.count
         return true
       } catch {
         problem = error

@@ -33,6 +33,25 @@ import Testing
     #expect(Self.owed(cluster) == 0)
   }
 
+  /// The keys are so long that they need several batches.
+  @Test func theBatchesOfAPassDoNotWaitForTicks() throws {
+    let (cluster, carts) = try QuorumTests.cluster(partitions: 1)
+    try cluster.setDown(2)
+    let puts = (0..<300).map {
+      (key: Bytes("\($0)" + String(repeating: "k", count: 4000)), value: Bytes("v"))
+    }
+    _ = try QuorumTests.sendPuts(cluster, carts, puts, at: 0, .quorum)
+    try cluster.run(milliseconds: 1000)
+    try cluster.setDown(1)
+    try cluster.setUp(2)
+    var counts: Set<UInt64> = []
+    for _ in 0..<600 {
+      counts.insert(Self.owed(cluster))
+      try cluster.run(milliseconds: 10)
+    }
+    #expect(counts.subtracting([300]) == [0], "\(counts)")
+  }
+
   /// The record is read before a write that is not durable yet, and sent without it.
   @Test func aWriteThatIsNotAppliedWhenAHintIsReadStaysOwed() throws {
     let (cluster, carts) = try QuorumTests.cluster()
@@ -178,12 +197,38 @@ import Testing
     #expect(delivery.begin([backlog], { _ in true }, now: time(10)).first?.after == names[0])
     let transfer = delivery.send([names[1]], [record(1, 1)], to: replica, now: time(10))
     #expect(delivery.delivered(transfer, to: replica) == [names[1]])
-    #expect(delivery.begin([backlog], { _ in true }, now: time(20)).first?.after == names[0])
-    delivery.endLookup(replica)
+    #expect(delivery.begin([backlog], { _ in true }, now: time(20)).first?.after == names[1])
+    delivery.found([], more: false, for: replica)
     // Perhaps it is resolved by then.
     #expect(delivery.begin([backlog], { _ in true }, now: time(30)).isEmpty)
     let again = delivery.begin([backlog], { _ in true }, now: time(2100))
     #expect(again.count == 1 && again.first?.after == nil)
+  }
+
+  /// The store visits the tombstones of delivered hints, too. Key 5 changes during its delivery.
+  @Test(arguments: [2_000, 20_000]) func deliveryVisitsEachRowOncePerPass(_ count: Int) throws {
+    let rows = (0..<count).map { KeyName(KeyspaceID(2), Bytes("\(100_000 + $0)")) }
+    let positions = Dictionary(uniqueKeysWithValues: zip(rows, 0...))
+    var pending = Set(rows)
+    var delivery = makeDelivery()
+    var (visited, lookups) = (0, 0)
+    while !pending.isEmpty, lookups < count {
+      let start = try #require(delivery.begin([backlog], { _ in true }, now: time(0)).first)
+      var next = start.after.flatMap { positions[$0] }.map { $0 + 1 } ?? 0
+      var page: [KeyName] = []
+      while next < count, page.count < HintDelivery.keysAtOnce {
+        if pending.contains(rows[next]) { page.append(rows[next]) }
+        next += 1
+        visited += 1
+      }
+      delivery.found(page, more: next < count, for: replica)
+      let transfer = delivery.send(page, [], to: replica, now: time(0))
+      if lookups == 0 { delivery.changed(KeyedRecord(rows[5], record(0, 1).record)) }
+      pending.subtract(delivery.delivered(transfer, to: replica))
+      lookups += 1
+    }
+    #expect(pending.isEmpty && visited == 2 * count, "\(visited) rows in \(lookups) lookups")
+    #expect(lookups <= count / 1000 + 1)
   }
 
   /// Keys are slices of what a connection read, values and all.
