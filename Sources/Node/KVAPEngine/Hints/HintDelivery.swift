@@ -126,7 +126,7 @@ struct HintDelivery: Sendable {
     return names.filter { !targets[at].changed.contains($0) }
   }
 
-  /// Whether a pass over the replica's hints has begun and has not reached its end.
+  /// Whether a pass over the replica's hints is in progress.
   func isInPass(_ replica: ReplicaID) -> Bool {
     targets.contains { $0.replica == replica && $0.after != nil }
   }
