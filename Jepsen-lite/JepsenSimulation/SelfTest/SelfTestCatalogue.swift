@@ -130,6 +130,7 @@ enum SelfTestCatalogue {
     .writeWithoutClocks:
       "a quorum write gets its timestamp without first reading the other replicas' clocks",
     .readWithoutWriteBack: "a read returns before read repair has reached a majority",
+    .scanWithoutWriteBack: "a scan returns before read repair has reached a majority",
     .readBeforeApplied: "a read does not wait for acknowledged writes to be applied",
     .updateCountedForever:
       "an update that a replica never acknowledges counts against the in-flight limit forever",
@@ -138,6 +139,8 @@ enum SelfTestCatalogue {
     .staleMapObeyed: "a restarted node adds and removes replicas based on a stale cluster map",
     .epochIgnored: "ap replicas accept writes from coordinators with an outdated replica set",
     .joinerNotFilled: "old ap replicas are removed before the new one has copied their data",
+    .joinedMapNotReplayed: "a restart recovers an older map than an ap replica has joined",
+    .oversizedRecordNotSent: "a record that exceeds one message is not replicated",
     .lostReplicasMadeAnew:
       "a node that lost its disk recreates its replicas, empty and under their old IDs",
     .configurationAtApply: "elections use the last applied configuration, not the last appended",

@@ -64,8 +64,8 @@ extension APRecord {
 
   /// Decodes the next length-prefixed record.
   package init(from reader: inout ByteReader) throws(WireError) {
-    try self.init(
-      decoding: try reader.readSized(limit: LeaderlessLimits.recordBytes, what: "record"))
+    let limit = LeaderlessLimits.fragmentedRecordBytes
+    try self.init(decoding: try reader.readSized(limit: limit, what: "record"))
   }
 
   /// Encodes a u32 length followed by the record.

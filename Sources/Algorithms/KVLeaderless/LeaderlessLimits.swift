@@ -2,10 +2,16 @@ package import KVBase
 
 /// The limits of the records, versions and clocks of ap keyspaces.
 package enum LeaderlessLimits {
-  /// Maximum bytes of an ap record (siblings, versions, causal context), so that it fits in a frame
-  /// and a log record with its key and headers. A larger record is never sent, so no log holds it.
-  /// The node raises an alarm, and clients see part of the record.
+  /// Maximum bytes of an ap record (siblings, versions, causal context) that fits in a frame and a
+  /// log record with its key and headers. Clients see only a part of a larger record.
   package static var recordBytes: Int { min(Limits.frameBytes, Limits.logDataBytes) - 64 << 10 }
+  /// Maximum bytes of an ap record that is sent and logged in fragments: half of the output that a
+  /// node queues for a peer. A larger record is never sent, and the node raises an alarm.
+  package static var fragmentedRecordBytes: Int { 32 << 20 }
+  /// Maximum bytes of a record that is sent to another replica at this cluster version.
+  package static func sentRecordBytes(at version: ClusterVersion) -> Int {
+    version >= .second ? fragmentedRecordBytes : recordBytes
+  }
   /// Maximum bytes of the causal context returned by a read. A larger context omits versions.
   package static var contextBytes: Int { 16 << 10 }
   /// Maximum milliseconds by which a received clock or version may be ahead of the node's physical

@@ -199,6 +199,8 @@
   case writeWithoutClocks
   /// A read returns before its result has been written back to a majority.
   case readWithoutWriteBack
+  /// A scan returns before its page has been written back to a majority.
+  case scanWithoutWriteBack
   /// A read does not wait for writes that were acknowledged but are not yet applied.
   case readBeforeApplied
   /// If a replica never acknowledges an update, the update's bytes are counted as in flight
@@ -220,6 +222,10 @@
   case epochIgnored
   /// The old replicas leave before the new replica has copied their data.
   case joinerNotFilled
+  /// A restarted node does not recover the cluster map whose epoch its ap replicas have joined.
+  case joinedMapNotReplayed
+  /// A record that exceeds the size of a message is never sent to another replica.
+  case oversizedRecordNotSent
   /// A node with a replacement disk recreates the lost disk's replicas, empty and under their old
   /// IDs.
   case lostReplicasMadeAnew

@@ -34,6 +34,9 @@ package struct ReplicaLimits: Sendable {
   package var dueRows = 1024
   /// Records after which one step of a background scan or scrub stops. The rest follow.
   package var scannedRecords = 8192
+  /// Maximum bytes of an ap record that is sent in one message, and of the ap entries in one log
+  /// record. Anything larger is split into fragments of this size.
+  package var fragmentBytes = min(Limits.frameBytes, Limits.logDataBytes) - 64 << 10
 
   /// The defaults, with the changes that `adjust` makes.
   package init(_ adjust: (inout ReplicaLimits) -> Void = { _ in }) { adjust(&self) }

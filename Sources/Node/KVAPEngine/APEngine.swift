@@ -41,6 +41,7 @@ package struct APEngine: Sendable {
       ceiling: recovered.map(\.ceiling).max() ?? .zero,
       latest: recovered.map(\.latest).max() ?? .zero, &self.random)
     node.siblingLimit = limits.siblings
+    node.fragments.size = limits.fragmentBytes
   }
 
   package var isDrained: Bool { node.isIdle && replicas.allSatisfy { $0?.isDrained ?? true } }
@@ -153,6 +154,7 @@ package struct APEngine: Sendable {
     _ outputs: inout NodeOutputs
   ) {
     let now = node.corrected(now)
+    guard let message = node.fragments.reassemble(message, now: now.instant) else { return }
     let at = Int(message.partition.rawValue)
     if case .pageAnswer = message.body, at < replicas.count,
       replicas[at]?.receivePage(message, now: now, &node, host, &incoming, &outputs) ?? false
@@ -331,6 +333,7 @@ package struct APEngine: Sendable {
       touch(at)
       replicas[at]?.tickPending(now: now, &node, host, &outputs)
     }
+    node.fragments.tick(now: now.instant)
     guard isUsed else { return }
     if monitor.isDue(now: now.instant) { runChecks(now: now, host, &outputs) }
     let isAwaited = replicas.contains { $0?.awaitsClocks ?? false }
@@ -358,7 +361,7 @@ package struct APEngine: Sendable {
       touch(at)
       replicas[at]?.raise(ceiling: ceiling)
     }
-    for at in dirty { replicas[at]?.flush(into: &log) }
+    for at in dirty { replicas[at]?.flush(into: &log, fragmentBytes: node.fragments.size) }
     dirty.removeAll(keepingCapacity: true)
     if let round = node.clockRounds.next(now: now.instant) {
       for peer in host.peers.peers {

@@ -53,6 +53,9 @@ struct APLog: Sendable {
   private var closed: [(sequence: UInt64, payload: Bytes)] = []
   /// Records that are not yet durable, in sequence order.
   private var undurable: [(entries: APEntries, bytes: Int)] = []
+  /// Sequence number of the last record that was written in fragments.
+  private var lastFragmented: UInt64 = 0
+  private var releasedEnd = LogPosition(0)
   /// Durable records that the state machine has not applied yet, in sequence order.
   private var backlog: [(sequence: UInt64, bytes: Int)] = []
   /// Total size of the records in `backlog`, in bytes.
@@ -176,13 +179,23 @@ struct APLog: Sendable {
   /// Moves the buffered entries into the log batch. Writes that were acknowledged early stay
   /// buffered until the next tick so that they share a sync, unless something waits for one of the
   /// entries or the buffer is full.
-  mutating func flush(into log: inout LogBatch) {
+  mutating func flush(into log: inout LogBatch, fragmentBytes: Int) {
     guard !buffer.entries.isEmpty,
       buffer.isAwaited || !closed.isEmpty || buffer.writer.count > Self.maxBufferedBytes
     else { return }
     closeRecord()
+    // An oversized record arrives only after the cluster version was raised, but it may overtake
+    // the cluster map that causes this replica's version entry.
+    let limit = version >= .second ? fragmentBytes : Limits.logDataBytes
     for record in closed {
-      log.append(.data(.ap, partition, record.payload))
+      if record.payload.count > limit {
+        lastFragmented = record.sequence
+        for part in APDataRecords.split(record.payload, size: fragmentBytes) {
+          log.append(.data(.ap, partition, part))
+        }
+      } else {
+        log.append(.data(.ap, partition, record.payload))
+      }
       log.append(
         LogBatch.Completion(
           replica: .none, kind: .partition(partition, sequence: record.sequence)))
@@ -205,6 +218,14 @@ struct APLog: Sendable {
       backlogBytes += record.bytes
     }
     return undurable[..<count].map(\.entries)
+  }
+
+  /// Returns the position before which the log may be released once the durable records are
+  /// applied. Fragments can span several log writes. While a fragmented record is not durable, its
+  /// first fragments may lie before `end`, and a restart needs them.
+  mutating func releasableEnd(durableTo end: LogPosition) -> LogPosition {
+    if lastFragmented < undurable.first?.entries.sequence ?? .max { releasedEnd = end }
+    return releasedEnd
   }
 
   /// Returns the highest new ceiling (upper bound for the hybrid clock) in the durable records up

@@ -25,6 +25,8 @@ package struct APMessage: PeerEncodable, Hashable, Sendable {
     case merge(transfer: UInt64, [KeyedRecord])
     /// Confirms that the transferred records are merged and durable.
     case mergeAnswer(transfer: UInt64)
+    /// A part of a message that holds an oversized record. Requires cluster version 2.
+    case fragment(Fragment)
     /// Requests checksums of all records in a key range, for a full comparison of replicas. See
     /// `ScrubDriver`.
     case sum(scrub: UInt64, ScrubRange)
@@ -109,6 +111,7 @@ extension APMessage {
     case pageAnswer = 6
     case merge = 7
     case mergeAnswer = 8
+    case fragment = 30
     case sum = 9
     case summed = 10
     case prepare = 16
@@ -134,6 +137,7 @@ extension APMessage {
     case .pageAnswer: .pageAnswer
     case .merge: .merge
     case .mergeAnswer: .mergeAnswer
+    case .fragment: .fragment
     case .sum: .sum
     case .summed: .summed
     case .round(.prepare): .prepare
@@ -183,6 +187,7 @@ extension APMessage {
       writer.append(transfer)
       records.encode(into: &writer)
     case .mergeAnswer(let transfer): writer.append(transfer)
+    case .fragment(let fragment): fragment.encode(into: &writer)
     case .sum(let scrub, let range):
       writer.append(scrub)
       range.encode(into: &writer)
@@ -206,7 +211,7 @@ extension APMessage {
     epoch = Epoch(try reader.read(UInt64.self))
     stable = HybridTime(try reader.read(UInt64.self))
     clock = HybridTime(try reader.read(UInt64.self))
-    let number = kind == .commit ? 0 : try reader.read(UInt64.self)
+    let number = kind == .commit || kind == .fragment ? 0 : try reader.read(UInt64.self)
     body = try Self.body(kind, number, from: &reader)
   }
 
@@ -241,6 +246,7 @@ extension APMessage {
       return .pageAnswer(operation: number, try [KeyedRecord](from: &reader), more: more)
     case .merge: return .merge(transfer: number, try [KeyedRecord](from: &reader))
     case .mergeAnswer: return .mergeAnswer(transfer: number)
+    case .fragment: return .fragment(try Fragment(from: &reader))
     case .sum: return .sum(scrub: number, try ScrubRange(from: &reader))
     case .summed: return .summed(scrub: number, try RangeSums(from: &reader))
     case .prepare: return .round(.prepare(round: number))
@@ -294,7 +300,7 @@ extension APMessage.Body {
   /// Whether the message is a request, as opposed to a response.
   var isRequest: Bool {
     switch self {
-    case .update, .read, .page, .merge, .sum: true
+    case .update, .read, .page, .merge, .fragment, .sum: true
     case .round(.prepare), .round(.fence), .round(.list), .round(.fetch), .round(.commit): true
     case .updateAnswer, .readAnswer, .pageAnswer, .mergeAnswer, .summed, .round: false
     }

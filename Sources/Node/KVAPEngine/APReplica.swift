@@ -166,11 +166,12 @@ struct APReplica: Sendable {
     local.report(&reads.losses, now: now.instant, &outputs)
     if PlantedFault.readWithoutWriteBack.isPlanted { reads.skipRepair(of: number, set, &actions) }
     local.execute(actions, now: now, &node, host, &outputs)
-    finishRead(number, now: now, &node, &outputs)
+    finishRead(number, now: now, &node, host, &outputs)
   }
 
   private mutating func finishRead(
-    _ number: UInt64, now: Now, _ node: inout APSharedState, _ outputs: inout NodeOutputs
+    _ number: UInt64, now: Now, _ node: inout APSharedState, _ host: NodeStatus,
+    _ outputs: inout NodeOutputs
   ) {
     let clock = node.clock.read(physical: now.wallMilliseconds)
     let end = reads.finish(number, partition, set, clock: clock, now: now.instant, &node.reads)
@@ -179,6 +180,7 @@ struct APReplica: Sendable {
     case .query(let query, let purpose, let caller):
       // The next key of a multi-get reuses the capacity that the previous key released.
       local.submit(query, for: purpose, of: caller.readingClient(isHeld: false), &node, &outputs)
+    case .repair(let actions): local.execute(actions, now: now, &node, host, &outputs)
     case nil: break
     }
   }
@@ -236,36 +238,30 @@ struct APReplica: Sendable {
       local.submit(.page(range), for: .page(operation: operation, to: from), &node, &outputs)
     case .pageAnswer(let operation, let records, let more):
       let page = ScanOperation.Page(
-        replica: from, records: records, more: more, stable: message.stable)
+        replica: from, records: records, more: more, stable: message.stable, clock: message.clock)
       for (body, replica) in reads.responded(operation, page, set, host.peers, &node.reads) {
         local.send(body, to: replica, now: now, &node, host, &outputs)
       }
-      finishRead(operation, now: now, &node, &outputs)
+      finishRead(operation, now: now, &node, host, &outputs)
     case .merge(let transfer, let records):
       local.merge(records, floor: message.stable, transfer, from, now: now, &node, host)
-    case .mergeAnswer(let transfer):
-      mergeAcked(transfer, by: from, now: now, &node, host, &outputs)
+    case .mergeAnswer(let number):
+      switch Transfer(number) {
+      case .read(let operation):
+        reads.repairAcknowledged(operation, from, clock: message.clock)
+        finishRead(operation, now: now, &node, host, &outputs)
+      case .hint(let number): local.hintsDelivered(number, to: from)
+      case let transfer?:
+        antiEntropy.acknowledged(transfer, by: from, now: now, &local, &node, host, &outputs)
+      case nil: break
+      }
+    case .fragment: break  // `APEngine` delivers only reassembled messages.
     case .sum(let scrub, let range):
       node.submit(.digests(range), partition, for: .digests(scrub: scrub, to: from), &outputs)
     case .summed(let scrub, let sums):
       antiEntropy.summed(scrub, sums, by: from, now: now, &local, &node, host, &outputs)
     case .round(let round):
       antiEntropy.receive(round, in: message, now: now, &local, &node, host, &outputs)
-    }
-  }
-
-  private mutating func mergeAcked(
-    _ transfer: UInt64, by replica: ReplicaID, now: Now, _ node: inout APSharedState,
-    _ host: NodeStatus, _ outputs: inout NodeOutputs
-  ) {
-    switch Transfer(transfer) {
-    case .read(let operation):
-      reads.repairAcknowledged(operation, replica)
-      finishRead(operation, now: now, &node, &outputs)
-    case .hint(let number): local.hintsDelivered(number, to: replica)
-    case let transfer?:
-      antiEntropy.acknowledged(transfer, by: replica, now: now, &local, &node, host, &outputs)
-    case nil: return
     }
   }
 
@@ -394,5 +390,7 @@ struct APReplica: Sendable {
     antiEntropy.sendMark(below: &writes, now: now, &local, &node, host, &outputs)
   }
 
-  mutating func flush(into batch: inout LogBatch) { local.flush(into: &batch) }
+  mutating func flush(into batch: inout LogBatch, fragmentBytes: Int) {
+    local.flush(into: &batch, fragmentBytes: fragmentBytes)
+  }
 }

@@ -68,6 +68,7 @@ struct APSharedState: Sendable {
   var hasBlockedWrite = false
   /// Messages that local replicas have sent to themselves, awaiting delivery.
   var localMessages: [APMessage] = []
+  var fragments = MessageFragments()
   /// Replies to saga steps, which `APEngine` turns into responses to their coordinators.
   var sagaReplies: [(step: UInt32, reply: Reply)] = []
 

@@ -36,7 +36,11 @@ struct LocalReplica: Sendable {
     _ body: APMessage.Body, to replica: ReplicaID, stable: HybridTime? = nil, now: Now,
     _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
   ) {
-    guard body.recordBytes <= LeaderlessLimits.recordBytes else {
+    let largest = body.largestRecordBytes
+    let isFragmented = largest > node.fragments.size && log.version >= .second
+    guard largest <= LeaderlessLimits.sentRecordBytes(at: log.version),
+      !(isFragmented && PlantedFault.oversizedRecordNotSent.isPlanted)
+    else {
       alarms += longRecords.report(body, partition, now: now.instant, &outputs.events)
       return
     }
@@ -47,7 +51,8 @@ struct LocalReplica: Sendable {
     if replica == set.own {
       node.localMessages.append(message)
     } else if let connection = host.peers.connection(to: replica.node) {
-      outputs.peerFrames.append(message, on: connection)
+      guard isFragmented else { return outputs.peerFrames.append(message, on: connection) }
+      for part in node.fragments.split(message) { outputs.peerFrames.append(part, on: connection) }
     }
   }
 
@@ -222,7 +227,10 @@ struct LocalReplica: Sendable {
 
   mutating func append(_ entry: APEntry) { log.append(entry) }
   mutating func requestFlush() { log.requestFlush() }
-  mutating func flush(into batch: inout LogBatch) { log.flush(into: &batch) }
+
+  mutating func flush(into batch: inout LogBatch, fragmentBytes: Int) {
+    log.flush(into: &batch, fragmentBytes: fragmentBytes)
+  }
 
   /// See `APLog.whenApplied`.
   mutating func whenApplied(_ action: APLog.DeferredAction) -> APLog.DeferredAction? {
@@ -237,7 +245,7 @@ struct LocalReplica: Sendable {
     let batches = log.persisted(sequence)
     node.backlogBytes += log.backlogBytes - before
     guard !batches.isEmpty else { return }
-    outputs.apply(batches, of: partition, end: end)
+    outputs.apply(batches, of: partition, end: log.releasableEnd(durableTo: end))
   }
 
   /// Returns the actions that waited for the applied entries.
@@ -282,7 +290,7 @@ struct LocalReplica: Sendable {
   mutating func handoff(
     _ names: [KeyName], _ records: [KeyedRecord], to replica: ReplicaID, now: Instant
   ) -> APMessage.Body {
-    let number = hints.send(names, records, to: replica, now: now)
+    let number = hints.send(names, records, to: replica, version: log.version, now: now)
     return .merge(transfer: Transfer.hint(number).number, records)
   }
 

@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVCommand
 internal import KVLog
 internal import KVNodeContract
 internal import KVState
@@ -33,21 +34,44 @@ struct CommitReplay<Store: StateStore, Log: LogStore> {
     }
     if PlantedFault.uncommittedReplayed.isPlanted { committed = log.lastIndex }
     while let committed, replica.status.appliedIndex < committed {
-      let entries = try read(replica.group, after: replica.status.appliedIndex, through: committed)
-      _ = try stores.machines.apply([
-        ApplyRequest(group: replica.group, generation: replica.log.generation, entries: entries)
-      ])
-      guard let status = stores.machines.status(of: replica.group),
-        status.appliedIndex > replica.status.appliedIndex
-      else {
-        preconditionFailure(
-          "\(replica.group): replay stopped at \(replica.status.appliedIndex) before \(committed)")
-      }
-      replica.status = status
+      try apply(to: &replica, through: committed)
     }
     if committed == nil || !areRecent, try hasUnappliedCommand(replica) {
       replica.unconfirmedTail = UnconfirmedTail(log)
     }
+  }
+
+  /// Applies the meta group's log until the cluster map has reached `epoch`, the highest epoch that
+  /// an ap replica on this node has joined. With an older map that replica would serve nothing, not
+  /// even level `one`, until the meta group has a leader.
+  ///
+  /// A replica joins only an epoch of a map that this node has applied. The entries up to that map
+  /// are therefore committed and in this log, even if the commit marks are older. Later entries may
+  /// be uncommitted, so entries are applied one at a time.
+  func replay(_ meta: inout NodeRecovery.Group, throughMap epoch: Epoch) throws(StorageError) {
+    guard !PlantedFault.joinedMapNotReplayed.isPlanted else { return }
+    while meta.status.meta?.epoch ?? Epoch(0) < epoch,
+      meta.status.appliedIndex < meta.log.outline.lastIndex
+    {
+      try apply(to: &meta, through: meta.status.appliedIndex.next)
+    }
+  }
+
+  /// Applies at least one entry, and none after `last`.
+  private func apply(
+    to replica: inout NodeRecovery.Group, through last: LogIndex
+  ) throws(StorageError) {
+    let entries = try read(replica.group, after: replica.status.appliedIndex, through: last)
+    _ = try stores.machines.apply([
+      ApplyRequest(group: replica.group, generation: replica.log.generation, entries: entries)
+    ])
+    guard let status = stores.machines.status(of: replica.group),
+      status.appliedIndex > replica.status.appliedIndex
+    else {
+      preconditionFailure(
+        "\(replica.group): replay stopped at \(replica.status.appliedIndex) before \(last)")
+    }
+    replica.status = status
   }
 
   private func hasUnappliedCommand(_ replica: NodeRecovery.Group) throws(StorageError) -> Bool {

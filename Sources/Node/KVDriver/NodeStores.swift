@@ -45,6 +45,11 @@ package struct NodeStores<Store: StateStore, Log: LogStore> {
     for at in recovery.groups.indices { try committed.replay(&recovery.groups[at]) }
     try recovery.openPartitions(log, apStates)
     try apStates.finishOpening()
+    if let meta = recovery.groups.firstIndex(where: { $0.group == .meta }),
+      let joined = recovery.partitions.map(\.joined).max()
+    {
+      try committed.replay(&recovery.groups[meta], throughMap: joined)
+    }
     return recovery
   }
 }

@@ -13,12 +13,14 @@ extension NodeRecovery {
     for recovered in log.recoveredPartitions {
       let partition = recovered.partition
       var status = try states.open(partition)
+      var records = APDataRecords()
       var next = recovered.neededFrom
       while let from = next {
         let replay = try log.replay(.ap(partition), from: from, maxBytes: LogLimits.writeBytes)
         next = replay.next
-        var batches = try replay.records.map { (record) throws(StorageError) in
-          try Self.entries(record, of: partition)
+        var batches: [APEntries] = []
+        for record in replay.records {
+          if let batch = try Self.entries(record, of: partition, &records) { batches.append(batch) }
         }
         // The entries were validated when they were appended and must not be validated again.
         if PlantedFault.fenceJudgedAtReplay.isPlanted { batches = Self.revalidated(batches) }
@@ -47,13 +49,13 @@ extension NodeRecovery {
   }
 
   private static func entries(
-    _ record: PositionedRecord, of partition: PartitionID
-  ) throws(StorageError) -> APEntries {
+    _ record: PositionedRecord, of partition: PartitionID, _ records: inout APDataRecords
+  ) throws(StorageError) -> APEntries? {
     do throws(WireError) {
       guard case .data(_, _, let payload) = record.record else {
         throw .invalid("log record: expected a data record of an ap replica")
       }
-      return try APEntries(decoding: payload)
+      return try records.decode(payload)
     } catch {
       throw .damaged(
         "can't decode a log record of partition \(partition) at log position \(record.position): "

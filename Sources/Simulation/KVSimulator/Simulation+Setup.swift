@@ -97,6 +97,7 @@ extension Simulation {
       $0.hintAgeMilliseconds = 1000
       $0.dueRows = 1
       $0.scannedRecords = 4
+      $0.fragmentBytes = 100
     }
   }
 

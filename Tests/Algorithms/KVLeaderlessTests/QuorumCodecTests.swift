@@ -68,8 +68,9 @@ import Testing
 
   /// The bytes of the store and of the node's log: they must stay readable.
   @Test func storedFormatsHaveTheirGoldenBytes() throws {
+    let fragment = ("fragment", APDataRecords.split(Self.encoded([.clear]), size: 6)[1])
     let samples =
-      Self.records.map { ("record-\($0.name)", $0.record.encoded) }
+      Self.records.map { ("record-\($0.name)", $0.record.encoded) } + [fragment]
       + Self.entries.map { ("entry-\($0.name)", Self.encoded([$0.entry])) }
     let problems = try GoldenBytes.problems(
       "quorum-records", version: 1, samples.map { ($0.0, $0.1.hexadecimal) })

@@ -200,6 +200,7 @@ private func quorumBodies() -> [APMessage.Body] {
     .read(operation: 2, name, .lastWriteWins, known: version),
     .readAnswer(operation: 2, last), .merge(transfer: 3, [KeyedRecord(name, last)]),
     .round(.fence(round: 4, through: version.time)),
+    .fragment(Fragment.split("fragments", size: 4)[1]),
     .summed(scrub: 5, RangeSums([RangeSum(last: "key", sum: RecordSum())], next: .default)),
   ]
 }

@@ -3,12 +3,12 @@ internal import KVLeaderless
 
 /// Raises an alarm for records that are too large to send to other replicas.
 ///
-/// The limits on writes normally prevent such records. However, a replica can temporarily exceed
-/// the limit if it missed the writes that superseded siblings but received the writes that added
+/// The limits on writes normally keep a record within one message. However, a replica can exceed
+/// that size if it missed the writes that superseded siblings but received the writes that added
 /// more. Data left by another software version can also exceed it.
 ///
-/// An oversized record is never sent. In a network frame, it would make the receiver close the
-/// connection. In the log, it would stop the node. Every retry would fail in the same way.
+/// Such a record travels in fragments (`MessageFragments`). It is not sent at the first cluster
+/// version, which has no fragments, or if it exceeds `LeaderlessLimits.fragmentedRecordBytes`.
 struct OversizedRecords: Sendable {
   /// Minimum interval between two alarms.
   private static let alarmInterval = TimeAmount.seconds(60)
@@ -45,10 +45,10 @@ extension APMessage.Body {
     }
   }
 
-  /// Total encoded size in bytes of the stored records in this message. Used to detect oversized
-  /// records. An `update` is not counted.
-  var recordBytes: Int {
+  /// Encoded size in bytes of the largest stored record in this message. An `update` is not
+  /// counted. A record that exceeds a page is always alone in its message.
+  var largestRecordBytes: Int {
     if case .readAnswer(_, let record) = self { return record?.encodedSize ?? 0 }
-    return records.reduce(0) { $0 + $1.record.encodedSize }
+    return records.reduce(0) { max($0, $1.record.encodedSize) }
   }
 }

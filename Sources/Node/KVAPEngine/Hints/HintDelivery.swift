@@ -79,13 +79,15 @@ struct HintDelivery: Sendable {
   /// Records that a batch is being sent, and returns its transfer ID. If the first record is too
   /// large to send, ends the batch so that the next lookup skips that key.
   mutating func send(
-    _ names: [KeyName], _ records: [KeyedRecord], to replica: ReplicaID, now: Instant
+    _ names: [KeyName], _ records: [KeyedRecord], to replica: ReplicaID,
+    version: ClusterVersion = .first, now: Instant
   ) -> UInt64 {
     let at = position(of: replica)
     transfer += 1
     targets[at].phase = .sent(transfer: transfer, names, records)
     targets[at].since = now
-    if let first = records.first, first.record.encodedSize > LeaderlessLimits.recordBytes {
+    let limit = LeaderlessLimits.sentRecordBytes(at: version)
+    if let first = records.first, first.record.encodedSize > limit {
       targets[at].after = first.name
       end(at)
     }

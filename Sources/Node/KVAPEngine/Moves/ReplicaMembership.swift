@@ -41,8 +41,8 @@ struct ReplicaMembership: Sendable {
 
   // MARK: Accepting requests
 
-  /// Whether the node's cluster map is older than the replica set epoch in the replica's log. This
-  /// can happen after a crash.
+  /// Whether the node's cluster map is older than the replica set epoch in the replica's log. A
+  /// restart replays the map up to that epoch (`CommitReplay`), so this is only a safeguard.
   private func hasStaleMap(_ status: APStatus) -> Bool { status.joined > set.epoch }
 
   func serves(_ status: APStatus) -> Bool { !hasLeft && !set.isCopying && !hasStaleMap(status) }

@@ -147,13 +147,14 @@ struct APReads: Sendable {
     return actions
   }
 
-  mutating func repairAcknowledged(_ number: UInt64, _ replica: ReplicaID) {
+  mutating func repairAcknowledged(_ number: UInt64, _ replica: ReplicaID, clock: HybridTime) {
     keys[number]?.repairAcknowledged(replica)
+    scans[number]?.repairAcknowledged(replica, clock: clock)
   }
 
   /// Planted fault: treats a read repair as complete without sending it.
   mutating func skipRepair(of number: UInt64, _ set: QuorumSet, _ actions: inout [ReplicaAction]) {
-    for replica in set.replicas { repairAcknowledged(number, replica) }
+    for replica in set.replicas { keys[number]?.repairAcknowledged(replica) }
     actions.removeAll { if case .send(.merge, _, _) = $0 { true } else { false } }
   }
 
@@ -164,6 +165,8 @@ struct APReads: Sendable {
     /// One key of a multi-get has finished. Run this query for the next key on behalf of the
     /// client.
     case query(APQuery, QueryPurpose, Requester)
+    /// A scan must write its page back before it can reply.
+    case repair([ReplicaAction])
   }
 
   /// Finishes the read if it is complete. Returns the client's reply, or the query for the next key
@@ -177,10 +180,10 @@ struct APReads: Sendable {
         level: level, node: set.own.node, partition: partition, version: version, clock: clock,
         responders: answered.map(\.node))
     }
-    if let scan = scans[number], scan.quorumEpoch == quorumEpoch,
-      let (found, more) = scan.result(at: clock, set)
-    {
-      scans.remove(number)
+    if scans[number]?.quorumEpoch == quorumEpoch {
+      guard let (found, more) = scans[number]?.result(at: clock, set),
+        let scan = scans.remove(number)
+      else { return .repair(scans[number]?.dueRepairs(number, now: now) ?? []) }
       room.heldBytes -= scan.heldBytes
       let receipt = receipt(scan.request.level, .zero, scan.responders)
       return .reply(scan.caller, .keyPage(found, more: more, receipt))
@@ -279,6 +282,7 @@ struct APReads: Sendable {
         failures.append(
           (scan.caller, failure(scan.quorumEpoch, partition, state, scan.request.level)))
       } else if scan.responders.contains(set.own), now - scan.startedAt > ReadOperation.hedgeDelay {
+        actions += scan.dueRepairs(number, now: now)
         questions += scan.retransmit(number, now: now)
         questions += scan.queryMore(set.count, number, set, peers)
         scans[number] = scan

@@ -26,8 +26,20 @@ struct ReadResponse: Sendable {
   }
 
   /// Returns the versions in this response that are missing from `other` because of data loss.
-  fileprivate func lost(by other: ReadResponse) -> [Version] {
+  func lost(by other: ReadResponse) -> [Version] {
     record.lost(by: other.record, floor: stable, otherFloor: other.stable)
+  }
+
+  /// Whether the replica needs no read repair with `merged`. If its response has newer data, that
+  /// data is left for the next read. Values that a damaged replica has lost are not written back.
+  func holds(_ merged: ReadResponse, isDamaged: Bool) -> Bool {
+    var both = self
+    both.merge(merged)
+    if isDamaged {
+      let lost = merged.lost(by: self)
+      both.record.live.removeAll { lost.contains($0.version) }
+    }
+    return both.record.isEqual(to: record, floor: both.stable, otherFloor: stable)
   }
 
   /// Whether this response is too outdated to use. That is the case if its stable time is lower
@@ -268,16 +280,7 @@ struct ReadOperation: Sendable {
     guard let merged else { return [] }
     var lacking: [ReplicaID] = []
     for answer in answers {
-      // A replica needs repair only if it lacks part of the merged record. If its response has
-      // newer data, that data is left for the next read.
-      var both = answer
-      both.merge(merged)
-      if damaged.contains(answer.replica) {
-        let lost = merged.lost(by: answer)
-        both.record.live.removeAll { lost.contains($0.version) }
-      }
-      let holdsAll = both.record.isEqual(
-        to: answer.record, floor: both.stable, otherFloor: answer.stable)
+      let holdsAll = answer.holds(merged, isDamaged: damaged.contains(answer.replica))
       if holdsAll { holders.append(answer.replica) } else { lacking.append(answer.replica) }
     }
     repaired += lacking

@@ -5,6 +5,13 @@ internal import KVWire
 
 /// One page of a scan that this replica coordinates. The pages returned by several replicas are
 /// merged key by key, up to the last key that all of them cover.
+///
+/// **Read repair.** As in `ReadOperation`, the client gets a reply only when `needed` replicas hold
+/// the merged records, including the tombstones that hide keys from the reply. Each replica is sent
+/// the records that it lacks in one message, which is at most a page.
+///
+/// **Expiry.** If the reply hides an expired value, a replica also counts only once its clock is
+/// past the expiry time. The repair message advances that clock, even if it has no records.
 struct ScanOperation: Sendable {
   struct Page: Sendable {
     var replica: ReplicaID
@@ -12,7 +19,30 @@ struct ScanOperation: Sendable {
     /// Whether the replica has more records after this page.
     var more: Bool
     var stable: HybridTime
+    /// The replica's hybrid clock.
+    var clock = HybridTime.zero
   }
+
+  private struct MergedPage: Sendable {
+    var found: [FoundKey] = []
+    var more: Bool
+    /// The merged record of every key that the reply covers, in scan order.
+    var records: [KeyedRecord] = []
+    /// The highest stable time of the merged pages, which is the floor of `records`.
+    var stable: HybridTime
+    /// The latest expiry time of the values that the reply hides.
+    var expiry = HybridTime.zero
+  }
+
+  /// A write-back that the replica has not acknowledged.
+  private struct Repair: Sendable {
+    let replica: ReplicaID
+    let records: [KeyedRecord]
+    var dueAt = Instant.zero
+  }
+
+  /// Minimum time before a write-back is retransmitted.
+  private static let repairTimeout = TimeAmount.milliseconds(100)
 
   let request: APRequest
   let range: RecordRange
@@ -23,10 +53,14 @@ struct ScanOperation: Sendable {
   let caller: Requester
   let startedAt: Instant
   private var pages: [Page] = []
+  private var merged: MergedPage?
+  private var holders: [ReplicaID] = []
+  private var repairs: [Repair] = []
   /// The other replicas that were queried. The timeout is longer than for a single-key read,
   /// because a page takes longer to read.
   private var queried = QueriedReplicas(timeout: .seconds(1))
-  /// Bytes of records held in memory while the scan waits for other replicas' pages.
+  /// Bytes of records held in memory while the scan waits for other replicas. The merged records
+  /// share the buffers of the pages.
   private(set) var heldBytes = 0
 
   init(
@@ -48,6 +82,7 @@ struct ScanOperation: Sendable {
     guard !pages.contains(where: { $0.replica == page.replica }) else { return }
     pages.append(page)
     if needed > 1 { heldBytes += page.records.reduce(0) { $0 + $1.size } }
+    if let merged { planRepair(of: page, merged) }
   }
 
   /// Returns the requests for the other replicas that the consistency level requires. In the joint
@@ -70,61 +105,115 @@ struct ScanOperation: Sendable {
     queried.dueForRetry(responders, now: now).map { (.page(operation: number, range), $0) }
   }
 
-  /// Returns the merged page once enough replicas have responded. If more records follow and the
-  /// last merged key has no visible value, that key is appended without values, so that the next
-  /// page starts after it.
-  func result(at time: HybridTime, _ set: QuorumSet) -> (found: [FoundKey], more: Bool)? {
-    guard needed == 1 ? !pages.isEmpty : set.isMet(request.level, by: responders) else {
-      return nil
+  // MARK: Read repair
+
+  /// Counts the page's replica as a holder of the merged page, or plans its repair. A page that
+  /// arrives after the merge may end earlier. Its replica is then sent the remaining records too.
+  private mutating func planRepair(of page: Page, _ merged: MergedPage) {
+    var next = 0
+    let lacking = merged.records.filter { wanted in
+      let answer = response(of: page, for: wanted.name, &next)
+      guard answer.record != wanted.record else { return false }
+      let all = ReadResponse(replica: page.replica, record: wanted.record, stable: merged.stable)
+      return !answer.holds(all, isDamaged: !all.lost(by: answer).isEmpty)
     }
+    if lacking.isEmpty && page.clock >= merged.expiry || PlantedFault.scanWithoutWriteBack.isPlanted
+    {
+      holders.append(page.replica)
+    } else {
+      repairs.append(Repair(replica: page.replica, records: lacking))
+    }
+  }
+
+  /// Returns the write-backs that are new or due for a retransmission. The interval doubles each
+  /// time, for the reason given at `ReadOperation.repairsToRetry`.
+  mutating func dueRepairs(_ number: UInt64, now: Instant) -> [ReplicaAction] {
+    let transfer = Transfer.read(operation: number).number
+    var actions: [ReplicaAction] = []
+    for (at, repair) in repairs.enumerated() where now >= repair.dueAt {
+      repairs[at].dueAt = now + max(now - startedAt, Self.repairTimeout)
+      let body = APMessage.Body.merge(transfer: transfer, repair.records)
+      actions.append(.send(body, to: repair.replica, stable: merged?.stable))
+    }
+    return actions
+  }
+
+  mutating func repairAcknowledged(_ replica: ReplicaID, clock: HybridTime) {
+    guard let merged, clock >= merged.expiry,
+      let at = repairs.firstIndex(where: { $0.replica == replica })
+    else { return }
+    repairs.remove(at: at)
+    holders.append(replica)
+  }
+
+  // MARK: Merging
+
+  /// Merges the pages once enough replicas have responded, and returns the result once enough
+  /// replicas hold it. Until then, the caller must send `dueRepairs`.
+  mutating func result(at time: HybridTime, _ set: QuorumSet) -> (found: [FoundKey], more: Bool)? {
+    if merged == nil {
+      guard needed == 1 ? !pages.isEmpty : set.isMet(request.level, by: responders) else {
+        return nil
+      }
+      let all = mergePages(at: time)
+      merged = all
+      if needed > 1 { for page in pages { planRepair(of: page, all) } }
+    }
+    guard let merged, needed == 1 || set.isMet(request.level, by: holders) else { return nil }
+    return (merged.found, merged.more)
+  }
+
+  /// If more records follow and the last merged key has no visible value, that key is appended
+  /// without values, so that the next page starts after it.
+  private func mergePages(at time: HybridTime) -> MergedPage {
     let bound = pages.filter(\.more).compactMap { $0.records.last?.name }.min(by: isBefore)
     var names = pages.flatMap { $0.records.map(\.name) }.sorted(by: isBefore)
     if let bound { names.removeAll { isBefore(bound, $0) } }
-    var found: [FoundKey] = []
+    var all = MergedPage(more: bound != nil, stable: pages.map(\.stable).max() ?? .zero)
     var last: KeyName?
-    var more = bound != nil
     var bytes = 0
     // For each page, the index of its first record that has not been merged.
     var next = Array(repeating: 0, count: pages.count)
     for name in names where name != last {
-      guard found.count < range.limit else {
-        more = true
+      let merged = ReadResponse.merged(
+        pages.indices.map { response(of: pages[$0], for: name, &next[$0]) })
+      let keyed = KeyedRecord(name, merged.record)
+      // Enforce the page size again, because the union of the replicas' pages can exceed it.
+      bytes += keyed.size
+      guard all.found.count < range.limit, last == nil || bytes <= Limits.pageBytes else {
+        all.more = true
         break
       }
-      var values = merged(name, &next).found(of: name, at: time)
+      last = name
+      if needed > 1 { all.records.append(keyed) }
+      for value in merged.record.live where value.expiry <= time {
+        all.expiry = max(all.expiry, value.expiry)
+      }
+      var values = merged.found(of: name, at: time)
       if keysOnly {
         values.values = values.values.map { VersionedValue($0.version, Bytes(), expiry: $0.expiry) }
         values.context = Bytes()
       }
-      // Enforce the page size again, because the union of the replicas' pages can exceed it.
-      bytes += name.key.count + values.values.reduce(0) { $0 + ($1.value?.count ?? 0) }
-      guard last == nil || bytes <= Limits.pageBytes else {
-        more = true
-        break
-      }
-      last = name
-      if !values.values.isEmpty { found.append(FoundKey(key: name.key, found: values)) }
+      if !values.values.isEmpty { all.found.append(FoundKey(key: name.key, found: values)) }
     }
-    if more, let last, found.last?.key != last.key {
-      found.append(FoundKey(key: last.key, found: FoundValues(values: [], context: Bytes())))
+    if all.more, let last, all.found.last?.key != last.key {
+      all.found.append(FoundKey(key: last.key, found: FoundValues(values: [], context: Bytes())))
     }
-    return (found, more)
+    return all
   }
 
   private func isBefore(_ a: KeyName, _ b: KeyName) -> Bool {
     range.descending ? b < a : a < b
   }
 
-  private func merged(_ name: KeyName, _ next: inout [Int]) -> ReadResponse {
-    var answers: [ReadResponse] = []
-    for (at, page) in pages.enumerated() {
-      var record = APRecord(request.settings.conflict)
-      if next[at] < page.records.count, page.records[next[at]].name == name {
-        record = page.records[next[at]].record
-        next[at] += 1
-      }
-      answers.append(ReadResponse(replica: page.replica, record: record, stable: page.stable))
+  /// Returns the page's record of `name`, which is empty if the page lacks the key. Keys must be
+  /// requested in scan order. `next` is the index of the first record that has not been passed.
+  private func response(of page: Page, for name: KeyName, _ next: inout Int) -> ReadResponse {
+    var record = APRecord(request.settings.conflict)
+    while next < page.records.count, !isBefore(name, page.records[next].name) {
+      if page.records[next].name == name { record = page.records[next].record }
+      next += 1
     }
-    return ReadResponse.merged(answers)
+    return ReadResponse(replica: page.replica, record: record, stable: page.stable)
   }
 }

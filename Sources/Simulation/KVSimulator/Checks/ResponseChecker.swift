@@ -57,10 +57,13 @@ struct ResponseChecker {
       operation.outcome = .ok
     case .values(let found, let receipt):
       check(found, receipt, pending, client, world)
-      operation.value = found.values.last?.value?.text.map { .text($0) }
-      operation.outcome = .ok
-    case .records, .page, .sessionsEnded, .map, .status, .health, .upgrade, .valuesOfKeys, .keyPage,
-      .compaction, .repair, .verify:
+      Self.record(found, pending, in: &operation, world)
+    case .valuesOfKeys(let found, _): Self.record(found.first, pending, in: &operation, world)
+    case .keyPage(let page):
+      let found = page.records.first { $0.key == Bytes(operation.key) }?.found
+      Self.record(found, pending, in: &operation, world)
+    case .records, .page, .sessionsEnded, .map, .status, .health, .upgrade, .compaction, .repair,
+      .verify:
       return world.violate(
         .readContent, "unexpected response to \(operation.kind.rawValue): \(outcome)")
     }
@@ -99,9 +102,19 @@ struct ResponseChecker {
     if let problem {
       world.violate(.sessionOrder, "c\(client.index + 1)'s read of \(key) returned \(problem)")
     }
+  }
+
+  /// Records the values that a get, a multi-get or a scan found for the operation's ap key.
+  private static func record(
+    _ found: FoundValues?, _ pending: SimulatedClient.Pending, in operation: inout HistoryOperation,
+    _ world: World
+  ) {
+    let found = found ?? FoundValues(values: [], context: Bytes())
     if world.options.profile.apSettings?.conflict == .siblings, let known = pending.known {
-      world.observer.ap.checkRead(found, KeyName(key), known: known)
+      world.observer.ap.checkRead(found, KeyName(operation.key), known: known)
     }
+    operation.value = found.values.last?.value?.text.map { .text($0) }
+    operation.outcome = .ok
   }
 
   private mutating func add(

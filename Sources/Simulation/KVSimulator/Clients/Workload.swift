@@ -22,12 +22,20 @@ struct PlannedOperation: Sendable {
     case createKeyspace
   }
 
+  /// The request with which an ap key is read.
+  enum ReadMethod: Sendable {
+    case get, multiGet
+    /// Scans all keys that differ from the key only in their last character.
+    case scan
+  }
+
   var kind: Kind
   var key: String
   /// Consistency level of a write; `nil` uses the keyspace's default.
   var level: Consistency?
   /// Time to live of a write in an ap keyspace; `nil` if the value never expires.
   var timeToLive: TimeAmount?
+  var readMethod = ReadMethod.get
 
   /// Whether this ap key is always accessed at `quorum` or `all`, and must therefore behave as if
   /// it had a single copy.
@@ -47,6 +55,10 @@ struct PlannedOperation: Sendable {
   var call: ClientOperation {
     let key = Bytes(key)
     switch kind {
+    case .read where readMethod == .multiGet: return .multiGet(keys: [key])
+    case .read where readMethod == .scan:
+      let prefix = Array(key.array.dropLast())
+      return .scan(ScanQuery(from: Bytes(prefix), to: Bytes(prefix + [.max])))
     case .read: return .get(key: key)
     case .write(let value): return .mutate(key: key, .put(value: Bytes(value)))
     case .cas(let expected, let new):
@@ -138,6 +150,9 @@ package struct Workload: Sendable {
         random.chance(1, in: 3) ? .quorum : .one
       }
     switch random.below(20) {
+    case 0..<3 where isStrict:
+      return PlannedOperation(
+        kind: .read(level), key: key, readMethod: random.chance(1, in: 6) ? .multiGet : .scan)
     case 0..<8:
       let isSession = !isStrict && random.chance(1, in: 3)
       return PlannedOperation(kind: .read(isSession ? .session : level), key: key)

@@ -100,6 +100,8 @@ package enum Planting {
     ([.helloInsteadOfPing], "links", [.peerProtocol]),
     ([.hintCountedAsCopy], "ap-away", [.acknowledgedWrite]),
     ([.jointQuorumIgnored], "ap-members", [.acknowledgedWrite]),
+    ([.joinedMapNotReplayed], "ap-members", [.liveness]),
+    ([.oversizedRecordNotSent], "ap-aborts", [.convergence, .liveness]),
     ([.updateCountedForever], "ap-away", [.leftOver]),
     ([.sagasJudgedEarly, .sagaStepRepeated], "sagas", [.sagas]),
     (
@@ -137,7 +139,7 @@ package enum Planting {
     ([.contextCoversUnseen, .claimCoversUnseen], "ap-siblings", [.acknowledgedWrite]),
     ([.floorNotSeen, .pieceMergedAsWhole], "ap-siblings", [.acknowledgedWrite, .stableTime]),
     ([.writeWithoutClocks], "ap", [.realTime, .linearizability]),
-    ([.readWithoutWriteBack], "ap", [.linearizability]),
+    ([.readWithoutWriteBack, .scanWithoutWriteBack], "ap", [.linearizability]),
     ([.readBeforeApplied], "ap-periodic", [.linearizability]),
   ]
 }

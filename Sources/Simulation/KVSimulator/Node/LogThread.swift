@@ -54,6 +54,7 @@ struct LogThread {
   )] {
     var replayed: [(partition: PartitionID, entries: [APEntry])] = []
     for recovered in log.recoveredPartitions {
+      var records = APDataRecords()
       var next = recovered.neededFrom
       while let from = next {
         let replay = try log.replay(
@@ -61,7 +62,7 @@ struct LogThread {
         next = replay.next
         for record in replay.records {
           guard case .data(_, _, let payload) = record.record,
-            let batch = try? APEntries(decoding: payload)
+            let batch = try? records.decode(payload)
           else { continue }
           replayed.append((recovered.partition, batch.entries))
         }

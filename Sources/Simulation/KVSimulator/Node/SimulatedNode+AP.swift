@@ -33,10 +33,14 @@ extension SimulatedNode {
     var written: [WrittenAPEntries] = []
     for persist in carried.persists {
       for case .data(.ap, let partition, let payload) in persist.records {
-        guard let entries = try? APEntries(decoding: payload).entries else {
+        let batch: APEntries?
+        do throws(WireError) {
+          batch = try apDataRecords[partition, default: APDataRecords()].decode(payload)
+        } catch {
           return world.violate(
             .nodeStopped, "\(id) wrote undecodable ap entries for \(partition)")
         }
+        guard let entries = batch?.entries else { continue }
         world.observer.ap.written(entries, by: index)
         written.append(
           WrittenAPEntries(number: persist.number, partition: partition, entries: entries))
@@ -56,6 +60,22 @@ extension SimulatedNode {
     for (partition, entries) in replayed { applied(entries, partition) }
     if lostDisk == nil { try checkReplay(statuses) }
     try check(statuses)
+  }
+
+  /// Checks that a restarted node can serve level `one` before it has reached any other node. An ap
+  /// replica serves nothing while the cluster map is older than the epoch that it has joined.
+  func checkServesInIsolation(_ recovery: NodeRecovery) {
+    let map = recovery.groups.first { $0.group == .meta }?.status.meta ?? .empty
+    for status in recovery.partitions where !status.isBlank {
+      let set = map.replicaSet(of: GroupID(partition: status.partition))
+      guard max(set?.epoch ?? Epoch(0), set?.move?.epoch ?? Epoch(0)) < status.joined else {
+        continue
+      }
+      world.violate(
+        .liveness,
+        "\(id) cannot serve \(status.partition) at level 'one' after its restart: the replica has "
+          + "joined epoch \(status.joined), but the recovered cluster map has epoch \(map.epoch)")
+    }
   }
 
   /// Saves the ap replicas' records when the process ends, for `checkReplay`.

@@ -45,6 +45,8 @@ final class SimulatedNode {
   var rounds = 0
   /// The status and records of the ap replicas when the previous process ended.
   var recordsBeforeStop: [(status: APStatus, records: [KeyedRecord])] = []
+  /// Reassembles the fragments that the ap replicas write to the log. Used only for lookups.
+  var apDataRecords: [PartitionID: APDataRecords] = [:]
 
   init(
     index: Int, configuration: NodeConfiguration, log: MemoryLog, clock: SimulatedClock,
@@ -130,6 +132,7 @@ final class SimulatedNode {
       let replayed = try log.replayedPartitions()
       let recovery = try state.stores(with: log.store).recover(configuration)
       try recovered(replayed, recovery.partitions)
+      checkServesInIsolation(recovery)
       if lostDisk == nil {
         world.observer.raft.recovered(id, only: recovery.groups.map(\.group))
       }

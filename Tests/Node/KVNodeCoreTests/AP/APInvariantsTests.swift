@@ -39,7 +39,7 @@ import Testing
     // The second check of the map comes while the first record is durable but not yet applied.
     for sequence: UInt64 in 1...2 {
       replica.clear(asOf: Epoch(1))
-      replica.flush(into: &batch)
+      replica.flush(into: &batch, fragmentBytes: LeaderlessLimits.recordBytes)
       guard batch.take(maxBytes: .max) != nil else { continue }
       replica.persisted(sequence, end: .zero, &node, &outputs)
     }

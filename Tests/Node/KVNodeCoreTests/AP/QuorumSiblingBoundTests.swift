@@ -134,10 +134,10 @@ import Testing
     #expect(cluster.nodes.allSatisfy { $0.errors.isEmpty && $0.fatal == nil })
   }
 
-  /// None comes about by what writes are held to. One that is there in spite of that stays where it
-  /// is, a person is told, and clients resolve it in steps.
+  /// The first cluster version cannot replicate such a record. The node raises an alarm, and
+  /// clients resolve the record in steps.
   @Test func aRecordThatIsLongerThanAMessageStopsNobody() throws {
-    let (cluster, carts) = try QuorumTests.cluster(Self.settings)
+    let (cluster, carts) = try QuorumTests.cluster(Self.settings) { $0.holdsUpgrade = true }
     let partition = try #require(cluster.group(of: QuorumTests.key).partition)
     let live = (1...6).map { number in
       let time = HybridTime(milliseconds: cluster.now.wallMilliseconds + UInt64(number))
@@ -192,7 +192,10 @@ import Testing
     let short = (0..<9).map { record(Bytes("\($0)"), 110_000, by: 2) }
     scan.add(.init(replica: first, records: [long], more: false, stable: .zero))
     scan.add(.init(replica: second, records: short, more: false, stable: .zero))
-    let page = try #require(scan.result(at: HybridTime(9), set))
+    #expect(scan.result(at: HybridTime(9), set) == nil)
+    scan.repairAcknowledged(first, clock: HybridTime(9))
+    let result = scan.result(at: HybridTime(9), set)
+    let page = try #require(result)
     #expect(page.found.map(\.key) == short.map(\.name.key) && page.more)
   }
 }

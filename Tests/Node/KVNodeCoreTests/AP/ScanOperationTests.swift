@@ -11,6 +11,7 @@ import Testing
 /// How the pages of several replicas become one.
 @Suite struct ScanOperationTests {
   private static let keyspace = KeyspaceID(9)
+  private let later = Instant(nanoseconds: 2)
 
   private func page(
     _ node: UInt32, _ keys: [Bytes], _ value: Bytes, version: UInt64, more: Bool
@@ -43,9 +44,38 @@ import Testing
     scan.add(page(1, Array(keys[..<2]), "new", version: 2000, more: true))
     #expect(scan.result(at: HybridTime(milliseconds: 3000), set) == nil)
     scan.add(page(2, keys, "old", version: 1000, more: false))
+    #expect(scan.result(at: HybridTime(milliseconds: 3000), set) == nil)
+    guard case .send(.merge(_, let records), voters[1], _)? = scan.dueRepairs(1, now: later).first
+    else { throw QuorumTests.TestFailure("the second replica is not repaired") }
+    #expect(records.map(\.name.key) == Array(keys[..<2]))
+    scan.repairAcknowledged(voters[1], clock: .zero)
     let result = scan.result(at: HybridTime(milliseconds: 3000), set)
     #expect(result?.found.map(\.key) == Array(keys[..<2]))
     #expect(result?.found.map { $0.found.values.map(\.value) } == [["new"], ["new"]])
     #expect(result?.more == true)
+  }
+
+  /// Otherwise a later scan of other replicas could return the value again.
+  @Test func anExpiredValueIsHiddenOnlyWhenAQuorumOfClocksIsPastIt() throws {
+    let voters = (1...3).map { ReplicaID(node: NodeID(UInt32($0))) }
+    let set = try #require(QuorumSet(ReplicaSet(epoch: Epoch(1), voters: voters), own: NodeID(1)))
+    let range = RecordRange(Self.keyspace, from: Bytes(), to: nil, limit: 10)
+    var scan = ScanOperation(
+      request: APRequest(
+        body: .scan(range, keysOnly: true), settings: APSettings(), level: .quorum,
+        deadline: .distantFuture, terms: .none), range: range, keysOnly: true, needed: 2,
+      quorumEpoch: Epoch(1), caller: .sagaStep(1), startedAt: .zero)
+    let expiry = HybridTime(milliseconds: 2000)
+    var own = page(1, ["a"], "value", version: 1000, more: false)
+    own.records[0].record.live[0].expiry = expiry
+    own.clock = expiry
+    scan.add(own)
+    scan.add(.init(replica: voters[1], records: own.records, more: false, stable: .zero))
+    #expect(scan.result(at: expiry, set) == nil)
+    #expect(scan.dueRepairs(1, now: later).count == 1)
+    scan.repairAcknowledged(voters[1], clock: HybridTime(milliseconds: 1999))
+    #expect(scan.result(at: expiry, set) == nil)
+    scan.repairAcknowledged(voters[1], clock: expiry)
+    #expect(scan.result(at: expiry, set)?.found.isEmpty == true)
   }
 }

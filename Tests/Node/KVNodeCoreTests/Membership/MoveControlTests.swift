@@ -112,6 +112,24 @@ import Testing
     _ = try QuorumTests.receipt(try QuorumTests.put(cluster, .default, "1", at: leader, .one))
   }
 
+  /// The restart finds neither a flushed cluster map nor commit marks that cover the move.
+  @Test(arguments: [MoveStage.copying, .ready, nil])
+  func anApReplicaThatCrashesInAMoveServesLevelOneAlone(stage: MoveStage?) throws {
+    let (cluster, leader, leaver, _) = try cluster(.ap, flushBytes: 1 << 30)
+    var move: ReplicaMove? { cluster.nodes[leader].core.map.replicaSets[1].move }
+    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, .default, "1", at: leader, .all))
+    try change(cluster, .removeMember(leaver))
+    for _ in 0..<1000 where move == nil { try cluster.run(milliseconds: 10) }
+    for _ in 0..<1000 where move?.stage != stage { try cluster.run(milliseconds: 10) }
+    #expect(move?.stage == stage)
+    for at in cluster.nodes.indices where at != leader { try cluster.setDown(at) }
+    try cluster.run(milliseconds: 300)
+    try cluster.restart(leader, losingPower: true)
+    try cluster.run(milliseconds: 3000)
+    #expect(try QuorumTests.values(QuorumTests.get(cluster, .default, at: leader, .one)) == ["1"])
+    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, .default, "2", at: leader, .one))
+  }
+
   /// Raft dissertation §4.2.1, and then the deadline of a move.
   @Test func aLearnerThatDoesNotCatchUpGetsNoVoteAndItsMoveIsAborted() throws {
     let (cluster, leader, leaver, spare) = try cluster(.cp)
