@@ -46,14 +46,7 @@ struct ResponseChecker {
       operation.outcome = .unknown
       operation.endNanoseconds = nil
     case .stored(let receipt):
-      client.apSession.wrote(receipt, operation.key)
-      world.observer.ap.acknowledged(
-        pending.operation, receipt, shown: pending.shown, known: pending.known,
-        isPeriodic: world.options.profile.apSettings?.isPeriodic ?? false)
-      let holders = world.observer.ap.holders(of: receipt.version, KeyName(operation.key))
-      if let problem = world.observer.jointQuorums.problem(receipt, holders, since: pending.start) {
-        world.violate(.acknowledgedWrite, "key \(operation.key): \(problem)")
-      }
+      Self.checkWrite(receipt, pending, client, world)
       operation.outcome = .ok
     case .values(let found, let receipt):
       check(found, receipt, pending, client, world)
@@ -87,6 +80,20 @@ struct ResponseChecker {
       return
     }
     history.append(operation)
+  }
+
+  private static func checkWrite(
+    _ receipt: APReceipt, _ pending: SimulatedClient.Pending, _ client: SimulatedClient,
+    _ world: World
+  ) {
+    client.apSession.wrote(receipt, pending.operation.key)
+    world.observer.ap.acknowledged(
+      pending.operation, receipt, shown: pending.shown, known: pending.known,
+      isPeriodic: world.options.profile.apSettings?.isPeriodic ?? false)
+    let holders = world.observer.ap.holders(of: receipt.version, KeyName(pending.operation.key))
+    if let problem = world.observer.jointQuorums.problem(receipt, holders, since: pending.start) {
+      world.violate(.acknowledgedWrite, "key \(pending.operation.key): \(problem)")
+    }
   }
 
   private func check(
