@@ -46,6 +46,7 @@ package struct APEngine: Sendable {
       hold: configuration.purgeHold, hasOlderData: recovered.contains { $0.latest > .zero })
     node.usesExpiryClock = recovered.contains { $0.version > .first }
     node.clock.mayRunAhead = node.usesExpiryClock
+    node.fragments.size = limits.fragmentBytes
   }
 
   package var isDrained: Bool { node.isIdle && replicas.allSatisfy { $0?.isDrained ?? true } }
@@ -160,6 +161,7 @@ package struct APEngine: Sendable {
     _ outputs: inout NodeOutputs
   ) {
     let now = node.corrected(now)
+    guard let message = node.fragments.reassemble(message, now: now.instant) else { return }
     let at = Int(message.partition.rawValue)
     if case .pageAnswer = message.body, at < replicas.count,
       replicas[at]?.receivePage(message, now: now, &node, host, &incoming, &outputs) ?? false
@@ -320,6 +322,7 @@ package struct APEngine: Sendable {
       replicas[at]?.tickPending(now: now, &node, host, &outputs)
     }
     clockMonitor.observe(node, &outputs.events)
+    node.fragments.tick(now: now.instant)
     guard isUsed else { return }
     if monitor.isDue(now: now.instant) { runChecks(now: now, host, &outputs) }
     let isAwaited = replicas.contains { $0?.awaitsClocks ?? false }
@@ -347,7 +350,7 @@ package struct APEngine: Sendable {
       touch(at)
       replicas[at]?.raise(ceiling: ceiling)
     }
-    for at in dirty { replicas[at]?.flush(into: &log) }
+    for at in dirty { replicas[at]?.flush(into: &log, fragmentBytes: node.fragments.size) }
     dirty.removeAll(keepingCapacity: true)
     ClockExchange.sendQueries(now: now.instant, &node, host, &outputs)
   }

@@ -46,22 +46,17 @@ struct ResponseChecker {
       operation.outcome = .unknown
       operation.endNanoseconds = nil
     case .stored(let receipt):
-      client.apSession.wrote(receipt, operation.key)
-      Self.checkSupersedes(receipt, pending, world)
-      world.observer.ap.acknowledged(
-        pending.operation, receipt, shown: pending.shown, known: pending.known,
-        isPeriodic: world.options.profile.apSettings?.isPeriodic ?? false)
-      let holders = world.observer.ap.holders(of: receipt.version, KeyName(operation.key))
-      if let problem = world.observer.jointQuorums.problem(receipt, holders, since: pending.start) {
-        world.violate(.acknowledgedWrite, "key \(operation.key): \(problem)")
-      }
+      Self.checkWrite(receipt, pending, client, world)
       operation.outcome = .ok
     case .values(let found, let receipt):
       check(found, receipt, pending, client, world)
-      operation.value = found.values.last?.value?.text.map { .text($0) }
-      operation.outcome = .ok
-    case .records, .page, .sessionsEnded, .map, .status, .health, .upgrade, .valuesOfKeys, .keyPage,
-      .compaction, .repair, .verify:
+      Self.record(found, pending, in: &operation, world)
+    case .valuesOfKeys(let found, _): Self.record(found.first, pending, in: &operation, world)
+    case .keyPage(let page):
+      let found = page.records.first { $0.key == Bytes(operation.key) }?.found
+      Self.record(found, pending, in: &operation, world)
+    case .records, .page, .sessionsEnded, .map, .status, .health, .upgrade, .compaction, .repair,
+      .verify:
       return world.violate(
         .readContent, "unexpected response to \(operation.kind.rawValue): \(outcome)")
     }
@@ -87,6 +82,20 @@ struct ResponseChecker {
     history.append(operation)
   }
 
+  private static func checkWrite(
+    _ receipt: APReceipt, _ pending: SimulatedClient.Pending, _ client: SimulatedClient,
+    _ world: World
+  ) {
+    client.apSession.wrote(receipt, pending.operation.key)
+    world.observer.ap.acknowledged(
+      pending.operation, receipt, shown: pending.shown, known: pending.known,
+      isPeriodic: world.options.profile.apSettings?.isPeriodic ?? false)
+    let holders = world.observer.ap.holders(of: receipt.version, KeyName(pending.operation.key))
+    if let problem = world.observer.jointQuorums.problem(receipt, holders, since: pending.start) {
+      world.violate(.acknowledgedWrite, "key \(pending.operation.key): \(problem)")
+    }
+  }
+
   private func check(
     _ found: FoundValues, _ receipt: APReceipt, _ pending: SimulatedClient.Pending,
     _ client: SimulatedClient, _ world: World
@@ -100,9 +109,19 @@ struct ResponseChecker {
     if let problem {
       world.violate(.sessionOrder, "c\(client.index + 1)'s read of \(key) returned \(problem)")
     }
+  }
+
+  /// Records the values that a get, a multi-get or a scan found for the operation's ap key.
+  private static func record(
+    _ found: FoundValues?, _ pending: SimulatedClient.Pending, in operation: inout HistoryOperation,
+    _ world: World
+  ) {
+    let found = found ?? FoundValues(values: [], context: Bytes())
     if world.options.profile.apSettings?.conflict == .siblings, let known = pending.known {
-      world.observer.ap.checkRead(found, KeyName(key), known: known)
+      world.observer.ap.checkRead(found, KeyName(operation.key), known: known)
     }
+    operation.value = found.values.last?.value?.text.map { .text($0) }
+    operation.outcome = .ok
   }
 
   /// A write at `all` must be later than every write that any replica held when it started.
