@@ -167,6 +167,11 @@ enum SelfTestCatalogue {
     .diedWithoutRow:
       "a participant forgets that it rejected a conflicting step, so a duplicate can take effect",
     .undoOverwrites: "a compensation restores the old value, overwriting later writes",
+    .fullKeyWaits: "a step waits for a full key while its saga holds other keys",
+    .leftEffectUnreported: "a step that was left in place is reported as compensated",
+    .compensationErased: "restoring an earlier step's value erases a custom compensation",
+    .unlockKeepsVersion: "a released lock publishes the value under an old version",
+    .stuckSagasBlockAll: "the saved values of stuck sagas block all other sagas",
     .lockShared: "a saga can add to a counter that another saga has locked",
     .abortForgetsLastStep:
       "aborting a saga compensates the acknowledged steps but not the step in flight",

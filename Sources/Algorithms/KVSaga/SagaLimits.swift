@@ -1,3 +1,5 @@
+internal import KVBase
+
 /// The limits of saga definitions and coordinators.
 package enum SagaLimits {
   /// Maximum number of steps of a saga, and bytes of its definition. A larger saga is rejected.
@@ -5,11 +7,24 @@ package enum SagaLimits {
   package static var definitionBytes: Int { 64 << 10 }
   /// Maximum number of events in a saga's history. The oldest event is dropped.
   package static var events: Int { 64 }
-  /// Maximum total bytes of a partition's unfinished sagas. Further sagas are rejected.
+  /// Maximum total bytes of a partition's unfinished sagas. Further sagas must fit the reserve.
   package static var liveSagaBytes: Int { 16 << 20 }
   /// A saga coordinator tells participants "all sagas up to X have ended, except these". This is
   /// the maximum number of exceptions. If there are more, X is lowered to the last one listed.
   package static var unfinishedSagasNamed: Int { 128 }
   /// Maximum attempts of a saga that keeps conflicting with others. It then ends as compensated.
   package static var attempts: Int { 100 }
+  /// Bytes of saved and pending values up to which a participant accepts steps of any size.
+  package static var savedValueBytes: Int { 16 << 20 }
+
+  /// Returns whether a request for `bytes` fits in the reserve beyond a memory limit, if `used`
+  /// bytes are held already. Stuck sagas hold memory indefinitely, and the reserve keeps them from
+  /// blocking other sagas.
+  ///
+  /// The reserve is as large as the limit. One request gets at most 1/64 of the free part, so large
+  /// requests always leave room for smaller ones. A request of up to 256 bytes always fits, because
+  /// it is comparable to a step's bookkeeping, which the number of sagas bounds.
+  static func fitsReserve(_ bytes: Int, used: Int, limit: Int) -> Bool {
+    !PlantedFault.stuckSagasBlockAll.isPlanted && (bytes <= 256 || 64 * bytes <= 2 * limit - used)
+  }
 }

@@ -276,6 +276,17 @@
   case diedWithoutRow
   /// A compensation restores the previous value even if the key has been written since.
   case undoOverwrites
+  /// A step waits for a key that has the maximum number of write intents, while its saga holds
+  /// intents on other keys.
+  case fullKeyWaits
+  /// A step is reported as compensated although its effect was left in place.
+  case leftEffectUnreported
+  /// The compensation of an earlier step restores its saved value over a custom compensation.
+  case compensationErased
+  /// A released lock publishes the record under the log index of the step that wrote it.
+  case unlockKeepsVersion
+  /// Once stuck sagas hold the memory for saved values, even the smallest step is turned away.
+  case stuckSagasBlockAll
   /// Other sagas can add to a locked record.
   case lockShared
   /// An abort compensates the acknowledged steps but not the step in flight.

@@ -10,7 +10,8 @@ package struct ReplicaLimits: Sendable {
   /// spared. A client without a session is then rejected unless it is newer than the evicted one.
   package var sessionsPerGroup = 4096
 
-  /// Maximum number of sagas that add to one record concurrently. Others wait.
+  /// Number of sagas that add to one record concurrently, at which a further saga conflicts in its
+  /// first step. Later steps conflict at twice this number.
   package var sagaIntentsPerKey = 64
   /// Maximum number and age (in milliseconds) of finished sagas that a partition remembers. The
   /// oldest are then purged. Submitting a remembered ID does not start a new saga.

@@ -40,6 +40,9 @@ extension Saga {
     /// The time of the event in milliseconds since 1970, by the clock of the saga's coordinator
     /// partition.
     public var milliseconds: UInt64
+    /// Whether this is an `undone` event whose compensation changed nothing, because the record had
+    /// been written since the step.
+    public var isLeftInPlace: Bool
 
     init(_ event: SagaEvent, _ names: [String]) {
       kind =
@@ -49,7 +52,7 @@ extension Saga {
         case .died: .displaced
         case .timedOut: .timedOut
         case .aborted: .aborted
-        case .undone: .undone
+        case .undone, .leftInPlace: .undone
         case .stuck: .stuck
         case .retried: .retried
         case .retryRequested: .ordered
@@ -60,6 +63,7 @@ extension Saga {
       let isOfStep = event.kind != .restarted && event.step < names.count
       step = isOfStep ? names[event.step] : nil
       milliseconds = event.milliseconds
+      isLeftInPlace = event.kind == .leftInPlace
     }
   }
 }

@@ -20,7 +20,8 @@ public struct Saga: Hashable, Sendable {
     case stuck
     /// All steps have taken effect.
     case completed
-    /// The saga was rolled back: each step that had taken effect was compensated.
+    /// The saga was rolled back: each step that had taken effect was compensated, unless it
+    /// was left in place (`Step.isLeftInPlace`).
     case compensated
     /// The saga ended through an operator's intervention. Some of its effects may remain.
     case resolved
@@ -51,7 +52,7 @@ public struct Saga: Hashable, Sendable {
       /// The step has taken effect.
       case done
       /// The step was compensated. The default compensation may leave the record unchanged if
-      /// another writer has changed it since.
+      /// another writer has changed it since; see `isLeftInPlace`.
       case undone
       /// The step was refused, conflicted with another saga, timed out or was aborted. If it took
       /// effect anyway, the state changes later.
@@ -73,6 +74,10 @@ public struct Saga: Hashable, Sendable {
     /// The result of the step in the latest attempt, or `nil` if the saga has recorded none. It
     /// remains after the step is compensated.
     public var answer: Answer?
+    /// Whether a compensation of the step changed nothing, because the record had been written
+    /// since. The later write may have built on the step's effect. This stays `true` if the saga
+    /// restarts, so a completed saga may have applied the step more than once.
+    public var isLeftInPlace: Bool
   }
 
   /// The ID under which the saga was started.
@@ -125,7 +130,8 @@ public struct Saga: Hashable, Sendable {
       let last = events.last { $0.step == operation.name }
       return Step(
         name: operation.name, key: operation.key.array,
-        state: last?.kind.stepState ?? (answer == nil ? .open : .done), answer: answer)
+        state: last?.kind.stepState ?? (answer == nil ? .open : .done), answer: answer,
+        isLeftInPlace: record.isLeftInPlace(at))
     }
   }
 }

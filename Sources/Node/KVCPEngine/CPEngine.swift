@@ -138,6 +138,11 @@ package struct CPEngine: Sendable {
     return table[slot].applied(result, now: now, host, &shared, &outbox, &outputs)
   }
 
+  /// Returns the client of an open read, if it reads saga records.
+  package func sagaReader(_ number: UInt64) -> ConnectionID? {
+    shared.reads[number].flatMap { $0.keyspace == .sagas ? $0.caller.connection : nil }
+  }
+
   package mutating func readDone(
     _ number: UInt64, _ found: AppliedRead?, own: NodeID, _ outputs: inout NodeOutputs
   ) {
@@ -336,6 +341,9 @@ package struct CPEngine: Sendable {
   }
   package func leader(of group: GroupID) -> NodeID? {
     table.slot(of: group).flatMap { table[$0].leader }
+  }
+  package func version(of group: GroupID) -> ClusterVersion {
+    table.slot(of: group).map { table[$0].version } ?? .first
   }
   package func leads(_ group: GroupID) -> Bool {
     table.slot(of: group).map { table[$0].isLeader } ?? false

@@ -12,6 +12,7 @@ struct OpenReads: Sendable {
     var receipt: Receipt
     /// Bytes charged to the read budget until the read completes.
     var bytes: Int
+    var keyspace: KeyspaceID
   }
 
   private struct Slot: Sendable {
@@ -36,10 +37,14 @@ struct OpenReads: Sendable {
     return UInt64(slots[Int(at)].uses) << 32 | UInt64(at)
   }
 
-  mutating func finish(_ number: UInt64) -> Read? {
+  subscript(number: UInt64) -> Read? {
     let at = Int(number & 0xFFFF_FFFF)
-    guard at < slots.count, slots[at].uses == UInt32(number >> 32), let read = slots[at].read
-    else { return nil }
+    return at < slots.count && slots[at].uses == UInt32(number >> 32) ? slots[at].read : nil
+  }
+
+  mutating func finish(_ number: UInt64) -> Read? {
+    guard let read = self[number] else { return nil }
+    let at = Int(number & 0xFFFF_FFFF)
     slots[at].read = nil
     slots[at].uses &+= 1
     free.append(UInt32(at))

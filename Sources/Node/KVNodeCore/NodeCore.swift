@@ -5,6 +5,7 @@ package import KVCommand
 internal import KVGossip
 internal import KVHost
 package import KVNodeContract
+internal import KVSaga
 internal import KVState
 internal import KVWire
 
@@ -89,7 +90,7 @@ package struct NodeCore: Sendable {
     case .apRead(let number, let answer):
       shard.apReadDone(number, answer, now: now, &outputs)
     case .applied(let results): shard.applied(results, now: now, &outputs)
-    case .readDone(let number, let result): shard.readDone(number, result, &outputs)
+    case .readDone(let number, let result): readDone(number, result, &outputs)
     case .logRead(let number, let entries): shard.logRead(number, entries, now: now, &outputs)
     case .snapshot(let transfer, let step):
       shard.snapshotStep(transfer, step, now: now, &outputs)
@@ -163,6 +164,16 @@ package struct NodeCore: Sendable {
     case .compact(let id):
       outputs.reply(caller, .compaction(compactions.request(id, host.gauges.compactions)))
     }
+  }
+
+  private mutating func readDone(
+    _ number: UInt64, _ found: AppliedRead?, _ outputs: inout NodeOutputs
+  ) {
+    var found = found
+    if let client = shard.cp.sagaReader(number), host.newestVersion(of: client) == .first {
+      found?.result.replaceValues(with: SagaRecord.inFirstFormat)
+    }
+    shard.readDone(number, found, &outputs)
   }
 
   private mutating func deliverShardInputs(now: Now, _ outputs: inout NodeOutputs) {

@@ -171,8 +171,10 @@ extension Simulation {
       return client
     }
     var workload = profile.workload
-    // Sagas that wait for each other's full keys continue only when one of their steps times out.
-    if world.options.lowersReplicaLimits { workload.longStepMilliseconds = 1000 }
+    // Sagas must get past full keys without timeouts, except under the rules of the first version.
+    if world.options.lowersReplicaLimits {
+      workload.longStepMilliseconds = profile.upgrades ? 1000 : 600_000
+    }
     return ClientRunner(clients, workload: workload, apSettings: profile.apSettings)
   }
 }

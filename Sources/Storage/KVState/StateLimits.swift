@@ -17,7 +17,4 @@ package enum StateLimits {
   package static var readThreads: Int { 4 }
   /// Bytes after which one step of a background scan or scrub stops. The rest follow.
   package static var scannedBytes: Int { 4 << 20 }
-  /// Maximum bytes of old values that a partition keeps for sagas. New compensatable steps then
-  /// wait.
-  package static var savedValueBytes: Int { 16 << 20 }
 }

@@ -17,7 +17,7 @@ import Testing
       total.merge(run.counts) { $0 + $1 }
     }
     // It has come to all of this.
-    for what in ["started", "died", "compensation", "fence"] {
+    for what in ["started", "died", "compensation", "fence", "left in place"] {
       #expect(total[what, default: 0] > 20, "\(what): \(total)")
     }
     for what in ["retry", "skip", "resolve", "abort"] {

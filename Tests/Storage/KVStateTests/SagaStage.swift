@@ -16,6 +16,8 @@ struct SagaStage<F: StoreFixture> {
   var waiting: [CommandBody] = []
   /// What the ap keyspaces of the examples hold.
   var carts: [Bytes: Bytes] = ["cart/al": "tea"]
+  /// The current run of each unfinished saga.
+  private var runs: [SagaID: LogIndex] = [:]
   private var lastVersion: UInt64 = 0
   /// Of the last entry.
   var updates: SagaUpdates?
@@ -41,7 +43,8 @@ struct SagaStage<F: StoreFixture> {
       waiting.append(.saga(SagaEntry.answer(answer).encoded))
     }
     for record in result.sagas?.records ?? [] {
-      let watermark = SagaWatermark(live: [record.run.index], applied: log.lastIndex)
+      runs[record.id] = record.outcome == nil ? record.run.index : nil
+      let watermark = SagaWatermark(live: Array(runs.values), applied: log.lastIndex)
       for message in record.messages {
         let answer = write(message).map { SagaEntry.answer($0) }
         waiting.append(.saga((answer ?? .message(message, watermark)).encoded))

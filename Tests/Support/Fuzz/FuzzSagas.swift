@@ -51,7 +51,9 @@ extension FuzzTarget {
         var undone = record
         undone.handleStepResponse(0, attempt: 0, .applied(.added(value: 3, version: LogIndex(4))))
         undone.handleStepResponse(1, attempt: 0, .refused(.notAnInteger))
-        return [record, undone].map { record in
+        var left = undone
+        left.handleUndoResponse(0, .leftInPlace)
+        return [record, undone, left].map { record in
           var writer = ByteWriter()
           record.encode(into: &writer)
           return writer.bytes

@@ -50,7 +50,7 @@ package struct SagaCoordinator: Sendable {
   /// - Parameter milliseconds: The entry's timestamp.
   package mutating func start(
     _ id: SagaID, title: String = "", digest: UInt64, _ operations: [SagaOperation],
-    at index: LogIndex, milliseconds: UInt64
+    at index: LogIndex, milliseconds: UInt64, version: ClusterVersion
   ) -> Start {
     advance(to: index)
     if let known = record(of: id) {
@@ -64,13 +64,19 @@ package struct SagaCoordinator: Sendable {
     // Sagas that wait for an operator must not block new ones. They do not count toward the normal
     // limit, but the total is capped at twice that limit.
     guard live.count < liveLimit || live.count(where: { !$0.isStuck }) < liveLimit,
-      live.count < 2 * liveLimit, live.reduce(bytes, { $0 + $1.bytes }) <= SagaLimits.liveSagaBytes
+      live.count < 2 * liveLimit, hasRoom(for: bytes, version)
     else { return .tooMany }
     let record = SagaRecord(
       id, title: title, digest: digest, operations, run: SagaRun(coordinator: group, index: index),
       milliseconds: milliseconds)
     live.insert(record, at: live.firstIndex { id < $0.id } ?? live.endIndex)
     return .started
+  }
+
+  private func hasRoom(for bytes: Int, _ version: ClusterVersion) -> Bool {
+    let (used, limit) = (live.reduce(0) { $0 + $1.bytes }, SagaLimits.liveSagaBytes)
+    return used + bytes <= limit
+      || version >= .second && SagaLimits.fitsReserve(bytes, used: used, limit: limit)
   }
 
   /// Applies the log entry at `index`, which holds a participant's response, a step timeout or an

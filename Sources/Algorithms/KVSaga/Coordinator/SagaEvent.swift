@@ -25,6 +25,8 @@ package struct SagaEvent: Hashable, Sendable {
     case resolved = 11
     /// The saga restarted from its first step after a conflict.
     case restarted = 12
+    /// The step's compensation changed nothing, because the key had been written since.
+    case leftInPlace = 13
   }
 
   package var kind: Kind

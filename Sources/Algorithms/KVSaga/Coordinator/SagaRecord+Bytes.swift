@@ -3,15 +3,18 @@ internal import KVCommand
 
 /// The stored form of a saga record. A "run" is one attempt at all steps. The fields are, in order:
 ///
-/// - u8 format version (1), u8 outcome (0 if not ended), u64 end time, u64 index of the first run
+/// - u8 format version, u8 outcome (0 if not ended), u64 end time, u64 index of the first run
 /// - the ID, u64 digest, the title (short string), u8 step count, the steps
 /// - the age, the current run, u32 number of runs, u8 steps reached, u8 `isIncomplete`
 /// - the results, the compensation cause, the state, u8 event count, the events
+/// - in format version 2, the u32 mask of the steps that were left in place
 ///
-/// An absent result or cause is encoded as u8 0.
+/// An absent result or cause is encoded as u8 0. Format version 2 is used only for a record that
+/// needs it, so a group writes it only from `ClusterVersion.second` on.
 extension SagaRecord {
   package func encode(into writer: inout ByteWriter) {
-    writer.append(UInt8(1))
+    let isExtended = leftInPlace != 0
+    writer.append(UInt8(isExtended ? 2 : 1))
     writer.append(outcome?.rawValue ?? 0)
     writer.append(endedMilliseconds)
     writer.append(age.first.index.rawValue)
@@ -33,6 +36,22 @@ extension SagaRecord {
     SagaStateFormat.encode(state, into: &writer)
     writer.append(UInt8(events.count))
     for event in events { event.encode(into: &writer) }
+    if isExtended { writer.append(leftInPlace) }
+  }
+
+  /// Converts a stored record to format version 1, for a client of `ClusterVersion.first`. Any other
+  /// value, such as the empty value in a scan of keys, is returned unchanged.
+  package static func inFirstFormat(_ stored: Bytes) -> Bytes {
+    guard stored.hasPrefix(Bytes([2])), var record = try? SagaRecord(decoding: stored) else {
+      return stored
+    }
+    record.leftInPlace = 0
+    for at in record.events.indices where record.events[at].kind == .leftInPlace {
+      record.events[at].kind = .undone
+    }
+    var writer = ByteWriter()
+    record.encode(into: &writer)
+    return writer.take()
   }
 
   /// Decodes a record that occupies all of `bytes`.
@@ -56,6 +75,7 @@ extension SagaRecord {
     cause = try SagaStateFormat.cause(from: &reader)
     state = try SagaStateFormat.state(from: &reader, steps: operations.count)
     for _ in 0..<(try reader.read(UInt8.self)) { events.append(try SagaEvent(from: &reader)) }
+    if head.format == 2 { leftInPlace = try reader.read(UInt32.self) }
     try reader.finish()
     guard reached <= operations.count else {
       throw .invalid("saga record: the count of started steps exceeds the number of steps")
@@ -80,11 +100,12 @@ package struct EndedSaga: Hashable, Sendable {
   fileprivate struct Head {
     var saga: EndedSaga
     var hasEnded: Bool
+    var format: UInt8
 
     init(from reader: inout ByteReader) throws(WireError) {
-      let version = try reader.read(UInt8.self)
-      guard version == 1 else {
-        throw .unknownValue(what: "saga record format version", value: UInt64(version))
+      format = try reader.read(UInt8.self)
+      guard format == 1 || format == 2 else {
+        throw .unknownValue(what: "saga record format version", value: UInt64(format))
       }
       hasEnded = try reader.read(UInt8.self) > 0
       let milliseconds = try reader.read(UInt64.self)

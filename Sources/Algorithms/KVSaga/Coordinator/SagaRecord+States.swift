@@ -78,4 +78,7 @@ extension SagaRecord {
       }
     }
   }
+
+  /// Returns whether a compensation left the step's effect in place, in this run or an earlier one.
+  package func isLeftInPlace(_ step: Int) -> Bool { leftInPlace & (1 << step) != 0 }
 }

@@ -39,6 +39,8 @@ package struct SagaRecord: Hashable, Sendable {
   var reached = 0
   /// Whether an operator's skip has left out a step or a compensation.
   var isIncomplete = false
+  /// Bit `n` is set if a compensation left step `n` in place, in this run or an earlier one.
+  var leftInPlace: UInt32 = 0
 
   package init(
     _ id: SagaID, title: String = "", digest: UInt64, _ operations: [SagaOperation], run: SagaRun,
@@ -146,7 +148,7 @@ package struct SagaRecord: Hashable, Sendable {
       cause = running.isAborted ? .aborted(step: number) : .timedOut(step: number)
       compensate(mayHaveRun: false, restarts: false)
     case .never: skipStep()
-    case .undone, .stuck, .closed, .ended: break
+    case .undone, .leftInPlace, .stuck, .closed, .ended: break
     }
   }
 
@@ -218,8 +220,9 @@ package struct SagaRecord: Hashable, Sendable {
     case .waiting, .stuck, .closing: break
     }
     switch answer {
-    case .undone:
-      note(.undone, number)
+    case .undone, .leftInPlace:
+      note(answer == .undone ? .undone : .leftInPlace, number)
+      if answer == .leftInPlace { leftInPlace |= 1 << number }
       undoing.steps[number] = .done
     case .never: undoing.steps[number] = .done
     case .closed:

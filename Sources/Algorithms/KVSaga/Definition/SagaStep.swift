@@ -47,6 +47,8 @@ package struct SagaRow: Hashable, Sendable {
   /// Whether the step can no longer be compensated, because the saga has ended or restarted, or an
   /// operator chose to keep the step's effect.
   package internal(set) var isClosed = false
+  /// Whether the step is `undone` but its compensation could not change the record.
+  var isLeftInPlace = false
   /// The record before the step, which a compensation restores. `originBefore` is the log index of
   /// the key's last write before the step. `baseBefore` is the index of its last write that was not
   /// an addition.
@@ -75,8 +77,8 @@ package struct SagaRow: Hashable, Sendable {
 package enum SagaStepResponse: Hashable, Sendable {
   case applied(CommandResult)
   case refused(CommandResult)
-  /// The step conflicted with another saga on the key. `isNext` means that this saga is the oldest
-  /// of those waiting for the key.
+  /// The step conflicted with other sagas over the key or over memory for saved values. `isNext`
+  /// means that this saga is the oldest of those waiting for the key.
   case died(isNext: Bool)
   /// The step cannot be executed yet, for example because other sagas hold write intents on the
   /// key. The coordinator must resend it.
@@ -90,6 +92,9 @@ package enum SagaStepResponse: Hashable, Sendable {
 package enum SagaUndoResponse: Hashable, Sendable {
   /// The step had taken effect and is now compensated.
   case undone
+  /// The step had taken effect, and its default compensation changed nothing because the key has
+  /// been written since. Requires `ClusterVersion.second`.
+  case leftInPlace
   /// The step has not taken effect and never will.
   case never
   /// The step has already taken effect, so it is too late to cancel it.

@@ -46,6 +46,14 @@ package enum SagaEntry: Hashable, Sendable {
   /// The response to a reminder. It tells a participant which of the coordinator's sagas have
   /// ended.
   case ended(coordinator: GroupID, SagaWatermark)
+
+  /// The version that a group must have applied before this entry is proposed to it.
+  package var requiredVersion: ClusterVersion {
+    guard case .answer(let answer) = self, case .undo(.leftInPlace) = answer.body else {
+      return .first
+    }
+    return .second
+  }
 }
 
 extension SagaRecord {
@@ -281,6 +289,7 @@ extension SagaUndoResponse {
       result.encode(into: &writer)
     case .closed: writer.append(UInt8(5))
     case .ended: writer.append(UInt8(6))
+    case .leftInPlace: writer.append(UInt8(7))
     }
   }
 
@@ -293,6 +302,7 @@ extension SagaUndoResponse {
     case 4: self = .stuck(try CommandResult(from: &reader))
     case 5: self = .closed
     case 6: self = .ended
+    case 7: self = .leftInPlace
     default: throw .unknownValue(what: "saga compensation response kind", value: UInt64(kind))
     }
   }

@@ -6,7 +6,7 @@ internal import KVCommand
 /// - u64 `origin`, u64 `base` (log indexes of the key's last write and last replacement)
 /// - u32 count of write intents, then for each its `SagaRun`, saga ID and u8 flags (1: shared, 2:
 ///   lock)
-/// - u8 whether the key is reserved for a waiting saga, and if so that saga's age and ID
+/// - u8 reservation (0: none, 1: the key, 2: one slot), and if there is one the saga's age and ID
 /// - u8 whether a value is pending under a lock, and if so the record
 extension SagaKey {
   package func encode(into writer: inout ByteWriter) {
@@ -18,7 +18,7 @@ extension SagaKey {
       intent.saga.encode(into: &writer)
       writer.append(UInt8((intent.isShared ? 1 : 0) | (intent.isLock ? 2 : 0)))
     }
-    writer.append(reservation != nil)
+    writer.append(UInt8(reservation.map { $0.isShared ? 2 : 1 } ?? 0))
     if let reservation {
       reservation.age.encode(into: &writer)
       reservation.saga.encode(into: &writer)
@@ -45,9 +45,11 @@ extension SagaKey {
         WriteIntent(run: run, saga: saga, isShared: flags & 1 != 0, isLock: flags & 2 != 0))
     }
     var reservation: Reservation?
-    if try reader.readBool() {
+    let kind = try reader.read(UInt8.self)
+    guard kind < 3 else { throw .unknownValue(what: "saga reservation kind", value: UInt64(kind)) }
+    if kind > 0 {
       let age = try SagaAge(from: &reader)
-      reservation = Reservation(age: age, saga: try SagaID(from: &reader))
+      reservation = Reservation(age: age, saga: try SagaID(from: &reader), isShared: kind == 2)
     }
     let pending: Record?? =
       try reader.readBool() ? .some(try Record?(from: &reader)) : .none
@@ -88,7 +90,7 @@ extension SagaRow {
       writer.append(UInt8(1))
       result = answer
     case .undone(let answer):
-      writer.append(UInt8(2))
+      writer.append(UInt8(isLeftInPlace ? 6 : 2))
       result = answer
     case .refused(let answer):
       writer.append(UInt8(3))
@@ -118,7 +120,9 @@ extension SagaRow {
     before = try Record?(from: &reader)
     switch kind {
     case 1: state = .applied(try CommandResult(from: &reader))
-    case 2: state = .undone(try CommandResult(from: &reader))
+    case 2, 6:
+      state = .undone(try CommandResult(from: &reader))
+      isLeftInPlace = kind == 6
     case 3: state = .refused(try CommandResult(from: &reader))
     case 4: state = .died
     case 5: state = .cancelled

@@ -24,10 +24,17 @@ package struct WriteIntent: Hashable, Sendable {
 /// has used the key or ended, younger sagas cannot claim the key, even if it is free. A saga keeps
 /// its age when it restarts, so it eventually becomes the oldest and makes progress, unless it
 /// reaches `SagaLimits.attempts` first.
+///
+/// **Full keys.** The number of sagas that share a key is limited, and a step that finds the key
+/// full is in conflict too. Half of the capacity is closed to first steps. Otherwise new sagas would
+/// fill every busy key, and no saga could execute its second step. A saga that only adds reserves
+/// one slot instead of the whole key, so that the other additions continue while it restarts.
 package struct SagaKey: Hashable, Sendable {
   package struct Reservation: Hashable, Sendable {
     package var age: SagaAge
     package var saga: SagaID
+    /// Whether the saga needs only a shared write intent.
+    var isShared = false
   }
 
   /// The write intents on the key, sorted by `WriteIntent.run`.
@@ -77,7 +84,8 @@ package struct SagaKey: Hashable, Sendable {
     note(index, isAddition: isAddition)
   }
 
-  private mutating func note(_ index: LogIndex, isAddition: Bool) {
+  /// Records a write that no later compensation may overwrite with a saved value.
+  mutating func note(_ index: LogIndex, isAddition: Bool) {
     origin = index
     if !isAddition { base = index }
   }
@@ -86,26 +94,38 @@ package struct SagaKey: Hashable, Sendable {
 
   /// Returns false if the step conflicts with another saga's claim on the key. If the step's saga
   /// is older than all others that wait for the key, the key is then reserved for it.
-  mutating func admits(_ step: SagaStep) -> Bool {
-    let others = intents.filter { $0.run != step.run }
-    let isOpen =
-      others.allSatisfy { $0.isShared && !$0.isLock || PlantedFault.lockShared.isPlanted }
-      && step.operation.isShared
-    if !others.isEmpty, !isOpen {
+  mutating func admits(_ step: SagaStep, _ limits: ReplicaLimits, _ version: ClusterVersion) -> Bool
+  {
+    let isOpen = intents.allSatisfy {
+      $0.run == step.run
+        || step.operation.isShared
+          && ($0.isShared && !$0.isLock || PlantedFault.lockShared.isPlanted)
+    }
+    guard isOpen, version == .first || hasSlot(for: step, limits) else {
       if reservation.map({ step.age < $0.age }) ?? !PlantedFault.reservationForgotten.isPlanted {
-        reservation = Reservation(age: step.age, saga: step.saga)
+        reservation = Reservation(
+          age: step.age, saga: step.saga, isShared: version >= .second && step.operation.isShared)
       }
       return false
     }
     guard let reservation, intent(of: step.run) == nil, reservation.saga != step.saga else {
       return true
     }
-    return step.age < reservation.age
+    return step.age < reservation.age || reservation.isShared && step.operation.isShared
   }
 
-  /// Returns whether the key has the maximum number of write intents, so that a further saga must
-  /// wait.
-  package func isFull(for step: SagaStep, _ limits: ReplicaLimits) -> Bool {
+  /// Returns whether the key has room for the step's write intent. A pivot takes no intent.
+  private func hasSlot(for step: SagaStep, _ limits: ReplicaLimits) -> Bool {
+    guard step.operation.role == .compensatable, intent(of: step.run) == nil else { return true }
+    let capacity = 2 * limits.sagaIntentsPerKey
+    if reservation?.saga == step.saga { return intents.count < capacity }
+    if step.number == 0 { return intents.count < limits.sagaIntentsPerKey }
+    let reserved = reservation.map { $0.age < step.age ? 1 : 0 } ?? 0
+    return intents.count + reserved < capacity
+  }
+
+  /// Returns whether the step must wait for a free slot, by the rule of `ClusterVersion.first`.
+  func isFull(for step: SagaStep, _ limits: ReplicaLimits) -> Bool {
     intents.count >= limits.sagaIntentsPerKey && intent(of: step.run) == nil
   }
 
@@ -141,10 +161,10 @@ package struct SagaKey: Hashable, Sendable {
 
   // MARK: Compensation
 
-  /// Records that the log entry at `index` compensated the step with a new write. If nothing else
-  /// has written the key since the step and no other saga shares the key, `origin` and `base`
-  /// revert to their values from before the step. When the saga's earlier steps are compensated,
-  /// they then find that their own write is still the latest.
+  /// Records that the log entry at `index` reversed the step with a new write. If nothing else has
+  /// written the key since the step and no other saga shares the key, `origin` and `base` revert to
+  /// their values from before the step. When the saga's earlier steps are compensated, they then
+  /// find that their own write is still the latest.
   mutating func stepCompensated(_ row: SagaRow, isAddition: Bool, at index: LogIndex) {
     // If another saga has also added to the key, record this compensation as a new write. Otherwise
     // the other saga's compensation could restore its saved value, and so overwrite the result of

@@ -18,10 +18,13 @@ package struct SagaParticipant: Sendable {
   /// Whether the keyspace has been dropped, together with its records.
   private let isDropped: Bool
   private let index: LogIndex
+  /// The group's version at `index`, which selects the rules.
+  private let version: ClusterVersion
 
   /// `record` is the record that readers see. `key` is `nil` if the key has no saga state.
   package init(
-    record: Record?, key: SagaKey?, row: SagaRow?, isDropped: Bool = false, at index: LogIndex
+    record: Record?, key: SagaKey?, row: SagaRow?, isDropped: Bool = false, at index: LogIndex,
+    version: ClusterVersion
   ) {
     visibleRecord = record
     self.record = key?.pending ?? record
@@ -29,29 +32,41 @@ package struct SagaParticipant: Sendable {
     self.row = row
     self.isDropped = isDropped
     self.index = index
+    self.version = version
   }
 
   // MARK: Steps
 
-  package mutating func step(_ step: SagaStep, _ limits: ReplicaLimits) -> SagaStepResponse {
+  /// - Parameter retainedBytes: The size of all saved and pending values in the group.
+  package mutating func step(
+    _ step: SagaStep, _ limits: ReplicaLimits, retainedBytes: Int
+  ) -> SagaStepResponse {
     if let row, !isReopened(row, by: step),
       !(row.isClosed && PlantedFault.rowRemovedEarly.isPlanted)
     {
       return response(row, to: step)
     }
+    // The memory limit applies only to new compensatable steps. Sagas past their pivot must be able
+    // to finish, or the memory would never be released.
+    let isOverLimit =
+      retainedBytes >= SagaLimits.savedValueBytes && step.operation.role == .compensatable
+      && row == nil
+    if version == .first, isOverLimit { return .busy }
     guard !isDropped else { return refuse(step, .keyspaceDropped) }
-    if key.isFull(for: step, limits) { return .busy }
+    if version == .first || PlantedFault.fullKeyWaits.isPlanted, key.isFull(for: step, limits) {
+      return .busy
+    }
     if step.operation.role == .retriable {
       if key.isBusy(for: step) { return .busy }
-    } else if !key.admits(step) {
-      if !PlantedFault.diedWithoutRow.isPlanted { row = SagaRow(.died, attempt: step.attempt) }
-      return .died(isNext: key.reservation?.saga == step.saga)
+    } else if !key.admits(step, limits, version) {
+      return conflict(step)
     }
     guard record?.value.count ?? 0 <= Limits.sagaValueBytes else {
       return refuse(step, .sagaRefused(.recordTooLarge))
     }
     let effect = step.operation.mutation.effect(on: record, at: index)
     guard case .effective = effect.result.conclusion else { return refuse(step, effect.result) }
+    if isOverLimit, !fitsReserve(step, effect.change, used: retainedBytes) { return conflict(step) }
     var row = SagaRow(.applied(effect.result), attempt: step.attempt)
     if step.operation.role == .compensatable {
       row.before = record.map { Record(version: $0.version, value: $0.value.detached()) }
@@ -73,6 +88,20 @@ package struct SagaParticipant: Sendable {
     if case .cancelled = row.state, PlantedFault.fenceForgotten.isPlanted { return true }
     guard case .refused = row.state else { return false }
     return step.attempt > row.attempt && !row.isClosed
+  }
+
+  /// Returns whether the values that the step would add to memory fit beyond the normal limit.
+  private func fitsReserve(_ step: SagaStep, _ change: MutationEffect.Change, used: Int) -> Bool {
+    var bytes = record?.value.count ?? 0
+    if case .put(let value) = change, step.operation.takesLock || key.lock != nil {
+      bytes += value.count
+    }
+    return SagaLimits.fitsReserve(bytes, used: used, limit: SagaLimits.savedValueBytes)
+  }
+
+  private mutating func conflict(_ step: SagaStep) -> SagaStepResponse {
+    if !PlantedFault.diedWithoutRow.isPlanted { row = SagaRow(.died, attempt: step.attempt) }
+    return .died(isNext: key.reservation?.saga == step.saga)
   }
 
   private mutating func refuse(_ step: SagaStep, _ result: CommandResult) -> SagaStepResponse {
@@ -117,28 +146,38 @@ package struct SagaParticipant: Sendable {
       // Use the maximum attempt number, so that a delayed retry of the step is not executed.
       self.row?.attempt = .max
       return .never
-    case .undone where !PlantedFault.undoneTwice.isPlanted: return .undone
+    case .undone where !PlantedFault.undoneTwice.isPlanted: return Self.response(toUndone: row)
     case .applied where row.isClosed: return .closed
     case .applied(let result), .undone(let result):
       if !isDropped {
-        if let refusal = undo(operation, row) { return .stuck(refusal) }
+        if let refusal = undo(operation, &row) { return .stuck(refusal) }
         updateVisibility()
       }
       row.state = .undone(result)
       // The saved record is no longer needed.
       row.before = nil
       self.row = row
-      return .undone
+      return Self.response(toUndone: row)
     }
   }
 
+  private static func response(toUndone row: SagaRow) -> SagaUndoResponse {
+    row.isLeftInPlace ? .leftInPlace : .undone
+  }
+
   /// Executes the compensation. Returns the rejection if it fails, or `nil` on success.
-  private mutating func undo(_ operation: SagaOperation, _ row: SagaRow) -> CommandResult? {
+  private mutating func undo(_ operation: SagaOperation, _ row: inout SagaRow) -> CommandResult? {
     if case .mutation(let mutation) = operation.compensation {
       let effect = mutation.effect(on: record, at: index)
       guard case .effective = effect.result.conclusion else { return effect.result }
       change(effect.change)
-      key.stepCompensated(row, isAddition: mutation.kind == .add, at: index)
+      if version == .first || hasReversed(operation, row)
+        || PlantedFault.compensationErased.isPlanted
+      {
+        key.stepCompensated(row, isAddition: mutation.kind == .add, at: index)
+      } else {
+        key.note(index, isAddition: mutation.kind == .add)
+      }
       return nil
     }
     if key.origin == row.origin || PlantedFault.undoOverwrites.isPlanted {
@@ -149,14 +188,27 @@ package struct SagaParticipant: Sendable {
         ? visibleRecord : row.before.map { Record(version: index, value: $0.value) }
       key.restored(row)
     } else if case .add(let add) = operation.mutation, key.base == row.base {
-      // Others have added to the value since, so subtract the step's delta. If the value had been
-      // replaced instead, nothing of the step would be left to compensate.
+      // Others have only added to the value since, so subtract the step's delta.
       let effect = KeyMutation.add(delta: 0 &- add.delta).effect(on: record, at: index)
       guard case .effective = effect.result.conclusion else { return effect.result }
       change(effect.change)
       key.stepCompensated(row, isAddition: true, at: index)
+    } else {
+      // A later write may have built on the step's effect, and must not be overwritten.
+      row.isLeftInPlace = version >= .second && !PlantedFault.leftEffectUnreported.isPlanted
     }
     return nil
+  }
+
+  /// Returns whether the custom compensation that was just executed had the same effect as the
+  /// default one. Only then may an earlier step restore its saved value over the result.
+  private func hasReversed(_ operation: SagaOperation, _ row: SagaRow) -> Bool {
+    if case .add(let step) = operation.mutation,
+      case .mutation(.add(let compensation)) = operation.compensation
+    {
+      return compensation.delta == 0 &- step.delta
+    }
+    return record?.value == row.before?.value
   }
 
   /// Ensures that the step never takes effect, unless it already has.
@@ -172,7 +224,7 @@ package struct SagaParticipant: Sendable {
   /// Keeps whatever effect the step had, as an operator requested.
   package mutating func close() -> SagaUndoResponse {
     guard let row else { return cancel() }
-    if case .undone = row.state { return .undone }
+    if case .undone = row.state { return Self.response(toUndone: row) }
     self.row?.close()
     return .closed
   }
@@ -182,6 +234,14 @@ package struct SagaParticipant: Sendable {
   package mutating func end(_ run: SagaRun, of saga: SagaID, isFinal: Bool) {
     key.end(run, of: saga, isFinal: isFinal)
     row?.close()
-    if !isDropped { updateVisibility() }
+    guard !isDropped else { return }
+    // Readers saw the old record up to this entry, so the pending value gets this entry's index. A
+    // client that looks for versions above the index of its last read would otherwise miss it.
+    if version >= .second, key.lock == nil, record != visibleRecord,
+      !PlantedFault.unlockKeepsVersion.isPlanted
+    {
+      record?.version = index
+    }
+    updateVisibility()
   }
 }

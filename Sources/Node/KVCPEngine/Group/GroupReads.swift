@@ -163,7 +163,9 @@ struct GroupReads: Sendable {
       served: read.served, node: host.node, group: own.group, term: raft.term,
       index: applied, replicas: read.served == .readIndex ? raft.majority : 1)
     let number = shared.reads.begin(
-      .init(replica: own.handle, caller: read.caller, receipt: receipt, bytes: read.bytes))
+      .init(
+        replica: own.handle, caller: read.caller, receipt: receipt, bytes: read.bytes,
+        keyspace: read.command.keyspace))
     outputs.reads.append(
       NodeOutputs.Read(
         number: number, group: own.group, command: read.command,

@@ -18,6 +18,8 @@ struct SagaDriver: Sendable {
     /// When the saga's current messages first became due on this leader. The step's timeout counts
     /// from this time.
     var since: Instant
+    /// Messages that were sent before the record last changed. The next send leaves them out.
+    var inFlight: [SagaMessage] = []
   }
 
   private static let firstPause = TimeAmount.milliseconds(200)
@@ -69,7 +71,13 @@ struct SagaDriver: Sendable {
       return
     }
     let begin = now + pause(before: record)
-    let new = Live(record: record, sendAt: begin, since: begin)
+    var new = Live(record: record, sendAt: begin, since: begin)
+    // Compensations and releases are sent concurrently, and each response changes the record.
+    switch record.state {
+    case .compensating where isKnown, .ending where isKnown:
+      new.inFlight = live[at].sends > 0 ? live[at].record.messages : live[at].inFlight
+    case .compensating, .ending, .running, .stuck, .ended: break
+    }
     if isKnown { live[at] = new } else { live.insert(new, at: at) }
   }
 
@@ -133,11 +141,12 @@ struct SagaDriver: Sendable {
     let late = jitter(record, UInt64(live.sends), below: pause.nanoseconds / 4)
     live.sendAt = now + pause + TimeAmount(nanoseconds: late)
     live.sends += 1
-    for message in record.messages {
+    for message in record.messages where !live.inFlight.contains(message) {
       outbox.append(
         SagaOutboxEntry(
           destination: .key(message.operation.key), entry: .message(message, watermark)))
     }
+    live.inFlight = []
     guard case .running(let running) = record.state, !running.isCancelling,
       record.operations[running.step].role != .retriable
     else { return }

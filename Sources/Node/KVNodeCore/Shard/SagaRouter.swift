@@ -52,6 +52,8 @@ struct SagaRouter: Sendable {
     } else if !cp.leads(post.group) {
       Self.forward(post, to: cp.leader(of: post.group), turn: turn, map, host, &outputs)
     } else if !host.isUnderPressure, !cp.isUncommittedFull {
+      // The sender's group may have raised its version first. The coordinator then asks again.
+      guard cp.version(of: post.group) >= entry.requiredVersion else { return }
       cp.propose(.saga(post.entry), to: post.group, now: now)
     }
   }

@@ -42,6 +42,8 @@ package struct EffectChecks: Sendable {
     var group: UInt32
   }
 
+  /// The index of each group's first version entry.
+  private(set) var upgrades: [GroupID: LogIndex] = [:]
   /// All versions of each key, in ascending index order.
   private var versions: [GroupKey: [Version]] = [:]
   /// The key that each log entry changed.
@@ -80,6 +82,7 @@ package struct EffectChecks: Sendable {
     }
     checkCreation(of: command.session.client, entry, group: group)
     checkIdentity(of: command, entry, result, group: group)
+    if case .version = command.body, upgrades[group] == nil { upgrades[group] = entry.index }
     guard case .mutate(let keyspace, let key, let change) = command.body, keyspace != .sagas,
       case .effective(let version) = result.conclusion
     else { return }
@@ -99,6 +102,7 @@ package struct EffectChecks: Sendable {
       }
       effective[mutation] = (group.rawValue, index)
     }
+    guard !key.hasPrefix(Bytes(SagaProbe.prefix)) else { return }
     let recordKey = GroupKey(group: group.rawValue, keyspace: keyspace.rawValue, key: key)
     let before = versions[recordKey]?.last.flatMap { last in
       last.value.map { Record(version: LogIndex(last.index), value: $0) }

@@ -11,6 +11,8 @@ struct SagaChecks {
   /// Number of finished sagas by outcome. The key "restarted" counts those that ran more than once.
   private(set) var counts: [String: Int] = [:]
   private var unfinished: [String] = []
+  /// The probes that ran entirely under the newest rules.
+  private var probes: [SagaRecord] = []
   /// Key and timestamp of each ap write of a completed saga.
   private(set) var apWrites: [(key: Bytes, time: HybridTime)] = []
   /// The keys and values written by the example sagas of a scripted workload.
@@ -24,10 +26,17 @@ struct SagaChecks {
   }
 
   /// Adds the saga records, account balances and example records of one group's state.
-  mutating func add(_ snapshot: StateSnapshot) throws(WireError) {
+  /// `upgradedAt` is the index of the group's version entry.
+  mutating func add(_ snapshot: StateSnapshot, upgradedAt: LogIndex?) throws(WireError) {
     for (keyspace, key, record) in try snapshot.records() {
       if keyspace == .sagas {
-        add(try SagaRecord(decoding: record.value))
+        let saga = try SagaRecord(decoding: record.value)
+        add(saga)
+        if key.hasPrefix(Bytes(SagaProbe.prefix)), saga.outcome != nil, let upgradedAt,
+          saga.age.first.index > upgradedAt
+        {
+          probes.append(saga)
+        }
       } else if keyspace < .sagas, key.hasPrefix(Bytes(Workload.accountPrefix)) {
         balances[key] = DecimalText.parse(record.value) ?? .min
       } else if keyspace < .sagas, !Self.isOrdinaryKey(keyspace, key) {
@@ -43,6 +52,7 @@ struct SagaChecks {
     }
     counts["\(outcome)", default: 0] += 1
     if record.runs > 1 { counts["restarted", default: 0] += 1 }
+    if record.isLeftInPlace(0) { counts["left in place", default: 0] += 1 }
     guard outcome == .completed else { return }
     for (operation, result) in zip(record.operations, record.results) where operation.isAP {
       guard case .written(let version)? = result else {
@@ -59,7 +69,7 @@ struct SagaChecks {
   }
 
   var problems: [String] {
-    unfinished
+    unfinished + probes.compactMap { SagaProbe.problem(with: $0, value: records["\($0.id)"]) }
       + Set(balances.keys).union(expected.keys).sorted().compactMap { key in
         let (found, due) = (balances[key] ?? 0, expected[key] ?? 0)
         return found == due

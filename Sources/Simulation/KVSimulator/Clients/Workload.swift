@@ -92,6 +92,8 @@ package struct Workload: Sendable {
   /// Sagas to run in order instead of the random workload. Each is retried until it has started.
   package var script: [SagaPlan]?
   private var nextValue: UInt64 = 0
+  /// The ID of the latest `SagaProbe`, until a client has overwritten its key.
+  private var probe: String?
 
   package init() {}
 
@@ -201,6 +203,7 @@ package struct Workload: Sendable {
   ) -> PlannedOperation {
     if sagasOfTwenty > 0, random.chance(sagasOfTwenty, in: 20) {
       if let abort = abortOfRecentSaga(&random) { return abort }
+      if let probe = nextProbeOperation(time: time, &random) { return probe }
       return PlannedOperation(kind: .saga(transfer(time: time, &random)), key: unique())
     }
     let epoch = time / epochLength
@@ -263,10 +266,26 @@ package struct Workload: Sendable {
       step.timeoutMilliseconds = random.chance(1, in: 4) ? 300 : longStepMilliseconds
       steps.append(step)
     }
-    return SagaPlan(
-      // Backdate the creation time by one second, because node clocks may be behind.
-      createdMilliseconds: SimulatedClock.wallStart + time / 1_000_000 - 1000, title: "transfer",
-      steps: steps)
+    return SagaPlan(createdMilliseconds: Self.sagaCreation(time), title: "transfer", steps: steps)
+  }
+
+  /// Backdates a saga's creation time by one second, because node clocks may be behind.
+  private static func sagaCreation(_ time: UInt64) -> UInt64 {
+    SimulatedClock.wallStart + time / 1_000_000 - 1000
+  }
+
+  /// Occasionally starts a `SagaProbe`, or overwrites the key of the latest one.
+  private mutating func nextProbeOperation(
+    time: UInt64, _ random: inout SeededRandom
+  ) -> PlannedOperation? {
+    guard random.chance(1, in: 6) else { return nil }
+    if let key = probe.take(), random.chance(2, in: 3) {
+      return PlannedOperation(kind: .write(SagaProbe.foreignValue), key: key)
+    }
+    let id = SagaProbe.prefix + unique()
+    probe = id
+    return PlannedOperation(
+      kind: .saga(SagaProbe.plan(id, createdMilliseconds: Self.sagaCreation(time))), key: id)
   }
 
   static let accountPrefix = "account "

@@ -108,6 +108,8 @@ package enum Planting {
         .silenceTakenForRefusal, .pendingShown, .watermarkPassesLive, .ageForgotten,
         .reservationForgotten, .markOfSaga, .diedWithoutRow, .undoOverwrites, .lockShared,
         .abortForgetsLastStep, .pivotTakenForRefused, .versionGivenAnew, .idStartsAnew,
+        .fullKeyWaits, .leftEffectUnreported, .compensationErased, .unlockKeepsVersion,
+        .stuckSagasBlockAll,
       ], SagaRulesRun.profile, [.sagas]
     ),
     ([.copyJudgedByStartCount, .positionsForgotten], "restored", [.admission]),

@@ -91,7 +91,7 @@ extension SimulatedNode {
           guard set?.replica(on: node.id) != nil else { continue }
           seen.append(group)
           if let snapshot = try node.state.machines.stateSnapshot(of: group) {
-            try checks.add(snapshot)
+            try checks.add(snapshot, upgradedAt: world.observer.effects.upgrades[group])
           }
         }
       }

@@ -40,30 +40,39 @@ struct ExpectedValue: CustomStringConvertible {
     segments[segments.count - 1].additions.append((tag, delta))
   }
 
-  mutating func undo(_ tag: Tag) {
-    if let at = segments.firstIndex(where: { $0.tag == tag }) {
-      // If the value is current and additions depend on it, it becomes permanent instead of being
-      // removed.
-      if at == segments.count - 1, !segments[at].additions.isEmpty {
-        segments[at].tag = nil
-      } else if segments.count > 1 {
-        segments.remove(at: at)
-      }
-      return
+  /// Compensates a step. Returns false if later writes keep the default compensation from removing
+  /// the step's effect.
+  mutating func compensate(_ tag: Tag, _ operation: SagaOperation) -> Bool {
+    switch (operation.mutation, operation.compensation) {
+    case (.add(let step), .mutation(.add(let custom))):
+      // A custom compensation runs regardless of later writes, and its effect is permanent.
+      let rest = isCurrentAddition(tag) && undo(tag) ? step.delta + custom.delta : custom.delta
+      if rest != 0 { add(rest, by: nil) }
+    case (_, .mutation(.put(let custom))): replace(custom.value, by: nil)
+    default: return undo(tag)
     }
-    for at in segments.indices { segments[at].additions.removeAll { $0.tag == tag } }
+    return true
   }
 
-  /// Compensates a saga's addition by adding the negated amount, even if other writes have happened
-  /// since.
-  mutating func compensateAddition(_ tag: Tag, _ delta: Int64) {
-    if let at = segments.firstIndex(where: { $0.additions.contains { $0.tag == tag } }),
-      at == segments.count - 1
-    {
-      segments[at].additions.removeAll { $0.tag == tag }
-    } else {
-      add(0 - delta, by: nil)
+  private func isCurrentAddition(_ tag: Tag) -> Bool {
+    segments[segments.count - 1].additions.contains { $0.tag == tag }
+  }
+
+  private mutating func undo(_ tag: Tag) -> Bool {
+    if let at = segments.firstIndex(where: { $0.tag == tag }) {
+      let isCurrent = at == segments.count - 1
+      // If the value is current and additions depend on it, it becomes permanent instead of being
+      // removed.
+      if isCurrent, !segments[at].additions.isEmpty {
+        segments[at].tag = nil
+        return false
+      }
+      if segments.count > 1 { segments.remove(at: at) }
+      return isCurrent
     }
+    let isCurrent = isCurrentAddition(tag)
+    for at in segments.indices { segments[at].additions.removeAll { $0.tag == tag } }
+    return isCurrent
   }
 
   /// Whether `value` matches the model. An absent counter equals 0.

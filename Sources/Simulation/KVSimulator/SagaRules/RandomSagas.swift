@@ -11,12 +11,19 @@ struct RandomSagas {
   /// is an addition with bounds, so it may be refused.
   private let explicit: UInt64
   private let lowest: Int64
+  /// Whether custom compensations may differ from the default ones. Under the rules of
+  /// `ClusterVersion.first`, the compensation of an earlier step can erase such a difference.
+  private let isInexact: Bool
+  /// Whether all sagas are transfers between two counters, which fill the keys in opposite orders.
+  private let onlyTransfers: Bool
   private var nextValue = 0
 
-  init(_ random: inout SeededRandom) {
+  init(_ random: inout SeededRandom, isInexact: Bool) {
+    self.isInexact = isInexact
     hotKeys = Array((0..<6).shuffled(using: &random).prefix(1 + Int(random.below(5))))
     locks = [0, 20, 50, 100][Int(random.below(4))]
     explicit = [20, 20, 90][Int(random.below(3))]
+    onlyTransfers = random.chance(1, in: 6)
     lowest = explicit == 90 ? 45 : 0
   }
 
@@ -32,6 +39,7 @@ struct RandomSagas {
   mutating func steps(
     _ random: inout SeededRandom, present: (Bytes) -> Bytes?
   ) -> [SagaOperation] {
+    if onlyTransfers { return Self.transfer(&random) }
     let steps = 2 + Int(random.below(3))
     let pivot = Int(random.below(UInt64(steps)))
     var marked: [Int] = []
@@ -81,10 +89,11 @@ struct RandomSagas {
       case 0..<70:
         let delta = [-30, -9, -5, 5, 9, 30][Int(random.below(6))] as Int64
         let isExplicit = random.chance(explicit, in: 100) && role == .compensatable
+        let back = isInexact && random.chance(1, in: 2) ? 1 - delta : 0 - delta
         return make(
           .add(delta: delta, minimum: 0, maximum: 100), lock: takesLock,
           isExplicit
-            ? .mutation(.add(delta: 0 - delta, minimum: lowest, maximum: 100 - lowest)) : .inverse)
+            ? .mutation(.add(delta: back, minimum: lowest, maximum: 100 - lowest)) : .inverse)
       case 70..<85: return make(.put(value: Bytes("\(10 + random.below(80))")), lock: takesLock)
       default:
         return role == .compensatable
@@ -98,7 +107,10 @@ struct RandomSagas {
       return make(.put(value: value, condition: .ifValue(present)), lock: takesLock)
     }
     if role == .compensatable, random.chance(1, in: 6) { return make(.delete(), lock: true) }
-    return make(.put(value: value), lock: takesLock)
+    let isCustom = isInexact && role == .compensatable && random.chance(explicit, in: 200)
+    return make(
+      .put(value: value), lock: takesLock,
+      isCustom ? .mutation(.put(value: Bytes("cancelled \(nextValue)"))) : .inverse)
   }
 
   /// Occasionally makes a put's value depend on the result of an earlier addition.
@@ -111,6 +123,12 @@ struct RandomSagas {
       random.chance(1, in: 3)
     else { return }
     operation.value = SagaValue([.bytes("sum "), .answer(step: counter, .sum)])
+  }
+
+  private static func transfer(_ random: inout SeededRandom) -> [SagaOperation] {
+    zip([0, 2].shuffled(using: &random), [-1, 1] as [Int64]).map {
+      SagaOperation(KeyspaceID(1), key($0), .add(delta: $1), role: .compensatable)
+    }
   }
 
   private static func apStep(_ random: inout SeededRandom) -> SagaOperation {

@@ -36,9 +36,14 @@ struct SagaGroup {
   var keys: [Bytes: Key] = [:]
   var watermarks = SagaWatermarks()
   var index = LogIndex(1)
+  var version = ClusterVersion.newest
+  /// Bytes of saved values that stuck sagas outside the model hold for the whole run.
+  var stuckBytes = 0
   private var applied: Set<ExpectedValue.Tag> = []
   private var fenced: Set<ExpectedValue.Tag> = []
   private(set) var compensated: Set<ExpectedValue.Tag> = []
+  /// The compensated steps that the coordinator must report as left in place.
+  private var leftInPlace: Set<ExpectedValue.Tag> = []
   private var ended: Set<SagaRun> = []
 
   /// Applies a coordinator's watermark, which tells participants which saga attempts have finished.
@@ -64,7 +69,7 @@ struct SagaGroup {
     let key = keys[operation.key]
     return SagaParticipant(
       record: key?.record, key: key?.saga, row: key?.rows[run]?[number],
-      isDropped: key?.isDropped ?? true, at: index)
+      isDropped: key?.isDropped ?? true, at: index, version: version)
   }
 
   private mutating func store(
@@ -91,7 +96,7 @@ struct SagaGroup {
     var participant = participant(step.run, step.number, step.operation)
     let before = participant.row
     let lock = participant.key.lock
-    let answer = participant.step(step, limits)
+    let answer = participant.step(step, limits, retainedBytes: stuckBytes)
     try store(participant, step.run, step.number, name)
     guard case .applied = answer, before == nil || before?.attempt != participant.row?.attempt
     else {
@@ -129,15 +134,14 @@ struct SagaGroup {
     try store(participant, run, number, operation.key)
     let tag = ExpectedValue.Tag(run: run, step: number)
     switch answer {
-    case .undone where wasApplied:
+    case .undone where wasApplied, .leftInPlace where wasApplied:
       if ended.contains(run) {
         throw SagaViolation("a step was compensated after its saga attempt had ended: \(tag)")
       }
       compensated.insert(tag)
-      if case .mutation = operation.compensation, case .add(let add) = operation.mutation {
-        keys[operation.key]?.expected.compensateAddition(tag, add.delta)
-      } else {
-        keys[operation.key]?.expected.undo(tag)
+      let isRemoved = keys[operation.key]?.expected.compensate(tag, operation) ?? true
+      if !isRemoved, version >= .second, keys[operation.key]?.isDropped == false {
+        leftInPlace.insert(tag)
       }
       if operation.takesLock, keys[operation.key]?.seen.contains(tag) ?? false {
         throw SagaViolation(
@@ -147,17 +151,27 @@ struct SagaGroup {
     case .never: fenced.insert(tag)
     default: break
     }
+    if answer == .leftInPlace, !leftInPlace.contains(tag) {
+      throw SagaViolation("a compensated step is reported as left in place: \(tag)")
+    }
     try check(operation.key, "after compensating \(tag)")
     return answer
   }
 
   mutating func end(
     _ run: SagaRun, _ saga: SagaID, _ operation: SagaOperation, isFinal: Bool
-  ) {
+  ) throws {
     guard !watermarks.hasEnded(run) else { return }
     let name = operation.key
     var participant = participant(run, -1, operation)
     participant.end(run, of: saga, isFinal: isFinal)
+    if version >= .second, let record = participant.visibleRecord, record != keys[name]?.record,
+      record.version != index
+    {
+      throw SagaViolation(
+        "stale version: entry \(index) unlocked key \(name) and published a new value with version "
+          + "\(record.version)")
+    }
     keys[name]?.saga = participant.key.isEmpty ? nil : participant.key
     keys[name]?.record = participant.visibleRecord
     keys[name]?.noteLock()
@@ -167,6 +181,18 @@ struct SagaGroup {
   }
 
   mutating func noteEnd(of run: SagaRun) { ended.insert(run) }
+
+  /// Checks that a saga's record reports the steps that its finished attempt `run` left in place.
+  /// An operator can resolve a saga before all responses have arrived.
+  func checkReport(_ record: SagaRecord, of run: SagaRun) throws {
+    guard record.outcome != .resolved else { return }
+    for step in record.operations.indices where !record.isLeftInPlace(step) {
+      let tag = ExpectedValue.Tag(run: run, step: step)
+      if leftInPlace.contains(tag) {
+        throw SagaViolation("a step that was left in place is reported as compensated: \(tag)")
+      }
+    }
+  }
 
   func hasApplied(_ run: SagaRun, _ number: Int) -> Bool {
     let tag = ExpectedValue.Tag(run: run, step: number)

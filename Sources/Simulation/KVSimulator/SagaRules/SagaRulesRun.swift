@@ -62,20 +62,23 @@ package struct SagaRulesRun {
       guard seed % 3 == 0 else { return }
       $0.keptSagaMilliseconds = 200
       $0.sagasPurgedAtOnce = 1
-      $0.sagaIntentsPerKey = 2
+      $0.sagaIntentsPerKey = 1 + Int(seed / 3 % 2)
     }
     self.limits = limits
     coordinators = (1...UInt32(Self.coordinatorCount)).map {
       Coordinator(
         sagas: SagaCoordinator(GroupID($0), liveLimit: Self.liveSagaLimit, limits: limits))
     }
+    let upgrades = random.chance(1, in: 4)
     groups = (0..<3).map { group in
       var made = SagaGroup()
+      if upgrades { made.version = .first }
+      if random.chance(1, in: 8) { made.stuckBytes = 2 * SagaLimits.savedValueBytes }
       made.keys[RandomSagas.key(2 * group)] = SagaGroup.Key("50")
       made.keys[RandomSagas.key(2 * group + 1)] = SagaGroup.Key("text")
       return made
     }
-    sagas = RandomSagas(&random)
+    sagas = RandomSagas(&random, isInexact: !upgrades)
     losses = [0, 5, 20][Int(random.below(3))]
     duplicates = [0, 10, 30][Int(random.below(3))]
     timeouts = [0, 1, 4, 10][Int(random.below(4))]
@@ -139,7 +142,7 @@ package struct SagaRulesRun {
     case .start(let coordinator, let id, let digest, let operations):
       let index = coordinators[coordinator].next()
       let start = coordinators[coordinator].sagas.start(
-        id, digest: digest, operations, at: index, milliseconds: now)
+        id, digest: digest, operations, at: index, milliseconds: now, version: .newest)
       guard start == .started else { return }
       count("started")
       guard started.insert(id).inserted else {
@@ -174,15 +177,6 @@ package struct SagaRulesRun {
         run: run, saga: message.saga, age: age, number: number, operation: operation,
         attempt: attempt)
       let answer = try groups[at].step(step, limits)
-      if case .busy = answer,
-        groups[at].keys[operation.key]?.saga?.isFull(for: step, limits) == true
-      {
-        count("full key")
-        // Sagas that wait for each other's full keys continue only when a step times out.
-        if isFair, random.chance(1, in: 8) {
-          coordinators[coordinator].pending.append(.timedOut(message.saga, run, number, attempt))
-        }
-      }
       if case .died = answer { count("died") }
       return .step(attempt: attempt, answer)
     case .compensate:
@@ -193,7 +187,7 @@ package struct SagaRulesRun {
       count("fence")
       return .fence(try groups[at].undo(run, number, operation) { $0.cancel() })
     case .end(let isFinal):
-      groups[at].end(run, message.saga, operation, isFinal: isFinal)
+      try groups[at].end(run, message.saga, operation, isFinal: isFinal)
       return .end(isFinal: isFinal)
     case .version, .write:
       throw SagaViolation("a cp group received a message for an ap keyspace: \(message.body)")
@@ -239,6 +233,8 @@ package struct SagaRulesRun {
           + "with other sagas")
     }
     try check(before, after.outcome)
+    for group in groups { try group.checkReport(after, of: before.run) }
+    if after.operations.indices.contains(where: after.isLeftInPlace) { count("left in place") }
     for at in groups.indices { groups[at].noteEnd(of: before.run) }
   }
 
@@ -328,6 +324,8 @@ package struct SagaRulesRun {
         let record = coordinators[coordinator].sagas.live.randomElement(using: &random)
       else { return }
       coordinators[coordinator].pending.append(.command(record.id, .abort))
+    case 995..<998 where groups.contains { $0.version == .first }:
+      groups[Int(random.below(UInt64(groups.count)))].version = .newest
     case 995... where drops && random.chance(1, in: 20):
       let key = sagas.pick(&random)
       groups[key / 2].drop(RandomSagas.key(key))
@@ -348,8 +346,9 @@ package struct SagaRulesRun {
       now += 1
       try takeRandomStep()
     }
-    // From here on no message is lost, so every saga must finish.
+    // From here on no message is lost, and no step times out, so every saga must finish.
     isFair = true
+    for at in groups.indices { groups[at].version = .newest }
     try runToCompletion()
     // Deliver the long-delayed messages. They must have no effect on finished sagas.
     let old = late

@@ -331,7 +331,8 @@ struct BatchApplier<Store: StateStore> {
       let request = try? SagaRequest(decoding: put.value.detached())
     else { throw .damaged("entry \(index) of \(state.group) is not a valid saga request") }
     let result = state.sagas.request(
-      name, request, at: index, milliseconds: state.progress.logTimeMilliseconds)
+      name, request, at: index, milliseconds: state.progress.logTimeMilliseconds,
+      version: state.progress.version)
     writeSagas(of: &state, at: index)
     return result
   }
@@ -348,7 +349,8 @@ struct BatchApplier<Store: StateStore> {
       let before = isDropped ? nil : try current(keyspace, key, of: state, store)
       prefetchedRecord = .none
       let after = state.sagas.execute(
-        message, watermark, record: before, isDropped: isDropped, at: index)
+        message, watermark, record: before, isDropped: isDropped, at: index,
+        version: state.progress.version)
       if after != before {
         write(after, keyspace, key, of: state)
         writes.note(state.group, keyspace, key, after)

@@ -1,30 +1,6 @@
-package import KVBase
+internal import KVBase
 internal import KVCommand
-package import KVSaga
-
-/// The saga changes caused by a group's entries. The group's leader acts on them.
-package struct SagaUpdates: Sendable {
-  /// Whether `records` includes every unfinished saga. A new leader starts from such a full list.
-  package var isFullState = false
-  /// The sagas coordinated by this group that changed or ended.
-  package var records: [SagaRecord] = []
-  /// Responses to send to the coordinator partitions of sagas that use keys in this group.
-  package var responses: [SagaResponse] = []
-  /// Coordinator partitions for whose sagas this group still stores steps; `nil` if unchanged.
-  package var trackedCoordinators: [GroupID]?
-  /// Participant groups that have asked which of this group's sagas have ended.
-  package var reminders: [GroupID] = []
-  /// Coordinator partitions that have answered this group's query about which sagas have ended.
-  package var respondedCoordinators: [GroupID] = []
-
-  package init() {}
-
-  var isEmpty: Bool {
-    !isFullState && records.isEmpty && responses.isEmpty && trackedCoordinators == nil
-      && reminders.isEmpty
-      && respondedCoordinators.isEmpty
-  }
-}
+internal import KVSaga
 
 /// A group's saga state, both as a coordinator partition and as a participant.
 ///
@@ -122,7 +98,7 @@ struct SagaTable {
   /// Returns the record that they see afterwards.
   mutating func execute(
     _ message: SagaMessage, _ watermark: SagaWatermark, record: Record?, isDropped: Bool,
-    at index: LogIndex
+    at index: LogIndex, version: ClusterVersion
   ) -> Record? {
     advanceWatermark(watermark, of: message.run.coordinator)
     let target = Target(keyspace: message.operation.keyspace, key: message.operation.key)
@@ -130,21 +106,16 @@ struct SagaTable {
     let hasEnded = watermarks.hasEnded(run)
     var participant = SagaParticipant(
       record: record, key: keys[target], row: steps[run.coordinator]?[run]?[number],
-      isDropped: isDropped,
-      at: index)
+      isDropped: isDropped, at: index, version: version)
     let body: SagaResponse.Body
     switch message.body {
     case .step(let age, let attempt):
-      // If saved values use too much memory, reject only new compensatable steps. Sagas past their
-      // pivot step must be able to finish, or the memory would never be released.
-      let isFull =
-        retainedValueBytes >= StateLimits.savedValueBytes
-        && message.operation.role == .compensatable && steps[run.coordinator]?[run]?[number] == nil
       let step = SagaStep(
         run: run, saga: message.saga, age: age, number: number, operation: message.operation,
         attempt: attempt)
       body = .step(
-        attempt: attempt, hasEnded ? .ended : isFull ? .busy : participant.step(step, limits))
+        attempt: attempt,
+        hasEnded ? .ended : participant.step(step, limits, retainedBytes: retainedValueBytes))
     case .compensate:
       body = .undo(hasEnded ? .ended : participant.compensate(message.operation))
     case .close: body = .undo(hasEnded ? .ended : participant.close())
@@ -211,7 +182,8 @@ struct SagaTable {
 
   /// Executes a client's request to start a saga, or an operator command for a saga.
   mutating func request(
-    _ name: Bytes, _ request: SagaRequest, at index: LogIndex, milliseconds: UInt64
+    _ name: Bytes, _ request: SagaRequest, at index: LogIndex, milliseconds: UInt64,
+    version: ClusterVersion
   ) -> CommandResult {
     switch request {
     case .start(let plan):
@@ -223,7 +195,7 @@ struct SagaTable {
       let id = SagaID(createdMilliseconds: plan.createdMilliseconds, name: name.detached())
       let start = coordinator.start(
         id, title: plan.title, digest: plan.digest, plan.steps, at: index,
-        milliseconds: milliseconds)
+        milliseconds: milliseconds, version: version)
       purgeEnded(at: milliseconds)
       switch start {
       case .started:

@@ -69,7 +69,8 @@ enum SagaCommands {
     guard context.form != .json else { return .ok }
     var table = Table([.elastic("STEP"), .elastic("KEY"), .left("STATE")])
     for step in saga.steps {
-      table.add([step.name, context.cell(Bytes(step.key)), step.state.rawValue])
+      let state = step.state.rawValue + (step.isLeftInPlace ? " (left in place)" : "")
+      table.add([step.name, context.cell(Bytes(step.key)), state])
     }
     Console.out(table.text())
     return .ok
@@ -136,7 +137,7 @@ enum SagaCommands {
     var table = Table([.elastic("ID"), .left("STATE"), .right("STEPS"), .elastic("REASON")])
     for saga in sagas {
       let done = saga.steps.count { $0.state == .done }
-      table.add([saga.id, saga.state.rawValue, "\(done)/\(saga.steps.count)", saga.reason ?? ""])
+      table.add([saga.id, saga.state.rawValue, "\(done)/\(saga.steps.count)", details(saga) ?? ""])
     }
     Console.out(table.text())
     return .ok
@@ -269,9 +270,17 @@ enum SagaCommands {
     }
   }
 
+  /// The saga's reason, followed by the steps whose effects were left in place.
+  private static func details(_ saga: Saga) -> String? {
+    let names = saga.steps.filter(\.isLeftInPlace).map { "'\($0.name)'" }
+    guard !names.isEmpty else { return saga.reason }
+    let left = "left in place because of later writes: \(names.joined(separator: ", "))"
+    return saga.reason.map { "\($0); \(left)" } ?? left
+  }
+
   private static func show(_ saga: Saga, _ context: Context) {
     if context.form == .json { return Console.out(json(saga).line + "\n") }
-    let reason = saga.reason.map { ": \($0)" } ?? ""
+    let reason = details(saga).map { ": \($0)" } ?? ""
     let line = "\(saga.id) \(saga.state.rawValue)\(reason)"
     let lines = TextLayout.wrapped(line, width: Console.outputWidth)
     Console.out(lines.joined(separator: "\n") + "\n")
@@ -292,7 +301,9 @@ enum SagaCommands {
     members.append(.init("started_ms", .unsigned(saga.startedMilliseconds)))
     if let ended = saga.endedMilliseconds { members.append(.init("ended_ms", .unsigned(ended))) }
     let steps = saga.steps.map {
-      JSON.object(["name": .text($0.name), "state": .text($0.state.rawValue)])
+      JSON.object(
+        [.init("name", .text($0.name)), .init("state", .text($0.state.rawValue))]
+          + ($0.isLeftInPlace ? [SagaTimeline.leftInPlace] : []))
     }
     members.append(.init("steps", .array(steps)))
     return .object(members)

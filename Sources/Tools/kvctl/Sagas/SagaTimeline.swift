@@ -4,6 +4,9 @@ internal import KVCommandLine
 
 /// Formats the events of a saga, each with the time elapsed since the saga started.
 struct SagaTimeline {
+  /// The JSON field of a step or an event whose compensation changed nothing.
+  static var leftInPlace: JSON.Member { .init("left_in_place", .bool(true)) }
+
   private var reported: Set<Saga.Event> = []
   /// Whether a restart has already been reported. Only the first restart is printed.
   private var hasReportedRestart = false
@@ -37,13 +40,18 @@ struct SagaTimeline {
   }
 
   static func json(_ saga: Saga) -> [JSON] {
-    func line(_ milliseconds: UInt64, _ step: String?, _ event: String) -> JSON {
+    func line(
+      _ milliseconds: UInt64, _ step: String?, _ event: String, isLeftInPlace: Bool = false
+    ) -> JSON {
       var members: [JSON.Member] = [.init("at_ms", .unsigned(milliseconds))]
       if let step { members.append(.init("step", .text(step))) }
-      return .object(members + [.init("event", .text(event))])
+      members.append(.init("event", .text(event)))
+      return .object(members + (isLeftInPlace ? [leftInPlace] : []))
     }
     return [line(saga.startedMilliseconds, nil, "started")]
-      + saga.events.map { line($0.milliseconds, $0.step, $0.kind.rawValue) }
+      + saga.events.map {
+        line($0.milliseconds, $0.step, $0.kind.rawValue, isLeftInPlace: $0.isLeftInPlace)
+      }
       + (saga.endedMilliseconds.map { [line($0, nil, saga.state.rawValue)] } ?? [])
   }
 
@@ -60,6 +68,7 @@ struct SagaTimeline {
     case .displaced: "conflict with another saga; restarting"
     case .timedOut: "timed out"
     case .aborted: "aborted by 'kvctl saga abort'"
+    case .undone where event.isLeftInPlace: "left in place: the record was written since"
     case .undone: "compensated"
     case .stuck: "refused; needs an operator"
     case .retried: "refused; retrying"

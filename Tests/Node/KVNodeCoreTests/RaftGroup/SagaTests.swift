@@ -1,6 +1,7 @@
 import KVBase
 import KVCommand
 import KVLeaderless
+import KVNodeContract
 import KVSaga
 import KVState
 import KVWire
@@ -94,6 +95,67 @@ import Testing
         $0.entry == .timedOut(record.run, record.id, number: 0, attempt: 0)
       }
       #expect(isTimedOut == isAbandoned && !outbox.isEmpty, "\(milliseconds) ms")
+    }
+  }
+
+  @Test func aReleaseInFlightIsNotResentWhenAnotherIsAcknowledged() {
+    let steps = (["a", "b"] as [Bytes]).map {
+      SagaOperation(.default, $0, .add(delta: 1), role: .compensatable)
+    }
+    var record = SagaRecord(
+      SagaID(createdMilliseconds: 1, name: "one"), digest: 1, steps,
+      run: SagaRun(coordinator: Self.home, index: LogIndex(1)), milliseconds: 1)
+    for step in 0..<2 { record.handleStepResponse(step, attempt: 0, .applied(.done)) }
+    var outbox: [SagaOutboxEntry] = []
+    var driver = SagaDriver()
+    var updates = Self.updates(record)
+    driver.applied(updates, of: Self.home, through: LogIndex(1), now: .zero, &outbox)
+    record.handleEndResponse(0, isFinal: true)
+    (updates.isFullState, updates.records) = (false, [record])
+    driver.applied(updates, of: Self.home, through: LogIndex(2), now: .zero, &outbox)
+    #expect(outbox.count == 2)
+    driver.send(of: Self.home, applied: LogIndex(2), now: .zero + .milliseconds(300), &outbox)
+    #expect(outbox.count == 3)
+  }
+
+  @Test func aClientOfProtocol7GetsRecordsOfFormat1() throws {
+    let cluster = try TestCluster(partitions: 1)
+    try cluster.run(milliseconds: 2000)
+    let leader = try #require(cluster.leader(of: "x"))
+    var gate = SagaOperation(.default, "b", .add(delta: -1, minimum: 0), role: .compensatable)
+    gate.retries = 2
+    let plan = Self.plan([SagaOperation(.default, "a", .add(delta: 1), role: .compensatable), gate])
+    let start = KeyMutation.put(value: SagaRequest.start(plan).encoded)
+    _ = try cluster.ask(leader, cluster.mutation(.mutate(keyspace: .sagas, key: "x", start)))
+    try cluster.run(milliseconds: 50)
+    _ = try cluster.ask(leader, cluster.put("a", "5"))
+    try cluster.run(milliseconds: 1000)
+
+    let old = ConnectionID(987)
+    var hello = Hello(
+      role: .client, clusterID: 0, creationDigest: 0, node: NodeID(0), directoryID: 0,
+      isEmptyNode: false, software: "test")
+    hello.highestVersion = 7
+    var writer = ByteWriter()
+    hello.encode(into: &writer)
+    try cluster.nodes[leader].give(.accepted(old, from: "test"), cluster.now)
+    try cluster.nodes[leader].give(
+      .frame(old, Frame(type: .hello, stream: 0, payload: writer.take())), cluster.now)
+    let get = Request(.read(.get(keyspace: .sagas, key: "x")))
+    get.encode(into: &writer)
+    try cluster.nodes[leader].give(
+      .frame(old, Frame(type: .request, stream: 999, payload: writer.take())), cluster.now)
+    let current = try cluster.ask(leader, get, timeout: 300)
+    let converted = cluster.nodes[leader].replies.first { $0.stream == 999 }?.reply
+    for (reply, format, last) in [
+      (current, 2, SagaEvent.Kind.leftInPlace), (converted, 1, .undone),
+    ] {
+      guard case .read(.record(let stored?), _)? = reply else {
+        Issue.record("unexpected reply: \(String(describing: reply))")
+        continue
+      }
+      #expect(stored.value.array.first == UInt8(format))
+      #expect(try SagaRecord(decoding: stored.value).events.last?.kind == last)
     }
   }
 

@@ -1,0 +1,26 @@
+package import KVBase
+package import KVSaga
+
+/// The saga changes caused by a group's entries. The group's leader acts on them.
+package struct SagaUpdates: Sendable {
+  /// Whether `records` includes every unfinished saga. A new leader starts from such a full list.
+  package var isFullState = false
+  /// The sagas coordinated by this group that changed or ended.
+  package var records: [SagaRecord] = []
+  /// Responses to send to the coordinator partitions of sagas that use keys in this group.
+  package var responses: [SagaResponse] = []
+  /// Coordinator partitions for whose sagas this group still stores steps; `nil` if unchanged.
+  package var trackedCoordinators: [GroupID]?
+  /// Participant groups that have asked which of this group's sagas have ended.
+  package var reminders: [GroupID] = []
+  /// Coordinator partitions that have answered this group's query about which sagas have ended.
+  package var respondedCoordinators: [GroupID] = []
+
+  package init() {}
+
+  var isEmpty: Bool {
+    !isFullState && records.isEmpty && responses.isEmpty && trackedCoordinators == nil
+      && reminders.isEmpty
+      && respondedCoordinators.isEmpty
+  }
+}
