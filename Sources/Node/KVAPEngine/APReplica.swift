@@ -253,7 +253,7 @@ struct APReplica: Sendable {
       case .read(let operation):
         reads.repairAcknowledged(operation, from, clock: message.clock)
         finishRead(operation, now: now, &node, host, &outputs)
-      case .hint(let number): local.hintsDelivered(number, to: from)
+      case .hint(let id): local.hintsDelivered(id, to: from, now: now, &node, host, &outputs)
       case let transfer?:
         antiEntropy.acknowledged(transfer, by: from, now: now, &local, &node, host, &outputs)
       case nil: break

@@ -19,7 +19,4 @@ package enum StateLimits {
   package static var scannedBytes: Int { 4 << 20 }
   /// Bytes of keys after which a lookup of hints stops, so that the keys fit in one log record.
   package static var hintPageBytes: Int { 256 << 10 }
-  /// Maximum bytes of old values that a partition keeps for sagas. New compensatable steps then
-  /// wait.
-  package static var savedValueBytes: Int { 16 << 20 }
 }

@@ -43,7 +43,9 @@ struct ReadResponse: Sendable {
       let lost = merged.lost(by: self)
       both.record.live.removeAll { lost.contains($0.version) }
     }
-    return both.record.isEqual(to: record, floor: both.stable, otherFloor: stable)
+    return both.record.isEqual(
+      to: record.trimmed(through: both.stable, purge: both.purge), floor: both.stable,
+      otherFloor: stable)
   }
 
   /// Whether this response is too outdated to use. That is the case if its stable time is lower

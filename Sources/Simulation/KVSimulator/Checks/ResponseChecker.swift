@@ -87,6 +87,7 @@ struct ResponseChecker {
     _ world: World
   ) {
     client.apSession.wrote(receipt, pending.operation.key)
+    checkSupersedes(receipt, pending, world)
     world.observer.ap.acknowledged(
       pending.operation, receipt, shown: pending.shown, known: pending.known,
       isPeriodic: world.options.profile.apSettings?.isPeriodic ?? false)

@@ -112,6 +112,8 @@ package enum Planting {
         .reservationForgotten, .markOfSaga, .diedWithoutRow, .undoOverwrites, .lockShared,
         .retentionByLogTime,
         .abortForgetsLastStep, .pivotTakenForRefused, .versionGivenAnew, .idStartsAnew,
+        .fullKeyWaits, .leftEffectUnreported, .compensationErased, .unlockKeepsVersion,
+        .stuckSagasBlockAll,
       ], SagaRulesRun.profile, [.sagas]
     ),
     ([.copyJudgedByStartCount, .positionsForgotten], "restored", [.admission]),

@@ -99,7 +99,7 @@ struct SagaTable {
   /// Returns the record that they see afterwards.
   mutating func execute(
     _ message: SagaMessage, _ watermark: SagaWatermark, record: Record?, isDropped: Bool,
-    at index: LogIndex
+    at index: LogIndex, version: ClusterVersion
   ) -> Record? {
     advanceWatermark(watermark, of: message.run.coordinator)
     let target = Target(keyspace: message.operation.keyspace, key: message.operation.key)
@@ -107,21 +107,16 @@ struct SagaTable {
     let hasEnded = watermarks.hasEnded(run)
     var participant = SagaParticipant(
       record: record, key: keys[target], row: steps[run.coordinator]?[run]?[number],
-      isDropped: isDropped,
-      at: index)
+      isDropped: isDropped, at: index, version: version)
     let body: SagaResponse.Body
     switch message.body {
     case .step(let age, let attempt):
-      // If saved values use too much memory, reject only new compensatable steps. Sagas past their
-      // pivot step must be able to finish, or the memory would never be released.
-      let isFull =
-        retainedValueBytes >= StateLimits.savedValueBytes
-        && message.operation.role == .compensatable && steps[run.coordinator]?[run]?[number] == nil
       let step = SagaStep(
         run: run, saga: message.saga, age: age, number: number, operation: message.operation,
         attempt: attempt)
       body = .step(
-        attempt: attempt, hasEnded ? .ended : isFull ? .busy : participant.step(step, limits))
+        attempt: attempt,
+        hasEnded ? .ended : participant.step(step, limits, retainedBytes: retainedValueBytes))
     case .compensate:
       body = .undo(hasEnded ? .ended : participant.compensate(message.operation))
     case .close: body = .undo(hasEnded ? .ended : participant.close())
@@ -190,7 +185,8 @@ struct SagaTable {
 
   /// Executes a client's request to start a saga, or an operator command for a saga.
   mutating func request(
-    _ name: Bytes, _ request: SagaRequest, at index: LogIndex, milliseconds: UInt64
+    _ name: Bytes, _ request: SagaRequest, at index: LogIndex, milliseconds: UInt64,
+    version: ClusterVersion
   ) -> CommandResult {
     switch request {
     case .start(let plan):
@@ -202,7 +198,7 @@ struct SagaTable {
       let id = SagaID(createdMilliseconds: plan.createdMilliseconds, name: name.detached())
       let start = coordinator.start(
         id, title: plan.title, digest: plan.digest, plan.steps, at: index,
-        milliseconds: milliseconds)
+        milliseconds: milliseconds, version: version)
       purgeEnded(at: milliseconds)
       switch start {
       case .started:
