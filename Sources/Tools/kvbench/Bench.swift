@@ -22,7 +22,8 @@ enum Bench {
       Flag(
         "op", value: "OP", default: "put",
         "workload: put, get, mixed (half puts, half gets), scan, saga (increment several counters"
-          + " in a saga) or steps (increment them one by one, without a saga)"),
+          + " in a saga), steps (increment them one by one, without a saga) or transfer (sagas that"
+          + " move 1 between two accounts, half of the clients in each direction)"),
       Flag(
         "steps", value: "N", default: "2",
         "with --op saga or --op steps, the number of counters that each operation increments"),
@@ -73,6 +74,9 @@ enum Bench {
       "The result is one JSON object on standard output, with the fields system, op, mode, level,"
         + " durability, clients, conns, value_size, keys, ops, failed, ops_per_s, p50_us, p90_us,"
         + " p99_us, p999_us and max_us. A read of a missing key counts as failed.",
+      "With --op transfer, the field transfers covers every saga, including those outside the"
+        + " measurement time: completed_per_s, compensated, unfinished (stuck, or failed with an"
+        + " error) and net (the amount moved from account-0 to account-1).",
       "kvbench leaves its records (key-000000000000 and so on) in the keyspace. For easy cleanup,"
         + " use a separate keyspace: 'kvctl keyspace create bench', 'kvbench -k bench', 'kvctl"
         + " keyspace drop bench'.",
@@ -161,18 +165,20 @@ struct LoadResult: Sendable {
   var histogram = Histogram()
   var failed = 0
   var firstProblem: String?
+  var transfers = Transfers()
 
   mutating func merge(_ other: LoadResult) {
     histogram.merge(other.histogram)
     failed += other.failed
     firstProblem = firstProblem ?? other.firstProblem
+    transfers.merge(other.transfers)
   }
 
   func line(_ plan: Plan) -> String {
     let rate = Double(histogram.count) / plan.seconds
     func microseconds(_ share: Double) -> JSON { .unsigned(histogram.quantile(share) / 1000) }
     let level = plan.options.consistency?.name ?? "linearizable"
-    return JSON.object([
+    let fields: KeyValuePairs<String, JSON> = [
       "system": .text("kvstore"), "op": .text(plan.op.name),
       "mode": .text(plan.apSettings == nil ? "cp" : "ap"), "level": .text(level),
       "durability": .text(plan.apSettings?.isPeriodic == true ? "periodic" : "synced"),
@@ -182,6 +188,9 @@ struct LoadResult: Sendable {
       "ops_per_s": .number((rate * 10).rounded() / 10), "p50_us": microseconds(0.5),
       "p90_us": microseconds(0.9), "p99_us": microseconds(0.99), "p999_us": microseconds(0.999),
       "max_us": .unsigned(histogram.maximum / 1000),
-    ]).line
+    ]
+    var members = fields.map { JSON.Member($0.key, $0.value) }
+    if plan.op == .transfer { members.append(JSON.Member("transfers", transfers.json)) }
+    return JSON.object(members).line
   }
 }

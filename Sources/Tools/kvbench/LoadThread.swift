@@ -167,7 +167,7 @@ final class LoadThread: @unchecked Sendable {
     case .get: call(client, .get(key: key))
     case .scan: call(client, .scan(ScanQuery(from: key, limit: 100)))
     // `SagaLoad` runs these operations.
-    case .saga, .steps: end()
+    case .saga, .steps, .transfer: end()
     case .mixed:
       isPut[client] = random.next() & 1 == 0
       call(

@@ -9,9 +9,9 @@ internal import KVWire
 /// The workload, as configured by the command-line flags.
 struct Plan: Sendable {
   enum Operation: String, Sendable, CaseIterable {
-    case put, get, mixed, scan, saga, steps
+    case put, get, mixed, scan, saga, steps, transfer
     /// Whether each operation changes several records.
-    var hasSteps: Bool { self == .saga || self == .steps }
+    var hasSteps: Bool { self == .saga || self == .steps || self == .transfer }
     var name: String { rawValue }
   }
 
@@ -38,6 +38,7 @@ struct Plan: Sendable {
   var steps: Int
   var locks: Bool
   var endpoints: [String]
+  var timeout: Duration
   var options: CallOptions
   /// The options for puts. They equal `options`, unless `--consistency` names a level that only
   /// reads support. Puts then use the default level.
@@ -70,13 +71,15 @@ struct Plan: Sendable {
     let isAP = try settings.choice("mode", [("cp", false), ("ap", true)]) ?? false
     if isAP, op.hasSteps { throw UsageError("--op \(op.name) requires --mode cp") }
     if locks, op != .saga { throw UsageError("--lock requires --op saga") }
+    if op == .transfer { keys = Transfers.accounts.count }
     apSettings = isAP ? try APFlags.settings(settings) : nil
     if !isAP, let extra = ["level", "durability"].first(where: settings.has) {
       throw UsageError("--\(extra) requires --mode ap")
     }
     options = CallOptions(
       keyspace: settings.text("keyspace") ?? (isAP ? "bench-ap" : "default"))
-    options.timeout = TimeAmount(try settings.duration("timeout") ?? .seconds(10))
+    timeout = try settings.duration("timeout") ?? .seconds(10)
+    options.timeout = TimeAmount(timeout)
     options.consistency = try settings.choice("consistency", Levels.reads)
     writeOptions = options
     if !isAP, let level = options.consistency, level != .linearizable, level != .quorum {

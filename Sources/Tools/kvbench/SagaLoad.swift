@@ -3,9 +3,9 @@ internal import KVClient
 internal import KVClientCore
 internal import KVCommandLine
 
-/// The `saga` and `steps` workloads, which increment counters in a saga or with plain writes. As in
-/// an application, each client is a task that waits for one operation to finish before starting the
-/// next.
+/// The `saga`, `transfer` and `steps` workloads, which change counters in a saga or with plain
+/// writes. As in an application, each client is a task that waits for one operation to finish
+/// before starting the next.
 final class SagaLoad: Sendable {
   private let plan: Plan
   private let connections: [Client]
@@ -46,11 +46,22 @@ final class SagaLoad: Sendable {
     while true {
       let began = ContinuousClock.now
       guard began < until else { return result }
-      let keys = (0..<plan.steps).map { _ in "counter-\(random.below(UInt64(plan.keys)))" }
-      let problem =
-        plan.op == .saga ? await runSaga(keys, client) : await addToEach(of: keys, client)
+      let problem: String?
+      if plan.op == .transfer {
+        let source = number % 2
+        let outcome = await run(Transfers.saga(from: source, in: options.keyspace), client)
+        let elapsed = ContinuousClock.now - (from - .seconds(plan.warmup))
+        result.transfers.record(outcome.state, from: source, after: elapsed)
+        problem = outcome.problem
+      } else {
+        let keys = (0..<plan.steps).map { _ in "counter-\(random.below(UInt64(plan.keys)))" }
+        problem =
+          plan.op == .saga
+          ? await run(saga(incrementing: keys), client).problem : await addToEach(of: keys, client)
+      }
       let end = ContinuousClock.now
-      guard began >= from, end <= until else { continue }
+      // A failure also counts if the operation hung past the end of the run.
+      guard began >= from, end <= until || problem != nil else { continue }
       if let problem {
         result.failed += 1
         result.firstProblem = result.firstProblem ?? problem
@@ -60,9 +71,11 @@ final class SagaLoad: Sendable {
     }
   }
 
-  private var options: Options { Options(keyspace: plan.options.keyspace) }
+  private var options: Options {
+    Options(keyspace: plan.options.keyspace, timeout: plan.timeout)
+  }
 
-  private func runSaga(_ keys: [String], _ client: Client) async -> String? {
+  private func saga(incrementing keys: [String]) -> SagaBuilder {
     var saga = SagaBuilder("bench")
     for (at, key) in keys.enumerated() {
       let isLast = at == keys.count - 1
@@ -70,11 +83,19 @@ final class SagaLoad: Sendable {
         key, 1,
         as: SagaStepOptions(keyspace: options.keyspace, lock: plan.locks && !isLast, pivot: isLast))
     }
+    return saga
+  }
+
+  /// Returns the saga's last state unless the call failed, and a problem unless it completed.
+  private func run(
+    _ saga: SagaBuilder, _ client: Client
+  ) async -> (state: Saga.State?, problem: String?) {
     do throws(KVError) {
       let ended = try await client.runSaga(saga, options: options)
-      return ended.state == .completed ? nil : ended.reason ?? "a saga was compensated"
+      let problem = ended.state == .completed ? nil : ended.reason ?? "a saga was compensated"
+      return (ended.state, problem)
     } catch {
-      return error.message
+      return (nil, error.message)
     }
   }
 
