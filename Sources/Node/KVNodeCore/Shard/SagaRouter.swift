@@ -44,7 +44,10 @@ struct SagaRouter: Sendable {
     // unable to handle the message.
     let turn = Int(now.instant.nanoseconds / Self.rotationInterval.nanoseconds % 1024)
     if case .message(let message, _) = entry, let attempt = message.apAttempt {
-      if cp.replica(of: post.group) == nil || post.hops == 0 && turn % 2 == 1 {
+      // The local replica skips its turn only if another replica can take it.
+      if cp.replica(of: post.group) == nil
+        || post.hops == 0 && turn % 2 == 1 && !Self.reachable(post.group, map, host).isEmpty
+      {
         Self.forward(post, to: nil, turn: turn / 2, map, host, &outputs)
       } else {
         write(message, attempt: attempt, in: post.group, map, now: now, host, &ap, &outputs)
@@ -56,14 +59,19 @@ struct SagaRouter: Sendable {
     }
   }
 
+  /// Returns the other nodes that have a replica of `group` and a connection to this node.
+  private static func reachable(
+    _ group: GroupID, _ map: ClusterMap, _ host: NodeStatus
+  ) -> [NodeID] {
+    (map.replicaSet(of: group)?.nodes ?? []).filter { host.peers.connection(to: $0) != nil }
+  }
+
   /// Forwards an envelope to the group's `leader` or, if that is `nil`, to any reachable replica.
   private static func forward(
     _ post: SagaEnvelope, to leader: NodeID?, turn: Int, _ map: ClusterMap,
     _ host: NodeStatus, _ outputs: inout NodeOutputs
   ) {
-    let reached = (map.replicaSet(of: post.group)?.nodes ?? []).filter {
-      host.peers.connection(to: $0) != nil
-    }
+    let reached = reachable(post.group, map, host)
     guard post.hops < SagaEnvelope.maximumHops, !reached.isEmpty else { return }
     let node = leader ?? reached[turn % reached.count]
     guard let connection = host.peers.connection(to: node) else { return }
