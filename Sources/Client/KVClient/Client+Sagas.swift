@@ -22,8 +22,7 @@ extension Client {
   ///   - id: The saga ID, at most 128 bytes, or `nil` to generate one. Starting the same saga twice
   ///     with one ID runs it once. For a generated ID this holds forever. For an ID that you chose,
   ///     it holds for as long as the cluster retains the saga.
-  ///   - options: Options for the call. The timeout applies to each request; the keyspace is
-  ///     ignored.
+  ///   - options: Options for the call. The keyspace is ignored, because each step names its own.
   /// - Returns: The saga ID.
   /// - Throws: `KVError`: `invalidArgument` if the definition or the inputs are invalid (the
   ///   message gives the location); `aborted` if a different saga has the ID, a generated ID's
@@ -35,7 +34,7 @@ extension Client {
     _ definition: String, inputs: [String: String] = [:], id: String? = nil,
     options: Options = Options()
   ) async throws(KVError) -> String {
-    try await start(sagaPlan(definition, inputs: inputs, options: options), id, options)
+    try await start(Self.parse(definition), inputs: inputs, id, CallDeadline(options))
   }
 
   /// Starts a saga that was built with `SagaBuilder`. Once this method returns, the cluster keeps
@@ -44,8 +43,7 @@ extension Client {
   /// - Parameters:
   ///   - saga: The steps of the saga.
   ///   - id: The saga ID, or `nil` to generate one. See `startSaga(_:inputs:id:options:)`.
-  ///   - options: Options for the call. The timeout applies to each request; the keyspace is
-  ///     ignored.
+  ///   - options: Options for the call. The keyspace applies to the steps that name none.
   /// - Returns: The saga ID.
   /// - Throws: `KVError`: `invalidArgument` if a step is invalid; `aborted` if a different saga has
   ///   the ID, a generated ID's timestamp is too old or in the future, or too many sagas are
@@ -55,7 +53,7 @@ extension Client {
   public func startSaga(
     _ saga: SagaBuilder, id: String? = nil, options: Options = Options()
   ) async throws(KVError) -> String {
-    try await start(plan(saga.definition, inputs: [:], options), id, options)
+    try await start(saga.definition(in: options.keyspace), inputs: [:], id, CallDeadline(options))
   }
 
   /// Starts a saga that was built with `SagaBuilder`, and waits until it ends or is stuck.
@@ -63,16 +61,18 @@ extension Client {
   /// - Parameters:
   ///   - saga: The steps of the saga.
   ///   - id: The saga ID, or `nil` to generate one. See `startSaga(_:inputs:id:options:)`.
-  ///   - options: Options for the call. The timeout applies to each request, not to the whole saga.
+  ///   - options: Options for the call. The timeout covers the start and the wait. The keyspace
+  ///     applies to the steps that name none.
   /// - Returns: The saga in state `completed`, `compensated`, `resolved` or `stuck`. Check the
   ///   state, because a compensated or stuck saga does not cause an error.
-  /// - Throws: `KVError`: any error of `startSaga(_:id:options:)`. An error after the saga has
-  ///   started always has the outcome `unknown`, and the saga may still be running. To be able to
-  ///   look the saga up in that case, pass an `id` or use `startSaga`, which returns the ID.
+  /// - Throws: `KVError`: any error of `startSaga(_:id:options:)`, or `deadlineExceeded` if the
+  ///   saga does not end within the timeout. An error after the saga has started always has the
+  ///   outcome `unknown`, and the saga may still be running. To be able to look the saga up in that
+  ///   case, pass an `id` or use `startSaga`, which returns the ID.
   public func runSaga(
     _ saga: SagaBuilder, id: String? = nil, options: Options = Options()
   ) async throws(KVError) -> Saga {
-    try await waitForEnd(ofSaga: startSaga(saga, id: id, options: options), options)
+    try await run(saga.definition(in: options.keyspace), inputs: [:], id, CallDeadline(options))
   }
 
   /// Starts a saga from a JSON definition, and waits until it ends or is stuck.
@@ -81,23 +81,28 @@ extension Client {
   ///   - definition: The saga definition in JSON; see docs/reference/sagas.md.
   ///   - inputs: The values of the definition's `${name}` references.
   ///   - id: The saga ID, or `nil` to generate one. See `startSaga(_:inputs:id:options:)`.
-  ///   - options: Options for the call. The timeout applies to each request, not to the whole saga.
+  ///   - options: Options for the call. The timeout covers the start and the wait. The keyspace is
+  ///     ignored, because each step names its own.
   /// - Returns: The saga in state `completed`, `compensated`, `resolved` or `stuck`. Check the
   ///   state, because a compensated or stuck saga does not cause an error.
-  /// - Throws: `KVError`: any error of `startSaga(_:inputs:id:options:)`. An error after the saga
-  ///   has started always has the outcome `unknown`, and the saga may still be running.
+  /// - Throws: `KVError`: any error of `startSaga(_:inputs:id:options:)`, or `deadlineExceeded` if
+  ///   the saga does not end within the timeout. An error after the saga has started always has the
+  ///   outcome `unknown`, and the saga may still be running.
   public func runSaga(
     _ definition: String, inputs: [String: String] = [:], id: String? = nil,
     options: Options = Options()
   ) async throws(KVError) -> Saga {
-    let id = try await startSaga(definition, inputs: inputs, id: id, options: options)
-    return try await waitForEnd(ofSaga: id, options)
+    try await run(Self.parse(definition), inputs: inputs, id, CallDeadline(options))
   }
 
-  private func waitForEnd(ofSaga id: String, _ options: Options) async throws(KVError) -> Saga {
+  private func run(
+    _ definition: SagaDefinition, inputs: [String: String], _ id: String?, _ call: CallDeadline
+  ) async throws(KVError) -> Saga {
+    let id = try await start(definition, inputs: inputs, id, call)
+    let states = SagaProgress(client: self, id: id, options: call.options, deadline: call)
     var last: Saga?
     do throws(KVError) {
-      for try await saga in progress(ofSaga: id, options: options) { last = saga }
+      for try await saga in states { last = saga }
     } catch {
       throw KVError(
         .unknown, error.kind, "saga '\(id)' started, but waiting for it failed: \(error.message)")
@@ -110,19 +115,19 @@ extension Client {
   }
 
   private func start(
-    _ plan: SagaPlan, _ id: String?, _ options: Options
+    _ definition: SagaDefinition, inputs: [String: String], _ id: String?, _ call: CallDeadline
   ) async throws(KVError) -> String {
-    var plan = plan
+    var plan = try await plan(definition, inputs: inputs, call)
     if let id, let created = GeneratedSagaID.createdMilliseconds(of: id) {
       plan.createdMilliseconds = created
-      try await request(.start(plan), of: id, options)
+      try await request(.start(plan), of: id, call.options)
       return id
     }
     var outcome = Outcome.sessionsEnded
     for _ in 0..<Self.maximumStartAttempts {
       let name =
         id ?? GeneratedSagaID.make(plan.title, createdMilliseconds: plan.createdMilliseconds)
-      outcome = await submit(.start(plan), of: name, options)
+      outcome = await submit(.start(plan), of: name, call.options)
       switch outcome {
       case .applied(.written, _): return name
       // The timestamp is ahead of the cluster's time. Retry with the cluster's time.
@@ -142,25 +147,27 @@ extension Client {
   package func sagaPlan(
     _ definition: String, inputs: [String: String], options: Options
   ) async throws(KVError) -> SagaPlan {
-    let read: SagaDefinition
+    try await plan(Self.parse(definition), inputs: inputs, CallDeadline(options))
+  }
+
+  private static func parse(_ definition: String) throws(KVError) -> SagaDefinition {
     do throws(SagaProblem) {
-      read = try SagaDefinition(parsing: Array(definition.utf8))
+      return try SagaDefinition(parsing: Array(definition.utf8))
     } catch {
       throw KVError(.rejected, .invalidArgument, "\(error)")
     }
-    return try await plan(read, inputs: inputs, options)
   }
 
   private func plan(
-    _ definition: SagaDefinition, inputs: [String: String], _ options: Options
+    _ definition: SagaDefinition, inputs: [String: String], _ call: CallDeadline
   ) async throws(KVError) -> SagaPlan {
     let names = Set(definition.steps.map(\.mutation.keyspace))
-    var keyspaces = try await map(options.core()).map.keyspaces
+    var keyspaces = try await map(call.options.core()).map.keyspaces
     // The first map may come from a node that lags. Refetches prefer the meta group's leader.
     for _ in 0..<ClientSettings.mapRefetches where !names.isSubset(of: keyspaces.map(\.name)) {
       // If the task is cancelled during the pause, the fetch reports it.
       try? await Task.sleep(for: Self.mapRefetchPause)
-      keyspaces = try await map(options.core()).map.keyspaces
+      keyspaces = try await map(call.options.core()).map.keyspaces
     }
     do throws(SagaProblem) {
       return try definition.plan(

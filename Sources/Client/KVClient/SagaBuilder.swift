@@ -1,5 +1,5 @@
 internal import KVBase
-package import KVSaga
+internal import KVSaga
 
 /// Builds a saga in code, as an alternative to a JSON definition.
 ///
@@ -10,9 +10,12 @@ package import KVSaga
 ///     let saga = try await client.runSaga(order)
 ///
 /// Steps run in the order in which they are added. The builder does not validate them; invalid
-/// steps are reported when the saga is started.
+/// steps are reported when the saga is started. A step that names no keyspace uses the one in the
+/// `Options` of the call that starts the saga.
 public struct SagaBuilder: Sendable {
-  package private(set) var definition: SagaDefinition
+  private var definition: SagaDefinition
+  /// The indexes of the steps that name no keyspace.
+  private var stepsWithoutKeyspace: [Int] = []
 
   /// Creates a builder with no steps.
   ///
@@ -114,8 +117,16 @@ public struct SagaBuilder: Sendable {
     step.retries = Int64(options.retries)
     step.retryMilliseconds = options.retryPause.map { Self.milliseconds($0) }
     step.compensation = options.compensation?.action
+    if options.namedKeyspace == nil { stepsWithoutKeyspace.append(definition.steps.count) }
     definition.steps.append(step)
     return SagaStepReference(name: name)
+  }
+
+  /// Returns the definition, with `keyspace` in the steps that name none.
+  func definition(in keyspace: String) -> SagaDefinition {
+    var definition = definition
+    for at in stepsWithoutKeyspace { definition.steps[at].mutation.keyspace = keyspace }
+    return definition
   }
 
   private static func milliseconds(_ duration: Duration) -> Int64 {
@@ -149,8 +160,13 @@ public struct SagaStepOptions: Hashable, Sendable {
     }
   }
 
-  /// The name of the keyspace that contains the step's key.
-  public var keyspace: String
+  fileprivate private(set) var namedKeyspace: String?
+  /// The name of the keyspace that contains the step's key. If it was never set, it reads as
+  /// `default`, and the step uses the keyspace in the `Options` of the call that starts the saga.
+  public var keyspace: String {
+    get { namedKeyspace ?? "default" }
+    set { namedKeyspace = newValue }
+  }
   /// A descriptive name for the step. If `nil`, the name is the step's number and operation, such
   /// as `2-put`.
   public var name: String?
@@ -174,7 +190,8 @@ public struct SagaStepOptions: Hashable, Sendable {
   /// Creates the settings of a saga step.
   ///
   /// - Parameters:
-  ///   - keyspace: The name of the keyspace that contains the step's key.
+  ///   - keyspace: The name of the keyspace that contains the step's key, or `nil` for the keyspace
+  ///     in the `Options` of the call that starts the saga.
   ///   - name: A descriptive name, or `nil` for the step's number and operation.
   ///   - lock: Whether the step locks its record until the saga ends.
   ///   - pivot: Whether the step is the saga's point of no return.
@@ -183,11 +200,11 @@ public struct SagaStepOptions: Hashable, Sendable {
   ///   - retryPause: The delay before the first retry. `nil` means 100 milliseconds.
   ///   - compensation: A custom compensation, or `nil` for the inverse of the step.
   public init(
-    keyspace: String = "default", name: String? = nil, lock: Bool = false, pivot: Bool = false,
+    keyspace: String? = nil, name: String? = nil, lock: Bool = false, pivot: Bool = false,
     timeout: Duration? = nil, retries: Int = 0, retryPause: Duration? = nil,
     compensation: Compensation? = nil
   ) {
-    self.keyspace = keyspace
+    namedKeyspace = keyspace
     self.name = name
     takesLock = lock
     isPivot = pivot

@@ -11,9 +11,11 @@ public struct SagaProgress: AsyncSequence, Sendable {
   private static let firstPause = Duration.milliseconds(2)
   private static let longestPause = Duration.milliseconds(500)
 
-  fileprivate let client: Client
-  fileprivate let id: String
-  fileprivate let options: Options
+  let client: Client
+  let id: String
+  let options: Options
+  /// If set, it limits the whole iteration, and replaces the timeout of each poll.
+  var deadline: CallDeadline?
 
   /// An iterator that polls the saga. The polling interval doubles from 2 ms to 500 ms while the
   /// saga does not change.
@@ -35,8 +37,13 @@ public struct SagaProgress: AsyncSequence, Sendable {
     public mutating func next() async throws(KVError) -> Saga? {
       if let last, last.state.isEnd || last.state == .stuck { return nil }
       while true {
-        guard let saga = try await progress.client.saga(progress.id, options: progress.options)
-        else {
+        if let deadline = progress.deadline, deadline.remaining == .zero {
+          throw KVError(
+            .unknown, .deadlineExceeded,
+            "it did not end within the timeout, and may still be running")
+        }
+        let options = progress.deadline?.options ?? progress.options
+        guard let saga = try await progress.client.saga(progress.id, options: options) else {
           throw KVError(
             .rejected, .notFound, "saga '\(progress.id)' does not exist or is no longer retained")
         }
@@ -46,7 +53,7 @@ public struct SagaProgress: AsyncSequence, Sendable {
           return saga
         }
         do {
-          try await Task.sleep(for: pause)
+          try await Task.sleep(for: Swift.min(pause, progress.deadline?.remaining ?? pause))
         } catch {
           throw KVError(.rejected, .cancelled, "the task watching the saga was cancelled")
         }

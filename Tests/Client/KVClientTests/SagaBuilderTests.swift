@@ -45,19 +45,33 @@ import Testing
          "append": {"keyspace": "default", "key": "order", "value": " (${book.version})"}},
         {"name": "empty", "delete": {"keyspace": "carts", "key": "cart"}}]}
       """
-    #expect(try plan(order.definition) == plan(SagaDefinition(parsing: Array(json.utf8))))
+    #expect(
+      try plan(order.definition(in: "default")) == plan(SagaDefinition(parsing: Array(json.utf8))))
+  }
+
+  @Test func onlyStepsWithoutAKeyspaceTakeThatOfTheCall() {
+    var changed = SagaStepOptions()
+    changed.keyspace = "default"
+    var saga = SagaBuilder("s")
+    saga.add("a", 1)
+    saga.add("b", 1, as: SagaStepOptions(lock: true))
+    saga.add("c", 1, as: SagaStepOptions(keyspace: "default"))
+    saga.add("d", 1, as: changed)
+    let keyspaces = saga.definition(in: "bank").steps.map(\.mutation.keyspace)
+    #expect(keyspaces == ["bank", "bank", "default", "default"])
+    #expect(SagaStepOptions().keyspace == "default")
   }
 
   /// The rules of a definition hold in code, too, and a step of another saga is none of this one.
   @Test func whatIsWrongIsSaidWhenItIsPlanned() {
     var saga = SagaBuilder("s")
     saga.delete("a")
-    #expect(throws: SagaProblem.self) { try plan(saga.definition) }
+    #expect(throws: SagaProblem.self) { try plan(saga.definition(in: "default")) }
     var other = SagaBuilder("t")
     let foreign = other.add("n", 1, as: SagaStepOptions(name: "elsewhere"))
     var mixed = SagaBuilder("u")
     mixed.put("a", "\(foreign.sum)")
-    let problem = #expect(throws: SagaProblem.self) { try plan(mixed.definition) }
+    let problem = #expect(throws: SagaProblem.self) { try plan(mixed.definition(in: "default")) }
     #expect(problem?.text.contains("elsewhere.sum") == true)
   }
 

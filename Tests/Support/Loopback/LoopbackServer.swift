@@ -29,6 +29,8 @@ final class LoopbackServer: ListenerHandler, @unchecked Sendable {
     var staleMaps = Int.max
     /// The names of the keyspaces that clients have dropped.
     var dropped: [String] = []
+    /// The encoded record that a read of any saga returns.
+    var sagaRecord: Bytes?
   }
 
   let loop: EventLoop
@@ -181,6 +183,9 @@ extension LoopbackServer {
     case .mutate(let command, _):
       if command.body == .endSession { shared.withLock { $0.left.append(request.group) } }
       return .applied(apply(command), receipt)
+    case .read(.get(.sagas, _)):
+      let record = shared.withLock { $0.sagaRecord }.map { Record(version: .zero, value: $0) }
+      return .read(.record(record), receipt)
     case .read(.get(_, let key)): return .read(.record(data[key]), receipt)
     case .read(.multiGet(_, let keys)): return .read(.records(keys.map { data[$0] }), receipt)
     case .read(.scan(let scan)):
