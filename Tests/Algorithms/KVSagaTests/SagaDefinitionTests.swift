@@ -189,6 +189,33 @@ import Testing
     }
   }
 
+  @Test(arguments: [
+    ("1", nil), ("9", nil), ("0", "must be at least 1"), ("-3", "must be at least 1"),
+    ("10", "must be at most 9"), ("--3", "must be an integer"), ("", "must be an integer"),
+  ])
+  func anInputMustBeWithinItsBounds(_ count: String, _ expected: String?) {
+    let bounded = #""id", {"name": "count", "minimum": 1, "maximum": 9}]"#
+    let text = Self.order.replacing(#""id", "count"]"#, with: bounded)
+    let inputs = ["id": "o1", "count": count]
+    guard let expected else {
+      #expect(throws: Never.self) { try plan(inputs, text) }
+      return
+    }
+    let problem = #expect(throws: SagaProblem.self) { try plan(inputs, text) }
+    #expect(problem?.text == "invalid input count='\(count)': \(expected)")
+  }
+
+  @Test(arguments: [
+    (#"{"name": "id"}"#, "distinct"), ("3", "distinct"), (#"{"minimum": 0}"#, "field 'name'"),
+    (#"{"name": "count", "minimun": 0}"#, "did you mean 'minimum'"),
+    (#"{"name": "count", "minimum": 1, "maximum": 0}"#, "greater than the maximum"),
+  ])
+  func anInvalidInputDeclarationIsRejected(_ input: String, _ expected: String) {
+    let text = Self.order.replacing(#""id", "count"]"#, with: #""id", \#(input)]"#)
+    let problem = #expect(throws: SagaProblem.self) { try plan([:], text) }
+    #expect(problem?.text.contains(expected) == true, "\(String(describing: problem))")
+  }
+
   /// What is changed in the transfer, the line that is named, and what is said.
   @Test(arguments: [
     ("\"lock\": true", "\"lock\": 1", 5, "true or false, found a number"),

@@ -11,6 +11,16 @@ import Testing
   private static let signUp = ["user": "al", "email": "al@example.org"]
   private static let checkout = ["id": "7", "customer": "al", "price": "30"]
 
+  @Test(arguments: [
+    ("transfer.json", ["from": "al", "to": "bo", "amount": "-30"]),
+    ("order.json", ["id": "7", "customer": "al", "item": "tea", "price": "-30"]),
+    ("checkout.json", ["id": "7", "customer": "al", "price": "-30"]),
+  ])
+  func examplesRejectNegativeAmounts(_ file: String, _ inputs: [String: String]) {
+    let problem = #expect(throws: SagaProblem.self) { try SagaExample.start(file, inputs) }
+    #expect(problem?.text.hasSuffix("'-30': must be at least 0") == true)
+  }
+
   /// A crash of home and participants after any entry changes nothing of how a saga ends.
   @Test(arguments: [
     ("transfer.json", ["from": "al", "to": "bo", "amount": "30"], "70", ["70", "30", "2", nil]),

@@ -18,6 +18,7 @@ extension SagaDefinition {
         text: "unknown input '\(unknown)'"
           + SagaProblem.suggestion(for: unknown, among: inputs))
     }
+    for input in inputs { try check(input, given[input] ?? "") }
     let planner = SagaPlanner(definition: self, values: given)
     var operations: [SagaOperation] = []
     for (at, step) in steps.enumerated() {
@@ -39,6 +40,19 @@ extension SagaDefinition {
       throw planner.problem(step, "'\(steps[step].name)' \(text)")
     }
     return plan
+  }
+
+  private func check(_ input: String, _ text: String) throws(SagaProblem) {
+    guard let bounds = inputBounds[input] else { return }
+    let rule: String
+    switch DecimalText.parse(Bytes(text)) {
+    case nil: rule = "an integer"
+    case let value? where value < bounds.lowerBound: rule = "at least \(bounds.lowerBound)"
+    case let value? where value > bounds.upperBound: rule = "at most \(bounds.upperBound)"
+    default: return
+    }
+    throw SagaProblem(
+      line: 1, path: "inputs", text: "invalid input \(input)='\(text)': must be \(rule)")
   }
 }
 

@@ -12,7 +12,7 @@ extension SagaDefinition {
     }
     var fields = try SagaFields(LocatedJSON(parsing: bytes), "", "a saga")
     name = try fields.text("name")
-    inputs = try fields.texts("inputs")
+    (inputs, inputBounds) = try Self.inputs(&fields)
     let list = try fields.list("steps")
     try fields.finish()
     steps = []
@@ -23,6 +23,31 @@ extension SagaDefinition {
     for (at, json) in list.enumerated() {
       steps.append(try Self.step(json, "steps[\(at)]", steps, inputs))
     }
+  }
+
+  /// Reads the inputs. Each is a name, or an object with the name and bounds of an integer.
+  private static func inputs(
+    _ fields: inout SagaFields
+  ) throws(SagaProblem) -> ([String], [String: ClosedRange<Int64>]) {
+    var names: [String] = []
+    var bounds: [String: ClosedRange<Int64>] = [:]
+    let list = fields.has("inputs") ? try fields.list("inputs") : []
+    for (at, json) in list.enumerated() {
+      var name = ""
+      if case .text(let text) = json.value { name = text }
+      if case .object = json.value {
+        var input = try SagaFields(json, "inputs[\(at)]", "an input")
+        name = try input.text("name")
+        bounds[name] = try input.bounds()
+        try input.finish()
+      }
+      guard !name.isEmpty, !names.contains(name) else {
+        throw fields.problem(
+          "inputs", "expected an array of distinct, non-empty strings or objects with a 'name'")
+      }
+      names.append(name)
+    }
+    return (names, bounds)
   }
 
   private static let actions = ["put", "delete", "cas", "add", "append"]
@@ -132,12 +157,8 @@ struct SagaStepParser {
     case "append": return .append(try template(&fields, "value"))
     default:
       let delta = try template(&fields, "delta")
-      let minimum = try fields.integer("minimum") ?? .min
-      let maximum = try fields.integer("maximum") ?? .max
-      guard minimum <= maximum else {
-        throw fields.problem("minimum", "the minimum is greater than the maximum (\(maximum))")
-      }
-      return .add(delta: delta, minimum: minimum, maximum: maximum)
+      let bounds = try fields.bounds()
+      return .add(delta: delta, minimum: bounds.lowerBound, maximum: bounds.upperBound)
     }
   }
 

@@ -2,7 +2,7 @@
 ///
 ///     {
 ///       "name": "transfer",
-///       "inputs": ["from", "to", "amount"],
+///       "inputs": ["from", "to", {"name": "amount", "minimum": 0}],
 ///       "steps": [
 ///         {"name": "debit", "lock": true,
 ///          "add": {"keyspace": "money", "key": "${from}", "delta": "-${amount}", "minimum": 0}},
@@ -71,6 +71,8 @@ package struct SagaDefinition: Hashable, Sendable {
 
   package var name: String
   package var inputs: [String]
+  /// The allowed values of the inputs that must be integers, by input name.
+  var inputBounds: [String: ClosedRange<Int64>] = [:]
   package var steps: [Step]
 
   package init(name: String, inputs: [String] = [], steps: [Step] = []) {

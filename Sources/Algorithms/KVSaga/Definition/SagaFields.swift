@@ -100,17 +100,14 @@ struct SagaFields {
     return list
   }
 
-  /// Reads an array of distinct names. Returns an empty array if the field is missing.
-  mutating func texts(_ name: String) throws(SagaProblem) -> [String] {
-    guard has(name) else { return [] }
-    var texts: [String] = []
-    for json in try list(name) {
-      guard case .text(let text) = json.value, !text.isEmpty, !texts.contains(text) else {
-        throw problem(name, "expected an array of distinct, non-empty strings")
-      }
-      texts.append(text)
+  /// Reads the optional fields `minimum` and `maximum`.
+  mutating func bounds() throws(SagaProblem) -> ClosedRange<Int64> {
+    let minimum = try integer("minimum") ?? .min
+    let maximum = try integer("maximum") ?? .max
+    guard minimum <= maximum else {
+      throw problem("minimum", "the minimum is greater than the maximum (\(maximum))")
     }
-    return texts
+    return minimum...maximum
   }
 
   mutating func object(_ name: String, _ what: String) throws(SagaProblem) -> SagaFields {
