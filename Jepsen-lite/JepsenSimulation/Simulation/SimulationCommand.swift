@@ -26,7 +26,7 @@ package enum SimulationCommand: HarnessCommand {
       Flag("go-on", "continue a run after its first violation"),
       Flag("no-shrink", "do not shrink the faults of a failing run"),
       Flag("replay", value: "SEED", "run only this seed; the next four flags require it"),
-      Flag("plan", "print the numbered fault plan with its times"),
+      Flag("plan", "print the lowered limits, and the numbered fault plan with its times"),
       Flag(
         "faults", value: "LIST",
         "inject only the faults with these numbers in the plan; 3,7:120,12 means faults 3, 7 (for "
@@ -175,7 +175,9 @@ package enum SimulationCommand: HarnessCommand {
   }
 
   private static func printReport(_ report: SimulationReport, _ arguments: SimulationArguments) {
+    let limits = report.limits.map { "lowered limits: \($0)" }
     if arguments.showsPlan {
+      for line in limits { Terminal.show(line) }
       let numbers = arguments.faults?.kept.map(\.number) ?? Array(1...report.plan.faults.count + 1)
       for (number, fault) in zip(numbers, report.plan.faults) {
         Terminal.show("\(number)  \(fault)")
@@ -186,6 +188,9 @@ package enum SimulationCommand: HarnessCommand {
     let found = lines(report.violations)
     if let first = found.first { Terminal.show("seed \(report.seed) at \(first)") }
     for line in found.dropFirst() { Terminal.show(line) }
+    if !report.violations.isEmpty, !arguments.showsPlan {
+      for line in limits { Terminal.show("  \(line)") }
+    }
     if !report.violations.isEmpty, !arguments.isReplay {
       Terminal.show("  replay: \(arguments.replayCommand(seed: report.seed))")
     }

@@ -18,6 +18,12 @@ package struct ReplicaLimits: Sendable {
   package var keptSagaMilliseconds: UInt64 = 7 * 86_400_000
   /// Maximum number of finished sagas that one log entry purges. Later entries purge the rest.
   package var sagasPurgedAtOnce = 16
+  /// Maximum number of unfinished sagas per partition. Further sagas are rejected.
+  package var liveSagas = Limits.liveSagas
+
+  /// Maximum bytes of cp entries that all groups together apply in one event loop iteration. The
+  /// rest wait, so that the backlog from a stall does not delay heartbeats.
+  package var applyTurnBytes = 512 << 10
 
   /// Maximum number of siblings of one key, including writes in progress. A write that would add
   /// another is rejected, unless it shrinks an oversized record. A merge never rejects siblings.
@@ -25,6 +31,13 @@ package struct ReplicaLimits: Sendable {
   /// Maximum age of hints, in milliseconds. Above this, all hints for an affected replica are
   /// dropped, and anti-entropy repairs that replica.
   package var hintAgeMilliseconds: UInt64 = 3 * 3_600_000
+  /// Maximum number of hinted keys that are delivered in one batch. The rest follow.
+  package var hintBatchKeys = 64
+  /// Maximum bytes of unacknowledged updates sent to one node. Further updates become hints.
+  package var outstandingUpdateBytes = 8 << 20
+  /// Maximum bytes of ap records that a replica reads for one page of a scan, a hint delivery, an
+  /// anti-entropy round or a move. A page has at least one record, and the rest follow.
+  package var apPageBytes = Limits.pageBytes
   /// Maximum number of recently changed keys that a node tracks in memory for anti-entropy, split
   /// equally among its ap replicas. A replica that exceeds its share drops its list. Anti-entropy
   /// then scans that replica until all replicas are known to agree on those changes.

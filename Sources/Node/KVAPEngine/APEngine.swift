@@ -41,6 +41,8 @@ package struct APEngine: Sendable {
       ceiling: recovered.map(\.ceiling).max() ?? .zero,
       latest: recovered.map(\.latest).max() ?? .zero, &self.random)
     node.siblingLimit = limits.siblings
+    node.outstandingLimit = limits.outstandingUpdateBytes
+    node.hintBatchKeys = limits.hintBatchKeys
   }
 
   package var isDrained: Bool { node.isIdle && replicas.allSatisfy { $0?.isDrained ?? true } }

@@ -3,8 +3,6 @@ package enum APLimits {
   /// Maximum number of reads, and of writes not yet answered by all replicas, that one replica
   /// coordinates. Further requests get RESOURCE_EXHAUSTED.
   package static var operations: Int { 32_768 }
-  /// Maximum bytes of unacknowledged updates sent to one node. Further updates become hints.
-  package static var outstandingUpdateBytes: Int { 8 << 20 }
   /// Maximum bytes of a key's siblings. Writes are checked against `siblingBytes(ofReplicas:)`.
   package static var siblingBytes: Int { 1 << 20 }
   /// Maximum bytes of a key's siblings after all replicas have merged them. Replicas that are cut

@@ -50,10 +50,11 @@ struct APSharedState: Sendable {
   var isAlone = false
   var clockRounds: ClockRounds
   private(set) var queries: PendingTable<Query>
-  /// Bytes of unacknowledged updates in flight to each node. Above
-  /// `APLimits.outstandingUpdateBytes`, a new write stores a hint for that node, or waits if its
-  /// consistency level needs the node.
+  /// Bytes of unacknowledged updates in flight to each node. Above `outstandingLimit`, a new write
+  /// stores a hint for that node, or waits if its consistency level needs the node.
   private(set) var outstanding: [(node: NodeID, bytes: Int)] = []
+  var outstandingLimit = ReplicaLimits().outstandingUpdateBytes
+  var hintBatchKeys = ReplicaLimits().hintBatchKeys
   /// The partition whose replicas are being fully compared (scrubbed). Only one partition is
   /// scrubbed at a time. The reservation expires at `until`, in case the partition's local replica
   /// is removed during the scrub.
@@ -168,7 +169,7 @@ struct APSharedState: Sendable {
   }
 
   func isBusy(_ node: NodeID) -> Bool {
-    outstanding.contains { $0.node == node && $0.bytes > APLimits.outstandingUpdateBytes }
+    outstanding.contains { $0.node == node && $0.bytes > outstandingLimit }
   }
 
   mutating func sent(_ bytes: Int, to node: NodeID) {

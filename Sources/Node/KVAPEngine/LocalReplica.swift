@@ -262,7 +262,7 @@ struct LocalReplica: Sendable {
     let due = hints.begin(
       status.hints, { peers.connection(to: $0.node) != nil }, now: now.instant)
     for (replica, after) in due {
-      let query = APQuery.hints(replica, after: after, limit: HintDelivery.keysAtOnce)
+      let query = APQuery.hints(replica, after: after, limit: node.hintBatchKeys)
       let isSubmitted = node.submit(query, partition, for: .hints(replica), &outputs)
       if !isSubmitted { hints.endLookup(replica) }
     }

@@ -5,9 +5,15 @@ internal import KVNodeContract
 /// stall, every group may have a large backlog. The excess waits for the next iteration, first
 /// come, first served, so that iterations stay short and heartbeats are sent between them.
 struct ApplyBudget: Sendable {
-  private var bytesLeft = CPLimits.applyTurnBytes
+  private let turnBytes: Int
+  private var bytesLeft: Int
   /// Replicas that found the budget exhausted in this iteration.
   private var waiting: [ReplicaHandle] = []
+
+  init(_ limits: ReplicaLimits = ReplicaLimits()) {
+    turnBytes = limits.applyTurnBytes
+    bytesLeft = turnBytes
+  }
 
   /// Returns how many bytes of entries the replica may apply in this event loop iteration. Returns
   /// `nil` if the budget is exhausted; the replica is then scheduled again in the next iteration.
@@ -26,7 +32,7 @@ struct ApplyBudget: Sendable {
   /// Resets the budget at the end of an iteration. Returns the replicas to schedule in the next
   /// one.
   mutating func turnEnded() -> [ReplicaHandle] {
-    bytesLeft = CPLimits.applyTurnBytes
+    bytesLeft = turnBytes
     defer { waiting.removeAll(keepingCapacity: true) }
     return waiting
   }

@@ -34,6 +34,7 @@ package struct CPEngine: Sendable {
     shared = CPSharedState(
       linearizableReads: configuration.linearizableReads,
       uncommitted: UncommittedBytes(limit: configuration.memory.uncommittedBytes),
+      applyBudget: ApplyBudget(configuration.replicaLimits),
       readBudget: ReadBudget(configuration.memory),
       snapshots: SnapshotBudget(firstTransfer: firstTransfer))
     for left in recovery.orphanedStates { table.note(left.generation, of: left.group) }

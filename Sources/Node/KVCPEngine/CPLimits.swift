@@ -13,7 +13,4 @@ package enum CPLimits {
   package static var pausedSnapshots: Int { 4 }
   /// Maximum number of waiting reads per group. Further reads get RESOURCE_EXHAUSTED.
   package static var waitingReads: Int { 16_384 }
-  /// Bytes of entries after which a node's groups apply no more in one event loop iteration. The
-  /// rest wait, so that the backlog from a stall does not delay heartbeats.
-  package static var applyTurnBytes: Int { 512 << 10 }
 }

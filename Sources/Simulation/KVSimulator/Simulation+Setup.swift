@@ -1,12 +1,9 @@
 import KVBase
 import KVClientCore
 import KVCommand
-import KVDriver
 import KVLog
 internal import KVNodeContract
 import KVNodeCore
-import KVRaft
-import KVState
 
 /// Creates the nodes and clients of a run from its seed.
 extension Simulation {
@@ -24,22 +21,14 @@ extension Simulation {
       case .lease: true
       case .mixed: random.chance(1, in: 2)
       }
-    // With `.mixed`, half of the runs use small Raft buffers, so entries are reread from the log.
-    let hasSmallBuffers = random.chance(1, in: 2)
     let late = lateNode(profile, &random)
-    // In half of the ap runs, replicas remember only a few recently written keys. Anti-entropy
-    // rounds then have to compare all records.
-    let remembersFewKeys = profile.apSettings != nil && random.chance(1, in: 2)
-    let limits = driverLimits(areSmall: random.chance(1, in: 2))
     return try (0..<profile.nodes).map { index in
       var configuration = NodeConfiguration(
         node: NodeID(UInt32(index + 1)), members: members, directoryID: random.next() | 1)
       configuration.address = Transports.address(of: index)
       configure(&configuration, for: profile)
       configuration.linearizableReads = usesLease ? .lease : .readIndex
-      configuration.replicaLimits = replicaLimits(world.options, remembersFewKeys)
-      setBuffers(&configuration, areTiny: profile.buffers == .tiny, areSmall: hasSmallBuffers)
-      if world.options.lowersMemoryLimits { lowerMemoryLimits(&configuration) }
+      configure(&configuration, with: world.limits)
       configuration.recordedDigest = configuration.creationDigest
       let drift = Int64(random.below(8_001)) - 4_000
       let clock = SimulatedClock(
@@ -51,7 +40,7 @@ extension Simulation {
         options: logOptions)
       let node = SimulatedNode(
         index: index, configuration: configuration, log: log, clock: clock,
-        limits: limits, world: world, random: random.fork())
+        limits: world.limits.driver, world: world, random: random.fork())
       node.machine.disk.queueNanoseconds = profile.diskQueueNanoseconds
       let delay = late?.node == index ? late?.delay ?? 0 : 0
       let startsAt = delay + random.below(50_000_000)
@@ -77,59 +66,15 @@ extension Simulation {
     }
     configuration.flushBytes = profile.flushBytes
     configuration.logKeepBytes = profile.logKeepBytes
-    configuration.hintKeepBytes = profile.hintKeepBytes
-    configuration.backlogBytes = profile.backlogBytes
     configuration.verifyInterval = profile.verifyInterval
   }
 
-  /// One seed in three lowers the limits, unless the profile is a baseline without faults. The
-  /// retention of sagas keeps its default, because `SagaChecks` needs the record of every finished
-  /// saga. `SagaRulesRun` lowers it instead.
-  private static func replicaLimits(_ options: SimulationOptions, _ remembersFewKeys: Bool)
-    -> ReplicaLimits
-  {
-    ReplicaLimits {
-      $0.sessionsPerGroup = options.profile.sessionsPerGroup
-      if remembersFewKeys { $0.recentKeys = 8 }
-      guard options.lowersReplicaLimits else { return }
-      $0.sagaIntentsPerKey = 2
-      $0.siblings = 3
-      $0.hintAgeMilliseconds = 1000
-      $0.dueRows = 1
-      $0.scannedRecords = 4
-    }
-  }
-
-  private static func setBuffers(
-    _ configuration: inout NodeConfiguration, areTiny: Bool, areSmall: Bool
-  ) {
-    guard areTiny || areSmall else { return }
-    configuration.raft.tailBytes = areTiny ? 1 : 1 << 10
-    configuration.raft.appendBytes = areTiny ? 1 : 512
-    configuration.raft.inflightBytes = areTiny ? 1 : 2 << 10
-  }
-
-  /// Each bound leaves room for only two or three requests of the workload.
-  private static func lowerMemoryLimits(_ configuration: inout NodeConfiguration) {
-    configuration.raft.tailBytes = 1 << 10
-    configuration.raft.uncommittedBytes = 256
-    configuration.memory.uncommittedBytes = 192
-    configuration.memory.undurableBytes = 512
-    configuration.memory.heldReadBytes = 800
-    configuration.memory.connectionReadBytes = 400
-    configuration.memory.waitingWriteBytes = 512
-  }
-
-  /// Small limits make reads and lookups wait in the driver's queues.
-  private static func driverLimits(areSmall: Bool) -> DriverLimits {
-    var limits = DriverLimits()
-    guard areSmall else { return limits }
-    limits.turnReplyBytes = 64
-    limits.recordReads = 1
-    limits.pageReads = 1
-    limits.apReadBytes = 1 << 10
-    limits.lookupBytes = StateLimits.readThreads * ApplyLookups.partBytes
-    return limits
+  private static func configure(_ configuration: inout NodeConfiguration, with limits: RunLimits) {
+    configuration.replicaLimits = limits.replica
+    configuration.memory = limits.memory
+    configuration.raft = limits.raft
+    configuration.hintKeepBytes = limits.hintKeepBytes
+    configuration.backlogBytes = limits.backlogBytes
   }
 
   /// Chooses a node that starts 1 to 6 s late, in half of the runs with five fixed members. The
@@ -172,12 +117,9 @@ extension Simulation {
     }
     var workload = profile.workload
     // Sagas that wait for each other's full keys continue only when one of their steps times out.
-    if world.options.lowersReplicaLimits { workload.longStepMilliseconds = 1000 }
+    if world.limits.replica.sagaIntentsPerKey < ReplicaLimits().sagaIntentsPerKey {
+      workload.longStepMilliseconds = 1000
+    }
     return ClientRunner(clients, workload: workload, apSettings: profile.apSettings)
   }
-}
-
-extension SimulationOptions {
-  var lowersMemoryLimits: Bool { profile.reachesMemoryBounds && seed % 2 == 1 }
-  fileprivate var lowersReplicaLimits: Bool { seed % 3 == 0 && !profile.faults.isEmpty }
 }

@@ -229,6 +229,7 @@ package final class Simulation {
       traceLines: observer.trace.lines, history: clients.responses.history, plan: faults.plan,
       recoveryNanoseconds: recoveredAt > world.loadEnds ? recoveredAt - world.loadEnds : 0)
     report.records = observer.sagaRecords
+    report.limits = [world.limits.draws.text]
     return report
   }
 }

@@ -5,6 +5,8 @@ package struct SimulationOptions: Sendable {
   /// Duration of the client load and the faults, in simulated seconds. All faults are then healed.
   package var seconds: UInt64 = 60
   package var keepsTrace = false
+  /// Whether the seed lowers random limits. For tests, which may need a run without refusals.
+  var drawsLimits = true
   /// A fault plan that replaces the plan generated from the seed.
   package var plan: FaultPlan?
   /// A nonzero value keeps the fault plan but changes most of the run's other random choices.

@@ -63,6 +63,9 @@ package struct SimulationReport: Sendable {
   package var counts: SimulationCounts
   /// The keys and values that a fixed script of sagas wrote, read from one replica of each group.
   package var records: [String: String] = [:]
+  /// The limits that the seed lowered. `saga-rules` has one line for each of its model runs, or
+  /// only for the one that failed.
+  package var limits: [String] = []
   /// Counts per kind of fault, indexed by `FaultKind.index`.
   package var faults: [FaultCount]
   /// The injected faults that have ended, with their target nodes and the evidence of their effect.

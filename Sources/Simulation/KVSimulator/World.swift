@@ -7,6 +7,7 @@ import KVNodeCore
 /// Nodes, clients and faults act on the world. The world never calls them.
 final class World {
   let options: SimulationOptions
+  let limits: RunLimits
   private var scheduler = Scheduler()
   var observer: Observer
   private var datagrams = SimulatedDatagrams()
@@ -17,7 +18,9 @@ final class World {
     self.options = options
     self.transports = transports
     self.muting = muting
+    limits = RunLimits(options)
     observer = Observer(options)
+    observer.raft.backlogBytes = limits.backlogBytes
   }
 
   // MARK: Time

@@ -35,6 +35,7 @@ import Testing
     profile.workload.lanes = 1
     var options = SimulationOptions(seed: 11, profile: profile, seconds: 2)
     options.powerLossAtEntry = entry
+    options.drawsLimits = false
     return try Simulation(options).run()
   }
 

@@ -12,6 +12,8 @@ import Testing
     var options = SimulationOptions(seed: seed, profile: profile, seconds: seconds)
     options.keepsTrace = trace
     options.plan = plan
+    // Tests without faults expect that no request is refused.
+    options.drawsLimits = !profile.faults.isEmpty && plan?.faults.isEmpty != true
     return try Simulation(options).run()
   }
 

@@ -36,7 +36,6 @@ struct HintDelivery: Sendable {
   }
 
   private static let timeout = TimeAmount.seconds(2)
-  static let keysAtOnce = 64
 
   private var targets: [Target] = []
   /// ID of the last transfer that was sent.

@@ -11,6 +11,7 @@ struct Observer {
   var counts = SimulationCounts()
   /// The keys and values that sagas wrote, if the workload is a fixed script of sagas.
   var sagaRecords: [String: String] = [:]
+  var finishedSagas = FinishedSagas()
   var raft: RaftChecks
   var votes = VoteChecks()
   var jointQuorums: JointQuorumChecks
@@ -32,7 +33,6 @@ struct Observer {
     apLogs = APLogChecks(
       nodes: options.profile.nodes, partitions: options.profile.partitions)
     jointQuorums = JointQuorumChecks(nodes: options.profile.nodes)
-    raft.backlogBytes = options.profile.backlogBytes
     effects = EffectChecks(groups: options.profile.groups)
     staleness = StalenessChecks(
       groups: options.profile.groups,

@@ -8,9 +8,11 @@ import KVState
 struct SagaChecks {
   private var balances: [Bytes: Int64] = [:]
   private var expected: [Bytes: Int64] = [:]
-  /// Number of finished sagas by outcome. The key "restarted" counts those that ran more than once.
+  /// Number of finished sagas by outcome. The key "restarted" counts those that ran more than once,
+  /// and "purged" those whose records the cluster has deleted.
   private(set) var counts: [String: Int] = [:]
   private var unfinished: [String] = []
+  private var storedIDs: Set<Bytes> = []
   /// Key and timestamp of each ap write of a completed saga.
   private(set) var apWrites: [(key: Bytes, time: HybridTime)] = []
   /// The keys and values written by the example sagas of a scripted workload.
@@ -27,12 +29,22 @@ struct SagaChecks {
   mutating func add(_ snapshot: StateSnapshot) throws(WireError) {
     for (keyspace, key, record) in try snapshot.records() {
       if keyspace == .sagas {
+        storedIDs.insert(key)
         add(try SagaRecord(decoding: record.value))
       } else if keyspace < .sagas, key.hasPrefix(Bytes(Workload.accountPrefix)) {
         balances[key] = DecimalText.parse(record.value) ?? .min
       } else if keyspace < .sagas, !Self.isOrdinaryKey(keyspace, key) {
         records[key.text ?? "\(key)"] = record.value.text
       }
+    }
+  }
+
+  /// Adds the finished sagas that no group stores any longer. Called after all groups were added.
+  mutating func addPurged(of finished: FinishedSagas, isAllowed: Bool) {
+    for record in finished.records where !storedIDs.contains(record.id.name) {
+      if !isAllowed { unfinished.append("saga \(record.id) was purged within its retention") }
+      counts["purged", default: 0] += 1
+      add(record)
     }
   }
 
@@ -65,5 +77,26 @@ struct SagaChecks {
         return found == due
           ? nil : "\(key) has balance \(found), but the completed sagas add up to \(due)"
       }
+  }
+}
+
+/// The last record of every finished saga, collected when a replica applies the saga's end. The
+/// cluster may purge these records before the final checks need them.
+struct FinishedSagas {
+  private(set) var records: [SagaRecord] = []
+  private var positions: [Bytes: Int] = [:]
+
+  /// Returns a problem if a different saga with the same ID has already finished. The workloads
+  /// never reuse an ID, so the cluster has then run one saga twice.
+  mutating func add(_ record: SagaRecord) -> String? {
+    guard record.outcome != nil else { return nil }
+    guard let at = positions[record.id.name] else {
+      positions[record.id.name] = records.count
+      records.append(record)
+      return nil
+    }
+    let earlier = records[at].run
+    return earlier == record.run
+      ? nil : "saga \(record.id) finished twice, in the runs \(earlier) and \(record.run)"
   }
 }

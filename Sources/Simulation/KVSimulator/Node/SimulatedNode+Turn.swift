@@ -121,7 +121,7 @@ extension SimulatedNode {
     process.turns.end(inputs)
     startLogWork()
     io.memory.turnEnded()
-    if world.options.lowersMemoryLimits, let held = process.withCore({ $0.heldItems }) {
+    if world.limits.checksMemory, let held = process.withCore({ $0.heldItems }) {
       io.memory.check(held)
     }
     guard process.countTurn() % Self.turnsPerInvariantCheck == 0 else { return }
@@ -224,6 +224,9 @@ extension SimulatedNode {
         5, UInt64(index) << 32 | UInt64(request.group.rawValue), result.digest,
         "\(id) applies \(request.group) through \(result.index) (\(result.results))")
       try checkEffects(of: request)
+      for record in result.sagas?.records ?? [] {
+        if let problem = world.observer.finishedSagas.add(record) { world.violate(.sagas, problem) }
+      }
     }
     world.collectFindings()
     let before = world.observer.counts.entriesApplied

@@ -18,9 +18,11 @@ extension SagaRulesRun {
       var run = SagaRulesRun(seed: seed &* 1000 &+ part)
       let steps = [200, 600, 1500][Int(part % 3)]
       report.simulatedNanoseconds += UInt64(steps) * 1_000_000
+      report.limits.append("model run \(part): \(run.draws.text)")
       do {
         try run.run(steps: steps)
       } catch {
+        report.limits = report.limits.suffix(1)
         report.violations = [
           Violation(
             timeNanoseconds: report.simulatedNanoseconds, check: .sagas,

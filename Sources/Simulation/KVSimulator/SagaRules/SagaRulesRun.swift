@@ -33,7 +33,6 @@ package struct SagaRulesRun {
   }
 
   private static let coordinatorCount = 2
-  private static let liveSagaLimit = 12
 
   private var random: SeededRandom
   private var coordinators: [Coordinator]
@@ -53,21 +52,25 @@ package struct SagaRulesRun {
   private let timeouts: UInt64
   private let drops: Bool
   private let limits: ReplicaLimits
+  let draws: LimitDraws
   package private(set) var counts: [String: Int] = [:]
 
   package init(seed: UInt64) {
     var random = SeededRandom(seed: seed)
+    var draws = LimitDraws(seed: seed)
     let limits = ReplicaLimits {
-      $0.keptSagas = 3
-      guard seed % 3 == 0 else { return }
-      $0.keptSagaMilliseconds = 200
-      $0.sagasPurgedAtOnce = 1
-      $0.sagaIntentsPerKey = 2
+      draws.lower("keptSagas", &$0.keptSagas, to: 0...6, oneIn: 1)
+      draws.lower("keptSagaMilliseconds", &$0.keptSagaMilliseconds, to: 50...800)
+      draws.lower("sagasPurgedAtOnce", &$0.sagasPurgedAtOnce, to: 1...3)
+      draws.lower("sagaIntentsPerKey", &$0.sagaIntentsPerKey, to: 1...4)
+      $0.liveSagas = 12
+      draws.lower("liveSagas", &$0.liveSagas, to: 2...12, oneIn: 4)
     }
+    self.draws = draws
     self.limits = limits
     coordinators = (1...UInt32(Self.coordinatorCount)).map {
       Coordinator(
-        sagas: SagaCoordinator(GroupID($0), liveLimit: Self.liveSagaLimit, limits: limits))
+        sagas: SagaCoordinator(GroupID($0), liveLimit: limits.liveSagas, limits: limits))
     }
     groups = (0..<3).map { group in
       var made = SagaGroup()

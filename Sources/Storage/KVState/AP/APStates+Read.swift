@@ -96,7 +96,9 @@ struct APView<View: StateView> {
     for (at, name) in names.enumerated() where !dropped.contains(name.keyspace) {
       guard let record = try find(name).map({ KeyedRecord(name, $0) }) else { continue }
       bytes += record.size
-      guard records.isEmpty || bytes <= Limits.pageBytes else { return .records(records, of: at) }
+      guard records.isEmpty || bytes <= limits.apPageBytes else {
+        return .records(records, of: at)
+      }
       records.append(record)
     }
     return .records(records, of: names.count)
@@ -119,7 +121,7 @@ struct APView<View: StateView> {
           name, try APRecord(stored: stored, name).trimmed(through: stable))
         guard !record.record.isEmpty else { return true }
         bytes += record.size
-        guard records.count < limit, records.isEmpty || bytes <= Limits.pageBytes else {
+        guard records.count < limit, records.isEmpty || bytes <= limits.apPageBytes else {
           more = true
           return false
         }

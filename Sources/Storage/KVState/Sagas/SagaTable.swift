@@ -65,7 +65,7 @@ struct SagaTable {
 
   init(_ group: GroupID, _ limits: ReplicaLimits) {
     self.limits = limits
-    coordinator = SagaCoordinator(group, liveLimit: Limits.liveSagas, limits: limits)
+    coordinator = SagaCoordinator(group, liveLimit: limits.liveSagas, limits: limits)
   }
 
   /// Describes an unfinished saga or, if there is none, a key with write intents. `nil` if there is

@@ -111,7 +111,7 @@ import Testing
     let largest = try #require(node.applySizes.max())
     // The last one that begins in a turn may be beyond it by an entry.
     #expect(
-      largest <= CPLimits.applyTurnBytes + 2 * size,
+      largest <= ReplicaLimits().applyTurnBytes + 2 * size,
       "\(largest) bytes were to be applied in one turn")
     // Nobody is forgotten, and each group's entries keep their order.
     #expect(node.replies.count == 320)
