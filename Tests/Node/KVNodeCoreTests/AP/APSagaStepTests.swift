@@ -21,7 +21,8 @@ import Testing
       try cluster.run(milliseconds: 100)
       let reply = try cluster.ask(0, Request(.read(.get(keyspace: .sagas, key: id))), timeout: 100)
       guard case .read(.record(let stored?), _)? = reply else {
-        throw TestFailure("\(id): \(String(describing: reply))")
+        Issue.record("\(id): \(String(describing: reply))")
+        return
       }
       #expect(try SagaRecord(decoding: stored.value).outcome == .completed, "\(id)")
       try cluster.run(milliseconds: 900)
