@@ -47,6 +47,8 @@ package struct APEngine: Sendable {
     node.usesExpiryClock = recovered.contains { $0.version > .first }
     node.clock.mayRunAhead = node.usesExpiryClock
     node.fragments.size = limits.fragmentBytes
+    node.outstandingLimit = limits.outstandingUpdateBytes
+    node.hintBatchKeys = limits.hintBatchKeys
   }
 
   package var isDrained: Bool { node.isIdle && replicas.allSatisfy { $0?.isDrained ?? true } }

@@ -45,7 +45,6 @@ struct HintDelivery: Sendable {
   }
 
   private static let timeout = TimeAmount.seconds(2)
-  static let keysAtOnce = Limits.pageRecords
 
   private var targets: [Target] = []
   /// ID of the last transfer that was sent.

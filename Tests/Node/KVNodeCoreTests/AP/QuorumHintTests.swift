@@ -216,7 +216,7 @@ import Testing
       let start = try #require(delivery.begin([backlog], { _ in true }, now: time(0)).first)
       var next = start.after.flatMap { positions[$0] }.map { $0 + 1 } ?? 0
       var page: [KeyName] = []
-      while next < count, page.count < HintDelivery.keysAtOnce {
+      while next < count, page.count < ReplicaLimits().hintBatchKeys {
         if pending.contains(rows[next]) { page.append(rows[next]) }
         next += 1
         visited += 1
