@@ -241,7 +241,8 @@ struct APReplica: Sendable {
       local.submit(.page(range), for: .page(operation: operation, to: from), &node, &outputs)
     case .pageAnswer(let operation, let records, let more):
       let page = ScanOperation.Page(
-        replica: from, records: records, more: more, stable: message.stable, clock: message.clock)
+        replica: from, records: records, more: more, stable: message.stable,
+        clock: message.expiryTime, purge: local.log.purge)
       for (body, replica) in reads.responded(operation, page, set, host.peers, &node.reads) {
         local.send(body, to: replica, now: now, &node, host, &outputs)
       }
@@ -251,7 +252,7 @@ struct APReplica: Sendable {
     case .mergeAnswer(let number):
       switch Transfer(number) {
       case .read(let operation):
-        reads.repairAcknowledged(operation, from, clock: message.clock)
+        reads.repairAcknowledged(operation, from, clock: message.expiryTime)
         finishRead(operation, now: now, &node, host, &outputs)
       case .hint(let id): local.hintsDelivered(id, to: from, now: now, &node, host, &outputs)
       case let transfer?:

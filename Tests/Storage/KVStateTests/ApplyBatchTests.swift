@@ -34,8 +34,7 @@ import Testing
   }
 
   /// The 60 siblings arrive as separate updates, or as one merge entry.
-  @Test(arguments: [3, 60], [false, true]) func smallSiblings(_ keys: Int, _ isMerge: Bool) throws
-  {
+  @Test(arguments: [3, 60], [false, true]) func smallSiblings(_ keys: Int, _ isMerge: Bool) throws {
     let states = APStates(store: store, limits: limits)
     let first = (0..<keys).map { sibling($0, 1, large) }
     try states.run([APEntries(sequence: 1, entries: [.merge(first, floor: .zero)])])

@@ -39,8 +39,8 @@ extension SagaRecord {
     if isExtended { writer.append(leftInPlace) }
   }
 
-  /// Converts a stored record to format version 1, for a client of `ClusterVersion.first`. Any other
-  /// value, such as the empty value in a scan of keys, is returned unchanged.
+  /// Converts a stored record to format version 1, for a client of `ClusterVersion.first`. Any
+  /// other value, such as the empty value in a scan of keys, is returned unchanged.
   package static func inFirstFormat(_ stored: Bytes) -> Bytes {
     guard stored.hasPrefix(Bytes([2])), var record = try? SagaRecord(decoding: stored) else {
       return stored

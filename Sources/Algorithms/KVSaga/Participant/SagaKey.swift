@@ -26,9 +26,9 @@ package struct WriteIntent: Hashable, Sendable {
 /// reaches `SagaLimits.attempts` first.
 ///
 /// **Full keys.** The number of sagas that share a key is limited, and a step that finds the key
-/// full is in conflict too. Half of the capacity is closed to first steps. Otherwise new sagas would
-/// fill every busy key, and no saga could execute its second step. A saga that only adds reserves
-/// one slot instead of the whole key, so that the other additions continue while it restarts.
+/// full is in conflict too. Half of the capacity is closed to first steps. Otherwise new sagas
+/// would fill every busy key, and no saga could execute its second step. A saga that only adds
+/// reserves one slot instead of the whole key, so that other additions continue while it restarts.
 package struct SagaKey: Hashable, Sendable {
   package struct Reservation: Hashable, Sendable {
     package var age: SagaAge

@@ -19,8 +19,10 @@ struct ScanOperation: Sendable {
     /// Whether the replica has more records after this page.
     var more: Bool
     var stable: HybridTime
-    /// The replica's hybrid clock.
+    /// The time by which the replica checks expiry. See `ExpiryClock`.
     var clock = HybridTime.zero
+    /// Covers every expired value that the replica had purged.
+    var purge = PurgePoints()
   }
 
   private struct MergedPage: Sendable {
@@ -30,6 +32,8 @@ struct ScanOperation: Sendable {
     var records: [KeyedRecord] = []
     /// The highest stable time of the merged pages, which is the floor of `records`.
     var stable: HybridTime
+    /// The union of the pages' purge points.
+    var purge = PurgePoints()
     /// The latest expiry time of the values that the reply hides.
     var expiry = HybridTime.zero
   }
@@ -114,7 +118,8 @@ struct ScanOperation: Sendable {
     let lacking = merged.records.filter { wanted in
       let answer = response(of: page, for: wanted.name, &next)
       guard answer.record != wanted.record else { return false }
-      let all = ReadResponse(replica: page.replica, record: wanted.record, stable: merged.stable)
+      let all = ReadResponse(
+        replica: page.replica, record: wanted.record, stable: merged.stable, purge: merged.purge)
       return !answer.holds(all, isDamaged: !all.lost(by: answer).isEmpty)
     }
     if lacking.isEmpty && page.clock >= merged.expiry || PlantedFault.scanWithoutWriteBack.isPlanted
@@ -170,6 +175,7 @@ struct ScanOperation: Sendable {
     var names = pages.flatMap { $0.records.map(\.name) }.sorted(by: isBefore)
     if let bound { names.removeAll { isBefore(bound, $0) } }
     var all = MergedPage(more: bound != nil, stable: pages.map(\.stable).max() ?? .zero)
+    for page in pages { all.purge = all.purge.union(page.purge) }
     var last: KeyName?
     var bytes = 0
     // For each page, the index of its first record that has not been merged.
@@ -214,6 +220,7 @@ struct ScanOperation: Sendable {
       if page.records[next].name == name { record = page.records[next].record }
       next += 1
     }
-    return ReadResponse(replica: page.replica, record: record, stable: page.stable)
+    return ReadResponse(
+      replica: page.replica, record: record, stable: page.stable, purge: page.purge)
   }
 }

@@ -4,8 +4,8 @@ import KVSaga
 
 /// A saga whose compensation has a known result, even if a client overwrites its key meanwhile.
 ///
-/// The saga's key is its ID, so no other saga uses the key. It adds -10, then adds -20 with a custom
-/// compensation of +15, and then fails. A client may put `foreignValue` once, at any time.
+/// The saga's key is its ID, so no other saga uses the key. It adds -10, then adds -20 with a
+/// custom compensation of +15, and then fails. A client may put `foreignValue` once, at any time.
 enum SagaProbe {
   static let prefix = "probe/"
   static let foreignValue = "1000"

@@ -41,13 +41,15 @@ struct RandomSagas {
   ) -> [SagaOperation] {
     if onlyTransfers { return Self.transfer(&random) }
     let steps = 2 + Int(random.below(3))
-    let pivot = Int(random.below(UInt64(steps)))
+    let pivot = random.chance(1, in: 3) ? steps - 1 : Int(random.below(UInt64(steps)))
     var marked: [Int] = []
     var operations: [SagaOperation] = []
     for step in 0..<steps {
       if step > pivot, marked.isEmpty { break }
+      // Steps before the pivot often repeat a key, so that their compensations interact.
+      let repeats = step < pivot && step > 0 && random.chance(1, in: 2)
       let key =
-        step > pivot
+        step > pivot || repeats
         ? marked[Int(random.below(UInt64(marked.count)))]
         : pick(&random)
       if step < pivot { marked.append(key) }
