@@ -323,6 +323,8 @@ package struct APEngine: Sendable {
       touch(at)
       replicas[at]?.tickPending(now: now, &node, host, &outputs)
     }
+    // Measurements that are never renewed would report skew forever after a clock is corrected.
+    if !isUsed || node.isAlone { node.offsets = ClockOffsets() }
     clockMonitor.observe(node, &outputs.events)
     node.fragments.tick(now: now.instant)
     guard isUsed else { return }

@@ -27,7 +27,7 @@ internal import KVNodeContract
 ///    pending queries are within their limit. A counter that drifts changes a limit permanently.
 ///
 /// The clock can be above the ceiling, because it follows other nodes' clocks. The write fence can
-/// be above both after a restart, because a new replica takes its fence from another node's clock.
+/// be above the ceiling too, because a new replica takes its fence from another node's clock.
 enum APInvariants {
   /// Traps if `condition` is false, unless a fault is planted, which is left for the simulator's
   /// checks to find.

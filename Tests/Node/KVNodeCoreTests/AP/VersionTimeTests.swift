@@ -1,4 +1,5 @@
 import KVBase
+import KVCommand
 import KVLeaderless
 import KVLog
 import KVState
@@ -124,6 +125,16 @@ import Testing
     let alarms = cluster.nodes[1].core.health.alarms
     #expect(alarms.map(\.kind) == [.clockStep])
     #expect(alarms.first?.message.contains("\(Self.year) ms backward") == true)
+  }
+
+  @Test func measurementsAreDiscardedWhenClocksAreNoLongerCompared() throws {
+    let (cluster, _) = try QuorumTests.cluster()
+    let meta = try #require(cluster.leader(of: .meta))
+    _ = try cluster.ask(meta, cluster.mutation(.meta(.dropKeyspace(name: "carts"))), timeout: 2000)
+    try cluster.run(milliseconds: 1000)
+    for node in cluster.nodes { node.wallAhead = 60_000 }
+    try cluster.run(milliseconds: 2500)
+    for node in cluster.nodes { #expect(node.core.health.alarms.map(\.kind) == [.clockStep]) }
   }
 
   /// At the first cluster version, the timestamps get ahead as they did in release 1ddabd9.
