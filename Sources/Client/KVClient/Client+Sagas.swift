@@ -2,6 +2,7 @@ internal import KVBase
 internal import KVClientCore
 internal import KVCommand
 internal import KVLoop
+internal import KVPlacement
 package import KVSaga
 internal import KVWire
 
@@ -117,7 +118,7 @@ extension Client {
   private func start(
     _ definition: SagaDefinition, inputs: [String: String], _ id: String?, _ call: CallDeadline
   ) async throws(KVError) -> String {
-    var plan = try await plan(definition, inputs: inputs, call)
+    var (plan, partitions) = try await plan(definition, inputs: inputs, call)
     if let id, let created = GeneratedSagaID.createdMilliseconds(of: id, title: plan.title) {
       var repeated = plan
       repeated.createdMilliseconds = created
@@ -129,9 +130,8 @@ extension Client {
       }
     }
     var outcome = Outcome.sessionsEnded
+    var name = id ?? GeneratedSagaID.make(plan.title, createdMilliseconds: plan.createdMilliseconds)
     for _ in 0..<Self.maximumStartAttempts {
-      let name =
-        id ?? GeneratedSagaID.make(plan.title, createdMilliseconds: plan.createdMilliseconds)
       outcome = await submit(.start(plan), of: name, call.options)
       switch outcome {
       case .applied(.written, _): return name
@@ -143,6 +143,10 @@ extension Client {
       case .applied(.sagaRefused(.expired), _): plan.createdMilliseconds = .max
       default: throw KVError(outcome)
       }
+      guard id == nil else { continue }
+      name = GeneratedSagaID.make(
+        plan.title, createdMilliseconds: plan.createdMilliseconds, replacing: name,
+        partitions: partitions)
     }
     throw KVError(outcome)
   }
@@ -152,7 +156,7 @@ extension Client {
   package func sagaPlan(
     _ definition: String, inputs: [String: String], options: Options
   ) async throws(KVError) -> SagaPlan {
-    try await plan(Self.parse(definition), inputs: inputs, CallDeadline(options))
+    try await plan(Self.parse(definition), inputs: inputs, CallDeadline(options)).plan
   }
 
   private static func parse(_ definition: String) throws(KVError) -> SagaDefinition {
@@ -165,19 +169,21 @@ extension Client {
 
   private func plan(
     _ definition: SagaDefinition, inputs: [String: String], _ call: CallDeadline
-  ) async throws(KVError) -> SagaPlan {
+  ) async throws(KVError) -> (plan: SagaPlan, partitions: Int) {
     let names = Set(definition.steps.map(\.mutation.keyspace))
-    var keyspaces = try await map(call.options.core()).map.keyspaces
+    var known = try await map(call.options.core()).map
     // The first map may come from a node that lags. Refetches prefer the meta group's leader.
-    for _ in 0..<ClientSettings.mapRefetches where !names.isSubset(of: keyspaces.map(\.name)) {
+    for _ in 0..<ClientSettings.mapRefetches where !names.isSubset(of: known.keyspaces.map(\.name))
+    {
       // If the task is cancelled during the pause, the fetch reports it.
       try? await Task.sleep(for: Self.mapRefetchPause)
-      keyspaces = try await map(call.options.core()).map.keyspaces
+      known = try await map(call.options.core()).map
     }
     do throws(SagaProblem) {
-      return try definition.plan(
+      let plan = try definition.plan(
         inputs: inputs, createdMilliseconds: SystemClock.wallMilliseconds()
-      ) { name in keyspaces.first { $0.name == name } }
+      ) { name in known.keyspaces.first { $0.name == name } }
+      return (plan, max(1, known.partitions))
     } catch {
       throw KVError(.rejected, .invalidArgument, "\(error)")
     }
@@ -327,6 +333,18 @@ enum GeneratedSagaID {
     let time = text(createdMilliseconds, digits: timeDigits)
     let chance = text(UInt64.random(in: 0...UInt64.max), digits: digits - timeDigits - 1)
     return "\(prefix(for: title))\(time)\(chance)\(checkDigit(of: time + chance))"
+  }
+
+  /// Returns a new saga ID in the partition of `refused`, an earlier ID for `title`. A partition's
+  /// log time is valid only there, because another partition's may differ by any amount.
+  static func make(
+    _ title: String, createdMilliseconds: UInt64, replacing refused: String, partitions: Int
+  ) -> String {
+    let partition = Ring.partition(of: Bytes(refused), partitions: partitions)
+    while true {
+      let id = make(title, createdMilliseconds: createdMilliseconds)
+      if Ring.partition(of: Bytes(id), partitions: partitions) == partition { return id }
+    }
   }
 
   /// Returns the time at which `id` was generated, in milliseconds since 1970, or `nil` if `id` is

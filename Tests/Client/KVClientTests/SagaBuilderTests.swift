@@ -1,5 +1,6 @@
 import KVBase
 import KVCommand
+import KVPlacement
 import KVSaga
 import Testing
 
@@ -84,6 +85,20 @@ import Testing
       #expect(GeneratedSagaID.createdMilliseconds(of: id, title: title) == now)
     }
     #expect(GeneratedSagaID.createdMilliseconds(of: "order-17", title: "order") == nil)
+  }
+
+  @Test(arguments: ["order", "{tag}", "{", "{}"])
+  func anIDWithACorrectedTimeKeepsItsPartition(_ title: String) {
+    let now: UInt64 = 1_780_000_000_000
+    for _ in 0..<10 {
+      let refused = GeneratedSagaID.make(title, createdMilliseconds: now)
+      let id = GeneratedSagaID.make(
+        title, createdMilliseconds: now + 1, replacing: refused, partitions: 32)
+      #expect(GeneratedSagaID.createdMilliseconds(of: id, title: title) == now + 1)
+      #expect(
+        Ring.partition(of: Bytes(id), partitions: 32)
+          == Ring.partition(of: Bytes(refused), partitions: 32))
+    }
   }
 
   /// One of the 36 last digits is a correct check digit.
