@@ -112,6 +112,30 @@ import Testing
     #expect(PlanListing.objection(toDraining: NodeID(2), reporting(down: nil) { $0.voters }) != nil)
   }
 
+  /// Node 4 does not vote yet, but in the joint phase the ap quorums already count it.
+  @Test(arguments: [MoveStage.copying, .joint])
+  func aDrainMustLeaveAJointAPQuorum(_ stage: MoveStage) {
+    let set = ReplicaSet(epoch: Epoch(1), voters: (1...3).map { ReplicaID(node: NodeID($0)) })
+    var map = ClusterMap(
+      forming: 9, members: (1...4).map(Self.member), replicaSets: Array(repeating: set, count: 5),
+      defaultMode: .ap)
+    _ = map.apply(.move(GroupID(2), voters: [1, 2, 4].map { NodeID($0) }, learners: []))
+    _ = map.apply(.advanceMove(GroupID(2), number: 1, to: stage))
+    var reported = status(map, down: 4)
+    reported.rows[0].report?.groups[2].voters = set.voters
+    #expect((PlanListing.objection(toDraining: NodeID(2), reported) != nil) == stage.isJoint)
+  }
+
+  @Test func losingOneOfTwoReplicasIsReportedAsPermanent() {
+    let set = ReplicaSet(epoch: Epoch(1), voters: (2...3).map { ReplicaID(node: NodeID($0)) })
+    var pairs = map()
+    pairs.replicaSets[1] = set
+    var after = pairs
+    #expect(after.apply(.replaceMember(NodeID(3), directoryID: 3)) == .done)
+    let objection = PlanListing(status(pairs, down: 3), after: after).objection
+    #expect(objection?.hasSuffix("its move never finishes") == true)
+  }
+
   /// Removing the expected node, too, would be refused.
   @Test func aRemovalThatWaitsForASuccessorIsToBeCalledOff() {
     let successor = MemberRecord(node: NodeID(4), directoryID: 0, address: "h:4")

@@ -57,18 +57,20 @@ package struct ClusterStatus: Sendable {
   /// whether a move has changed the voters yet.
   ///
   /// A group is left out if its move may still change them. That is not the case while a future
-  /// voter is down, because a learner is promoted only after it has caught up.
+  /// voter is down, because a learner is promoted only after it has caught up. A partition in
+  /// the joint phase of an ap move is also left out, because ap quorums count the new replicas.
   package var fixedVoters: [GroupID: [ReplicaID]] {
     var found: [GroupID: [ReplicaID]] = [:]
     let down = unresponsive
     for (at, leader) in leaders.enumerated() {
       let group = GroupID(UInt32(at))
-      guard let next = view.map.replicaSet(of: group)?.move?.voters, let leader,
+      guard let move = view.map.replicaSet(of: group)?.move, let leader,
         let voters = report(of: leader)?.groups.first(where: { $0.group == group })?.voters,
         !voters.isEmpty
       else { continue }
-      let isBlocked = next.contains { !voters.contains($0) && down.contains($0.node) }
-      if isBlocked || Set(next) == Set(voters) { found[group] = voters }
+      let isBlocked = move.voters.contains { !voters.contains($0) && down.contains($0.node) }
+      let hasJointQuorums = view.map.hasHadAPKeyspace && group != .meta && move.stage.isJoint
+      if isBlocked && !hasJointQuorums || Set(move.voters) == Set(voters) { found[group] = voters }
     }
     return found
   }

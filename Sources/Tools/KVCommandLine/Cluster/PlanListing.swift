@@ -74,7 +74,12 @@ package struct PlanListing: ClusterListing {
 
   /// The reason why the change is unsafe, or `nil` if it is safe.
   package var objection: String? {
-    if let lost = Self.lostMajorities(redundancy, down: down) { return lost }
+    if let lost = Self.lostMajorities(redundancy, down: down) {
+      let withAllNodesUp = map.redundancy(without: [], known: status.fixedVoters)
+      guard withAllNodesUp.contains(where: { $0.failuresSurvived < 0 }) else { return lost }
+      return "\(lost). A group that needs a lost disk for its majority never recovers, even if "
+        + "another copy survives. Its cp data stays unavailable, and its move never finishes"
+    }
     let before = MoveForecast(status.view.map).baseline
     guard forecast.copies < before.copies else {
       let exposed = forecast.partitionsDependingOnAZone - before.partitionsDependingOnAZone

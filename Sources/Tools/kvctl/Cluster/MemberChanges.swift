@@ -12,6 +12,10 @@ enum MemberChanges {
 
   private static let forceFlag = Flag(
     "force", isSetting: false, "make the change even if a safety check fails")
+  private static let lostMajorityNote =
+    "With --force, declaring a disk lost can destroy a group's majority although another copy"
+    + " survives, for example with replication factor 2. The group's cp data then stays"
+    + " unavailable, and its move never finishes."
 
   static let add = Kvctl.command(
     "members add", "reserve an ID for a node that will join",
@@ -59,6 +63,7 @@ enum MemberChanges {
         + " majority of live replicas, too few nodes would remain for the current number of"
         + " replicas, or a partition would no longer survive the loss of a zone. Even with"
         + " --force, --lost is refused if the node has the only copy of a partition.",
+      lostMajorityNote,
     ]
   ) { context in
     let cluster = Administration(context)
@@ -90,6 +95,7 @@ enum MemberChanges {
       "The command fails with exit code 4 if the node is still running on the old disk, or if a"
         + " group would lack a majority of live replicas. Even with --force, it is refused if the"
         + " node has the only copy of a partition.",
+      lostMajorityNote,
     ]
   ) { context in
     let cluster = Administration(context)
@@ -165,7 +171,8 @@ enum MemberChanges {
   }
 
   private static func refuse(_ objection: String?, _ context: Context) throws(KVError) {
-    guard let objection, !context.settings.isOn("force") else { return }
+    guard let objection else { return }
+    if context.settings.isOn("force") { return Console.err("Warning: \(objection).") }
     throw KVError(
       .rejected, .conditionFailed, "\(objection). Nothing was changed; use --force to override")
   }
