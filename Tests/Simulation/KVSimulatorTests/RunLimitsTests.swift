@@ -22,6 +22,14 @@ import Testing
     #expect(siblings == [2, 3, 4, 5, 6, defaults.siblings])
   }
 
+  @Test func theChecksReadAReplicaInSeveralPages() throws {
+    let candidates = (1...200 as ClosedRange<UInt64>).map {
+      SimulationOptions(seed: $0, profile: .ap, seconds: 3)
+    }
+    let options = try #require(candidates.first { RunLimits($0).replica.apPageBytes < 32 })
+    #expect(try Simulation(options).run().violations == [])
+  }
+
   @Test func aDrawDependsOnNoOtherDrawAndRaisesNothing() {
     for seed: UInt64 in 1...20 {
       var (alone, after) = (LimitDraws(seed: seed), LimitDraws(seed: seed))

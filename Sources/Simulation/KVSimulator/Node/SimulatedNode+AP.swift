@@ -138,13 +138,16 @@ extension SimulatedNode {
 
   /// Returns all records of the clients' keyspace in the node's replica of `partition`.
   private func records(of partition: PartitionID) throws(StorageError) -> [KeyedRecord] {
-    let all = RecordRange(.default, from: Bytes(), to: nil, limit: Limits.pageRecords)
-    guard
-      case .page(let records, let more)? = try state.apStates.read(
-        partition, .page(all), tier: .all)?.result
-    else { return [] }
-    precondition(
-      !more, "cannot check \(partition): it has more records than a single scan request returns")
+    var range = RecordRange(.default, from: Bytes(), to: nil, limit: Limits.pageRecords)
+    var records: [KeyedRecord] = []
+    // A run may lower the size of a page to a single record.
+    while case .page(let page, let more)? = try state.apStates.read(
+      partition, .page(range), tier: .all)?.result
+    {
+      records += page
+      guard more, let last = page.last else { break }
+      range.from = Bytes(last.name.key.array + [0])
+    }
     return records
   }
 
