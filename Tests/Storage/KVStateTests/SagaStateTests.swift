@@ -11,6 +11,25 @@ import Testing
   private static let signUp = ["user": "al", "email": "al@example.org"]
   private static let checkout = ["id": "7", "customer": "al", "price": "30"]
 
+  @Test func aNewTermInTheSameBatchDoesNotHideTheEndOfASaga() throws {
+    var stage = try SagaStage(MemoryFixture())
+    var log = StateTestLog(sagaGroup)
+    stage.waiting = [
+      try SagaExample.start("transfer.json", ["from": "al", "to": "bo", "amount": "3"])
+    ]
+    while let body = stage.waiting.first {
+      log.append(body)
+      _ = try stage.step()
+    }
+    log.term = Term(2)
+    log.append(.noop)
+    let machines = StateMachines(store: MemoryState())
+    try machines.createGroup(sagaGroup)
+    let updates = try #require(try machines.apply([log.request(after: .zero)])[0].sagas)
+    #expect(updates.isFullState)
+    #expect(updates.records.last?.outcome != nil)
+  }
+
   @Test func retentionRestartsAtTheVersionEntry() throws {
     var stage = try SagaStage(MemoryFixture())
     let start = try SagaExample.start("transfer.json", ["from": "al", "to": "bo", "amount": "3"])

@@ -278,10 +278,10 @@ struct SagaTable {
   }
 
   /// Called at the first entry of a new term. The group may have a new leader, so the next update
-  /// reports the full state.
+  /// reports the full state. It still reports the sagas that ended earlier in the same batch.
   mutating func termStarted() {
     updates.isFullState = true
-    updates.records = coordinator.live
+    updates.records = updates.records.filter { $0.outcome != nil } + coordinator.live
     haveCoordinatorsChanged = true
   }
 
