@@ -53,6 +53,37 @@ import Testing
     if version == .second { #expect(try stage.value("a") == "0" && stage.value("b") == "0") }
   }
 
+  /// The oldest saga adds to a key and then locks it, while younger sagas keep adding to the key.
+  @Test(arguments: versions) func aReservationLastsUntilTheLock(_ version: ClusterVersion) {
+    var key: SagaKey?
+    func run(_ index: UInt64) -> SagaRun { SagaRun(coordinator: sagaGroup, index: LogIndex(index)) }
+    func id(_ age: UInt64) -> SagaID { SagaID(createdMilliseconds: 0, name: Bytes("s\(age)")) }
+    func applies(age: UInt64, in index: UInt64, locks: Bool = false) -> Bool {
+      var operation = Self.add("a", 1)
+      operation.takesLock = locks
+      let step = SagaStep(
+        run: run(index), saga: id(age), age: SagaAge(milliseconds: age, first: run(age)),
+        number: locks ? 1 : 0, operation: operation, attempt: 0)
+      var participant = SagaParticipant(
+        record: nil, key: key, row: nil, at: LogIndex(10), version: version)
+      let response = participant.step(step, ReplicaLimits(), retainedBytes: 0)
+      key = participant.key
+      if case .applied = response { return true }
+      return false
+    }
+    let firstRun = [
+      applies(age: 1, in: 1), applies(age: 2, in: 2), applies(age: 1, in: 1, locks: true),
+    ]
+    #expect(firstRun == [true, true, false])
+    key?.end(run(1), of: id(1), isFinal: false)
+    key?.end(run(2), of: id(2), isFinal: true)
+    let secondRun = [
+      applies(age: 1, in: 3), applies(age: 4, in: 4), applies(age: 1, in: 3, locks: true),
+    ]
+    #expect(secondRun == [true, version == .first, version == .second])
+    #expect((key?.reservation == nil) == (version == .second))
+  }
+
   @Test(arguments: versions) func aStepLeftInPlaceIsReported(_ version: ClusterVersion) throws {
     var stage = try stage(version)
     try start("s", [Self.add("a", -30), Self.add("b", 30), Self.refused], &stage)

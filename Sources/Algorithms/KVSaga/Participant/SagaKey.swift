@@ -135,8 +135,12 @@ package struct SagaKey: Hashable, Sendable {
   }
 
   /// Records that the step took effect in the log entry at `index`.
-  mutating func stepApplied(_ step: SagaStep, at index: LogIndex) {
-    if reservation?.saga == step.saga { reservation = nil }
+  mutating func stepApplied(_ step: SagaStep, at index: LogIndex, _ version: ClusterVersion) {
+    // A saga that adds to the key and locks it in a later step keeps its reservation until that
+    // step. Otherwise younger sagas could add to the key in between, in every run.
+    let isStillNeeded =
+      version >= .second && step.operation.isShared && reservation?.isShared == false
+    if reservation?.saga == step.saga, !isStillNeeded { reservation = nil }
     if step.operation.role == .compensatable {
       let at = intents.firstIndex { $0.run == step.run } ?? intents.endIndex
       if at == intents.endIndex {

@@ -73,7 +73,7 @@ package struct SagaParticipant: Sendable {
     }
     row.originBefore = key.origin
     row.baseBefore = key.base
-    key.stepApplied(step, at: index)
+    key.stepApplied(step, at: index, version)
     row.origin = key.origin
     row.base = key.base
     self.row = row
