@@ -104,7 +104,7 @@ package enum Planting {
     ([.joinedMapNotReplayed], "ap-members", [.liveness]),
     ([.oversizedRecordNotSent], "ap-aborts", [.convergence, .liveness]),
     ([.updateCountedForever], "ap-away", [.leftOver]),
-    ([.sagasJudgedEarly, .sagaStepRepeated], "sagas", [.sagas]),
+    ([.sagasJudgedEarly, .sagaStepRepeated, .compensationErased], "sagas", [.sagas]),
     (
       [
         .undoneTwice, .fenceForgotten, .lockLeftBehind, .pivotNotAwaited, .rowRemovedEarly,
@@ -112,8 +112,7 @@ package enum Planting {
         .reservationForgotten, .markOfSaga, .diedWithoutRow, .undoOverwrites, .lockShared,
         .retentionByLogTime,
         .abortForgetsLastStep, .pivotTakenForRefused, .versionGivenAnew, .idStartsAnew,
-        .fullKeyWaits, .leftEffectUnreported, .compensationErased, .unlockKeepsVersion,
-        .stuckSagasBlockAll,
+        .fullKeyWaits, .leftEffectUnreported, .unlockKeepsVersion, .stuckSagasBlockAll,
       ], SagaRulesRun.profile, [.sagas]
     ),
     ([.copyJudgedByStartCount, .positionsForgotten], "restored", [.admission]),
