@@ -23,6 +23,9 @@ struct EntryClock: Sendable {
     self.version = version
   }
 
+  /// The most bytes that `stamp` adds to an entry's encoding.
+  var largestFieldBytes: Int { version >= .second ? 12 : 0 }
+
   mutating func note(logTime: UInt64, version: ClusterVersion = .first) {
     self.logTime = max(self.logTime, logTime)
     self.version = max(self.version, version)

@@ -215,7 +215,7 @@ package struct RaftCore: Sendable {
     guard roleState.isLeader else { throw .notLeader }
     guard !leadership.isTransferring else { throw .transferring }
     guard replication.majorityAcceptsEntries else { throw .followersAreFull }
-    let bytes = LogEntry.headerSize + payload.count
+    let bytes = LogEntry.headerSize + persistent.clock.largestFieldBytes + payload.count
     guard leadership.admits(bytes: bytes, limit: settings.uncommittedBytes) else {
       throw .tooMuchUncommitted
     }

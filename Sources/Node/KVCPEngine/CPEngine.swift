@@ -104,7 +104,7 @@ package struct CPEngine: Sendable {
   @discardableResult
   package mutating func propose(_ body: CommandBody, to group: GroupID, now: Now) -> LogIndex? {
     guard let slot = touch(table.slot(of: group)) else { return nil }
-    return table[slot].proposeInternal(body, now: now)
+    return table[slot].propose(body, now: now, &shared)
   }
 
   /// Handles a message from another replica. An error is a protocol violation.

@@ -92,8 +92,7 @@ struct RaftGroup: Sendable {
       "\(group): applied index \(applying.index) exceeds commit index \(raft.commitIndex)")
     precondition(
       isLeader || proposals.isEmpty && reads.waitingForRound == 0,
-      "\(group): a non-leader (role \(raft.role)) has \(proposals.count) pending proposals and "
-        + "\(reads.waitingForRound) reads that wait for a ReadIndex round")
+      "\(group): \(raft.role) with \(proposals.count) proposals, \(reads.waitingForRound) reads")
   }
 
   // MARK: Requests
@@ -114,8 +113,9 @@ struct RaftGroup: Sendable {
     }
   }
 
-  mutating func proposeInternal(_ body: CommandBody, now: Now) -> LogIndex? {
-    proposals.proposeInternal(body, &raft, now: now, &raftOutputs)
+  mutating func propose(_ body: CommandBody, now: Now, _ shared: inout CPSharedState) -> LogIndex? {
+    defer { proposals.countUncommitted(raft.unappliedBytes, &shared) }
+    return proposals.proposeInternal(body, &raft, now: now, &raftOutputs)
   }
 
   // MARK: Messages
