@@ -48,7 +48,8 @@ import Testing
     let id = SagaID(createdMilliseconds: 1, name: "one")
     var coordinator = SagaCoordinator(GroupID(1), liveLimit: 1, limits: ReplicaLimits())
     let step = SagaOperation(.default, key, .add(delta: 5), role: .pivot)
-    _ = coordinator.start(id, digest: 1, [step], at: LogIndex(index), milliseconds: 1)
+    _ = coordinator.start(
+      id, digest: 1, [step], at: LogIndex(index), milliseconds: 1, version: .second)
     var record = try #require(coordinator.record(of: id))
     for offset in 1...4 as ClosedRange<UInt64> where record.outcome == nil {
       let applied = SagaStepResponse.applied(.added(value: 5, version: LogIndex(1)))

@@ -1,5 +1,6 @@
 import KVBase
 import KVCommand
+import KVNodeContract
 import KVSaga
 import KVState
 import KVWire
