@@ -56,7 +56,8 @@ struct LocalReplica: Sendable {
       node.localMessages.append(message)
     } else if let connection = host.peers.connection(to: replica.node) {
       guard isFragmented else { return outputs.peerFrames.append(message, on: connection) }
-      for part in node.fragments.split(message) { outputs.peerFrames.append(part, on: connection) }
+      let parts = node.fragments.split(message, now: now.instant)
+      for part in parts { outputs.peerFrames.append(part, on: connection) }
     }
   }
 

@@ -11,13 +11,24 @@ struct MessageFragments: Sendable {
   /// An incomplete message is discarded if no fragment has arrived for this long.
   private static let timeout = TimeAmount.seconds(10)
 
+  /// Fragmented messages to one node are limited to this rate, with bursts of `burst`. A few
+  /// concurrent reads of an oversized record could otherwise overflow the connection's output.
+  private static let bytesPerMillisecond = 32 << 10
+  private static let burst = TimeAmount.milliseconds(500)
+
   /// See `ReplicaLimits.fragmentBytes`.
   var size = LeaderlessLimits.recordBytes
   private var incomplete: [(node: NodeID, buffer: FragmentBuffer, since: Instant)] = []
+  /// For each node, the time at which the rate limit has paid for all messages sent to it.
+  private var paidAt: [NodeID: Instant] = [:]
 
-  func split(_ message: APMessage) -> [APMessage] {
+  /// Returns no fragments if the message exceeds the rate limit. It then counts as lost.
+  mutating func split(_ message: APMessage, now: Instant) -> [APMessage] {
+    let start = max(now, paidAt[message.to.node] ?? now)
+    guard start - now <= Self.burst else { return [] }
     var writer = ByteWriter()
     message.encode(into: &writer)
+    paidAt[message.to.node] = start + .milliseconds(UInt64(writer.count / Self.bytesPerMillisecond))
     return Fragment.split(writer.take(), size: size).map { fragment in
       var part = message
       part.body = .fragment(fragment)

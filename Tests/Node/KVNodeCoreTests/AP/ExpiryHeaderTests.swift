@@ -51,9 +51,19 @@ private func apMessage(_ body: APMessage.Body, _ expiry: ExpiryHeader?) -> APMes
     var fragments = MessageFragments()
     fragments.size = 16
     let message = apMessage(.merge(transfer: 1, []), header)
-    let parts = fragments.split(message)
+    let parts = fragments.split(message, now: .zero)
     let received = parts.compactMap { fragments.reassemble($0, now: .zero) }
     #expect(parts.count > 1 && received == [message])
+  }
+
+  @Test func fragmentedMessagesAreRateLimited() {
+    var fragments = MessageFragments()
+    let value = VersionedValue(.zero, Bytes([UInt8](repeating: 0, count: 5 << 20)))
+    let record = APRecord(.siblings, live: [value], seen: SeenVersions([]))
+    let message = apMessage(.readAnswer(operation: 1, record), nil)
+    let sent = (0..<13).map { _ in !fragments.split(message, now: .zero).isEmpty }
+    #expect(sent == (0..<13).map { $0 < 4 })
+    #expect(!fragments.split(message, now: .zero + .milliseconds(200)).isEmpty)
   }
 
   /// A source at the first cluster version sends no header, and has purged by its stable time.
