@@ -70,6 +70,8 @@ struct VolatileState: Sendable {
   /// already be in the log; duplicates are not counted twice. Follower only.
   mutating func received(_ entries: [LogEntry], logEnd: LogIndex) {
     backlog.received(entries, logEnd: logEnd)
+    // A late duplicate may hold only applied entries. No later apply is certain to remove them.
+    backlog.applied(through: appliedIndex)
   }
 
   /// Size in bytes of the entries received from a leader that are committed but not yet applied.

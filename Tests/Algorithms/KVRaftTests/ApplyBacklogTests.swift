@@ -22,4 +22,11 @@ struct ApplyBacklogTests {
     backlog.applied(through: LogIndex(count - 1))
     #expect(backlog.bytes == size)
   }
+
+  /// Otherwise an idle follower could report a full backlog forever.
+  @Test func duplicatesOfAppliedEntriesAreNotCounted() {
+    var state = VolatileState(applied: LogIndex(2), random: SeededRandom(seed: 1), now: .zero)
+    state.received([entry(1), entry(2)], logEnd: LogIndex(2))
+    #expect(state.backlog.bytes == 0)
+  }
 }
