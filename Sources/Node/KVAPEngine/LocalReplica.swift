@@ -137,10 +137,12 @@ struct LocalReplica: Sendable {
     node.expiryClock.observe(message.expiryTime, now: now)
     // The header proves that the cluster version was raised. Do not wait for the cluster map,
     // because the old rule would purge values by the sender's stable time.
-    if message.expiry != nil, log.version == .first {
-      log.append(.version(.second))
+    if message.expiry != nil {
       node.usesExpiryClock = true
+      node.clock.mayRunAhead = true
     }
+    // The expiry clock then applies to the node's other partitions too, so they must follow.
+    if node.usesExpiryClock, log.version == .first { log.append(.version(.second)) }
     if message.expiry != nil || message.stable <= log.fence || set.isCopying { add(message.purge) }
   }
 

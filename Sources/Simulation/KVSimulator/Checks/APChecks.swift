@@ -48,6 +48,8 @@ struct APChecks {
   private var latest: [[KeyName: HybridTime]]
   /// For each partition, all purge points that any replica has reported.
   private var purges: [PurgePoints]
+  /// For each partition, the highest write fence that a replica had at the first cluster version.
+  private(set) var oldFences: [Int: HybridTime] = [:]
   var siblings = SiblingChecks()
   /// For each key that is always accessed at `quorum` or `all`, the highest acknowledged version.
   private var highest: [KeyName: Version] = [:]
@@ -181,6 +183,7 @@ struct APChecks {
       checkExchange(status.partition, through: status.stable, name)
     }
     statuses[node][at] = status
+    if status.version == .first { oldFences[at] = max(oldFences[at] ?? .zero, status.fence) }
     purges[at] = purges[at].union(status.purge)
     return status.stable > before.stable
   }

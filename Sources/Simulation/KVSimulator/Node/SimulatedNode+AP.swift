@@ -131,6 +131,11 @@ extension SimulatedNode {
     let limit =
       time + WallClockSteps.toleranceMilliseconds + LeaderlessLimits.clockAheadMilliseconds
     guard status.version > .first, purged > limit else { return }
+    // The first cluster version purges by the stable time, even if wrong clocks moved it ahead.
+    // The version entry keeps that point, which covers no value that was written later.
+    let point = status.purge.last
+    let oldFence = world.observer.ap.oldFences[Int(status.partition.rawValue)] ?? .zero
+    if point.wallTime == point.stable, point.stable <= oldFence { return }
     world.violate(
       .acknowledgedWrite,
       "\(id) purges values of \(status.partition) \(purged - time) ms before they expire")
