@@ -84,7 +84,8 @@ import Testing
       var saga = SagaBuilder("order")
       saga.add("counter", 1, as: SagaStepOptions(keyspace: "default"))
       for id in (0..<36).map({ "order-zzzzzzzz0000000" + String($0, radix: 36) }) {
-        #expect(try await client.startSaga(saga, id: id) == id)
+        let started = try await client.startSaga(saga, id: id)
+        #expect(started == id)
       }
     }
   }
