@@ -126,6 +126,9 @@ struct Membership: Sendable {
           + "\(hello.node.rawValue) responded: check the addresses in --peers")
     }
     let problem = problem(withNode: hello)
+    // The meta group's leader registers the data directory that it reaches on this link. The local
+    // map may be stale, so the final rejection is left to `problem(withDialing:)`.
+    if problem == nil, isMissingJoin(hello) { return retryLater(hello, "is a member") }
     return problem?.reason == .notAMember && unverifiedPeers.contains(hello) ? nil : problem
   }
 

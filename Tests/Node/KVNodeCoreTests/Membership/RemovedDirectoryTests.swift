@@ -48,6 +48,16 @@ import Testing
     #expect(problem?.reason == .notAMember)
   }
 
+  /// The meta group's leader would register the dialed directory in place of the successor.
+  @Test func anEmptyDirectoryIsDialedOnlyIfItJoins() {
+    let membership = membership(successor: 0)
+    var founder = hello(3000, isFounder: true, isEmpty: true)
+    founder.features &= ~Hello.joins
+    let problem = membership.problem(withDialed: founder, expected: NodeID(3))
+    #expect(problem?.reason == .cannotValidateYet)
+    #expect(membership.problem(withDialed: hello(3001, isEmpty: true), expected: NodeID(3)) == nil)
+  }
+
   /// The first cluster version keeps no list of removed directories.
   @Test func anUnlistedDirectoryIsRefusedByACurrentMap() {
     let membership = membership(successor: 3001)
