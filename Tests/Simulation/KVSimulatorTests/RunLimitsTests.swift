@@ -42,7 +42,7 @@ import Testing
     }
   }
 
-  /// Returns the record of a saga that adds 5 to an account, and whose log entries start at `index`.
+  /// Returns the record of a saga that adds 5 to an account. Its log entries start at `index`.
   private func completedSaga(at index: UInt64) throws -> SagaRecord {
     let key = Bytes(Workload.accountPrefix + "1")
     let id = SagaID(createdMilliseconds: 1, name: "one")

@@ -126,7 +126,7 @@ struct Verifier: Sendable {
       schedule(map, now: now, cp)
       advanceRound(now: now.instant, host, cp, &outputs)
       refreshAlarms(now: now.instant, host, cp, &outputs)
-      while round == nil, !waiting.isEmpty {
+      while round == nil, !waiting.isEmpty, !cp.isUncommittedFull {
         let next = waiting.removeFirst()
         beginRound(next.group, isUrgent: next.isUrgent, now: now, host, &cp)
       }

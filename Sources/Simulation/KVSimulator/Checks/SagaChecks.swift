@@ -49,9 +49,17 @@ struct SagaChecks {
   }
 
   /// Adds the finished sagas that no group stores any longer. Called after all groups were added.
-  mutating func addPurged(of finished: FinishedSagas, isAllowed: Bool) {
+  ///
+  /// `upgrades` has the index of each group's version entry. Before that entry, retention follows
+  /// log time, so a wrong clock can purge a saga early.
+  mutating func addPurged(
+    of finished: FinishedSagas, isAllowed: Bool, upgrades: [GroupID: LogIndex] = [:]
+  ) {
     for record in finished.records where !storedIDs.contains(record.id.name) {
-      if !isAllowed { unfinished.append("saga \(record.id) was purged within its retention") }
+      let first = record.age.first
+      if !isAllowed, first.index > upgrades[first.coordinator] ?? .zero {
+        unfinished.append("saga \(record.id) was purged within its retention")
+      }
       counts["purged", default: 0] += 1
       add(record)
     }

@@ -102,7 +102,7 @@ package enum Planting {
     ([.hintCountedAsCopy], "ap-away", [.acknowledgedWrite]),
     ([.jointQuorumIgnored], "ap-members", [.acknowledgedWrite]),
     ([.joinedMapNotReplayed], "ap-members", [.liveness]),
-    ([.oversizedRecordNotSent], "ap-aborts", [.convergence, .liveness]),
+    ([.oversizedRecordNotSent], "ap-aborts", [.convergence, .liveness, .stableTime]),
     ([.updateCountedForever], "ap-away", [.leftOver]),
     ([.sagasJudgedEarly, .sagaStepRepeated, .compensationErased], "sagas", [.sagas]),
     (
