@@ -123,15 +123,21 @@ import Testing
     #expect(try bench.holders("live") == 3)
   }
 
-  /// The second replica misses every commit. Nothing is written or read afterwards.
+  /// The third node misses every commit. Nothing is written or read afterwards.
   @Test func aLostCommitIsRepeated() throws {
     let bench = try Bench()
+    var lost = 0
     bench.cluster.loses = { _, to, frame in
-      to == 1
-        && frame.quorumMessages.contains { if case .round(.commit) = $0 { true } else { false } }
+      let commits = frame.quorumMessages.count {
+        if case .round(.commit) = $0 { true } else { false }
+      }
+      guard to == 2, commits > 0 else { return false }
+      lost += commits
+      return true
     }
     try bench.write("short", seconds: 3)
     try bench.pass(seconds: 25)
+    #expect(lost > 0, "the third node must not be the one that drives the rounds")
     let progress = try bench.progress()
     #expect(progress.allSatisfy { $0.stable == progress[0].stable })
     #expect(progress.allSatisfy { $0.purge == progress[0].purge })
@@ -148,8 +154,9 @@ import Testing
   /// The reader still has the value when it learns that the others have purged it.
   @Test func aPurgedValueIsNotReportedAsLost() throws {
     let bench = try Bench()
+    // The second node drives the rounds, so it cannot miss a commit.
     bench.cluster.loses = { _, to, frame in
-      to == 1
+      to == 2
         && frame.quorumMessages.contains {
           if case .round(.commit) = $0 { true } else { $0 == UnconfirmedCommit.probe }
         }
@@ -157,7 +164,7 @@ import Testing
     try bench.write("short", seconds: 6)
     try bench.pass(seconds: 20)
     #expect(try bench.holders("short") == 1)
-    #expect(try bench.read("short", at: 1) == [])
+    #expect(try bench.read("short", at: 2) == [])
     try bench.pass(seconds: 1)
     #expect(try bench.holders("short") == 0)
     bench.expectNoLoss()

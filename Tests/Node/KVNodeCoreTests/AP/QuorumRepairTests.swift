@@ -297,11 +297,26 @@ import Testing
     let isDueAgain = watch.isDue(now: now)
     #expect(!isDueAgain)
     now = now + .seconds(61)
-    for _ in 0..<3 { observe(APReport(quarantine: "this clock is wrong"), lag: 90_000) }
+    for _ in 0..<3 { observe(APReport(), lag: 90_000) }
     let begun = notes()
-    #expect(
-      begun.count == 2 && begun[0].contains("n3 down") && begun[1].contains("this clock is wrong"))
+    #expect(begun.count == 1 && begun[0].contains("n3 down"))
     for _ in 0..<3 { observe(APReport()) }
-    #expect(notes().count == 2)
+    #expect(notes().count == 1)
+  }
+
+  @Test func aWrongClockIsLoggedOnceWhenItBeginsAndOnceWhenItEnds() throws {
+    let (cluster, _) = try QuorumTests.cluster()
+    let node = cluster.nodes[0]
+    func logged() -> [String] {
+      (node.errors + node.warnings + node.notes).filter { $0.hasPrefix("clock skew") }
+    }
+    node.wallAhead = 3_600_000
+    try cluster.run(milliseconds: 4000)
+    let begun = logged()
+    #expect(begun.count == 1 && node.errors == begun, "\(begun)")
+    #expect(begun.first?.contains("ms ahead of the clocks of the other nodes") == true)
+    node.wallAhead = 0
+    try cluster.run(milliseconds: 4000)
+    #expect(logged() == begun + ["clock skew resolved: coordinating ap writes again"])
   }
 }

@@ -79,14 +79,15 @@ import Testing
     try held.run(milliseconds: 2000)
     let leader = try #require(held.leader(of: "x"))
     held.nodes[leader].wallAhead = Self.year
-    _ = try held.ask(leader, held.put("x", "ahead"))
+    let ahead = held.now.wallMilliseconds + Self.year
+    _ = try #require(try held.ask(leader, held.put("x", "ahead")))
     held.nodes[leader].wallAhead = 0
     try held.run(milliseconds: 100)
     held.nodes[leader].holdsApplies = true
     _ = try held.ask(leader, held.put("x", "v"))
     let entry = try #require(held.nodes[leader].heldApplies.last?.entries.last)
     #expect(entry.encodedSize == LogEntry.headerSize + entry.payload.count)
-    #expect(entry.logTimeMilliseconds == held.now.wallMilliseconds + Self.year - 100)
+    #expect(entry.logTimeMilliseconds == ahead)
   }
 
   @Test func aSagaIsRetainedAndLaterOnesHaveTheRightTime() throws {
