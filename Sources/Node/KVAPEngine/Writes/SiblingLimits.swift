@@ -42,7 +42,9 @@ enum SiblingLimits {
     // part of such a record at a time.
     let shrinks = record.encodedSize > LeaderlessLimits.recordBytes && bytes < record.valueBytes
     guard shrinks || count < node.siblingLimit && bytes <= limit else {
-      throw APRefusals.tooManySiblings(count, limit, node)
+      let isHeld = count < node.siblingLimit && evicted == SeenVersions()
+      throw isHeld && bytes - expiredBytes <= limit
+        ? APRefusals.expiredSiblingsAreHeld : APRefusals.tooManySiblings(count, limit, node)
     }
     return evicted
   }

@@ -230,6 +230,6 @@ import Testing
     try bench.write("key", large, seconds: 5)
     try bench.pass(seconds: 6)
     let reply = try bench.put("key", large)
-    #expect(((try? QuorumTests.failure(reply)) != nil) == isHeld)
+    #expect((try? QuorumTests.failure(reply)) == (isHeld ? APRefusals.expiredSiblingsAreHeld : nil))
   }
 }
