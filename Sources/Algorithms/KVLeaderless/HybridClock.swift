@@ -9,7 +9,7 @@ package import KVBase
 /// advance, so writes rarely wait for it.
 ///
 /// The clock's value is *version time*. It normally follows the physical clock. Once a wrong
-/// physical clock has moved it ahead, it cannot move back. See `mayRunAhead` for what happens then.
+/// physical clock has moved it ahead, it cannot move back. See `mayRunAhead` for that case.
 package struct HybridClock: Sendable {
   /// The *ceiling* is a durable upper bound on the timestamps that this clock may assign. Each new
   /// ceiling is set this far ahead of the clock, and the next one is written when half of that
