@@ -91,7 +91,9 @@ struct ReplicaMembership: Sendable {
   mutating func receivePage(
     _ message: APMessage, now: Now, _ node: inout APSharedState, _ budget: inout ReceiveBudget
   ) -> [ReplicaAction]? {
-    guard case .pageAnswer(let operation, let records, let more) = message.body,
+    // An aborted move ends the copy. The replica's data may already be deleted, so a late page
+    // could mark a partial copy as complete.
+    guard !hasLeft, case .pageAnswer(let operation, let records, let more) = message.body,
       copy.awaits(operation)
     else { return nil }
     // Drop the page if any of its timestamps is too far ahead of the local clock. It will be
@@ -107,6 +109,7 @@ struct ReplicaMembership: Sendable {
   mutating func pageStored(_ keyspaces: [KeyspaceID], _ host: NodeStatus, now: Instant)
     -> [ReplicaAction]
   {
+    guard !hasLeft else { return [] }
     let isDue = host.receiveBudget.isDue(ticket)
     isCopyDelayed = host.isUnderPressure || host.disk.isFull || !isDue
     return isCopyDelayed ? [] : copy.pageStored(keyspaces, now: now)
