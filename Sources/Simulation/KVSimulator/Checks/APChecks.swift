@@ -38,14 +38,14 @@ struct APChecks {
   private var statuses: [[APStatus?]]
   private let partitions: Int
   /// Number of replicas per partition.
-  private let replication: Int
+  let replication: Int
   /// Whether membership changes, in which case a node may lack replicas of some partitions.
   private let changesMembers: Bool
   /// For each partition, the eight most recent copies of a replica's records. Each copy is compared
   /// with the other replicas when they report agreement up to the same timestamp.
   private var committed: [[Committed]]
   /// For each node and key, the timestamp of the newest write that the node has applied.
-  private var latest: [[KeyName: HybridTime]]
+  private(set) var latest: [[KeyName: HybridTime]]
   /// For each partition, all purge points that any replica has reported.
   private var purges: [PurgePoints]
   /// For each partition, the highest write fence that a replica had at the first cluster version.

@@ -143,8 +143,8 @@ package struct RaftChecks: Sendable {
     case .reset(let id, let generation, let index, let term, let configuration):
       let group = Int(id.rawValue)
       checkReset(group, node, index.rawValue, term.rawValue, generation)
-      if index == .zero, let gone = groups[group].identities.create(configuration, on: node) {
-        report(.admission, "\(name(node)) recreated its removed replica \(gone) of g\(group)")
+      if let problem = groups[group].identities.reset(to: index, configuration, on: node) {
+        report(.admission, "\(name(node)) \(problem) of g\(group)")
       }
       // A joining replica does not know the group's voters yet.
       if !configuration.voters.isEmpty {

@@ -29,12 +29,21 @@ struct ReplicaIdentities: Sendable {
     present[node] = nil
   }
 
-  /// Records a new replica on `node`. Its ID must be higher than the ID of the replica last removed
-  /// from that node. Returns the removed replica's ID if this rule is broken, otherwise `nil`.
-  mutating func create(_ configuration: GroupConfiguration, on node: Int) -> ReplicaID? {
+  /// Records a log reset on `node`, and returns a description of the violation, if any.
+  ///
+  /// A reset to index zero creates a replica, whose ID must be higher than the ID of the replica
+  /// last removed from that node. Any other reset must name the node's current replica, because a
+  /// restart takes the replica's ID from this configuration.
+  mutating func reset(to index: LogIndex, _ configuration: GroupConfiguration, on node: Int)
+    -> String?
+  {
     let id = configuration.members.last { Int($0.node.rawValue) - 1 == node }
+    guard index == .zero else {
+      guard let own = present[node], id != own else { return nil }
+      return "reset its log to a configuration that does not name its replica \(own)"
+    }
     present[node] = id
     guard let id, let gone = gone[node], id <= gone else { return nil }
-    return gone
+    return "recreated its removed replica \(gone)"
   }
 }

@@ -54,6 +54,7 @@ struct ResponseChecker {
     case .valuesOfKeys(let found, _): Self.record(found.first, pending, in: &operation, world)
     case .keyPage(let page):
       let found = page.records.first { $0.key == Bytes(operation.key) }?.found
+      Self.checkRepaired(found, pending, world)
       Self.record(found, pending, in: &operation, world)
     case .records, .page, .sessionsEnded, .map, .status, .health, .upgrade, .compaction, .repair,
       .verify:
@@ -123,6 +124,25 @@ struct ResponseChecker {
     }
     operation.value = found.values.last?.value?.text.map { .text($0) }
     operation.outcome = .ok
+  }
+
+  /// A scan at `quorum` or `all` may return a value only after a majority holds it or a later
+  /// write. Profiles in which a replica may lose or delay durable writes are exempt.
+  private static func checkRepaired(
+    _ found: FoundValues?, _ pending: SimulatedClient.Pending, _ world: World
+  ) {
+    let (profile, key) = (world.options.profile, pending.operation.key)
+    guard let settings = profile.apSettings, settings.conflict == .lastWriteWins,
+      !settings.isPeriodic, !profile.changesMembers, pending.operation.isStrictQuorumKey,
+      !profile.faults.contains(where: { $0.kind == .wipe || $0.kind == .restore }),
+      let version = found?.values.last?.version
+    else { return }
+    let times = world.observer.ap.latest.compactMap { $0[KeyName(key)] }
+    guard times.count(where: { $0 >= version.time }) * 2 <= world.observer.ap.replication else {
+      return
+    }
+    world.violate(
+      .readContent, "a scan returned version \(version) of key \(key) before a majority held it")
   }
 
   /// A write at `all` must be later than every write that any replica held when it started.

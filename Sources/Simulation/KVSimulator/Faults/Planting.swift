@@ -23,8 +23,10 @@ package enum Planting {
   }
 
   private static let knownSeeds: [PlantedFault: UInt64] = [
-    .readWithoutMajority: 49, .leaseReadAfterLease: 58, .compactedPastFlush: 28,
-    .sagasJudgedEarly: 16, .rewriteCutShort: 106, .replicaTakenForAnother: 131,
+    .readWithoutMajority: 65, .leaseReadAfterLease: 117, .compactedPastFlush: 46,
+    .installBeforeDurable: 28, .allWithQuorumClocks: 26, .readWithoutWriteBack: 29,
+    .staleMapObeyed: 44, .joinedMapNotReplayed: 13, .sagasJudgedEarly: 36,
+    .rewriteCutShort: 8,
   ]
 
   /// Faults that share a profile and checks. A test verifies that each fault is listed once.
@@ -60,7 +62,7 @@ package enum Planting {
     ([.skippedSync], "crash-votes", [.durability, .nodeStopped, .sentBeforeDurable]),
     ([.failedSyncIgnored], "disk", [.durability, .nodeStopped, .sentBeforeDurable]),
     ([.uncommittedReplayed], "crash-votes", [.stateMachineSafety]),
-    ([.rewriteCutShort], "members", [.durability, .nodeStopped]),
+    ([.rewriteCutShort], "snapshot", [.durability, .nodeStopped]),
     (
       [.leaseReadAfterLease, .readWithoutMajority, .readBeforeOwnTermCommit, .readFromFollower],
       "lease", [.realTime]
@@ -145,7 +147,8 @@ package enum Planting {
     ([.contextCoversUnseen, .claimCoversUnseen], "ap-siblings", [.acknowledgedWrite]),
     ([.floorNotSeen, .pieceMergedAsWhole], "ap-siblings", [.acknowledgedWrite, .stableTime]),
     ([.writeWithoutClocks], "ap", [.realTime, .linearizability]),
-    ([.readWithoutWriteBack, .scanWithoutWriteBack], "ap", [.linearizability]),
+    ([.readWithoutWriteBack], "ap", [.linearizability]),
+    ([.scanWithoutWriteBack], "ap-away", [.readContent, .linearizability]),
     ([.readBeforeApplied], "ap-periodic", [.linearizability]),
   ]
 }

@@ -52,7 +52,13 @@ struct RemovedDirectories {
       return false
     }
     let node = nodes[index]
-    let informed = nodes.filter { $0.process.map?.epoch == map.epoch }.map(\.life)
+    // An empty joining directory that the map never named cannot be told apart from the directory
+    // that the cluster is waiting for, so peers may accept it.
+    let mayJoin =
+      old.recovery.groups.isEmpty && old.configuration.joining != nil
+      && map.member(node.id)?.directoryID == 0
+      && !map.isBanned(old.configuration.directoryID, of: node.id)
+    let informed = mayJoin ? [] : nodes.filter { $0.process.map?.epoch == map.epoch }.map(\.life)
     visit = Visit(
       index: index, endsAt: world.time + Self.duration, isHeld: isHeld, informed: informed)
     node.stop(losesPower: false)

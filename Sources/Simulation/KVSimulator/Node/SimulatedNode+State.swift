@@ -146,10 +146,12 @@ extension SimulatedNode {
     for event in carried.events { world.observe(event, by: index) }
     checkVerification(carried.events)
     world.collectFindings()
+    for case .role(let group, .leader, let term, _) in carried.events {
+      world.observer.elapsed.elected(in: group, term: term, at: world.time)
+    }
     guard world.options.profile.changesMembers else { return }
     world.observer.moveSteps.written(carried.persists, by: index, at: world.time)
     for case .role(let group, .leader, let term, _) in carried.events {
-      world.observer.elapsed.elected(in: group, term: term, at: world.time)
       let problem = world.observer.votes.problem(
         withLeader: index, of: group, in: term, world.observer.raft)
       if let problem { world.violate(.electionQuorum, problem) }
