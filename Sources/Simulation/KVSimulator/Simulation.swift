@@ -110,11 +110,19 @@ package final class Simulation {
   private func awaitRecovery() -> UInt64 {
     let recovery = Recovery(nodes)
     let reconnected = world.loadEnds + Recovery.reconnectionLimit
-    while !world.isOver, world.time < world.loadEnds + Recovery.limit(world.options.profile),
+    let limit = world.loadEnds + Recovery.limit(world.options.profile)
+    var deadline = limit
+    while !world.isOver, world.time < deadline,
       !recovery.isComplete(clients, world) || !isMembershipStable || !isUpgraded
     {
       let before = world.time
+      clients.retryUnclearSaga(world)
       runUntil(before + Self.recoveryPoll)
+      if world.options.profile.apSettings != nil,
+        nodes.contains(where: { $0.sagaInProgress != nil })
+      {
+        deadline = world.time < limit ? max(limit, world.time + Recovery.sagaWritesLimit) : limit
+      }
       if before < reconnected, world.time >= reconnected, !world.options.profile.changesMembers,
         addresses == nil
       {

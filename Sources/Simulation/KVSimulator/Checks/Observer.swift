@@ -12,6 +12,7 @@ struct Observer {
   /// The keys and values that sagas wrote, if the workload is a fixed script of sagas.
   var sagaRecords: [String: String] = [:]
   var finishedSagas = FinishedSagas()
+  var unclearSagas = UnclearSagas()
   var raft: RaftChecks
   var votes = VoteChecks()
   var jointQuorums: JointQuorumChecks

@@ -16,6 +16,9 @@ struct Recovery {
     if profile.changesAddresses { return AddressOperator.discoveryLimit }
     return profile.apSettings != nil && profile.workload.hasSagas ? 14_000_000_000 : 8_000_000_000
   }
+  /// Time allowed after the last saga has ended for its ap writes to converge, in nanoseconds. The
+  /// sagas themselves must end within `limit`.
+  static let sagaWritesLimit: UInt64 = 4_000_000_000
   /// Time allowed after the faults end for all nodes to reconnect, in nanoseconds. It covers
   /// detecting a silent peer, backing off after a refused attempt, and timing out a lost attempt.
   /// The extra second covers the restart of a node that crashes in its first write after the faults

@@ -214,7 +214,7 @@ struct ResponseChecker {
     case .append(let element):
       operation.kind = .append
       operation.value = .text(element)
-    case .saga, .abort, .createKeyspace: operation.kind = .write
+    case .saga, .abort, .retry, .createKeyspace: operation.kind = .write
     }
     return operation
   }

@@ -118,3 +118,19 @@ struct FinishedSagas {
       ? nil : "saga \(record.id) finished twice, in the runs \(earlier) and \(record.run)"
   }
 }
+
+/// The sagas that are stuck because the outcome of an ap put is unknown. Faults alone can cause
+/// this, so the clients retry these sagas as an operator would. Any other stuck saga fails the run.
+struct UnclearSagas {
+  /// The attempts that were already reported, by saga. Every replica reports the same attempt.
+  private var attempts: [SagaID: Set<SagaRecord.Running>] = [:]
+  /// The IDs of the sagas that still need a retry command.
+  var pending: [String] = []
+
+  mutating func add(_ record: SagaRecord) {
+    guard case .stuck(let running, .sagaRefused(.unclear)) = record.state,
+      attempts[record.id, default: []].insert(running).inserted
+    else { return }
+    pending.append("\(record.id)")
+  }
+}

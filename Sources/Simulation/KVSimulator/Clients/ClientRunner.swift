@@ -75,6 +75,17 @@ struct ClientRunner {
     }
   }
 
+  /// Sends a retry command for one of the `UnclearSagas`, if a lane is free. Called after the load.
+  mutating func retryUnclearSaga(_ world: World) {
+    for client in clients {
+      guard let lane = client.lanes.firstIndex(where: { $0.pending == nil }) else { continue }
+      guard let id = world.observer.unclearSagas.pending.popLast() else { return }
+      client.begin(
+        PlannedOperation(kind: .retry, key: id), lane: lane, timeout: Self.finalReadTimeout, world)
+      return run(client, world)
+    }
+  }
+
   private mutating func readNextKey(
     _ client: SimulatedClient, lane: Int, _ world: World
   ) {
@@ -124,7 +135,12 @@ struct ClientRunner {
         .clientNextOperation(client: client.index, lane: lane),
         at: world.time + workload.pause(&client.random))
     } else {
-      if pending.start >= world.loadEnds, !Self.isRecord(completion.outcome) {
+      if case .retry = pending.operation.kind {
+        switch completion.outcome {
+        case .applied: break
+        default: world.observer.unclearSagas.pending.append(pending.operation.key)
+        }
+      } else if pending.start >= world.loadEnds, !Self.isRecord(completion.outcome) {
         keysToRead?.append(pending.operation.key)
       }
       readNextKey(client, lane: lane, world)

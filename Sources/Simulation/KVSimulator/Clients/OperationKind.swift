@@ -49,7 +49,7 @@ extension PlannedOperation {
     case .delete: .delete
     case .add: .add
     case .append: .append
-    case .saga, .abort, .createKeyspace: .saga
+    case .saga, .abort, .retry, .createKeyspace: .saga
     }
   }
 }

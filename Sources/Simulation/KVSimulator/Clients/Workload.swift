@@ -18,6 +18,8 @@ struct PlannedOperation: Sendable {
     case saga(SagaPlan)
     /// Aborts the saga whose ID is `key`, if it exists.
     case abort
+    /// Retries the stuck saga whose ID is `key`.
+    case retry
     /// Creates a cp keyspace named `key` in a run whose default keyspace is ap.
     case createKeyspace
   }
@@ -41,12 +43,12 @@ struct PlannedOperation: Sendable {
   /// it had a single copy.
   var isStrictQuorumKey: Bool { key.hasPrefix("r") }
 
-  /// Whether this operation starts a saga, aborts one, or creates the keyspace that sagas use.
-  /// These operations are left out of the history, because the response only confirms that a saga
-  /// has started.
+  /// Whether this operation starts, aborts or retries a saga, or creates the keyspace that sagas
+  /// use. These operations are left out of the history, because the response only confirms that a
+  /// saga has started.
   var isSaga: Bool {
     switch kind {
-    case .saga, .abort, .createKeyspace: true
+    case .saga, .abort, .retry, .createKeyspace: true
     default: false
     }
   }
@@ -73,6 +75,7 @@ struct PlannedOperation: Sendable {
     case .saga(let plan):
       return .mutate(key: key, .put(value: SagaRequest.start(plan).encoded))
     case .abort: return .mutate(key: key, .put(value: SagaRequest.command(.abort).encoded))
+    case .retry: return .mutate(key: key, .put(value: SagaRequest.command(.retry).encoded))
     case .createKeyspace: return .createKeyspace(name: self.key, mode: .cp)
     }
   }

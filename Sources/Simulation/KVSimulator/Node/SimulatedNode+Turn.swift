@@ -228,6 +228,7 @@ extension SimulatedNode {
         "\(id) applies \(request.group) through \(result.index) (\(result.results))")
       try checkEffects(of: request)
       for record in result.sagas?.records ?? [] {
+        world.observer.unclearSagas.add(record)
         if let problem = world.observer.finishedSagas.add(record) { world.violate(.sagas, problem) }
       }
     }
