@@ -45,7 +45,7 @@ import Testing
       case .delete: counts.deletes += 1
       case .add: counts.adds += 1
       case .append(let element): elements.append(element)
-      case .saga, .abort, .createKeyspace: Issue.record("no saga was asked for")
+      case .saga, .abort, .retry, .createKeyspace: Issue.record("no saga was asked for")
       }
     }
     #expect(counts.reads > 100 && counts.writes > 100 && counts.swaps > 100)
