@@ -354,7 +354,7 @@ import Testing
   @Test func votersThatTheLogDidNotMake() {
     var checks = committedOnce()
     reset(&checks, n3, 2, generation: 2, after: 1, term: 1, two)
-    expect(&checks, [.configuration])
+    expect(&checks, [.admission, .configuration])
     checks = committedOnce()
     recover(&checks, n1, generation: 1, [entry(1, 1)], inLog: two, inState: three)
     expect(&checks, [.configuration])
@@ -389,7 +389,7 @@ import Testing
     }
     var checks = changed()
     reset(&checks, n3, 2, generation: 2, after: 2, term: 1, two)
-    expect(&checks, [])
+    expect(&checks, [.admission])  // The voters are right, but they no longer include n3.
     checks = changed()
     reset(&checks, n3, 2, generation: 2, after: 1, term: 1, three)
     expect(&checks, [])
