@@ -110,18 +110,18 @@ package final class Simulation {
   private func awaitRecovery() -> UInt64 {
     let recovery = Recovery(nodes)
     let reconnected = world.loadEnds + Recovery.reconnectionLimit
-    let limit = world.loadEnds + Recovery.limit(world.options.profile)
-    var deadline = limit
+    var deadline = world.loadEnds + Recovery.limit(world.options.profile)
     while !world.isOver, world.time < deadline,
       !recovery.isComplete(clients, world) || !isMembershipStable || !isUpgraded
     {
       let before = world.time
+      let finished = world.observer.finishedSagas.records.count
       clients.retryUnclearSaga(world)
       runUntil(before + Self.recoveryPoll)
       if world.options.profile.apSettings != nil,
-        nodes.contains(where: { $0.sagaInProgress != nil })
+        world.observer.finishedSagas.records.count > finished
       {
-        deadline = world.time < limit ? max(limit, world.time + Recovery.sagaWritesLimit) : limit
+        deadline = max(deadline, world.time + Recovery.sagaWritesLimit)
       }
       if before < reconnected, world.time >= reconnected, !world.options.profile.changesMembers,
         addresses == nil
