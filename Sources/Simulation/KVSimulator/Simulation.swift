@@ -110,18 +110,18 @@ package final class Simulation {
   private func awaitRecovery() -> UInt64 {
     let recovery = Recovery(nodes)
     let reconnected = world.loadEnds + Recovery.reconnectionLimit
-    var deadline = world.loadEnds + Recovery.limit(world.options.profile)
+    let limit = world.loadEnds + Recovery.limit(world.options.profile)
+    var deadline = limit
     while !world.isOver, world.time < deadline,
       !recovery.isComplete(clients, world) || !isMembershipStable || !isUpgraded
     {
       let before = world.time
-      let finished = world.observer.finishedSagas.records.count
       clients.retryUnclearSaga(world)
       runUntil(before + Self.recoveryPoll)
       if world.options.profile.apSettings != nil,
-        world.observer.finishedSagas.records.count > finished
+        nodes.contains(where: { $0.sagaInProgress != nil })
       {
-        deadline = max(deadline, world.time + Recovery.sagaWritesLimit)
+        deadline = world.time < limit ? max(limit, world.time + Recovery.sagaWritesLimit) : limit
       }
       if before < reconnected, world.time >= reconnected, !world.options.profile.changesMembers,
         addresses == nil

@@ -13,6 +13,23 @@ struct SagaRouter: Sendable {
 
   /// Saga entries to deliver at the end of this event loop iteration.
   var outbox: [SagaOutboxEntry] = []
+  private var deferred = DeferredSagaEntries()
+
+  /// Proposes the entries that found their group's log full, if there is room by now.
+  mutating func proposeDeferred(now: Now, _ host: NodeStatus, _ cp: inout CPEngine) {
+    guard !deferred.isEmpty, !host.isUnderPressure, !cp.isUncommittedFull else { return }
+    for (group, entry) in deferred.takeAll() where cp.leads(group) {
+      propose(entry, to: group, now: now, host, &cp)
+    }
+  }
+
+  private mutating func propose(
+    _ entry: Bytes, to group: GroupID, now: Now, _ host: NodeStatus, _ cp: inout CPEngine
+  ) {
+    let hasRoom = !host.isUnderPressure && !cp.isUncommittedFull
+    if hasRoom, cp.propose(.saga(entry), to: group, now: now) != nil { return }
+    deferred.append(entry, for: group)
+  }
 
   /// Routes each entry in the outbox to its destination group.
   mutating func deliverOutbox(
@@ -34,8 +51,7 @@ struct SagaRouter: Sendable {
   }
 
   /// Delivers a saga entry on this node or forwards it to another. The entry is dropped if neither
-  /// is possible, for example under overload. `entry` is the decoded content of the envelope
-  /// `post`.
+  /// is possible. `entry` is the decoded content of the envelope `post`.
   mutating func deliver(
     _ post: SagaEnvelope, _ entry: SagaEntry, _ map: ClusterMap, now: Now, _ host: NodeStatus,
     _ cp: inout CPEngine, _ ap: inout APEngine, _ outputs: inout NodeOutputs
@@ -54,10 +70,10 @@ struct SagaRouter: Sendable {
       }
     } else if !cp.leads(post.group) {
       Self.forward(post, to: cp.leader(of: post.group), turn: turn, map, host, &outputs)
-    } else if !host.isUnderPressure, !cp.isUncommittedFull {
+    } else {
       // The sender's group may have raised its version first. The coordinator then asks again.
       guard cp.version(of: post.group) >= entry.requiredVersion else { return }
-      cp.propose(.saga(post.entry), to: post.group, now: now)
+      propose(post.entry, to: post.group, now: now, host, &cp)
     }
   }
 

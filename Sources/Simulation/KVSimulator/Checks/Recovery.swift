@@ -16,8 +16,8 @@ struct Recovery {
     if profile.changesAddresses { return AddressOperator.discoveryLimit }
     return profile.apSettings != nil && profile.workload.hasSagas ? 14_000_000_000 : 8_000_000_000
   }
-  /// Time allowed after a saga has ended for the next one to end, or for the ap writes to converge,
-  /// in nanoseconds. Clients do not wait for their sagas, so a backlog can outlast `limit`.
+  /// Time allowed after the last saga has ended for its ap writes to converge, in nanoseconds. The
+  /// sagas themselves must end within `limit`.
   static let sagaWritesLimit: UInt64 = 4_000_000_000
   /// Time allowed after the faults end for all nodes to reconnect, in nanoseconds. It covers
   /// detecting a silent peer, backing off after a refused attempt, and timing out a lost attempt.

@@ -118,6 +118,34 @@ import Testing
     #expect(outbox.count == 3)
   }
 
+  /// The three releases are sent together, and the log has room for one. A resend takes 200 ms.
+  @Test func anEntryThatFindsTheLogFullDoesNotWaitForAResend() throws {
+    let cluster = try TestCluster(partitions: 1) { $0.memory.uncommittedBytes = 1 }
+    try cluster.run(milliseconds: 2000)
+    let leader = try #require(cluster.leader(of: "x"))
+    let steps = (["a", "b", "c"] as [Bytes]).map {
+      SagaOperation(.default, $0, .add(delta: 1), role: .compensatable)
+    }
+    let start = KeyMutation.put(value: SagaRequest.start(Self.plan(steps)).encoded)
+    _ = try cluster.ask(leader, cluster.mutation(.mutate(keyspace: .sagas, key: "x", start)))
+    try cluster.run(milliseconds: 100)
+    let reply = try cluster.ask(leader, Request(.read(.get(keyspace: .sagas, key: "x"))))
+    guard case .read(.record(let stored?), _)? = reply else {
+      throw QuorumTests.TestFailure("unexpected reply: \(String(describing: reply))")
+    }
+    let record = try SagaRecord(decoding: stored.value)
+    guard case .ended = record.state else { throw QuorumTests.TestFailure("\(record.state)") }
+  }
+
+  @Test func deferredEntriesAreBounded() {
+    var deferred = DeferredSagaEntries()
+    for _ in 0...DeferredSagaEntries.maximumCount { deferred.append("e", for: Self.home) }
+    #expect(deferred.takeAll().count == DeferredSagaEntries.maximumCount)
+    let half = Bytes([UInt8](repeating: 0, count: DeferredSagaEntries.maximumBytes / 2))
+    for _ in 0..<3 { deferred.append(half, for: Self.home) }
+    #expect(deferred.takeAll().count == 2)
+  }
+
   @Test func aClientOfProtocol7GetsRecordsOfFormat1() throws {
     let cluster = try TestCluster(partitions: 1)
     try cluster.run(milliseconds: 2000)
