@@ -41,14 +41,11 @@ package struct APEngine: Sendable {
     node = APSharedState(
       ceiling: recovered.map(\.ceiling).max() ?? .zero,
       latest: recovered.map { max($0.latest, $0.fence) }.max() ?? .zero, &self.random)
-    node.siblingLimit = limits.siblings
+    node.limits = limits
     node.expiryClock = ExpiryClock(
       hold: configuration.purgeHold, hasOlderData: recovered.contains { $0.latest > .zero })
-    node.usesExpiryClock = recovered.contains { $0.version > .first }
-    node.clock.mayRunAhead = node.usesExpiryClock
+    node.clock.mayRunAhead = recovered.contains { $0.version > .first }
     node.fragments.size = limits.fragmentBytes
-    node.outstandingLimit = limits.outstandingUpdateBytes
-    node.hintBatchKeys = limits.hintBatchKeys
   }
 
   package var isDrained: Bool { node.isIdle && replicas.allSatisfy { $0?.isDrained ?? true } }
@@ -94,7 +91,6 @@ package struct APEngine: Sendable {
       !node.keyspaces.isEmpty
       || map.replicaSets.contains { ($0.move?.stage ?? .ready) != .ready }
     dropped = map.dropped
-    if map.version > .first { node.usesExpiryClock = true }
     for at in replicas.indices where isUsed && replicas[at]?.raise(to: map.version) == true {
       touch(at)
     }

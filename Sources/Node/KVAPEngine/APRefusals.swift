@@ -81,7 +81,7 @@ enum APRefusals {
     Failure(
       .resourceExhausted, .none, notStarted: true,
       "sibling limit reached: this write would add sibling number \(count + 1) to the key "
-        + "(limits: \(node.siblingLimit) siblings, \(size(limit)) in total); read the key and "
+        + "(limits: \(node.limits.siblings) siblings, \(size(limit)) in total); read the key and "
         + "write with the returned context")
   }
 

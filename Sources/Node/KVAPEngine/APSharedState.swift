@@ -36,7 +36,7 @@ struct APSharedState: Sendable {
     var purpose: QueryPurpose
   }
 
-  var siblingLimit = ReplicaLimits().siblings
+  var limits = ReplicaLimits()
   /// Assigns the timestamps of new versions. Writes are refused while `offsets` shows that the wall
   /// clock is too far from the cluster median.
   var clock: HybridClock
@@ -48,7 +48,7 @@ struct APSharedState: Sendable {
   private var correctedWall: UInt64 = 0
   var expiryClock = ExpiryClock(hold: .zero, hasOlderData: false)
   /// Whether the cluster version has separated expiry from the hybrid clock.
-  var usesExpiryClock = false
+  var usesExpiryClock: Bool { clock.mayRunAhead }
   private var validator: ClockValidator
   /// IDs of the ap keyspaces, sorted.
   var keyspaces: [KeyspaceID] = []
@@ -56,11 +56,9 @@ struct APSharedState: Sendable {
   var isAlone = false
   var clockRounds: ClockRounds
   private(set) var queries: PendingTable<Query>
-  /// Bytes of unacknowledged updates in flight to each node. Above `outstandingLimit`, a new write
-  /// stores a hint for that node, or waits if its consistency level needs the node.
+  /// Bytes of unacknowledged updates in flight to each node. Above the limit, a new write stores a
+  /// hint for that node, or waits if its consistency level needs the node.
   private(set) var outstanding: [(node: NodeID, bytes: Int)] = []
-  var outstandingLimit = ReplicaLimits().outstandingUpdateBytes
-  var hintBatchKeys = ReplicaLimits().hintBatchKeys
   /// The partition whose replicas are being fully compared (scrubbed). Only one partition is
   /// scrubbed at a time. The reservation expires at `until`, in case the partition's local replica
   /// is removed during the scrub.
@@ -201,7 +199,7 @@ struct APSharedState: Sendable {
   }
 
   func isBusy(_ node: NodeID) -> Bool {
-    outstanding.contains { $0.node == node && $0.bytes > outstandingLimit }
+    outstanding.contains { $0.node == node && $0.bytes > limits.outstandingUpdateBytes }
   }
 
   mutating func sent(_ bytes: Int, to node: NodeID) {

@@ -138,10 +138,7 @@ struct LocalReplica: Sendable {
     node.expiryClock.observe(message.expiryTime, now: now)
     // The header proves that the cluster version was raised. Do not wait for the cluster map,
     // because the old rule would purge values by the sender's stable time.
-    if message.expiry != nil {
-      node.usesExpiryClock = true
-      node.clock.mayRunAhead = true
-    }
+    if message.expiry != nil { node.clock.mayRunAhead = true }
     // The expiry clock then applies to the node's other partitions too, so they must follow.
     if node.usesExpiryClock, log.version == .first { log.append(.version(.second)) }
     if message.expiry != nil || message.stable <= log.fence || set.isCopying { add(message.purge) }
@@ -232,6 +229,7 @@ struct LocalReplica: Sendable {
       guard node.clock.observe(record.record.latest, physical: now.wallMilliseconds) else { return }
     }
     for record in records { hints.changed(record) }
+    if case .hint? = Transfer(transfer) { hints.lastBatchAt = now.instant }
     let records =
       PlantedFault.pieceMergedAsWhole.isPlanted ? records.map(Self.lastSibling) : records
     // `floor` is the sender's stable time. The sender counts every version up to it as seen.
@@ -282,6 +280,8 @@ struct LocalReplica: Sendable {
 
   // MARK: Hinted handoff
 
+  var lastHintBatchAt: Instant? { hints.lastBatchAt }
+
   /// Drops the hints for former replicas, and looks up the next batch for each reachable target.
   mutating func tickHints(
     now: Now, _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
@@ -294,7 +294,7 @@ struct LocalReplica: Sendable {
     let due = hints.begin(
       status.hints, { peers.connection(to: $0.node) != nil }, now: now.instant)
     for (replica, after) in due {
-      let query = APQuery.hints(replica, after: after, limit: node.hintBatchKeys)
+      let query = APQuery.hints(replica, after: after, limit: node.limits.hintBatchKeys)
       let isSubmitted = node.submit(query, partition, for: .hints(replica), &outputs)
       if !isSubmitted { hints.endLookup(replica) }
     }

@@ -56,6 +56,10 @@ struct AntiEntropyDriver: Sendable {
     case scrubbing(HybridTime)
   }
 
+  /// A round's scrub waits until no hints have been transferred for this long.
+  private static let hintQuietTime = TimeAmount.milliseconds(500)
+  /// Limits that wait, because a slow replica can receive hints indefinitely.
+  private static let longestHintWait = TimeAmount.seconds(60)
   private static let maxSlotsAtOnce = 16
   private static let keysAtOnce = 64
   /// A round is abandoned after this long without progress. Lost messages are not retransmitted,
@@ -122,6 +126,13 @@ struct AntiEntropyDriver: Sendable {
   /// The ID of the current round if it is waiting for a scrub (a comparison of all records),
   /// otherwise `nil`.
   var roundAwaitingScrub: UInt64? { if case .scrubbing = phase { round } else { nil } }
+
+  /// Whether the round's scrub should wait for hinted handoff. Until the hints are delivered, the
+  /// scrub would compare and send the same records again.
+  func defersScrub(lastHintBatchAt: Instant?, now: Instant) -> Bool {
+    guard let lastHintBatchAt else { return false }
+    return now - lastHintBatchAt < Self.hintQuietTime && now - progressedAt < Self.longestHintWait
+  }
 
   /// Handles the end of the scrub (a comparison of all records) that this round was waiting for.
   ///

@@ -255,7 +255,9 @@ struct AntiEntropyMember: Sendable {
     _ outputs: inout NodeOutputs
   ) {
     var actions: [ReplicaAction] = []
-    scrubs.tick(round: driver.roundAwaitingScrub, local.set, now: now, &node, &actions)
+    let waits = driver.defersScrub(lastHintBatchAt: local.lastHintBatchAt, now: now.instant)
+    scrubs.tick(
+      round: waits ? nil : driver.roundAwaitingScrub, local.set, now: now, &node, &actions)
     execute(actions, now: now, &local, &node, host, &outputs)
   }
 

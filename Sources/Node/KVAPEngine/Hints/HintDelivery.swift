@@ -51,6 +51,8 @@ struct HintDelivery: Sendable {
   private var transfer: UInt64
   /// Whether any target is in a phase other than `idle`.
   private(set) var isDelivering = false
+  /// When this replica last sent or received a batch of hinted records.
+  var lastBatchAt: Instant?
 
   init(_ random: inout SeededRandom) { transfer = random.next() & (1 << 55 - 1) }
 
@@ -95,10 +97,11 @@ struct HintDelivery: Sendable {
   /// large to send, ends the batch so that the next lookup skips that key.
   mutating func send(
     _ names: [KeyName], _ records: [KeyedRecord], to replica: ReplicaID,
-    version: ClusterVersion = .first, now: Instant
+    version: ClusterVersion, now: Instant
   ) -> UInt64 {
     let at = position(of: replica)
     transfer += 1
+    lastBatchAt = now
     targets[at].phase = .sent(transfer: transfer, names, records)
     targets[at].since = now
     let limit = LeaderlessLimits.sentRecordBytes(at: version)

@@ -28,7 +28,7 @@ enum SiblingLimits {
     var bytes = left.valueBytes + pending.bytes + (put.value?.count ?? 0)
     let limit = APLimits.siblingBytes(ofReplicas: set.count)
     let expiredBytes = expired.reduce(0) { $0 + APRecord.headerSize + ($1.value?.count ?? 0) }
-    let needsRoom = count + expired.count >= node.siblingLimit || bytes + expiredBytes > limit
+    let needsRoom = count + expired.count >= node.limits.siblings || bytes + expiredBytes > limit
     var evicted = SeenVersions()
     if needsRoom, node.trustsExpiryTime {
       for version in expired.map(\.version) {
@@ -41,8 +41,8 @@ enum SiblingLimits {
     // Always allow a write that shrinks an oversized record. Clients can read and supersede only a
     // part of such a record at a time.
     let shrinks = record.encodedSize > LeaderlessLimits.recordBytes && bytes < record.valueBytes
-    guard shrinks || count < node.siblingLimit && bytes <= limit else {
-      let isHeld = count < node.siblingLimit && evicted == SeenVersions()
+    guard shrinks || count < node.limits.siblings && bytes <= limit else {
+      let isHeld = count < node.limits.siblings && evicted == SeenVersions()
       throw isHeld && bytes - expiredBytes <= limit
         ? APRefusals.expiredSiblingsAreHeld : APRefusals.tooManySiblings(count, limit, node)
     }

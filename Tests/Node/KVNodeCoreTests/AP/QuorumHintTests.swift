@@ -142,24 +142,24 @@ import Testing
     #expect(delivery.begin([backlog], { _ in true }, now: time(0)).map(\.0) == [replica])
     #expect(delivery.begin([backlog], { _ in true }, now: time(10)).isEmpty)
     delivery.changed(record(1, 1))
-    let transfer = delivery.send(names, [], to: replica, now: time(20))
+    let transfer = delivery.send(names, [], to: replica, version: .first, now: time(20))
     #expect(delivery.delivered(transfer + 1, to: replica).isEmpty)
     #expect(delivery.delivered(transfer, to: replica) == [names[0]])
     #expect(delivery.delivered(transfer, to: replica).isEmpty && !delivery.isDelivering)
     // It has its turn again at once, and nothing is left of what was written before.
     #expect(delivery.begin([backlog], { _ in true }, now: time(30)).map(\.0) == [replica])
-    let next = delivery.send(names, [], to: replica, now: time(40))
+    let next = delivery.send(names, [], to: replica, version: .first, now: time(40))
     #expect(delivery.delivered(next, to: replica) == names)
   }
 
   @Test func whatIsNotAnsweredIsSentAgainAndALateAnswerIsNone() {
     var delivery = makeDelivery()
     _ = delivery.begin([backlog], { _ in true }, now: time(0))
-    let lost = delivery.send(names, [], to: replica, now: time(0))
+    let lost = delivery.send(names, [], to: replica, version: .first, now: time(0))
     #expect(delivery.begin([backlog], { _ in true }, now: time(1900)).isEmpty)
     #expect(delivery.begin([backlog], { _ in true }, now: time(2100)).map(\.0) == [replica])
     #expect(delivery.delivered(lost, to: replica).isEmpty)
-    let next = delivery.send(names, [], to: replica, now: time(2200))
+    let next = delivery.send(names, [], to: replica, version: .first, now: time(2200))
     #expect(delivery.delivered(lost, to: replica).isEmpty)
     #expect(delivery.delivered(next, to: replica) == names)
   }
@@ -170,7 +170,7 @@ import Testing
     _ = delivery.begin([backlog], { _ in true }, now: time(0))
     delivery.changed(record(0, 1))
     #expect(delivery.begin([backlog], { _ in true }, now: time(5000)).isEmpty)
-    let transfer = delivery.send(names, [], to: replica, now: time(6000))
+    let transfer = delivery.send(names, [], to: replica, version: .first, now: time(6000))
     #expect(delivery.delivered(transfer, to: replica) == [names[1]])
   }
 
@@ -179,7 +179,7 @@ import Testing
     var delivery = makeDelivery()
     _ = delivery.begin([backlog], { _ in true }, now: time(0))
     let records = [record(0, 1), record(1, 1)]
-    let transfer = delivery.send(names, records, to: replica, now: time(0))
+    let transfer = delivery.send(names, records, to: replica, version: .first, now: time(0))
     delivery.changed(record(0, 1))
     delivery.changed(record(1, 2))
     #expect(delivery.delivered(transfer, to: replica) == [names[0]])
@@ -193,9 +193,10 @@ import Testing
     let long = KeyedRecord(
       names[0], APRecord(.siblings, live: [VersionedValue(version, value)]))
     #expect(delivery.begin([backlog], { _ in true }, now: time(0)).first?.after == nil)
-    _ = delivery.send([names[0]], [long], to: replica, now: time(0))
+    _ = delivery.send([names[0]], [long], to: replica, version: .first, now: time(0))
     #expect(delivery.begin([backlog], { _ in true }, now: time(10)).first?.after == names[0])
-    let transfer = delivery.send([names[1]], [record(1, 1)], to: replica, now: time(10))
+    let transfer = delivery.send(
+      [names[1]], [record(1, 1)], to: replica, version: .first, now: time(10))
     #expect(delivery.delivered(transfer, to: replica) == [names[1]])
     #expect(delivery.begin([backlog], { _ in true }, now: time(20)).first?.after == names[1])
     delivery.found([], more: false, for: replica)
@@ -222,7 +223,7 @@ import Testing
         visited += 1
       }
       delivery.found(page, more: next < count, for: replica)
-      let transfer = delivery.send(page, [], to: replica, now: time(0))
+      let transfer = delivery.send(page, [], to: replica, version: .first, now: time(0))
       if lookups == 0 { delivery.changed(KeyedRecord(rows[5], record(0, 1).record)) }
       pending.subtract(delivery.delivered(transfer, to: replica))
       lookups += 1

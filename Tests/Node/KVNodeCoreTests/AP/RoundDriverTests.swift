@@ -25,6 +25,17 @@ import Testing
     #expect(driver.roundAwaitingScrub == round)
   }
 
+  @Test func aScrubWaitsForHintedHandoffUpToALimit() {
+    var driver = AntiEntropyDriver()
+    scrubs(&driver, 1)
+    #expect(!driver.defersScrub(lastHintBatchAt: nil, now: now))
+    #expect(driver.defersScrub(lastHintBatchAt: now, now: now + .milliseconds(100)))
+    #expect(!driver.defersScrub(lastHintBatchAt: now, now: now + .seconds(1)))
+    let (within, beyond) = (now + .seconds(59), now + .seconds(61))
+    #expect(driver.defersScrub(lastHintBatchAt: within, now: within))
+    #expect(!driver.defersScrub(lastHintBatchAt: beyond, now: beyond))
+  }
+
   /// It has compared nothing of what was written since, and would commit that.
   @Test func aScrubThatWasBegunForAnEarlierRoundEndsNoLaterOne() {
     var driver = AntiEntropyDriver()
