@@ -6,26 +6,31 @@ internal import KVBase
 /// write intents for that time, so every saga that needs those keys would wait as well.
 struct DeferredSagaEntries: Sendable {
   /// An entry that would exceed either limit is dropped, and its coordinator resends it.
-  static let maximumCount = 1024
-  static let maximumBytes = 4 << 20
+  static let entriesPerGroup = 256
+  static let nodeBytes = 4 << 20
 
-  private var entries: [(group: GroupID, entry: Bytes)] = []
+  /// One queue for each group that has waiting entries, oldest entry first.
+  private var queues: [(group: GroupID, entries: [Bytes])] = []
   private var bytes = 0
 
-  var isEmpty: Bool { entries.isEmpty }
+  var groups: [GroupID] { queues.map(\.group) }
+  var isEmpty: Bool { queues.isEmpty }
+
+  func first(for group: GroupID) -> Bytes? { queues.first { $0.group == group }?.entries.first }
 
   mutating func append(_ entry: Bytes, for group: GroupID) {
-    guard entries.count < Self.maximumCount, bytes + entry.count <= Self.maximumBytes else {
-      return
-    }
+    guard bytes + entry.count <= Self.nodeBytes else { return }
+    let at = queues.firstIndex { $0.group == group } ?? queues.count
+    if at == queues.count { queues.append((group, [])) }
+    guard queues[at].entries.count < Self.entriesPerGroup else { return }
     // Copy the entry, because a slice would keep its whole frame alive.
-    entries.append((group, entry.detached()))
+    queues[at].entries.append(entry.detached())
     bytes += entry.count
   }
 
-  /// Removes all entries and returns them, oldest first.
-  mutating func takeAll() -> [(group: GroupID, entry: Bytes)] {
-    defer { self = DeferredSagaEntries() }
-    return entries
+  mutating func removeFirst(for group: GroupID) {
+    guard let at = queues.firstIndex(where: { $0.group == group }) else { return }
+    bytes -= queues[at].entries.removeFirst().count
+    if queues[at].entries.isEmpty { queues.remove(at: at) }
   }
 }

@@ -15,20 +15,28 @@ struct SagaRouter: Sendable {
   var outbox: [SagaOutboxEntry] = []
   private var deferred = DeferredSagaEntries()
 
-  /// Proposes the entries that found their group's log full, if there is room by now.
-  mutating func proposeDeferred(now: Now, _ host: NodeStatus, _ cp: inout CPEngine) {
-    guard !deferred.isEmpty, !host.isUnderPressure, !cp.isUncommittedFull else { return }
-    for (group, entry) in deferred.takeAll() where cp.leads(group) {
-      propose(entry, to: group, now: now, host, &cp)
+  /// Proposes the entries that found their group's log full, as far as there is room by now. Drops
+  /// the entries of groups that this node no longer leads. Returns whether any entry was removed.
+  mutating func proposeDeferred(now: Now, _ host: NodeStatus, _ cp: inout CPEngine) -> Bool {
+    guard !deferred.isEmpty else { return false }
+    var hasRemoved = false
+    for group in deferred.groups {
+      while let entry = deferred.first(for: group),
+        !cp.leads(group) || Self.propose(entry, to: group, now: now, host, &cp)
+      {
+        deferred.removeFirst(for: group)
+        hasRemoved = true
+      }
     }
+    return hasRemoved
   }
 
-  private mutating func propose(
+  /// Returns false if the log has no room for the entry.
+  private static func propose(
     _ entry: Bytes, to group: GroupID, now: Now, _ host: NodeStatus, _ cp: inout CPEngine
-  ) {
-    let hasRoom = !host.isUnderPressure && !cp.isUncommittedFull
-    if hasRoom, cp.propose(.saga(entry), to: group, now: now) != nil { return }
-    deferred.append(entry, for: group)
+  ) -> Bool {
+    !host.isUnderPressure && !cp.isUncommittedFull
+      && cp.propose(.saga(entry), to: group, now: now) != nil
   }
 
   /// Routes each entry in the outbox to its destination group.
@@ -73,7 +81,9 @@ struct SagaRouter: Sendable {
     } else {
       // The sender's group may have raised its version first. The coordinator then asks again.
       guard cp.version(of: post.group) >= entry.requiredVersion else { return }
-      propose(post.entry, to: post.group, now: now, host, &cp)
+      if !Self.propose(post.entry, to: post.group, now: now, host, &cp) {
+        deferred.append(post.entry, for: post.group)
+      }
     }
   }
 

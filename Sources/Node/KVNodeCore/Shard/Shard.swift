@@ -304,9 +304,12 @@ struct Shard: Sendable {
 
   private mutating func finishGroups(now: Now, _ outputs: inout NodeOutputs) {
     if ap.hasFinishedSagaSteps { sagas.outbox += ap.takeSagaResponses().map { .init(to: $0) } }
-    sagas.proposeDeferred(now: now, status, &cp)
     if !sagas.outbox.isEmpty { sagas.deliverOutbox(router, now: now, status, &cp, &ap, &outputs) }
     cp.finishTurn(now: now, status, &log, &outputs)
+    // Only now has the engine counted the room that this iteration's applied entries have freed.
+    if sagas.proposeDeferred(now: now, status, &cp) {
+      cp.finishTurn(now: now, status, &log, &outputs)
+    }
     logChanged()
   }
 

@@ -137,13 +137,22 @@ import Testing
     guard case .ended = record.state else { throw QuorumTests.TestFailure("\(record.state)") }
   }
 
-  @Test func deferredEntriesAreBounded() {
+  @Test func deferredEntriesAreBoundedByGroupAndInBytes() {
     var deferred = DeferredSagaEntries()
-    for _ in 0...DeferredSagaEntries.maximumCount { deferred.append("e", for: Self.home) }
-    #expect(deferred.takeAll().count == DeferredSagaEntries.maximumCount)
-    let half = Bytes([UInt8](repeating: 0, count: DeferredSagaEntries.maximumBytes / 2))
+    func drain(_ group: GroupID) -> Int {
+      var count = 0
+      while deferred.first(for: group) != nil {
+        deferred.removeFirst(for: group)
+        count += 1
+      }
+      return count
+    }
+    for _ in 0...DeferredSagaEntries.entriesPerGroup { deferred.append("e", for: Self.home) }
+    deferred.append("e", for: GroupID(2))
+    #expect(drain(Self.home) == DeferredSagaEntries.entriesPerGroup && drain(GroupID(2)) == 1)
+    let half = Bytes([UInt8](repeating: 0, count: DeferredSagaEntries.nodeBytes / 2))
     for _ in 0..<3 { deferred.append(half, for: Self.home) }
-    #expect(deferred.takeAll().count == 2)
+    #expect(drain(Self.home) == 2 && deferred.isEmpty)
   }
 
   @Test func aClientOfProtocol7GetsRecordsOfFormat1() throws {
