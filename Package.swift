@@ -96,6 +96,7 @@ let package = Package(
     .systemLibrary(name: "CEpoll", path: "Jepsen-lite/CEpoll"),
     // Layer 1.
     library("KVBase", in: .base, ["CXXHash"]),
+    library("KVText", in: .base, []),
     // Layer 2.
     library("KVCommand", in: .base, ["KVBase"]),
     library("KVRaft", in: .algorithms, ["KVBase"]),
@@ -124,11 +125,12 @@ let package = Package(
     library("KVDriver", in: .node, ["KVNodeCore"]),
     library("KVMigration", in: .storage, ["KVRocks", "KVFiles", "KVPlacement"]),
     library(
-      "KVServer", in: .node, ["KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "CMalloc"]),
+      "KVServer", in: .node,
+      ["KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc"]),
     library("KVSimulator", in: .simulation, ["KVDriver", "KVClientCore", "JepsenHistory"]),
     library("KVClient", in: .client, ["KVClientCore", "KVLoop", "KVSaga"]),
     // Layer 6.
-    library("KVCommandLine", in: .tools, ["KVClient", "KVMoves"]),
+    library("KVCommandLine", in: .tools, ["KVClient", "KVMoves", "KVText"]),
     tool("kvnode", ["KVServer", "KVCommandLine"]),
     tool("kvctl", ["KVClient", "KVCommandLine"]),
     tool("kvbench", ["KVClient", "KVCommandLine"]),
@@ -136,7 +138,7 @@ let package = Package(
     .target(name: "FaultControl", path: "Jepsen-lite/FaultControl"),
     .target(
       name: "FaultInjector", dependencies: ["FaultControl"], path: "Jepsen-lite/FaultInjector"),
-    harness("JepsenHistory", ["KVBase"]),
+    harness("JepsenHistory", ["KVBase", "KVText"]),
     harness("JepsenNetwork", ["KVBase", "CEpoll"]),
     harness("JepsenFaults", ["KVBase", "FaultControl"]),
     harness("JepsenReport", ["JepsenHistory"]),
@@ -163,6 +165,7 @@ let package = Package(
       swiftSettings: settings),
     tests("TidyTests", in: .repository, []),
     tests("KVBaseTests", in: .base, ["KVBase"]),
+    tests("KVTextTests", in: .base, ["KVText"]),
     tests("KVCommandTests", in: .base, ["KVCommand"]),
     tests("KVRaftTests", in: .algorithms, ["KVRaft", "GoldenBytes"], exclude: ["Transcripts"]),
     tests("KVSagaTests", in: .algorithms, ["KVSaga"]),

@@ -1,4 +1,5 @@
 internal import Glibc
+internal import KVText
 
 /// Terminal and process I/O for the tools. Data goes to standard output and everything else to
 /// standard error.
@@ -85,116 +86,20 @@ package enum Console {
   /// The maximum size of a file that `readText` accepts, such as a config file.
   private static let textFileBytes = 1 << 20
 
-  /// Reads a small file as UTF-8 text. Throws if the file cannot be read or is too large.
+  /// Reads a small text file with `TextDecoder`. Throws if the file cannot be read, is too large or
+  /// is not valid text.
   package static func readText(_ path: String) throws(UsageError) -> String {
+    let bytes: [UInt8]
     do {
-      var lines = try LineReader(path: path)
-      return String(decoding: try lines.readAll(limit: textFileBytes), as: UTF8.self)
+      var file = try LineReader(path: path)
+      bytes = try file.readAll(limit: textFileBytes)
     } catch {
       throw UsageError(error.description)
     }
-  }
-}
-
-/// A failure to read or write a file.
-package struct FileError: Error, Hashable, Sendable, CustomStringConvertible {
-  package var description: String
-  /// Whether the input exceeded a size limit.
-  package private(set) var isTooLong = false
-
-  init(_ what: String, _ path: String, _ number: Int32) {
-    let reason = unsafe String(cString: strerror(number))
-    description = "\(path) cannot be \(what): \(reason)"
-  }
-
-  init(tooLong description: String) {
-    self.description = description
-    isTooLong = true
-  }
-}
-
-/// Reads a file or standard input line by line.
-package struct LineReader: ~Copyable {
-  private let descriptor: Int32
-  private let path: String
-  private var buffer: [UInt8] = []
-  private var start = 0
-  private var isAtEnd = false
-  /// The number of bytes read so far.
-  package private(set) var bytesRead = 0
-  /// The size of the file in bytes, or `nil` if the input is not a regular file.
-  package let size: Int?
-
-  /// Opens the file at `path`. The path `-` means standard input.
-  package init(path: String) throws(FileError) {
-    self.path = path == "-" ? "standard input" : path
-    if path == "-" {
-      descriptor = STDIN_FILENO
-    } else {
-      let opened = unsafe open(path, O_RDONLY | O_CLOEXEC)
-      guard opened >= 0 else { throw FileError("opened", path, errno) }
-      descriptor = opened
+    do {
+      return try TextDecoder.text(of: bytes)
+    } catch {
+      throw UsageError("\(path == "-" ? "standard input" : path): \(error)")
     }
-    var information = stat()
-    let isFile =
-      unsafe fstat(descriptor, &information) == 0 && information.st_mode & S_IFMT == S_IFREG
-    size = isFile ? Int(information.st_size) : nil
-  }
-
-  deinit { if descriptor != STDIN_FILENO { close(descriptor) } }
-
-  /// Returns the next line without its line ending, or `nil` at the end of the input. Throws if
-  /// more than `limit` bytes are buffered without a line ending.
-  package mutating func next(limit: Int) throws(FileError) -> [UInt8]? {
-    var searched = start
-    while true {
-      if let end = buffer[searched...].firstIndex(of: 10) {
-        var line = buffer[start..<end]
-        if line.last == 13 { line.removeLast() }
-        start = end + 1
-        return Array(line)
-      }
-      if isAtEnd {
-        guard start < buffer.count else { return nil }
-        let line = Array(buffer[start...])
-        start = buffer.count
-        return line
-      }
-      guard buffer.count - start <= limit else {
-        throw FileError(tooLong: "\(path) has a line longer than \(limit) bytes")
-      }
-      buffer.removeSubrange(..<start)
-      searched = buffer.count
-      start = 0
-      try fill()
-    }
-  }
-
-  package mutating func readAll(limit: Int) throws(FileError) -> [UInt8] {
-    while !isAtEnd {
-      guard buffer.count <= limit else {
-        throw FileError(tooLong: "\(path) is longer than \(limit) bytes")
-      }
-      try fill()
-    }
-    return buffer
-  }
-
-  private static let readBytes = 256 << 10
-
-  private mutating func fill() throws(FileError) {
-    let chunk = Self.readBytes
-    var count = 0
-    repeat {
-      let descriptor = self.descriptor
-      let piece = unsafe [UInt8](unsafeUninitializedCapacity: chunk) { target, initialized in
-        count = unsafe read(descriptor, target.baseAddress, chunk)
-        initialized = max(0, count)
-      }
-      buffer += piece
-    } while count < 0 && errno == EINTR
-    guard count >= 0 else { throw FileError("read", path, errno) }
-    bytesRead += count
-    isAtEnd = count == 0
   }
 }
