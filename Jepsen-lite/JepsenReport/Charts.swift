@@ -43,19 +43,11 @@ struct Charts {
     var drawing = Drawing(height: 212, label: "Operations per second over time")
     let perSecond = 1e9 / Double(analysis.slotNanoseconds)
     let most = analysis.slots.map { $0.ok + $0.refused + $0.unknown }.max() ?? 0
-    let high = max(1, Double(most) * perSecond)
-    let step = Numbers.step(upTo: high, count: 4)
-    let ceiling = (high / step).rounded(.up) * step
-    func y(_ value: Double) -> Double { bottom - value / ceiling * (bottom - top) }
+    let values = ValueAxis(upTo: Double(most) * perSecond, steps: 4, top: top, bottom: bottom)
+    let y = values.y
     shade(&drawing, top: top, bottom: bottom, isNamed: true)
     axis.draw(in: &drawing, top: top, bottom: bottom)
-    var mark = 0.0
-    while mark <= ceiling + step / 2 {
-      drawing.line(Drawing.left, y(mark), Drawing.width - Drawing.right, y(mark), kind: "grid")
-      drawing.text(
-        Numbers.decimal(mark, step < 1 ? 1 : 0), Drawing.left - 6, y(mark) + 4, anchor: "end")
-      mark += step
-    }
+    values.draw(in: &drawing, along: axis, title: "operations/s")
     for (position, slot) in analysis.slots.enumerated() {
       let start = UInt64(position) * analysis.slotNanoseconds
       let from = axis.x(start)
@@ -65,8 +57,9 @@ struct Charts {
         (slot.ok, "ok"), (slot.unknown, "unknown"), (slot.refused, "refused"),
       ] where count > 0 {
         let value = Double(count) * perSecond
+        let height = max(kind == "ok" ? 0 : Drawing.minimumBarHeight, y(base) - y(base + value))
         drawing.rectangle(
-          from, y(base + value), width, y(base) - y(base + value), kind: "bar \(kind)",
+          from, y(base) - height, width, height, kind: "bar \(kind)",
           title: "\(Numbers.seconds(start)): \(slot.ok) completed, \(slot.unknown) unknown, "
             + "\(slot.refused) refused in \(Numbers.duration(analysis.slotNanoseconds))")
         base += value
@@ -87,22 +80,17 @@ struct Charts {
       ceiling *= 10
       decades += 1
     }
+    let values = ValueAxis(upTo: decades, steps: Int(decades), top: top, bottom: bottom)
     func y(_ nanoseconds: UInt64) -> Double {
-      let value = max(low, Double(nanoseconds))
-      return bottom - Self.logarithm(value / low) / decades * (bottom - top)
+      values.y(Self.logarithm(Double(nanoseconds) / low))
     }
     shade(&drawing, top: top, bottom: bottom, isNamed: false)
     axis.draw(in: &drawing, top: top, bottom: bottom)
-    var mark = low
-    while mark <= ceiling * 1.01 {
-      let at = y(UInt64(mark))
-      drawing.line(Drawing.left, at, Drawing.width - Drawing.right, at, kind: "grid")
-      let digits = mark < 1e6 ? 1 : 0
-      drawing.text(
-        mark >= 1e9
-          ? Numbers.decimal(mark / 1e9, 0) + " s" : Numbers.decimal(mark / 1e6, digits) + " ms",
-        Drawing.left - 6, at + 4, anchor: "end")
-      mark *= 10
+    values.draw(in: &drawing, along: axis, title: "latency (log scale)") { decade, _ in
+      let mark = (0..<Int(decade)).reduce(low) { mark, _ in mark * 10 }
+      return mark >= 1e9
+        ? Numbers.decimal(mark / 1e9, 0) + " s"
+        : Numbers.decimal(mark / 1e6, mark < 1e6 ? 1 : 0) + " ms"
     }
     func curve(_ kind: String, _ value: (RunAnalysis.Slot) -> UInt64) {
       var points: [(x: Double, y: Double)] = []

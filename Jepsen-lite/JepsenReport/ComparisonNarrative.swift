@@ -52,7 +52,8 @@ struct ComparisonNarrative {
       return "None of \(all) acknowledged set additions was lost."
     }
     let lost =
-      "\(Numbers.grouped(additions.lost.count)) of \(all) acknowledged set additions were lost"
+      "\(Numbers.grouped(additions.lost.count)) of \(all) acknowledged set additions "
+      + (additions.lost.count == 1 ? "was lost" : "were lost")
     return record.keyspaces[at].lastWriteWins
       ? lost + ": two clients changed the same record, and the last write won."
       : lost + ", which violates this keyspace's guarantee."

@@ -54,24 +54,7 @@ package struct ComparisonRecord: Sendable {
   /// Returns the number of the node, counted from 1, with which `client` is colocated.
   package static func localNode(of client: Int, _ nodes: Int) -> Int { client % nodes + 1 }
 
-  /// Returns the client that issued `operation`. A client continues under a new process number
-  /// after each operation with an unknown outcome.
-  func client(of operation: HistoryOperation) -> Int { operation.process % (run.clients + 1) }
-
   func localNode(of operation: HistoryOperation) -> Int {
-    Self.localNode(of: client(of: operation), run.nodes)
-  }
-
-  /// Returns `history` with an end time for every operation. An operation without a response is
-  /// taken to last until its client starts the next operation, or else until the load ends.
-  func withEnds(_ history: [HistoryOperation]) -> [HistoryOperation] {
-    var history = history
-    var next = [UInt64](repeating: run.loadEndNanoseconds, count: run.clients + 1)
-    for at in history.indices.reversed() {
-      let client = client(of: history[at])
-      if history[at].endNanoseconds == nil { history[at].endNanoseconds = next[client] }
-      next[client] = history[at].startNanoseconds
-    }
-    return history
+    Self.localNode(of: run.client(of: operation), run.nodes)
   }
 }

@@ -37,11 +37,12 @@ struct ComparisonSummary {
     for (phase, about) in analysis.phases.enumerated() {
       for (side, nodes) in analysis.sides.enumerated() {
         let cell = analysis.cells[at][phase][side]
+        let availability = cell.calls.fraction.map { Numbers.decimal($0, 4) } ?? "null"
         service.append(
           "{\"phase\":\(quoted(about.name)),\"nodes\":\(nodes.nodes),"
             + "\"reads\":\(cell.reads.tried),\"reads_answered\":\(cell.reads.answered),"
             + "\"writes\":\(cell.writes.tried),\"writes_answered\":\(cell.writes.answered),"
-            + "\"p50_ns\":\(cell.median),\"p99_ns\":\(cell.p99)}")
+            + "\"p50_ns\":\(cell.median),\"p99_ns\":\(cell.p99),\"availability\":\(availability)}")
       }
     }
     let verdicts = keyspace.verdicts.map { verdict in
@@ -52,6 +53,7 @@ struct ComparisonSummary {
     let lost = keyspace.additions.lost.map(\.jsonLine)
     return "{\"name\":\(quoted(keyspace.name)),\"service\":[\(service.joined(separator: ",\n"))],\n"
       + "\"recovery_ns\":[\(analysis.recoveries[at].map(optional).joined(separator: ","))],"
+      + "\"during_p99_ns\":\(optional(analysis.duringP99[at])),"
       + "\"convergence_ns\":\(optional(keyspace.convergenceNanoseconds)),"
       + "\"additions\":\(keyspace.additions.acknowledged),"
       + "\"set_reads\":\(staleness.versions.count),"

@@ -1,4 +1,5 @@
 internal import JepsenHistory
+internal import KVText
 
 /// Renders a comparison as plain text. Paragraphs are wrapped at 80 columns.
 struct ComparisonText {
@@ -11,6 +12,7 @@ struct ComparisonText {
     let analysis = ComparisonAnalysis(record)
     let words = ComparisonNarrative(record: record, analysis: analysis)
     var out = TextReport.wrapped("\(words.failure): results by keyspace", by: 0) + "\n"
+    out += overview(analysis) + "\n"
     for (at, keyspace) in record.keyspaces.enumerated() {
       out += TextReport.wrapped("\(keyspace.name) – \(keyspace.about)", by: 0)
       out += TextReport.wrapped(words.sentences(at).joined(separator: " "), by: 2)
@@ -20,21 +22,35 @@ struct ComparisonText {
     return out + "\nTo reproduce:\n" + TextReport.command(record.run.command)
   }
 
+  private func overview(_ analysis: ComparisonAnalysis) -> String {
+    let overview = ComparisonOverview(record, analysis)
+    let rows: [(name: String, cells: [String])] =
+      [("", names)] + overview.rows.map { ($0.name, $0.cells.map(\.text)) }
+    let nameWidth = rows.map(\.name.count).max() ?? 0
+    // Five keyspaces, or a side with many nodes, need narrower columns.
+    let width = min(Self.cellWidth, (TextReport.columns - nameWidth) / max(1, names.count))
+    let lines = rows.map { row in
+      row.name + String(repeating: " ", count: nameWidth - row.name.count)
+        + Self.aligned(row.cells, width: width) + "\n"
+    }
+    return lines.joined() + "\n" + TextReport.wrapped(overview.note, by: 0)
+  }
+
+  private var names: [String] { record.keyspaces.map(\.name.escaped) }
+
   private func table(_ analysis: ComparisonAnalysis) -> String {
-    var out = String(repeating: " ", count: Self.nameWidth)
-    for keyspace in record.keyspaces { out += Self.right(keyspace.name) }
-    out += "\n"
+    var out = String(repeating: " ", count: Self.nameWidth) + Self.aligned(names) + "\n"
     for line in ComparisonTable(record, analysis).lines {
       if let group = line.group { out += group + "\n" }
       let name = "  " + line.name
       out += name + String(repeating: " ", count: max(0, Self.nameWidth - name.count))
-      out += line.cells.map(Self.right).joined() + "\n"
+      out += Self.aligned(line.cells) + "\n"
     }
     return out
   }
 
-  private static func right(_ text: String) -> String {
-    String(repeating: " ", count: max(1, cellWidth - text.count)) + text
+  private static func aligned(_ cells: [String], width: Int = cellWidth) -> String {
+    cells.map { String(repeating: " ", count: max(1, width - $0.count)) + $0 }.joined()
   }
 
   private var verdicts: String {
@@ -45,7 +61,7 @@ struct ComparisonText {
     for keyspace in record.keyspaces {
       let checked = keyspace.verdicts.filter(\.isGuaranteed)
       let kept = checked.count { $0.status == .passed }
-      out += "  \(keyspace.name): \(kept) of \(checked.count) checks passed\n"
+      out += "  \(keyspace.name.escaped): \(kept) of \(checked.count) checks passed\n"
       for verdict in keyspace.verdicts where verdict.status != .passed {
         out += Self.line(verdict)
       }

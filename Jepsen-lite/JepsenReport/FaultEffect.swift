@@ -3,8 +3,8 @@ internal import KVBase
 
 /// The impact of one fault on clients.
 package struct FaultEffect: Hashable, Sendable {
-  /// Among the operations that started during the fault, the fraction that completed; `nil` if none
-  /// started.
+  /// Among the operations that were in flight during the fault, the fraction that completed without
+  /// waiting for its end; `nil` if there were none.
   package var availability: Double?
   /// The longest period in which no operation completed. Only periods that overlap the fault count.
   package var longestGapNanoseconds: UInt64
@@ -21,27 +21,25 @@ struct ThroughputTimeline {
 
   private var answered: [Int]
   private var answerTimes: [UInt64] = []
-  private var started: [(start: UInt64, isAnswered: Bool)] = []
+  private let history: [HistoryOperation]
 
+  /// - Parameter history: The result of `RunRecord.withEnds`.
   init(_ history: [HistoryOperation], until end: UInt64) {
     answered = Array(repeating: 0, count: Int(end / Self.width) + 1)
-    for operation in history {
-      let isAnswered = operation.outcome == .ok || operation.outcome == .mismatch
-      started.append((operation.startNanoseconds, isAnswered))
-      if isAnswered, let time = operation.endNanoseconds {
-        answerTimes.append(time)
-        answered[min(answered.count - 1, Int(time / Self.width))] += 1
-      }
+    self.history = history
+    for operation in history where operation.isCompleted {
+      guard let time = operation.endNanoseconds else { continue }
+      answerTimes.append(time)
+      answered[min(answered.count - 1, Int(time / Self.width))] += 1
     }
     answerTimes.sort()
-    started.sort { $0.start < $1.start }
   }
 
   func effect(of fault: FaultRecord, among faults: [FaultRecord]) -> FaultEffect {
-    let during = started.filter {
-      $0.start >= fault.startNanoseconds && $0.start < fault.endNanoseconds
-    }
-    let count = during.count { $0.isAnswered }
+    let periods = FaultPeriods([fault])
+    let during = Array(
+      history.lazy.map(periods.call).filter { $0.period != nil && !$0.isBorderline })
+    let count = during.count { $0.isServed }
     return FaultEffect(
       availability: during.isEmpty ? nil : Double(count) / Double(during.count),
       longestGapNanoseconds: longestGap(fault),
@@ -57,7 +55,8 @@ struct ThroughputTimeline {
       }
       last = time
     }
-    if last < fault.endNanoseconds, let end = started.last?.start, end > last {
+    if last < fault.endNanoseconds, let end = history.lazy.map(\.startNanoseconds).max(), end > last
+    {
       longest = max(longest, end - last)
     }
     return longest

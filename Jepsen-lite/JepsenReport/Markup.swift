@@ -1,15 +1,16 @@
-/// Escapes text for HTML, SVG and XML.
+internal import KVText
+
+/// Escapes text for HTML, SVG and XML. Control characters become visible escape sequences: XML
+/// cannot represent most of them, and some reverse the direction of the surrounding text.
 enum Markup {
   static func escaped(_ text: String) -> String {
     var out = ""
-    for scalar in text.unicodeScalars {
+    for scalar in Escaping.printable(text.utf8, keepsLayout: true).unicodeScalars {
       switch scalar {
       case "&": out += "&amp;"
       case "<": out += "&lt;"
       case ">": out += "&gt;"
       case "\"": out += "&quot;"
-      // XML cannot represent most control characters, even when escaped.
-      case _ where scalar.value < 32 && scalar != "\n" && scalar != "\t": out += "\u{FFFD}"
       default: out.unicodeScalars.append(scalar)
       }
     }
@@ -17,18 +18,23 @@ enum Markup {
   }
 }
 
-/// An SVG drawing of fixed width. Heights use the same units as `width`.
+/// An SVG drawing, which the page scales to the available width.
 struct Drawing {
+  /// The width of a drawing that spans the page.
   static let width = 1060.0
   /// Left margin, which holds the axis labels.
-  static let left = 64.0
+  static let left = 72.0
   static let right = 12.0
+  /// The minimum height of a bar of failed calls or lost updates, so that a single one is visible.
+  static let minimumBarHeight = 2.0
 
   private var body = ""
+  let width: Double
   let height: Double
   let label: String
 
-  init(height: Double, label: String) {
+  init(width: Double = Drawing.width, height: Double, label: String) {
+    self.width = width
     self.height = height
     self.label = label
   }
@@ -45,6 +51,8 @@ struct Drawing {
     _ x: Double, _ y: Double, _ width: Double, _ height: Double, kind: String, title: String = ""
   ) {
     let n = Self.number
+    // Round both edges, so that adjacent bars leave no gap.
+    let width = (((x + width) * 10).rounded() - (x * 10).rounded()) / 10
     add(
       "<rect x=\"\(n(x))\" y=\"\(n(y))\" width=\"\(n(max(width, 0.6)))\" height=\"\(n(height))\" "
         + "class=\"\(kind)\">"
@@ -71,40 +79,18 @@ struct Drawing {
         + "text-anchor=\"\(anchor)\">\(Markup.escaped(text))</text>")
   }
 
+  /// Draws text that is centered on the point and reads upwards.
+  mutating func verticalText(_ text: String, _ x: Double, _ y: Double) {
+    add(
+      "<text transform=\"translate(\(Self.number(x)) \(Self.number(y))) rotate(-90)\" "
+        + "text-anchor=\"middle\">\(Markup.escaped(text))</text>")
+  }
+
+  /// The drawing as HTML. On a narrow screen, one that spans the page scrolls to stay legible.
   var svg: String {
-    "<svg viewBox=\"0 0 \(Self.number(Self.width)) \(Self.number(height))\" role=\"img\" "
+    let svg =
+      "<svg viewBox=\"0 0 \(Self.number(width)) \(Self.number(height))\" role=\"img\" "
       + "aria-label=\"\(Markup.escaped(label))\">\n\(body)</svg>\n"
-  }
-}
-
-/// Maps times to horizontal coordinates.
-struct TimeAxis {
-  let startNanoseconds: UInt64
-  let endNanoseconds: UInt64
-  /// X coordinate at which the axis starts. Charts with names on the left use a wider margin.
-  var left = Drawing.left
-
-  func x(_ time: UInt64) -> Double {
-    let span = Double(max(1, endNanoseconds - startNanoseconds))
-    let clamped = min(max(time, startNanoseconds), endNanoseconds)
-    let share = Double(clamped - startNanoseconds) / span
-    return left + share * (Drawing.width - left - Drawing.right)
-  }
-
-  /// Draws the vertical grid lines, and their time labels below the chart.
-  func draw(in drawing: inout Drawing, top: Double, bottom: Double) {
-    let span = Double(endNanoseconds - startNanoseconds) / 1e9
-    let step = Numbers.step(upTo: span, count: 10)
-    let digits = step >= 1 ? 0 : step >= 0.1 ? 1 : step >= 0.01 ? 2 : step >= 0.001 ? 3 : 4
-    var mark = (Double(startNanoseconds) / 1e9 / step).rounded(.up) * step
-    while mark <= Double(endNanoseconds) / 1e9 {
-      let at = x(UInt64(max(0, mark) * 1e9))
-      drawing.line(at, top, at, bottom, kind: "grid")
-      let isLast = at > Drawing.width - 24
-      drawing.text(
-        Numbers.decimal(mark, digits) + " s", isLast ? Drawing.width : at, bottom + 14,
-        anchor: isLast ? "end" : "middle")
-      mark += step
-    }
+    return width < Self.width ? svg : "<div class=\"scroll\">\(svg)</div>\n"
   }
 }

@@ -21,14 +21,19 @@ struct Page {
     page += "<h2>Verdicts</h2>\n" + verdicts
     for verdict in run.verdicts { page += Self.witness(of: verdict, in: run.history) }
     page += "<h2>Operations per second</h2>\n"
-    page += Self.legend([("--ok", "completed"), ("--unknown", "unknown"), ("--refused", "refused")])
+    page += Self.legend([
+      ("bar ok", "completed"), ("bar unknown", "unknown"), ("bar refused", "refused"),
+    ])
     page += charts.throughput()
     page += "<h2>Latency</h2>\n"
-    page += Self.legend([("--ok", "median"), ("--unknown", "p99"), ("--refused", "maximum")])
+    page += Self.legend([
+      ("line median", "median"), ("line high", "p99"), ("line longest", "maximum"),
+    ])
     page += charts.latency()
     page += "<h2>Nodes</h2>\n"
     page += Self.legend([
-      ("--leader", "leader"), ("--follower", "running"), ("--paused", "paused"), ("--down", "down"),
+      ("state leader", "leader"), ("state running", "running"), ("state paused", "paused"),
+      ("state down", "down"),
     ])
     page += charts.nodes()
     page += "<h2>Injected faults</h2>\n" + faults
@@ -40,12 +45,12 @@ struct Page {
     return page + "</body></html>\n"
   }
 
-  /// Returns the start of an HTML page, up to and including the `<body>` tag.
+  /// Returns the start of an HTML page, up to the content of its body.
   static func head(title: String) -> String {
     "<!doctype html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\n"
       + "<meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n"
       + "<title>\(Markup.escaped(title))</title>\n"
-      + "<style>\n\(Style.css)\n</style></head><body>\n"
+      + "<style>\n\(Style.css)\n</style></head><body>\n\(Style.patterns)\n"
   }
 
   private var subtitle: String {
@@ -75,7 +80,7 @@ struct Page {
 
   private var verdicts: String {
     var table =
-      "<div class=\"scroll\"><table><tr><th>check</th><th></th><th>decided by</th>"
+      "<div class=\"scroll\"><table class=\"long\"><tr><th>check</th><th></th><th>decided by</th>"
       + "<th>details</th></tr>\n"
     for verdict in run.verdicts {
       table +=
@@ -101,12 +106,13 @@ struct Page {
     for sentence in witness.explanation { text += "<li>\(Markup.escaped(sentence))</li>\n" }
     text += "</ol>\n"
     text += Self.legend([
-      ("#2f7fb8", "reads"), ("#1f8a4c", "writes"), ("--unknown", "unknown: may take effect later"),
-      ("--soft", "other operations on this key"),
+      ("operation reading", "reads"), ("operation writing", "writes"),
+      ("operation unknown", "unknown: may take effect later"),
+      ("operation other", "other operations on this key"),
     ])
     text += WitnessTimeline(witness, history).svg
     text +=
-      "<div class=\"scroll\"><table><tr><th>process</th><th>operation</th>"
+      "<div class=\"scroll\"><table class=\"long\"><tr><th>process</th><th>operation</th>"
       + "<th class=\"n\">start</th><th class=\"n\">end</th><th>node</th></tr>\n"
     for operation in witness.operations {
       text +=
@@ -121,7 +127,8 @@ struct Page {
   private var faults: String {
     guard !run.faults.isEmpty else { return "<p>No faults were injected.</p>\n" }
     var table =
-      "<div class=\"scroll\"><table><tr><th>fault</th><th>action</th><th class=\"n\">from</th>"
+      "<div class=\"scroll\"><table class=\"long\"><tr><th>fault</th><th>action</th>"
+      + "<th class=\"n\">from</th>"
       + "<th class=\"n\">to</th><th class=\"n\">availability</th><th class=\"n\">longest gap</th>"
       + "<th class=\"n\">recovery time</th><th>evidence</th></tr>\n"
     for (fault, effect) in zip(run.faults, analysis.effects) {
@@ -149,10 +156,13 @@ struct Page {
     "<span class=\"badge \(verdict.statusLabel)\">\(verdict.statusLabel)</span>"
   }
 
-  static func legend(_ entries: [(color: String, name: String)]) -> String {
+  /// - Parameter entries: The CSS classes that a chart uses, with their meanings.
+  static func legend(_ entries: [(kind: String, name: String)]) -> String {
     let parts = entries.map { entry in
-      let color = entry.color.hasPrefix("--") ? "var(\(entry.color))" : entry.color
-      return "<i style=\"background:\(color)\"></i>\(Markup.escaped(entry.name))"
+      let shape =
+        entry.kind.hasPrefix("line") ? "path d=\"M0 6H20\"" : "rect width=\"20\" height=\"12\""
+      return "<span><svg viewBox=\"0 0 20 12\" aria-hidden=\"true\">"
+        + "<\(shape) class=\"\(entry.kind)\"/></svg>\(Markup.escaped(entry.name))</span>"
     }
     return "<p class=\"key\">" + parts.joined() + "</p>\n"
   }

@@ -4,7 +4,7 @@ internal import KVBase
 /// Statistics from a run's history: throughput and latency over time, and the impact of each fault.
 package struct RunAnalysis: Sendable {
   /// Statistics for one time interval. A completed operation counts in the interval in which it
-  /// ended, any other operation in the interval in which it started.
+  /// ended. Any other operation counts at its `FaultPeriods.Call.time`.
   package struct Slot: Hashable, Sendable {
     package var ok = 0
     package var refused = 0
@@ -28,7 +28,7 @@ package struct RunAnalysis: Sendable {
   package var seconds: Double
 
   package init(_ run: RunRecord) {
-    let inLoad = run.history.filter { $0.startNanoseconds <= run.loadEndNanoseconds }
+    let inLoad = run.withEnds(run.history.filter { $0.startNanoseconds <= run.loadEndNanoseconds })
     let end = max(run.loadEndNanoseconds, run.faults.map(\.endNanoseconds).max() ?? 0, 1)
     // Divide the run into at most about 300 intervals of a round length.
     var width: UInt64 = 100_000_000
@@ -38,19 +38,17 @@ package struct RunAnalysis: Sendable {
     var latencies: [[UInt64]] = Array(repeating: [], count: slots.count)
     var all: [UInt64] = []
     all.reserveCapacity(inLoad.count)
+    let periods = FaultPeriods(run.faults)
     for operation in inLoad {
-      let isAnswered = operation.outcome == .ok || operation.outcome == .mismatch
-      let time =
-        isAnswered
-        ? operation.endNanoseconds ?? operation.startNanoseconds : operation.startNanoseconds
+      let call = periods.call(operation)
+      let time = operation.isCompleted ? call.end : call.time
       let position = min(slots.count - 1, Int(time / width))
       switch operation.outcome {
       case .ok, .mismatch:
         slots[position].ok += 1
         total.ok += 1
-        let latency = (operation.endNanoseconds ?? time) - operation.startNanoseconds
-        latencies[position].append(latency)
-        all.append(latency)
+        latencies[position].append(call.latency)
+        all.append(call.latency)
       case .refused:
         slots[position].refused += 1
         total.refused += 1

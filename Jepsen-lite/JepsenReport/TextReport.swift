@@ -1,8 +1,9 @@
 internal import JepsenHistory
+internal import KVText
 
 /// Renders a run as plain text. Paragraphs are wrapped at 80 columns.
 struct TextReport {
-  private static let columns = 80
+  static let columns = 80
   private let run: RunRecord
 
   init(_ run: RunRecord) { self.run = run }
@@ -10,7 +11,7 @@ struct TextReport {
   var text: String {
     let analysis = RunAnalysis(run)
     let total = analysis.total
-    var out = "\(run.workload) under \(run.nemeses.joined(separator: ", ")): "
+    var out = "\(run.workload) under \(run.nemeses.joined(separator: ", ")): ".escaped
     out += run.status.rawValue.uppercased() + "\n"
     out += Self.wrapped(
       "\(run.system), \(run.nodes) nodes, \(run.clients) clients, seed \(run.seed)", by: 2)
@@ -22,10 +23,11 @@ struct TextReport {
         + "median latency \(Numbers.duration(total.median)), p99 \(Numbers.duration(total.p99))",
       by: 2)
     for verdict in run.verdicts {
-      out += "\n\(verdict.statusLabel.uppercased()): \(verdict.name) (\(verdict.method))\n"
+      let heading = "\(verdict.statusLabel.uppercased()): \(verdict.name) (\(verdict.method))"
+      out += "\n\(heading.escaped)\n"
       out += Self.wrapped(verdict.text, by: 2)
       guard let witness = verdict.witness else { continue }
-      out += "  Witness for key \(witness.key):\n"
+      out += "  Witness for key \(witness.key.escaped):\n"
       for (number, sentence) in witness.explanation.enumerated() {
         out += Self.wrapped("\(number + 1). \(sentence)", by: 4)
       }
@@ -36,7 +38,24 @@ struct TextReport {
 
   /// Wraps a command line, with backslashes so that a shell reads it as one command.
   static func command(_ text: String) -> String {
-    let lines = wrapped(text, by: 4, columns: columns - 2).split(separator: "\n")
+    var words = [""]
+    var quote: Character?
+    var isEscaped = false
+    for character in text.escaped {
+      // A line break inside quotes would change the argument.
+      if character == " ", quote == nil, !isEscaped {
+        words.append("")
+        continue
+      }
+      words[words.count - 1].append(character)
+      if !isEscaped, character == quote {
+        quote = nil
+      } else if !isEscaped, quote == nil, character == "\"" || character == "'" {
+        quote = character
+      }
+      isEscaped = !isEscaped && character == "\\" && quote != "'"
+    }
+    let lines = lines(words.filter { !$0.isEmpty }, by: 4, columns: columns - 2)
     return String(lines.joined(separator: " \\\n").dropFirst(2)) + "\n"
   }
 
@@ -46,7 +65,7 @@ struct TextReport {
     for (fault, effect) in zip(run.faults, analysis.effects) {
       out +=
         "  \(Numbers.seconds(fault.startNanoseconds))–\(Numbers.seconds(fault.endNanoseconds))"
-        + "  \(fault.nemesis)\(fault.tookEffect ? "" : " (HAD NO EFFECT)")\n"
+        + "  \(fault.nemesis.escaped)\(fault.tookEffect ? "" : " (HAD NO EFFECT)")\n"
       out += Self.wrapped(fault.summary, by: 6)
       if !fault.reason.isEmpty { out += Self.wrapped("target selection: \(fault.reason)", by: 6) }
       out += Self.wrapped("evidence: \(fault.proof)", by: 6)
@@ -60,22 +79,23 @@ struct TextReport {
     return out
   }
 
-  static func wrapped(
-    _ text: String, by indent: Int, columns: Int = TextReport.columns
-  ) -> String {
+  /// Returns `text` as an indented paragraph. Control characters, including line feeds, are
+  /// escaped, because the text may quote keys and values.
+  static func wrapped(_ text: String, by indent: Int) -> String {
+    let words = text.escaped.split(separator: " ").map(String.init)
+    return lines(words, by: indent, columns: columns).joined(separator: "\n") + "\n"
+  }
+
+  private static func lines(_ words: [String], by indent: Int, columns: Int) -> [String] {
     let margin = String(repeating: " ", count: indent)
-    var out = ""
-    var line = margin
-    var isEmpty = true
-    for word in text.split(whereSeparator: { $0 == " " || $0 == "\n" }) {
-      if !isEmpty, line.count + 1 + word.count > columns {
-        out += line + "\n"
-        line = margin
-        isEmpty = true
+    var lines: [String] = []
+    for word in words {
+      if let last = lines.last, last.count + 1 + word.count <= columns {
+        lines[lines.count - 1] += " " + word
+      } else {
+        lines.append(margin + word)
       }
-      line += (isEmpty ? "" : " ") + word
-      isEmpty = false
     }
-    return out + line + "\n"
+    return lines
   }
 }

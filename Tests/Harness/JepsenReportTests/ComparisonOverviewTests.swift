@@ -1,0 +1,120 @@
+import Foundation
+import JepsenHistory
+import Testing
+
+@testable import JepsenReport
+
+@Suite struct ComparisonOverviewTests {
+  private var record = SampleComparison.make()
+
+  @Test func theTextOpensWithTheTable() {
+    #expect(
+      Report.text(record).hasPrefix(
+        """
+        n3 cut off, for 10 s: results by keyspace
+
+                                           cp         one    siblings
+        availability at n1, n2        100.0 %     100.0 %     100.0 %
+        availability at n3              0.0 %     100.0 %     100.0 %
+        acknowledged updates lost        none      11.1 %        none
+        stale reads                      none      25.0 %        none
+        p99 latency                    2.0 ms      2.0 ms      2.0 ms
+        time to converge               400 ms      400 ms      400 ms
+
+        """))
+  }
+
+  @Test func thePageOpensWithTheTable() throws {
+    let page = Report.html(record)
+    let opening = page[..<(try #require(page.range(of: "<h2>"))).lowerBound]
+    #expect(opening.contains("<b>✗ 11.1 %</b><small>50 of 450</small>"))
+    #expect(opening.ranges(of: "✗").count == 3)
+    let body = page[(try #require(page.range(of: "<body>"))).upperBound...]
+    #expect(XMLText(String(body).replacing("</body></html>", with: "")).problem == nil)
+  }
+
+  @Test mutating func missingMeasurementsDoNotLookLikeGoodOnes() {
+    record.keyspaces[0].history = []
+    record.keyspaces[0].additions.acknowledged = 0
+    record.keyspaces[0].staleness.versions = []
+    record.keyspaces[0].convergenceNanoseconds = nil
+    record.keyspaces[1].additions.acknowledged = 1_000_000
+    let overview = ComparisonOverview(record, ComparisonAnalysis(record))
+    #expect(overview.rows.map(\.cells[0].text) == ["–", "–", "–", "–", "–", "timed out"])
+    #expect(overview.lost.cells[1].text == "< 0.1 %")
+    record.run.faults = []
+    record.run.loadEndNanoseconds = 0
+    #expect(Report.html(record).contains("availability at n1, n2, n3"))
+  }
+
+  @Test func chartsShowFailedCallsAndLostUpdates() {
+    let charts = ComparisonCharts(record, ComparisonAnalysis(record))
+    let failed = (0..<3).map { charts.availability($0, side: 1).ranges(of: "bar refused").count }
+    #expect(failed == [10, 0, 0])
+    #expect((0..<3).map { charts.updates($0).ranges(of: "bar lost").count } == [0, 10, 0])
+    for kind in ["refused", "lost"] {
+      #expect(Style.css.contains(".bar.\(kind) { fill: url(#\(kind)); }"))
+      #expect(Report.html(record).contains("<pattern id=\"\(kind)\""))
+    }
+  }
+
+  @Test mutating func chartsShareTheirAxes() {
+    record.keyspaces[2].history = record.keyspaces[2].history.flatMap { [$0, $0, $0] }
+    let charts = ComparisonCharts(record, ComparisonAnalysis(record))
+    func labels(_ svg: String) -> [Substring] {
+      svg.split(separator: "\n").filter { $0.hasPrefix("<text") }
+    }
+    #expect(labels(charts.updates(0)) == labels(charts.updates(2)))
+    #expect(labels(charts.throughput(0, side: 1)) == labels(charts.throughput(2, side: 0)))
+    for label in [">% of updates<", ">100<", ">30 s<"] {
+      #expect(charts.updates(0).contains(label))
+    }
+    let page = Report.html(SampleRun.make())
+    for label in [">operations/s<", ">latency (log scale)<", ">100 ms<", "class=\"axis\""] {
+      #expect(page.contains(label))
+    }
+  }
+
+  @Test func theJSONHasTheFiguresOfTheTable() throws {
+    let json = try JSONSerialization.jsonObject(with: Data(Report.summaryJSON(record).utf8))
+    let cp = try #require(((json as? [String: Any])?["keyspaces"] as? [[String: Any]])?.first)
+    let service = try #require(cp["service"] as? [[String: Any]])
+    #expect(service.map { $0["availability"] as? Double } == [1, 1, 1, 0, 1, 1])
+    #expect(cp["during_p99_ns"] as? Int == 2_000_000)
+  }
+
+  @Test mutating func usersTextStaysText() {
+    let text = "<script>\nPASSED\u{1b}[2J\u{202e}"
+    let verdict = Verdict(
+      text, .violated, method: text, text: text,
+      witness: Witness(key: text, operations: [], explanation: [text]))
+    record.run.system = text
+    record.run.command = text
+    record.run.nemeses = [text]
+    record.run.verdicts = [verdict]
+    record.run.faults[0].nemesis = text
+    record.run.faults[0].summary = text
+    record.run.faults[0].proof = text
+    record.keyspaces[0].name = text
+    record.keyspaces[0].verdicts = [verdict]
+    let (pages, reports) = (
+      [Report.html(record), Report.html(record.run)],
+      [Report.text(record), Report.text(record.run)]
+    )
+    for page in pages { #expect(!page.contains("<script") && page.contains("&lt;script&gt;")) }
+    for report in reports {
+      #expect(!report.contains("\nPASSED") && report.contains(#"<script>\nPASSED\x1b[2J\u{202e}"#))
+    }
+    for output in pages + reports {
+      #expect(!output.unicodeScalars.contains { $0 == "\u{1b}" || $0 == "\u{202e}" })
+    }
+  }
+
+  @Test(arguments: ["\"", "'"])
+  func aCommandIsNotWrappedInsideQuotes(quote: String) {
+    let path = quote + String(repeating: "my  runs ", count: 9) + quote
+    #expect(
+      TextReport.command("jepsen-lite run --out \(path) --seed 1")
+        == "  jepsen-lite run --out \\\n    \(path) \\\n    --seed 1\n")
+  }
+}
