@@ -27,24 +27,26 @@ struct ComparisonArguments {
   /// The nemeses given with `--nemesis`.
   var requestedNemeses: [String] = []
   /// Duration of the network partition or of the nemesis phase.
-  let faultSeconds: Int
+  let faultMilliseconds: Int
   let columns: [(name: String, keyspace: KVKeyspace, text: String)]
 
   init(_ arguments: [String], now: String, readFile: (String) -> String?) throws(UsageError) {
     let settings = try ComparisonCommand.spec.settings(arguments)
     if let text = settings.text("partition") { partition = try Self.groups(text) }
-    faultSeconds = try settings.number("seconds", 1...86_400)
-    columns = try Self.columns(settings.text("levels") ?? "")
-    var run = ["--workload=shop", "--out=comparison-\(now)"]
+    faultMilliseconds = try Self.milliseconds(
+      settings, "seconds", 1_000...86_400_000, expected: "1s to 24h")
+    let timeout = try Self.milliseconds(settings, "timeout", 50...60_000, expected: "50ms to 1m")
+    columns = try Self.columns(settings.texts("levels"))
+    var run = ["--workload=shop", "--out=comparison-\(now)", "--timeout=\(Self.seconds(timeout))"]
     let shared = [
-      "schedule", "nemesis", "rate", "clients", "nodes", "timeout", "seed", "out", "bin", "force",
+      "schedule", "nemesis", "rate", "clients", "nodes", "seed", "out", "bin", "force",
     ]
     for name in shared {
       if let value = settings.text(name) { run.append("--\(name)=\(value)") }
     }
     load = try RunArguments(run, readFile: readFile)
     if settings.has("schedule"), settings.isExplicit("seconds") {
-      load.seconds = max(load.seconds, Double(faultSeconds))
+      load.seconds = max(load.seconds, Double(faultMilliseconds) / 1000)
     }
     if !settings.has("clients") { load.clients = 2 * load.nodes }
     guard load.clients >= load.nodes else {
@@ -73,7 +75,7 @@ struct ComparisonArguments {
   private mutating func useNemeses() throws(UsageError) {
     requestedNemeses = load.nemeses
     load.nemeses = [NemesisCatalog.schedule]
-    load.seconds = Double(faultSeconds)
+    load.seconds = Double(faultMilliseconds) / 1000
     let abilities = ClusterCapabilities(
       nodes: load.nodes, hasFramedLinks: true, usesFaultLibrary: true)
     let problem =
@@ -81,7 +83,7 @@ struct ComparisonArguments {
       ?? FaultSchedule.problem(requestedNemeses, seconds: load.seconds)
     if let problem { throw UsageError(problem) }
     let rounds = FaultSchedule.make(
-      requestedNemeses, milliseconds: faultSeconds * 1000, seed: load.seed, abilities)
+      requestedNemeses, milliseconds: faultMilliseconds, seed: load.seed, abilities)
     load.faults = rounds.flatMap(\.plans).map { plan in
       ScheduledFault(
         startMilliseconds: plan.startMilliseconds, lengthMilliseconds: plan.lengthMilliseconds,
@@ -99,15 +101,32 @@ struct ComparisonArguments {
     }
   }
 
-  private static func columns(
-    _ text: String
-  ) throws(UsageError) -> [(name: String, keyspace: KVKeyspace, text: String)] {
-    let names = text.split(separator: ",").map(String.init)
-    if let strange = names.first(where: { name in !known.contains { $0.name == name } }) {
-      let all = known.dropFirst().map(\.name).joined(separator: ", ")
-      throw UsageError("unknown level '\(strange)': choose from \(all)")
+  /// Parses a duration that has a default value, and checks its range.
+  private static func milliseconds(
+    _ settings: Settings, _ name: String, _ range: ClosedRange<Int>, expected: String
+  ) throws(UsageError) -> Int {
+    guard let duration = Measure.duration(settings.text(name) ?? ""),
+      (.milliseconds(range.lowerBound) ... .milliseconds(range.upperBound)).contains(duration)
+    else {
+      throw settings.invalidValue(name, "a duration from \(expected) (a bare number is seconds)")
     }
-    return known.filter { $0.name == "cp" || names.contains($0.name) }
+    return Int((duration / .milliseconds(1)).rounded())
+  }
+
+  /// Formats a duration as the value of a flag, such as `60` or `1.5`.
+  private static func seconds(_ milliseconds: Int) -> String {
+    milliseconds.isMultiple(of: 1000) ? "\(milliseconds / 1000)" : "\(Double(milliseconds) / 1000)"
+  }
+
+  private static func columns(
+    _ levels: [String]
+  ) throws(UsageError) -> [(name: String, keyspace: KVKeyspace, text: String)] {
+    var names = ["cp"]
+    for level in levels {
+      let settings = try ComparisonCommand.spec.settings(["--levels=\(level)"])
+      names.append(try settings.word("levels", among: known.map(\.name)))
+    }
+    return known.filter { names.contains($0.name) }
   }
 
   /// Converts the network partition to a schedule with a fault-free period before and after it.
@@ -130,20 +149,22 @@ struct ComparisonArguments {
     load.nemeses = [NemesisCatalog.schedule]
     load.faults = [
       ScheduledFault(
-        startMilliseconds: Self.faultFreeSeconds * 1000, lengthMilliseconds: faultSeconds * 1000,
+        startMilliseconds: Self.faultFreeSeconds * 1000, lengthMilliseconds: faultMilliseconds,
         action: .partition(.groups(groups)))
     ]
-    load.seconds = Double(2 * Self.faultFreeSeconds + faultSeconds)
+    load.seconds = Double(2000 * Self.faultFreeSeconds + faultMilliseconds) / 1000
   }
 
   /// The command line that repeats this comparison, without `--out` and `--force`.
   var command: String {
     var words = ["jepsen-lite compare"]
+    let faultSeconds = Self.seconds(faultMilliseconds)
     if let partition {
       words.append(
         "--partition \(NetworkPartition.groups(partition).scheduleText) --seconds \(faultSeconds)")
     } else if let schedule = load.schedule {
-      words.append("--schedule \(schedule) --seconds \(Int(load.seconds))")
+      let seconds = Self.seconds(Int((load.seconds * 1000).rounded()))
+      words.append("--schedule \(Settings.quoted(schedule)) --seconds \(seconds)")
     } else {
       words.append("--nemesis \(requestedNemeses.joined(separator: ",")) --seconds \(faultSeconds)")
     }

@@ -18,7 +18,8 @@ package enum ComparisonCommand: HarnessCommand {
           + "isolates the last node"
       ),
       Flag(
-        "seconds", value: "S", default: "60", "duration of the network partition or the nemeses"),
+        "seconds", value: "S", default: "60",
+        "duration of the network partition or the nemeses, such as 90 or 5m"),
       Flag(
         "schedule", value: "FILE",
         "read faults from a file instead: 'at 10 s: cut n3 for 5 s' (see "
