@@ -1,6 +1,7 @@
 internal import JepsenHistory
 package import JepsenSupport
 package import KVCommandLine
+internal import KVText
 
 /// `jepsen-lite bench`: times the checkers on histories generated from seeds.
 package enum BenchCommand: HarnessCommand {
@@ -19,10 +20,11 @@ package enum BenchCommand: HarnessCommand {
     flags: [])
 
   package static func execute(_ arguments: [String]) throws -> HarnessExit {
-    let name = try spec.settings(arguments).positionals.first ?? "all"
+    let name = try spec.settings(arguments).positionals.first?.lowercased() ?? "all"
     let names = ["all", "hot", "repeated", "violated", "hard"]
     guard names.contains(name) else {
-      throw UsageError("unknown benchmark '\(name)': choose from \(names.joined(separator: ", "))")
+      throw UsageError(
+        "unknown benchmark '\(name.escaped)': choose from \(names.joined(separator: ", "))")
     }
     for line in HistoryBench.run(name) { Terminal.show(line) }
     return .passed

@@ -10,24 +10,29 @@ struct CheckArguments: Sendable {
   let initial: String?
   private(set) var readingOptions = ReadingOptions()
   let seconds: Double
-  let megabytes: Int
+  /// The limit for reading and checking together, if `--memory` was given.
+  let memoryBytes: Int?
   let witnessFile: String?
   let isJSON: Bool
   let leaseSeconds: Double?
   let isOverdraftAllowed: Bool
+  private let settings: Settings
 
   init(_ arguments: [String]) throws(UsageError) {
     let settings = try CheckCommand.spec.settings(arguments)
     func duration(_ name: String) throws(UsageError) -> Double {
-      try settings.value(name, expected: "a number of seconds above 0 and up to 1000000") {
-        Double($0).flatMap { $0 > 0 && $0 <= 1e6 ? $0 : nil }
+      try settings.value(name, expected: "a duration above 0 and up to 1000000s, such as 90s or 5m")
+      {
+        let seconds = Double($0) ?? Measure.duration($0).map { $0 / .seconds(1) }
+        return seconds.flatMap { $0 > 0 && $0 <= 1e6 ? $0 : nil }
       }
     }
+    self.settings = settings
     file = settings.positionals[0]
     model = try settings.choice("model")
     initial = settings.text("initial")
     seconds = try duration("seconds")
-    megabytes = try settings.number("memory", 1...1_000_000)
+    memoryBytes = settings.has("memory") ? try Self.memoryBytes(settings) : nil
     witnessFile = settings.text("witness")
     isJSON = try settings.word("output", among: ["text", "json"]) == "json"
     leaseSeconds = settings.has("lease") ? try duration("lease") : nil
@@ -35,5 +40,21 @@ struct CheckArguments: Sendable {
     readingOptions.format = try settings.choice("format")
     readingOptions.failedCas = try settings.choice("failed-cas")
     readingOptions.isIndependent = settings.isOn("independent")
+  }
+
+  private static func memoryBytes(_ settings: Settings) throws(UsageError) -> Int {
+    let expected = "a size from 1MiB to 1000000MiB, such as 512MiB or 4GiB (a bare number is MiB)"
+    return try settings.value("memory", expected: expected) { text in
+      let size = Int(text).map { "\($0)MiB" } ?? (Double(text) == nil ? text : text + "MiB")
+      return Measure.bytes(size).flatMap { ((1 << 20)...(1_000_000 << 20)).contains($0) ? $0 : nil }
+    }
+  }
+
+  /// Returns the shell command that checks a witness file in the same way. It names the model,
+  /// because the witness may lack the operations from which the model was inferred.
+  func command(checking witness: String, as model: LinearizabilityChecker.Model) -> String {
+    let path = witness.hasPrefix("-") ? "./" + witness : witness
+    let omitted: Set = ["witness", "model", "format", "independent", "failed-cas"]
+    return settings.command(again: [path], omitting: omitted) + " --model=\(model.rawValue)"
   }
 }

@@ -1,6 +1,8 @@
+internal import Glibc
 internal import JepsenHistory
 package import JepsenSupport
 package import KVCommandLine
+internal import KVText
 
 /// `jepsen-lite check`: checks a recorded history and prints the verdict.
 package enum CheckCommand: HarnessCommand {
@@ -23,21 +25,25 @@ package enum CheckCommand: HarnessCommand {
       Flag(
         "failed-cas", value: "HOW",
         "observed: a failed cas saw a different value; ignored: a failed cas carries no "
-          + "information (default: observed for json, ignored for edn; a cas that failed with an "
-          + "error is always ignored)"
+          + "information (default: observed for kvstore's operations, ignored for Jepsen's events; "
+          + "a cas that failed with an error is always ignored)"
       ),
       Flag(
         "format", value: "FORMAT",
-        "json (kvstore's JSON lines) or edn (Jepsen's format) (default: detected from the first "
-          + "bytes)"
+        "json (kvstore's operations or Jepsen's events, as lines or as an array) or edn (default: "
+          + "detected from the first bytes)"
       ),
-      Flag("independent", "edn only: every value is a [key value] vector"),
+      Flag("independent", "Jepsen's events only: every value is a [key value] vector"),
       Flag(
-        "lease", value: "SECONDS",
+        "lease", value: "DURATION",
         "locks only: time after which another process may take a held lock (default: never)"),
       Flag("no-overdraft", "bank only: balances must never be negative"),
-      Flag("seconds", value: "N", default: "60", "time limit for the check"),
-      Flag("memory", value: "MB", default: "2048", "memory limit for the check"),
+      Flag("seconds", value: "DURATION", default: "60", "time limit for the check"),
+      Flag(
+        "memory", value: "SIZE",
+        "memory limit for reading and checking; a bare number is MiB (default: 90% of the "
+          + "machine's memory, and at most 2GiB for searches)"
+      ),
       Flag("witness", value: "FILE", "write a violation's operations to FILE as JSON lines"),
       Flag("output", short: "o", value: "FORM", default: "text", "text or json"),
     ],
@@ -48,38 +54,60 @@ package enum CheckCommand: HarnessCommand {
 
   package static func execute(_ words: [String]) throws -> HarnessExit {
     let arguments = try CheckArguments(words)
-    let report = try makeReport(arguments)
+    let report = try makeReportWithinMemoryLimit(arguments)
     Terminal.show(arguments.isJSON ? report.json : report.text)
     for warning in report.warnings { Terminal.printError("jepsen-lite check: warning: \(warning)") }
     if let file = arguments.witnessFile, let witness = report.verdict.witness {
       do throws(UsageError) {
         try CheckInput.write(witness.operations.map { $0.jsonLine + "\n" }.joined(), to: file)
+        let command = arguments.command(checking: file, as: report.model)
         Terminal.printError(
-          "wrote the witness to \(file); to check it again, pass it to jepsen-lite check")
+          "wrote the witness to \(file); to check it again, run: \(command)".escaped)
       } catch {
         // The exit code reports the verdict, so a failure to write the witness file does not change
         // it.
-        Terminal.printError("jepsen-lite check: \(error)")
+        Terminal.printError("jepsen-lite check: \(error)".escaped)
       }
     }
     return HarnessExit(report.verdict.status)
   }
 
-  static func makeReport(_ arguments: CheckArguments) throws(UsageError) -> CheckReport {
+  /// Ends the process with the verdict `unknown` if it exceeds its memory limit.
+  private static func makeReportWithinMemoryLimit(
+    _ arguments: CheckArguments
+  ) throws(UsageError) -> CheckReport {
+    let limit = arguments.memoryBytes ?? MemoryMonitor.physicalBytes / 10 * 9
+    let refusal = CheckReport.memoryRefusal(arguments, limitBytes: limit)
+    let monitor = MemoryMonitor(limitBytes: limit) {
+      Terminal.show(refusal)
+      _exit(HarnessExit.unknown.rawValue)
+    }
+    defer { monitor.stop() }
+    return try makeReport(arguments) { monitor.usedBytes }
+  }
+
+  static func makeReport(
+    _ arguments: CheckArguments, usedBytes: () -> Int = { 0 }
+  ) throws(UsageError) -> CheckReport {
     let clock = RunClock()
     let recorded = try CheckInput.read(arguments.file, arguments.readingOptions)
     let read = clock.now
     let model = arguments.model ?? LinearizabilityChecker.Model.inferred(in: recorded.operations)
     let initial = try initial(arguments, recorded.operations, model)
     let started = clock.now
+    // A search's tables briefly need twice their size when they grow. Half of the remaining memory
+    // lets a search give up on its key before the whole check exceeds the limit.
+    let searchBytes = arguments.memoryBytes.map { max(0, $0 - usedBytes()) / 2 }
     let decided = CheckDecision.decide(
-      recorded.operations, model, initial: initial, arguments)
+      recorded.operations, model, initial: initial, searchBytes: searchBytes, arguments)
     let decision = clock.now - started
+    let verdict = CheckDecision.invalidatingIfVacuous(decided, recorded.operations, model)
     return CheckReport(
       file: arguments.file, recorded: recorded, readNanoseconds: read, model: model,
       isModelGiven: arguments.model != nil,
-      verdict: CheckDecision.invalidatingIfVacuous(decided, recorded.operations, model),
-      warnings: CheckDecision.warnings(recorded.operations), decisionNanoseconds: decision)
+      verdict: verdict,
+      warnings: CheckWarnings.all(recorded, model, verdict, arguments),
+      decisionNanoseconds: decision)
   }
 
   private static func initial(

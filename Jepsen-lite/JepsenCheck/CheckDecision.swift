@@ -8,12 +8,12 @@ enum CheckDecision {
 
   static func decide(
     _ history: [HistoryOperation], _ model: LinearizabilityChecker.Model, initial: HistoryValue?,
-    _ arguments: CheckArguments
+    searchBytes: Int?, _ arguments: CheckArguments
   ) -> Verdict {
     // The checker keeps its default `failedCas`, because the reader has already applied
     // `--failed-cas`.
-    let bounds = LinearizabilityChecker.Bounds(
-      seconds: arguments.seconds, bytes: arguments.megabytes << 20)
+    var bounds = LinearizabilityChecker.Bounds(seconds: arguments.seconds)
+    if let searchBytes { bounds.bytes = searchBytes }
     var checker = LinearizabilityChecker(bounds: bounds, initial: initial)
     checker.lockLeaseNanoseconds = arguments.leaseSeconds.map { UInt64($0 * 1e9) }
     checker.allowsNegativeBalances = arguments.isOverdraftAllowed
@@ -29,16 +29,6 @@ enum CheckDecision {
       return verdict
     }
     return Verdict(verdict.name, .invalid, method: "counting", text: doubt)
-  }
-
-  /// Returns a warning for each kind of operation that was attempted and never succeeded. The
-  /// verdict holds for such a history, but it covers less than the workload intended.
-  static func warnings(_ history: [HistoryOperation]) -> [String] {
-    HistoryOperation.Kind.allCases.compactMap { kind in
-      let counts = OutcomeCounts(history.lazy.filter { $0.kind == kind })
-      guard counts.total > 0, counts.ok == 0 else { return nil }
-      return "0 of \(counts.total) \(kind.rawValue) operations succeeded"
-    }
   }
 
   private static func vacuityReason(

@@ -2,6 +2,7 @@ internal import Glibc
 package import JepsenHistory
 internal import JepsenSupport
 package import KVCommandLine
+internal import KVText
 
 /// Reads a history from a file or from standard input, in chunks.
 package enum CheckInput {
@@ -30,18 +31,19 @@ package enum CheckInput {
       let advice =
         options.format == nil && error.line == 1 && error.column == 1
         ? ", or specify the format with --format" : ""
-      throw UsageError("invalid history in \(name(file)): \(error); fix that line\(advice)")
+      throw UsageError(
+        "invalid history in \(name(file)): \(error.description.escaped); fix that line\(advice)")
     }
   }
 
-  static func name(_ file: String) -> String { file == "-" ? "standard input" : file }
+  static func name(_ file: String) -> String { file == "-" ? "standard input" : file.escaped }
 
   private static func open(_ file: String) throws(UsageError) -> Int32 {
     if file == "-" { return STDIN_FILENO }
     let descriptor = unsafe Glibc.open(file, O_RDONLY | O_CLOEXEC)
     guard descriptor >= 0 else {
       throw UsageError(
-        "cannot open \(file): \(reason()); pass a history file, or - for standard input")
+        "cannot open \(name(file)): \(reason()); pass a history file, or - for standard input")
     }
     var information = stat()
     guard unsafe fstat(descriptor, &information) == 0,
@@ -49,7 +51,8 @@ package enum CheckInput {
     else {
       close(descriptor)
       throw UsageError(
-        "\(file) is a directory; pass the history file in it, such as \(file)/history.jsonl")
+        "\(name(file)) is a directory; pass the history file in it, such as"
+          + " \(name(file))/history.jsonl")
     }
     return descriptor
   }

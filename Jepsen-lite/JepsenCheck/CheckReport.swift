@@ -1,6 +1,7 @@
 internal import JepsenHistory
 internal import KVBase
 internal import KVCommandLine
+internal import KVText
 
 /// The result of `jepsen-lite check`, rendered as text or as JSON.
 struct CheckReport {
@@ -21,13 +22,11 @@ struct CheckReport {
 
   var text: String {
     let counts = counts
-    let form = recorded.format == .json ? "JSON lines" : "EDN"
-    var lines = WitnessPicture.wrapped(
-      "\(CheckInput.name(file)): \(Measure.grouped(counts.total)) operations on"
+    var lines = heading(
+      "\(Measure.grouped(counts.total)) operations on"
         + " \(Measure.grouped(keys)) \(keys == 1 ? "key" : "keys") by \(Measure.grouped(processes))"
         + " \(processes == 1 ? "process" : "processes"); \(Measure.grouped(recorded.bytes)) bytes"
-        + " of \(form) read in \(Self.seconds(readNanoseconds)) s",
-      columns: Self.columns)
+        + " of \(recorded.layout) read in \(Self.seconds(readNanoseconds)) s")
     var outcomes =
       "\(Measure.grouped(counts.ok)) ok, \(Measure.grouped(counts.mismatched)) failed cas,"
       + " \(Measure.grouped(counts.refused)) refused, \(Measure.grouped(counts.unknown)) unknown"
@@ -48,29 +47,50 @@ struct CheckReport {
       "\(verdict.status.rawValue.uppercased()): \(verdict.name)\(decided)",
       columns: Self.columns)
     lines += WitnessPicture.wrapped(verdict.text, columns: Self.columns, indent: "  ")
-    if let witness = verdict.witness {
-      let count = witness.operations.count
-      lines.append("")
-      let key = witness.key.isEmpty ? "\"\"" : witness.key
-      lines += WitnessPicture.wrapped(
-        "Witness: \(count) \(count == 1 ? "operation" : "operations") on key \(key)",
-        columns: Self.columns)
-      lines.append("")
-      lines.append(WitnessPicture.text(witness, columns: Self.columns))
-    }
-    return Self.sanitized(lines.joined(separator: "\n"))
+    if let witness = verdict.witness { lines += self.lines(of: witness) }
+    return lines.joined(separator: "\n")
   }
 
-  /// Replaces control characters other than newlines, so that keys and values cannot inject
-  /// terminal escape sequences.
-  private static func sanitized(_ text: String) -> String {
-    func isControl(_ scalar: UnicodeScalar) -> Bool {
-      scalar.properties.generalCategory == .control && scalar != "\n"
+  /// A path with spaces gets a line of its own, because wrapping would split it.
+  private func heading(_ summary: String) -> [String] {
+    let name = CheckInput.name(file)
+    guard file.contains(" ") else {
+      return WitnessPicture.wrapped("\(name): \(summary)", columns: Self.columns)
     }
-    guard text.unicodeScalars.contains(where: isControl) else { return text }
-    var shown = String.UnicodeScalarView()
-    for scalar in text.unicodeScalars { shown.append(isControl(scalar) ? "\u{FFFD}" : scalar) }
-    return String(shown)
+    return ["\(name):"] + WitnessPicture.wrapped(summary, columns: Self.columns, indent: "  ")
+  }
+
+  private func lines(of witness: Witness) -> [String] {
+    let key = witness.key.isEmpty ? "\"\"" : witness.key.displayed
+    let count = witness.operations.count
+    // Continuation lines are indented, so that a key cannot imitate the line of a verdict.
+    var title = WitnessPicture.wrapped(
+      "Witness: \(count) \(count == 1 ? "operation" : "operations") on key \(key)",
+      columns: Self.columns, indent: "  ")
+    title[0].removeFirst(2)
+    let names = Set(witness.operations.map(\.process)).sorted().compactMap { process in
+      recorded.processNames[process].map { "Process \(process) is \(JSON.quoted($0))." }
+    }
+    title += WitnessPicture.wrapped(
+      names.joined(separator: " "), columns: Self.columns, indent: "  ")
+    return [""] + title + ["", WitnessPicture.text(witness, columns: Self.columns)]
+  }
+
+  /// The whole output of a check that exceeded its memory limit.
+  static func memoryRefusal(_ arguments: CheckArguments, limitBytes: Int) -> String {
+    let text =
+      "Reading and checking the history needs more than \(Measure.show(bytes: UInt64(limitBytes)))."
+      + " Pass a larger --memory, or split the history by key."
+    guard arguments.isJSON else {
+      let lines = WitnessPicture.wrapped(text, columns: columns, indent: "  ")
+      return (["UNKNOWN: memory limit exceeded"] + lines).joined(separator: "\n")
+    }
+    return object([
+      ("file", JSON.quoted(arguments.file)),
+      ("verdict", JSON.quoted(Verdict.Status.unknown.rawValue)),
+      ("text", JSON.quoted("Memory limit exceeded. \(text)")), ("warnings", "[]"),
+      ("witness", "null"),
+    ])
   }
 
   var json: String {
@@ -97,7 +117,15 @@ struct CheckReport {
       ("warnings", "[\(warnings.map(JSON.quoted).joined(separator: ","))]"),
     ]
     fields.append(("witness", verdict.witness.map(Self.json) ?? "null"))
-    return "{" + fields.map { "\(JSON.quoted($0.0)):\($0.1)" }.joined(separator: ",") + "}"
+    if !recorded.processNames.isEmpty {
+      let names = recorded.processNames.sorted { $0.key < $1.key }
+      fields.append(("process_names", Self.object(names.map { ("\($0)", JSON.quoted($1)) })))
+    }
+    return Self.object(fields)
+  }
+
+  private static func object(_ fields: [(String, String)]) -> String {
+    "{" + fields.map { "\(JSON.quoted($0.0)):\($0.1)" }.joined(separator: ",") + "}"
   }
 
   private static func json(_ witness: Witness) -> String {

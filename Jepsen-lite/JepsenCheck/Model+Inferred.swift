@@ -1,7 +1,8 @@
 internal import JepsenHistory
 
 extension LinearizabilityChecker.Model {
-  /// Infers the model from the first operation whose kind identifies one. Defaults to `register`.
+  /// Infers the model from the first operation whose kind identifies one. Other histories
+  /// are registers, unless they read balances.
   static func inferred(in history: [HistoryOperation]) -> Self {
     for operation in history {
       switch operation.kind {
@@ -14,7 +15,19 @@ extension LinearizabilityChecker.Model {
       case .write, .cas, .delete, .read: continue
       }
     }
-    return .register
+    return isBank(history) ? .bank : .register
+  }
+
+  /// Recognizes a bank without transfers: there are only reads, and they return maps of balances.
+  /// A register could not hold such a value, because no operation wrote it.
+  private static func isBank(_ history: [HistoryOperation]) -> Bool {
+    history.contains { $0.outcome == .ok }
+      && history.allSatisfy { operation in
+        guard operation.kind == .read else { return false }
+        guard operation.outcome == .ok else { return true }
+        guard case .map(let balances)? = operation.value else { return false }
+        return balances.allSatisfy { $0.value.integer != nil }
+      }
   }
 
   /// Distinguishes sets from counters by their reads: a set reads as a list, a counter as a number.

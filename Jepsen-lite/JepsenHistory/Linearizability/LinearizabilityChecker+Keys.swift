@@ -99,14 +99,15 @@ private struct Tally {
         return Verdict(name, .violated, method: decision.method, text: problem.text)
       }
       let text =
-        "\(size): key \(key) is not linearizable; \(decision.shortText(history)).\(more)"
+        "\(size): key \(key.displayed) is not linearizable; \(decision.shortText(history)).\(more)"
       return Verdict(name, .violated, method: decision.method, text: text, witness: witness)
     }
     if let unsupported, let problem = unsupported.problem {
       return Verdict(name, .invalid, method: unsupported.method, text: problem.text)
     }
     if !undecided.isEmpty {
-      let named = undecided.prefix(5).map { "\($0.key) (\($0.why))" }.joined(separator: ", ")
+      let named = undecided.prefix(5).map { "\($0.key.displayed) (\($0.why))" }.joined(
+        separator: ", ")
       let more = undecided.count > 5 ? ", …" : ""
       return Verdict(
         name, .unknown, method: all.isEmpty ? "search" : all,

@@ -40,7 +40,7 @@ extension ModelOutcome {
       case .passed(let method): if !methods.contains(method) { methods.append(method) }
       case .violated(let finding, let method):
         return verdict(name, history, key: key, finding, method)
-      case .undecided(let why): undecided.append("\(key) (\(why))")
+      case .undecided(let why): undecided.append("\(key.displayed) (\(why))")
       case .invalid(let why):
         // Keep checking, because a violation on a later key takes precedence.
         if invalid == nil { invalid = why }
@@ -69,7 +69,7 @@ extension ModelOutcome {
       ($0.startNanoseconds, $0.process) < ($1.startNanoseconds, $1.process)
     }
     return Verdict(
-      name, .violated, method: method, text: "\(key): \(finding.text)",
+      name, .violated, method: method, text: "\(key.displayed): \(finding.text)",
       witness: Witness(
         key: key, operations: shown,
         explanation: finding.explanation.isEmpty ? [finding.text] : finding.explanation))

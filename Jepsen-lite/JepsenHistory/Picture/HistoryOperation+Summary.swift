@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVText
 
 extension HistoryOperation {
   /// A short description of the operation and its result, such as `write 5`, `read -> absent` or
@@ -59,8 +60,15 @@ extension HistoryOperation {
   /// Escapes `text` so that it fits on one line, and truncates it to 24 characters.
   private static func truncated(_ text: String) -> String {
     let quoted = JSON.quoted(text)
-    let shown = quoted.utf8.count == text.utf8.count + 2 ? text : quoted
+    let shown = quoted.utf8.count == text.utf8.count + 2 ? text.displayed : quoted.escaped
     return shown.count > 24 ? String(shown.prefix(23)) + "…" : shown
+  }
+}
+
+extension String {
+  /// A key or a name for a report. Text with control characters is quoted and escaped.
+  package var displayed: String {
+    escaped.utf8.count == utf8.count ? self : JSON.quoted(self).escaped
   }
 }
 

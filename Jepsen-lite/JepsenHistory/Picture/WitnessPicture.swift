@@ -1,3 +1,5 @@
+internal import KVText
+
 /// Renders a witness for a terminal, as an ASCII timeline of its operations.
 ///
 /// ```
@@ -91,7 +93,7 @@ package enum WitnessPicture {
 
   /// Wraps `text` at spaces into lines of at most `columns` characters, each prefixed with
   /// `indent`. A word is split only if it is longer than a line, and is truncated if it would fill
-  /// many lines.
+  /// many lines. Control characters are escaped.
   package static func wrapped(_ text: String, columns: Int, indent: String = "") -> [String] {
     let width = max(1, columns - indent.count)
     var lines: [String] = []
@@ -105,6 +107,7 @@ package enum WitnessPicture {
       {
         remaining = Substring("\(word[..<end])…(\(word.utf8.count) bytes)")
       }
+      remaining = remaining.escaped[...]
       if !line.isEmpty, line.count + 1 + remaining.count > width {
         lines.append(indent + line)
         line = ""

@@ -35,7 +35,7 @@ struct EDNCursor {
     while at < bytes.count {
       if bytes[at] == UInt8(ascii: ";") {
         let start = at
-        while at < bytes.count, bytes[at] != UInt8(ascii: "\n") { at += 1 }
+        while at < bytes.count, bytes[at] != 0x0A, bytes[at] != 0x0D { at += 1 }
         if at == bytes.count && !isLast {
           // The comment continues in the next chunk of input. Rewind to its `;`, so that the rest
           // is not mistaken for data.
@@ -233,18 +233,35 @@ struct EDNCursor {
     case UInt8(ascii: "\""), UInt8(ascii: "\\"), UInt8(ascii: "/"), UInt8(ascii: "'"):
       return [bytes[start + 1]]
     case UInt8(ascii: "u"):
-      var code: UInt32 = 0
-      for _ in 0..<4 {
-        guard at < bytes.count else { throw unexpectedEnd("a string") }
-        guard let digit = JSONCursor.hexDigit(bytes[at]) else {
-          throw ByteProblem(at: at, text: "a Unicode escape needs four hexadecimal digits")
+      var code = try codeUnit()
+      if (0xD800..<0xDC00).contains(code) {
+        guard at + 1 < bytes.count else { throw unexpectedEnd("a string") }
+        if bytes[at...].starts(with: "\\u".utf8) {
+          at += 2
+          let low = try codeUnit()
+          if (0xDC00..<0xE000).contains(low) {
+            code = 0x10000 + (code - 0xD800) << 10 + low - 0xDC00
+          }
         }
-        code = code << 4 | UInt32(digit)
-        at += 1
       }
-      return Array(
-        UTF8.encode(UnicodeScalar(code) ?? "\u{FFFD}") ?? UTF8.encodedReplacementCharacter)
+      guard let scalar = UnicodeScalar(code) else {
+        throw ByteProblem(at: start, text: "unpaired surrogate in a Unicode escape")
+      }
+      return Array(scalar.utf8)
     default: throw ByteProblem(at: start, text: "invalid escape sequence in an EDN string")
     }
+  }
+
+  private mutating func codeUnit() throws(ByteProblem) -> UInt32 {
+    var code: UInt32 = 0
+    for _ in 0..<4 {
+      guard at < bytes.count else { throw unexpectedEnd("a string") }
+      guard let digit = JSONCursor.hexDigit(bytes[at]) else {
+        throw ByteProblem(at: at, text: "a Unicode escape needs four hexadecimal digits")
+      }
+      code = code << 4 | UInt32(digit)
+      at += 1
+    }
+    return code
   }
 }

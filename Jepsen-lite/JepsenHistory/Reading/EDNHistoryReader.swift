@@ -1,7 +1,7 @@
 /// Reads a Jepsen history incrementally. The input is a sequence of EDN maps, optionally enclosed
 /// in a vector. The reader retains the parsed operations and buffers only the bytes of an
 /// incomplete map or comment.
-struct EDNHistoryReader {
+struct EDNHistoryReader: FormatReader {
   private let options: ReadingOptions
   private var pairing: EDNPairing
   private var remaining: [UInt8] = []
@@ -10,9 +10,6 @@ struct EDNHistoryReader {
   private var column = 1
   private var opening: (closing: UInt8, line: Int)?
   private var isClosed = false
-
-  var operations: [HistoryOperation] { pairing.operations }
-  var skipped: Int { pairing.skipped }
 
   init(_ options: ReadingOptions) {
     self.options = options
@@ -28,13 +25,14 @@ struct EDNHistoryReader {
     }
   }
 
-  mutating func finish() throws(HistoryProblem) {
+  mutating func finish() throws(HistoryProblem) -> RecordedHistory {
     try advance(isLast: true)
     if let opening, !isClosed {
       throw HistoryProblem(
         line: line, column: column,
         text: "unexpected end of history: the bracket opened on line \(opening.line) is not closed")
     }
+    return pairing.finish(.edn, layout: "EDN")
   }
 
   private mutating func advance(isLast: Bool) throws(HistoryProblem) {

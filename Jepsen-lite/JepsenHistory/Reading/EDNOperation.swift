@@ -1,4 +1,4 @@
-/// The operation that the `:f` and `:value` fields of a Jepsen event describe.
+/// The operation that the `:f`, `:key` and `:value` fields of a Jepsen event describe.
 struct EDNOperation {
   typealias Problem = EDNPairing.Problem
 
@@ -6,9 +6,14 @@ struct EDNOperation {
   static let onlyKey = "x"
 
   var kind: HistoryOperation.Kind
-  var key = EDNOperation.onlyKey
+  /// `nil` if the event names no key.
+  var key: String?
   var value: HistoryValue?
   var expected: HistoryValue?
+  /// Whether `value` was a set.
+  var isSet = false
+  /// The parts of the event that were ignored.
+  var warnings: [String] = []
 
   init(_ event: EDNEvent, _ options: ReadingOptions, function: String? = nil) throws(Problem) {
     let function = function ?? event.function ?? ""
@@ -17,22 +22,40 @@ struct EDNOperation {
       guard tuple.count == 2 else {
         throw Problem(text: "expected a key and a value, [k v], found \(form.text)")
       }
-      key = try Self.name(tuple[0])
+      key = try Self.identifier(tuple[0])
       form = tuple[1]
     } else if options.isIndependent {
       throw Problem(text: "expected a key and a value, [k v], found \(form.text)")
     }
     if function == "txn" {
-      (kind, key, value) = try Self.transaction(form)
-      return
+      let part = try Self.transaction(form)
+      if let key, key != part.key {
+        warnings.append("ignored the independent key of a :txn, which names its own key")
+      }
+      (kind, key, form) = (part.kind, part.key, part.value)
+    } else {
+      kind = try Self.supportedKind(function)
     }
-    guard let known = Self.kind(function) else {
+    if let field = event.key {
+      let named = try Self.identifier(field)
+      if let key, key != named { warnings.append("ignored :key, because :value names another key") }
+      key = key ?? named
+    }
+    if case .set = form.untagged { isSet = true }
+    try readValues(form)
+  }
+
+  private static func supportedKind(_ function: String) throws(Problem) -> HistoryOperation.Kind {
+    guard let known = kind(function) else {
       throw Problem(
         text: "unsupported operation :\(function) in field :f; expected :read, :write, :cas,"
           + " :delete, :add, :append, :transfer, :generate, :acquire, :release, or a :txn with one"
           + " operation")
     }
-    kind = known
+    return known
+  }
+
+  private mutating func readValues(_ form: EDNForm) throws(Problem) {
     switch kind {
     case .cas:
       guard let values = form.elements, values.count == 2 else {
@@ -40,16 +63,22 @@ struct EDNOperation {
       }
       expected = try Self.value(values[0])
       value = try Self.value(values[1])
-    case .transfer: value = try Self.transfer(form)
-    case .delete, .acquire, .release: break
+    case .transfer:
+      value = try Self.transfer(form)
+      guard case .map(let pairs) = form.untagged else { return }
+      for pair in pairs where !["from", "to", "amount"].contains(pair.key.name) {
+        warnings.append("ignored the field \(pair.key.text) of a transfer")
+      }
+    case .delete, .acquire, .release:
+      if !form.isNone { warnings.append("ignored the :value of an invoked :\(kind.rawValue)") }
     default: value = try Self.value(form)
     }
   }
 
-  private static func kind(_ function: String) -> HistoryOperation.Kind? {
+  static func kind(_ function: String) -> HistoryOperation.Kind? {
     switch function {
-    case "read", "r": .read
-    case "write", "w": .write
+    case "read", "r", "get": .read
+    case "write", "w", "put": .write
     case "scan": nil
     default: HistoryOperation.Kind(rawValue: function)
     }
@@ -64,17 +93,18 @@ struct EDNOperation {
     return options.isIndependent ? form.elements : nil
   }
 
-  private static func name(_ form: EDNForm) throws(Problem) -> String {
+  /// Converts a key, a map key or a process name to text. A collection becomes its JSON.
+  static func identifier(_ form: EDNForm) throws(Problem) -> String {
     if let name = form.name { return name }
-    if let number = form.integer { return String(number) }
-    throw Problem(text: "expected a key, found \(form.text)")
+    if case .otherNumber(let text) = form.untagged { return text }
+    return try value(form).map { $0.text ?? $0.json } ?? "nil"
   }
 
   /// Parses a single-operation transaction, such as `[[:r k nil]]`, `[[:w k 1]]` or `[[:append k
   /// 1]]`, as a plain operation.
   private static func transaction(
     _ form: EDNForm
-  ) throws(Problem) -> (HistoryOperation.Kind, String, HistoryValue?) {
+  ) throws(Problem) -> (kind: HistoryOperation.Kind, key: String, value: EDNForm) {
     guard let parts = form.elements else {
       throw Problem(text: "expected the operations of a :txn, found \(form.text)")
     }
@@ -86,7 +116,7 @@ struct EDNOperation {
         text: "unsupported :txn \(form.text): a transaction must be a single :r, :w or :append,"
           + " as in [[:append 5 1]]")
     }
-    return (kind, try name(part[1]), try value(part[2]))
+    return (kind, try identifier(part[1]), part[2])
   }
 
   private static func transfer(_ form: EDNForm) throws(Problem) -> HistoryValue {
@@ -109,7 +139,7 @@ struct EDNOperation {
   }
 
   /// Converts a form to a history value. EDN `nil` becomes `nil`, or the string "nil" inside a
-  /// collection.
+  /// collection. Sets and maps are sorted, so that their order in the file does not matter.
   static func value(_ form: EDNForm) throws(Problem) -> HistoryValue? {
     switch form.untagged {
     case .none: return nil
@@ -122,18 +152,30 @@ struct EDNOperation {
       var elements: [HistoryValue] = []
       elements.reserveCapacity(forms.count)
       for form in forms { elements.append(try value(form) ?? .text("nil")) }
+      if case .set = form.untagged { elements.sort(by: precedes) }
       return .list(elements)
     case .map(let pairs):
       var fields: [HistoryValue.Field] = []
       for pair in pairs {
         fields.append(
-          HistoryValue.Field(try name(pair.key), try value(pair.value) ?? .text("nil")))
+          HistoryValue.Field(try identifier(pair.key), try value(pair.value) ?? .text("nil")))
       }
       guard let sorted = HistoryValue.sorted(fields) else {
         throw Problem(text: "duplicate key in map \(form.text)")
       }
       return .map(sorted)
     case .tagged: return nil
+    }
+  }
+
+  /// Orders the elements of a set: integers, then strings, then collections.
+  private static func precedes(_ one: HistoryValue, _ other: HistoryValue) -> Bool {
+    switch (one, other) {
+    case (.integer(let one), .integer(let other)): one < other
+    case (.integer, _): true
+    case (_, .integer): false
+    case (.text(let one), .text(let other)): ExactText(one) < ExactText(other)
+    default: ExactText(one.json) < ExactText(other.json)
     }
   }
 }

@@ -1,4 +1,5 @@
 /// Builds operations from Jepsen events by pairing each process's invocation with its completion.
+/// Events in JSON are converted to EDN forms first.
 struct EDNPairing {
   struct Problem: Error { var text: String }
 
@@ -6,61 +7,99 @@ struct EDNPairing {
     var operation: Int
     var line: Int
     var function: String
+    var value: EDNForm
+    /// The `:key` field, and whether that field or the value names a key.
+    var keyField: EDNForm?
+    var hasKey: Bool
   }
 
   private enum Completion: String { case ok, fail, info }
 
   private let options: ReadingOptions
-  private(set) var operations: [HistoryOperation] = []
+  private var history = HistoryBuilder()
+  private var clock = EventClock()
+  private var open: [Int: Open] = [:]
+  /// The number of operations that name their key, and the first line of one that does not.
+  private var keyed = 0
+  private var firstLineWithoutKey: Int?
+  private var firstLineReadingSet: Int?
+
   /// Number of client events seen so far.
-  private(set) var events = 0
-  private(set) var skipped = 0
-  private var open: [Int64: Open] = [:]
-  /// Whether the events have a `:time` field; `nil` before the first client event. Without `:time`,
-  /// an event's sequence number serves as its time.
-  private var hasTime: Bool?
+  var events: Int { clock.events }
 
   init(_ options: ReadingOptions) { self.options = options }
 
   mutating func add(_ pairs: [EDNPair], line: Int) throws(Problem) {
-    var event = EDNEvent()
-    try event.add(pairs)
-    guard let process = event.process else {
-      // Skip events from the nemesis and from other processes that are not clients.
-      skipped += 1
-      return
-    }
+    let event = try EDNEvent(pairs)
+    guard let process = try client(of: event, line) else { return }
     guard let type = event.type else { throw Problem(text: "field :type is missing") }
-    let time = try self.time(of: event)
-    events += 1
+    for name in event.otherFields { history.ignore(field: name, line: line) }
+    let time = try clock.time(of: event, line: line, &history)
     if type == "invoke" {
       try begin(event, process, time, line)
     } else if let completion = Completion(rawValue: type) {
-      try complete(event, process, time, completion)
+      try complete(event, process, time, completion, line)
     } else {
       throw Problem(text: "unknown :type :\(type); expected :invoke, :ok, :fail or :info")
     }
   }
 
-  private mutating func time(of event: EDNEvent) throws(Problem) -> UInt64 {
-    let given = event.time.flatMap { UInt64(exactly: $0) }
-    if hasTime == nil { hasTime = given != nil }
-    if let given, hasTime == true { return given }
-    guard hasTime == false else {
-      throw Problem(text: "field :time is missing, though earlier operations have it")
+  mutating func finish(_ format: HistoryFormat, layout: String) -> RecordedHistory {
+    if keyed > 0, keyed < history.operations.count, let line = firstLineWithoutKey {
+      history.warn(
+        "only some operations have a key; the others were checked as key \(EDNOperation.onlyKey)",
+        line: line)
     }
-    return UInt64(events) + 1
+    if let line = firstLineReadingSet, history.operations.contains(where: { $0.kind == .append }) {
+      history.warn("a read of a list returned a set, which has no order", line: line)
+    }
+    nameAccounts()
+    return history.finish(format, layout: layout)
+  }
+
+  /// Older bank tests read the balances as a vector that is indexed by account number. Converts
+  /// such reads to maps.
+  private mutating func nameAccounts() {
+    guard firstLineReadingSet == nil, history.operations.contains(where: { $0.kind == .transfer })
+    else { return }
+    for index in history.operations.indices where history.operations[index].kind == .read {
+      guard case .list(let balances)? = history.operations[index].value,
+        let fields = HistoryValue.sorted(balances.enumerated().map { .init(String($0), $1) })
+      else { continue }
+      history.operations[index].value = .map(fields)
+    }
+  }
+
+  /// Returns the number of the event's process, or `nil` if the event is not a client's.
+  private mutating func client(of event: EDNEvent, _ line: Int) throws(Problem) -> Int? {
+    if let number = event.process.integer { return history.process(numbered: number) }
+    if event.isFromNemesis {
+      history.skippedEvents += 1
+      if let function = event.function, let kind = EDNOperation.kind(function), kind != .read {
+        history.warn("skipped a :\(function) by the nemesis", line: line)
+      }
+      return nil
+    }
+    let name = try EDNOperation.identifier(event.process)
+    let isPending = history.knownProcess(named: name).map { open[$0] != nil } ?? false
+    if event.type == "info", !isPending {
+      // The event completes no operation. Monitors and additional nemeses log such events.
+      history.warn("skipped an :info event of process \(event.process.text)", line: line)
+      return nil
+    }
+    guard !event.process.isNone else { throw Problem(text: "field :process is nil") }
+    return history.process(named: name)
   }
 
   private mutating func begin(
-    _ event: EDNEvent, _ process: Int64, _ time: UInt64, _ line: Int
+    _ event: EDNEvent, _ process: Int, _ time: UInt64, _ line: Int
   ) throws(Problem) {
     if let earlier = open[process] {
       throw Problem(
-        text: "process \(process) invokes :\(event.function ?? "nil") while its"
+        text: "process \(event.process.text) invokes :\(event.function ?? "nil") while its"
           + " :\(earlier.function) from line \(earlier.line) is still pending")
     }
-    guard operations.count < options.limits.operations else {
+    guard history.operations.count < options.limits.operations else {
       throw Problem(text: "too many operations: the limit is \(options.limits.operations)")
     }
     guard let function = event.function else { throw Problem(text: "field :f is missing") }
@@ -70,94 +109,127 @@ struct EDNPairing {
           + " pass --independent if all values in this history are such pairs")
     }
     let meaning = try EDNOperation(event, options)
-    open[process] = Open(operation: operations.count, line: line, function: function)
-    operations.append(
+    for warning in meaning.warnings { history.warn(warning, line: line) }
+    if meaning.key != nil {
+      keyed += 1
+    } else if firstLineWithoutKey == nil {
+      firstLineWithoutKey = line
+    }
+    open[process] = Open(
+      operation: history.operations.count, line: line, function: function, value: event.value,
+      keyField: event.key, hasKey: meaning.key != nil)
+    history.operations.append(
       HistoryOperation(
-        process: Int(process), kind: meaning.kind, key: meaning.key, value: meaning.value,
-        expected: meaning.expected, startNanoseconds: time, endNanoseconds: nil,
-        outcome: .unknown))
+        process: process, kind: meaning.kind, key: meaning.key ?? EDNOperation.onlyKey,
+        value: meaning.value, expected: meaning.expected, startNanoseconds: time,
+        endNanoseconds: nil, outcome: .unknown))
   }
 
   private mutating func complete(
-    _ event: EDNEvent, _ process: Int64, _ time: UInt64, _ completion: Completion
+    _ event: EDNEvent, _ process: Int, _ time: UInt64, _ completion: Completion, _ line: Int
   ) throws(Problem) {
+    var name: String { "process \(event.process.text)" }
     guard let begun = open.removeValue(forKey: process) else {
-      throw Problem(text: "process \(process) completes an operation that it never invoked")
+      throw Problem(text: "\(name) completes an operation that it never invoked")
     }
     if let function = event.function, function != begun.function {
       throw Problem(
-        text: "process \(process) completes :\(function), but it invoked :\(begun.function)"
+        text: "\(name) completes :\(function), but it invoked :\(begun.function)"
           + " on line \(begun.line)")
     }
-    let started = operations[begun.operation].startNanoseconds
-    guard time >= started else {
+    var operation = history.operations[begun.operation]
+    guard time >= operation.startNanoseconds else {
       throw Problem(
-        text: "process \(process) completes at :time \(time), before its invocation at \(started)")
+        text: "\(name) completes at :time \(time), before its invocation at"
+          + " \(operation.startNanoseconds)")
     }
+    var key: String?
+    if let form = event.key, form != begun.keyField { key = try EDNOperation.identifier(form) }
     switch completion {
-    case .info: return
+    case .info: break
     case .fail:
       let isObservation =
-        operations[begun.operation].kind == .cas && event.error == nil
-        && options.failedCas == .observed
-      operations[begun.operation].outcome =
-        isObservation ? .mismatch : .refused(event.error?.text ?? "failed")
+        operation.kind == .cas && event.error == nil && options.failedCas == .observed
+      operation.outcome = isObservation ? .mismatch : .refused(event.error?.text ?? "failed")
     case .ok:
-      let kind = operations[begun.operation].kind
-      if kind == .read || kind == .generate {
-        let meaning = try EDNOperation(event, options, function: begun.function)
-        guard meaning.key == operations[begun.operation].key else {
-          throw Problem(
-            text: "process \(process) completes a read of key \(meaning.key), but line"
-              + " \(begun.line) invoked a read of \(operations[begun.operation].key)")
-        }
-        operations[begun.operation].value = meaning.value
-      }
-      if kind == .acquire, let token = event.value.integer {
-        operations[begun.operation].result = .integer(token)
-      }
-      operations[begun.operation].outcome = .ok
+      operation.outcome = .ok
+      key = try readResult(of: event, begun, into: &operation, line) ?? key
     }
-    operations[begun.operation].endNanoseconds = time
+    if let key, !begun.hasKey {
+      operation.key = key
+      keyed += 1
+    } else if let key, !key.hasSameBytes(as: operation.key) {
+      throw Problem(
+        text: "\(name) completes an operation on key \(key), but line \(begun.line) invoked it on"
+          + " key \(operation.key)")
+    }
+    if completion != .info { operation.endNanoseconds = time }
+    history.operations[begun.operation] = operation
+  }
+
+  /// Reads the value of an `:ok` event. Returns the key of a read, if the event names one.
+  private mutating func readResult(
+    of event: EDNEvent, _ begun: Open, into operation: inout HistoryOperation, _ line: Int
+  ) throws(Problem) -> String? {
+    switch operation.kind {
+    case .read, .generate:
+      let meaning = try EDNOperation(event, options, function: begun.function)
+      operation.value = meaning.value
+      if meaning.isSet, firstLineReadingSet == nil { firstLineReadingSet = line }
+      return meaning.key
+    case .acquire:
+      if let token = event.value.integer { operation.result = .integer(token) }
+    default: break
+    }
+    guard operation.result == nil, !event.value.isNone, event.value != begun.value else {
+      return nil
+    }
+    // The forms can differ and still mean the same, as two orders of a set do.
+    let meaning = try? EDNOperation(event, options, function: begun.function)
+    let isSame =
+      meaning.map {
+        $0.value == operation.value && $0.expected == operation.expected && $0.warnings.isEmpty
+          && ($0.key ?? operation.key) == operation.key
+      } ?? false
+    if !isSame {
+      history.warn(
+        "ignored the :value of a completed :\(begun.function), which differs from the invocation's",
+        line: line)
+    }
+    return nil
   }
 }
 
-/// The fields of a Jepsen event that the reader uses.
-struct EDNEvent {
-  var type: String?
-  var function: String?
-  /// `nil` for the nemesis and any other process that is not a client.
-  var process: Int64?
-  var value = EDNForm.none
-  var time: Int64?
-  var error: EDNForm?
+/// Assigns times to client events. Without `:time`, an event's sequence number serves as its time.
+private struct EventClock {
+  private(set) var events = 0
+  /// Whether the events have a `:time` field; `nil` before the first client event.
+  private var hasTime: Bool?
+  private var lastIndex = Int64.min
 
-  /// Returns whether the event is a read of the form `[k nil]` although `options.isIndependent` is
-  /// off. An ordinary read invocation has no value. So `[k nil]` must be a key-value pair from
-  /// `jepsen.independent`, which prints such pairs as plain vectors.
-  func readsTuple(_ options: ReadingOptions) -> Bool {
-    guard !options.isIndependent, function == "read", case .sequence(let parts) = value else {
-      return false
+  mutating func time(
+    of event: EDNEvent, line: Int, _ history: inout HistoryBuilder
+  ) throws(EDNPairing.Problem) -> UInt64 {
+    events += 1
+    let given = event.time?.integer.flatMap { UInt64(exactly: $0) }
+    if hasTime == nil { hasTime = given != nil }
+    if hasTime == true {
+      if let given { return given }
+      throw EDNPairing.Problem(
+        text: event.time.map { "field :time must be a non-negative integer, not \($0.text)" }
+          ?? "field :time is missing, though earlier operations have it")
     }
-    return parts.count == 2 && parts[1].isNone
-  }
-
-  mutating func add(_ pairs: [EDNPair]) throws(EDNPairing.Problem) {
-    var hasProcess = false
-    for pair in pairs {
-      guard case .keyword(let name) = pair.key else { continue }
-      switch name {
-      case "type": type = pair.value.name
-      case "f": function = pair.value.name
-      case "process":
-        hasProcess = true
-        process = pair.value.integer
-      case "value": value = pair.value
-      case "time": time = pair.value.integer
-      case "error": error = pair.value.isNone ? nil : pair.value
-      default: break
+    if event.time != nil {
+      history.warn(
+        "ignored :time and used the order of the file, because the first event has no :time that"
+          + " is a non-negative integer", line: line)
+    }
+    if let index = event.index {
+      if index < lastIndex {
+        history.warn("ignored :index, which contradicts the order of the file", line: line)
       }
+      lastIndex = index
     }
-    guard hasProcess else { throw EDNPairing.Problem(text: "field :process is missing") }
+    return UInt64(events)
   }
 }

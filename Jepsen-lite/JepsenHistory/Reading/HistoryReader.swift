@@ -1,4 +1,6 @@
-/// Reads a recorded history incrementally, in JSON Lines or EDN format.
+internal import KVText
+
+/// Reads a recorded history incrementally, in JSON or EDN.
 ///
 /// ```swift
 /// var reader = HistoryReader()
@@ -9,10 +11,10 @@
 /// A reader must not be used after it has thrown an error.
 package struct HistoryReader {
   private let options: ReadingOptions
+  private var decoder = TextDecoder()
   /// Input buffered until the format can be detected.
   private var undecided: [UInt8] = []
-  private var json: JSONHistoryReader?
-  private var edn: EDNHistoryReader?
+  private var reader: (any FormatReader)?
   private var bytes = 0
 
   package init(_ options: ReadingOptions = ReadingOptions()) { self.options = options }
@@ -28,39 +30,34 @@ package struct HistoryReader {
 
   package mutating func feed(_ chunk: [UInt8]) throws(HistoryProblem) {
     bytes += chunk.count
-    if json == nil && edn == nil {
-      undecided += chunk
-      guard let format = options.format ?? Self.format(of: undecided) else {
-        guard undecided.count <= Self.undecidedBytes else { throw Self.noHistory }
-        return
-      }
-      let mark: [UInt8] = [0xEF, 0xBB, 0xBF]
-      let text = undecided.starts(with: mark) ? Array(undecided.dropFirst(3)) : undecided
-      undecided = []
-      switch format {
-      case .json: json = JSONHistoryReader(options)
-      case .edn: edn = EDNHistoryReader(options)
-      }
-      return try forward(text)
-    }
-    try forward(chunk)
-  }
-
-  private mutating func forward(_ chunk: [UInt8]) throws(HistoryProblem) {
-    try json?.feed(chunk)
-    try edn?.feed(chunk)
+    try forward(chunk, isLast: false)
   }
 
   package mutating func finish() throws(HistoryProblem) -> RecordedHistory {
-    try json?.finish()
-    try edn?.finish()
-    if let edn {
-      return RecordedHistory(
-        format: .edn, operations: edn.operations, bytes: bytes, skippedEvents: edn.skipped)
+    try forward([], isLast: true)
+    guard var history = try reader?.finish() else { throw Self.noHistory }
+    history.bytes = bytes
+    return history
+  }
+
+  private mutating func forward(_ chunk: [UInt8], isLast: Bool) throws(HistoryProblem) {
+    var text: [UInt8]
+    do throws(TextError) {
+      text = try decoder.decode(chunk, isLast: isLast)
+    } catch {
+      throw HistoryProblem(line: 0, text: error.description)
     }
-    guard undecided.allSatisfy({ $0 <= 0x20 }) else { throw Self.noHistory }
-    return RecordedHistory(
-      format: options.format ?? .json, operations: json?.operations ?? [], bytes: bytes)
+    if reader == nil {
+      undecided += text
+      reader = makeReader(isLast: isLast)
+      guard reader != nil else {
+        guard undecided.count <= Self.undecidedBytes else { throw Self.noHistory }
+        return
+      }
+      text = undecided
+      undecided = []
+    }
+    try reader?.feed(text)
   }
 
   /// Maximum number of bytes, such as leading whitespace, to buffer while the format is still
@@ -68,22 +65,34 @@ package struct HistoryReader {
   private static let undecidedBytes = 1 << 20
 
   private static let noHistory = HistoryProblem(
-    line: 1, text: "unrecognized history format: expected JSON lines or EDN")
+    line: 1, text: "unrecognized history format: expected JSON or EDN")
 
-  /// Detects the format from the first bytes. A JSON object starts with `{"`; any other valid start
-  /// of a history is EDN. Returns `nil` if more bytes are needed.
-  private static func format(of bytes: [UInt8]) -> HistoryFormat? {
-    var remaining = bytes[...]
-    if remaining.starts(with: [0xEF, 0xBB, 0xBF]) { remaining = remaining.dropFirst(3) }
-    remaining = remaining.drop { $0 <= 0x20 || $0 == UInt8(ascii: ",") }
-    guard let first = remaining.first else { return nil }
-    switch first {
-    case UInt8(ascii: "{"):
-      let inside = remaining.dropFirst().drop { $0 <= 0x20 }
-      guard let second = inside.first else { return nil }
-      return second == UInt8(ascii: "\"") || second == UInt8(ascii: "}") ? .json : .edn
-    case UInt8(ascii: "#"), UInt8(ascii: "["), UInt8(ascii: "("), UInt8(ascii: ";"): return .edn
-    default: return .json
+  /// Chooses a reader from the first bytes. A JSON history starts with `{"` or `[{"`; any other
+  /// valid start of a history is EDN. Returns `nil` if more bytes are needed.
+  private func makeReader(isLast: Bool) -> (any FormatReader)? {
+    if options.format == .edn { return EDNHistoryReader(options) }
+    func isBlank(_ byte: UInt8) -> Bool { byte <= 0x20 || byte == UInt8(ascii: ",") }
+    let start = undecided.drop(while: isBlank)
+    let isArray = start.first == UInt8(ascii: "[")
+    let object = isArray ? start.dropFirst().drop(while: isBlank) : start
+    let isObject = object.first == UInt8(ascii: "{")
+    let gap = object.dropFirst().prefix(while: isBlank)
+    let next = isObject ? object.dropFirst(1 + gap.count).first : object.first
+    guard next != nil || isLast else { return nil }
+    let isEDN =
+      isObject
+      ? next != UInt8(ascii: "\"") && next != UInt8(ascii: "}")
+      : start.first.map { "#[(;".utf8.contains($0) } ?? false
+    if isEDN, options.format == nil { return EDNHistoryReader(options) }
+    if isArray || isObject && gap.contains(UInt8(ascii: "\n")) {
+      return JSONSequenceReader(options)
     }
+    return JSONHistoryReader(options)
   }
+}
+
+/// An incremental reader of one file format, which takes UTF-8 in chunks of any size.
+protocol FormatReader {
+  mutating func feed(_ chunk: [UInt8]) throws(HistoryProblem)
+  mutating func finish() throws(HistoryProblem) -> RecordedHistory
 }

@@ -1,17 +1,20 @@
 internal import KVBase
 
-/// Reads kvstore's JSON Lines history format incrementally. The reader retains the parsed
+/// Reads a history with one JSON object per line incrementally. The reader retains the parsed
 /// operations and buffers only the bytes of an incomplete line.
-struct JSONHistoryReader {
+struct JSONHistoryReader: FormatReader {
   private let options: ReadingOptions
-  private(set) var operations: [HistoryOperation] = []
+  private var records: JSONRecords
   /// The bytes of the incomplete last line.
   private var partial: [UInt8] = []
   /// Number of bytes of `partial` already searched for a newline.
   private var searched = 0
   private var line = 0
 
-  init(_ options: ReadingOptions) { self.options = options }
+  init(_ options: ReadingOptions) {
+    self.options = options
+    records = JSONRecords(options)
+  }
 
   mutating func feed(_ chunk: [UInt8]) throws(HistoryProblem) {
     partial.append(contentsOf: chunk)
@@ -36,11 +39,12 @@ struct JSONHistoryReader {
     partial = start == 0 ? bytes : Array(bytes[start...])
   }
 
-  mutating func finish() throws(HistoryProblem) {
+  mutating func finish() throws(HistoryProblem) -> RecordedHistory {
     let bytes = partial
     partial = []
     searched = 0
     if !bytes.isEmpty { try read(bytes, 0, bytes.count) }
+    return records.finish(layout: "JSON lines")
   }
 
   private mutating func read(
@@ -51,13 +55,8 @@ struct JSONHistoryReader {
     var cursor = JSONCursor(
       bytes, from: start, to: end, maximumDepth: options.limits.depth)
     guard cursor.peek() != nil else { return }
-    guard operations.count < options.limits.operations else {
-      throw HistoryProblem(
-        line: line, text: "too many operations: the limit is \(options.limits.operations)")
-    }
     do throws(JSONError) {
-      operations.append(
-        try JSONOperation.read(&cursor, failedCas: options.failedCas ?? .observed))
+      try records.read(&cursor, line: line)
     } catch {
       throw HistoryProblem(
         line: line, column: error.offset.map { $0 - start + 1 }, text: error.text)

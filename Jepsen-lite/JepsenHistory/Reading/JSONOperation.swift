@@ -1,6 +1,6 @@
 internal import KVBase
 
-/// Parses one line of JSON into a `HistoryOperation`.
+/// Parses one JSON object into a `HistoryOperation`.
 ///
 /// Field names and operation names are at most eight bytes long, so each is compared as one
 /// integer.
@@ -42,41 +42,56 @@ struct JSONOperation {
   }
 
   static func read(
-    _ cursor: inout JSONCursor, failedCas: FailedCas
+    _ cursor: inout JSONCursor, failedCas: FailedCas, line: Int, _ history: inout HistoryBuilder
   ) throws(JSONError) -> HistoryOperation {
-    var line = JSONOperation()
+    var object = JSONOperation()
     try cursor.object { (cursor) throws(JSONError) in
       let nameAt = cursor.at
       let name = try cursor.packedName()
       try cursor.colon()
-      try line.readField(name, at: nameAt, &cursor)
+      if let field = fields.first(where: { $0.name == name })?.field {
+        try object.readField(field, at: nameAt, &cursor, &history)
+      } else {
+        cursor.at = nameAt
+        history.ignore(field: try cursor.name(), line: line)
+        try cursor.skipValue()
+      }
     }
     try cursor.finish("the end of the line")
+    if let field = object.unusedField, let kind = object.kind {
+      history.warn("ignored the field \"\(field)\", which op \(kind) does not have", line: line)
+    }
     do throws(Missing) {
-      return try line.operation(failedCas)
+      return try object.operation(failedCas)
     } catch {
       throw JSONError(at: nil, text: error.text)
     }
   }
 
-  /// Parses the value of one field. `name` is the field name packed into an integer by
-  /// `packedName()`. Unknown fields are skipped.
-  private mutating func readField(
-    _ name: UInt64, at nameAt: Int, _ cursor: inout JSONCursor
-  ) throws(JSONError) {
-    guard let field = Self.fields.first(where: { $0.name == name })?.field else {
-      return try cursor.skipValue()
+  /// A field that has a value although it has no meaning for this kind of operation.
+  private var unusedField: Field? {
+    if expected != nil, kind != .cas { return .expected }
+    switch kind {
+    case .read, .cas, .delete, .append, .scan, .generate: return result == nil ? nil : .result
+    default: return nil
     }
+  }
+
+  private mutating func readField(
+    _ field: Field, at nameAt: Int, _ cursor: inout JSONCursor, _ history: inout HistoryBuilder
+  ) throws(JSONError) {
     guard seen & (1 << field.rawValue) == 0 else {
       throw JSONError(at: nameAt, text: "duplicate field")
     }
     seen |= 1 << field.rawValue
     switch field {
+    case .process where cursor.peek() == UInt8(ascii: "\""):
+      process = history.process(named: try cursor.string("a process name"))
     case .process:
-      guard let number = try cursor.integer("a process number").signed else {
+      guard let number = try cursor.integer("a process number or name").signed else {
         throw JSONError(at: nameAt, text: "a number does not fit in 64 bits")
       }
-      process = Int(number)
+      process = history.process(numbered: number)
     case .op: kind = try Self.kind(&cursor)
     case .key: key = try Self.key(&cursor)
     case .value: value = try cursor.value()

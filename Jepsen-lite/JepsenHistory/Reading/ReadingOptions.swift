@@ -1,6 +1,6 @@
 /// The file format of a recorded history.
 package enum HistoryFormat: String, Sendable, CaseIterable {
-  /// kvstore's format: one JSON object per line.
+  /// kvstore's operations or Jepsen's events, as one JSON object per line or as an array.
   case json
   /// Jepsen's format: a sequence of EDN maps, optionally enclosed in a vector.
   case edn
@@ -18,11 +18,11 @@ package enum FailedCas: String, Sendable, CaseIterable {
 package struct ReadingOptions: Sendable {
   /// If `nil`, the format is detected from the first bytes.
   package var format: HistoryFormat?
-  /// If `nil`, the default depends on the format. JSON defaults to `observed`, because there a cas
-  /// that did not run is marked by an `error` field. EDN defaults to `ignored`, like Jepsen's own
-  /// checkers.
+  /// If `nil`, the default depends on the format. kvstore's operations default to `observed`,
+  /// because a cas that did not run is marked by an `error` field. Jepsen's events default to
+  /// `ignored`, like Jepsen's own checkers.
   package var failedCas: FailedCas?
-  /// EDN only: whether every value is a `[key value]` vector.
+  /// Whether the value of every Jepsen event is a `[key value]` vector.
   package var isIndependent = false
   package var limits = ReadingLimits()
 
@@ -32,7 +32,7 @@ package struct ReadingOptions: Sendable {
 /// Limits on the input. A history that exceeds a limit is rejected with an error that names the
 /// limit.
 package struct ReadingLimits: Sendable {
-  /// Maximum size in bytes of one JSON line, or of the buffered part of an incomplete EDN map.
+  /// Maximum size in bytes of one JSON object, or of the buffered part of an incomplete EDN map.
   package var operationBytes = 64 << 20
   /// Maximum nesting depth of brackets.
   package var depth = 64
@@ -65,19 +65,16 @@ package struct HistoryProblem: Error, Hashable, Sendable, CustomStringConvertibl
 /// A parsed history.
 package struct RecordedHistory: Sendable {
   package var format: HistoryFormat
+  /// The form of the file as a noun phrase, such as `JSON lines`.
+  package var layout: String
   package var operations: [HistoryOperation]
-  package var bytes: Int
-  /// EDN only: number of skipped events from the nemesis and other non-client processes.
-  package var skippedEvents: Int
-
-  package init(
-    format: HistoryFormat, operations: [HistoryOperation], bytes: Int, skippedEvents: Int = 0
-  ) {
-    self.format = format
-    self.operations = operations
-    self.bytes = bytes
-    self.skippedEvents = skippedEvents
-  }
+  package var bytes = 0
+  /// Number of skipped nemesis events.
+  package var skippedEvents = 0
+  /// The names of the processes that have a name in the file, by their assigned numbers.
+  package var processNames: [Int: String] = [:]
+  /// Printable descriptions of the ignored input that could change the verdict.
+  package var warnings: [String] = []
 }
 
 /// A parse error at an offset in the buffer. The reader converts the offset to a line and a column.

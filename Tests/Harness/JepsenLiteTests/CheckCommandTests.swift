@@ -90,11 +90,13 @@ import Testing
     ),
     (
       ["a", "--seconds", "nan"],
-      "invalid value 'nan' for --seconds: expected a number of seconds above 0 and up to 1000000"
+      "invalid value 'nan' for --seconds: expected a duration above 0 and up to 1000000s, such as"
+        + " 90s or 5m"
     ),
     (
       ["a", "--memory", "-1"],
-      "invalid value '-1' for --memory: expected a number from 1 to 1000000"
+      "invalid value '-1' for --memory: expected a size from 1MiB to 1000000MiB, such as 512MiB"
+        + " or 4GiB (a bare number is MiB)"
     ),
     (
       ["a", "--what"],

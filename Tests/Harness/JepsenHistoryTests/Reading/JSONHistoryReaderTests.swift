@@ -163,7 +163,7 @@ enum RandomHistory {
       "line 1, column 74: arrays and objects are nested more than 64 levels deep"
     ),
     ("hello", "line 1, column 1: expected a JSON object, found h"),
-    ("{\"process\":\"a\"}", "line 1, column 12: expected a process number, found \""),
+    ("{\"process\":[]}", "line 1, column 12: expected a process number or name, found ["),
   ]
 
   @Test(arguments: broken)

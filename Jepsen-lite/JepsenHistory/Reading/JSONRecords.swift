@@ -1,0 +1,78 @@
+internal import KVBase
+
+/// Interprets the objects of a JSON history. The first object determines whether they are kvstore's
+/// operations or Jepsen's events.
+struct JSONRecords {
+  private let options: ReadingOptions
+  private var history = HistoryBuilder()
+  /// `nil` unless the objects are Jepsen's events.
+  private var pairing: EDNPairing?
+  private var isFirst = true
+
+  init(_ options: ReadingOptions) { self.options = options }
+
+  /// Reads one object, which must be all that remains in `cursor`.
+  mutating func read(_ cursor: inout JSONCursor, line: Int) throws(JSONError) {
+    if isFirst, Self.isEvent(cursor) { pairing = EDNPairing(options) }
+    isFirst = false
+    if pairing != nil {
+      let pairs = try cursor.pairs()
+      try cursor.finish("the end of the line")
+      do throws(EDNPairing.Problem) {
+        try pairing?.add(pairs, line: line)
+      } catch {
+        throw JSONError(at: nil, text: error.text)
+      }
+      return
+    }
+    guard history.operations.count < options.limits.operations else {
+      throw JSONError(
+        at: nil, text: "too many operations: the limit is \(options.limits.operations)")
+    }
+    let operation = try JSONOperation.read(
+      &cursor, failedCas: options.failedCas ?? .observed, line: line, &history)
+    history.operations.append(operation)
+  }
+
+  /// - Parameter layout: How the objects are arranged in the file, such as `JSON lines`.
+  mutating func finish(layout: String) -> RecordedHistory {
+    pairing?.finish(.json, layout: "Jepsen events in \(layout)")
+      ?? history.finish(.json, layout: layout)
+  }
+
+  private static func isEvent(_ cursor: JSONCursor) -> Bool {
+    var cursor = cursor
+    let names = (try? cursor.pairs())?.map(\.key.name) ?? []
+    return (names.contains("type") || names.contains("f")) && !names.contains("start_ns")
+  }
+}
+
+extension JSONCursor {
+  /// Parses an object as the pairs of an EDN map.
+  fileprivate mutating func pairs() throws(JSONError) -> [EDNPair] {
+    var pairs: [EDNPair] = []
+    try object { (cursor) throws(JSONError) in
+      let name = try cursor.name()
+      pairs.append(EDNPair(key: .string(name), value: try cursor.form()))
+    }
+    return pairs
+  }
+
+  private mutating func form() throws(JSONError) -> EDNForm {
+    switch peek() {
+    case UInt8(ascii: "\""): return .string(try string("a string"))
+    case UInt8(ascii: "{"): return .map(try pairs())
+    case UInt8(ascii: "["):
+      var elements: [EDNForm] = []
+      try array { (cursor) throws(JSONError) in elements.append(try cursor.form()) }
+      return .sequence(elements)
+    case _ where isAtNumber():
+      let range = try number().bytes
+      let text = String(decoding: bytes[range], as: UTF8.self)
+      return Int64(text).map(EDNForm.integer) ?? .otherNumber(text)
+    case let first:
+      try skipValue()
+      return first == UInt8(ascii: "n") ? .none : .boolean(first == UInt8(ascii: "t"))
+    }
+  }
+}
