@@ -42,7 +42,12 @@ struct JSONRecords {
 
   private static func isEvent(_ cursor: JSONCursor) -> Bool {
     var cursor = cursor
-    let names = (try? cursor.pairs())?.map(\.key.name) ?? []
+    var names: [String] = []
+    // If the object is malformed, the names before the error decide. The parser then reports it.
+    try? cursor.object { (cursor) throws(JSONError) in
+      names.append(try cursor.name())
+      try cursor.skipValue()
+    }
     return (names.contains("type") || names.contains("f")) && !names.contains("start_ns")
   }
 }
