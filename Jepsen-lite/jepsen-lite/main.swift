@@ -25,7 +25,7 @@ let usage = """
     crash       run scenarios with kills, shutdowns, wiped disks and bad input
   """
 
-let remaining = Array(CommandLine.arguments.dropFirst(2))
+let remaining = Array(Console.arguments.dropFirst())
 switch CommandLine.arguments.dropFirst().first {
 case "run": exit(await RunCommand.run(remaining).rawValue)
 case "compare": exit(await ComparisonCommand.run(remaining).rawValue)

@@ -63,12 +63,11 @@ public final class Client: Sendable {
   package static func settings(_ endpoints: [String]) throws(KVError) -> ClientSettings {
     var parsed: [Endpoint] = []
     for text in endpoints {
-      guard let endpoint = Endpoint(text) else {
-        throw KVError(
-          .rejected, .invalidArgument,
-          "invalid endpoint '\(text)': expected host:port or id=host:port")
+      do {
+        parsed.append(try Endpoint(validating: text))
+      } catch {
+        throw KVError(.rejected, .invalidArgument, "invalid endpoint '\(text)': it \(error)")
       }
-      parsed.append(endpoint)
     }
     guard !parsed.isEmpty, parsed.count <= ClientLimits.endpoints else {
       throw KVError(

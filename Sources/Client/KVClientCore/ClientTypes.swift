@@ -30,24 +30,6 @@ package struct Endpoint: Hashable, Sendable {
     self.node = node
     self.address = address
   }
-
-  /// Parses `host:port` or `id=host:port`. An IPv6 host must be in brackets. Returns `nil` if
-  /// `text` is malformed.
-  package init?(_ text: String) {
-    var remaining = Substring(text)
-    if let equals = remaining.firstIndex(of: "=") {
-      guard let id = UInt32(remaining[..<equals]), id > 0, id <= 65_535 else { return nil }
-      node = NodeID(id)
-      remaining = remaining[remaining.index(after: equals)...]
-    }
-    guard let colon = remaining.lastIndex(of: ":"), colon != remaining.startIndex,
-      let port = UInt16(remaining[remaining.index(after: colon)...]), port > 0,
-      remaining.utf8.count <= Limits.addressBytes
-    else { return nil }
-    let host = remaining[..<colon]
-    guard !host.contains(":") || host.hasPrefix("[") && host.hasSuffix("]") else { return nil }
-    address = String(remaining)
-  }
 }
 
 /// An operation that the application requests. The keyspace is given in `CallOptions`.

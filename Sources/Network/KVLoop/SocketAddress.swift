@@ -1,34 +1,6 @@
 internal import CLibUV
 internal import Glibc
 
-/// A host and port, written as `host:port`, or as `[::1]:7401` for IPv6.
-package struct HostPort: Hashable, Sendable, CustomStringConvertible {
-  package let host: String
-  package let port: UInt16
-
-  package init(host: String, port: UInt16) {
-    self.host = host
-    self.port = port
-  }
-
-  /// Returns `nil` if `text` lacks a host or a port in 0…65535.
-  package init?(parsing text: String) {
-    guard let colon = text.lastIndex(of: ":"),
-      let port = UInt16(text[text.index(after: colon)...])
-    else { return nil }
-    var host = text[..<colon]
-    if host.hasPrefix("[") && host.hasSuffix("]") {
-      host = host.dropFirst().dropLast()
-    } else if host.contains(":") {
-      return nil
-    }
-    guard !host.isEmpty, !host.utf8.contains(0) else { return nil }
-    self.init(host: String(host), port: port)
-  }
-
-  package var description: String { host.contains(":") ? "[\(host)]:\(port)" : "\(host):\(port)" }
-}
-
 /// A numeric IP address and port, in the form that the socket calls take.
 struct SocketAddress: Equatable, CustomStringConvertible {
   private var storage = sockaddr_storage()

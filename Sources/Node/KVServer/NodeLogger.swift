@@ -3,6 +3,7 @@ internal import KVFiles
 internal import KVLoop
 internal import KVNodeContract
 internal import KVNodeCore
+internal import KVText
 
 /// Writes the node's log lines and its events file, each on a thread of its own.
 struct NodeLogger {
@@ -22,7 +23,8 @@ struct NodeLogger {
       let file = Unchecked(try EventsFile(path: path, node: node))
       return WriterThread(name: "kv-events", limit: ServerLimits.waitingEvents) { next in
         if let next {
-          return file.value.append(next.event, wallMilliseconds: next.wallMilliseconds)
+          return file.value.append(
+            Self.escaped(next.event), wallMilliseconds: next.wallMilliseconds)
         }
         do {
           try file.value.reopen()
@@ -30,6 +32,16 @@ struct NodeLogger {
           lines.append("warning: events still go to the previous file: \(error)")
         }
       }
+    }
+  }
+
+  /// Escapes text that may come from a peer or a client. JSON quoting alone would pass control
+  /// characters on to a program that prints the decoded text.
+  static func escaped(_ event: NodeEvent) -> NodeEvent {
+    switch event {
+    case .note(let severity, let text): .note(severity, text.escaped)
+    case .connectionRefused(let remote, let why): .connectionRefused(remote: remote, why.escaped)
+    case .role, .committed, .configuration, .round, .peer, .snapshotInstalled: event
     }
   }
 

@@ -22,6 +22,8 @@ struct Plan: Sendable {
   /// The target rate in calls per second. If `nil`, each client starts its next call as soon as the
   /// previous one finishes.
   var rate: Int?
+  /// Whether calls that are overdue at the end of the run are still started.
+  var catchesUp: Bool
   var conns: Int
   var threads: Int
   var seconds: Double
@@ -51,15 +53,13 @@ struct Plan: Sendable {
     clients = try settings.integer("clients", in: 1...100_000) ?? 64
     rate = try settings.integer("rate", in: 1...10_000_000)
     if rate != nil, op.hasSteps { throw UsageError("--rate cannot be used with --op \(op.name)") }
+    catchesUp = settings.isOn("catch-up")
     conns = min(try settings.integer("conns", in: 1...1000) ?? 8, clients)
     threads = min(try settings.integer("threads", in: 1...64) ?? 1, conns)
-    seconds = try Self.seconds(settings, "seconds") ?? 10
-    warmup = try Self.seconds(settings, "warmup") ?? 2
+    seconds = try settings.duration("seconds").map { $0 / .seconds(1) } ?? 10
+    warmup = try settings.duration("warmup", allowsZero: true).map { $0 / .seconds(1) } ?? 2
     keys = try settings.integer("keys", in: 1...1_000_000_000) ?? 100_000
-    valueSize = try settings.bytes("value-size") ?? 256
-    guard valueSize <= Limits.valueBytes else {
-      throw settings.invalidValue("value-size", "at most \(Limits.valueBytes)")
-    }
+    valueSize = try settings.bytes("value-size", in: 0...Limits.valueBytes) ?? 256
     distribution =
       try settings.choice("distribution", [("uniform", .uniform), ("zipfian", .zipfian)])
       ?? .uniform
@@ -83,9 +83,9 @@ struct Plan: Sendable {
     options.consistency = try settings.choice("consistency", Levels.reads)
     writeOptions = options
     if !isAP, let level = options.consistency, level != .linearizable, level != .quorum {
-      guard op != .put || level.isReadOnly else {
+      guard level.isReadOnly || op.hasSteps else {
         throw UsageError(
-          level.refusal(in: .cp, isWrite: true)
+          level.refusal(in: .cp, isWrite: op == .put)
             + "; for an ap keyspace, use --mode ap --level LEVEL")
       }
       writeOptions.consistency = nil
@@ -101,6 +101,16 @@ struct Plan: Sendable {
     }
     core = try Client.settings(settings.texts("endpoints"))
     core.software = "kvbench"
+  }
+
+  /// Returns a warning for each given count that is higher than the workload can use.
+  func warnings(_ settings: Settings) -> [String] {
+    [("conns", conns, "clients"), ("threads", threads, "conns")].compactMap { name, used, limit in
+      guard settings.isExplicit(name), settings.text(name).flatMap({ Int($0) }) ?? 0 > used else {
+        return nil
+      }
+      return "warning: using --\(name) \(used), because it can't exceed --\(limit)"
+    }
   }
 
   /// Returns the reason why the ap workload cannot use this existing keyspace, or `nil` if it can.
@@ -128,13 +138,6 @@ struct Plan: Sendable {
       return nil
     }
     return "'\(name)' is an ap keyspace; use --mode ap --level LEVEL"
-  }
-
-  private static func seconds(_ settings: Settings, _ name: String) throws -> Double? {
-    guard let text = settings.text(name) else { return nil }
-    if text == "0", name == "warmup" { return 0 }
-    guard let duration = try settings.duration(name) else { return nil }
-    return Double(TimeAmount(duration).nanoseconds) / 1e9
   }
 }
 

@@ -2,4 +2,4 @@ import KVCommandLine
 
 // Create no closures here, because those in main.swift are main-actor isolated.
 Console.reserveClosedStreams()
-Bench.run(Array(CommandLine.arguments.dropFirst())).exit()
+Bench.run(Console.arguments).exit()

@@ -42,7 +42,9 @@ struct Context: Sendable {
     }
     options.consistency = try settings.choice("consistency", Levels.reads)
     options.after = try settings.integer("after", in: 0...UInt64.max).map { LogIndex($0) }
-    options.maximumAge = try settings.duration("max-age").map { TimeAmount($0) }
+    // Nodes cap a longer age at one day.
+    let maximumAge = try settings.duration("max-age", atMost: .seconds(86_400))
+    options.maximumAge = maximumAge.map { TimeAmount($0) }
     if options.consistency == nil {
       let usesSession = options.session != nil || options.after != nil
       options.consistency = usesSession ? .session : options.maximumAge.map { _ in .stale }
@@ -109,7 +111,7 @@ struct Context: Sendable {
 
   /// Converts a key or value from the command line to bytes, decoding it if `--hex` is set.
   func bytes(_ text: String, _ what: String) throws(UsageError) -> Bytes {
-    guard isHexadecimal else { return Bytes(text) }
+    guard isHexadecimal else { return Bytes(RawText.bytes(text)) }
     guard let bytes = Encodings.bytes(hexadecimal: text) else {
       throw UsageError("\(what) '\(text)' is not hexadecimal: expected pairs of digits 0-9, a-f")
     }

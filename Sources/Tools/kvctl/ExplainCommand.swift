@@ -15,7 +15,7 @@ enum ExplainCommand {
     ]
   ) { context in
     let typed = context.positional(0) ?? ""
-    guard let level = Consistency(name: typed) else {
+    guard let level = Consistency(name: typed.lowercased()) else {
       let names = Consistency.allCases.map(\.name)
       throw UsageError(
         "unknown consistency level '\(typed)'; the levels are \(names.joined(separator: ", "))"

@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVClient
 internal import KVCommandLine
+internal import KVText
 
 /// A `kvctl` subcommand.
 struct Subcommand: Sendable {
@@ -113,7 +114,7 @@ enum Kvctl {
       // `export`. They are recognized by their `--after` flag.
       let isRead = find(split(arguments).words)?.spec.flags.contains { $0.name == "after" } ?? false
       let prefix = error.outcome == .unknown && !isRead ? "outcome unknown: " : ""
-      Console.reportError("kvctl", "\(prefix)\(error.message)")
+      Console.reportError("kvctl", "\(prefix)\(error.message.escaped)")
       return ExitCode(error)
     } catch {
       Console.reportError("kvctl", "\(error)")
@@ -166,7 +167,8 @@ enum Kvctl {
     }
     let settings = try Settings(
       command.spec, parsed, environmentPrefix: environmentPrefix,
-      environment: Console.environment, read: Console.readText)
+      environment: Console.environment, otherFlags: commands.flatMap(\.spec.flags),
+      read: Console.readText)
     let context = try Context(settings)
     let exitCode: ExitCode
     do {

@@ -2,4 +2,4 @@ import KVCommandLine
 
 // Create no closures here, because those in main.swift are main-actor isolated.
 Console.reserveClosedStreams()
-await Kvctl.run(Array(CommandLine.arguments.dropFirst())).exit()
+await Kvctl.run(Console.arguments).exit()

@@ -12,7 +12,7 @@ enum NodeFlags {
         + " neither --peers nor --join is given, the node creates a single-node cluster. Once the"
         + " cluster exists, the node reads only its own address from this list"),
     Flag(
-      "join", value: "HOST:PORT", isSetting: false,
+      "join", value: "HOST:PORT",
       "join an existing cluster through any of its nodes; --peers is not needed. Ignored once this"
         + " node has joined"),
     Flag(
@@ -100,7 +100,7 @@ enum NodeFlags {
     ])
 
   static let config = CommandSpec(
-    "kvnode config", "show every setting of kvnode and its source",
+    "kvnode config", "validate the settings of kvnode and show their sources",
     examples: [("kvnode config --id 1", "the settings that 'kvnode --id 1' would run with")],
     flags: flags)
 }

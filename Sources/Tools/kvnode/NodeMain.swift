@@ -3,6 +3,7 @@ import KVBase
 import KVCommandLine
 internal import KVNodeContract
 import KVServer
+import KVText
 
 /// The entry point of `kvnode`. Reads the settings and serves until it receives a stop signal.
 enum NodeMain {
@@ -42,6 +43,7 @@ enum NodeMain {
 
   private static func showConfig(_ arguments: [String]) throws(UsageError) {
     guard let settings = try settings(NodeFlags.config, arguments) else { return }
+    try NodeSettings.validate(settings)
     var table = Table([.left("setting"), .elastic("value"), .left("from")])
     // Do not truncate values if the output goes to another program or a pager.
     if !Console.isOutputTerminal { table.width = .max }
@@ -58,6 +60,11 @@ enum NodeMain {
     Console.out(table.text())
   }
 
+  /// Formats every line of the log. The message may contain text from peers and clients.
+  static func logLine(_ message: String, node: UInt32) -> String {
+    "\(Console.time("%Y-%m-%dT%H:%M:%SZ")) kvnode \(node): \(message.escaped)"
+  }
+
   private static func serve(_ arguments: [String]) throws(UsageError) {
     guard let settings = try settings(NodeFlags.run, arguments) else { return }
     var configuration = try NodeSettings.configuration(settings, version: ToolVersion.current)
@@ -67,16 +74,15 @@ enum NodeMain {
     // Block the stop signals before any thread is created, so that every thread inherits the mask
     // and only `sigwait` receives them.
     stopped.block()
-    let log: @Sendable (String) -> Void = {
-      Console.err("\(Console.time("%Y-%m-%dT%H:%M:%SZ")) kvnode \(id): \($0)")
-    }
+    let log: @Sendable (String) -> Void = { Console.err(logLine($0, node: id)) }
     if let planted { log(planted) }
     if let join = try NodeSettings.join(settings, configuration) {
       do {
         try Server.checkStart(configuration, log: log)
         try join.prepare(&configuration)
       } catch {
-        Console.err("kvnode \(id): can't join the cluster through \(join.contact): \(error)")
+        Console.err(
+          "kvnode \(id): can't join the cluster through \(join.contact): \(error)".escaped)
         ExitCode.other.exit()
       }
     }
@@ -87,7 +93,7 @@ enum NodeMain {
       }
     } catch {
       Console.err(
-        "kvnode \(id): can't start: \((error as? StorageError)?.withRemedy ?? "\(error)")")
+        "kvnode \(id): can't start: \((error as? StorageError)?.withRemedy ?? "\(error)")".escaped)
       ExitCode.other.exit()
     }
     log("listening on \(server.address), data in \(configuration.dataDirectory)")

@@ -1,66 +1,99 @@
 import KVBase
+import KVClient
+import KVClientCore
 import KVCommand
 import KVCommandLine
 import KVFiles
 internal import KVNodeContract
 import KVNodeCore
 import KVServer
+import KVText
 
 /// Builds a `ServerConfiguration` from the settings. Invalid settings throw a `UsageError`.
 enum NodeSettings {
   static func configuration(
     _ settings: Settings, version: String
   ) throws(UsageError) -> ServerConfiguration {
-    guard let id = try settings.integer("id", in: UInt32(1)...65_535) else {
+    guard settings.has("id") else {
       throw UsageError("--id is missing: give this node a number, such as kvnode --id 1")
     }
-    let listen = try listen(settings, id: id)
-    let members = try members(settings, id: id, listen: listen)
-    var node = NodeConfiguration(node: NodeID(id), members: members, directoryID: 0)
-    node.software = version
+    var configuration = try resolve(settings)
+    configuration.node.software = version
+    return configuration
+  }
+
+  /// Checks the settings as a start would. Without `--id`, the checks that need it are skipped.
+  static func validate(_ settings: Settings) throws(UsageError) {
+    let configuration = try resolve(settings)
+    if settings.has("id") { _ = try join(settings, configuration) }
+  }
+
+  /// Throws one error with a line for each invalid setting.
+  private static func resolve(_ settings: Settings) throws(UsageError) -> ServerConfiguration {
+    var problems: [String] = []
+    func checked<T>(_ parse: () throws -> T?) -> T? {
+      do { return try parse() } catch {
+        // Several settings depend on `--peers`, and each of them reports its problem.
+        if !problems.contains("\(error)") { problems.append("\(error)") }
+        return nil
+      }
+    }
+    let id = checked { try settings.integer("id", in: UInt32(1)...65_535) }
+    let listen = checked { try Self.listen(settings, id: id ?? 1) } ?? ""
+    let peers = checked { try Self.peers(settings) }
+    let members = checked { try Self.members(settings, peers ?? [], id: id, listen: listen) }
+    var node = NodeConfiguration(node: NodeID(id ?? 1), members: members ?? [], directoryID: 0)
     node.holdsUpgrade = settings.isOn("upgrade-hold")
-    node.peerAddresses = try peerAddresses(settings, id: id)
+    node.peerAddresses = checked { try peerAddresses(settings, id: id) } ?? []
     // Without `--peers`, advertise no address, because other nodes may not be able to reach the
     // listen address. They can never reach a wildcard address.
     if settings.texts("peers").isEmpty || MemberRecord.isWildcard(node.address) {
       node.address = ""
     }
-    node.partitions = try partitions(settings)
-    node.replication = try replication(settings, nodes: members.count)
-    node.defaultMode = try settings.choice("mode", [("cp", .cp), ("ap", .ap)]) ?? .cp
+    node.defaultMode = checked { try settings.choice("mode", [("cp", .cp), ("ap", .ap)]) } ?? .cp
+    node.partitions = checked { try partitions(settings) } ?? node.partitions
+    node.replication = checked { try replication(settings, nodes: peers?.count ?? 0) } ?? 3
+    let reads = [("read-index", NodeConfiguration.LinearizableReads.readIndex), ("lease", .lease)]
     node.linearizableReads =
-      try settings.choice(
-        "linearizable-reads",
-        [("read-index", NodeConfiguration.LinearizableReads.readIndex), ("lease", .lease)])
-      ?? .readIndex
-    node.logKeepBytes = try settings.bytes("log-keep") ?? node.logKeepBytes
-    node.diskReserveBytes = try settings.bytes("disk-reserve")
-    node.hintKeepBytes = try settings.bytes("hint-keep") ?? node.hintKeepBytes
-    node.purgeHold = try purgeHold(settings)
-    node.verifyInterval = try verifyInterval(settings)
-    var configuration = ServerConfiguration(
-      node: node, dataDirectory: settings.text("data-dir") ?? "./kvnode-\(id)",
-      listen: listen)
-    configuration.eventsFile = settings.text("events")
-    if let bytes = try settings.bytes("cache") {
-      guard bytes >= 1 << 20 else { throw settings.invalidValue("cache", "at least 1MiB") }
-      configuration.cacheBytes = bytes
+      checked { try settings.choice("linearizable-reads", reads) } ?? .readIndex
+    node.logKeepBytes = checked { try settings.bytes("log-keep") } ?? node.logKeepBytes
+    node.diskReserveBytes = checked { try settings.bytes("disk-reserve") }
+    node.hintKeepBytes = checked { try settings.bytes("hint-keep") } ?? node.hintKeepBytes
+    let hold = checked { try settings.duration("purge-hold", atLeast: .seconds(1)) }
+    node.purgeHold = hold.map { TimeAmount($0) } ?? node.purgeHold
+    let interval = checked {
+      try settings.duration("verify-interval", atLeast: .seconds(1), allowsZero: true)
     }
+    node.verifyInterval = interval == .zero ? nil : interval.map { TimeAmount($0) }
+    var configuration = ServerConfiguration(
+      node: node, dataDirectory: settings.text("data-dir") ?? "./kvnode-\(id ?? 1)", listen: listen)
+    configuration.eventsFile = settings.text("events")
+    configuration.cacheBytes = checked { try settings.bytes("cache", in: 1 << 20...Int.max) }
     if settings.isExplicit("partitions") { configuration.givenPartitions = node.partitions }
     if settings.isExplicit("replication") { configuration.givenReplication = node.replication }
     if settings.isExplicit("mode") { configuration.givenMode = node.defaultMode }
-    configuration.isJoinGiven = settings.isExplicit("join")
+    configuration.isJoinGiven = checked { try contact(settings) } != nil
+    guard problems.isEmpty else {
+      let heading = problems.count > 1 ? ["\(problems.count) settings are invalid:"] : []
+      throw UsageError((heading + problems.map(\.escaped)).joined(separator: "\n  "))
+    }
     return configuration
+  }
+
+  /// Returns the address of `--join`. An empty variable or config line counts as absent, so that
+  /// one template can serve both the first nodes and later ones.
+  private static func contact(_ settings: Settings) throws(UsageError) -> String? {
+    guard let text = settings.text("join"),
+      !text.isEmpty || settings.setting("join").origin == .flag
+    else { return nil }
+    return try address(text, "--join: '\(text)'")
   }
 
   /// Returns the cluster to join, or `nil` if `--join` is absent or the node has already joined.
   static func join(
     _ settings: Settings, _ configuration: ServerConfiguration
   ) throws(UsageError) -> JoinCluster? {
-    guard let contact = settings.text("join") else { return nil }
-    if let problem = NodeAddress.problem(contact) {
-      throw UsageError("--join: '\(contact)' \(problem)")
-    }
+    guard let contact = try contact(settings) else { return nil }
     guard !DataDirectory.hasJoined(configuration.dataDirectory) else { return nil }
     let id = configuration.node.node
     let own = configuration.node.members.first { $0.node == id }
@@ -87,12 +120,7 @@ enum NodeSettings {
   /// Returns the listen address: `--listen` if given, otherwise the node's own entry in `--peers`,
   /// otherwise `127.0.0.1:7400+ID`.
   private static func listen(_ settings: Settings, id: UInt32) throws(UsageError) -> String {
-    if let given = settings.text("listen") {
-      if let problem = NodeAddress.problem(given) {
-        throw UsageError("--listen: '\(given)' \(problem)")
-      }
-      return given
-    }
+    if let given = settings.text("listen") { return try address(given, "--listen: '\(given)'") }
     if let own = try peers(settings).first(where: { $0.id == id }) { return own.text }
     guard id <= 65_535 - portBase else {
       throw UsageError(
@@ -123,19 +151,6 @@ enum NodeSettings {
     }
   }
 
-  private static func verifyInterval(_ settings: Settings) throws(UsageError) -> TimeAmount? {
-    guard let interval = settings.text("verify-interval").flatMap(Measure.duration),
-      interval == .zero || interval >= .seconds(1)
-    else { throw settings.invalidValue("verify-interval", "0, or at least 1s, such as 24h") }
-    return interval == .zero ? nil : .seconds(UInt64(interval.components.seconds))
-  }
-
-  private static func purgeHold(_ settings: Settings) throws(UsageError) -> TimeAmount {
-    guard let hold = settings.text("purge-hold").flatMap(Measure.duration), hold >= .seconds(1)
-    else { throw settings.invalidValue("purge-hold", "at least 1s, such as 10m") }
-    return .seconds(UInt64(hold.components.seconds))
-  }
-
   private static func partitions(_ settings: Settings) throws(UsageError) -> Int {
     let count = try settings.integer("partitions", in: 1...Limits.partitions) ?? 32
     guard count.nonzeroBitCount == 1 else {
@@ -148,13 +163,12 @@ enum NodeSettings {
   private static func peers(
     _ settings: Settings
   ) throws(UsageError) -> [(id: UInt32, text: String)] {
-    let given = try pairs(settings, "peers", form: "ID=HOST:PORT, such as 1=127.0.0.1:7401")
+    let given = try addresses(settings, "peers", example: "1=127.0.0.1:7401")
     if given.isEmpty, settings.setting("peers").origin != .unset {
       throw UsageError(
         "--peers is empty: list all nodes of the cluster, or omit it for a single-node cluster")
     }
     for (at, (node, address)) in given.enumerated() {
-      try check(address, of: node, "peers")
       if let other = given[..<at].first(where: { $0.text == address }) {
         throw UsageError("--peers gives nodes \(other.id) and \(node) the same address, \(address)")
       }
@@ -163,27 +177,27 @@ enum NodeSettings {
   }
 
   private static func members(
-    _ settings: Settings, id: UInt32, listen: String
+    _ settings: Settings, _ peers: [(id: UInt32, text: String)], id: UInt32?, listen: String
   ) throws(UsageError) -> [NodeConfiguration.Member] {
     let zones = try pairs(settings, "zones", form: "ID=ZONE, such as 1=east")
     for (node, zone) in zones { try check(zone: zone, "--zones: the zone of node \(node)") }
     try check(zone: settings.text("zone") ?? "", "--zone: the name")
     var members: [NodeConfiguration.Member] = []
-    let peers = try peers(settings)
     if !peers.isEmpty { try checkZones(zones.map(\.id), peers.map(\.id)) }
     for (node, address) in peers {
       let zone = zones.first { $0.id == node }?.text ?? ""
       members.append(.init(node: NodeID(node), address: address, zone: zone))
     }
+    guard members.count <= Limits.nodes else {
+      throw UsageError("--peers lists \(members.count) nodes; the limit is \(Limits.nodes)")
+    }
+    guard let id else { return members }
     if members.isEmpty {
       members = [.init(node: NodeID(id), address: listen)]
     }
     if members.count == 1, members[0].zone.isEmpty { members[0].zone = settings.text("zone") ?? "" }
     guard let own = members.firstIndex(where: { $0.node.rawValue == id }) else {
       throw UsageError("--peers does not list this node (\(id)): add \(id)=HOST:PORT")
-    }
-    guard members.count <= Limits.nodes else {
-      throw UsageError("--peers lists \(members.count) nodes; the limit is \(Limits.nodes)")
     }
     if let zone = settings.text("zone"), !zone.isEmpty, members.count > 1,
       members[own].zone != zone
@@ -211,7 +225,7 @@ enum NodeSettings {
     _ settings: Settings, nodes: Int
   ) throws(UsageError) -> Int {
     guard let asked = try settings.integer("replication", in: 1...7) else { return 3 }
-    guard asked <= nodes || !settings.has("peers") || !settings.isExplicit("replication") else {
+    guard asked <= nodes || nodes == 0 || !settings.isExplicit("replication") else {
       throw UsageError(
         "--replication \(asked) needs at least \(asked) nodes, but --peers lists \(nodes)")
     }
@@ -219,28 +233,33 @@ enum NodeSettings {
   }
 
   private static func peerAddresses(
-    _ settings: Settings, id: UInt32
+    _ settings: Settings, id: UInt32?
   ) throws(UsageError) -> [(node: NodeID, address: String)] {
-    let form = "ID=HOST:PORT, such as 2=127.0.0.1:9402"
-    var addresses: [(node: NodeID, address: String)] = []
-    for (node, address) in try pairs(settings, "peer-address", form: form) {
-      try check(address, of: node, "peer-address")
+    var overrides: [(node: NodeID, address: String)] = []
+    for (node, address) in try addresses(settings, "peer-address", example: "2=127.0.0.1:9402") {
       guard node != id else {
         throw UsageError(
-          "--peer-address lists this node (\(id)), but it applies only to other nodes: use "
+          "--peer-address lists this node (\(node)), but it applies only to other nodes: use "
             + "--listen for this node's address")
       }
       // The node does not have to be in `--peers`, because it may join later.
-      addresses.append((NodeID(node), address))
+      overrides.append((NodeID(node), address))
     }
-    return addresses
+    return overrides
   }
 
-  private static func check(
-    _ address: String, of node: UInt32, _ flag: String
-  ) throws(UsageError) {
-    guard let problem = NodeAddress.problem(address) else { return }
-    throw UsageError("--\(flag): the address '\(address)' of node \(node) \(problem)")
+  /// Parses a list of `ID=HOST:PORT` entries.
+  private static func addresses(
+    _ settings: Settings, _ name: String, example: String
+  ) throws(UsageError) -> [(id: UInt32, text: String)] {
+    try pairs(settings, name, form: "ID=HOST:PORT, such as \(example)").map {
+      (id, text) throws(UsageError) in
+      (id, try address(text, "--\(name): the address '\(text)' of node \(id)"))
+    }
+  }
+
+  private static func address(_ text: String, _ subject: String) throws(UsageError) -> String {
+    do { return try Endpoint.address(text) } catch { throw UsageError("\(subject) \(error)") }
   }
 
   private static func check(zone: String, _ what: String) throws(UsageError) {
@@ -255,14 +274,14 @@ enum NodeSettings {
   ) throws(UsageError) -> [(id: UInt32, text: String)] {
     var found: [(id: UInt32, text: String)] = []
     for item in settings.texts(name) {
-      let parts = item.split(separator: "=", maxSplits: 1)
-      guard parts.count == 2, let id = UInt32(parts[0]), (1...65_535).contains(id) else {
-        throw UsageError("--\(name): '\(item)' is not \(form)")
+      guard let (node, text) = Endpoint.nodeEntry(item) else {
+        throw UsageError("--\(name): '\(item)' is not \(form), with an ID from 1 to 65535")
       }
+      let id = node.rawValue
       guard !found.contains(where: { $0.id == id }) else {
         throw UsageError("--\(name) lists node \(id) twice")
       }
-      found.append((id, String(parts[1])))
+      found.append((id, text))
     }
     return found
   }

@@ -1,4 +1,4 @@
 import KVCommandLine
 
 Console.reserveClosedStreams()
-NodeMain.run(Array(CommandLine.arguments.dropFirst()))
+NodeMain.run(Console.arguments)

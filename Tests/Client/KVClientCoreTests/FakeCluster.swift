@@ -97,7 +97,11 @@ final class FakeCluster {
         }, defaultMode: .cp),
       leaders: Array(repeating: NodeID(0), count: partitions + 1))
     let given = endpoints ?? ids.map { "h\($0.rawValue):1" }
-    var settings = ClientSettings(endpoints: given.compactMap { Endpoint($0) })
+    var settings = ClientSettings(
+      endpoints: given.map { text in
+        let parts = text.split(separator: "=").map(String.init)
+        return Endpoint(node: UInt32(parts[0]).map { NodeID($0) }, address: parts[parts.count - 1])
+      })
     configure(&settings)
     core = ClientCore(
       settings: settings, random: SeededRandom(seed: 7),

@@ -136,7 +136,7 @@ import Testing
   }
 
   @Test func noDurations() {
-    for text in ["", "s", "-1s", "1x", "1 s", "1s2", "nan", "1e400s", "999999999999h"] {
+    for text in ["", "s", "-1s", "1x", "1s2", "nan", "1e400s", "999999999999h"] {
       #expect(Measure.duration(text) == nil, "\(text)")
     }
   }

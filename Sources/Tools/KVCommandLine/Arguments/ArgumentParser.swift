@@ -11,8 +11,9 @@ package struct ParsedArguments: Sendable, Equatable {
 }
 
 extension CommandSpec {
-  /// Parses a command line. Flags may be written as `--name value`, `--name=value` or `-n value`.
-  /// Everything after `--` is positional. A negative number is not treated as a flag.
+  /// Parses a command line. Flags may be written as `--name value`, `--name=value`, `-n value` or
+  /// `-nvalue`. Everything after `--` is positional. A negative number is not treated as a flag.
+  /// Only keys and values may contain invalid UTF-8.
   ///
   /// - Parameter lastValueWins: Whether a flag that does not repeat may be given again, which
   ///   replaces its value.
@@ -49,14 +50,13 @@ extension CommandSpec {
     _ argument: String, _ remaining: inout ArraySlice<String>, _ lastValueWins: Bool,
     into parsed: inout ParsedArguments
   ) throws(UsageError) {
-    let equals = argument.firstIndex(of: "=")
-    let written = String(argument[..<(equals ?? argument.endIndex)])
-    let attached = equals.map { String(argument[argument.index(after: $0)...]) }
-    let flag = try find(written)
+    let (flag, attached) = try split(argument)
     guard let value = flag.value else {
       if let attached {
         guard let isOn = Settings.boolean(attached) else {
-          throw UsageError("invalid value '\(attached)' for --\(flag.name): expected true or false")
+          throw UsageError(
+            "invalid value '\(RawText.escaped(attached))' for --\(flag.name): expected true or"
+              + " false")
         }
         parsed.flags[flag.name] = [isOn ? "true" : "false"]
       } else {
@@ -64,14 +64,34 @@ extension CommandSpec {
       }
       return
     }
-    guard let given = attached ?? remaining.popFirst() else {
-      throw UsageError("--\(flag.name) needs a value: --\(flag.name) \(value)")
+    let source = "--\(flag.name)"
+    let isNextAFlag = !flag.takesBytes && flags.contains { remaining.first == "--\($0.name)" }
+    guard var given = attached ?? (isNextAFlag ? nil : remaining.popFirst()) else {
+      throw UsageError("\(source) needs a value: \(source) \(value)")
+    }
+    if !flag.takesBytes { try RawText.requireUTF8(given, for: source) }
+    if flag.isPath {
+      given = try PathSetting.resolve(given, for: source, home: Console.environment["HOME"])
     }
     if parsed.flags[flag.name] != nil, !flag.repeats {
       guard lastValueWins else { throw UsageError("--\(flag.name) may be given only once") }
       parsed.flags[flag.name] = nil
     }
     parsed.flags[flag.name, default: []].append(given)
+  }
+
+  /// Returns the flag that `argument` names, and the value that is attached to it.
+  private func split(_ argument: String) throws(UsageError) -> (Flag, attached: String?) {
+    let assignment = RawText.assignment(argument)
+    let written = assignment?.name ?? argument
+    let name = written.unicodeScalars.dropFirst()
+    // `-keyspace` is a mistake for `--keyspace`, not `-k eyspace`.
+    if name.count > 1, flag(named: String(name)) == nil, let letter = name.first,
+      let flag = flags.first(where: { $0.short == Character(letter) && $0.value != nil })
+    {
+      return (flag, String(argument.unicodeScalars.dropFirst(2)))
+    }
+    return (try find(written), assignment?.value)
   }
 
   private func find(_ written: String) throws(UsageError) -> Flag {
@@ -95,7 +115,7 @@ extension CommandSpec {
     let dashes =
       positionals.isEmpty ? "" : ". To pass an argument that starts with a dash, put -- before it"
     return UsageError(
-      "unknown flag \(written) for \(self.name)\(hint.isEmpty ? "." : hint) Run "
+      "unknown flag \(RawText.escaped(written)) for \(self.name)\(hint.isEmpty ? "." : hint) Run "
         + "'\(self.name) --help' to list the flags\(dashes)")
   }
 
@@ -106,7 +126,12 @@ extension CommandSpec {
     }
     let takesAll = positionals.last?.repeats ?? false
     if given.count > positionals.count, !takesAll {
-      throw UsageError("unexpected argument '\(given[positionals.count])'; \(usageLine)")
+      let extra = RawText.escaped(given[positionals.count])
+      throw UsageError("unexpected argument '\(extra)'; \(usageLine)")
+    }
+    for (index, text) in given.enumerated() {
+      let positional = positionals[min(index, positionals.count - 1)]
+      if !positional.takesBytes { try RawText.requireUTF8(text, for: positional.name) }
     }
   }
 }

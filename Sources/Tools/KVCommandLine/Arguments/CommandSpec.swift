@@ -3,6 +3,7 @@ package struct Flag: Sendable {
   package var name: String
   package var short: Character?
   /// The placeholder for the value in the help text, in capitals. `nil` for a boolean flag.
+  /// Some placeholders also determine how the value is read: see `isPath` and `takesBytes`.
   package var value: String?
   package var help: String
   /// The default value as text, or `nil` if the flag has no default.
@@ -35,6 +36,12 @@ package struct Flag: Sendable {
     self.help = help
     self.isSetting = isSetting
   }
+
+  /// Whether the value is resolved by `PathSetting`.
+  var isPath: Bool { value == "FILE" || value == "DIR" }
+
+  /// Whether the value is a key, which need not be valid UTF-8. See `RawText`.
+  var takesBytes: Bool { value == "KEY" || value == "PREFIX" }
 }
 
 /// A positional command-line argument.
@@ -51,6 +58,9 @@ package struct Positional: Sendable {
     isOptional = optional
     self.repeats = repeats
   }
+
+  /// Whether the argument is a key or a value, which need not be valid UTF-8. See `RawText`.
+  var takesBytes: Bool { ["KEY", "PREFIX", "VALUE", "EXPECTED", "NEW"].contains(name) }
 }
 
 /// The declaration of a command's arguments. It drives parsing, the help text and `Settings`.

@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVText
 
 /// The effective settings of a command. In order of precedence, a value comes from a flag, an
 /// environment variable, the config file or the default.
@@ -32,6 +33,9 @@ package struct Settings: Sendable {
       self.values = values
       self.origin = origin
     }
+
+    /// Names the setting and its origin in an error message.
+    var source: String { origin == .flag ? "--\(name)" : "\(name) (\(origin))" }
   }
 
   package let command: String
@@ -41,45 +45,65 @@ package struct Settings: Sendable {
 
   /// Resolves all settings. If `--config` or its environment variable names a config file, `read`
   /// is called to load that file.
+  ///
+  /// - Parameter otherFlags: The flags of the tool's other commands. The config file may set them,
+  ///   so that one file serves all commands.
   package init(
     _ spec: CommandSpec, _ arguments: ParsedArguments, environmentPrefix: String,
-    environment: [String: String], read: (String) throws(UsageError) -> String
+    environment: [String: String], otherFlags: [Flag] = [],
+    read: (String) throws(UsageError) -> String
   ) throws(UsageError) {
     command = spec.name
     positionals = arguments.positionals
-    var file: [String: (value: String, line: Int)] = [:]
-    var path = ""
-    let variable = Self.variable("config", prefix: environmentPrefix)
-    if let config = arguments.flags["config"]?.first ?? environment[variable],
-      spec.flag(named: "config") != nil
-    {
-      path = config
-      file = try Self.parse(file: try read(config), path: config, spec)
+    func resolve(_ flag: Flag, _ file: ConfigFile?) throws(UsageError) -> Setting {
+      let variable = Self.variable(flag.name, prefix: environmentPrefix)
+      let home = environment["HOME"]
+      if let given = arguments.flags[flag.name] {
+        return Setting(name: flag.name, values: given, origin: .flag)
+      } else if flag.isSetting || flag.name == "config", let value = environment[variable] {
+        return try Self.setting(flag, value, from: .environment(variable: variable), home: home)
+      } else if flag.isSetting, let file, let entry = file.entries[flag.name] {
+        let origin = Origin.file(path: file.path, line: entry.line)
+        return try Self.setting(flag, entry.value, from: origin, home: home, literal: entry.literal)
+      }
+      return Self.byDefault(flag)
+    }
+    var file: ConfigFile?
+    if let flag = spec.flag(named: "config"), let path = try resolve(flag, nil).values.first {
+      file = try ConfigFile(try read(path), path: path, flags: spec.flags + otherFlags)
     }
     var settings: [Setting] = []
     for flag in spec.flags {
-      let variable = Self.variable(flag.name, prefix: environmentPrefix)
-      var setting = Setting(name: flag.name, values: [], origin: .unset)
-      if let given = arguments.flags[flag.name] {
-        setting.values = given
-        setting.origin = .flag
-      } else if flag.isSetting, let value = environment[variable] {
-        setting.values = flag.repeats ? Self.list(value) : [value]
-        setting.origin = .environment(variable: variable)
-      } else if flag.isSetting, let (value, line) = file[flag.name] {
-        setting.values = flag.repeats ? Self.list(value) : [value]
-        setting.origin = .file(path: path, line: line)
-      } else if let defaultValue = flag.defaultValue {
-        setting.values = [defaultValue]
-        setting.origin = .defaultValue
-      }
-      if flag.value == nil, let value = setting.values.first, Self.boolean(value) == nil {
-        throw UsageError(
-          "invalid value '\(value)' for \(flag.name) (\(setting.origin)): expected true or false")
+      let setting = try resolve(flag, file)
+      if flag.defaultValue != nil, setting.values.allSatisfy(\.isEmpty) {
+        throw UsageError("\(setting.source) is empty: give it a value, or omit it for the default")
       }
       settings.append(setting)
     }
     all = settings
+  }
+
+  /// Checks and converts a value from the environment or the config file.
+  private static func setting(
+    _ flag: Flag, _ value: String, from origin: Origin, home: String?, literal: String? = nil
+  ) throws(UsageError) -> Setting {
+    var setting = Setting(name: flag.name, values: [value], origin: origin)
+    let source = setting.source
+    try RawText.requireUTF8(value, for: source)
+    if flag.value == nil, boolean(value) == nil {
+      throw UsageError("invalid value '\(value.escaped)' for \(source): expected true or false")
+    }
+    if flag.isPath {
+      setting.values = [try PathSetting.resolve(value, for: source, home: home, literal: literal)]
+    } else if flag.repeats {
+      setting.values = list(value)
+    }
+    return setting
+  }
+
+  private static func byDefault(_ flag: Flag) -> Setting {
+    flag.defaultValue.map { Setting(name: flag.name, values: [$0], origin: .defaultValue) }
+      ?? Setting(name: flag.name, values: [], origin: .unset)
   }
 
   /// Resolves the settings of a command that has no environment variables. A flag that is not on
@@ -92,11 +116,7 @@ package struct Settings: Sendable {
       if let given = arguments.flags[name] {
         return Setting(name: name, values: given, origin: .flag)
       }
-      if let setting = stored.last(where: { $0.name == name }) { return setting }
-      guard let value = flag.defaultValue else {
-        return Setting(name: name, values: [], origin: .unset)
-      }
-      return Setting(name: name, values: [value], origin: .defaultValue)
+      return stored.last { $0.name == name } ?? Self.byDefault(flag)
     }
   }
 
@@ -105,51 +125,14 @@ package struct Settings: Sendable {
     prefix + name.uppercased().map { $0 == "-" ? "_" : String($0) }.joined()
   }
 
-  /// Parses a config file of `flag = value` lines. A line that starts with `#` is a comment. Double
-  /// quotes around a value are removed.
-  private static func parse(
-    file: String, path: String, _ spec: CommandSpec
-  ) throws(UsageError) -> [String: (value: String, line: Int)] {
-    var found: [String: (value: String, line: Int)] = [:]
-    for (index, raw) in file.split(separator: "\n", omittingEmptySubsequences: false).enumerated() {
-      let line = trim(raw)
-      if line.isEmpty || line.hasPrefix("#") { continue }
-      let source = "\(path), line \(index + 1)"
-      guard let equals = line.firstIndex(of: "=") else {
-        throw UsageError("\(source): invalid line '\(line)': expected 'flag = value'")
-      }
-      let name = String(trim(line[..<equals]))
-      var value = trim(line[line.index(after: equals)...])
-      if value.count >= 2, value.first == "\"", value.last == "\"" {
-        value = value.dropFirst().dropLast()
-      }
-      guard let flag = spec.flag(named: name), flag.isSetting, name != "config" else {
-        let known = spec.flags.filter(\.isSetting).map(\.name)
-        throw UsageError(
-          "\(source): unknown setting '\(name)'"
-            + Suggestion.sentence(for: name, among: known))
-      }
-      if let earlier = found[name] {
-        throw UsageError("\(source): '\(name)' is already set on line \(earlier.line)")
-      }
-      found[name] = (String(value), index + 1)
-    }
-    return found
-  }
-
-  package static func trim(_ text: Substring) -> Substring {
-    var text = text
-    while let first = text.first, first.isWhitespace { text.removeFirst() }
-    while let last = text.last, last.isWhitespace { text.removeLast() }
-    return text
-  }
+  package static func trim(_ text: Substring) -> Substring { text.trimmed }
 
   static func list(_ text: String) -> [String] {
     text.split(separator: ",").map { String(trim($0)) }
   }
 
   package static func boolean(_ text: String) -> Bool? {
-    switch text.lowercased() {
+    switch trim(text[...]).lowercased() {
     case "true", "yes", "on", "1": true
     case "false", "no", "off", "0": false
     default: nil
@@ -210,39 +193,68 @@ extension Settings {
     _ name: String, in range: ClosedRange<T>
   ) throws(UsageError) -> T? {
     guard let text = text(name) else { return nil }
-    guard let value = T(text), range.contains(value) else {
+    guard let value = T(text[...].trimmed), range.contains(value) else {
+      // The type's maximum is worth mentioning only if the value may have exceeded it.
+      let isOpen = range.upperBound == T.max && text.count < String(T.max).count
       let bounds =
-        range.upperBound == T.max
+        isOpen
         ? "of at least \(range.lowerBound)" : "from \(range.lowerBound) to \(range.upperBound)"
       throw invalidValue(name, "an integer \(bounds)")
     }
     return value
   }
 
-  /// Parses a positive duration such as `500ms`, `2s`, `1m` or `1h`. A bare number means seconds.
-  package func duration(_ name: String) throws(UsageError) -> Duration? {
+  /// Parses a duration with `Measure.duration`. The default minimum is the smallest duration that
+  /// the wire protocol does not round to zero.
+  ///
+  /// - Parameter allowsZero: Whether 0 is accepted in addition to the range.
+  package func duration(
+    _ name: String, atLeast minimum: Duration = .microseconds(1), atMost maximum: Duration? = nil,
+    allowsZero: Bool = false
+  ) throws(UsageError) -> Duration? {
     guard let text = text(name) else { return nil }
-    guard let value = Measure.duration(text), value > .zero else {
+    let maximum = maximum ?? Quantity.longestDuration
+    guard let value = Measure.duration(text),
+      (minimum...maximum).contains(value) || allowsZero && value == .zero
+    else {
       throw invalidValue(
-        name, "a positive duration such as 500ms, 2s or 1m (a bare number is seconds)")
+        name,
+        "\(allowsZero ? "0, or " : "")a duration of at least \(Self.bound(minimum)) and at most"
+          + " \(Self.bound(maximum)), such as 2s, 5min or 1h30m (a bare number is seconds)")
     }
     return value
   }
 
-  /// Parses a size in bytes such as `64MiB`, `1GB` or `4096`.
-  package func bytes(_ name: String) throws(UsageError) -> Int? {
+  /// Formats a bound of a range in its largest unit, rounded down.
+  private static func bound(_ duration: Duration) -> String {
+    let units: [(name: String, length: Duration)] = [
+      ("d", .seconds(86_400)), ("s", .seconds(1)), ("ms", .milliseconds(1)),
+    ]
+    let unit = units.first { $0.length <= duration } ?? ("us", .microseconds(1))
+    return "\(Int((duration / unit.length).nextUp))\(unit.name)"
+  }
+
+  /// Parses a size with `Measure.bytes`.
+  package func bytes(_ name: String, in range: ClosedRange<Int> = 0...Int.max) throws(UsageError)
+    -> Int?
+  {
     guard let text = text(name) else { return nil }
-    guard let value = Measure.bytes(text) else {
-      throw invalidValue(name, "a size in bytes such as 4096, 64KiB or 1GiB")
+    guard let value = Measure.bytes(text), range.contains(value) else {
+      let (lowest, highest) = (UInt64(range.lowerBound), UInt64(range.upperBound))
+      throw invalidValue(
+        name,
+        "a size from \(Measure.show(bytes: lowest)) to \(Measure.show(bytes: highest)), written"
+          + " like 4096, 64KiB or 1.5GiB")
     }
     return value
   }
 
+  /// Returns the choice that the setting names, in any letter case.
   package func choice<T>(
     _ name: String, _ choices: [(name: String, value: T)]
   ) throws(UsageError) -> T? {
-    guard let text = text(name) else { return nil }
-    if let found = choices.first(where: { $0.name == text }) { return found.value }
+    guard let text = text(name)?[...].trimmed.lowercased() else { return nil }
+    if let found = choices.first(where: { $0.name.lowercased() == text }) { return found.value }
     let names = choices.map(\.name)
     throw UsageError(
       invalidValue(name, (names.count == 1 ? "" : "one of ") + names.joined(separator: ", "))
@@ -253,8 +265,7 @@ extension Settings {
   /// Returns the error for an invalid value of the setting `name`.
   package func invalidValue(_ name: String, _ expected: String) -> UsageError {
     let setting = setting(name)
-    let source = setting.origin == .flag ? "--\(name)" : "\(name) (\(setting.origin))"
-    return UsageError(
-      "invalid value '\(setting.values.first ?? "")' for \(source): expected \(expected)")
+    let value = RawText.escaped(setting.values.first ?? "")
+    return UsageError("invalid value '\(value)' for \(setting.source): expected \(expected)")
   }
 }

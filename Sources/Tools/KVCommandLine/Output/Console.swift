@@ -23,14 +23,22 @@ package enum Console {
   static func errRaw(_ text: String) { write(Array(text.utf8), to: STDERR_FILENO) }
 
   /// Writes an error message to standard error. The message is prefixed with the tool's name unless
-  /// it already starts with that name.
+  /// it already starts with that name. Control characters other than line feeds and tabs are
+  /// escaped.
   package static func reportError(_ tool: String, _ problem: String) {
     let text = errorText(tool, problem)
-    err(isErrorTerminal ? TextLayout.wrapped(text, width: 80).joined(separator: "\n") : text)
+    err(isErrorTerminal ? wrapped(text) : text)
+  }
+
+  /// Wraps each long line separately, so that the message keeps its own line breaks.
+  static func wrapped(_ text: String) -> String {
+    text.split(separator: "\n", omittingEmptySubsequences: false).map(String.init)
+      .flatMap { $0.count > 80 ? TextLayout.wrapped($0, width: 80) : [$0] }.joined(separator: "\n")
   }
 
   static func errorText(_ tool: String, _ problem: String) -> String {
-    problem.hasPrefix("\(tool) ") ? problem : "\(tool): \(problem)"
+    let text = problem.hasPrefix("\(tool) ") ? problem : "\(tool): \(problem)"
+    return Escaping.printable(RawText.bytes(text), keepsLayout: true)
   }
 
   /// Returns the current time in UTC, formatted by `strftime`.
@@ -66,16 +74,25 @@ package enum Console {
     }
   }
 
-  /// The environment variables of the process.
+  /// The arguments of the process without the program's name, as `RawText`.
+  /// `CommandLine.arguments` would replace invalid UTF-8.
+  package static var arguments: [String] {
+    Array(unsafe texts(in: CommandLine.unsafeArgv).dropFirst())
+  }
+
+  /// The environment variables of the process, as `RawText`.
   package static var environment: [String: String] {
-    var found: [String: String] = [:]
-    var entry = unsafe environ
-    while let text = unsafe entry.pointee {
-      let pair = unsafe String(cString: text)
-      if let equals = pair.firstIndex(of: "=") {
-        found[String(pair[..<equals])] = String(pair[pair.index(after: equals)...])
-      }
-      unsafe entry += 1
+    let pairs = unsafe texts(in: environ).compactMap(RawText.assignment)
+    return Dictionary(pairs.map { ($0.name, $0.value) }) { _, last in last }
+  }
+
+  /// Reads a null-terminated list of C strings.
+  private static func texts(in list: UnsafeMutablePointer<UnsafeMutablePointer<CChar>?>) -> [String]
+  {
+    var found: [String] = []
+    while let text = unsafe list[found.count] {
+      let bytes = unsafe Array(UnsafeRawBufferPointer(start: text, count: strlen(text)))
+      found.append(RawText.text(bytes))
     }
     return found
   }

@@ -1,46 +1,10 @@
 /// Parses and formats durations, byte sizes and counts for the command line.
 package enum Measure {
-  /// Parses a duration such as `250us`, `500ms`, `1.5s`, `1m` or `1h`. A bare number means seconds.
-  package static func duration(_ text: String) -> Duration? {
-    let (number, unit) = split(text)
-    guard let value = Double(number), value.isFinite, value >= 0 else { return nil }
-    let nanoseconds: Double? =
-      switch unit {
-      case "us", "µs": value * 1e3
-      case "ms": value * 1e6
-      case "s", "": value * 1e9
-      case "m": value * 60e9
-      case "h": value * 3600e9
-      default: nil
-      }
-    guard let nanoseconds, nanoseconds <= 1e18 else { return nil }
-    return .nanoseconds(Int64(nanoseconds))
-  }
+  /// Parses a duration such as `500ms`, `1.5s`, `5min` or `1h30m`. A bare number means seconds.
+  package static func duration(_ text: String) -> Duration? { Quantity.duration(text) }
 
-  /// Parses a size such as `4096`, `64KiB` or `1GB`.
-  package static func bytes(_ text: String) -> Int? {
-    let (number, unit) = split(text)
-    guard let value = Int(number), value >= 0 else { return nil }
-    let factor: Int? =
-      switch unit.lowercased() {
-      case "", "b": 1
-      case "k", "kib": 1 << 10
-      case "m", "mib": 1 << 20
-      case "g", "gib": 1 << 30
-      case "kb": 1_000
-      case "mb": 1_000_000
-      case "gb": 1_000_000_000
-      default: nil
-      }
-    guard let factor else { return nil }
-    let (product, overflow) = value.multipliedReportingOverflow(by: factor)
-    return overflow ? nil : product
-  }
-
-  private static func split(_ text: String) -> (number: String, unit: String) {
-    let number = text.prefix { $0.isASCII && ($0.isNumber || $0 == ".") }
-    return (String(number), String(text.dropFirst(number.count)))
-  }
+  /// Parses a size such as `4096`, `64Mi`, `1.5GiB` or `1GB`.
+  package static func bytes(_ text: String) -> Int? { Quantity.bytes(text) }
 
   /// Formats a size, such as `512 B` or `3.4 MiB`.
   package static func show(bytes: UInt64) -> String {

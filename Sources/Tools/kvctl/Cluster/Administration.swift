@@ -28,10 +28,10 @@ struct Administration {
   /// Parses the positional argument at `index` as a node ID, such as `3` or `n3`.
   func node(at index: Int = 0) throws(UsageError) -> NodeID {
     let text = context.positional(index) ?? ""
-    guard let id = UInt32(text.hasPrefix("n") ? String(text.dropFirst()) : text), id > 0 else {
-      throw UsageError("invalid node ID '\(text)': expected a positive number, such as 3")
+    guard let id = UInt16(text.hasPrefix("n") ? String(text.dropFirst()) : text), id > 0 else {
+      throw UsageError("invalid node ID '\(text)': expected a number from 1 to 65535, such as 3")
     }
-    return NodeID(id)
+    return NodeID(UInt32(id))
   }
 
   /// Returns the member record for a joining node, with the zone from `--zone`.

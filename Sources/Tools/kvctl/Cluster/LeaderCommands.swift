@@ -39,7 +39,7 @@ enum LeaderCommands {
     ]
   ) { context in
     let cluster = Administration(context)
-    let (name, node) = (context.positional(0) ?? "", try cluster.node(at: 1))
+    let (name, node) = (context.positional(0)?.lowercased() ?? "", try cluster.node(at: 1))
     let wait = try context.settings.duration("wait") ?? .zero
     let status = try await cluster.status()
     let map = status.view.map

@@ -31,9 +31,10 @@ enum MemberChanges {
     ]
   ) { context in
     let cluster = Administration(context)
-    let (node, address) = (try cluster.node(), context.positional(1) ?? "")
-    guard Endpoint(address)?.address == address else {
-      throw UsageError("invalid address '\(address)': expected HOST:PORT, such as 127.0.0.1:7404")
+    let (node, typed) = (try cluster.node(), context.positional(1) ?? "")
+    let address: String
+    do { address = try Endpoint.address(typed) } catch {
+      throw UsageError("invalid address '\(typed)': it \(error)")
     }
     let status = try await cluster.status()
     if let other = status.view.map.members.first(where: {

@@ -36,7 +36,7 @@ enum VerifyCommand {
       throw KVError(.rejected, .conditionFailed, VerificationStep.versionMessage)
     }
     var groups = map.replicaSets.indices.map { GroupID(UInt32($0)) }
-    if let name = context.positional(0) {
+    if let name = context.positional(0)?.lowercased() {
       groups.removeAll { $0.label != name }
       guard !groups.isEmpty else {
         throw UsageError(

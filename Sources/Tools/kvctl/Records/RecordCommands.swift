@@ -47,7 +47,8 @@ enum RecordCommands {
     let value = try value(context)
     var options = try context.options()
     options.context = try versionContext(context)
-    options.timeToLive = try context.settings.duration("ttl").map { TimeAmount($0) }
+    let timeToLive = try context.settings.duration("ttl", atLeast: .milliseconds(1))
+    options.timeToLive = timeToLive.map { TimeAmount($0) }
     return try await write(
       .mutate(key: key, .put(value: value, condition: try condition(context) ?? .always)), key,
       options, context)
@@ -148,7 +149,9 @@ enum RecordCommands {
   ) { context in
     let key = try context.bytes(context.positional(0) ?? "", "the key")
     guard let delta = Int64(context.positional(1) ?? "1") else {
-      throw UsageError("invalid DELTA '\(context.positional(1) ?? "")': expected an integer")
+      throw UsageError(
+        "invalid DELTA '\(context.positional(1) ?? "")': expected an integer from \(Int64.min) to"
+          + " \(Int64.max)")
     }
     let everything = Int64.min...Int64.max
     return try await write(

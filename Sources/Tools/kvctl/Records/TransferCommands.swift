@@ -200,7 +200,8 @@ enum TransferCommands {
     let options = try context.options()
     var output = try FileWriter(path: path)
     var progress = Progress("export")
-    var query = ScanQuery(prefix: Bytes(context.settings.text("prefix") ?? ""), limit: 1024)
+    let prefix = try context.bytes(context.settings.text("prefix") ?? "", "the prefix")
+    var query = ScanQuery(prefix: prefix, limit: 1024)
     var done = 0
     repeat {
       let outcome = await context.client.perform(.scan(query), options)

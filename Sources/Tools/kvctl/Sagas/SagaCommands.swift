@@ -220,10 +220,10 @@ enum SagaCommands {
   ) throws(UsageError) -> (text: String, inputs: [String: String]) {
     var inputs: [String: String] = [:]
     for word in context.settings.positionals.dropFirst() {
-      guard let equals = word.firstIndex(of: "=") else {
+      guard let (name, value) = RawText.assignment(word) else {
         throw UsageError("invalid input '\(word)': expected NAME=VALUE")
       }
-      inputs[String(word[..<equals])] = String(word[word.index(after: equals)...])
+      inputs[name] = value
     }
     return (try Console.readText(context.positional(0) ?? "-"), inputs)
   }

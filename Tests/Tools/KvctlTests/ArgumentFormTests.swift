@@ -1,0 +1,80 @@
+import Foundation
+import Testing
+
+@testable import Loopback
+
+/// Runs the programs through a shell, because only a shell can pass arguments that are not UTF-8.
+@Suite(.timeLimit(.minutes(1))) struct ArgumentFormTests {
+  /// Returns the standard output and standard error of `script`.
+  private func run(_ script: String) async throws -> String {
+    let server = try await LoopbackServer.start()
+    defer { server.stop() }
+    let programs = URL(filePath: "/proc/self/exe").resolvingSymlinksInPath()
+      .deletingLastPathComponent()
+    let (process, output) = (Process(), Pipe())
+    process.executableURL = URL(filePath: "/bin/bash")
+    process.arguments = ["-c", "exec 2>&1; " + script]
+    process.environment = [
+      "PATH": programs.path + ":/usr/bin:/bin", "KVCTL_ENDPOINTS": server.endpoint,
+      "KVBENCH_ENDPOINTS": server.endpoint,
+    ]
+    process.standardInput = FileHandle.nullDevice
+    process.standardOutput = output
+    try await withCheckedThrowingContinuation { (done: CheckedContinuation<Void, any Error>) in
+      process.terminationHandler = { _ in done.resume() }
+      do { try process.run() } catch { done.resume(throwing: error) }
+    }
+    return String(decoding: try output.fileHandleForReading.readToEnd() ?? Data(), as: UTF8.self)
+  }
+
+  @Test func keysAndValuesKeepTheirBytes() async throws {
+    let latin =
+      #"kvctl put $'M\xf6' $'\xff'; kvctl get --hex 4df6; kvctl get $'M\xfc' 2>&-; echo $?"#
+    #expect(try await run(latin) == "OK\nff\n3\n")
+    let decomposed = #"kvctl put $'e\xcc\x81' $'e\xcc\x81'; kvctl get --hex 65cc81"#
+    #expect(try await run(decomposed) == "OK\n65cc81\n")
+  }
+
+  @Test func otherInvalidUTF8IsAUsageError() async throws {
+    for script in [#"kvctl get a -k $'\xf6'"#, #"KVCTL_KEYSPACE=$'\xf6' kvctl get a"#] {
+      let output = try await run(script + "; echo $?")
+      #expect(output.contains(#"'\xf6'"#) && output.hasSuffix("not valid UTF-8\n2\n"), "\(output)")
+    }
+  }
+
+  @Test func attachedValuesMayPrecedeTheCommand() async throws {
+    let output = try await run("kvctl -kcarts put a tea >/dev/null; kvctl -ojson get a -kcarts")
+    #expect(output.hasPrefix("{") && output.contains("tea"), "\(output)")
+  }
+
+  @Test func oneConfigFileServesAllCommands() async throws {
+    func explain(_ line: String) async throws -> String {
+      try await run("kvctl explain consistency ONE --config <(echo '\(line)') >/dev/null; echo $?")
+    }
+    #expect(try await explain("keyspace = carts") == "0\n")
+    #expect(try await explain("keyspce = carts").hasSuffix("did you mean keyspace?\n2\n"))
+    #expect(try await explain("ttl = 1s").hasSuffix("pass --ttl as a flag\n2\n"))
+  }
+
+  @Test(arguments: [
+    ("kvctl put a b -kcarts --ttl 500us", "at least 1ms"),
+    ("kvctl put a b -kcarts --ttl 9999w", "at most 11574d"),
+    ("kvctl get a --max-age 2d", "at most 1d"), ("kvctl get a --timeout 1ns", "at least 1us"),
+    ("kvctl get a --after 18446744073709551616", "to 18446744073709551615"),
+    ("kvctl members drain 70000", "1 to 65535"), ("kvbench --value-size 2MiB", "to 1.0 MiB"),
+    ("kvbench --op mixed --consistency one", "use --mode ap"),
+  ])
+  func aValueOutOfRangeIsRefusedWithTheRange(_ command: String, _ range: String) async throws {
+    let output = try await run(command + "; echo $?")
+    #expect(output.contains(range) && output.hasSuffix("\n2\n"), "\(output)")
+  }
+
+  /// Catching up would take a million calls.
+  @Test func anUnreachableRateDoesNotProlongTheRun() async throws {
+    let output = try await run(
+      "timeout 20 kvbench --rate 10000000 --seconds 100ms --warmup 0s --clients 1 --conns 2"
+    )
+    #expect(output.contains("--rate was not reached") && output.contains("ops_per_s"), "\(output)")
+    #expect(output.contains("using --conns 1"))
+  }
+}
