@@ -33,10 +33,6 @@ enum Bench {
         "rate", value: "N",
         "start N calls per second instead of as many as possible. If all clients are busy, a call"
           + " waits, and the wait counts as latency"),
-      Flag(
-        "catch-up",
-        "with --rate, start every call that is due within --seconds, even if the run then takes"
-          + " longer"),
       Flag("conns", value: "N", default: "8", "connections to each node, shared by the clients"),
       Flag("threads", value: "N", default: "1", "number of load generator threads"),
       Flag(
@@ -145,9 +141,6 @@ enum Bench {
       Console.err("loaded \(Measure.grouped(plan.keys)) keys in \(seconds) s")
     }
     let result = try phase(threads, .measure)
-    if result.hasDroppedCalls {
-      Console.err("warning: --rate was not reached; the calls overdue at the end were not started")
-    }
     Console.out(result.line(plan) + "\n")
     return result.histogram.count > 0 ? .ok : .unavailable
   }
@@ -174,15 +167,12 @@ struct LoadResult: Sendable {
   var histogram = Histogram()
   var failed = 0
   var firstProblem: String?
-  /// Whether calls that were due under `--rate` were never started.
-  var hasDroppedCalls = false
   var transfers = Transfers()
 
   mutating func merge(_ other: LoadResult) {
     histogram.merge(other.histogram)
     failed += other.failed
     firstProblem = firstProblem ?? other.firstProblem
-    hasDroppedCalls = hasDroppedCalls || other.hasDroppedCalls
     transfers.merge(other.transfers)
   }
 

@@ -125,15 +125,11 @@ final class LoadThread: @unchecked Sendable {
   private func beginDueCalls() {
     let now = SystemClock.instant()
     while pace?.isPast(measureUntil) ?? false, idle.popLast() != nil { end() }
-    if now >= measureUntil + Pace.grace, !plan.catchesUp || result.failed > 0 {
-      while idle.popLast() != nil {
-        result.hasDroppedCalls = true
-        end()
-      }
-    }
     while let client = idle.last, let since = pace?.next(now: now) {
       idle.removeLast()
-      measureNext(client, at: since)
+      // A call that was due before the end of the run is normally started, however late it is. If
+      // any call has failed, the backlog is dropped at the end of the run instead.
+      measureNext(client, at: result.failed == 0 ? since : now)
       startTimes[client] = since
     }
   }

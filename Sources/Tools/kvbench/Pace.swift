@@ -10,9 +10,6 @@ struct Pace {
   /// period. This much delay is therefore not counted as latency.
   static let resolution = TimeAmount.milliseconds(1)
 
-  /// How long after the end of the run an overdue call may still start. This covers a late timer.
-  static let grace = TimeAmount.milliseconds(50)
-
   private let interval: TimeAmount
   private var due: Instant
 

@@ -22,8 +22,6 @@ struct Plan: Sendable {
   /// The target rate in calls per second. If `nil`, each client starts its next call as soon as the
   /// previous one finishes.
   var rate: Int?
-  /// Whether calls that are overdue at the end of the run are still started.
-  var catchesUp: Bool
   var conns: Int
   var threads: Int
   var seconds: Double
@@ -53,7 +51,6 @@ struct Plan: Sendable {
     clients = try settings.integer("clients", in: 1...100_000) ?? 64
     rate = try settings.integer("rate", in: 1...10_000_000)
     if rate != nil, op.hasSteps { throw UsageError("--rate cannot be used with --op \(op.name)") }
-    catchesUp = settings.isOn("catch-up")
     conns = min(try settings.integer("conns", in: 1...1000) ?? 8, clients)
     threads = min(try settings.integer("threads", in: 1...64) ?? 1, conns)
     seconds = try settings.duration("seconds").map { $0 / .seconds(1) } ?? 10
