@@ -119,6 +119,12 @@ extension Client {
     _ definition: SagaDefinition, inputs: [String: String], _ id: String?, _ call: CallDeadline
   ) async throws(KVError) -> String {
     var (plan, partitions) = try await plan(definition, inputs: inputs, call)
+    let size = SagaRequest.start(plan).encoded.count
+    guard size <= Limits.sagaPlanBytes else {
+      throw KVError(
+        .rejected, .invalidArgument,
+        "saga too large: \(size) bytes with its inputs filled in (limit \(Limits.sagaPlanBytes))")
+    }
     if let id, let created = GeneratedSagaID.createdMilliseconds(of: id, title: plan.title) {
       var repeated = plan
       repeated.createdMilliseconds = created

@@ -3,23 +3,30 @@ internal import KVClient
 internal import KVClientCore
 internal import KVCommandLine
 internal import KVLeaderless
+internal import KVText
 internal import KVWire
 
 /// The state that every `kvctl` command receives: its settings, a client and the output format.
 struct Context: Sendable {
   enum OutputFormat: Sendable { case simple, json, table }
 
+  static let formats: [(name: String, value: OutputFormat)] = [
+    ("simple", .simple), ("json", .json), ("table", .table),
+  ]
+
   let settings: Settings
   let client: Client
   let form: OutputFormat
+  /// Whether `--raw` is set.
+  let isRaw: Bool
   let timeout: Duration
 
   init(_ settings: Settings) throws {
     self.settings = settings
     client = try Client(endpoints: settings.texts("endpoints"))
-    form =
-      try settings.choice(
-        "output", [("simple", .simple), ("json", .json), ("table", .table)]) ?? .simple
+    let chosen = try settings.choice("output", Self.formats) ?? .simple
+    isRaw = settings.all.contains { $0.name == "raw" } && settings.isOn("raw")
+    form = isRaw ? .simple : chosen
     timeout = try settings.duration("timeout") ?? .seconds(5)
   }
 
@@ -99,6 +106,19 @@ struct Context: Sendable {
     }
   }
 
+  /// Records several writes with one update of the session file.
+  func remember(writes: [(key: Bytes, outcome: Outcome)], _ options: CallOptions) throws {
+    try sessionFile?.update { session in
+      for (key, outcome) in writes {
+        switch outcome {
+        case .applied(_, let receipt): session.add(index: receipt.index, of: receipt.group)
+        case .stored(let receipt): session.add(receipt, keyspace: options.keyspace, key: key)
+        default: break
+        }
+      }
+    }
+  }
+
   // MARK: Input and output
 
   var isHexadecimal: Bool {
@@ -116,13 +136,18 @@ struct Context: Sendable {
     return Bytes(bytes)
   }
 
-  /// Returns `bytes` for standard output, in hexadecimal if `--hex` is set.
+  /// Returns `bytes` as a field of a line on standard output, in hexadecimal if `--hex` is set. On a
+  /// terminal, line feeds and tabs are escaped too, so that one record cannot look like several.
   func shown(_ bytes: Bytes) -> [UInt8] {
-    isHexadecimal ? Array(bytes.hexadecimal.utf8) : bytes.array
+    if isHexadecimal { return Array(bytes.hexadecimal.utf8) }
+    return Console.isOutputTerminal ? Array(Escaping.printable(bytes.array).utf8) : bytes.array
   }
 
-  /// Formats `bytes` for a table cell. Bytes that are not text are shown in hexadecimal.
-  func cell(_ bytes: Bytes) -> String {
+  /// Formats `bytes` for a table cell or a message, with control characters escaped.
+  func cell(_ bytes: Bytes) -> String { text(bytes).escaped }
+
+  /// Returns `bytes` as text, or in hexadecimal if they are not text or `--hex` is set.
+  func text(_ bytes: Bytes) -> String {
     if isHexadecimal { return bytes.hexadecimal }
     return bytes.text ?? "0x" + bytes.hexadecimal
   }

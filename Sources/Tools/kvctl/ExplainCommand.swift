@@ -12,6 +12,7 @@ enum ExplainCommand {
     ],
     positionals: [
       Positional("LEVEL", "linearizable, quorum, session, stale, one or all")
+        .offering(Levels.reads.map(\.name))
     ]
   ) { context in
     let typed = context.positional(0) ?? ""

@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVClient
 internal import KVCommandLine
+internal import KVText
 
 /// A `kvctl` subcommand.
 struct Subcommand: Sendable {
@@ -15,12 +16,19 @@ struct Subcommand: Sendable {
 enum Kvctl {
   static let environmentPrefix = "KVCTL_"
 
-  static let commands: [Subcommand] =
-    RecordCommands.all + ReadCommands.all + [ScanCommandLine.scan] + SiblingCommands.all
-    + RepairCommands.all + [CompactCommand.compact]
-    + SagaCommands.all + TransferCommands.all + KeyspaceCommands.all + ClusterCommands.all + [
-      ExplainCommand.explain
-    ]
+  /// The commands, grouped as the overview lists them.
+  static let topics: [(title: String, commands: [Subcommand])] = [
+    ("Records", ReadCommands.all + [ScanCommandLine.scan] + RecordCommands.all),
+    ("Keyspaces", KeyspaceCommands.all + TransferCommands.all),
+    ("Siblings and repair (ap keyspaces)", SiblingCommands.all + RepairCommands.all),
+    ("Sagas", SagaCommands.all),
+    ("Cluster state", [ClusterCommands.status, ClusterCommands.health, WhereCommand.command]),
+    ("Membership", MembersCommand.all + PlanCommands.all),
+    ("Replicas and leaders", MoveCommands.all + LeaderCommands.all),
+    ("Maintenance", [VerifyCommand.command, CompactCommand.compact] + UpgradeCommands.all),
+    ("Other", [ExplainCommand.explain, CompletionCommand.completion, ClusterCommands.version]),
+  ]
+  static let commands = topics.flatMap(\.commands)
 
   /// The flags that every command accepts.
   static let commonFlags: [Flag] = [
@@ -35,7 +43,8 @@ enum Kvctl {
     Flag(
       "output", short: "o", value: "FORM", default: "simple",
       "output format: simple, json or table; commands that have no table format print the simple"
-        + " format instead"),
+        + " format instead"
+    ).offering(Context.formats.map(\.name)),
     Flag("config", value: "FILE", "config file with 'flag = value' lines"),
   ]
 
@@ -46,23 +55,24 @@ enum Kvctl {
     "meta", "also print the version, the responding node and how the call was served")
   /// The `--consistency` flag of write commands that support both keyspace modes.
   static let writeLevelFlag = levelFlag(
-    "in a cp keyspace, \(cpWrites). In an ap keyspace, \(apLevels)")
+    "in a cp keyspace, \(cpWrites). In an ap keyspace, \(apLevels)", Levels.writes.map(\.name))
   /// The `--consistency` flag of write commands that support only cp keyspaces.
-  static let cpWriteLevelFlag = levelFlag(cpWrites)
+  static let cpWriteLevelFlag = levelFlag(cpWrites, ["linearizable", "quorum"])
   /// The `--consistency` flag of commands that support only ap keyspaces.
-  static let apLevelFlag = levelFlag(apLevels)
+  static let apLevelFlag = levelFlag(apLevels, APFlags.levels.map(\.name))
   private static let cpWrites =
     "linearizable (the default) or quorum; both wait until a majority has the write on disk"
   private static let apLevels = "the number of replicas to wait for: one, quorum or all"
-  private static func levelFlag(_ text: String) -> Flag {
-    Flag("consistency", value: "LEVEL", text)
+  private static func levelFlag(_ text: String, _ levels: [String]) -> Flag {
+    Flag("consistency", value: "LEVEL", text).offering(levels)
   }
   static let readFlags: [Flag] = [
     Flag(
       "consistency", value: "LEVEL",
       "consistency level of the read. In a cp keyspace: linearizable (the default), quorum, session"
         + " or stale. In an ap keyspace: one, quorum, all or session. See 'kvctl explain"
-        + " consistency LEVEL'"),
+        + " consistency LEVEL'"
+    ).offering(Levels.reads.map(\.name)),
     Flag(
       "after", value: "INDEX",
       "in a cp keyspace, read from a replica that has applied the log up to INDEX. A write with"
@@ -81,7 +91,7 @@ enum Kvctl {
     "keep a session token in FILE. Reads then default to --consistency session: they return"
       + " nothing older than the session has already written or read. In ap keyspaces, this holds"
       + " only for the 256 most recently used keys. The token does not replace --context, which a"
-      + " put still needs to overwrite siblings")
+      + " put still needs to overwrite siblings. Parallel commands can share FILE")
 
   /// Creates a subcommand. Prefixes `name` with `kvctl` in the help text and appends `commonFlags`
   /// to `flags`.
@@ -106,17 +116,17 @@ enum Kvctl {
     do {
       return try await dispatch(arguments)
     } catch let error as UsageError {
-      Console.reportError("kvctl", "\(error)")
+      Console.reportError("kvctl", "\(error)".escaped)
       return .usage
     } catch let error as KVError {
       // A read changes nothing, so omit the "outcome unknown" prefix for `get`, `scan` and
       // `export`. They are recognized by their `--after` flag.
       let isRead = find(split(arguments).words)?.spec.flags.contains { $0.name == "after" } ?? false
       let prefix = error.outcome == .unknown && !isRead ? "outcome unknown: " : ""
-      Console.reportError("kvctl", "\(prefix)\(error.message)")
+      Console.reportError("kvctl", "\(prefix)\(error.message.escaped)")
       return ExitCode(error)
     } catch {
-      Console.reportError("kvctl", "\(error)")
+      Console.reportError("kvctl", "\(error)".escaped)
       return .other
     }
   }
@@ -125,33 +135,33 @@ enum Kvctl {
     let (words, all) = split(arguments)
     guard let first = words.first else {
       if all.contains("--help") || all.contains("-h") {
-        Console.out(overview)
+        Console.out(Overview.text)
         return .ok
       }
       if all.contains("--version") {
         Console.out("kvctl \(ToolVersion.current)\n")
         return .ok
       }
-      Console.err(overview)
+      Console.err(Overview.text)
       return .usage
     }
     if first == "help" {
       guard words.count > 1 else {
-        Console.out(overview)
+        Console.out(Overview.text)
         return .ok
       }
       guard let command = find(Array(words.dropFirst())) else {
-        if let overview = overview(of: Array(words.dropFirst())) {
+        if let overview = Overview.text(ofGroup: Array(words.dropFirst())) {
           Console.out(overview)
           return .ok
         }
-        throw unknown(Array(words.dropFirst()))
+        throw Overview.unknown(Array(words.dropFirst()))
       }
       Console.out(command.spec.help(environmentPrefix: environmentPrefix))
       return .ok
     }
     guard let command = find(words) else {
-      guard let overview = overview(of: words) else { throw unknown(words) }
+      guard let overview = Overview.text(ofGroup: words) else { throw Overview.unknown(words) }
       guard !all.contains("--help"), !all.contains("-h") else {
         Console.out(overview)
         return .ok
@@ -196,50 +206,11 @@ enum Kvctl {
     guard firstWord(in: own) == end, command.spec.positionals.isEmpty,
       commands.contains(where: { $0.name.hasPrefix(command.name + " ") })
     else { return own }
-    guard ["ls", "list"].contains(own[end]) else { throw unknown([command.name, own[end]]) }
+    guard ["ls", "list"].contains(own[end]) else {
+      throw Overview.unknown([command.name, own[end]])
+    }
     own.remove(at: end)
     return own
-  }
-
-  /// Returns the help text for a command group such as `kvctl saga`, with one line per subcommand.
-  /// Returns `nil` unless `words` is a single word that names such a group.
-  static func overview(of words: [String]) -> String? {
-    let parts = commands.filter { $0.name.hasPrefix(words[0] + " ") }
-    guard words.count == 1, !parts.isEmpty else { return nil }
-    let width = (parts.map(\.name.count).max() ?? 0) + 4
-    return parts.map { command in
-      let head = "  \(command.name)"
-      return head + String(repeating: " ", count: width - head.count) + command.summary
-    }.joined(separator: "\n") + "\n"
-  }
-
-  /// Returns the error for an unknown command, with a suggestion if possible. `words` must not be
-  /// empty.
-  static func unknown(_ words: [String]) -> UsageError {
-    let first = words[0]
-    let parts = commands.map(\.name).filter { $0.hasPrefix(first + " ") }
-    if !parts.isEmpty, let second = words.dropFirst().first {
-      let list = parts.map { "'kvctl \($0)'" }.joined(separator: ", ")
-      // Map verbs that other tools use to the `kvctl` equivalents.
-      let drop = first == "members" ? "remove" : "drop"
-      let aliases = ["list": "ls", "delete": drop, "rm": drop, "del": drop, "add": "create"]
-      let nearest =
-        aliases[second].map { "\(first) \($0)" }.flatMap { parts.contains($0) ? $0 : nil }
-        ?? Suggestion.nearest(to: "\(first) \(second)", among: parts)
-      let problem = "unknown command '\(first) \(second)'"
-      guard let nearest else { return UsageError("\(problem); the subcommands are \(list)") }
-      return UsageError("\(problem): did you mean 'kvctl \(nearest)'? The subcommands are \(list)")
-    }
-    let known = commands.map(\.name) + ["help"]
-    let typed = words.prefix(2).joined(separator: " ")
-    // Map command names that other tools use to the `kvctl` equivalents.
-    let aliases = ["set": "put", "delete": "del", "rm": "del", "ls": "keyspace ls"]
-    let nearest =
-      aliases[first] ?? Suggestion.nearest(to: first, among: known)
-      ?? Suggestion.nearest(to: typed, among: known)
-    let problem = "unknown command '\(first)'"
-    guard let nearest else { return UsageError("\(problem); 'kvctl help' lists the commands") }
-    return UsageError("\(problem): did you mean '\(nearest)'? 'kvctl help' lists the commands")
   }
 
   /// Extracts the words that may name a command (see `firstWord`). `all` is the unchanged argument
@@ -275,35 +246,5 @@ enum Kvctl {
   private static func find(_ words: [String]) -> Subcommand? {
     commands.filter { words.starts(with: $0.name.split(separator: " ").map(String.init)) }
       .max { $0.name.count < $1.name.count }
-  }
-
-  static let exitCodes =
-    "Exit codes: 0 success, 1 other error, 2 usage error, 3 not found, 4 precondition failed or"
-    + " conflict, 5 unavailable (the failed request changed nothing), 6 timeout or outcome"
-    + " unknown, 7 permission denied, 8 saga compensated, 9 saga needs an operator or was resolved"
-    + " by one."
-
-  static var overview: String {
-    var lines = [
-      "kvctl: command-line client for a kvstore cluster", "",
-      "  kvctl put greeting hello               set a key",
-      "  kvctl get greeting                     read a key",
-      "  kvctl status                           show the status of the nodes",
-      "", "commands:",
-    ]
-    let indent = (commands.map(\.name.count).max() ?? 0) + 4
-    for command in commands {
-      let name = "  \(command.name)"
-      let head = name + String(repeating: " ", count: indent - name.count)
-      let wrapped = TextLayout.wrapped(command.summary, width: 80, indent: indent)
-      lines += wrapped.enumerated().map {
-        $0.offset == 0 ? head + $0.element.dropFirst(indent) : $0.element
-      }
-    }
-    lines += ["", "Run 'kvctl COMMAND --help' for a command's arguments and examples."]
-    lines += ["kvctl connects to 127.0.0.1:7401, 7402 and 7403 unless --endpoints or"]
-    lines += ["KVCTL_ENDPOINTS is set.", ""]
-    lines += TextLayout.wrapped(exitCodes, width: 80)
-    return lines.joined(separator: "\n") + "\n"
   }
 }

@@ -26,7 +26,7 @@ import Testing
     #expect(lines.count == 3)
     #expect(lines.allSatisfy { $0.count <= 80 && $0.last != " " })
     #expect(lines[1].contains("…"))
-    #expect(lines[2].contains("line break"))
+    #expect(lines[2].contains(#"line\nbreak"#))
   }
 
   func report(_ node: UInt32, leads: Set<UInt32>, groups: UInt32, applied: UInt64) -> NodeReport {

@@ -40,7 +40,7 @@ import Testing
           + "lines of the form `name = value`. The command line overrides the environment, and "
           + "the environment overrides the file."),
       "## kvctl", table("Command", index), "Every kvctl command accepts these flags:",
-      table("Flag", Kvctl.commonFlags.map(row)), prose(escaped(Kvctl.exitCodes)),
+      table("Flag", Kvctl.commonFlags.map(row)), prose(escaped(Overview.exitCodes)),
     ]
     blocks += Kvctl.commands.flatMap { section("###", $0.spec, omitting: common) }
     blocks += section("##", NodeFlags.run) + section("###", NodeFlags.config)

@@ -119,7 +119,7 @@ import Testing
   }
 
   @Test func theListOfCommandsIsInColumnsAndSaysTheExitCodes() throws {
-    let lines = Kvctl.overview.split(separator: "\n").map(String.init)
+    let lines = Overview.text.split(separator: "\n").map(String.init)
     var columns: Set<Int> = []
     for command in Kvctl.commands {
       let line = try #require(
@@ -137,15 +137,15 @@ import Testing
   @Test func aKeyspaceCommandOfAnotherNameIsGuessed() async throws {
     let names = ["keyspace list": "keyspace ls", "keyspace creat": "keyspace create"]
     for (typed, meant) in names {
-      let error = Kvctl.unknown(typed.split(separator: " ").map(String.init))
+      let error = Overview.unknown(typed.split(separator: " ").map(String.init))
       #expect(error.description.contains("did you mean 'kvctl \(meant)'?"), "\(error)")
     }
     for (typed, meant) in ["set": "put", "delete": "del", "rm": "del", "ls": "keyspace ls"] {
-      let error = Kvctl.unknown([typed])
+      let error = Overview.unknown([typed])
       #expect(error.description.contains("did you mean '\(meant)'?"), "\(error)")
     }
-    let overview = Kvctl.overview(of: ["keyspace"])
+    let overview = Overview.text(ofGroup: ["keyspace"])
     #expect(overview?.contains("  keyspace ls  ") == true && overview?.contains("saga") == false)
-    #expect(Kvctl.overview(of: ["get"]) == nil && Kvctl.overview(of: ["saga", "x"]) == nil)
+    #expect(Overview.text(ofGroup: ["get"]) == nil && Overview.text(ofGroup: ["saga", "x"]) == nil)
   }
 }

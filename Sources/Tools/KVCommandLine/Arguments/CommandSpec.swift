@@ -12,6 +12,8 @@ package struct Flag: Sendable {
   /// Whether the flag can also be set by an environment variable or in the config file. This does
   /// not apply to `--config`, which can always come from the environment but never from the file.
   package var isSetting = true
+  /// The values that shell completion offers.
+  var choices: [String] = []
 
   /// Creates a flag that takes a value.
   package init(
@@ -44,6 +46,8 @@ package struct Positional: Sendable {
   package var isOptional: Bool
   /// Whether the argument takes all remaining values. Only the last positional argument may repeat.
   package var repeats: Bool
+  /// The values that shell completion offers.
+  var choices: [String] = []
 
   package init(_ name: String, optional: Bool = false, repeats: Bool = false, _ help: String) {
     self.name = name

@@ -1,3 +1,5 @@
+internal import KVText
+
 extension CommandSpec {
   /// The usage line, such as `usage: kvctl put KEY [VALUE] [flags]`.
   package var usageLine: String {
@@ -60,11 +62,12 @@ extension Flag {
 /// Helpers for laying out fixed-width text.
 package enum TextLayout {
   /// Wraps `text` at spaces into lines of at most `width` columns. A longer word is not split.
+  /// Control characters other than line feeds and tabs are escaped.
   package static func wrapped(_ text: String, width: Int, indent: Int = 0) -> [String] {
     var lines: [String] = []
     var line = ""
     let margin = String(repeating: " ", count: indent)
-    for word in text.split(separator: " ") {
+    for word in Escaping.printable(text.utf8, keepsLayout: true).split(separator: " ") {
       if !line.isEmpty, indent + line.count + 1 + word.count > width {
         lines.append(margin + line)
         line = ""
@@ -75,13 +78,13 @@ package enum TextLayout {
     return lines
   }
 
-  /// Lays out a heading with its description starting at column 30.
-  package static func item(_ heading: String, _ text: String) -> [String] {
-    let body = wrapped(text, width: 80, indent: 30)
+  /// Lays out a heading with its description starting at `column`.
+  package static func item(_ heading: String, _ text: String, column: Int = 30) -> [String] {
+    let body = wrapped(text, width: 80, indent: column)
     guard let first = body.first else { return [heading] }
-    guard heading.count <= 28 else { return [heading] + body }
-    let padding = String(repeating: " ", count: 30 - heading.count)
-    return [heading + padding + first.dropFirst(30)] + body.dropFirst()
+    guard heading.count <= column - 2 else { return [heading] + body }
+    let padding = String(repeating: " ", count: column - heading.count)
+    return [heading + padding + first.dropFirst(column)] + body.dropFirst()
   }
 
   /// Returns `line` without trailing spaces.

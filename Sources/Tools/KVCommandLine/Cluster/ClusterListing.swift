@@ -1,4 +1,5 @@
 package import KVBase
+internal import KVText
 
 /// A report about the cluster that can be printed as text or as JSON.
 package protocol ClusterListing {
@@ -13,7 +14,7 @@ extension EndpointStatus: ClusterListing {}
 extension TextLayout {
   /// Wraps each sentence at `width` columns, starting each on a new line.
   package static func sentences(_ sentences: [String], width: Int) -> String {
-    sentences.flatMap { wrapped($0, width: width) }.map { $0 + "\n" }.joined()
+    sentences.flatMap { wrapped($0.escaped, width: width) }.map { $0 + "\n" }.joined()
   }
 }
 

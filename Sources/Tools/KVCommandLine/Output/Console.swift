@@ -16,10 +16,17 @@ package enum Console {
 
   /// Writes data to standard output. If the pipe is closed, the process ends quietly, as tools such
   /// as `head` expect. Its status is then 0 if SIGPIPE is ignored, which `EventLoop` arranges.
-  package static func out(_ text: String) { write(Array(text.utf8), to: STDOUT_FILENO) }
-  package static func out(_ bytes: [UInt8]) { write(bytes, to: STDOUT_FILENO) }
-  /// Writes a line to standard error.
-  package static func err(_ line: String) { write(Array("\(line)\n".utf8), to: STDERR_FILENO) }
+  /// On a terminal, control characters and invalid UTF-8 are escaped.
+  package static func out(_ text: String) { out(Array(text.utf8)) }
+  package static func out(_ bytes: [UInt8]) {
+    outRaw(isOutputTerminal ? TerminalText.printable(bytes) : bytes)
+  }
+  /// Writes `bytes` to standard output unchanged, even on a terminal.
+  package static func outRaw(_ bytes: [UInt8]) { write(bytes, to: STDOUT_FILENO) }
+  /// Writes a line to standard error. Control characters other than line feeds and tabs are escaped.
+  package static func err(_ line: String) {
+    errRaw(Escaping.printable(line.utf8, keepsLayout: true) + "\n")
+  }
   static func errRaw(_ text: String) { write(Array(text.utf8), to: STDERR_FILENO) }
 
   /// Writes an error message to standard error. The message is prefixed with the tool's name unless
@@ -47,7 +54,7 @@ package enum Console {
   /// that scripts get each message on one line.
   package static var outputWidth: Int { isOutputTerminal ? 80 : .max }
   package static var isErrorTerminal: Bool { isatty(STDERR_FILENO) == 1 }
-  package static var isOutputTerminal: Bool { isatty(STDOUT_FILENO) == 1 }
+  package static let isOutputTerminal = isatty(STDOUT_FILENO) == 1
   package static var isInputTerminal: Bool { isatty(STDIN_FILENO) == 1 }
 
   private static func write(_ bytes: [UInt8], to descriptor: Int32) {

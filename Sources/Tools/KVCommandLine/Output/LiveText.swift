@@ -1,3 +1,5 @@
+internal import KVText
+
 /// Several lines of text on standard error that are redrawn in place. Prints nothing if standard
 /// error is not a terminal.
 package struct LiveText: Sendable {
@@ -18,7 +20,7 @@ package struct LiveText: Sendable {
       lines = lines.prefix(half) + ["…"] + lines.suffix(half - 1)
     }
     let erase = String(repeating: "\u{1B}[A\u{1B}[2K", count: shownLines)
-    Console.errRaw(erase + lines.map { $0 + "\n" }.joined())
+    Console.errRaw(erase + lines.map { $0.escaped + "\n" }.joined())
     shownLines = lines.count
   }
 }

@@ -1,5 +1,8 @@
+internal import KVText
+
 /// A text table with aligned columns and no trailing spaces. If the table is wider than `width` (80
-/// characters by default), the columns marked as elastic are truncated.
+/// characters by default), the columns marked as elastic are truncated. Control characters in
+/// cells are escaped.
 package struct Table: Sendable {
   package struct Column: Sendable {
     var title: String
@@ -28,7 +31,7 @@ package struct Table: Sendable {
     precondition(
       cells.count == columns.count,
       "invalid table row: it has \(cells.count) cells, but the table has \(columns.count) columns")
-    rows.append(cells.map { cell in String(cell.map { $0.isNewline || $0 == "\t" ? " " : $0 }) })
+    rows.append(cells.map(\.escaped))
   }
 
   package func text() -> String {

@@ -5,12 +5,8 @@ internal import KVCommand
 internal import KVCommandLine
 internal import KVWire
 
-/// The `kvctl` commands `status`, `health` and `version`, and the list of all cluster commands.
+/// The `kvctl` commands `status`, `health` and `version`.
 enum ClusterCommands {
-  static let all: [Subcommand] =
-    [status] + MembersCommand.all + PlanCommands.all + MoveCommands.all + LeaderCommands.all
-    + UpgradeCommands.all + [WhereCommand.command, health, VerifyCommand.command, version]
-
   /// The maximum timeout of a status request to one node, so that a hung node does not delay the
   /// output for the full `--timeout`.
   private static let statusTimeout = TimeAmount.milliseconds(1500)

@@ -23,20 +23,24 @@ enum KeyspaceCommands {
       Flag(
         "mode", value: "MODE", default: "cp", isSetting: false,
         "cp (linearizable; needs a majority of the replicas) or ap (leaderless; needs only as many"
-          + " replicas as the request's consistency level, and the others catch up later)"),
+          + " replicas as the request's consistency level, and the others catch up later)"
+      ).offering(["cp", "ap"]),
       Flag(
         "conflict", value: "POLICY", isSetting: false,
         "with --mode ap, how to handle concurrent writes: lww (last write wins, the default) or"
-          + " siblings (keep all values until a write supersedes them)"),
+          + " siblings (keep all values until a write supersedes them)"
+      ).offering(ConflictPolicy.allCases.map(\.name)),
       Flag(
         "level", value: "LEVEL", isSetting: false,
         "with --mode ap, the consistency level of requests that do not specify a level: one, quorum"
-          + " (the default) or all"),
+          + " (the default) or all"
+      ).offering(APFlags.levels.map(\.name)),
       Flag(
         "durability", value: "WHEN", isSetting: false,
         "with --mode ap, when writes are acknowledged: synced (after fsync, the default) or"
           + " periodic (before fsync). Periodic durability requires --conflict lww, and a power"
-          + " failure can lose the last 10 ms of writes"),
+          + " failure can lose the last 10 ms of writes"
+      ).offering(["synced", "periodic"]),
     ],
     notes: ["These settings cannot be changed after the keyspace is created."]
   ) { context in

@@ -37,7 +37,7 @@ enum WhereCommand {
     let token = String(repeating: "0", count: 16 - digits.count) + digits
     if context.form == .json {
       let json = JSON.object([
-        "key": .text(context.cell(key)), "token": .text(token),
+        "key": .text(context.text(key)), "token": .text(token),
         "partition": .unsigned(UInt64(partition.rawValue)), "group": .unsigned(UInt64(group)),
         "replicas": set.nodes.json, "leader": leader?.json ?? .null,
         "moving_to": set.move?.voters.map(\.node).json ?? .null,

@@ -1,4 +1,6 @@
+internal import Glibc
 internal import KVBase
+internal import KVCommandLine
 internal import KVLeaderless
 
 /// The time at which a value in an ap keyspace expires.
@@ -15,6 +17,17 @@ struct Expiry: Hashable, Sendable {
   }
 
   func hasPassed(at wallMilliseconds: UInt64) -> Bool { milliseconds <= wallMilliseconds }
+
+  /// Describes the expiry, such as `expires 2026-01-31T12:00:00Z (in 9 m 59 s)`.
+  func text(at wallMilliseconds: UInt64) -> String {
+    var seconds = time_t(milliseconds / 1000)
+    var parts = unsafe tm()
+    unsafe gmtime_r(&seconds, &parts)
+    var date = [UInt8](repeating: 0, count: 32)
+    let count = unsafe strftime(&date, date.count, "%FT%TZ", &parts)
+    let left = Measure.show(milliseconds: milliseconds - min(milliseconds, wallMilliseconds))
+    return "expires \(String(decoding: date.prefix(count), as: UTF8.self)) (in \(left))"
+  }
 
   /// Returns the time to live to use when the value is written back, at least 1 ms.
   func timeToLive(at wallMilliseconds: UInt64) -> TimeAmount {

@@ -14,6 +14,7 @@ enum ReadCommands {
     examples: [
       ("kvctl get greeting", "print one value"),
       ("kvctl get a b c", "print keys and values"),
+      ("kvctl get picture --raw > cat.png", "write the value's exact bytes"),
       ("kvctl get greeting --consistency stale", "read from any replica; the value may be old"),
       ("kvctl get greeting --meta -o json", "include the version, node and term"),
       ("kvctl get cart -k carts --context", "also print the token for 'put --context'"),
@@ -22,18 +23,25 @@ enum ReadCommands {
     flags: [
       Kvctl.keyspaceFlag,
       Flag(
+        "raw", isSetting: false,
+        "write the exact bytes of one value, without a newline or escaping. Overrides --output."
+          + " Exits with 4 if the key has siblings"),
+      Flag(
         "context", isSetting: false,
         "also print a context token. Pass the token to 'put --context' to replace the values that"
           + " were read. Needs a single key in an ap keyspace that keeps siblings"),
     ] + Kvctl.readFlags + [Kvctl.pendingFlag, Kvctl.sessionFlag, Kvctl.hexFlag, Kvctl.metaFlag],
     notes: [
       "Exits with 3 if a key does not exist.",
+      "On a terminal, control characters and invalid UTF-8 are escaped, such as \\x1b.",
       "In an ap keyspace, concurrent writes can leave a key with several values (siblings). Each"
-        + " sibling is printed with its version.",
+        + " sibling is printed with its version. If a value has a time to live, --meta prints"
+        + " its expiry time.",
     ]
   ) { context in
     var keys: [Bytes] = []
     for typed in context.settings.positionals { keys.append(try context.bytes(typed, "the key")) }
+    if context.isRaw, keys.count > 1 { throw UsageError("--raw requires a single key") }
     guard keys.count == 1 else { return try await getSeveral(keys, context) }
     let key = keys[0]
     let options = try context.options()
@@ -63,6 +71,13 @@ enum ReadCommands {
         if context.form != .json { Console.err("context: \(token)") }
       }
       let records = ShownRecord.all(key, found)
+      for record in records { record.printExpiry(context) }
+      if records.count > 1, context.isRaw {
+        throw KVError(
+          .rejected, .conditionFailed,
+          "--raw requires a single value, but key '\(context.cell(key))' has \(records.count)"
+            + " siblings; list them with 'kvctl siblings' or merge them with 'kvctl resolve'")
+      }
       if records.count > 1 { return showSiblings(records, members, context) }
       return show(records.first, key, members, context)
     default: throw KVError(outcome)
@@ -81,10 +96,13 @@ enum ReadCommands {
       return .notFound
     }
     switch context.form {
-    case .simple: Console.out(context.shown(record.value) + [10])
+    case .simple:
+      // A single value keeps its line feeds and tabs on a terminal.
+      let value = context.isHexadecimal ? context.shown(record.value) : record.value.array
+      if context.isRaw { Console.outRaw(value) } else { Console.out(value + [10]) }
     case .json:
       var members = context.members("key", key) + context.members("value", record.value)
-      members.append(.init("version", record.version))
+      members += record.versionMembers(context)
       Console.out(JSON.object(members + more).line + "\n")
     case .table: Console.out(ShownRecord.table([record], context))
     }
@@ -99,7 +117,7 @@ enum ReadCommands {
     case .simple: for record in records { Console.out(record.sibling(context)) }
     case .json:
       let siblings = records.map { record in
-        JSON.object(context.members("value", record.value) + [.init("version", record.version)])
+        JSON.object(context.members("value", record.value) + record.versionMembers(context))
       }
       let members = context.members("key", records[0].key) + [.init("siblings", .array(siblings))]
       Console.out(JSON.object(members + more).line + "\n")
@@ -129,6 +147,7 @@ enum ReadCommands {
     var missing: [String] = []
     for (key, records) in zip(keys, found) {
       if context.form != .table { for record in records { Console.out(record.line(context)) } }
+      for record in records { record.printExpiry(context) }
       guard records.isEmpty else { continue }
       missing.append("'\(context.cell(key))'")
       if context.form == .json {

@@ -58,17 +58,26 @@ enum RecordCommands {
     examples: [
       ("kvctl del greeting", "delete one key"),
       ("kvctl del a b c", "delete three keys, one at a time"),
+      ("kvctl del --prefix tmp/", "delete keys that start with tmp/"),
     ],
     positionals: [Positional("KEY", repeats: true, "keys to delete")],
     flags: [
       Flag("if-version", value: "N", isSetting: false, "delete only if the record has version N"),
       contextFlag,
+      Flag(
+        "prefix", isSetting: false,
+        "delete all keys that start with KEY, and print how many were deleted"),
+      Flag("yes", isSetting: false, "confirm an empty prefix, which deletes every key"),
     ] + writeFlags,
     notes: [
       "In an ap keyspace with siblings, the command reads the key first (unless --context is given)"
-        + " and deletes the values it read. A value written concurrently is kept."
+        + " and deletes the values it read. A value written concurrently is kept.",
+      "--prefix is not atomic: it scans the keys and deletes each one separately. A key that is"
+        + " written meanwhile may remain. After a failure, the command reports how many keys it"
+        + " deleted and can be run again.",
     ]
   ) { context in
+    if context.settings.isOn("prefix") { return try await PrefixDeletion.run(context) }
     var code = ExitCode.ok
     var options = try context.options()
     options.context = try versionContext(context)
@@ -106,7 +115,12 @@ enum RecordCommands {
       Positional("EXPECTED", "expected current value; omit with --if-absent or --if-version"),
       Positional("NEW", optional: true, "new value"),
     ], flags: conditionFlags + cpWriteFlags,
-    notes: ["If the condition does not hold, nothing is changed and the exit code is 4."]
+    notes: [
+      "If the condition does not hold, nothing is changed and the exit code is 4. The error shows"
+        + " the record's version and value, which JSON output has as \"found_version\" and"
+        + " \"found_value\". The value takes a second request, and is omitted if the record has"
+        + " changed again by then."
+    ]
   ) { context in
     let key = try context.bytes(context.positional(0) ?? "", "the key")
     let given = context.settings.positionals.count
@@ -114,17 +128,25 @@ enum RecordCommands {
       guard given == 2, let new = context.positional(1) else {
         throw UsageError("with --if-absent or --if-version, the usage is: kvctl cas KEY NEW")
       }
-      let value = try context.bytes(new, "the value")
-      return try await write(
-        .mutate(key: key, .put(value: value, condition: condition)), key, context)
+      return try await swap(key, to: new, if: condition, context)
     }
     guard given == 3, let expected = context.positional(1), let new = context.positional(2) else {
       throw UsageError("missing argument NEW; usage: kvctl cas KEY EXPECTED NEW")
     }
     let condition = KVCommand.Condition.ifValue(try context.bytes(expected, "the expected value"))
+    return try await swap(key, to: new, if: condition, context)
+  }
+
+  private static func swap(
+    _ key: Bytes, to new: String, if condition: KVCommand.Condition, _ context: Context
+  ) async throws -> ExitCode {
     let value = try context.bytes(new, "the value")
-    return try await write(
-      .mutate(key: key, .put(value: value, condition: condition)), key, context)
+    do {
+      return try await write(
+        .mutate(key: key, .put(value: value, condition: condition)), key, context)
+    } catch let error as KVError {
+      throw try await FailedComparison.report(error, of: key, context)
+    }
   }
 
   static let increment = Kvctl.command(
@@ -183,6 +205,11 @@ enum RecordCommands {
 
   /// Returns the VALUE argument, or all of standard input if the argument is omitted.
   private static func value(_ context: Context) throws -> Bytes {
+    if context.positional(1) == "-", !context.isHexadecimal {
+      Console.err(
+        "kvctl: warning: the value is the character '-'; to read it from standard input, omit"
+          + " VALUE: \(context.settings.command) KEY < FILE")
+    }
     if let typed = context.positional(1) { return try context.bytes(typed, "the value") }
     if Console.isInputTerminal { Console.err("type the value, then press Ctrl-D") }
     var input = try LineReader(path: "-")

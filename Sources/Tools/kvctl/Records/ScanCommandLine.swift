@@ -11,6 +11,7 @@ enum ScanCommandLine {
       ("kvctl scan user/", "print keys that start with user/"),
       ("kvctl scan --from a --to n --limit 10", "print the first ten records of a range"),
       ("kvctl scan --desc --keys-only", "print all keys in descending order"),
+      ("kvctl scan user/ --count", "count keys that start with user/"),
     ],
     positionals: [Positional("PREFIX", optional: true, "scan only keys that start with PREFIX")],
     flags: [
@@ -19,6 +20,8 @@ enum ScanCommandLine {
       Flag("limit", value: "N", isSetting: false, "print at most N records"),
       Flag("page-size", value: "N", default: "256", "records to fetch at a time, 1 to 1024"),
       Flag("token", value: "TOKEN", isSetting: false, "continue an earlier scan from its token"),
+      Flag(
+        "count", isSetting: false, "print only the number of keys; a key with siblings counts once"),
       Flag("desc", isSetting: false, "scan in descending key order"),
       Flag("keys-only", isSetting: false, "print keys without values"), Kvctl.keyspaceFlag,
     ] + Kvctl.readFlags + [Kvctl.pendingFlag, Kvctl.hexFlag],
@@ -27,6 +30,7 @@ enum ScanCommandLine {
         + " each sibling is printed as a separate record."
     ]
   ) { context in
+    if context.settings.isOn("count") { return try await count(context) }
     var query = try query(context)
     let options = try context.options()
     let limit = try context.settings.integer("limit", in: 1...Int.max) ?? Int.max
@@ -55,6 +59,20 @@ enum ScanCommandLine {
     if let token = query.token {
       Console.err("more records remain; continue with --token \(Encodings.base64(token.array))")
     }
+    return .ok
+  }
+
+  private static func count(_ context: Context) async throws -> ExitCode {
+    if context.settings.has("limit") {
+      throw UsageError("--limit cannot be used together with --count")
+    }
+    var query = try query(context)
+    if !context.settings.isExplicit("page-size") { query.limit = Limits.pageRecords }
+    var pages = KeyPages(query, try context.options(), context.client)
+    var count: Int64 = 0
+    while let keys = try await pages.next() { count += Int64(keys.count) }
+    let json = JSON.object(["count": .integer(count)])
+    Console.out((context.form == .json ? json.line : "\(count)") + "\n")
     return .ok
   }
 

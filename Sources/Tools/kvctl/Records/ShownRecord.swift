@@ -3,6 +3,7 @@ internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
 internal import KVLeaderless
+internal import KVLoop
 internal import KVWire
 
 /// A key and one of its values, prepared for printing. Each sibling is a separate `ShownRecord`.
@@ -50,11 +51,24 @@ struct ShownRecord: Sendable {
     if case .text(let text) = version { text } else { version.line }
   }
 
+  /// The JSON fields for the version and, with `--meta`, for the expiry time if there is one.
+  func versionMembers(_ context: Context) -> [JSON.Member] {
+    guard context.showsMeta, let expiry else { return [.init("version", version)] }
+    return [.init("version", version), .init("expires_at_ms", .unsigned(expiry.milliseconds))]
+  }
+
+  /// If `--meta` is set and the output is not JSON, prints the expiry time to standard error.
+  func printExpiry(_ context: Context) {
+    guard context.showsMeta, context.form != .json, let expiry else { return }
+    let time = expiry.text(at: SystemClock.wallMilliseconds())
+    Console.err("key '\(context.cell(key))', version \(versionText), \(time)")
+  }
+
   func line(keysOnly: Bool = false, _ context: Context) -> [UInt8] {
     if context.form == .json {
       var members = context.members("key", key)
       if !keysOnly { members += context.members("value", value) }
-      members.append(.init("version", version))
+      members += versionMembers(context)
       return Array((JSON.object(members).line + "\n").utf8)
     }
     if keysOnly { return context.shown(key) + [10] }

@@ -4,6 +4,7 @@ internal import KVCommand
 internal import KVCommandLine
 internal import KVPlacement
 internal import KVSaga
+internal import KVText
 internal import KVWire
 
 /// The `kvctl saga` commands, which run, inspect and repair sagas.
@@ -41,7 +42,7 @@ enum SagaCommands {
     ]
   ) { context in
     let id = try await startSaga(context)
-    if context.form != .json { Console.err("saga \(id)") }
+    if context.form != .json { Console.err("saga \(id.escaped)") }
     return try await follow(id, context)
   }
 
@@ -64,7 +65,7 @@ enum SagaCommands {
     examples: [("kvctl saga get transfer-1a2b-3c4d", "show the steps and any failure reason")],
     positionals: [id]
   ) { context in
-    let saga = try await find(context.positional(0) ?? "", context)
+    let saga = try await find(try sagaID(context), context)
     show(saga, context)
     guard context.form != .json else { return .ok }
     var table = Table([.elastic("STEP"), .elastic("KEY"), .left("STATE")])
@@ -81,7 +82,7 @@ enum SagaCommands {
     examples: [("kvctl saga history transfer-1a2b-3c4d", "list steps, retries and compensations")],
     positionals: [id]
   ) { context in
-    let saga = try await find(context.positional(0) ?? "", context)
+    let saga = try await find(try sagaID(context), context)
     if context.form == .json {
       for line in SagaTimeline.json(saga) { Console.out(line.line + "\n") }
     } else {
@@ -99,7 +100,7 @@ enum SagaCommands {
         + " it needs an operator or was resolved by one."
     ]
   ) { context in
-    try await follow(context.positional(0) ?? "", context)
+    try await follow(try sagaID(context), context)
   }
 
   static let list = Kvctl.command(
@@ -151,7 +152,7 @@ enum SagaCommands {
     let text = try Console.readText(context.positional(0) ?? "-")
     do throws(SagaProblem) {
       let saga = try SagaDefinition(parsing: Array(text.utf8))
-      Console.out("OK: '\(saga.name)' has \(saga.steps.count) steps\n")
+      Console.out("OK: '\(saga.name.escaped)' has \(saga.steps.count) steps\n")
       Console.err("Run 'kvctl saga plan' to check that the keyspaces exist and support the steps.")
       return .ok
     } catch {
@@ -200,7 +201,7 @@ enum SagaCommands {
       examples: [("kvctl saga \(name) transfer-1a2b-3c4d", "find IDs with 'kvctl saga ls'")],
       positionals: [id]
     ) { context in
-      let id = context.positional(0) ?? ""
+      let id = try sagaID(context)
       let options = Options(timeout: context.timeout)
       switch name {
       case "abort": try await context.client.abortSaga(id, options: options)
@@ -214,6 +215,18 @@ enum SagaCommands {
   }
 
   // MARK: Shared helpers
+
+  private static func sagaID(_ context: Context) throws -> String {
+    try validated(context.positional(0) ?? "")
+  }
+
+  private static func validated(_ id: String) throws -> String {
+    guard (1...Limits.sagaIDBytes).contains(id.utf8.count) else {
+      throw UsageError(
+        "invalid saga ID: it has \(id.utf8.count) bytes, but must have 1 to \(Limits.sagaIDBytes)")
+    }
+    return id
+  }
 
   private static func definition(
     _ context: Context
@@ -231,7 +244,7 @@ enum SagaCommands {
   private static func startSaga(_ context: Context) async throws -> String {
     let (text, inputs) = try definition(context)
     return try await context.client.startSaga(
-      text, inputs: inputs, id: context.settings.text("id"),
+      text, inputs: inputs, id: try context.settings.text("id").map(validated),
       options: Options(timeout: context.timeout))
   }
 
@@ -243,7 +256,7 @@ enum SagaCommands {
     let options = Options(timeout: context.timeout)
     for try await saga in context.client.progress(ofSaga: id, options: options) {
       if context.form != .json {
-        for line in timeline.newLines(in: saga) { Console.err("  \(line)") }
+        for line in timeline.newLines(in: saga) { Console.err("  \(line.escaped)") }
       }
       last = saga
     }
@@ -282,13 +295,14 @@ enum SagaCommands {
     if context.form == .json { return Console.out(json(saga).line + "\n") }
     let reason = details(saga).map { ": \($0)" } ?? ""
     let line = "\(saga.id) \(saga.state.rawValue)\(reason)"
-    let lines = TextLayout.wrapped(line, width: Console.outputWidth)
+    let lines = TextLayout.wrapped(line.escaped, width: Console.outputWidth)
     Console.out(lines.joined(separator: "\n") + "\n")
     guard saga.state == .stuck else { return }
+    let id = saga.id.escaped
     Console.err("The saga needs an operator. Run one of:")
-    Console.err("  kvctl saga retry \(saga.id)    retry after fixing the cause")
-    Console.err("  kvctl saga skip \(saga.id)     skip the failed step or compensation")
-    Console.err("  kvctl saga resolve \(saga.id)  end the saga and keep its effects")
+    Console.err("  kvctl saga retry \(id)    retry after fixing the cause")
+    Console.err("  kvctl saga skip \(id)     skip the failed step or compensation")
+    Console.err("  kvctl saga resolve \(id)  end the saga and keep its effects")
   }
 
   private static func json(_ saga: Saga) -> JSON {

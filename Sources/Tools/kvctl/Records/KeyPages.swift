@@ -1,0 +1,35 @@
+internal import KVBase
+internal import KVClient
+internal import KVClientCore
+internal import KVCommand
+internal import KVWire
+
+/// Lists the keys of a range page by page, without their values. A key with siblings appears once.
+struct KeyPages {
+  private var query: ScanQuery
+  private let options: CallOptions
+  private let client: Client
+  private var isAtEnd = false
+
+  init(_ query: ScanQuery, _ options: CallOptions, _ client: Client) {
+    self.query = query
+    self.query.keysOnly = true
+    self.options = options
+    self.client = client
+  }
+
+  /// Returns the next page, which may be empty, or `nil` after the last one.
+  mutating func next() async throws(KVError) -> [Bytes]? {
+    guard !isAtEnd else { return nil }
+    let keys: [Bytes]
+    switch await client.perform(.scan(query), options) {
+    case .page(let page): (keys, query.token) = (page.records.map(\.key), page.next)
+    case .keyPage(let page):
+      keys = page.records.filter { !$0.found.values.isEmpty }.map(\.key)
+      query.token = page.next
+    case let outcome: throw KVError(outcome)
+    }
+    isAtEnd = query.token == nil
+    return keys
+  }
+}

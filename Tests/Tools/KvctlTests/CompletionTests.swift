@@ -1,0 +1,59 @@
+import Foundation
+import KVCommandLine
+import Testing
+
+@testable import kvctl
+
+/// The bash completion script and the layout of the help.
+@Suite struct CompletionTests {
+  /// Completes the last word as bash would, which splits words at `=` and `:`.
+  private func candidates(_ line: String) throws -> String {
+    let words = line.replacing(/[=:]/) { " \($0.output) " }
+      .split(separator: " ", omittingEmptySubsequences: false).map(String.init)
+    let tests = URL(filePath: "/proc/self/exe").resolvingSymlinksInPath()
+    let process = Process()
+    let output = Pipe()
+    process.executableURL = URL(filePath: "/bin/bash")
+    process.arguments =
+      [
+        "-c",
+        #"""
+        source <("$0" completion bash)
+        compopt() { printf FILES; }
+        COMP_LINE=$1 COMP_WORDS=("${@:2}") COMP_CWORD=$(($# - 2))
+        _kvctl kvctl "${COMP_WORDS[-1]}" "${COMP_WORDS[-2]}"
+        printf %s "${COMPREPLY[*]}"
+        """#, tests.deletingLastPathComponent().appending(path: "kvctl").path, line,
+      ] + words
+    (process.standardOutput, process.standardError) = (output, output)
+    try process.run()
+    defer { process.waitUntilExit() }
+    return String(decoding: output.fileHandleForReading.readDataToEndOfFile(), as: UTF8.self)
+  }
+
+  @Test(arguments: [
+    ("kvctl sa", "saga"), ("kvctl keyspace ", "create ls drop"), ("kvctl help saga h", "history"),
+    ("kvctl --endpoints a:1,b:2 -k get saga r", "run retry resolve"),
+    ("kvctl get a --r", "--raw"), ("kvctl get -o ", "simple json table"),
+    ("kvctl get --output=j", "json"), ("kvctl cas --consistency ", "linearizable quorum"),
+    ("kvctl keyspace create x --conflict ", "lww siblings"), ("kvctl completion z", "zsh"),
+    ("kvctl saga run ", "FILES"), ("kvctl saga run --id x ", "FILES"), ("kvctl saga run f ", ""),
+    ("kvctl get --session ", "FILES"), ("kvctl put a < ", "FILES"), ("kvctl get -- --r", ""),
+    ("kvctl get --context --r", "--raw"), ("kvctl put --context --t", ""),
+  ])
+  func bashCompletes(_ line: String, _ expected: String) throws {
+    #expect(try candidates(line) == expected)
+  }
+
+  @Test func everyHelpTextFitsEightyColumns() {
+    var texts = [Overview.text]
+    for command in Kvctl.commands {
+      texts.append(command.spec.help(environmentPrefix: Kvctl.environmentPrefix))
+      texts.append(Overview.text(ofGroup: [String(command.name.prefix { $0 != " " })]) ?? "")
+    }
+    #expect(texts.flatMap { $0.split(separator: "\n") }.filter { $0.count > 80 } == [])
+    for topic in Kvctl.topics {
+      #expect(Overview.text.contains("\n\(topic.title):\n  \(topic.commands[0].name) "))
+    }
+  }
+}
