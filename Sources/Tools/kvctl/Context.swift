@@ -136,8 +136,8 @@ struct Context: Sendable {
     return Bytes(bytes)
   }
 
-  /// Returns `bytes` as a field of a line on standard output, in hexadecimal if `--hex` is set. On a
-  /// terminal, line feeds and tabs are escaped too, so that one record cannot look like several.
+  /// Returns `bytes` as a field of a line on standard output, in hexadecimal if `--hex` is set. On
+  /// a terminal, line feeds and tabs are escaped too, so that one record cannot look like several.
   func shown(_ bytes: Bytes) -> [UInt8] {
     if isHexadecimal { return Array(bytes.hexadecimal.utf8) }
     return Console.isOutputTerminal ? Array(Escaping.printable(bytes.array).utf8) : bytes.array

@@ -20,7 +20,7 @@ import Testing
   /// Runs `script` in the scratch folder, and returns its standard output. `terminal COMMAND` runs
   /// a command on a pseudo-terminal.
   private func run(_ script: String) throws -> String {
-    let examples = URL(filePath: #filePath).appending(path: "../../../../examples").standardized
+    let examples = URL(filePath: #filePath).deletingLastPathComponent().path + "/../../../examples"
     let process = Process()
     let output = Pipe()
     process.executableURL = URL(filePath: "/bin/bash")
@@ -29,7 +29,7 @@ import Testing
     ]
     process.environment = [
       "PATH": try RealNodes.tool("kvctl").deletingLastPathComponent().path + ":/usr/bin:/bin",
-      "KVCTL_ENDPOINTS": nodes.address(1), "KVCTL_TIMEOUT": "1m", "EXAMPLES": examples.path,
+      "KVCTL_ENDPOINTS": nodes.address(1), "KVCTL_TIMEOUT": "1m", "EXAMPLES": examples,
     ]
     process.currentDirectoryURL = URL(filePath: nodes.folder)
     process.standardInput = FileHandle.nullDevice

@@ -119,7 +119,7 @@ package struct CompletionScript {
           literal=1
         elif [[ -z $literal && $1 == -[^0-9]* ]]; then
           if _\#(program)_lookup "${name}:$1"; then flag=$1; fi
-        elif ((position == 0)) && _\#(program)_lookup "$name $1:flags"; then
+        elif ((position == 0)) && _\#(program)_lookup "$name ${1}:flags"; then
           name="$name $1"
         else
           position=$((position + 1))

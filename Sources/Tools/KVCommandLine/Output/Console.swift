@@ -23,7 +23,7 @@ package enum Console {
   }
   /// Writes `bytes` to standard output unchanged, even on a terminal.
   package static func outRaw(_ bytes: [UInt8]) { write(bytes, to: STDOUT_FILENO) }
-  /// Writes a line to standard error. Control characters other than line feeds and tabs are escaped.
+  /// Writes a line to standard error. Control characters except line feeds and tabs are escaped.
   package static func err(_ line: String) {
     errRaw(Escaping.printable(line.utf8, keepsLayout: true) + "\n")
   }

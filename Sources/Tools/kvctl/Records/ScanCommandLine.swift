@@ -21,7 +21,7 @@ enum ScanCommandLine {
       Flag("page-size", value: "N", default: "256", "records to fetch at a time, 1 to 1024"),
       Flag("token", value: "TOKEN", isSetting: false, "continue an earlier scan from its token"),
       Flag(
-        "count", isSetting: false, "print only the number of keys; a key with siblings counts once"),
+        "count", isSetting: false, "print only the number of keys; siblings count as one key"),
       Flag("desc", isSetting: false, "scan in descending key order"),
       Flag("keys-only", isSetting: false, "print keys without values"), Kvctl.keyspaceFlag,
     ] + Kvctl.readFlags + [Kvctl.pendingFlag, Kvctl.hexFlag],
