@@ -44,7 +44,8 @@ extension ClientCore {
     case .backingOff:
       calls[slot].round.begin()
       calls.makeReady(slot)
-    case .free, .ready, .waitingForMap, .waitingForSession, .waitingForParts:
+    case .free, .ready, .waitingForMap, .waitingForSession, .waitingForParts,
+      .waitingForComparison:
       break
     }
   }
@@ -197,6 +198,7 @@ extension ClientCore {
   private mutating func dispatch(
     _ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs
   ) {
+    guard !comparison.holdsCalls else { return calls.wait(slot, .waitingForComparison) }
     calls[slot].round.adopt(routesVersion: routes.version)
     let route = calls[slot].route
     let preference = calls[slot].preference
@@ -244,6 +246,7 @@ extension ClientCore {
     if case .peer = calls[slot].route { timeout = settings.link.connectTimeout }
     calls.wait(slot, .waitingForConnection(peer: peer), until: now.instant + timeout)
     peers.connect(peer, for: calls.ref(slot), now.instant, &outputs)
+    comparison.dial(&peers, now.instant, &outputs)
   }
 
   private mutating func send(
@@ -280,8 +283,8 @@ extension ClientCore {
       return
     }
     switch peers.availability(of: peer, now.instant) {
-    case .ready: send(call.slot, to: peer, now, &outputs)
-    case .busy, .unconnected, .unavailable: calls.makeReady(call.slot)
+    case .ready where !comparison.holdsCalls: send(call.slot, to: peer, now, &outputs)
+    case .ready, .busy, .unconnected, .unavailable: calls.makeReady(call.slot)
     }
   }
 

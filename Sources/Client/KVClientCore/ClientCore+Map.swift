@@ -68,6 +68,12 @@ extension ClientCore {
       return "too many nodes: adding the \(new.map.members.count) nodes of the cluster map would "
         + "exceed the client's limit of \(ClientLimits.peers) known nodes"
     }
+    guard !comparison.awaitsCluster else {
+      // The node was empty when it sent its HELLO. The map is fetched again after the comparison.
+      beginComparison(now, &outputs)
+      calls.makeReady(slot)
+      return nil
+    }
     install(new)
     mapFetch.arrived(by: calls.ref(slot), now.instant)
     finish(slot, .map(new), now, &outputs)

@@ -208,6 +208,7 @@ extension ClientCore {
     switch call.state {
     case .waitingForMap:
       return " (\(mapRefusal?.message ?? peers.describeUsable(now.instant)))"
+    case .waitingForComparison: return " (not all endpoints have responded yet)"
     case .waitingForSession: return " (this client has too many writes in flight)"
     default:
       let candidates = routes.candidates(of: call.route)

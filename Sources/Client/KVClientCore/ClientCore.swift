@@ -16,6 +16,7 @@ package import KVWire
 /// - `CallTable` holds the calls and their deadlines.
 /// - `Composites` collects the results of the parts (sub-calls) of multi-gets and scans.
 /// - `MapFetch` tracks the fetch of the cluster map.
+/// - `EndpointComparison` holds the first calls until the endpoints agree on the cluster.
 ///
 /// This type connects the components. An input updates one component, and then `run` drains the
 /// queue of connection events and the queue of ready calls.
@@ -25,6 +26,7 @@ package import KVWire
 ///
 ///     ready ── resolve ──▶ waitingForMap, waitingForParts
 ///       │ admit (a mutation) ──▶ waitingForSession
+///       │ dispatch (the first calls) ──▶ waitingForComparison
 ///       │ dispatch ──▶ waitingForConnection ──▶ sent ──▶ finish
 ///       │                                        │ refused, lost, or overdue
 ///       │◀── the next candidate of this round ───┘
@@ -55,6 +57,7 @@ package struct ClientCore: Sendable {
   var calls = CallTable()
   var composites = Composites()
   var mapFetch: MapFetch
+  var comparison: EndpointComparison
   /// The latest hybrid timestamp received from an ap keyspace. It is sent with each ap request, so
   /// that this client's writes are ordered after everything that the client has seen.
   var clock = HybridTime.zero
@@ -72,6 +75,7 @@ package struct ClientCore: Sendable {
     routes = RouteTable(rotation: Int(self.random.below(UInt64(settings.endpoints.count))))
     peers = PeerTable(settings: settings, random: self.random.fork())
     mapFetch = MapFetch(interval: settings.mapInterval)
+    comparison = EndpointComparison(settings: settings, endpoints: peers.count)
     routes.rebuild(peers)
   }
 
@@ -98,6 +102,10 @@ package struct ClientCore: Sendable {
   ) {
     if let problem = operation.problem(with: options) {
       let failure = Failure(.invalidArgument, .none, notStarted: true, problem)
+      outputs.completions.append(.init(call: id, outcome: .rejected(failure)))
+      return
+    }
+    if let failure = comparison.refusal(now.instant) {
       outputs.completions.append(.init(call: id, outcome: .rejected(failure)))
       return
     }
@@ -204,12 +212,22 @@ package struct ClientCore: Sendable {
     _ peer: Int, _ hello: Hello, _ now: Now, _ outputs: inout ClientOutputs
   ) {
     guard let (reason, problem) = problem(with: hello, from: peer) else {
-      routes.learn(clusterID: hello.clusterID)
-      peers.accept(peer, hello, now.instant, &outputs)
-      return
+      return accept(hello, from: peer, now, &outputs)
     }
     let goaway = Goaway(reason, "the client rejected this connection: \(problem)")
     peers.refuse(peer, goaway, problem, now.instant, &outputs)
+  }
+
+  private mutating func accept(
+    _ hello: Hello, from peer: Int, _ now: Now, _ outputs: inout ClientOutputs
+  ) {
+    guard !comparison.isDone else {
+      routes.learn(clusterID: hello.clusterID)
+      return peers.accept(peer, as: hello.node, now.instant, &outputs)
+    }
+    if comparison.awaitsCluster, hello.clusterID != 0 { beginComparison(now, &outputs) }
+    comparison.record(hello, from: peer)
+    peers.accept(peer, as: nil, now.instant, &outputs)
   }
 
   private func problem(with hello: Hello, from peer: Int) -> (Goaway.Reason, String)? {
@@ -228,7 +246,7 @@ package struct ClientCore: Sendable {
   }
 
   private mutating func handle(
-    _ event: PeerTable.Event, _ now: Now, _ outputs: inout ClientOutputs
+    _ event: PeerEvent, _ now: Now, _ outputs: inout ClientOutputs
   ) {
     switch event {
     case .hello(let peer, let hello): validateHello(peer, hello, now, &outputs)
@@ -245,6 +263,35 @@ package struct ClientCore: Sendable {
     }
   }
 
+  // MARK: Comparing the endpoints
+
+  mutating func beginComparison(_ now: Now, _ outputs: inout ClientOutputs) {
+    comparison.begin(callDeadline: calls.earliestCallDeadline, &peers, now.instant, &outputs)
+  }
+
+  /// Resumes or fails the calls that were started before the verdict.
+  private mutating func handle(
+    _ verdict: EndpointComparison.Verdict, _ now: Now, _ outputs: inout ClientOutputs
+  ) {
+    switch verdict {
+    case .agreed(let clusterID):
+      routes.learn(clusterID: clusterID)
+      for slot in 0..<calls.capacity {
+        switch calls[slot].state {
+        case .waitingForComparison, .waitingForConnection, .backingOff:
+          calls[slot].round = RetryRound()
+          calls.makeReady(slot)
+        case .free, .ready, .waitingForMap, .waitingForSession, .sent, .waitingForParts: break
+        }
+      }
+    case .conflict(let failure):
+      for slot in 0..<calls.capacity where calls[slot].state != .free {
+        finish(slot, .rejected(failure), now, &outputs)
+      }
+      _ = mapFetch.releaseWaiting()
+    }
+  }
+
   // MARK: Time
 
   /// Checks the invariants of each connection's state machine (`Link`), for the simulator. Returns
@@ -258,7 +305,9 @@ package struct ClientCore: Sendable {
     // This getter modifies nothing. It is declared `mutating` to avoid a copy: if a class holds the
     // `ClientCore`, Swift copies the whole struct to call a non-mutating getter.
     mutating get {
-      guard let link = peers.nextDeadline else { return calls.nextDeadline }
+      guard var link = peers.nextDeadline else { return calls.nextDeadline }
+      // A comparison in progress waits for a connection, which has a deadline too.
+      if let compared = comparison.deadline { link = min(link, compared) }
       return calls.nextDeadline.map { min($0, link) } ?? link
     }
   }
@@ -273,8 +322,13 @@ package struct ClientCore: Sendable {
   private mutating func run(_ now: Now, _ outputs: inout ClientOutputs) {
     while true {
       while let event = peers.popEvent() { handle(event, now, &outputs) }
-      guard let slot = calls.popReady() else { return }
-      advance(slot, now, &outputs)
+      if let slot = calls.popReady() {
+        advance(slot, now, &outputs)
+      } else if let verdict = comparison.conclude(&peers, now.instant, &outputs) {
+        handle(verdict, now, &outputs)
+      } else {
+        return
+      }
     }
   }
 }

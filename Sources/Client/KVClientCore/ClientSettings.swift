@@ -18,6 +18,9 @@ package struct ClientSettings: Sendable {
   /// continues in the background. For calls to ap keyspaces, this value also replaces
   /// `noQuorumTimeout`.
   package var connectionWait: TimeAmount = .milliseconds(250)
+  /// How long the first call waits for the other endpoints after one has revealed its cluster (see
+  /// `EndpointComparison`). If `nil`, the client adopts the cluster of the first node it reaches.
+  package var comparisonWait: TimeAmount? = .milliseconds(200)
   /// The initial delay after a call has tried all replicas without success. The delay doubles with
   /// each further pass, up to `longestBackoff`, with jitter.
   package var shortestBackoff: TimeAmount = .milliseconds(5)

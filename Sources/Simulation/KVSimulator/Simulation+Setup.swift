@@ -104,6 +104,9 @@ extension Simulation {
       profile.apSettings != nil && random.chance(1, in: 2) && !profile.changesMembers
     let clients = (0..<profile.workload.clients).map { index in
       var settings = ClientSettings(endpoints: endpoints)
+      // Another cluster's node may occupy an address during the first call, which must not fail
+      // the workload. Dialing all endpoints would also change the run of every recorded seed.
+      settings.comparisonWait = nil
       // Every second client has a short attempt timeout, so that it retries requests that were
       // already applied.
       if index % 2 == 1 { settings.attemptTimeout = .milliseconds(120) }

@@ -2,4 +2,5 @@ import KVCommandLine
 
 // Create no closures here, because those in main.swift are main-actor isolated.
 Console.reserveClosedStreams()
-await Kvctl.run(Array(CommandLine.arguments.dropFirst())).exit()
+// An exit handler of libuv would wait for the name lookup of an endpoint that was not needed.
+await Kvctl.run(Array(CommandLine.arguments.dropFirst())).exitImmediately()

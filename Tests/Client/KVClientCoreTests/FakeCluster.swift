@@ -50,6 +50,8 @@ final class FakeCluster {
   /// Addresses whose connections open only when the test calls `finishConnecting`.
   var slowAddresses: Set<String> = []
   private(set) var connecting: [(address: String, peer: PeerID)] = []
+  /// The node and cluster ID in the HELLO at an address, if they differ from the cluster map's.
+  var strangers: [String: (node: NodeID, clusterID: UInt64)] = [:]
   var pings = 0
   /// What the client said.
   var goaways: [Goaway] = []
@@ -276,7 +278,11 @@ final class FakeCluster {
       if let refusal {
         give(.goaway, 0, { refusal.encode(into: &$0) }, send.peer)
       } else {
-        give(.hello, 0, { hello(of: node).encode(into: &$0) }, send.peer)
+        var hello = hello(of: node)
+        if let stranger = strangers[core.address(of: send.peer)] {
+          (hello.node, hello.clusterID) = stranger
+        }
+        give(.hello, 0, { hello.encode(into: &$0) }, send.peer)
       }
     case .ping:
       pings += 1

@@ -310,7 +310,8 @@ import Testing
   }
 
   @Test func statusAsksThatNodeAndNoOther() {
-    let cluster = FakeCluster()
+    // With a single endpoint, the client has no connection to n3 when that node stops.
+    let cluster = FakeCluster(endpoints: ["h1:1"])
     guard case .status(let report) = cluster.run(.status(NodeID(2))) else {
       Issue.record("no status")
       return

@@ -18,6 +18,7 @@ final class LoopbackServer: ListenerHandler, @unchecked Sendable {
 
   struct Counts: Sendable {
     var mood = Mood.normal
+    var clusterID: UInt64 = 7
     var requests = 0
     var connections = 0
     var pongs = 0
@@ -115,8 +116,8 @@ final class ServedConnection: ConnectionHandler {
     switch frame.type {
     case .hello:
       let hello = Hello(
-        role: .node, clusterID: 7, creationDigest: 1, node: NodeID(1), directoryID: 1,
-        isEmptyNode: false, software: "loopback")
+        role: .node, clusterID: server.shared.withLock { $0.clusterID }, creationDigest: 1,
+        node: NodeID(1), directoryID: 1, isEmptyNode: false, software: "loopback")
       let position = FrameEncoder.begin(.hello, stream: 0, into: &connection.output)
       hello.encode(into: &connection.output)
       FrameEncoder.end(position, into: &connection.output)
@@ -171,7 +172,8 @@ extension LoopbackServer {
       let node = MemberRecord(node: NodeID(1), directoryID: 1, address: endpoint)
       let set = ReplicaSet(epoch: Epoch(1), voters: [ReplicaID(node: NodeID(1))])
       var map = ClusterMap(
-        forming: 7, members: [node], replicaSets: [set, set], defaultMode: .cp)
+        forming: shared.withLock { $0.clusterID }, members: [node], replicaSets: [set, set],
+        defaultMode: .cp)
       map.keyspaces.append(LoopbackQuorum.keyspace)
       shared.withLock { $0.maps += 1 }
       if shared.withLock({ $0.maps > $0.staleMaps }) {

@@ -96,6 +96,8 @@ enum CallState: Hashable, Sendable {
   /// in flight.
   case waitingForSession
   case waitingForConnection(peer: Int)
+  /// The call is held until the endpoints have been compared (see `EndpointComparison`).
+  case waitingForComparison
   case sent(peer: Int, stream: UInt32)
   case backingOff
   /// The call was split into sub-calls and is waiting for them to finish.

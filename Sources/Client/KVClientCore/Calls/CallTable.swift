@@ -98,6 +98,11 @@ struct CallTable: Sendable {
 
   var nextDeadline: Instant? { deadlines.first }
 
+  /// The earliest deadline of an application call.
+  var earliestCallDeadline: Instant {
+    slots.lazy.filter { $0.id != nil }.map(\.deadline).min() ?? .distantFuture
+  }
+
   /// Returns the table index of a call whose timer has expired by `now`, and removes that timer.
   mutating func popDue(_ now: Instant) -> Int32? { deadlines.popDue(now) }
 }

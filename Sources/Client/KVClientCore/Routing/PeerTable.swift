@@ -15,35 +15,12 @@ internal import KVWire
 /// **Aliases.** An endpoint without a node ID is bound to a node by its HELLO. If another peer
 /// already represents that node, one of the two becomes an alias and is never used again.
 struct PeerTable: Sendable {
-  enum Event {
-    /// A peer's HELLO arrived. `ClientCore` must validate it and call `accept` or `refuse`.
-    case hello(peer: Int, Hello)
-    /// The connection is ready for requests. `waiting` lists the calls that waited for it.
-    case ready(peer: Int, waiting: [CallRef])
-    /// The connection closed or could not be opened.
-    case lost(peer: Int, unanswered: [(stream: UInt32, call: CallRef)], waiting: [CallRef])
-    /// Two peers turned out to be the same node. From now on, only `kept` is used.
-    case merged(kept: Int, dropped: Int)
-  }
-
-  /// Whether a peer can take a request now.
-  enum Availability {
-    case ready
-    /// The peer is connected, but the connection's limit on in-flight requests is reached.
-    case busy
-    /// The connection is not established yet.
-    case unconnected
-    /// The peer is backing off or draining its connection, has recently left a request unanswered,
-    /// or duplicates another peer.
-    case unavailable
-  }
-
   private let settings: ClientSettings
   private var random: SeededRandom
   private var peers: [Peer] = []
   /// Never iterated, because dictionary order is not deterministic.
   private var indexOfNode: [NodeID: Int] = [:]
-  private var events: [Event] = []
+  private var events: [PeerEvent] = []
   private var nextEvent = 0
 
   init(settings: ClientSettings, random: SeededRandom) {
@@ -115,7 +92,7 @@ struct PeerTable: Sendable {
 
   // MARK: Calls
 
-  func availability(of peer: Int, _ now: Instant) -> Availability {
+  func availability(of peer: Int, _ now: Instant) -> PeerAvailability {
     if peers[peer].isAlias || now < peers[peer].suspectedUntil { return .unavailable }
     switch peers[peer].link.state {
     case .ready: return peers[peer].streams.isFull ? .busy : .ready
@@ -128,6 +105,11 @@ struct PeerTable: Sendable {
   func isSilent(_ peer: Int) -> Bool { peers[peer].isSilent }
 
   func isConnected(_ peer: Int) -> Bool { peers[peer].link.isReady }
+
+  /// Whether a connection to `peer` is being opened or is waiting for the peer's HELLO.
+  func isConnecting(_ peer: Int) -> Bool {
+    peers[peer].link.hasTransport && !peers[peer].isEstablished
+  }
 
   /// Makes `call` wait for a connection to `peer`, and dials unless a dial is in progress.
   mutating func connect(
@@ -231,16 +213,17 @@ struct PeerTable: Sendable {
     return false
   }
 
-  /// Accepts the peer's HELLO and makes the connection ready for requests.
+  /// Accepts the peer's HELLO and makes the connection ready for requests. If `node` is `nil`, the
+  /// caller binds the peer to its node later.
   mutating func accept(
-    _ peer: Int, _ hello: Hello, _ now: Instant, _ outputs: inout ClientOutputs
+    _ peer: Int, as node: NodeID?, _ now: Instant, _ outputs: inout ClientOutputs
   ) {
     guard peers[peer].link.accept(isMonitored: false, now: now) == .none, peers[peer].link.isReady
     else { return }
     peers[peer].lastResponseAt = now
     peers[peer].clearProblem()
     let waiting = peers[peer].takeWaiting()
-    if peers[peer].node == nil { bind(peer, to: hello.node, now, &outputs) }
+    if let node { bind(peer, to: node, now, &outputs) }
     events.append(.ready(peer: peer, waiting: waiting))
   }
 
@@ -261,12 +244,20 @@ struct PeerTable: Sendable {
     execute(action, peer, now, &outputs, because.map { .address($0) })
   }
 
-  /// Records the node ID from an endpoint's HELLO. If another peer already represents that node,
-  /// the two are merged. The other peer is kept only if it is connected, because its address may
-  /// be unreachable.
-  private mutating func bind(
+  /// Closes the connection to `peer`, if there is one, without counting that as a failure.
+  mutating func hangUp(_ peer: Int, _ now: Instant, _ outputs: inout ClientOutputs) {
+    guard peers[peer].link.hasTransport else { return }
+    execute(peers[peer].link.hangUp(now: now), peer, now, &outputs)
+    peers[peer].clearProblem()
+  }
+
+  /// Records the node ID from an endpoint's HELLO, unless the ID is known. If another peer already
+  /// represents that node, the two are merged. The other peer is kept only if it is connected,
+  /// because its address may be unreachable.
+  mutating func bind(
     _ peer: Int, to node: NodeID, _ now: Instant, _ outputs: inout ClientOutputs
   ) {
+    guard peers[peer].node == nil else { return }
     peers[peer].node = node
     guard let other = indexOfNode[node], other != peer else {
       indexOfNode[node] = peer
@@ -310,7 +301,7 @@ struct PeerTable: Sendable {
   // MARK: Events
 
   /// Removes and returns the next event, or `nil` if the queue is empty.
-  mutating func popEvent() -> Event? {
+  mutating func popEvent() -> PeerEvent? {
     guard nextEvent < events.count else { return nil }
     let event = events[nextEvent]
     nextEvent += 1

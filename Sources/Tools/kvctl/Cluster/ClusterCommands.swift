@@ -82,6 +82,10 @@ enum ClusterCommands {
   private static func showEndpoints(
     _ context: Context, _ options: CallOptions, _ error: KVError
   ) async throws -> ExitCode {
+    if error.kind == .invalidArgument {
+      try await MixedEndpoints.show(context, options)
+      throw error
+    }
     let status = await endpointStatus(context, options)
     guard status.hasResponse else { throw error }
     Administration(context).show(status)

@@ -1,0 +1,40 @@
+import Foundation
+import KVBase
+import Testing
+
+@testable import Loopback
+
+@Suite(.timeLimit(.minutes(1))) struct MixedEndpointsTests {
+  private func run(_ words: [String]) async throws -> (status: Int32, output: String) {
+    let tests = URL(filePath: "/proc/self/exe").resolvingSymlinksInPath()
+    let (process, pipe) = (Process(), Pipe())
+    process.executableURL = tests.deletingLastPathComponent().appending(path: "kvctl")
+    process.arguments = words
+    process.standardOutput = pipe
+    process.standardError = pipe
+    let status = try await withCheckedThrowingContinuation { continuation in
+      process.terminationHandler = { continuation.resume(returning: $0.terminationStatus) }
+      do { try process.run() } catch { continuation.resume(throwing: error) }
+    }
+    let output = String(
+      decoding: try pipe.fileHandleForReading.readToEnd() ?? Data(), as: UTF8.self)
+    return (status, output.split(whereSeparator: \.isWhitespace).joined(separator: " "))
+  }
+
+  @Test(arguments: [["put", "a", "1"], ["get", "a"], ["health"], ["status"]])
+  func endpointsOfTwoClustersAreAnError(words: [String]) async throws {
+    let servers = [try await LoopbackServer.start(), try await LoopbackServer.start()]
+    defer { for server in servers { server.stop() } }
+    servers[1].shared.withLock { $0.clusterID = 0xab }
+    let (first, second) = (servers[0].endpoint, servers[1].endpoint)
+    let (status, output) = try await run(words + ["--endpoints", "\(first),\(second)"])
+    #expect(status == (words == ["health"] ? 5 : 2))
+    #expect(output.contains("cluster 7 (n1 at \(first)) and cluster ab (n1 at \(second))"))
+    if words == ["status"] {
+      #expect(output.contains("Cluster 7, reached at \(first)"))
+      #expect(output.contains("Cluster ab, reached at \(second)"))
+    } else {
+      #expect(servers.allSatisfy { $0.shared.withLock { $0.requests } == 0 })
+    }
+  }
+}
