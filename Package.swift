@@ -2,9 +2,11 @@
 import Foundation
 import PackageDescription
 
-/// Warnings are errors only in CI, so that a user's newer compiler can still build the package.
+/// Warnings are errors only on request, so that a user's newer compiler can still build the
+/// package. Dependent packages evaluate this manifest too, so it reads only `KV_` variables.
 let strict: [SwiftSetting] =
-  ProcessInfo.processInfo.environment["CI"] != nil ? [.treatAllWarnings(as: .error)] : []
+  ProcessInfo.processInfo.environment["KV_WARNINGS_AS_ERRORS"] != nil
+  ? [.treatAllWarnings(as: .error)] : []
 
 let settings: [SwiftSetting] =
   [
@@ -67,7 +69,7 @@ func tests(
 let package = Package(
   name: "kvstore",
   products: [
-    .library(name: "KVClient", targets: ["KVClient"]),
+    .library(name: "KVClient", targets: ["KVClient", "KVClientFoundation"]),
     .executable(name: "kvnode", targets: ["kvnode"]),
     .executable(name: "kvctl", targets: ["kvctl"]),
     .executable(name: "kvbench", targets: ["kvbench"]),
@@ -130,6 +132,7 @@ let package = Package(
     library("KVSimulator", in: .simulation, ["KVDriver", "KVClientCore", "JepsenHistory"]),
     library("KVClient", in: .client, ["KVClientCore", "KVLoop", "KVSaga"]),
     // Layer 6.
+    library("KVClientFoundation", in: .client, ["KVClient"]),
     library("KVCommandLine", in: .tools, ["KVClient", "KVMoves", "KVText"]),
     tool("kvnode", ["KVServer", "KVCommandLine"]),
     tool("kvctl", ["KVClient", "KVCommandLine"]),
@@ -179,7 +182,7 @@ let package = Package(
     tests("KVStateTests", in: .storage, ["KVRocks"]),
     tests("KVMigrationTests", in: .storage, ["KVMigration"]),
     tests("KVClientCoreTests", in: .client, ["KVClientCore"]),
-    tests("KVClientTests", in: .client, ["KVClient", "Loopback"]),
+    tests("KVClientTests", in: .client, ["KVClient", "KVClientFoundation", "Loopback"]),
     tests("KVCommandLineTests", in: .tools, ["KVCommandLine"]),
     tests("KVNodeCoreTests", in: .node, ["KVDriver", "GoldenBytes"], exclude: ["Transcripts"]),
     tests("KVLoopTests", in: .network, ["KVLoop", "KVWire"]),

@@ -71,7 +71,10 @@ extension Client {
     let nodes = try await map(options.core()).map.members
     var answers: [(node: UInt32, health: NodeHealth?)] = []
     for node in nodes {
-      guard case .health(let report) = await perform(.health(node.node), options.core()) else {
+      let outcome = await perform(.health(node.node), options.core())
+      guard case .health(let report) = outcome else {
+        // A cancelled request does not show that the node is down.
+        if KVError(outcome).kind == .cancelled { throw KVError(outcome) }
         answers.append((node.node.rawValue, nil))
         continue
       }

@@ -12,6 +12,12 @@ extension Client {
     public var version: UInt64
     /// Details of how the write was served.
     public var receipt: Receipt
+
+    /// Creates a result, for example in a test double.
+    public init(version: UInt64, receipt: Receipt = Receipt()) {
+      self.version = version
+      self.receipt = receipt
+    }
   }
 
   /// The result of an append.
@@ -22,6 +28,13 @@ extension Client {
     public var version: UInt64
     /// Details of how the write was served.
     public var receipt: Receipt
+
+    /// Creates a result, for example in a test double.
+    public init(length: Int, version: UInt64, receipt: Receipt = Receipt()) {
+      self.length = length
+      self.version = version
+      self.receipt = receipt
+    }
   }
 
   /// The result of a delete.
@@ -30,6 +43,12 @@ extension Client {
     public var existed: Bool?
     /// Details of how the write was served.
     public var receipt: Receipt
+
+    /// Creates a result, for example in a test double.
+    public init(existed: Bool?, receipt: Receipt = Receipt()) {
+      self.existed = existed
+      self.receipt = receipt
+    }
   }
 
   /// The result of adding to a counter.
@@ -40,6 +59,13 @@ extension Client {
     public var version: UInt64
     /// Details of how the write was served.
     public var receipt: Receipt
+
+    /// Creates a result, for example in a test double.
+    public init(value: Int64, version: UInt64, receipt: Receipt = Receipt()) {
+      self.value = value
+      self.version = version
+      self.receipt = receipt
+    }
   }
 
   /// The result of a read.
@@ -56,6 +82,17 @@ extension Client {
     public var context: ReadContext?
     /// Details of how the read was served.
     public var receipt: Receipt
+
+    /// Creates a result, for example in a test double. `siblings` defaults to the value alone.
+    public init(
+      value: Value?, siblings: [Value]? = nil, context: ReadContext? = nil,
+      receipt: Receipt = Receipt()
+    ) {
+      self.value = value
+      self.siblings = siblings ?? value.map { [$0] } ?? []
+      self.context = context
+      self.receipt = receipt
+    }
   }
 
   /// Reads the value of a key.
@@ -91,9 +128,7 @@ extension Client {
     let key = Bytes(key.keyBytes)
     switch await perform(.get(key: key), options.core(consistency)) {
     case .record(let record, let receipt):
-      let value = record.map { Value($0) }
-      return Found(
-        value: value, siblings: value.map { [$0] } ?? [], context: nil, receipt: Receipt(receipt))
+      return Found(value: record.map { Value($0) }, receipt: Receipt(receipt))
     case .values(let found, let receipt):
       let siblings = found.values.map { Value($0) }
       return Found(

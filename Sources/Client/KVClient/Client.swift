@@ -20,20 +20,23 @@ package import KVLoop
 ///
 /// Every call that contacts the cluster can throw these common errors:
 ///
-/// - `invalidArgument`: an argument is invalid, such as an empty key or a timeout of zero.
+/// - `invalidArgument`: an argument is invalid, such as an empty key or a timeout of zero, or the
+///   endpoints belong to different clusters.
 /// - `notFound`: the call accesses a keyspace that does not exist.
 /// - `unavailable`: no node, leader or quorum could serve the call, a connection was lost, or the
 ///   cluster refused the client's session.
 /// - `resourceExhausted`: the client or the cluster is overloaded.
 /// - `deadlineExceeded`: a request got no response within `Options.timeout`, or too few replicas
 ///   acknowledged an ap write. The outcome is `unknown`.
-/// - `cancelled`: the task was cancelled or the client was closed.
+/// - `cancelled`: the task was cancelled or the client was closed. A task that is already
+///   cancelled sends nothing, and the outcome is `rejected`.
 /// - `internal`: a node failed internally or violated the protocol.
 public final class Client: Sendable {
   let loop: EventLoop
   let front: ClientFront
 
-  /// Creates a client. No connection is opened until the first call.
+  /// Creates a client. No connection is opened until the first call, which checks that the
+  /// endpoints belong to one cluster.
   ///
   /// - Parameter endpoints: 1 to 64 addresses from which the client discovers the cluster, each as
   ///   `host:port` or `id=host:port`. The form with a node ID overrides that node's address in the
@@ -99,6 +102,7 @@ public final class Client: Sendable {
   /// Runs one `ClientCore` call and returns its outcome. The public methods are typed wrappers
   /// around this method.
   package func perform(_ operation: ClientOperation, _ options: CallOptions) async -> Outcome {
+    guard !Task.isCancelled else { return ClientFront.refusal("the call was cancelled") }
     let id = front.nextID()
     return await withTaskCancellationHandler {
       await withCheckedContinuation { continuation in

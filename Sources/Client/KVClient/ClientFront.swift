@@ -64,7 +64,7 @@ final class ClientFront: @unchecked Sendable {
       .resourceExhausted, .overloaded, notStarted: true,
       "client overloaded: too many calls are queued for its event loop; retry later"))
 
-  private static func refusal(_ message: String) -> Outcome {
+  static func refusal(_ message: String) -> Outcome {
     .rejected(Failure(.cancelled, .none, notStarted: true, message))
   }
 }

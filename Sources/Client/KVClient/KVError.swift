@@ -60,6 +60,14 @@ public struct KVError: Error, Hashable, Sendable, CustomStringConvertible {
   /// majority of a partition's replicas.
   public var isNoQuorum: Bool
 
+  /// Creates an error, for example in a test double.
+  public init(
+    outcome: Outcome, kind: Kind, message: String, currentVersion: UInt64? = nil,
+    isNoQuorum: Bool = false
+  ) {
+    self.init(outcome, kind, message, currentVersion: currentVersion, isNoQuorum: isNoQuorum)
+  }
+
   package init(
     _ outcome: Outcome, _ kind: Kind, _ message: String, currentVersion: UInt64? = nil,
     isNoQuorum: Bool = false

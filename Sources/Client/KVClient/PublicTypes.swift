@@ -77,6 +77,13 @@ public struct Keyspace: Hashable, Sendable {
   /// The consistency mode, which was fixed when the keyspace was created.
   public var mode: KeyspaceMode
 
+  /// Creates a description of a keyspace, for example in a test double.
+  public init(id: UInt32, name: String, mode: KeyspaceMode = .cp) {
+    self.id = id
+    self.name = name
+    self.mode = mode
+  }
+
   package init(_ descriptor: KeyspaceDescriptor) {
     id = descriptor.id.rawValue
     name = descriptor.name
@@ -96,6 +103,14 @@ public struct NodeHealth: Hashable, Sendable {
   /// Whether the node can serve requests. A node is ready if it has joined the cluster, has at
   /// least one Raft group, knows the leader of each of its groups, and is not shutting down.
   public var isReady: Bool
+
+  /// Creates a report, for example in a test double.
+  public init(node: UInt32, groupsWithLeader: Int, groups: Int, isReady: Bool) {
+    self.node = node
+    self.groupsWithLeader = groupsWithLeader
+    self.groups = groups
+    self.isReady = isReady
+  }
 }
 
 /// Options for a single call.

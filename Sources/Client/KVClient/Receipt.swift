@@ -40,9 +40,33 @@ public struct Receipt: Hashable, Sendable {
     public var isSynced: Bool
 
     /// The wire receipt, keyspace and key are kept so that `SessionToken` can record them.
-    fileprivate let receipt: APReceipt
-    fileprivate let keyspace: String
-    fileprivate let key: Bytes
+    fileprivate var receipt: APReceipt?
+    fileprivate var keyspace = ""
+    fileprivate var key = Bytes()
+
+    /// Creates the details, for example in a test double. A `SessionToken` ignores them.
+    public init(
+      version: UInt64, answered: [UInt32], repaired: [UInt32] = [], isSynced: Bool = true
+    ) {
+      self.version = version
+      self.answered = answered
+      self.repaired = repaired
+      self.isSynced = isSynced
+    }
+  }
+
+  /// Creates a receipt, for example in a test double.
+  public init(
+    served: String = "commit", node: UInt32 = 1, group: UInt32 = 1, term: UInt64 = 0,
+    index: UInt64 = 0, replicas: Int = 1, quorum: Quorum? = nil
+  ) {
+    self.served = served
+    self.node = node
+    self.group = group
+    self.term = term
+    self.index = index
+    self.replicas = replicas
+    self.quorum = quorum
   }
 
   package init(_ receipt: KVWire.Receipt) {
@@ -64,13 +88,16 @@ public struct Receipt: Hashable, Sendable {
     replicas = receipt.responders.count
     quorum = Quorum(
       version: receipt.version.time.rawValue, answered: receipt.responders.map(\.rawValue),
-      repaired: receipt.repaired.map(\.rawValue), isSynced: receipt.isSynced, receipt: receipt,
-      keyspace: keyspace, key: key)
+      repaired: receipt.repaired.map(\.rawValue), isSynced: receipt.isSynced)
+    quorum?.receipt = receipt
+    quorum?.keyspace = keyspace
+    quorum?.key = key
   }
 
   func remember(in memory: inout SessionMemory) {
     if let quorum {
-      memory.add(quorum.receipt, keyspace: quorum.keyspace, key: quorum.key)
+      guard let receipt = quorum.receipt else { return }
+      memory.add(receipt, keyspace: quorum.keyspace, key: quorum.key)
     } else {
       memory.add(index: LogIndex(index), of: GroupID(group))
     }

@@ -44,6 +44,14 @@ extension Saga {
     /// been written since the step.
     public var isLeftInPlace: Bool
 
+    /// Creates an event, for example in a test double.
+    public init(kind: Kind, step: String?, milliseconds: UInt64 = 0, isLeftInPlace: Bool = false) {
+      self.kind = kind
+      self.step = step
+      self.milliseconds = milliseconds
+      self.isLeftInPlace = isLeftInPlace
+    }
+
     init(_ event: SagaEvent, _ names: [String]) {
       kind =
         switch event.kind {

@@ -78,6 +78,18 @@ public struct Saga: Hashable, Sendable {
     /// since. The later write may have built on the step's effect. This stays `true` if the saga
     /// restarts, so a completed saga may have applied the step more than once.
     public var isLeftInPlace: Bool
+
+    /// Creates a step, for example in a test double.
+    public init(
+      name: String, key: some KeyConvertible, state: State, answer: Answer? = nil,
+      isLeftInPlace: Bool = false
+    ) {
+      self.name = name
+      self.key = key.keyBytes
+      self.state = state
+      self.answer = answer
+      self.isLeftInPlace = isLeftInPlace
+    }
   }
 
   /// The ID under which the saga was started.
@@ -102,6 +114,23 @@ public struct Saga: Hashable, Sendable {
   /// The saga's history, oldest event first. At most the last 64 events are kept. A restart
   /// discards the earlier events, except for the conflict that caused it.
   public var events: [Event]
+
+  /// Creates a saga, for example in a test double.
+  public init(
+    id: String, name: String, state: State, steps: [Step] = [], reason: String? = nil,
+    runs: Int = 1, startedMilliseconds: UInt64 = 0, endedMilliseconds: UInt64? = nil,
+    events: [Event] = []
+  ) {
+    self.id = id
+    self.name = name
+    self.state = state
+    self.steps = steps
+    self.reason = reason
+    self.runs = runs
+    self.startedMilliseconds = startedMilliseconds
+    self.endedMilliseconds = endedMilliseconds
+    self.events = events
+  }
 
   package init(_ record: SagaRecord) {
     id = "\(record.id)"

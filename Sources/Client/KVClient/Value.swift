@@ -23,6 +23,16 @@ public struct Value: Hashable, Sendable {
   /// The value as a string, or `nil` if it is not valid UTF-8.
   public var text: String? { String(validating: bytes, as: UTF8.self) }
 
+  /// Creates a value, for example in a test double.
+  public init(
+    bytes: some KeyConvertible, version: UInt64 = 1, replica: UInt64 = 0, expiry: UInt64? = nil
+  ) {
+    self.bytes = bytes.keyBytes
+    self.version = version
+    self.replica = replica
+    self.expiry = expiry
+  }
+
   package init(_ record: KVCommand.Record) {
     bytes = record.value.array
     version = record.version.rawValue
@@ -49,6 +59,13 @@ public struct Entry: Hashable, Sendable {
 
   /// The key as a string, or `nil` if it is not valid UTF-8.
   public var keyText: String? { String(validating: key, as: UTF8.self) }
+
+  /// Creates an entry, for example in a test double. `siblings` defaults to the value alone.
+  public init(key: some KeyConvertible, value: Value, siblings: [Value]? = nil) {
+    self.key = key.keyBytes
+    self.value = value
+    self.siblings = siblings ?? [value]
+  }
 
   package init(_ scanned: ScannedRecord) {
     key = scanned.key.array

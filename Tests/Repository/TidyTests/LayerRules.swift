@@ -33,6 +33,7 @@ enum Layers {
     ("JepsenHistory", ["KVBase", "KVText"]),
     ("KVSimulator", ["KVDriver", "KVClientCore", "JepsenHistory"]),
     ("KVClient", ["KVClientCore", "KVLoop", "KVSaga"]),
+    ("KVClientFoundation", ["KVClient"]),
     ("KVCommandLine", ["KVClient", "KVMoves", "KVText"]),
     ("kvnode", ["KVServer", "KVCommandLine"]),
     ("kvctl", ["KVClient", "KVCommandLine"]),
@@ -109,7 +110,7 @@ enum Layers {
     if name == "Synchronization" {
       return cores.contains(module) ? "a core is pure: state is owned by one worker" : nil
     }
-    if name == "Foundation" {
+    if name == "Foundation" || name == "FoundationEssentials" {
       return cores.contains(module) || simulated.contains(module)
         ? "what runs in simulation takes values as inputs" : nil
     }

@@ -1,0 +1,106 @@
+/// A client together with the options for one keyspace. Each method calls the `Client` method of
+/// the same name with those options. See `Client` for the parameters and errors.
+///
+///     let carts = client.keyspace("carts")
+///     try await carts.put("7", "tea")
+public struct KeyspaceHandle: Sendable {
+  /// The client that runs the calls. All its handles share its connections.
+  public let client: Client
+  /// The options of every call. To change them for some calls only, modify a copy of the handle.
+  public var options: Options
+
+  /// The name of the keyspace.
+  public var name: String { options.keyspace }
+
+  /// Reads the value of a key, or returns `nil` if the key does not exist.
+  public func get(
+    _ key: some KeyConvertible, consistency: Consistency? = nil
+  ) async throws(KVError) -> Value? {
+    try await client.get(key, consistency: consistency, options: options)
+  }
+
+  /// Reads a key and returns its receipt, siblings and read context along with the value.
+  public func find(
+    _ key: some KeyConvertible, consistency: Consistency? = nil
+  ) async throws(KVError) -> Client.Found {
+    try await client.find(key, consistency: consistency, options: options)
+  }
+
+  /// Reads several keys, and returns their values in the same order.
+  public func multiGet(
+    _ keys: [some KeyConvertible], consistency: Consistency? = nil
+  ) async throws(KVError) -> [Value?] {
+    try await client.multiGet(keys, consistency: consistency, options: options)
+  }
+
+  /// Scans a range of keys across all partitions.
+  public func scan(
+    _ range: ScanRange = .all, descending: Bool = false, keysOnly: Bool = false,
+    pageSize: Int = 256, consistency: Consistency? = nil
+  ) -> Scan {
+    client.scan(
+      range, descending: descending, keysOnly: keysOnly, pageSize: pageSize,
+      consistency: consistency, options: options)
+  }
+
+  /// Sets the value of a key.
+  @discardableResult
+  public func put(
+    _ key: some KeyConvertible, _ value: some KeyConvertible, if condition: Condition = .always,
+    context: ReadContext? = nil, timeToLive: Duration? = nil, consistency: Consistency? = nil
+  ) async throws(KVError) -> Client.Written {
+    try await client.put(
+      key, value, if: condition, context: context, timeToLive: timeToLive,
+      consistency: consistency, options: options)
+  }
+
+  /// Deletes a key.
+  @discardableResult
+  public func delete(
+    _ key: some KeyConvertible, if condition: Condition = .always, context: ReadContext? = nil,
+    consistency: Consistency? = nil
+  ) async throws(KVError) -> Client.Deleted {
+    try await client.delete(
+      key, if: condition, context: context, consistency: consistency, options: options)
+  }
+
+  /// Sets the value of a key if a condition holds, and otherwise returns `nil`. For cp keyspaces
+  /// only.
+  public func compareAndSet(
+    _ key: some KeyConvertible, expected: Condition, _ value: some KeyConvertible
+  ) async throws(KVError) -> Client.Written? {
+    try await client.compareAndSet(key, expected: expected, value, options: options)
+  }
+
+  /// Atomically adds to a counter. For cp keyspaces only.
+  @discardableResult
+  public func add(
+    _ key: some KeyConvertible, _ delta: Int64 = 1,
+    within bounds: ClosedRange<Int64> = Int64.min...Int64.max
+  ) async throws(KVError) -> Client.Added {
+    try await client.add(key, delta, within: bounds, options: options)
+  }
+
+  /// Atomically appends bytes to the value of a key. For cp keyspaces only.
+  @discardableResult
+  public func append(
+    _ key: some KeyConvertible, _ suffix: some KeyConvertible
+  ) async throws(KVError) -> Client.Appended {
+    try await client.append(key, suffix, options: options)
+  }
+}
+
+extension Client {
+  /// Returns a handle whose calls access one keyspace. No request is sent, so a keyspace that does
+  /// not exist is reported by the calls.
+  ///
+  /// - Parameters:
+  ///   - name: The name of the keyspace.
+  ///   - options: The other options of the handle's calls. `name` replaces their keyspace.
+  /// - Returns: A handle that shares this client's connections.
+  public func keyspace(_ name: String, options: Options = Options()) -> KeyspaceHandle {
+    var handle = KeyspaceHandle(client: self, options: options)
+    handle.options.keyspace = name
+    return handle
+  }
+}
