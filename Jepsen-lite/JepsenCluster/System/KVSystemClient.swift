@@ -128,7 +128,7 @@ final class KVSystemClient: SystemClient {
             key: String(decoding: record.key.array, as: UTF8.self),
             value: String(decoding: record.record.value.array, as: UTF8.self)))
       }
-      query.token = page.next
+      query.advance(past: outcome)
     } while query.token != nil
     return answer
   }

@@ -235,8 +235,8 @@ extension Client {
         let saga = try Self.saga(scanned.record)
         if isIncluded(saga) { sagas.append(saga) }
       }
-      guard let next = page.next, sagas.count < limit else { return sagas }
-      query.token = next
+      guard page.next != nil, sagas.count < limit else { return sagas }
+      query.advance(past: outcome)
     }
   }
 

@@ -36,6 +36,10 @@ public struct ScanRange: Hashable, Sendable {
 ///
 /// Pages are fetched on demand, so a scan is not a snapshot. A record that changes during the scan
 /// may be returned with its old or its new value. No key is returned twice.
+///
+/// An iterator reads ahead. Between pages it holds at most one response per partition, which is
+/// 1 MiB or a single key. A write made during the iteration may therefore not be returned, even if
+/// the iterator has not reached its key yet.
 public struct Scan: AsyncSequence, Sendable {
   /// A key and its value.
   public typealias Element = Entry
@@ -56,12 +60,12 @@ public struct Scan: AsyncSequence, Sendable {
     let scan: Scan
     private var page: [Entry] = []
     private var position = 0
-    private var token: Bytes?
+    private var query: ScanQuery
     private var isLast = false
 
     init(scan: Scan) {
       self.scan = scan
-      token = scan.query.token
+      query = scan.query
     }
 
     /// Advances to the next record, fetching a page if necessary.
@@ -91,20 +95,15 @@ public struct Scan: AsyncSequence, Sendable {
     }
 
     private mutating func fetch() async throws(KVError) {
-      var query = scan.query
-      query.token = token
       let outcome = await scan.client.perform(.scan(query), scan.options)
       switch outcome {
-      case .page(let fetched):
-        page = fetched.records.map { Entry($0) }
-        token = fetched.next
-      case .keyPage(let fetched):
-        page = fetched.records.compactMap { Entry($0) }
-        token = fetched.next
+      case .page(let fetched): page = fetched.records.map { Entry($0) }
+      case .keyPage(let fetched): page = fetched.records.compactMap { Entry($0) }
       default: throw KVError(outcome)
       }
       position = 0
-      isLast = token == nil
+      query.advance(past: outcome)
+      isLast = query.token == nil
     }
   }
 }
@@ -118,7 +117,7 @@ extension Client {
   ///   - range: The keys to scan.
   ///   - descending: Whether to return the records in descending key order.
   ///   - keysOnly: Whether to omit the values.
-  ///   - pageSize: The number of records to fetch at a time, 1 to 1,024.
+  ///   - pageSize: The number of records per page, 1 to 1,024. A long scan reads further ahead.
   ///   - consistency: The consistency level, or `nil` for the keyspace's default. An ap keyspace
   ///     does not support scans at level `session`.
   ///   - options: The keyspace and other options. The timeout applies to each page.

@@ -18,6 +18,9 @@ package enum ClientLimits {
   package static var multiGetKeys: Int { 16_384 }
   /// Maximum number of page requests that one scan has in flight. Further requests wait.
   package static var scanFanOut: Int { 64 }
+  /// The bytes of unreturned records up to which a scan enlarges its requests. A request limits
+  /// only the number of records, so large records can exceed this, up to one page per partition.
+  package static var scanReadAheadBytes: Int { 16 << 20 }
   /// Maximum number of ap keys tracked for session consistency. The least recently used is dropped.
   package static var sessionKeys: Int { 256 }
   /// Maximum number of nodes and endpoints per client. A map or route that adds more is not used.

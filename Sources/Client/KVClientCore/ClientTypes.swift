@@ -172,6 +172,7 @@ package struct ScanPage<Element: Sendable>: Sendable {
   package var records: [Element]
   /// The token for the next page, or `nil` if this is the last page.
   package var next: Bytes?
+  var readAhead: ScanReadAhead?
 
   package init(records: [Element], next: Bytes?) {
     self.records = records

@@ -57,12 +57,14 @@ struct Composites: Sendable {
   mutating func beginScan(
     keyspace: KeyspaceID, mode: KeyspaceMode, _ query: ScanQuery, partitions: Int, after: Bytes?
   ) -> Int32 {
-    switch mode {
-    case .cp:
+    switch (query.readAhead, mode) {
+    case (.records(let merge), _): begin(.scan(merge.resumed(limit: query.limit)))
+    case (.keys(let merge), _): begin(.apScan(merge.resumed(limit: query.limit)))
+    case (nil, .cp):
       begin(
         .scan(
           ScanMerge(keyspace: keyspace, query: query, partitions: partitions, after: after)))
-    case .ap:
+    case (nil, .ap):
       begin(
         .apScan(
           ScanMerge(keyspace: keyspace, query: query, partitions: partitions, after: after)))

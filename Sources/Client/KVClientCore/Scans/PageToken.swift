@@ -67,7 +67,7 @@ package struct PageToken: Hashable, Sendable {
 }
 
 /// The parameters of a scan across all partitions of a keyspace.
-package struct ScanQuery: Hashable, Sendable {
+package struct ScanQuery: Sendable {
   /// The inclusive lower bound. Empty means no lower bound.
   package var from: Bytes
   /// The exclusive upper bound. `nil` means no upper bound.
@@ -77,8 +77,11 @@ package struct ScanQuery: Hashable, Sendable {
   /// The maximum number of records per page, 1 to `Limits.pageRecords`. A page also ends when it
   /// reaches `Limits.pageBytes`.
   package var limit: Int
-  /// The `next` token of the previous page, or `nil` for the first page.
-  package var token: Bytes?
+  /// The `next` token of the previous page, or `nil` for the first page. A token alone is enough to
+  /// continue a scan, but every partition is then read again. Use `advance(past:)` in a loop.
+  package var token: Bytes? { didSet { readAhead = nil } }
+  /// The records after `token` that earlier pages have already fetched.
+  private(set) var readAhead: ScanReadAhead?
 
   package init(
     from: Bytes = Bytes(), to: Bytes? = nil, descending: Bool = false, keysOnly: Bool = false,
@@ -99,6 +102,17 @@ package struct ScanQuery: Hashable, Sendable {
     self.init(
       from: prefix, to: KeyOrder.end(ofPrefix: prefix), descending: descending,
       keysOnly: keysOnly, limit: limit, token: token)
+  }
+
+  /// Moves to the page after the one in `outcome`, and keeps the records that were read ahead.
+  /// `token` is `nil` after the last page. An outcome that is not a page changes nothing.
+  package mutating func advance(past outcome: Outcome) {
+    func advance<Element>(past page: ScanPage<Element>) {
+      token = page.next
+      readAhead = page.readAhead
+    }
+    if case .page(let page) = outcome { advance(past: page) }
+    if case .keyPage(let page) = outcome { advance(past: page) }
   }
 
   var boundsDigest: UInt64 {

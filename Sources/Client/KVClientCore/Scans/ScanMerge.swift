@@ -11,19 +11,30 @@ protocol ScanElement: Sendable {
   /// Whether the element is returned to the caller. `false` for a key that has no value. Such a key
   /// only tells the scan where to continue in its partition.
   var isShown: Bool { get }
+  static func readAhead(of merge: ScanMerge<Self>) -> ScanReadAhead
 }
 
 extension ScannedRecord: ScanElement {
   var size: Int { key.count + record.value.count }
   var isShown: Bool { true }
+  static func readAhead(of merge: ScanMerge<Self>) -> ScanReadAhead { .records(merge) }
 }
 
 extension FoundKey: ScanElement {
   var size: Int { found.values.reduce(key.count) { $0 + ($1.value?.count ?? 0) } }
   var isShown: Bool { !found.values.isEmpty }
+  static func readAhead(of merge: ScanMerge<Self>) -> ScanReadAhead { .keys(merge) }
 }
 
-/// Builds one page of a scan by a k-way merge of the partitions' sorted pages. If a partition's
+/// The state of a scan's merge at the end of a page. It holds the records that were fetched but not
+/// returned yet, at most one response per partition, so that the next page does not fetch them
+/// again. Every record in it was read after the scan started.
+indirect enum ScanReadAhead: Sendable {
+  case records(ScanMerge<ScannedRecord>)
+  case keys(ScanMerge<FoundKey>)
+}
+
+/// Builds the pages of a scan by a k-way merge of the partitions' sorted pages. If a partition's
 /// page runs out before the merged page is full, that partition is asked for more.
 struct ScanMerge<Element: ScanElement>: Sendable {
   private struct Cursor {
@@ -34,12 +45,15 @@ struct ScanMerge<Element: ScanElement>: Sendable {
     var isInFlight = false
     /// The lower bound (ascending scan) or upper bound (descending scan) of the next request.
     var bound: Bytes?
+    /// The number of records to request next, if the scan has more than one page.
+    var readAheadLimit = 0
 
     var isDrained: Bool { position == buffer.count }
   }
 
   let keyspace: KeyspaceID
-  let query: ScanQuery
+  private var query: ScanQuery
+  private var isFirstPage = true
   private(set) var records: [Element] = []
   private var bytes = 0
   private var cursors: [Cursor]
@@ -81,6 +95,15 @@ struct ScanMerge<Element: ScanElement>: Sendable {
     }
   }
 
+  /// Returns the merge for the page after the one that produced this read-ahead state.
+  func resumed(limit: Int) -> Self {
+    var next = self
+    next.query.limit = limit
+    next.isFirstPage = false
+    next.merge()
+    return next
+  }
+
   /// The number of records to request from one partition. The records that the page still needs are
   /// divided evenly among the partitions. That share is doubled, and a small margin is added. The
   /// result is capped at the number of records that the page still needs.
@@ -94,10 +117,11 @@ struct ScanMerge<Element: ScanElement>: Sendable {
     guard let partition = needingRequest.popLast() else { return nil }
     cursors[partition].isInFlight = true
     let bound = cursors[partition].bound
+    let limit = max(requestLimit, isFirstPage ? 0 : cursors[partition].readAheadLimit)
     let command = ScanCommand(
       keyspace: keyspace, from: query.descending ? from : bound ?? from,
       to: query.descending ? bound ?? to : to, descending: query.descending,
-      keysOnly: query.keysOnly, limit: requestLimit)
+      keysOnly: query.keysOnly, limit: limit)
     return (partition, command)
   }
 
@@ -112,6 +136,7 @@ struct ScanMerge<Element: ScanElement>: Sendable {
     cursors[partition].buffer = page
     cursors[partition].position = 0
     cursors[partition].hasMore = more
+    cursors[partition].readAheadLimit = readAheadLimit(after: page)
     if let last = page.last?.key {
       cursors[partition].bound = query.descending ? last : KeyOrder.successor(of: last)
       if !query.descending, cursors[partition].bound == nil { cursors[partition].hasMore = false }
@@ -120,6 +145,15 @@ struct ScanMerge<Element: ScanElement>: Sendable {
     drainedCount -= 1
     merge()
     return true
+  }
+
+  /// Requests double in size, so that a long scan needs few of them and an abandoned scan wastes
+  /// little. They stop growing at the partition's share of `ClientLimits.scanReadAheadBytes`.
+  private func readAheadLimit(after page: [Element]) -> Int {
+    guard !page.isEmpty else { return 0 }
+    let recordBytes = page.reduce(0) { $0 + $1.size } / page.count + MemoryLayout<Element>.stride
+    let share = ClientLimits.scanReadAheadBytes / cursors.count / recordBytes
+    return min(2 * page.count, share, Limits.pageRecords)
   }
 
   private func isInOrder(_ page: [Element], of partition: Int) -> Bool {
@@ -145,7 +179,12 @@ struct ScanMerge<Element: ScanElement>: Sendable {
     let isLast = drainedCount == 0 && heap.isEmpty
     guard !isLast, let last = records.last else { return ScanPage(records: records, next: nil) }
     let token = PageToken(keyspace: keyspace, query: query, lastKey: last.key)
-    return ScanPage(records: records, next: token.encoded())
+    var rest = self
+    rest.records = []
+    rest.bytes = 0
+    var page = ScanPage(records: records, next: token.encoded())
+    page.readAhead = Element.readAhead(of: rest)
+    return page
   }
 
   private mutating func merge() {

@@ -17,7 +17,7 @@ enum ScanCommandLine {
       Flag("from", value: "KEY", isSetting: false, "start of the key range (inclusive)"),
       Flag("to", value: "KEY", isSetting: false, "end of the key range (exclusive)"),
       Flag("limit", value: "N", isSetting: false, "print at most N records"),
-      Flag("page-size", value: "N", default: "256", "records to fetch at a time, 1 to 1024"),
+      Flag("page-size", value: "N", default: "256", "records per page, 1 to 1024"),
       Flag("token", value: "TOKEN", isSetting: false, "continue an earlier scan from its token"),
       Flag("desc", isSetting: false, "scan in descending key order"),
       Flag("keys-only", isSetting: false, "print keys without values"), Kvctl.keyspaceFlag,
@@ -47,7 +47,7 @@ enum ScanCommandLine {
       }
       Console.out(text)
       printed += page.records.count
-      query.token = page.next
+      query.advance(past: outcome)
     } while query.token != nil && printed < limit && rows.count < tableLimit
     if context.form == .table {
       Console.out(ShownRecord.table(rows, keysOnly: query.keysOnly, context))
