@@ -2,9 +2,18 @@ import KVBase
 import KVClient
 import KVCommandLine
 import KVLeaderless
+import KVText
 import Testing
 
 @testable import kvctl
+
+extension TransferLine {
+  fileprivate init(parsing line: [UInt8]) throws {
+    var reader = try ImportReader(ImportInput(line), path: "-", format: nil, hasHeader: nil)
+    let record = try reader.next()
+    self = try #require(record).content.get()
+  }
+}
 
 /// What an export writes of a record is what an import reads.
 @Suite struct TransferLineTests {
@@ -51,7 +60,7 @@ import Testing
   @Test(arguments: ["\"soon\"", "-1", "0", "1.5", "true"])
   func whatIsNoTimeIsRefused(_ time: String) {
     let line = #"{"key":"a","value":"b","expires_at_ms":\#(time)}"#
-    let error = #expect(throws: UsageError.self) { try TransferLine(parsing: Array(line.utf8)) }
+    let error = #expect(throws: TextError.self) { try TransferLine(parsing: Array(line.utf8)) }
     #expect(error?.description.contains("expires_at_ms") == true)
   }
 

@@ -41,18 +41,20 @@ package enum Encodings {
   private static let alphabet = Array(
     "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/".utf8)
 
+  /// The value of each base64 symbol, indexed by its byte. Other bytes have the value 255.
+  private static let symbolValues = (0...UInt8.max).map {
+    UInt8(alphabet.firstIndex(of: $0) ?? 255)
+  }
+
   /// Encodes `bytes` as base64 with padding (RFC 4648).
   package static func base64(_ bytes: [UInt8]) -> String {
-    var out: [UInt8] = []
-    out.reserveCapacity((bytes.count + 2) / 3 * 4)
+    let alphabet = alphabet
+    var out = [UInt8](repeating: UInt8(ascii: "="), count: (bytes.count + 2) / 3 * 4)
     for start in stride(from: 0, to: bytes.count, by: 3) {
       let count = min(3, bytes.count - start)
-      var group: UInt32 = 0
-      for i in 0..<3 { group = group << 8 | (i < count ? UInt32(bytes[start + i]) : 0) }
-      for i in 0..<4 {
-        out.append(
-          i <= count ? alphabet[Int(group >> UInt32(18 - 6 * i) & 63)] : UInt8(ascii: "="))
-      }
+      var group = 0
+      for i in 0..<3 { group = group << 8 | (i < count ? Int(bytes[start + i]) : 0) }
+      for i in 0...count { out[start / 3 * 4 + i] = alphabet[group >> (18 - 6 * i) & 63] }
     }
     return String(decoding: out, as: UTF8.self)
   }
@@ -61,25 +63,19 @@ package enum Encodings {
   package static func bytes(base64 text: String) -> [UInt8]? {
     let symbols = Array(text.utf8)
     guard symbols.count % 4 == 0 else { return nil }
-    var out: [UInt8] = []
+    let padding = symbols.suffix(2).reversed().prefix { $0 == UInt8(ascii: "=") }.count
+    let values = symbolValues
+    var out = [UInt8](repeating: 0, count: symbols.count / 4 * 3)
     for start in stride(from: 0, to: symbols.count, by: 4) {
-      var group: UInt32 = 0
-      var padding = 0
-      for i in 0..<4 {
-        let symbol = symbols[start + i]
-        if symbol == UInt8(ascii: "=") {
-          guard start + 4 == symbols.count, i >= 2 else { return nil }
-          padding += 1
-          group <<= 6
-        } else {
-          guard padding == 0, let value = alphabet.firstIndex(of: symbol) else { return nil }
-          group = group << 6 | UInt32(value)
-        }
+      var group = 0
+      for at in start..<start + 4 {
+        let value = at < symbols.count - padding ? values[Int(symbols[at])] : 0
+        guard value < 64 else { return nil }
+        group = group << 6 | Int(value)
       }
-      out.append(UInt8(group >> 16 & 255))
-      if padding < 2 { out.append(UInt8(group >> 8 & 255)) }
-      if padding < 1 { out.append(UInt8(group & 255)) }
+      for i in 0..<3 { out[start / 4 * 3 + i] = UInt8(truncatingIfNeeded: group >> (16 - 8 * i)) }
     }
+    out.removeLast(padding)
     return out
   }
 }

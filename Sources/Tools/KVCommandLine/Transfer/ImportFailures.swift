@@ -1,16 +1,22 @@
-/// Tracks the lines of an import that fail. It reports failures in line order and keeps the failed
-/// lines so that they can be imported again.
+internal import KVText
+
+/// Tracks the records of an import that fail. It reports failures in input order and collects the
+/// text of the failed records so that they can be imported again.
 ///
-/// Call `begin` for each line in order, and then `end` once per line in any order.
+/// Call `begin` for each record with increasing numbers, and then `end` once per record in any
+/// order.
 package struct ImportFailures: Sendable {
   package struct Problem: Hashable, Sendable {
     package var text: String
     /// Whether the failure is permanent, so that the line must be corrected before a retry.
     package var isPermanent: Bool
+    /// The record's position in the input, or `nil` if the record's number is its line.
+    package var place: String?
 
-    package init(_ text: String, isPermanent: Bool) {
+    package init(_ text: String, isPermanent: Bool, place: String? = nil) {
       self.text = text
       self.isPermanent = isPermanent
+      self.place = place
     }
   }
 
@@ -27,31 +33,39 @@ package struct ImportFailures: Sendable {
   package private(set) var count = 0
   /// The number of permanent failures, which are included in `count`.
   private var permanentCount = 0
-  /// The failed lines, to be written to a file. Only the first `maximumKept` are kept.
-  package private(set) var lines: [[UInt8]] = []
+  /// The lines to save for a retry that `takeLines` has not returned yet.
+  private(set) var lines: [[UInt8]] = []
+  /// The number of lines that were offered for a retry. Only the first `maximumKept` are kept.
+  private var retryCount = 0
 
   private static let maximumShown = 10
-  private static let maximumKept = 1_000_000
+  package static let maximumKept = 1_000_000
 
   package init() {}
 
   package mutating func begin(_ number: Int) { entries.append(Entry(number: number)) }
 
   /// Records the result of importing line `number`. `problem` is `nil` if the line did not fail.
+  /// `isRetried` keeps a line for the retry although it did not fail.
   /// Returns the error messages that can be printed now; messages are held back until all earlier
   /// lines have finished.
   package mutating func end(
-    _ number: Int, _ line: [UInt8]?, _ problem: Problem?
+    _ number: Int, _ line: [UInt8]?, _ problem: Problem?, isRetried: Bool = false
   ) -> [String] {
     let at = position(of: number)
     precondition(
       at < entries.count && entries[at].number == number,
       "a result was reported for input line \(number), but the import of that line was never "
         + "started (\(entries.count - first) lines are pending)")
-    entries[at].end = (problem == nil ? nil : line, problem)
+    entries[at].end = (problem != nil || isRetried ? line : nil, problem)
     var output: [String] = []
     while first < entries.count, let end = entries[first].end {
-      if let problem = end.problem { output += fail(entries[first].number, end.line, problem) }
+      if let problem = end.problem { output += fail(entries[first].number, problem) }
+      if let line = end.line {
+        retryCount += 1
+        if retryCount <= Self.maximumKept { lines.append(line) }
+      }
+      entries[first].end = nil
       first += 1
     }
     if first > entries.count / 2 {
@@ -59,6 +73,12 @@ package struct ImportFailures: Sendable {
       first = 0
     }
     return output
+  }
+
+  /// Removes and returns the lines to save for a retry, in input order.
+  package mutating func takeLines() -> [[UInt8]] {
+    defer { lines = [] }
+    return lines
   }
 
   /// Returns the index of the first entry whose line number is at least `number`, by binary search.
@@ -72,13 +92,12 @@ package struct ImportFailures: Sendable {
     return low
   }
 
-  private mutating func fail(
-    _ number: Int, _ line: [UInt8]?, _ problem: Problem
-  ) -> [String] {
+  private mutating func fail(_ number: Int, _ problem: Problem) -> [String] {
     count += 1
     permanentCount += problem.isPermanent ? 1 : 0
-    if let line, lines.count < Self.maximumKept { lines.append(line) }
-    if count <= Self.maximumShown { return ["line \(number): \(problem.text)"] }
+    if count <= Self.maximumShown {
+      return ["\(problem.place ?? "line \(number)"): \(problem.text.escaped)"]
+    }
     return count == Self.maximumShown + 1 ? ["further failures are not shown"] : []
   }
 
@@ -87,7 +106,10 @@ package struct ImportFailures: Sendable {
   package func summary(path: String?, command: String) -> String {
     guard count > 0 else { return "" }
     let failed = ", \(Measure.grouped(count)) failed"
-    guard !lines.isEmpty else { return failed }
+    guard retryCount > 0 else { return failed }
+    guard retryCount <= Self.maximumKept else {
+      return failed + "; too many to save them all, so import the whole input again"
+    }
     guard let path else { return failed + "; use --failures FILE to save failed lines" }
     switch permanentCount {
     case 0: return failed + "; retry the failed lines with '\(command)'"

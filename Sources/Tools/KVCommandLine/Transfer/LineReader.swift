@@ -81,6 +81,13 @@ package struct LineReader: ~Copyable {
     }
   }
 
+  /// Returns the next bytes regardless of line endings, or `nil` at the end of the input.
+  package mutating func nextChunk() throws(FileError) -> [UInt8]? {
+    while start == buffer.count, !isAtEnd { try fill() }
+    defer { (buffer, start) = ([], 0) }
+    return start < buffer.count ? Array(buffer[start...]) : nil
+  }
+
   package mutating func readAll(limit: Int) throws(FileError) -> [UInt8] {
     while !isAtEnd {
       guard buffer.count <= limit else {

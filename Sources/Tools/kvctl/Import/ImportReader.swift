@@ -1,0 +1,145 @@
+internal import KVBase
+internal import KVCommandLine
+internal import KVText
+
+/// One record of an import, valid or not.
+struct ImportRecord: Sendable {
+  var line: Int
+  /// The record's position among all records, if the line alone does not identify it.
+  var ordinal: Int?
+  /// The record as it is written, or `nil` if it is too large to keep.
+  var text: [UInt8]?
+  /// `nil` if not even the key is valid.
+  var key: Bytes?
+  var content: Result<TransferLine, TextError>
+
+  var place: String { "line \(line)" + (ordinal.map { ", record \($0)" } ?? "") }
+}
+
+/// Reads the records of an import in any `ImportFormat`. Its memory does not depend on the size of
+/// the input.
+struct ImportReader {
+  private var input: ImportInput
+  private var splitter = JSONSplitter(.lines)
+  /// `nil` for the JSON formats.
+  private var table: TableSchema?
+  private var decoder: RecordDecoder
+  private let isDetected: Bool
+  private var count = 0
+  private var hasObjects = false
+  private var paddedCount = 0
+
+  var format: ImportFormat { decoder.format }
+  var line: Int { input.line }
+
+  /// Detects the format unless `format` is given. The content takes precedence over the extension
+  /// of `path`, because `export` writes JSON lines under any name.
+  init(_ source: ImportInput, path: String, format: ImportFormat?, hasHeader: Bool?) throws {
+    var input = source
+    isDetected = format == nil
+    var layout: JSONSplitter.Layout?
+    if ![.jsonl, .csv, .tsv].contains(format) { layout = try .detect(&input) }
+    var format = format
+    if format == nil, let layout {
+      format = layout == .lines ? .jsonl : layout == .values ? .json : .etcd
+    } else if format == nil {
+      let name = path.lowercased()
+      let isTable =
+        try name.hasSuffix(".csv") || hasHeader != nil
+        || TableSchema.isRecognized(input.lookahead())
+      format = name.hasSuffix(".tsv") ? .tsv : isTable ? .csv : .jsonl
+    }
+    decoder = RecordDecoder(format: format ?? .jsonl)
+    if format == .csv || format == .tsv {
+      table = try TableSchema(&input, isTabSeparated: format == .tsv, hasHeader: hasHeader)
+    } else if hasHeader != nil {
+      throw UsageError("--header applies only to the formats csv and tsv")
+    } else if layout == .responses, format != .etcd {
+      throw UsageError("the input is the output of etcdctl; use --format etcd")
+    }
+    splitter = JSONSplitter(layout ?? .lines)
+    self.input = input
+  }
+
+  /// Returns the next record, or `nil` at the end of the input. After an error, the rest of the
+  /// input cannot be read.
+  mutating func next() throws -> ImportRecord? {
+    count += 1
+    if let table {
+      guard let row = try table.splitter.next(&input) else { return nil }
+      if row.isPadded { paddedCount += 1 }
+      return record(
+        row.text, line: row.line, Result { () throws(TextError) in try table.fields(of: row) })
+    }
+    guard let (text, line) = try splitter.next(&input) else { return nil }
+    let fields = Result { () throws(TextError) in try self.fields(of: text.bytes) }
+    if !hasObjects, case .success(let first) = fields {
+      hasObjects = true
+      if isDetected, format == .json { decoder.format = .of(firstRecord: first) }
+    }
+    return record(text, line: line, fields)
+  }
+
+  private mutating func record(
+    _ text: RecordText, line: Int, _ fields: Result<[JSON.Member], TextError>
+  ) -> ImportRecord {
+    var key: Bytes?
+    let content = Result { () throws(TextError) in
+      guard !text.isOversized else {
+        throw TextError(
+          "the record is longer than \(Measure.grouped(RecordText.maximumBytes)) bytes; it was"
+            + " skipped and is not saved for a retry")
+      }
+      return try decoder.decode(fields.get(), key: &key)
+    }
+    return ImportRecord(
+      line: line, ordinal: splitter.layout == .lines ? nil : count,
+      text: text.isOversized ? nil : text.bytes, key: key, content: content)
+  }
+
+  private func fields(of text: [UInt8]) throws(TextError) -> [JSON.Member] {
+    let json: JSON
+    do {
+      // Concatenated files can have a byte-order mark on any line.
+      json = try JSON(parsing: text.starts(with: "\u{FEFF}".utf8) ? Array(text[3...]) : text)
+    } catch {
+      let place = error.offset.map {
+        splitter.layout == .lines ? "column \($0 + 1): " : "byte \($0 + 1) of the record: "
+      }
+      throw TextError("invalid JSON (\(place ?? "")\(error.text))")
+    }
+    guard case .object(let fields) = json else {
+      throw TextError("a record must be a JSON object with the fields \"key\" and \"value\"")
+    }
+    return fields
+  }
+
+  /// The lines around the records in a file of failed records. They give it the input's format.
+  var framing: RetryFile.Framing {
+    if let table { return .init(prologue: table.prologue) }
+    guard splitter.layout != .lines else { return .init() }
+    return .init(prologue: [Array("[".utf8)], separator: Array(",".utf8), epilogue: Array("]".utf8))
+  }
+
+  /// The messages to print after the last record.
+  var warnings: [String] {
+    var warnings = decoder.warnings
+    if splitter.isPartial {
+      warnings.append(
+        "the etcd response has \"more\": true, so it lacks keys; run etcdctl without --limit")
+    }
+    if table?.assumesNoHeader == true {
+      warnings.append(
+        "no header was found, so the first row was read as a record; --header yes skips it")
+    }
+    if paddedCount > 0 {
+      warnings.append("spaces around cells were kept in \(Measure.records(paddedCount))")
+    }
+    if isDetected, format == .jsonl, !hasObjects, count > 1 {
+      warnings.append("no line is a JSON object; for a table, use --format csv or --format tsv")
+    }
+    let note = "read the input as the format \(format) and decoded its base64 text"
+    return (isDetected && [.etcd, .consul].contains(format) ? [note] : [])
+      + warnings.map { "warning: \($0)" }
+  }
+}

@@ -1,0 +1,198 @@
+internal import KVBase
+internal import KVClient
+internal import KVClientCore
+internal import KVCommand
+internal import KVCommandLine
+internal import KVLoop
+internal import KVText
+
+/// Writes the records of an import concurrently, so that the last record for each key wins.
+///
+/// A put starts only after the previous put of its key has ended. That order also holds in an ap
+/// keyspace at any level, because a client sends the latest timestamp that it has seen with each
+/// write.
+///
+/// A retry of a failed record would overwrite the later records of its key, so those are saved for
+/// the retry too. If the outcome of a put is unknown, it can still take effect after the later
+/// ones, so those are also reported as failed. Neither applies to siblings, which do not overwrite
+/// each other.
+struct Importer {
+  enum PutResult: Sendable {
+    case imported
+    case expired
+    case failed(String, isPermanent: Bool)
+    case unknown(String)
+  }
+
+  /// The worst result among the records of one key.
+  private enum KeyState: Comparable, Sendable { case clean, failed, unknown }
+
+  private struct Completion: Sendable {
+    var result: PutResult
+    /// The state of the key before this record.
+    var before: KeyState
+
+    var after: KeyState {
+      switch result {
+      case .imported, .expired: before
+      case .failed: max(before, .failed)
+      case .unknown: .unknown
+      }
+    }
+  }
+
+  let retryFile: RetryFile
+  private var failures = ImportFailures()
+  private(set) var siblings = ImportedSiblings()
+  private let parallel: Int
+  private let put: @Sendable (TransferLine) async -> PutResult
+  private let keepsSiblings: () async -> Bool
+  private var isSiblingKeyspace: Bool?
+  /// The latest record of each key that is in flight. It has at most `parallel` entries.
+  private var latest: [Bytes: (number: Int, task: Task<Completion, Never>)] = [:]
+  /// The keys with a failed record, by hash. Limited like the saved records.
+  private var failedKeys: [UInt64: KeyState] = [:]
+  private var tally = Tally()
+  private var progress = Progress("import")
+
+  private struct Tally {
+    var imported = 0
+    var expired = 0
+    /// The records that did not fail but are saved for the retry.
+    var retried = 0
+    /// The line that explains why the input was not read to its end.
+    var stop: String?
+  }
+
+  init(
+    parallel: Int, retryFile: RetryFile,
+    put: @escaping @Sendable (TransferLine) async -> PutResult,
+    keepsSiblings: @escaping () async -> Bool
+  ) {
+    self.parallel = parallel
+    self.retryFile = retryFile
+    self.put = put
+    self.keepsSiblings = keepsSiblings
+  }
+
+  /// Imports all records. `share` returns the fraction of the input that has been read, if known.
+  mutating func run(_ reader: inout ImportReader, share: () -> Double?) async {
+    var number = 0
+    var readError: (any Error)?
+    await withTaskGroup(of: (Int, ImportRecord, Completion).self) { group in
+      do {
+        while let record = try reader.next() {
+          if number >= parallel, let (number, record, completion) = await group.next() {
+            await finish(number, record, completion, reader)
+          }
+          number += 1
+          let task = start(number, record)
+          group.addTask { [number] in (number, record, await task.value) }
+          progress.update(count: tally.imported, share: share())
+        }
+      } catch {
+        readError = error
+      }
+      for await (number, record, completion) in group {
+        await finish(number, record, completion, reader)
+      }
+    }
+    progress.clear()
+    guard let readError else { return }
+    tally.stop =
+      "line \(reader.line): \("\(readError)".escaped); the import stopped after reading"
+      + " \(Measure.records(number))\n"
+  }
+
+  private mutating func start(_ number: Int, _ record: ImportRecord) -> Task<Completion, Never> {
+    failures.begin(number)
+    let previous = record.key.flatMap { latest[$0]?.task }
+    let known = record.key.flatMap { failedKeys.isEmpty ? nil : failedKeys[XXH3.hash($0)] }
+    let task = Task { [put, content = record.content] in
+      let before = await previous?.value.after ?? known ?? .clean
+      switch content {
+      case .success(let line): return Completion(result: await put(line), before: before)
+      case .failure(let error):
+        return Completion(result: .failed(error.description, isPermanent: true), before: before)
+      }
+    }
+    if let key = record.key { latest[key] = (number, task) }
+    if case .success(let line) = record.content, !line.key.isEmpty { siblings.add(line.key) }
+    return task
+  }
+
+  private mutating func finish(
+    _ number: Int, _ record: ImportRecord, _ completion: Completion, _ reader: ImportReader
+  ) async {
+    if let key = record.key {
+      if latest[key]?.number == number { latest[key] = nil }
+      if completion.after != .clean, failedKeys.count < ImportFailures.maximumKept {
+        let hash = XXH3.hash(key)
+        failedKeys[hash] = max(failedKeys[hash] ?? .clean, completion.after)
+      }
+    }
+    var problem: ImportFailures.Problem?
+    var isRetried = false
+    switch completion.result {
+    case .failed(let text, let isPermanent): problem = .init(text, isPermanent: isPermanent)
+    case .unknown(let text): problem = .init(text, isPermanent: false)
+    case .expired: tally.expired += 1
+    case .imported:
+      if completion.before != .clean, isSiblingKeyspace == nil {
+        isSiblingKeyspace = await keepsSiblings()
+      }
+      let before = isSiblingKeyspace == true ? .clean : completion.before
+      if before == .unknown {
+        problem = .init(
+          "the record was written, but an earlier record for its key has an unknown outcome and"
+            + " may still overwrite it", isPermanent: false)
+      } else {
+        isRetried = before == .failed
+        tally.imported += 1
+        tally.retried += isRetried ? 1 : 0
+      }
+    }
+    problem?.place = record.place
+    for message in failures.end(number, record.text, problem, isRetried: isRetried) {
+      progress.clear()
+      Console.err(message)
+    }
+    for line in failures.takeLines() { retryFile.append(line, reader.framing) }
+  }
+
+  /// Whether all of the input was read and no record failed.
+  var isComplete: Bool { failures.count == 0 && tally.stop == nil }
+
+  /// `path` is the file with the failed records, and `command` imports that file.
+  func summary(path: String?, command: String) -> String {
+    var text = tally.stop ?? ""
+    text += "\(Measure.records(tally.imported)) imported in \(Measure.decimal(progress.seconds)) s"
+    if tally.expired > 0 {
+      text += ", \(Measure.grouped(tally.expired)) left out as already expired"
+    }
+    text += failures.summary(path: path, command: command)
+    guard let path, tally.retried > 0 else { return text }
+    return text + "\n\(path) also has \(Measure.records(tally.retried)) that did not fail, so that"
+      + " the last record for each key still wins after the retry"
+  }
+
+  static func put(_ record: TransferLine, _ client: Client, _ options: CallOptions) async
+    -> PutResult
+  {
+    var options = options
+    if let expiry = record.expiry {
+      let now = SystemClock.wallMilliseconds()
+      guard !expiry.hasPassed(at: now) else { return .expired }
+      options.timeToLive = expiry.timeToLive(at: now)
+    }
+    let outcome = await client.perform(
+      .mutate(key: record.key, .put(value: record.value)), options)
+    switch outcome {
+    case .applied(.written, _), .stored: return .imported
+    default: break
+    }
+    let error = KVError(outcome)
+    if error.outcome == .unknown { return .unknown(error.message) }
+    return .failed(error.message, isPermanent: error.kind == .invalidArgument)
+  }
+}

@@ -1,0 +1,154 @@
+internal import KVBase
+internal import KVCommandLine
+internal import KVText
+
+/// The values of `kvctl import --format`.
+enum ImportFormat: String, CaseIterable, Sendable {
+  case jsonl, json, etcd, consul, csv, tsv
+
+  /// Returns the format of a JSON array or stream whose first record has these fields.
+  static func of(firstRecord fields: [JSON.Member]) -> ImportFormat {
+    let names = Set(fields.map(\.name))
+    if names.isSuperset(of: ["key", "create_revision", "mod_revision"]) { return .etcd }
+    let isConsul = names.subtracting(["namespace", "partition"]) == ["key", "flags", "value"]
+    return isConsul ? .consul : .json
+  }
+}
+
+/// Converts the fields of records to keys and values, and collects warnings about ignored data.
+struct RecordDecoder {
+  var format: ImportFormat
+  private var ignored: [String] = []
+  private var hasMoreIgnored = false
+  /// The format to which an ignored field belongs.
+  private var suggestion: ImportFormat?
+  /// The number of records with an etcd lease or with Consul flags.
+  private var annotatedCount = 0
+  private var (hasRecords, hasValues) = (false, false)
+
+  /// Limits the number of names in the warning, and the bytes of each.
+  private static let (maximumNames, maximumNameBytes) = (10, 40)
+
+  init(format: ImportFormat) { self.format = format }
+
+  /// The fields that determine a record.
+  private struct Known {
+    var key, value, keyFlag, valueFlag, commonFlag, expiry: JSON?
+  }
+
+  /// Sets `key` as soon as it is known, so that the caller has it even if the record is invalid.
+  mutating func decode(_ fields: [JSON.Member], key: inout Bytes?) throws(TextError) -> TransferLine
+  {
+    let known = try collect(fields)
+    let common = try Self.flag("base64", known.commonFlag)
+    let isKeyEncoded = try Self.flag("key_base64", known.keyFlag) || common || format == .etcd
+    let decodedKey = try bytes("key", known.key, isBase64: isKeyEncoded)
+    key = decodedKey
+    let isValueEncoded = try Self.flag("value_base64", known.valueFlag) || common || isForeign
+    hasRecords = true
+    hasValues = hasValues || known.value != nil
+    // etcd omits an empty value.
+    let value = known.value ?? (format == .etcd ? .text("") : nil)
+    return TransferLine(
+      key: decodedKey, value: try bytes("value", value, isBase64: isValueEncoded),
+      expiry: try Self.expiry(known.expiry))
+  }
+
+  private var isForeign: Bool { format == .etcd || format == .consul }
+
+  private mutating func collect(_ fields: [JSON.Member]) throws(TextError) -> Known {
+    var known = Known()
+    for field in fields {
+      func set(_ slot: inout JSON?) throws(TextError) {
+        guard slot == nil else { throw TextError("the field \"\(field.name)\" appears twice") }
+        slot = field.value
+      }
+      switch (field.name, format) {
+      case ("key", _): try set(&known.key)
+      case ("value", _): try set(&known.value)
+      case ("key_base64", _): try set(&known.keyFlag)
+      case ("value_base64", _): try set(&known.valueFlag)
+      case ("base64", _): try set(&known.commonFlag)
+      case (TransferLine.expiryName, _): try set(&known.expiry)
+      // `kvnode export` writes this field for the operator who reviews its output.
+      case ("written_at_ms", _): break
+      case ("create_revision", .etcd), ("mod_revision", .etcd), ("version", .etcd): break
+      case ("lease", .etcd), ("flags", .consul):
+        if ![.integer(0), .text("0"), .null].contains(field.value) { annotatedCount += 1 }
+      default: ignore(field.name)
+      }
+    }
+    return known
+  }
+
+  private mutating func ignore(_ name: String) {
+    if format != .csv, format != .tsv {
+      if ["create_revision", "mod_revision", "lease"].contains(name) { suggestion = .etcd }
+      if name == "flags" { suggestion = suggestion ?? .consul }
+    }
+    guard !hasMoreIgnored else { return }
+    let isLong = name.utf8.count > Self.maximumNameBytes
+    let shown = isLong ? Escaping.printable(name.utf8.prefix(Self.maximumNameBytes)) + "..." : name
+    guard !ignored.contains(shown) else { return }
+    if ignored.count < Self.maximumNames { ignored.append(shown) } else { hasMoreIgnored = true }
+  }
+
+  private static func flag(_ name: String, _ json: JSON?) throws(TextError) -> Bool {
+    switch json {
+    case nil, .null: return false
+    case .bool(let flag): return flag
+    default: throw TextError("the field \"\(name)\" must be the boolean true or false")
+    }
+  }
+
+  private func bytes(_ name: String, _ json: JSON?, isBase64: Bool) throws(TextError) -> Bytes {
+    guard let json else { throw TextError("the field \"\(name)\" is missing") }
+    guard case .text(let text) = json else {
+      throw TextError("the field \"\(name)\" must be a string")
+    }
+    guard isBase64 else { return Bytes(text) }
+    guard let bytes = Encodings.bytes(base64: text) else {
+      let remedy = ", which the format \(format) requires; use --format json for plain text"
+      throw TextError("the field \"\(name)\" is not valid base64" + (isForeign ? remedy : ""))
+    }
+    return Bytes(bytes)
+  }
+
+  private static func expiry(_ json: JSON?) throws(TextError) -> Expiry? {
+    switch json {
+    case nil, .null: return nil
+    case .integer(let milliseconds) where milliseconds > 0:
+      return Expiry(milliseconds: UInt64(milliseconds))
+    case .unsigned(let milliseconds) where milliseconds > 0:
+      return Expiry(milliseconds: milliseconds)
+    default:
+      throw TextError(
+        "the field \"\(TransferLine.expiryName)\" is not a time in milliseconds since 1970")
+    }
+  }
+
+  var warnings: [String] {
+    var warnings: [String] = []
+    if !ignored.isEmpty {
+      let names = ignored.map { "\"\($0.escaped)\"" }.joined(separator: ", ")
+      let remedy = suggestion.map {
+        "; if the records come from \($0 == .etcd ? "etcd" : "Consul"), their base64 text was not"
+          + " decoded: import them with --format \($0)"
+      }
+      warnings.append(
+        "unknown fields were ignored: \(names)\(hasMoreIgnored ? " and others" : "")\(remedy ?? "")"
+      )
+    }
+    if annotatedCount > 0 {
+      let records = Measure.records(annotatedCount)
+      warnings.append(
+        format == .etcd
+          ? "etcd leases are not imported: \(records) with a lease will not expire"
+          : "Consul flags are not imported: the flags of \(records) were ignored")
+    }
+    if format == .etcd, hasRecords, !hasValues {
+      warnings.append("all values are empty; check that etcdctl ran without --keys-only")
+    }
+    return warnings
+  }
+}

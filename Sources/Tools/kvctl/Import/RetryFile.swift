@@ -1,0 +1,51 @@
+internal import KVCommandLine
+
+/// The file in which an import saves the records to retry. It is created for the first record.
+final class RetryFile {
+  /// The text around and between the records.
+  struct Framing {
+    var prologue: [[UInt8]] = []
+    var separator: [UInt8] = []
+    var epilogue: [UInt8]?
+  }
+
+  /// `nil` if the input is standard input and `--failures` was not given.
+  private let path: String?
+  private let replacesFile: Bool
+  private var target: String?
+  private var output: FileWriter?
+  private var epilogue: [UInt8]?
+  /// The first write error. It does not stop the import.
+  private var failure: FileError?
+
+  init(input: String, given: String?) {
+    path = given ?? (input == "-" ? nil : "\(input).failed")
+    replacesFile = given != nil
+  }
+
+  func append(_ record: [UInt8], _ framing: Framing) {
+    guard let path, failure == nil else { return }
+    do {
+      guard target == nil else { return try write(framing.separator + record) }
+      let name = replacesFile ? path : ImportFailures.unusedPath(path, exists: Console.isFile)
+      output = try FileWriter(path: name)
+      (target, epilogue) = (name, framing.epilogue)
+      for line in framing.prologue + [record] { try write(line) }
+    } catch {
+      failure = error
+    }
+  }
+
+  private func write(_ line: [UInt8]) throws(FileError) { try output?.write(line: line) }
+
+  /// Completes the file and returns its path, or `nil` if no record was saved.
+  func commit() throws(FileError) -> String? {
+    if let failure { throw failure }
+    if target == nil, let path, Console.isFile(path) {
+      Console.err("\(path) is left over from an earlier import; remove it if it is not needed")
+    }
+    if let epilogue { try write(epilogue) }
+    try output?.commit()
+    return target
+  }
+}

@@ -1,0 +1,188 @@
+import KVBase
+import KVCommandLine
+import KVText
+import Testing
+
+@testable import kvctl
+
+/// The formats that `kvctl import` reads.
+@Suite struct ImportReaderTests {
+  private struct Reading: Equatable {
+    /// `key=value`, or the place and the problem of an invalid record.
+    var records: [String] = []
+    var warnings = ""
+    var error = ""
+  }
+
+  private func read(
+    _ bytes: [UInt8], chunk: Int, _ path: String, _ format: ImportFormat?, _ header: Bool?
+  ) -> Reading {
+    var rest = bytes[...]
+    let input = ImportInput {
+      defer { rest = rest.dropFirst(chunk) }
+      return rest.isEmpty ? nil : Array(rest.prefix(chunk))
+    }
+    var reading = Reading()
+    do {
+      var reader = try ImportReader(input, path: path, format: format, hasHeader: header)
+      while let record = try reader.next() {
+        switch record.content {
+        case .success(let line):
+          reading.records.append("\(line.key.text ?? "?")=\(line.value.text ?? "?")")
+        case .failure(let error): reading.records.append("\(record.place): \(error)")
+        }
+      }
+      reading.warnings = reader.warnings.joined(separator: "\n")
+    } catch {
+      reading.error = "\(error)"
+    }
+    return reading
+  }
+
+  /// Reads `text` in one piece and byte by byte, which must give the same result.
+  private func read(
+    _ text: String, _ path: String = "-", format: ImportFormat? = nil, header: Bool? = nil
+  ) -> Reading {
+    let whole = read(Array(text.utf8), chunk: .max, path, format, header)
+    #expect(read(Array(text.utf8), chunk: 1, path, format, header) == whole)
+    return whole
+  }
+
+  private static let (a, b) = (#"{"key":"a","value":"1"}"#, #"{"key":"b","value":"2"}"#)
+  private static let etcd = #"{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1"#
+
+  @Test(arguments: [
+    "\(a)\n\(b)\n", "\r\n\(a)\r\n \r\n\u{FEFF}\(b)", "[\(a),\(b)]", "[\n \(a) ,\n \(b),\n]\n",
+    "[\(a)]\n[]\n[\(b)]", "{\n \"key\": \"a\",\n \"value\": \"1\"\n}\n\(b)", "key,value\na,1\nb,2",
+    "Value;KEY\r\n1;a\r\n;\r\n\r\n2;b\r\n", "key\tvalue\ra\t1\rb\t2\r",
+    "sep=|\nkey|value\na|1\nb|2",
+    "key, value\na, 1\nb , \"2\"\n", "\"key\",\"value\",\n\"a\",\"1\",\nb,2,\n",
+    "\(a)\r\(b)\r", "key,value,value_base64\na,MQ==,TRUE\nb,2,\n",
+    #"{"key":"YQ==","value":"MQ==","base64":true,"written_at_ms":5}"# + "\n\(b)",
+  ])
+  func everyFormGivesTheSameRecords(_ text: String) {
+    #expect(read(text) == Reading(records: ["a=1", "b=2"]))
+  }
+
+  @Test func stringsMayContainBracketsAndQuotes() {
+    #expect(read(#"[{"key":"]}\"","value":"\\"},\#(Self.b)]"#).records == [#"]}"=\"#, "b=2"])
+    let table = "key,value\n\"a,\"\"x\"\"\",\"1\r\n2\"\nb,{\"c\":1}\nc\n"
+    #expect(
+      read(table).records
+        == ["a,\"x\"=1\r\n2", "b={\"c\":1}", "line 5: expected 2 columns, found 1"])
+  }
+
+  @Test func contentDecidesBeforeTheExtension() {
+    #expect(read(Self.a, "export.csv").records == ["a=1"])
+    #expect(read("# note\n\(Self.a)").records.last == "a=1")
+    #expect(read("{\"key\":\"x\",\n\(Self.a)").records.last == "a=1")
+    #expect(read(#"{"header":{},"kvs":[],"key":"a","value":"1"}"#).records == ["a=1"])
+    #expect(read("a,1\n").warnings.contains("--format csv"))
+  }
+
+  @Test func etcdResponses() {
+    let records = #"[\#(Self.etcd),"value":"MQ==","lease":7},{"key":"Yg==","version":1}]"#
+    let reading = read(#"{"header":{"revision":4},"kvs":\#(records),"more":true,"count":9}"#)
+    #expect(reading.records == ["a=1", "b="])
+    #expect(reading.warnings.contains("1 record with a lease") && reading.warnings.contains("more"))
+    #expect(read("{\n \"count\": 2,\n \"kvs\": \(records)\n}").records == ["a=1", "b="])
+    #expect(read(records).records == ["a=1", "b="])
+    #expect(read(#"{"header":{"revision":1}}"#).records.isEmpty)
+    #expect(read("[\(Self.etcd)}]").warnings.contains("--keys-only"))
+  }
+
+  @Test func consulExports() {
+    let text = "[\n\t{\n\t\t\"key\": \"a\",\n\t\t\"flags\": 3,\n\t\t\"value\": \"MQ==\"\n\t}\n]\n"
+    #expect(read(text).records == ["a=1"] && read(text).warnings.contains("flags of 1 record"))
+    #expect(read(text, format: .json).records == ["a=MQ=="])
+  }
+
+  /// Earlier releases stored these lines as they are, so only `--format` decodes them.
+  @Test(arguments: [
+    (etcd + #","value":"MQ=="}"#, ImportFormat.etcd, "\"mod_revision\""),
+    (#"{"key":"a","flags":0,"value":"MQ=="}"#, .consul, "\"flags\""),
+  ])
+  func foreignLinesNameTheFormat(line: String, format: ImportFormat, field: String) {
+    let plain = read(line)
+    #expect(plain.records[0].hasSuffix("=MQ=="))
+    #expect(plain.warnings.contains(field) && plain.warnings.contains("--format \(format)"))
+    #expect(read(line, format: format) == Reading(records: ["a=1"]))
+  }
+
+  @Test func unknownFieldsGetOneBoundedWarning() {
+    let lines = ["ttl", "ttl", "keyspace", #"\u001b"#].map { #"{"key":"a","value":"","\#($0)":1}"# }
+    #expect(
+      read(lines.joined(separator: "\n")).warnings
+        == #"warning: unknown fields were ignored: "ttl", "keyspace", "\x1b""#)
+    let many = (0..<50).map { "{\"\($0)\(String(repeating: "x", count: 99))\":1}\n" }
+    let warning = read(many.joined()).warnings
+    #expect(warning.hasSuffix("and others") && warning.count < 600)
+    #expect(read("key,note,value\na,x,1").warnings.contains("\"note\""))
+  }
+
+  @Test(arguments: [
+    (#"{"key":"a","value":"MQ==","value_base64":"true"}"#, "must be the boolean"),
+    (#"{"key":"a","value":"MQ==","key_base64":1}"#, "must be the boolean"),
+    (#"{"key":"a","value":5}"#, "\"value\" must be a string"),
+    (#"{"key":{},"value":""}"#, "\"key\" must be a string"), (#"{"key":"a"}"#, "is missing"),
+    (#"{"key":"a","key":"b","value":""}"#, "appears twice"), (#"{"key" 1}"#, "invalid JSON"),
+    (#"{"key":"a","value":"M=Q=","value_base64":true}"#, "not valid base64"),
+  ])
+  func anInvalidRecordFailsAlone(record: String, problem: String) {
+    for text in ["\(record)\n\(Self.b)", "[\(record),\(Self.b)]"] {
+      let records = read(text).records
+      #expect(records.count == 2 && records[0].contains(problem) && records[1] == "b=2")
+    }
+  }
+
+  @Test(arguments: [
+    ("{\"key\":\"a\",\"value\":\"", "\"}\n\(b)"), ("[{\"key\":\"a\",\"value\":\"", "\"},\(b)]"),
+    ("key,value\na,\"", "\"\nb,2"),
+  ])
+  func oversizedAndInvalidTextFailsAlone(before: String, after: String) {
+    let giant = [UInt8](repeating: 120, count: RecordText.maximumBytes)
+    for (value, problem) in [(giant, "is longer than"), ([0xF6], "not valid UTF-8")] {
+      let records = read(before.utf8 + value + after.utf8, chunk: 1 << 18, "-", nil, nil).records
+      #expect(records.count == 2 && records[0].contains(problem) && records[1] == "b=2")
+    }
+  }
+
+  @Test func everyTruncationOfAnArrayIsAnError() {
+    let text = "[\(Self.a), \(Self.b)]"
+    for length in 1..<text.count {
+      #expect(read(String(text.prefix(length))).error.contains("truncated"), "\(length)")
+    }
+    #expect(read(#"{"header":{},"kvs":[]"#).error.contains("truncated"))
+    #expect(read("[\(Self.a) \(Self.b)]").error.contains("expected a comma"))
+  }
+
+  @Test func tablesWithoutAHeader() {
+    #expect(read("a,1\nb,2", "t.CSV").records == ["a=1", "b=2"])
+    #expect(read("a,1", "t.csv").warnings.contains("--header yes"))
+    #expect(read("a;1,5\nb;2", format: .csv).records == ["a=1,5", "b=2"])
+    #expect(read("a\t1,5", "t.tsv").records == ["a=1,5"])
+    #expect(read("name,value\na,1", header: true) == Reading(records: ["a=1"]))
+    #expect(read("value,name\n1,a", header: true) == Reading(records: ["a=1"]))
+    #expect(read("key,value", header: false) == Reading(records: ["key=value"]))
+    #expect(read("\"a\", 1", header: false).warnings.contains("spaces"))
+  }
+
+  @Test(arguments: [
+    ("a;1,5\nb;2,5", "the delimiter could be ',' or ';'"), ("a,1,x", "neither a header"),
+    ("name,value\na,1", "could be a header or a record"), ("key,value,Key", "more than one column"),
+    ("Title,\nkey,value\na,1", "line 2 looks like the header"),
+    ("key,value\na,\"1\nb,2", "inside a quoted cell of the row on line 2"),
+  ])
+  func anAmbiguousTableIsRefused(text: String, cause: String) {
+    let reading = read(text, "t.csv")
+    #expect(reading.records.isEmpty && reading.error.contains(cause))
+  }
+
+  @Test(arguments: [
+    ("a,1,5", "found 3"), ("a,\"1\"5", "closing quote"), ("key,value", "repeats the header"),
+  ])
+  func anInvalidRowFailsAlone(row: String, problem: String) {
+    let records = read("key,value\n\(row)\nb,2").records
+    #expect(records.count == 2 && records[0].contains(problem) && records[1] == "b=2")
+  }
+}

@@ -1,0 +1,115 @@
+import Foundation
+import KVBase
+import KVClient
+import KVCommandLine
+import Testing
+
+@testable import Loopback
+@testable import kvctl
+
+/// The order of an import's writes, and the records that it saves for a retry.
+@Suite(.timeLimit(.minutes(1))) final class ImporterTests {
+  private let folder = FileManager.default.temporaryDirectory
+    .appendingPathComponent("import-\(UUID().uuidString)").path
+
+  init() throws {
+    try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
+  }
+
+  deinit { try? FileManager.default.removeItem(atPath: folder) }
+
+  private func run(
+    _ text: String, parallel: Int = 16, keepsSiblings: Bool = false,
+    put: @escaping @Sendable (TransferLine) async -> Importer.PutResult
+  ) async throws -> (summary: String, saved: String?, isComplete: Bool) {
+    var reader = try ImportReader(
+      ImportInput(Array(text.utf8)), path: "-", format: nil, hasHeader: nil)
+    var importer = Importer(
+      parallel: parallel, retryFile: RetryFile(input: "-", given: folder + "/failed"), put: put
+    ) { keepsSiblings }
+    await importer.run(&reader) { nil }
+    let path = try importer.retryFile.commit()
+    let saved = try path.map { try String(contentsOfFile: $0, encoding: .utf8) }
+    return (importer.summary(path: path, command: "again"), saved, importer.isComplete)
+  }
+
+  @Test func putsOfOneKeyKeepTheirOrder() async throws {
+    let state = Locked((written: [Bytes: [Int]](), inFlight: 0, peak: 0))
+    let rows = (0..<300).map { "k\($0 % 3),\($0)\n" }
+    let result = try await run("key,value\n" + rows.joined()) { line in
+      let number = line.value.text.flatMap { Int($0) } ?? 0
+      state.withLock { ($0.inFlight, $0.peak) = ($0.inFlight + 1, max($0.peak, $0.inFlight + 1)) }
+      // Earlier records are slower, so later ones would overtake them.
+      for _ in number..<300 { await Task.yield() }
+      state.withLock {
+        $0.written[line.key, default: []].append(number)
+        $0.inFlight -= 1
+      }
+      return .imported
+    }
+    #expect(result.isComplete && result.saved == nil && state.withLock { $0.peak } <= 3)
+    #expect(state.withLock { $0.written["k1"] } == Array(stride(from: 1, to: 300, by: 3)))
+  }
+
+  @Test(arguments: [1, 16]) func aRetryDoesNotRestoreAnEarlierValue(parallel: Int) async throws {
+    let text = "key;value\na;fails\nb;unknown\nc;1\na;2\nb;2\n"
+    let put: @Sendable (TransferLine) async -> Importer.PutResult = {
+      if $0.value == "unknown" { return .unknown("timeout") }
+      return $0.value == "fails" ? .failed("down", isPermanent: false) : .imported
+    }
+    let plain = try await run(text, parallel: parallel, put: put)
+    #expect(plain.saved == "key;value\na;fails\nb;unknown\na;2\nb;2\n")
+    #expect(plain.summary.hasPrefix("2 records imported") && plain.summary.contains("3 failed"))
+    let siblings = try await run(text, parallel: parallel, keepsSiblings: true, put: put)
+    #expect(siblings.saved == "key;value\na;fails\nb;unknown\n")
+  }
+
+  @Test func failedElementsAreSavedAsAnArray() async throws {
+    let record = #"{"key":"a","value":"1"}"#
+    let result = try await run("[\(record),\(record)]") { _ in .failed("down", isPermanent: false) }
+    #expect(result.saved == "[\n\(record)\n,\(record)\n]\n")
+  }
+
+  @Test func aTruncatedArrayReportsItsProgress() async throws {
+    let result = try await run(#"[{"key":"a","value":"1"},{"ke"#) { _ in .imported }
+    #expect(!result.isComplete && result.summary.contains("truncated"))
+    #expect(result.summary.contains("\n1 record imported"))
+  }
+
+  @Test(arguments: [String.Encoding.utf8, .utf16LittleEndian, .utf16BigEndian])
+  func aFileWithAByteOrderMarkSurvivesARoundTrip(_ encoding: String.Encoding) async throws {
+    let server = try await LoopbackServer.start()
+    defer { server.stop() }
+    let lines = (1000..<2500).map { #"{"key":"k\#($0)","value":"é\u001b"}"# + "\n" }.joined()
+    try ("\u{FEFF}" + lines).data(using: encoding)?.write(to: URL(fileURLWithPath: folder + "/in"))
+    for words in [["import", folder + "/in"], ["export", folder + "/out"]] {
+      #expect(await Kvctl.run(words + ["--endpoints", server.endpoint]) == .ok)
+    }
+    #expect(try String(contentsOfFile: folder + "/out", encoding: .utf8) == lines)
+  }
+
+  @Test func theClientsScanReadsAhead() async throws {
+    let server = try await LoopbackServer.start()
+    defer { server.stop() }
+    let client = try Client(endpoints: [server.endpoint])
+    for number in 0..<200 { try await client.put("k\(number)", "v") }
+    let before = server.shared.withLock { $0.requests }
+    #expect(try await client.scan(pageSize: 2).reduce(0) { count, _ in count + 1 } == 200)
+    #expect(server.shared.withLock { $0.requests } - before < 12)
+    await client.close()
+  }
+
+  @Test func anExportNamesTheOtherKeyspaces() {
+    #expect(TransferCommands.omissionNote(exported: "a", of: ["a"]) == nil)
+    let note = TransferCommands.omissionNote(exported: "b", of: ["c", "b", "a"])
+    #expect(note?.contains("not 'a', 'c';") == true)
+    let many = TransferCommands.omissionNote(exported: "b", of: (0..<25).map { "k\($0)" })
+    #expect(many?.contains("and 5 more") == true)
+  }
+
+  @Test func messagesEscapeControlCharacters() {
+    var failures = ImportFailures()
+    failures.begin(1)
+    #expect(failures.end(1, nil, .init("a\u{1B}", isPermanent: true)) == [#"line 1: a\x1b"#])
+  }
+}
