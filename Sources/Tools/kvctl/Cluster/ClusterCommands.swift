@@ -32,7 +32,8 @@ enum ClusterCommands {
         + " the anti-entropy lag, the number of tombstones and the pending hints (see 'kvctl"
         + " hints'). The anti-entropy lag is the age of the oldest write that is not yet confirmed"
         + " on all replicas.",
-      "Exits with 5 if no node returns a cluster map, and otherwise with 0, even if nodes are down."
+      "Exits with 5 if no node returns a cluster map, with 2 if the endpoints belong to different"
+        + " clusters, and otherwise with 0, even if nodes are down."
         + " In scripts, use 'kvctl health', which exits with 5 if any node is not ready.",
     ]
   ) { context in

@@ -22,13 +22,13 @@ struct KeyPages {
   mutating func next() async throws(KVError) -> [Bytes]? {
     guard !isAtEnd else { return nil }
     let keys: [Bytes]
-    switch await client.perform(.scan(query), options) {
-    case .page(let page): (keys, query.token) = (page.records.map(\.key), page.next)
-    case .keyPage(let page):
-      keys = page.records.filter { !$0.found.values.isEmpty }.map(\.key)
-      query.token = page.next
-    case let outcome: throw KVError(outcome)
+    let outcome = await client.perform(.scan(query), options)
+    switch outcome {
+    case .page(let page): keys = page.records.map(\.key)
+    case .keyPage(let page): keys = page.records.filter { !$0.found.values.isEmpty }.map(\.key)
+    default: throw KVError(outcome)
     }
+    query.advance(past: outcome)
     isAtEnd = query.token == nil
     return keys
   }

@@ -23,7 +23,8 @@ enum TransferCommands {
     flags: [
       Flag(
         "format", value: "FORMAT", isSetting: false,
-        "jsonl, json, etcd, consul, csv or tsv. By default the format is detected"),
+        "jsonl, json, etcd, consul, csv or tsv. By default the format is detected"
+      ).offering(ImportFormat.allCases.map(\.rawValue)),
       Flag(
         "header", value: "WHETHER", isSetting: false,
         "yes or no: whether the first row of a table is a header. By default it is a header if it"
@@ -54,6 +55,12 @@ enum TransferCommands {
     let options = try context.options()
     let client = context.client
     var file = try LineReader(path: path, isText: true)
+    // Endpoints of two clusters are a usage error. Any other failure is reported for each record.
+    do throws(KVError) {
+      _ = try await client.keyspaces(options: Options(timeout: context.timeout))
+    } catch {
+      if error.kind == .invalidArgument { throw error }
+    }
     var reader = try ImportReader(
       ImportInput { try file.nextChunk() }, path: path, format: format, hasHeader: hasHeader)
     var importer = Importer(
