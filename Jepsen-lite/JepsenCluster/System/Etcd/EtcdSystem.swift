@@ -151,40 +151,16 @@ package final class EtcdSystem: SystemUnderTest {
   }
 
   package func inspect(_ layout: Layout) async -> [Inspection] {
-    let name = "all replicas equal"
+    let endpoints = directEndpoints()
+    let comparison = EtcdReplicaComparison(nodes: endpoints.count) { node, body in
+      await endpoints[node - 1].request("/v3/kv/range", body, .seconds(2))
+    }
     let deadline = ContinuousClock.now + HarnessLimits.convergence
-    var text = ""
-    while ContinuousClock.now < deadline {
-      var hashes: [String] = []
-      var revisions: Set<Int> = []
-      for endpoint in directEndpoints() {
-        let body = "{\"revision\":\"0\"}"
-        guard
-          case .response(let answer) = await endpoint.request(
-            "/v3/maintenance/hash", body, .seconds(2)),
-          let hash = answer["hash"]?.integer
-        else {
-          text = "the node on port \(endpoint.port) did not return a hash"
-          continue
-        }
-        hashes.append("\(hash) (compacted at revision \(answer["compact_revision"]?.integer ?? 0))")
-        revisions.insert(answer["header"]?["revision"]?.integer ?? 0)
-      }
-      if hashes.count == nodes, revisions.count == 1 {
-        let areEqual = hashes.allSatisfy { $0 == hashes[0] }
-        return [
-          Inspection(
-            name, isPassed: areEqual,
-            text: areEqual
-              ? "\(nodes) nodes have the same hash at revision \(revisions.first ?? 0)"
-              : "the hashes at revision \(revisions.first ?? 0) differ: "
-                + hashes.joined(separator: ", "))
-        ]
-      }
-      if revisions.count > 1 { text = "the revisions did not converge: \(revisions.sorted())" }
+    while true {
+      let inspection = await comparison.run()
+      if inspection.couldCheck || ContinuousClock.now >= deadline { return [inspection] }
       try? await Task.sleep(for: .milliseconds(200))
     }
-    return [Inspection(name, isPassed: false, couldCheck: false, text: text)]
   }
 
   package func close() async {
