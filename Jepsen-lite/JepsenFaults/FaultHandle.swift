@@ -16,6 +16,7 @@ package final class FaultHandle: Sendable {
   package let root: String
   /// Path of the fault library.
   package let library: String
+  private let libraryFile: OpenFile
   let control: ControlFile
   let undo: String
   private let journal: MemoryFile
@@ -39,6 +40,7 @@ package final class FaultHandle: Sendable {
     let folder = try Folder.absolute(folder)
     self.root = try Folder.absolute(root)
     self.library = try Folder.absolute(library)
+    libraryFile = try OpenFile(library, O_RDONLY)
     undo = folder + "/undo"
     try Folder.empty(undo)
     control = try ControlFile(journalLimit: journalBytes)
@@ -50,8 +52,10 @@ package final class FaultHandle: Sendable {
 
   /// Environment variables that put a process under the control of this handle.
   package var environment: [String: String] {
-    [
-      "LD_PRELOAD": library, "JEPSEN_FAULTS_CONTROL": control.path, "JEPSEN_FAULTS_ROOT": root,
+    // The loader splits LD_PRELOAD at spaces and colons, expands `$`, and supports no escapes.
+    let preload = library.contains(where: " :$".contains) ? libraryFile.descriptorPath : library
+    return [
+      "LD_PRELOAD": preload, "JEPSEN_FAULTS_CONTROL": control.path, "JEPSEN_FAULTS_ROOT": root,
       "JEPSEN_FAULTS_UNDO": undo,
     ]
   }

@@ -13,6 +13,9 @@ struct OpenFile: ~Copyable {
 
   deinit { _ = close(descriptor) }
 
+  /// A path through which other processes of the same user can open the file while it is open here.
+  var descriptorPath: String { "/proc/\(getpid())/fd/\(descriptor)" }
+
   var size: Int {
     var status = stat()
     return unsafe fstat(descriptor, &status) == 0 ? Int(status.st_size) : 0
