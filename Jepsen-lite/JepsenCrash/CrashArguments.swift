@@ -41,9 +41,10 @@ struct CrashArguments: Sendable {
 
   init(_ arguments: [String]) throws(UsageError) {
     let settings = try CrashCommand.spec.settings(arguments)
-    scenarios = try settings.value("scenario", expected: CrashScenario.choices) { text in
-      if text == "all" { return CrashScenario.allCases }
-      let named = text.split(separator: ",").map { CrashScenario(rawValue: String($0)) }
+    scenarios = try settings.value("scenario", expected: CrashScenario.choices) { _ in
+      let names = settings.texts("scenario").map { $0.lowercased() }
+      if names == ["all"] { return CrashScenario.allCases }
+      let named = names.map { CrashScenario(rawValue: $0) }
       return named.isEmpty || named.contains(nil) ? nil : named.compactMap(\.self)
     }
     let standard = scenarios.count == 1 && scenarios != [.leaderKill] ? 10 : 50
@@ -51,14 +52,19 @@ struct CrashArguments: Sendable {
     directory = settings.text("dir")
     clients = try settings.number("clients", 1...256)
     rate = try settings.number("rate", 1...10_000)
-    valueBytes = try settings.number("value-bytes", 32...1_000_000)
+    valueBytes = try settings.value("value-bytes", expected: "a size from 32 bytes to 1MB") {
+      (Int($0) ?? Measure.bytes($0)).flatMap { (32...1_000_000).contains($0) ? $0 : nil }
+    }
     basePort = try settings.number("base-port", 1024...65_000)
     seed = try settings.number("seed", 0...UInt64(Int.max))
-    downMilliseconds = try settings.number("down", 100...600_000)
-    limitMilliseconds = try settings.number("limit", 1...60_000)
+    downMilliseconds = UInt64(
+      try settings.duration("down", 100...600_000, unit: .milliseconds(1), isWhole: true))
+    limitMilliseconds = UInt64(
+      try settings.duration("limit", 1...60_000, unit: .milliseconds(1), isWhole: true))
     isJSON = try settings.word("output", among: ["simple", "json"]) == "json"
     plantsRollback = try settings.word("plant", among: ["rollback"]) == "rollback"
     nodeSettings.bin = settings.text("bin")
+    _ = try settings.bytes("log-keep")
     nodeSettings.logKeep = settings.text("log-keep")
     nodeSettings.reads = try settings.word("linearizable-reads", among: ["read-index", "lease"])
   }

@@ -14,8 +14,12 @@ struct CrashReport: Sendable {
   init(_ scenario: CrashScenario) { self.scenario = scenario }
 
   mutating func addLine(_ line: String) { lines.append(line) }
-  /// Adds a measured value to the JSON output.
-  mutating func fact(_ name: String, _ value: JSON) { facts.append(JSON.Member(name, value)) }
+  /// Adds a measured value to the JSON output. A later value replaces one of the same name, because
+  /// a JSON object must not repeat a field.
+  mutating func fact(_ name: String, _ value: JSON) {
+    facts.removeAll { $0.name == name }
+    facts.append(JSON.Member(name, value))
+  }
   mutating func fact(_ name: String, _ number: Int) { fact(name, .integer(Int64(number))) }
   mutating func violated(_ what: String) { violations.append(what) }
   mutating func proves(nothing why: String) { invalid.append(why) }

@@ -34,11 +34,11 @@ enum SessionAttack {
       if answers.other > 0 {
         report.proves(nothing: "\(answers.other) commands got an unexpected reply or none")
       }
-      await serve(cluster, key, "\(ahead) ms ahead", &report)
+      await serve(cluster, key, "\(ahead) ms ahead", field: "ahead_\(ahead)_served", &report)
     }
     try await cluster.kill(CrashCluster.nodes)
     try await cluster.restartAndElect(CrashCluster.nodes)
-    await serve(cluster, key, "after a restart of all nodes", &report)
+    await serve(cluster, key, "after a restart of all nodes", field: "served", &report)
     try await churn(cluster, key, &random, &report)
     try cluster.checkRunning()
   }
@@ -52,7 +52,8 @@ enum SessionAttack {
 
   /// Checks that the attacked partition still serves new clients.
   private static func serve(
-    _ cluster: CrashCluster, _ key: String, _ when: String, _ report: inout CrashReport
+    _ cluster: CrashCluster, _ key: String, _ when: String, field: String,
+    _ report: inout CrashReport
   ) async {
     var times: [UInt64] = []
     for turn in 0..<20 {
@@ -71,7 +72,7 @@ enum SessionAttack {
         report.violated("\(when): a well-behaved client was not served: \(error)")
       }
     }
-    report.times("new client, \(when)", "served", times)
+    report.times("new client, \(when)", field, times)
   }
 
   /// Writes a value. Retries up to 20 times while the partition is unavailable, as during an

@@ -75,6 +75,29 @@ extension Settings {
     }
   }
 
+  /// Parses a duration and returns it as a multiple of `unit`, which is also the unit of a bare
+  /// number.
+  package func duration(
+    _ name: String, _ range: ClosedRange<Double>, unit: Duration = .seconds(1),
+    isWhole: Bool = false
+  ) throws(UsageError) -> Double {
+    let bounds = [range.lowerBound, range.upperBound].map {
+      Measure.show(milliseconds: UInt64((unit * $0 / .milliseconds(1)).rounded()))
+    }
+    let units = unit == .seconds(1) ? "seconds" : "milliseconds"
+    let expected =
+      "a duration from \(bounds[0]) to \(bounds[1])\(isWhole ? " in whole \(units)" : "") "
+      + "(a bare number is \(units))"
+    return try value(name, expected: expected) { text in
+      guard let count = Double(text) ?? Measure.duration(text).map({ $0 / unit }),
+        range.contains(count)
+      else { return nil }
+      // Rounding to a millionth of the unit removes floating-point error.
+      let rounded = (count * 1e6).rounded() / 1e6
+      return isWhole && rounded != rounded.rounded() ? nil : rounded
+    }
+  }
+
   package func word(_ name: String, among words: [String]) throws(UsageError) -> String {
     try choice(name, words.map { ($0, $0) }) ?? ""
   }

@@ -1,4 +1,5 @@
 internal import Glibc
+internal import KVText
 
 /// Unbuffered output of the harness. Unlike `Console`, it ignores a closed pipe, so that the exit
 /// code always reports the verdict.
@@ -6,9 +7,9 @@ package enum Terminal {
   /// Prints a line of results to standard output.
   package static func show(_ text: String) { _ = Scratch.write(text + "\n", to: STDOUT_FILENO) }
 
-  /// Prints a progress or error message to standard error.
+  /// Prints a progress or error message to standard error, with control characters escaped.
   package static func printError(_ text: String) {
-    _ = Scratch.write(text + "\n", to: STDERR_FILENO)
+    _ = Scratch.write(Escaping.printable(text.utf8, keepsLayout: true) + "\n", to: STDERR_FILENO)
   }
 
   /// Wraps text at spaces to 80 columns, and indents the continuation lines. Runs of spaces are

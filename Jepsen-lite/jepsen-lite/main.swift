@@ -23,6 +23,7 @@ let usage = """
     gossip      simulate gossip convergence with up to thousands of nodes
     bench       measure the speed of the checkers
     crash       run scenarios with kills, shutdowns, wiped disks and bad input
+    --version   print the version
   """
 
 let remaining = Array(CommandLine.arguments.dropFirst(2))
@@ -39,6 +40,9 @@ case "moves": exit(await MovesCommand.run(remaining).rawValue)
 case "gossip": exit(await GossipCommand.run(remaining).rawValue)
 case "bench": exit(await BenchCommand.run(remaining).rawValue)
 case "crash": exit(await CrashCommand.run(remaining).rawValue)
+case "--version", "version":
+  Terminal.show("jepsen-lite \(ToolVersion.current)")
+  exit(0)
 case "--help", "-h":
   Terminal.show(usage)
   exit(0)

@@ -30,7 +30,7 @@ struct ComparisonArguments {
   let faultSeconds: Int
   let columns: [(name: String, keyspace: KVKeyspace, text: String)]
 
-  init(_ arguments: [String], now: String, readFile: (String) -> String?) throws(UsageError) {
+  init(_ arguments: [String], now: String, readFile: RunArguments.FileReader) throws(UsageError) {
     let settings = try ComparisonCommand.spec.settings(arguments)
     if let text = settings.text("partition") { partition = try Self.groups(text) }
     faultSeconds = try settings.number("seconds", 1...86_400)
@@ -152,7 +152,7 @@ struct ComparisonArguments {
     words.append("--rate \(load.rate) --clients \(load.clients) --nodes \(load.nodes)")
     words.append("--seed \(load.seed)")
     if let timeout = load.timeoutFlag { words.append(timeout) }
-    if let bin = load.bin { words.append("--bin \(bin)") }
+    if let bin = load.bin { words.append("--bin \(Settings.quoted(bin))") }
     return words.joined(separator: " ")
   }
 

@@ -148,7 +148,7 @@ extension FaultAction {
       let choice = try NodeChoice(scheduleText: &words)
       try words.expect("by")
       let amount = try words.milliseconds(-86_400_000...86_400_000)
-      let period = words.isNext("every") ? try words.period() : nil
+      let period = words.next == "every" ? try words.period() : nil
       self = .clock(
         choice,
         period.map { .strobe(milliseconds: amount, periodMilliseconds: $0) }
@@ -192,26 +192,6 @@ extension FaultAction {
   }
 }
 
-extension ScheduleTokenizer {
-  func isNext(_ word: String) -> Bool {
-    var copy = self
-    return copy.skip(word)
-  }
-
-  /// Parses a duration such as `20 ms`, which may be negative.
-  mutating func milliseconds(_ range: ClosedRange<Int>) throws(FaultSchedule.Problem) -> Int {
-    let number = try number(range)
-    try expect("ms")
-    return number
-  }
-
-  /// Parses a period such as `every 500 ms`.
-  mutating func period() throws(FaultSchedule.Problem) -> Int {
-    try expect("every")
-    return try milliseconds(1...60_000)
-  }
-}
-
 extension NodeChoice {
   var scheduleText: String {
     switch self {
@@ -238,7 +218,7 @@ extension NodeChoice {
   /// Parses a node list such as `n1,n2`.
   static func nodes(_ word: Substring) throws(FaultSchedule.Problem) -> [Int] {
     let names = word.split(separator: ",", omittingEmptySubsequences: false)
-    let nodes = names.compactMap { $0.first == "n" ? Int($0.dropFirst()) : nil }
+    let nodes = names.compactMap { $0.first?.lowercased() == "n" ? Int($0.dropFirst()) : nil }
     guard nodes.count == names.count, Set(nodes).count == nodes.count else {
       throw .init(text: "invalid node list '\(word)': use the form n1,n2")
     }
@@ -324,7 +304,7 @@ extension TrafficFault {
       let delay = try words.milliseconds(0...60_000)
       let jitter = words.skip("and") ? try words.milliseconds(0...60_000) : 0
       self = .slow(delayMilliseconds: delay, jitterMilliseconds: jitter)
-    case "throttle": self = .throttle(bytesPerSecond: try words.number(1...1_000_000_000))
+    case "throttle": self = .throttle(bytesPerSecond: try words.bytes(1...1_000_000_000))
     case "duplicate": self = .duplicate(perThousand: try words.number(1...1000))
     case "reorder": self = .reorder(perThousand: try words.number(1...1000))
     case "flip-bytes": self = .flip(perThousand: try words.number(1...1000))

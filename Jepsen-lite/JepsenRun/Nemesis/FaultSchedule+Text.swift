@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVText
 
 /// A fault in a schedule file, which has one fault per line and is written by hand or by a run.
 ///
@@ -52,7 +53,12 @@ struct ScheduledFault: Hashable, Sendable, CustomStringConvertible {
 
 extension FaultSchedule {
   /// A schedule error, with a message for the user.
-  struct Problem: Error, Hashable { var text: String }
+  struct Problem: Error, Hashable {
+    let text: String
+
+    /// Escapes `text`, which usually quotes the user's input.
+    init(text: String) { self.text = text.escaped }
+  }
 
   /// Earliest start of a fault in a schedule file. Clients must already be running, and the harness
   /// needs time to see which links carry traffic before it cuts them.
@@ -60,14 +66,12 @@ extension FaultSchedule {
 
   static func parse(_ text: String) throws(Problem) -> [ScheduledFault] {
     var faults: [ScheduledFault] = []
-    for (number, line) in text.split(separator: "\n", omittingEmptySubsequences: false).enumerated()
-    {
-      var words = ScheduleTokenizer(line.prefix { $0 != "#" })
-      if words.isEmpty { continue }
+    for line in TextLine.all(in: text) {
+      var words = ScheduleTokenizer(line.text)
       do throws(Problem) {
         faults.append(try fault(&words))
       } catch {
-        throw Problem(text: "line \(number + 1) of the schedule: \(error.text)")
+        throw Problem(text: "line \(line.number) of the schedule: \(error.text)")
       }
     }
     guard !faults.isEmpty else { throw Problem(text: "the schedule contains no faults") }
@@ -110,74 +114,5 @@ extension FaultSchedule {
       guard let example else { throw error }
       throw Problem(text: "\(error.text); example: 'at 10 s: \(example) for 5 s'")
     }
-  }
-}
-
-/// Tokenizer for one line of a schedule.
-struct ScheduleTokenizer {
-  private var words: ArraySlice<Substring>
-
-  init(_ line: some StringProtocol) {
-    // Make the colon a separate token, so that `10s:` parses like `10 s :`.
-    let spaced = String(line).replacing(":", with: " : ")
-    words = spaced.split(whereSeparator: \.isWhitespace)[...]
-  }
-
-  var isEmpty: Bool { words.isEmpty }
-  var next: Substring? { words.first }
-  var remaining: String { words.joined(separator: " ") }
-
-  mutating func word(_ what: String) throws(FaultSchedule.Problem) -> Substring {
-    guard let word = words.popFirst() else {
-      throw FaultSchedule.Problem(text: "the line is incomplete: expected \(what)")
-    }
-    return word
-  }
-
-  mutating func skip(_ expected: String) -> Bool {
-    guard let word = words.first, word == expected else { return false }
-    words.removeFirst()
-    return true
-  }
-
-  mutating func expect(_ expected: String) throws(FaultSchedule.Problem) {
-    guard !skip(expected) else { return }
-    throw FaultSchedule.Problem(
-      text: "expected '\(expected)' \(words.first.map { "before '\($0)'" } ?? "at end of line")")
-  }
-
-  mutating func number(_ range: ClosedRange<Int>) throws(FaultSchedule.Problem) -> Int {
-    let word = try word("a number")
-    guard let number = Int(word), range.contains(number) else {
-      throw FaultSchedule.Problem(
-        text: "'\(word)' is not a whole number from \(range.lowerBound) to \(range.upperBound)")
-    }
-    return number
-  }
-
-  /// Parses a time such as `10 s`, `1.5s`, `250 ms` or `2 min` and returns it in milliseconds.
-  mutating func time() throws(FaultSchedule.Problem) -> Int {
-    let first = try word("a time")
-    let digits = first.prefix { $0.isNumber || $0 == "." }
-    var unit = first.dropFirst(digits.count)
-    var text = String(first)
-    if unit.isEmpty {
-      unit = try word("a time unit")
-      text += " \(unit)"
-    }
-    _ = skip(":")
-    let scale: Double? =
-      switch unit {
-      case "ms": 1
-      case "s": 1000
-      case "min": 60_000
-      default: nil
-      }
-    guard let scale, let count = Double(digits), count * scale < 864e5 else {
-      throw FaultSchedule.Problem(
-        text: "invalid time '\(text)': expected less than one day, written like 10 s, 250 ms "
-          + "or 2 min")
-    }
-    return Int((count * scale).rounded())
   }
 }

@@ -40,14 +40,19 @@ package enum ReplayCommand: HarnessCommand {
     }
     let request = Request(folder: folder, out: out, replaces: settings.isOn("force"))
     let stored = try StoredRun(folder: folder)
-    let faults: [ScheduledFault]
-    do throws(FaultSchedule.Problem) {
-      faults = try FaultSchedule.parse(Scratch.read("\(folder)/\(StoredRun.schedule)"))
-    } catch {
-      throw UsageError("\(folder)/\(StoredRun.schedule): \(error.text)")
-    }
+    let faults = try injectedFaults(in: folder)
     return settings.isOn("shrink")
       ? try await shrink(stored, faults, request) : try await replay(stored, faults, request)
+  }
+
+  private static func injectedFaults(in folder: String) throws(UsageError) -> [ScheduledFault] {
+    let path = "\(folder)/\(StoredRun.schedule)"
+    let text = try Console.readText(path)
+    do throws(FaultSchedule.Problem) {
+      return try FaultSchedule.parse(text)
+    } catch {
+      throw UsageError("\(path): \(error.text)")
+    }
   }
 
   /// Returns arguments for the same run with the given faults and a different output directory.
@@ -61,6 +66,7 @@ package enum ReplayCommand: HarnessCommand {
       throw SystemProblem("can't write \(schedule)")
     }
     arguments.nemeses = [NemesisCatalog.schedule]
+    arguments.groups = nil
     arguments.schedule = schedule
     arguments.faults = faults
     arguments.out = out
@@ -74,9 +80,7 @@ package enum ReplayCommand: HarnessCommand {
     let arguments = try arguments(
       stored, faults, out: request.out, replacing: request.replaces)
     let code = await RunCommand.run(arguments)
-    guard code != .usage,
-      let done = try? FaultSchedule.parse(Scratch.read("\(request.out)/\(StoredRun.schedule)"))
-    else { return code }
+    guard code != .usage, let done = try? injectedFaults(in: request.out) else { return code }
     Terminal.printError(Terminal.wrapped(difference(faults, done)))
     return code
   }

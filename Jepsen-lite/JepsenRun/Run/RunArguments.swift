@@ -2,6 +2,7 @@ internal import JepsenCluster
 internal import JepsenSupport
 internal import KVBase
 internal import KVCommandLine
+internal import KVText
 
 /// Command-line arguments of `jepsen-lite run`.
 struct RunArguments: Hashable, Sendable {
@@ -42,21 +43,24 @@ struct RunArguments: Hashable, Sendable {
   /// Whether to overwrite an earlier run in the output directory.
   var replacesRun: Bool
 
-  /// - Parameter readFile: Returns the contents of a file, or `nil` if it cannot be read.
-  init(_ arguments: [String], readFile: (String) -> String?) throws(UsageError) {
+  /// Returns the text of a file, or `nil` if the file does not exist.
+  typealias FileReader = (String) throws(UsageError) -> String?
+
+  init(_ arguments: [String], readFile: FileReader) throws(UsageError) {
     let parsed = try RunCommand.spec.parse(arguments, lastValueWins: true)
     var stored: [Settings.Setting] = []
     for path in parsed.flags["config"] ?? [] {
-      guard let text = readFile(path) else {
-        throw UsageError("can't read the config file \(path)")
+      guard let text = try readFile(path) else {
+        throw UsageError("can't read the config file \(path): no such file")
       }
-      stored += try Self.settings(inFile: text, path: path)
+      stored += try RunConfig.settings(in: text, path: path)
     }
     let settings = Settings(RunCommand.spec, parsed, stored: stored)
     workload = try settings.word("workload", among: WorkloadCatalog.all.map(\.name))
-    nemeses = settings.texts("nemesis")
+    nemeses = settings.texts("nemesis").map { $0.lowercased() }
     schedule = settings.text("schedule")
-    seconds = try settings.number("seconds", 1...86_400)
+    // A scheduled fault may start after almost a day, and last almost another day.
+    seconds = try settings.duration("seconds", 1...(schedule == nil ? 1 : 3) * 86_400)
     rate = try settings.number("rate", 0...1_000_000)
     clients = try settings.number("clients", 1...256)
     nodes = try settings.number("nodes", 1...9)
@@ -68,13 +72,13 @@ struct RunArguments: Hashable, Sendable {
     mode = try settings.choice("mode") ?? .cp
     level = try settings.choice("level", APFlags.levels) ?? .quorum
     keepsSiblings = try settings.word("conflict", among: ["lww", "siblings"]) == "siblings"
+    _ = try settings.bytes("log-keep")
     logKeep = settings.text("log-keep")
     keys = try settings.integer("keys", in: 1...100_000)
-    let timeout: Double = try settings.number("timeout", 0.05...60)
-    timeoutMilliseconds = Int(timeout * 1000)
+    timeoutMilliseconds = Int((try settings.duration("timeout", 0.05...60) * 1000).rounded())
     minimumRate = settings.has("min-rate") ? try settings.number("min-rate", 0...1e6) : nil
-    plant = settings.text("plant")
-    keepsData = settings.text("keep-data") == "true"
+    plant = settings.text("plant").map(PlantedFault.canonicalName)
+    keepsData = settings.isOn("keep-data")
     replacesRun = settings.isOn("force")
     do throws(FaultSchedule.Problem) {
       if let text = settings.text("groups") { groups = try NetworkPartition.groups(text[...]) }
@@ -111,10 +115,10 @@ struct RunArguments: Hashable, Sendable {
   /// Reads the schedule file. Without `--seconds`, the load continues for a while after the last
   /// fault.
   private mutating func read(
-    _ schedule: String, _ readFile: (String) -> String?, isLengthGiven: Bool
+    _ schedule: String, _ readFile: FileReader, isLengthGiven: Bool
   ) throws(UsageError) {
-    guard let text = readFile(schedule) else {
-      throw UsageError("can't read the schedule \(schedule)")
+    guard let text = try readFile(schedule) else {
+      throw UsageError("can't read the schedule \(schedule): no such file")
     }
     guard nemeses == ["none"] else {
       throw UsageError("--schedule and --nemesis can't be combined: omit --nemesis")
@@ -155,28 +159,6 @@ struct RunArguments: Hashable, Sendable {
     return nil
   }
 
-  /// Reads the `flag = value` lines of a config file. Unlike in the files of the other tools, a
-  /// comment may follow a value, quotes are part of the value, and a flag may be set again.
-  private static func settings(inFile text: String, path: String) throws(UsageError) -> [Settings
-    .Setting]
-  {
-    var found: [Settings.Setting] = []
-    for (index, raw) in text.split(separator: "\n", omittingEmptySubsequences: false).enumerated() {
-      let line = Settings.trim(raw.prefix { $0 != "#" })
-      if line.isEmpty { continue }
-      let origin = Settings.Origin.file(path: path, line: index + 1)
-      let parts = line.split(separator: "=", maxSplits: 1).map { String(Settings.trim($0)) }
-      guard parts.count == 2 else {
-        throw UsageError("\(origin): invalid line '\(line)': expected 'flag = value'")
-      }
-      guard RunCommand.spec.flags.contains(where: { $0.name == parts[0] && $0.isSetting }) else {
-        throw UsageError("\(origin): unknown setting '\(parts[0])'")
-      }
-      found.append(Settings.Setting(name: parts[0], values: [parts[1]], origin: origin))
-    }
-    return found
-  }
-
   // MARK: Derived settings
 
   /// A run that completes fewer operations per second than this is invalid.
@@ -193,27 +175,35 @@ struct RunArguments: Hashable, Sendable {
     mode == .ap ? KVKeyspace("ap", level: level, keepsSiblings: keepsSiblings) : .defaultKeyspace
   }
 
-  /// The command line that repeats this run.
+  /// Describes a value that `command` could not print on one line, if there is one.
+  var unprintableValue: String? {
+    let values = ["--out": out, "--bin": bin, "--schedule": schedule, "--plant": plant]
+    return values.compactMapValues(\.self).filter { $1 != $1.escaped }
+      .map { "\($0) contains a control character: '\($1.escaped)'" }.min()
+  }
+
+  /// The shell command that repeats this run. `StoredCommand` parses it.
   var command: String {
     var words = [
       "jepsen-lite run", "--workload \(workload)",
-      schedule.map { "--schedule \($0)" } ?? "--nemesis \(nemeses.joined(separator: ","))",
+      schedule.map { "--schedule \(Settings.quoted($0))" }
+        ?? "--nemesis \(nemeses.joined(separator: ","))",
       "--seconds \(Self.short(seconds))", "--rate \(rate)", "--clients \(clients)",
       "--nodes \(nodes)", "--seed \(seed)",
     ]
     if system != .kvnode { words.append("--system \(system.rawValue)") }
-    if let bin { words.append("--bin \(bin)") }
+    if let bin { words.append("--bin \(Settings.quoted(bin))") }
     if let groups { words.append("--groups \(NetworkPartition.groups(groups).scheduleText)") }
     if mode == .ap { words.append("--mode ap --level \(level.name)") }
     if keepsSiblings { words.append("--conflict siblings") }
     if reads != "read-index" { words.append("--reads \(reads)") }
-    if let logKeep { words.append("--log-keep \(logKeep)") }
+    if let logKeep { words.append("--log-keep \(Settings.quoted(logKeep))") }
     if let keys { words.append("--keys \(keys)") }
     if let timeoutFlag { words.append(timeoutFlag) }
     if let minimumRate { words.append("--min-rate \(Self.short(minimumRate))") }
-    if let plant { words.append("--plant \(plant)") }
+    if let plant { words.append("--plant \(Settings.quoted(plant))") }
     if keepsData { words.append("--keep-data") }
-    words.append("--out \(out)")
+    words.append("--out \(Settings.quoted(out))")
     return words.joined(separator: " ")
   }
 

@@ -24,7 +24,7 @@ package enum RunCommand: HarnessCommand {
       Flag("schedule", value: "FILE", "read faults from a file instead: 'at 10 s: cut n3 for 5 s'"),
       Flag(
         "seconds", value: "S", default: "60",
-        "duration of the load; membership changes may extend it"),
+        "duration of the load, such as 90 or 5m; membership changes may extend it"),
       Flag(
         "rate", value: "N", default: "200",
         "operations per second across all clients; 0 means no limit"),
@@ -79,7 +79,9 @@ package enum RunCommand: HarnessCommand {
     await run(try RunArguments(arguments, readFile: read))
   }
 
-  static func read(_ path: String) -> String? { Scratch.exists(path) ? Scratch.read(path) : nil }
+  static func read(_ path: String) throws(UsageError) -> String? {
+    Scratch.exists(path) ? try Console.readText(path) : nil
+  }
 
   static func run(_ arguments: RunArguments) async -> HarnessExit {
     let folder: RunFolder

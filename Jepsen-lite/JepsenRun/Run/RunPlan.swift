@@ -28,7 +28,10 @@ struct RunPlan {
       nodes: arguments.nodes, hasFramedLinks: system.hasFramedLinks,
       usesFaultLibrary: usesFaultLibrary(arguments, system),
       changesMembers: !changes.all.isEmpty && system.memberControl != nil)
-    if let problem = changes.problem { return problem }
+    if let problem = arguments.unprintableValue ?? changes.problem { return problem }
+    if arguments.workload == "transfers", arguments.keys == 1 {
+      return "the workload transfers needs at least two accounts: increase --keys"
+    }
     if arguments.keyspace.level == .one, changes.all.contains(where: { $0.kind == .replace }) {
       return "replacing a node is unsafe with --level one, because it erases a disk that may hold "
         + "the only copy of a write: use --level quorum, or --nemesis grow,shrink"
@@ -116,7 +119,9 @@ struct RunPlan {
     if !changes.all.isEmpty {
       let members = MembershipVerdicts(changes, faults: record.faults)
       record.liveVerdicts.append(members.completion(needsOverlap: arguments.faults.isEmpty))
-      if let service = members.service(record.history) { record.verdicts.append(service) }
+      if let service = members.service(record.history) {
+        record.liveVerdicts.insert(service, at: 0)
+      }
     }
     record.liveVerdicts.append(
       validity(recorder, loadCounts, record, finalFrom: finalFrom, stop).verdict)

@@ -3,6 +3,7 @@ internal import JepsenCluster
 internal import JepsenNetwork
 internal import JepsenSupport
 internal import KVBase
+internal import KVCommandLine
 internal import KVWire
 
 /// Executes the interactive commands of `jepsen-lite stage`.
@@ -19,6 +20,7 @@ struct ClusterConsole {
   /// Writes one kvctl wrapper script per node. Each script connects through proxies that put kvctl
   /// on that node's side of any network partition.
   func writeClientScripts(in folder: RunFolder, bin: String) throws {
+    let kvctl = Settings.quoted("\(bin)/kvctl")
     for node in 1...system.nodes {
       let endpoints = cluster.layout.localClientLinks[node - 1].enumerated().map {
         "\($0.offset + 1)=127.0.0.1:\($0.element)"
@@ -26,7 +28,7 @@ struct ClusterConsole {
       let text = """
         #!/bin/sh
         # kvctl as a client placed at n\(node)
-        KVCTL_ENDPOINTS=\(endpoints.joined(separator: ",")) exec "\(bin)/kvctl" "$@"
+        KVCTL_ENDPOINTS=\(endpoints.joined(separator: ",")) exec \(kvctl) "$@"
 
         """
       let path = folder.file("n\(node)")
@@ -46,7 +48,7 @@ struct ClusterConsole {
         continue
       }
       do throws(FaultSchedule.Problem) {
-        if let command = try ConsoleCommand(line, nodes: system.nodes) {
+        if let command = try ConsoleCommand(line.get(), nodes: system.nodes) {
           if command == .quit { return }
           show(await execute(command))
         }

@@ -6,7 +6,7 @@ internal import KVLoop
 
 /// Reads command lines for `jepsen-lite stage` from standard input and from a named pipe.
 final class CommandReader: Sendable {
-  private let lines = Locked([String]())
+  private let lines = Locked([CommandSplitter.Line]())
   private let path: String
   private let pipe: Int32
 
@@ -34,26 +34,29 @@ final class CommandReader: Sendable {
     guard pipe >= 0 else { throw ClusterFailure("can't open the pipe \(path)") }
     for descriptor in [STDIN_FILENO, pipe] {
       let lines = lines
+      var splitter = CommandSplitter()
+      splitter.isOneFile = descriptor == STDIN_FILENO && isatty(descriptor) != 1
       // The thread runs until its input ends or the process exits.
-      _ = NamedThread(name: "commands") { Self.read(descriptor, into: lines) }
-    }
-  }
-
-  private static func read(_ descriptor: Int32, into lines: Locked<[String]>) {
-    var line: [UInt8] = []
-    var byte: UInt8 = 0
-    while unsafe Glibc.read(descriptor, &byte, 1) == 1 {
-      if byte == UInt8(ascii: "\n") {
-        let text = String(decoding: line, as: UTF8.self)
-        lines.withLock { $0.append(text) }
-        line = []
-      } else if line.count < 1000 {
-        line.append(byte)
+      _ = NamedThread(name: "commands") { [splitter] in Self.read(descriptor, splitter, into: lines)
       }
     }
   }
 
-  func next() -> String? { lines.withLock { $0.isEmpty ? nil : $0.removeFirst() } }
+  private static func read(
+    _ descriptor: Int32, _ splitter: CommandSplitter, into lines: Locked<[CommandSplitter.Line]>
+  ) {
+    var splitter = splitter
+    var buffer = [UInt8](repeating: 0, count: 64 << 10)
+    while true {
+      let count = unsafe Glibc.read(descriptor, &buffer, buffer.count)
+      if count < 0, errno == EINTR { continue }
+      let found = splitter.lines(in: Array(buffer.prefix(max(0, count))), isLast: count <= 0)
+      lines.withLock { $0 += found }
+      if count <= 0 { return }
+    }
+  }
+
+  func next() -> CommandSplitter.Line? { lines.withLock { $0.isEmpty ? nil : $0.removeFirst() } }
 
   func close() { Scratch.remove(path) }
 }

@@ -32,15 +32,15 @@ enum ConsoleCommand: Hashable {
 
   /// Parses a command. Returns `nil` if the line is empty or has only a `#` comment.
   init?(_ line: String, nodes: Int) throws(FaultSchedule.Problem) {
-    var words = ScheduleTokenizer(line.prefix { $0 != "#" })
+    var words = ScheduleTokenizer(line)
     if words.isEmpty { return nil }
     let verb = try words.word("a command")
     switch verb {
     case "cut": self = .cut(try Self.partition(&words))
     case "slow":
-      var node: Int?
-      if words.next?.first == "n" { node = try Self.nodes(&words).first }
-      self = .slow(node: node, milliseconds: try words.time())
+      let named = words.next?.first == "n" ? try Self.nodes(&words) : []
+      guard named.count <= 1 else { throw .init(text: "slow takes one node, or none for all") }
+      self = .slow(node: named.first, milliseconds: try words.time())
     case "heal": self = .heal
     case "kill": self = .kill(try Self.nodes(&words))
     case "start": self = .start(try Self.nodes(&words))
@@ -75,7 +75,7 @@ enum ConsoleCommand: Hashable {
     if word.contains("/") { return .groups(try NetworkPartition.groups(word)) }
     let one = try NodeChoice.nodes(word)
     guard words.next?.first == "n" else { return .isolate(.explicit(one)) }
-    return .groups([one, try NodeChoice.nodes(try words.word("a node"))])
+    return .groups(try NetworkPartition.groups("\(word)/\(try words.word("a node"))"[...]))
   }
 
   private var named: [Int] {

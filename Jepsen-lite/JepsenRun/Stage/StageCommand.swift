@@ -35,10 +35,10 @@ package enum StageCommand: HarnessCommand {
     guard !CommandReader.hasReader(pipe: "\(out)/orders") else {
       throw UsageError(
         "jepsen-lite stage is already running in \(out): stop it first"
-          + " (echo quit >\(out)/orders), or choose another --out")
+          + " (echo quit >\(Settings.quoted(out))/orders), or choose another --out")
     }
     // Overwrite only the output of an earlier `jepsen-lite stage`, never the results of a run.
-    let earlier = Scratch.read("\(out)/\(StoredRun.file)")
+    let earlier = try RunCommand.read("\(out)/\(StoredRun.file)") ?? ""
     let folder = try RunFolder(
       out, command: "jepsen-lite stage --nodes \(system.nodes)",
       replacing: earlier.hasPrefix("jepsen-lite stage"), advice: "")
@@ -78,7 +78,7 @@ package enum StageCommand: HarnessCommand {
   }
 
   private static func welcome(_ folder: RunFolder, _ nodes: Int) -> String {
-    let path = folder.path.contains("/") ? folder.path : "./\(folder.path)"
+    let path = Settings.quoted(folder.path.contains("/") ? folder.path : "./\(folder.path)")
     return """
       All \(nodes) nodes are ready. In another terminal, run kvctl through a node's script:
         \(path)/n1 put color blue

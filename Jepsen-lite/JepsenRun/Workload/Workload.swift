@@ -94,7 +94,7 @@ enum WorkloadCatalog {
       BankWorkload(banks: $0 ?? 4)
     },
     WorkloadEntry(name: "transfers", text: "sagas that transfer money across partitions") {
-      TransferWorkload(accounts: max(2, $0 ?? 16))
+      TransferWorkload(accounts: $0 ?? 16)
     },
     WorkloadEntry(name: "orders", text: "sagas that reserve stock, create an order and pay") {
       OrderWorkload(items: $0 ?? 6)

@@ -1,4 +1,5 @@
 internal import JepsenSupport
+internal import KVBase
 internal import KVCommandLine
 
 /// The parsed arguments of `jepsen-lite self-test`.
@@ -30,12 +31,12 @@ struct SelfTestArguments: Hashable, Sendable {
     let settings = try SelfTestCommand.spec.settings(arguments)
     bin = settings.text("bin")
     builds = settings.isOn("build")
-    only = settings.text("only")?.split(separator: ",").map(String.init) ?? []
+    only = settings.texts("only").map(PlantedFault.canonicalName)
     backendFilter = try settings.choice("ways") ?? .all
-    seconds = try settings.number("seconds", 5...600)
+    seconds = Int(try settings.duration("seconds", 5...600, isWhole: true))
     tries = try settings.number("tries", 1...100)
     seeds = try settings.number("seeds", 1...100_000)
-    limit = try settings.number("limit", 1...86_400)
+    limit = Int(try settings.duration("limit", 1...86_400, isWhole: true))
     out = settings.text("out")
     isMarkdown = settings.isOn("markdown")
     hasControls = !settings.isOn("no-controls")

@@ -25,7 +25,7 @@ struct FaultSelection: Hashable, Sendable {
   /// syntax.
   init?(parsing text: String) {
     kept = []
-    if text == "none" { return }
+    if text.lowercased() == "none" { return }
     for item in text.split(separator: ",", omittingEmptySubsequences: false) {
       let parts = item.split(separator: ":", omittingEmptySubsequences: false)
       guard parts.count <= 2, let number = Int(parts[0]), number > kept.last?.number ?? 0 else {
@@ -33,7 +33,8 @@ struct FaultSelection: Hashable, Sendable {
       }
       var one = Kept(number: number)
       if parts.count == 2 {
-        guard let milliseconds = UInt64(parts[1]), milliseconds > 0 else { return nil }
+        let range = 1...SimulationArguments.maximumSeconds * 1000
+        guard let milliseconds = UInt64(parts[1]), range.contains(milliseconds) else { return nil }
         one.milliseconds = milliseconds
       }
       kept.append(one)

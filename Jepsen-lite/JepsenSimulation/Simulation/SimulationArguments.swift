@@ -1,9 +1,13 @@
 internal import JepsenSupport
+internal import KVBase
 internal import KVCommandLine
 internal import KVSimulator
 
 /// The parsed arguments of `jepsen-lite sim`.
 struct SimulationArguments: Sendable {
+  /// The longest run or fault. The fault plan of a whole run is kept in memory.
+  static let maximumSeconds: UInt64 = 30 * 86_400
+
   var seeds: ClosedRange<UInt64> = 1...20
   var seconds: UInt64 = 60
   var profile = "cp"
@@ -37,16 +41,14 @@ struct SimulationArguments: Sendable {
 
   init(_ arguments: [String]) throws(UsageError) {
     let settings = try SimulationCommand.spec.settings(arguments)
-    seeds = try settings.value("seeds", expected: "a range such as 1..100", Self.range)
-    seconds = try settings.number("seconds", 1...UInt64.max)
-    profile = try settings.value(
-      "profile", expected: "one of " + SimulationProfile.names.joined(separator: ", ")
-    ) {
-      SimulationProfile.named($0) == nil ? nil : $0
-    }
+    seeds = try settings.value(
+      "seeds", expected: "a range such as 1..100, with fewer than 2^63 seeds", Self.range)
+    seconds = UInt64(
+      try settings.duration("seconds", 1...Double(Self.maximumSeconds), isWhole: true))
+    profile = try settings.word("profile", among: SimulationProfile.names)
     nodes = try settings.choice("nodes", [("3", 3), ("5", 5)])
-    jobs = Int(clamping: try settings.number("jobs", 1...UInt64.max))
-    plant = settings.text("plant")
+    jobs = try settings.number("jobs", 1...65_536)
+    plant = settings.text("plant").map(PlantedFault.canonicalName)
     variant = try settings.number("variant", 0...UInt64.max)
     isTraced = settings.isOn("trace")
     continuesAfterViolation = settings.isOn("go-on")
@@ -56,6 +58,7 @@ struct SimulationArguments: Sendable {
     if settings.has("faults") {
       let expected =
         "'none' or ascending fault numbers such as 3,7,12; write 7:120 to inject fault 7 for 120 ms"
+        + " (at most 30 days)"
       faults = try settings.value("faults", expected: expected) { FaultSelection(parsing: $0) }
     }
     if let seed = try settings.integer("replay", in: 0...UInt64.max) {
@@ -77,7 +80,7 @@ struct SimulationArguments: Sendable {
     let ends = value.split(separator: ".", omittingEmptySubsequences: true).map { UInt64($0) }
     let isRange = value.contains("..") && ends.count == 2
     guard isRange || (ends.count == 1 && !value.contains(".")), let first = ends.first ?? nil,
-      let last = ends.last ?? nil, first <= last
+      let last = ends.last ?? nil, first <= last, last - first < Int.max
     else { return nil }
     return first...last
   }

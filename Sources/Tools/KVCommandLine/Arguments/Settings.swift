@@ -169,7 +169,7 @@ extension Settings {
   }
 
   /// Quotes `word` if necessary, so that a shell reads it as a single argument.
-  static func quoted(_ word: String) -> String {
+  package static func quoted(_ word: String) -> String {
     let isPlain = word.allSatisfy { character in
       character.isASCII
         && (character.isLetter || character.isNumber || "-_./:,=@%+".contains(character))
