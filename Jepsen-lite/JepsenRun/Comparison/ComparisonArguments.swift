@@ -33,13 +33,11 @@ struct ComparisonArguments {
   init(_ arguments: [String], now: String, readFile: RunArguments.FileReader) throws(UsageError) {
     let settings = try ComparisonCommand.spec.settings(arguments)
     if let text = settings.text("partition") { partition = try Self.groups(text) }
-    faultMilliseconds = try Self.milliseconds(
-      settings, "seconds", 1_000...86_400_000, expected: "1s to 24h")
-    let timeout = try Self.milliseconds(settings, "timeout", 50...60_000, expected: "50ms to 1m")
+    faultMilliseconds = Int((try settings.duration("seconds", 1...86_400) * 1000).rounded())
     columns = try Self.columns(settings.texts("levels"))
-    var run = ["--workload=shop", "--out=comparison-\(now)", "--timeout=\(Self.seconds(timeout))"]
+    var run = ["--workload=shop", "--out=comparison-\(now)"]
     let shared = [
-      "schedule", "nemesis", "rate", "clients", "nodes", "seed", "out", "bin", "force",
+      "schedule", "nemesis", "rate", "clients", "nodes", "seed", "out", "bin", "force", "timeout",
     ]
     for name in shared {
       if let value = settings.text(name) { run.append("--\(name)=\(value)") }
@@ -99,18 +97,6 @@ struct ComparisonArguments {
     } catch {
       throw UsageError("--partition: \(error.text)")
     }
-  }
-
-  /// Parses a duration that has a default value, and checks its range.
-  private static func milliseconds(
-    _ settings: Settings, _ name: String, _ range: ClosedRange<Int>, expected: String
-  ) throws(UsageError) -> Int {
-    guard let duration = Measure.duration(settings.text(name) ?? ""),
-      (.milliseconds(range.lowerBound) ... .milliseconds(range.upperBound)).contains(duration)
-    else {
-      throw settings.invalidValue(name, "a duration from \(expected) (a bare number is seconds)")
-    }
-    return Int((duration / .milliseconds(1)).rounded())
   }
 
   /// Formats a duration as the value of a flag, such as `60` or `1.5`.

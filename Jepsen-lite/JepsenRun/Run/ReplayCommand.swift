@@ -14,10 +14,10 @@ package enum ReplayCommand: HarnessCommand {
     ],
     flags: [
       Flag(
-        "out", value: "NEW",
-        "directory for the new run (required); with --shrink: NEW-1, NEW-2 and so on"),
+        "out", value: "DIR",
+        "directory for the new run (required); with --shrink: DIR-1, DIR-2 and so on"),
       Flag("shrink", "drop faults one at a time as long as the violation still occurs"),
-      Flag("force", "overwrite an earlier run in NEW"),
+      Flag("force", "overwrite an earlier run in --out"),
     ],
     notes: [
       "Reports how far the faults' start times deviated from the original run.",
