@@ -28,7 +28,7 @@ enum NodeMain {
     }
   }
 
-  private static func settings(
+  static func settings(
     _ spec: CommandSpec, _ arguments: [String]
   ) throws(UsageError) -> Settings? {
     let parsed = try spec.parse(arguments)
@@ -36,9 +36,12 @@ enum NodeMain {
       Console.out(spec.help(environmentPrefix: NodeFlags.environmentPrefix))
       return nil
     }
-    return try Settings(
-      spec, parsed, environmentPrefix: NodeFlags.environmentPrefix,
-      environment: Console.environment, read: Console.readText)
+    var file: [UInt8] = []
+    let settings = try Settings(
+      spec, parsed, environmentPrefix: NodeFlags.environmentPrefix, environment: Console.environment
+    ) { path throws(UsageError) in try Console.readText(path, original: &file) }
+    try FormerDataDirectory.check(settings, file: file)
+    return settings
   }
 
   private static func showConfig(_ arguments: [String]) throws(UsageError) {

@@ -83,6 +83,16 @@ import Testing
       ])
   }
 
+  @Test func aPrefixKeepsItsBytes() throws {
+    let output = try run(
+      #"""
+      for key in $'\xf6a' $'\xfca' $'\xef\xbf\xbda' $'\xffa'; do kvctl put "$key" v; done >log
+      kvctl scan $'\xf6' --count; kvctl scan --from $'\xf7' --count
+      kvctl del --prefix $'\xf6'; kvctl del --prefix $'\xff'; kvctl scan --keys-only --hex
+      """#)
+    #expect(output == "1\n2\n1\n1\nefbfbd61\nfc61\n")
+  }
+
   @Test func aFailedDeletionByPrefixReportsItsProgress() throws {
     let output = try run(
       """

@@ -70,6 +70,30 @@ import Testing
     #expect(try settings("data-dir = \"\(path)\"").text("data-dir") == path)
   }
 
+  /// Release 1ddabd9 took the rest of a CRLF file as the name of the directory.
+  @Test func aDirectoryNamedAfterSeveralLinesIsNotBypassed() throws {
+    let former = folder + "/data\r\ncache = 1GiB"
+    _ = try settings("data-dir = \(former)\r\n")
+    let arguments = ["--id", "1", "--config", folder + "/node.conf"]
+    #expect(try NodeMain.settings(NodeFlags.run, arguments)?.text("data-dir") == folder + "/data")
+    try FileManager.default.createDirectory(atPath: former, withIntermediateDirectories: true)
+    try Data().write(to: URL(filePath: former + "/identity"))
+    let error = #expect(throws: UsageError.self) { try NodeMain.settings(NodeFlags.run, arguments) }
+    #expect(error?.description.contains("ambiguous path for data-dir") == true)
+    #expect(try NodeMain.settings(NodeFlags.run, arguments + ["--data-dir", former]) != nil)
+  }
+
+  /// Release 1ddabd9 ignored a CRLF file that started with a comment.
+  @Test func theDefaultDirectoryOfAnIgnoredFileIsFound() throws {
+    func former(_ file: String, _ arguments: [String] = ["--id", "1"]) throws -> String? {
+      FormerDataDirectory.path(try settings(file, arguments), file: Array(file.utf8))
+    }
+    #expect(try former("# one\r\ndata-dir = /d\r\n") == "./kvnode-1")
+    #expect(try former("# one\ndata-dir = /d\r\n") == nil)
+    #expect(try former("# one\r\ndata-dir = kvnode-1\r\n") == nil)
+    #expect(try former("# one\r\nid = 1\r\ndata-dir = /d\r\n", []) == nil)
+  }
+
   @Test func emptyValuesAndInvalidTextAreRefused() {
     #expect(refusal(try settings("data-dir = # later")).contains("line 1) is empty"))
     #expect(refusal(try settings("\ncache =")).contains("line 2) is empty"))

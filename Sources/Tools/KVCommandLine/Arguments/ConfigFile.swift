@@ -2,7 +2,7 @@ internal import KVBase
 internal import KVText
 
 /// A config file of `flag = value` lines. `TextLine` defines comments and quotes.
-struct ConfigFile {
+package struct ConfigFile {
   struct Entry {
     var value: String
     var line: Int
@@ -43,7 +43,8 @@ struct ConfigFile {
       "unknown setting '\(name.escaped)'" + Suggestion.sentence(for: name, among: known))
   }
 
-  private static func literal(in line: Substring) -> String {
+  /// Returns the value of `line` as earlier releases read it.
+  package static func literal(in line: Substring) -> String {
     let value = line.drop { $0 != "=" }.dropFirst().trimmed
     let isQuoted = value.first == "\"" && value.last == "\""
     return String(isQuoted ? value.dropFirst().dropLast() : value)

@@ -113,7 +113,14 @@ package enum Console {
   /// Reads a small text file with `TextDecoder`. Throws if the file cannot be read, is too large or
   /// is not valid text.
   package static func readText(_ path: String) throws(UsageError) -> String {
-    let bytes: [UInt8]
+    var bytes: [UInt8] = []
+    return try readText(path, original: &bytes)
+  }
+
+  /// Like `readText(_:)`, and also stores the file's undecoded content in `bytes`.
+  package static func readText(_ path: String, original bytes: inout [UInt8]) throws(UsageError)
+    -> String
+  {
     do {
       var file = try LineReader(path: path)
       bytes = try file.readAll(limit: textFileBytes)
