@@ -31,7 +31,7 @@ extension ClientCore {
         handleReply(slot, reply, by: peer, isCurrent: isCurrent, now, &outputs)
       }
     }
-    peers.responseHandled(peer, now.instant, &outputs)
+    peers.closeIfIdle(peer, now.instant, &outputs)
   }
 
   // MARK: Successful responses

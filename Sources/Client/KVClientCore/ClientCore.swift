@@ -223,7 +223,8 @@ package struct ClientCore: Sendable {
   ) {
     guard !comparison.isDone else {
       routes.learn(clusterID: hello.clusterID)
-      return peers.accept(peer, as: hello.node, now.instant, &outputs)
+      let isUnverified = settings.comparisonWait != nil && hello.clusterID != routes.clusterID
+      return peers.accept(peer, as: hello.node, isUnverified: isUnverified, now.instant, &outputs)
     }
     if comparison.awaitsCluster, hello.clusterID != 0 { beginComparison(now, &outputs) }
     comparison.record(hello, from: peer)
@@ -252,6 +253,7 @@ package struct ClientCore: Sendable {
     case .hello(let peer, let hello): validateHello(peer, hello, now, &outputs)
     case .ready(let peer, let waiting):
       for call in waiting { connectionReady(call, to: peer, now, &outputs) }
+      peers.closeIfIdle(peer, now.instant, &outputs)
     case .lost(let peer, let unanswered, let waiting):
       for (stream, call) in unanswered { attemptLost(call, stream, peer, now, &outputs) }
       for call in waiting { connectionFailed(call, to: peer) }

@@ -110,6 +110,20 @@ import Testing
     #expect(cluster.data.isEmpty == (second == 78))
   }
 
+  @Test(arguments: [77, 78] as [UInt64])
+  func aNodeThatWasEmptyAtTheHandshakeIsCheckedAgain(joined: UInt64) {
+    let cluster = FakeCluster()
+    cluster.strangers["h2:1"] = (NodeID(2), 0)
+    _ = cluster.run(.map)
+    cluster.received = []
+    _ = cluster.run(.status(NodeID(2)))
+    #expect(cluster.received.contains { $0.node == NodeID(2) })
+    cluster.strangers["h2:1"] = (NodeID(2), joined)
+    cluster.received = []
+    _ = cluster.run(.status(NodeID(2)))
+    #expect(cluster.received.contains { $0.node == NodeID(2) } == (joined == 77))
+  }
+
   @Test func theClientRecoversAfterTheStrayNodeIsCorrected() {
     let cluster = FakeCluster()
     cluster.strangers["h1:1"] = (NodeID(2), 78)

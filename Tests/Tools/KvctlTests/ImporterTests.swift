@@ -1,6 +1,7 @@
 import Foundation
 import KVBase
 import KVClient
+import KVClientCore
 import KVCommandLine
 import Testing
 
@@ -62,6 +63,18 @@ import Testing
     #expect(plain.summary.hasPrefix("2 records imported") && plain.summary.contains("3 failed"))
     let siblings = try await run(text, parallel: parallel, keepsSiblings: true, put: put)
     #expect(siblings.saved == "key;value\na;fails\nb;unknown\n")
+  }
+
+  @Test func anExpiredLastRecordLeavesTheEarlierValue() async throws {
+    let server = try await LoopbackServer.start()
+    defer { server.stop() }
+    let client = try Client(endpoints: [server.endpoint])
+    let result = try await run("key,value,expires_at_ms\na,old,\na,new,1\n") {
+      await Importer.put($0, client, CallOptions())
+    }
+    #expect(result.isComplete && result.summary.contains("1 left out as already expired"))
+    #expect(try await client.get("a")?.text == "old")
+    await client.close()
   }
 
   @Test func failedElementsAreSavedAsAnArray() async throws {

@@ -48,6 +48,8 @@ struct Peer: Sendable {
   /// Whether this entry is a duplicate, because another peer turned out to be the same node. No
   /// calls are sent to a duplicate.
   var isAlias = false
+  /// Whether the node had no cluster when the connection opened, although the client had one.
+  var isUnverified = false
   var link: Link
   /// The requests in flight on the current connection.
   var streams = StreamTable()

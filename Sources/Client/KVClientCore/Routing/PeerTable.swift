@@ -154,9 +154,11 @@ struct PeerTable: Sendable {
     return call
   }
 
-  /// Closes a draining connection if no requests are in flight on it.
-  mutating func responseHandled(_ peer: Int, _ now: Instant, _ outputs: inout ClientOutputs) {
+  /// Closes a draining or unverified connection if no requests are in flight on it. An empty node
+  /// may join another cluster at any time, and only a new HELLO reveals that.
+  mutating func closeIfIdle(_ peer: Int, _ now: Instant, _ outputs: inout ClientOutputs) {
     guard peers[peer].streams.count == 0 else { return }
+    if peers[peer].isUnverified, peers[peer].link.isReady { return hangUp(peer, now, &outputs) }
     execute(peers[peer].link.drained(now: now), peer, now, &outputs)
   }
 
@@ -216,10 +218,12 @@ struct PeerTable: Sendable {
   /// Accepts the peer's HELLO and makes the connection ready for requests. If `node` is `nil`, the
   /// caller binds the peer to its node later.
   mutating func accept(
-    _ peer: Int, as node: NodeID?, _ now: Instant, _ outputs: inout ClientOutputs
+    _ peer: Int, as node: NodeID?, isUnverified: Bool = false, _ now: Instant,
+    _ outputs: inout ClientOutputs
   ) {
     guard peers[peer].link.accept(isMonitored: false, now: now) == .none, peers[peer].link.isReady
     else { return }
+    peers[peer].isUnverified = isUnverified
     peers[peer].lastResponseAt = now
     peers[peer].clearProblem()
     let waiting = peers[peer].takeWaiting()
@@ -324,7 +328,7 @@ struct PeerTable: Sendable {
     case .sendPing: outputs.send(.ping, to: peer, from: outputs.sendBytes.count)
     case .drain(let goaway):
       peers[peer].note(.other(goaway.message), now)
-      responseHandled(peer, now, &outputs)
+      closeIfIdle(peer, now, &outputs)
     case .end(let end): self.end(peer, end, now, &outputs, problem)
     case .deliver, .sendHello, .sendPong, .sendGoaway:
       preconditionFailure("unexpected action \(action) from the link to \(peers[peer].name)")
