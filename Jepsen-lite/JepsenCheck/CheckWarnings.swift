@@ -22,7 +22,9 @@ enum CheckWarnings {
       warnings.append(warning)
     }
     if verdict.status == .unknown, verdict.text.contains("memory limit reached") {
-      warnings.append("a search reached its memory limit; pass a larger --memory")
+      warnings.append(
+        "a search reached its memory limit; pass a larger --memory (searches may use up to half"
+          + " of it, or 2GiB without the flag)")
     }
     return warnings
   }

@@ -174,6 +174,13 @@ struct EDNPairing {
     switch operation.kind {
     case .read, .generate:
       let meaning = try EDNOperation(event, options, function: begun.function)
+      if begun.hasKey, begun.keyField == nil, meaning.key == nil {
+        throw Problem(
+          text: "expected a tagged [k v] pair as on line \(begun.line), found \(event.value.text)")
+      }
+      if operation.value != nil, operation.value != meaning.value {
+        history.warn("ignored the :value of an invoked :\(begun.function)", line: begun.line)
+      }
       operation.value = meaning.value
       if meaning.isSet, firstLineReadingSet == nil { firstLineReadingSet = line }
       return meaning.key

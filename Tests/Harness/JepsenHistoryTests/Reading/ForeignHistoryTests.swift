@@ -130,6 +130,7 @@ import Testing
     (pair(":f :read :key 1") + pair(":f :read"), "only some operations have a key"),
     (pair(":f :txn :key 1 :value [[:r 2 nil]]"), "ignored :key, because :value names another"),
     (pair(":f :write", ":f :write :value 1"), "ignored the :value of a completed :write"),
+    (pair(":f :read :value :k", ":f :read :value 1"), "ignored the :value of an invoked :read"),
     (pair(":f :acquire :value :a"), "ignored the :value of an invoked :acquire"),
     (pair(":f :transfer :value {:from 0 :to 1 :amount 1 :fee 1}"), "ignored the field :fee"),
     (pair(":f :read :time 1.5"), "ignored :time and used the order of the file"),
@@ -156,6 +157,10 @@ import Testing
     (
       pair(":f :write :key 1", ":f :write :key 2"),
       "line 2, column 1: process 0 completes an operation on key 2, but line 1 invoked it on key 1"
+    ),
+    (
+      pair(":f :read :value #jepsen.independent.Tuple [1 nil]", ":f :read :value [1 5]"),
+      "line 2, column 1: expected a tagged [k v] pair as on line 1, found [1 5]"
     ),
     (pair(":f :write :value 1 :value 2"), "line 1, column 1: duplicate field :value"),
     (pair(":f :read", by: "nil"), "line 1, column 1: field :process is nil"),
