@@ -85,12 +85,18 @@ struct CheckReport {
       let lines = WitnessPicture.wrapped(text, columns: columns, indent: "  ")
       return (["UNKNOWN: memory limit exceeded"] + lines).joined(separator: "\n")
     }
-    return object([
-      ("file", JSON.quoted(arguments.file)),
-      ("verdict", JSON.quoted(Verdict.Status.unknown.rawValue)),
-      ("text", JSON.quoted("Memory limit exceeded. \(text)")), ("warnings", "[]"),
-      ("witness", "null"),
-    ])
+    // Scripts find the same fields as in a complete report.
+    let unknownFields = [
+      "format", "bytes", "operations", "keys", "processes", "ok", "mismatched", "refused",
+      "unknown", "skipped_events", "read_seconds", "model", "check", "method", "decision_seconds",
+      "witness",
+    ]
+    return object(
+      [
+        ("file", JSON.quoted(arguments.file)),
+        ("verdict", JSON.quoted(Verdict.Status.unknown.rawValue)),
+        ("text", JSON.quoted("Memory limit exceeded. \(text)")), ("warnings", "[]"),
+      ] + unknownFields.map { ($0, "null") })
   }
 
   var json: String {

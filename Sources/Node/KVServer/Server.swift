@@ -51,7 +51,8 @@ package final class Server: Sendable {
     {
       throw StartError(
         "\(configuration.dataDirectory) holds a single-node cluster that this node created when it "
-          + "was started without --join. To join another cluster, \(DirectoryAdvice.joins)")
+          + "was started without --join. To keep that cluster, remove the join setting. To join "
+          + "another cluster, \(DirectoryAdvice.joins)")
     }
     try opened.recordStart(&configuration)
     let notices = StartNotices(configuration, opened)

@@ -10,7 +10,12 @@ import KVState
 /// Checks of a node's ap replicas.
 extension SimulatedNode {
   func didApply(_ requests: [APApplyRequest], _ results: [APStatus]) throws(StorageError) {
-    for request in requests { applied(request.batches.flatMap(\.entries), request.partition) }
+    for request in requests {
+      applied(request.batches.flatMap(\.entries), request.partition)
+      if let batch = request.batches.last(where: { $0.entries.contains(.clear) }) {
+        process.pendingClears[request.partition] = batch.sequence
+      }
+    }
     try check(results)
   }
 
@@ -116,6 +121,9 @@ extension SimulatedNode {
   ) throws(StorageError) {
     for status in statuses {
       checkPurgePoint(status)
+      // The checks have already discarded the replica's state, although the store has not.
+      guard status.sequence >= process.pendingClears[status.partition] ?? 0 else { continue }
+      process.pendingClears[status.partition] = nil
       guard world.observer.ap.reported(status, by: index, "\(id)") else { continue }
       world.observer.ap.compare(
         try records(of: status.partition), status.partition, stable: status.stable, "\(id)")

@@ -1,3 +1,4 @@
+import KVBase
 import KVCommand
 import KVDriver
 import KVNodeCore
@@ -13,6 +14,8 @@ struct SimulatedProcess {
   /// can start again when the count reaches 0.
   private var holds = 0
   var turns = TurnQueue()
+  /// For each ap replica, the sequence number of an `APEntry.clear` that waits to be applied.
+  var pendingClears: [PartitionID: UInt64] = [:]
   private var turnCount: UInt64 = 0
 
   var isHeldDown: Bool { holds > 0 }
@@ -24,6 +27,7 @@ struct SimulatedProcess {
 
   mutating func run(_ driver: NodeDriver<SimulatedIO>, _ io: SimulatedIO) {
     running = (driver, io)
+    pendingClears = [:]
   }
 
   mutating func end() {
