@@ -86,7 +86,8 @@ struct FaultInjection: Sendable {
     let lasted = 1 + Int((endNanoseconds - startNanoseconds) / 1_000_000)
     record.scheduleLine =
       ScheduledFault(
-        startMilliseconds: Int((startNanoseconds + 500_000) / 1_000_000),
+        startMilliseconds: max(
+          Int((startNanoseconds + 500_000) / 1_000_000), FaultSchedule.minimumStartMilliseconds),
         lengthMilliseconds: record.changesMembers ? lasted : plan.lengthMilliseconds,
         action: plan.action.resolved(
           of: cluster.layout.nodes, among: present, leader: isolatedNode ?? leader),

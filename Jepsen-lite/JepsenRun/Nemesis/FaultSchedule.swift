@@ -51,7 +51,8 @@ enum FaultSchedule {
     var deck: [Nemesis] = []
     for number in 0..<slots {
       let nemesis = turns[number % turns.count]
-      let calm = min(4_000 + Int(random.below(2_000)), slot * 3 / 10)
+      let calm = max(
+        min(4_000 + Int(random.below(2_000)), slot * 3 / 10), minimumStartMilliseconds)
       let start = number * slot + calm
       let longest = max(slot - calm - min(2_500, slot / 10), 500)
       var dealt = round(nemesis, from: start, longest: longest, nodes, abilities, &deck, &random)

@@ -139,10 +139,14 @@ struct Context: Sendable {
   }
 
   /// Returns `bytes` as a field of a line on standard output, in hexadecimal if `--hex` is set. On
-  /// a terminal, line feeds and tabs are escaped too, so that one record cannot look like several.
-  func shown(_ bytes: Bytes) -> [UInt8] {
+  /// a terminal, line feeds and tabs are escaped too, so that one record cannot look like several,
+  /// unless `keepsLayout` is set.
+  func shown(
+    _ bytes: Bytes, keepsLayout: Bool = false, isTerminal: Bool = Console.isOutputTerminal
+  ) -> [UInt8] {
     if isHexadecimal { return Array(bytes.hexadecimal.utf8) }
-    return Console.isOutputTerminal ? Array(Escaping.printable(bytes.array).utf8) : bytes.array
+    guard isTerminal else { return bytes.array }
+    return Array(Escaping.printable(bytes.array, keepsLayout: keepsLayout).utf8)
   }
 
   /// Formats `bytes` for a table cell or a message, with control characters escaped.

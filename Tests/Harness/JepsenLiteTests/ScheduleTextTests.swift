@@ -24,6 +24,15 @@ import Testing
     }
   }
 
+  @Test(arguments: names) func theScheduleOfAShortRunIsAccepted(_ name: String) {
+    for milliseconds in [2_000, 4_000, 5_000] {
+      for round in FaultSchedule.make([name], milliseconds: milliseconds, seed: 1, Self.five) {
+        #expect(
+          round.plans.allSatisfy { $0.startMilliseconds >= FaultSchedule.minimumStartMilliseconds })
+      }
+    }
+  }
+
   /// The named victims are those that the leader's choice would have been.
   @Test(arguments: names) func aResolvedFaultHitsTheSame(_ name: String) {
     for seed in 1...20 as ClosedRange<UInt64> {

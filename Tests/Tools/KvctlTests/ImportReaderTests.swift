@@ -48,6 +48,18 @@ import Testing
     return whole
   }
 
+  @Test func powerShellOutput() {
+    for type in ["System.Management.Automation.PSCustomObject", "Pair`2[[A, B],[C, D]]"] {
+      #expect(read("#TYPE \(type)\r\n\"Key\",\"Value\"\r\na,1") == Reading(records: ["a=1"]))
+    }
+    #expect(read("#TYPE a,1\nb,2", "t.csv").records == ["#TYPE a=1", "b=2"])
+    #expect(read(#"[{"Key":"a","Value":"1"}]"#) == Reading(records: ["a=1"]))
+    #expect(read(#"[{"Key":"a","Flags":0,"Value":"MQ=="}]"#).records[0].contains("lowercase"))
+    #expect(read("\(Self.a)\n{\0\"\0k\0").records[1].contains("UTF-16"))
+    let surrogate = read(#"{"key":"a","value":"\ud800"}"#)
+    #expect(surrogate.records[0].contains("surrogate") && surrogate.warnings.isEmpty)
+  }
+
   private static let (a, b) = (#"{"key":"a","value":"1"}"#, #"{"key":"b","value":"2"}"#)
   private static let etcd = #"{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1"#
 

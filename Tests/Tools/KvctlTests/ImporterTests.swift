@@ -21,12 +21,14 @@ import Testing
 
   private func run(
     _ text: String, parallel: Int = 16, keepsSiblings: Bool = false,
+    timeout: Duration = .seconds(5),
     put: @escaping @Sendable (TransferLine) async -> Importer.PutResult
   ) async throws -> (summary: String, saved: String?, isComplete: Bool) {
     var reader = try ImportReader(
       ImportInput(Array(text.utf8)), path: "-", format: nil, hasHeader: nil)
     var importer = Importer(
-      parallel: parallel, retryFile: RetryFile(input: "-", given: folder + "/failed"), put: put
+      parallel: parallel, timeout: timeout,
+      retryFile: RetryFile(input: "-", given: folder + "/failed"), put: put
     ) { keepsSiblings }
     await importer.run(&reader) { nil }
     let path = try importer.retryFile.commit()
@@ -75,6 +77,46 @@ import Testing
     #expect(result.isComplete && result.summary.contains("1 left out as already expired"))
     #expect(try await client.get("a")?.text == "old")
     await client.close()
+  }
+
+  @Test(arguments: [true, false]) func onlyAnOutageStopsTheImport(isOutage: Bool) async throws {
+    let text = "key,value\n" + (0..<20).map { "k\($0),v\n" }.joined()
+    let puts = Locked(0)
+    let result = try await run(text, parallel: 1, timeout: .milliseconds(5)) { _ in
+      puts.withLock { $0 += 1 }
+      try? await Task.sleep(for: .milliseconds(5))
+      return .unknown("no response", isOutage: isOutage)
+    }
+    let count = puts.withLock { $0 }
+    #expect(isOutage ? count <= 3 : count == 20)
+    #expect(result.saved == text && result.summary.contains("20 failed") && !result.isComplete)
+  }
+
+  @Test func theInputIsReplacedOnlyIfNoRecordIsLost() async throws {
+    let server = try await LoopbackServer.start()
+    defer { server.stop() }
+    let path = folder + "/in.csv"
+    let words = [
+      "import", path, "--failures", folder + "/./in.csv", "--endpoints", server.endpoint,
+    ]
+    let truncated = "key,value\na,1\nb\nc,\"2\nd,3\n"
+    for (text, after) in [("key,value\na,1\nb\n", "key,value\nb\n"), (truncated, truncated)] {
+      try text.write(toFile: path, atomically: false, encoding: .utf8)
+      #expect(await Kvctl.run(words) == .other)
+      #expect(try String(contentsOfFile: path, encoding: .utf8) == after)
+    }
+  }
+
+  @Test func aFullDiskDoesNotSuggestTheFailuresFlag() async throws {
+    var reader = try ImportReader(
+      ImportInput(Array("{}".utf8)), path: "-", format: nil, hasHeader: nil)
+    let file = RetryFile(input: "-", given: "/dev/full")
+    var importer = Importer(
+      parallel: 1, timeout: .seconds(5), retryFile: file, put: { _ in .imported }
+    ) { false }
+    await importer.run(&reader) { nil }
+    #expect(throws: FileError.self) { try file.commit() }
+    #expect(importer.summary(path: nil, command: "").contains("were not saved"))
   }
 
   @Test func failedElementsAreSavedAsAnArray() async throws {

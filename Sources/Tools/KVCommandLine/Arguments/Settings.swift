@@ -240,10 +240,14 @@ extension Settings {
   {
     guard let text = text(name) else { return nil }
     guard let value = Measure.bytes(text), range.contains(value) else {
-      let (lowest, highest) = (UInt64(range.lowerBound), UInt64(range.upperBound))
+      // Rounding can move a bound out of the range. Such a bound is shown in bytes.
+      func shown(_ bound: Int) -> String {
+        let rounded = Measure.show(bytes: UInt64(bound))
+        return Measure.bytes(rounded).map(range.contains) == true ? rounded : "\(bound) B"
+      }
       throw invalidValue(
         name,
-        "a size from \(Measure.show(bytes: lowest)) to \(Measure.show(bytes: highest)), written"
+        "a size from \(shown(range.lowerBound)) to \(shown(range.upperBound)), written"
           + " like 4096, 64KiB or 1.5GiB")
     }
     return value

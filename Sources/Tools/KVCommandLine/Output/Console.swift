@@ -74,8 +74,12 @@ package enum Console {
       }
       if count < 0 {
         if errno == EINTR || errno == EAGAIN { continue }
-        if descriptor == STDOUT_FILENO { Glibc.exit(errno == EPIPE ? 0 : ExitCode.other.rawValue) }
-        return
+        let problem = errno
+        guard descriptor == STDOUT_FILENO else { return }
+        if problem == EPIPE { Glibc.exit(0) }
+        let tool = CommandLine.arguments.first?.split(separator: "/").last ?? "error"
+        reportError(String(tool), FileError("written", "standard output", problem).description)
+        Glibc.exit(ExitCode.other.rawValue)
       }
       offset += count
     }

@@ -43,6 +43,9 @@ package struct ImportFailures: Sendable {
 
   package init() {}
 
+  /// Whether more lines were offered for a retry than are kept.
+  package var isOverLimit: Bool { retryCount > Self.maximumKept }
+
   package mutating func begin(_ number: Int) { entries.append(Entry(number: number)) }
 
   /// Records the result of importing line `number`. `problem` is `nil` if the line did not fail.
@@ -102,15 +105,19 @@ package struct ImportFailures: Sendable {
   }
 
   /// Returns the part of the import summary that covers failures. `path` is the file with the
-  /// failed lines, and `command` is the command line that imports that file.
-  package func summary(path: String?, command: String) -> String {
+  /// failed lines, and `command` is the command line that imports that file. `isSaveRequested`
+  /// is whether the lines should have been saved.
+  package func summary(path: String?, command: String, isSaveRequested: Bool = false) -> String {
     guard count > 0 else { return "" }
     let failed = ", \(Measure.grouped(count)) failed"
     guard retryCount > 0 else { return failed }
-    guard retryCount <= Self.maximumKept else {
+    guard !isOverLimit else {
       return failed + "; too many to save them all, so import the whole input again"
     }
-    guard let path else { return failed + "; use --failures FILE to save failed lines" }
+    guard let path else {
+      guard isSaveRequested else { return failed + "; use --failures FILE to save failed lines" }
+      return failed + "; the failed lines were not saved, so import the whole input again"
+    }
     switch permanentCount {
     case 0: return failed + "; retry the failed lines with '\(command)'"
     case count:

@@ -54,6 +54,15 @@ package struct LineReader: ~Copyable {
 
   deinit { if descriptor != STDIN_FILENO { close(descriptor) } }
 
+  /// Whether `path` names the regular file that is being read.
+  package func isSameFile(as path: String) -> Bool {
+    var (own, other) = (stat(), stat())
+    guard size != nil, unsafe fstat(descriptor, &own) == 0, unsafe stat(path, &other) == 0 else {
+      return false
+    }
+    return own.st_dev == other.st_dev && own.st_ino == other.st_ino
+  }
+
   /// Returns the next line without its line ending, or `nil` at the end of the input. Throws if
   /// more than `limit` bytes are buffered without a line ending.
   package mutating func next(limit: Int) throws(FileError) -> [UInt8]? {

@@ -16,14 +16,16 @@ enum TemporaryFiles {
   private static let isEnding = Atomic(false)
 
   /// A signal that the process ignores, as under `nohup`, or that it handles stays as it is.
-  private static let handlers: Void = {
+  static let handlers: Void = {
     // Initializing a static property is not safe in a signal handler, so do it now.
     _ = (creators.load(ordering: .relaxed), isEnding.load(ordering: .relaxed))
     _ = unsafe newest.load(ordering: .relaxed)
+    InterruptionNote.prepare()
     atexit { TemporaryFiles.removeAll() }
     for number in signals {
       let previous = signal(number) { number in
         TemporaryFiles.removeAll()
+        InterruptionNote.write()
         signal(number, SIG_DFL)
         raise(number)
       }

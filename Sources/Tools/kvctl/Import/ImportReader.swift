@@ -27,6 +27,8 @@ struct ImportReader {
   private let isDetected: Bool
   private var count = 0
   private var hasObjects = false
+  /// Whether a line that is not a JSON object has a more likely cause than a wrong format.
+  private var hasDamagedJSON = false
   private var paddedCount = 0
 
   var format: ImportFormat { decoder.format }
@@ -73,6 +75,10 @@ struct ImportReader {
     }
     guard let (text, line) = try splitter.next(&input) else { return nil }
     let fields = Result { () throws(TextError) in try self.fields(of: text.bytes) }
+    if case .failure = fields {
+      let startsObject = text.bytes.first { !$0.isWhitespace } == UInt8(ascii: "{")
+      if startsObject || text.bytes.contains(0) { hasDamagedJSON = true }
+    }
     if !hasObjects, case .success(let first) = fields {
       hasObjects = true
       if isDetected, format == .json { decoder.format = .of(firstRecord: first) }
@@ -106,7 +112,9 @@ struct ImportReader {
       let place = error.offset.map {
         splitter.layout == .lines ? "column \($0 + 1): " : "byte \($0 + 1) of the record: "
       }
-      throw TextError("invalid JSON (\(place ?? "")\(error.text))")
+      let cause = "; the record contains zero bytes, so it may be UTF-16: save the file as UTF-8"
+      throw TextError(
+        "invalid JSON (\(place ?? "")\(error.text))" + (text.contains(0) ? cause : ""))
     }
     guard case .object(let fields) = json else {
       throw TextError("a record must be a JSON object with the fields \"key\" and \"value\"")
@@ -135,7 +143,7 @@ struct ImportReader {
     if paddedCount > 0 {
       warnings.append("spaces around cells were kept in \(Measure.records(paddedCount))")
     }
-    if isDetected, format == .jsonl, !hasObjects, count > 1 {
+    if isDetected, format == .jsonl, !hasObjects, !hasDamagedJSON, count > 1 {
       warnings.append("no line is a JSON object; for a table, use --format csv or --format tsv")
     }
     let note = "read the input as the format \(format) and decoded its base64 text"

@@ -20,8 +20,9 @@ struct Importer {
   enum PutResult: Sendable {
     case imported
     case expired
-    case failed(String, isPermanent: Bool)
-    case unknown(String)
+    /// `isOutage` is whether the cluster was unavailable or the put timed out.
+    case failed(String, isPermanent: Bool, isOutage: Bool = false)
+    case unknown(String, isOutage: Bool = false)
   }
 
   /// The worst result among the records of one key.
@@ -46,6 +47,8 @@ struct Importer {
   private(set) var siblings = ImportedSiblings()
   private let parallel: Int
   private let put: @Sendable (TransferLine) async -> PutResult
+  private let outage: OutageDetector
+  private var hasReportedOutage = false
   private let keepsSiblings: () async -> Bool
   private var isSiblingKeyspace: Bool?
   /// The latest record of each key that is in flight. It has at most `parallel` entries.
@@ -65,13 +68,15 @@ struct Importer {
   }
 
   init(
-    parallel: Int, retryFile: RetryFile,
+    parallel: Int, timeout: Duration, retryFile: RetryFile,
     put: @escaping @Sendable (TransferLine) async -> PutResult,
     keepsSiblings: @escaping () async -> Bool
   ) {
     self.parallel = parallel
     self.retryFile = retryFile
-    self.put = put
+    let outage = OutageDetector(timeout: timeout)
+    self.outage = outage
+    self.put = { line in await outage.attempt { await put(line) } }
     self.keepsSiblings = keepsSiblings
   }
 
@@ -98,6 +103,7 @@ struct Importer {
       }
     }
     progress.clear()
+    if readError != nil || failures.isOverLimit { retryFile.lacksRecords = true }
     guard let readError else { return }
     tally.stop =
       "line \(reader.line): \("\(readError)".escaped); the import stopped after reading"
@@ -134,8 +140,8 @@ struct Importer {
     var problem: ImportFailures.Problem?
     var isRetried = false
     switch completion.result {
-    case .failed(let text, let isPermanent): problem = .init(text, isPermanent: isPermanent)
-    case .unknown(let text): problem = .init(text, isPermanent: false)
+    case .failed(let text, let isPermanent, _): problem = .init(text, isPermanent: isPermanent)
+    case .unknown(let text, _): problem = .init(text, isPermanent: false)
     case .expired: tally.expired += 1
     case .imported:
       if completion.before != .clean, isSiblingKeyspace == nil {
@@ -158,6 +164,14 @@ struct Importer {
       Console.err(message)
     }
     for line in failures.takeLines() { retryFile.append(line, reader.framing) }
+    if record.text == nil { retryFile.lacksRecords = true }
+    if !hasReportedOutage, outage.hasStopped {
+      hasReportedOutage = true
+      progress.clear()
+      Console.err(
+        "the cluster is unavailable: no put has succeeded for three timeouts; the remaining records"
+          + " are not sent and count as failed")
+    }
   }
 
   /// Whether all of the input was read and no record failed.
@@ -170,7 +184,7 @@ struct Importer {
     if tally.expired > 0 {
       text += ", \(Measure.grouped(tally.expired)) left out as already expired"
     }
-    text += failures.summary(path: path, command: command)
+    text += failures.summary(path: path, command: command, isSaveRequested: retryFile.isRequested)
     guard let path, tally.retried > 0 else { return text }
     return text + "\n\(path) also has \(Measure.records(tally.retried)) that did not fail, so that"
       + " the last record for each key still wins after the retry"
@@ -192,7 +206,8 @@ struct Importer {
     default: break
     }
     let error = KVError(outcome)
-    if error.outcome == .unknown { return .unknown(error.message) }
-    return .failed(error.message, isPermanent: error.kind == .invalidArgument)
+    let isOutage = error.kind == .unavailable || error.kind == .deadlineExceeded
+    if error.outcome == .unknown { return .unknown(error.message, isOutage: isOutage) }
+    return .failed(error.message, isPermanent: error.kind == .invalidArgument, isOutage: isOutage)
   }
 }

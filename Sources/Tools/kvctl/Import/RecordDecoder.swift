@@ -39,7 +39,7 @@ struct RecordDecoder {
   /// Sets `key` as soon as it is known, so that the caller has it even if the record is invalid.
   mutating func decode(_ fields: [JSON.Member], key: inout Bytes?) throws(TextError) -> TransferLine
   {
-    let known = try collect(fields)
+    let known = try collect(normalized(fields))
     let common = try Self.flag("base64", known.commonFlag)
     let isKeyEncoded = try Self.flag("key_base64", known.keyFlag) || common || format == .etcd
     let decodedKey = try bytes("key", known.key, isBase64: isKeyEncoded)
@@ -55,6 +55,21 @@ struct RecordDecoder {
   }
 
   private var isForeign: Bool { format == .etcd || format == .consul }
+
+  /// Renames the fields `Key` and `Value`, which PowerShell writes. Consul's HTTP API uses the same
+  /// names for a base64 value, but its records have further fields.
+  private func normalized(_ fields: [JSON.Member]) throws(TextError) -> [JSON.Member] {
+    guard fields.contains(where: { $0.name == "Key" }),
+      !fields.contains(where: { $0.name == "key" })
+    else { return fields }
+    guard !isForeign, fields.allSatisfy({ ["Key", "Value", "value", "Name"].contains($0.name) })
+    else {
+      throw TextError(
+        "the field \"key\" is missing; rename \"Key\" and \"Value\" to lowercase, or use 'consul kv"
+          + " export' if the records come from Consul")
+    }
+    return fields.map { $0.name == "Name" ? $0 : .init($0.name.lowercased(), $0.value) }
+  }
 
   private mutating func collect(_ fields: [JSON.Member]) throws(TextError) -> Known {
     var known = Known()

@@ -26,9 +26,20 @@ struct TableSchema {
       || delimiters.contains { sample(start, $0, line: 1).contains(where: \.isHeader) }
   }
 
-  /// Consumes the `sep=` line and the header. Throws if the input has more than one reading.
+  /// Whether the input starts with the `#TYPE` line of PowerShell's `Export-Csv`. A line with a
+  /// delimiter could be a record, so it counts only if a header follows.
+  private static func hasTypeLine(_ start: [UInt8]) -> Bool {
+    let line = start.prefix { !$0.isLineBreak }
+    guard line.starts(with: "#TYPE ".utf8) else { return false }
+    return !line.contains(where: delimiters.contains) || isRecognized(Array(start[line.count...]))
+  }
+
+  /// Consumes the lines up to the first record. Throws if the input has more than one reading.
   init(_ input: inout ImportInput, isTabSeparated: Bool, hasHeader: Bool?) throws {
     var candidates = isTabSeparated ? [.tab] : Self.delimiters
+    if hasHeader != false, Self.hasTypeLine(try input.lookahead()) {
+      _ = try RowSplitter(delimiter: .tab).next(&input)
+    }
     if let declared = Self.declaredDelimiter(try input.lookahead()) {
       candidates = [declared]
       prologue = [Array("sep=".utf8) + [declared]]

@@ -98,8 +98,9 @@ enum ReadCommands {
     switch context.form {
     case .simple:
       // A single value keeps its line feeds and tabs on a terminal.
-      let value = context.isHexadecimal ? context.shown(record.value) : record.value.array
-      if context.isRaw { Console.outRaw(value) } else { Console.out(value + [10]) }
+      let value = context.shown(
+        record.value, keepsLayout: true, isTerminal: Console.isOutputTerminal && !context.isRaw)
+      Console.outRaw(context.isRaw ? value : value + [10])
     case .json:
       var members = context.members("key", key) + context.members("value", record.value)
       members += record.versionMembers(context)

@@ -288,9 +288,22 @@ enum RecordCommands {
     members.append(.init("version", .unsigned(version.rawValue)))
     if context.showsMeta { members += context.members(receipt) }
     context.printReceipt(receipt, version: version)
-    try context.remember(receipt)
+    try afterWrite { try context.remember(receipt) }
     Console.out((context.form == .json ? JSON.object(members).line : line) + "\n")
     return .ok
+  }
+
+  /// Updates the session file. An error states that the write must not be repeated.
+  private static func afterWrite(_ update: () throws -> Void) throws {
+    let prefix = "the write took effect, but the session file was not updated: "
+    do {
+      try update()
+    } catch var error as FileError {
+      error.description = prefix + error.description
+      throw error
+    } catch let error as UsageError {
+      throw UsageError(prefix + error.description)
+    }
   }
 
   /// Prints the result of a write to an ap keyspace and records it in the session file.
@@ -301,7 +314,7 @@ enum RecordCommands {
     members.append(.init("version", .text("\(receipt.version)")))
     if context.showsMeta { members += context.members(receipt) }
     context.printReceipt(receipt)
-    try context.remember(receipt, key, options)
+    try afterWrite { try context.remember(receipt, key, options) }
     Console.out((context.form == .json ? JSON.object(members).line : "OK") + "\n")
     return .ok
   }

@@ -55,6 +55,10 @@ enum TransferCommands {
     let options = try context.options()
     let client = context.client
     var file = try LineReader(path: path, isText: true)
+    InterruptionNote.enable(
+      prefix: "kvctl: the import was interrupted (records imported: ",
+      suffix: "); you can repeat it with the same input")
+    defer { InterruptionNote.disable() }
     // Endpoints of two clusters are a usage error. Any other failure is reported for each record.
     do throws(KVError) {
       _ = try await client.keyspaces(options: Options(timeout: context.timeout))
@@ -63,17 +67,20 @@ enum TransferCommands {
     }
     var reader = try ImportReader(
       ImportInput { try file.nextChunk() }, path: path, format: format, hasHeader: hasHeader)
-    var importer = Importer(
-      parallel: parallel, retryFile: RetryFile(input: path, given: settings.text("failures"))
-    ) {
-      await Importer.put($0, client, options)
+    let given = settings.text("failures")
+    let isInput = given.map { $0 != "-" && file.isSameFile(as: $0) } ?? false
+    let retryFile = RetryFile(input: path, given: given, isInput: isInput)
+    var importer = Importer(parallel: parallel, timeout: context.timeout, retryFile: retryFile) {
+      let result = await Importer.put($0, client, options)
+      if case .imported = result { InterruptionNote.increment() }
+      return result
     } keepsSiblings: {
       // If the lookup fails, assume the case in which a retry could lose the last value.
       (try? await context.keepsSiblings()) ?? false
     }
     await importer.run(&reader) { file.size.map { Double(file.bytesRead) / Double(max(1, $0)) } }
     for warning in reader.warnings { Console.err(warning) }
-    let saved = Result { try importer.retryFile.commit() }
+    let saved = Result { try retryFile.commit() }
     let kept = try? saved.get()
     // The saved records have a header if they need one, and their format must not be guessed again.
     let formatFlag = reader.format == .jsonl && format == nil ? [] : ["--format=\(reader.format)"]

@@ -1,0 +1,40 @@
+internal import KVBase
+
+/// Stops the puts of an import if the cluster has been unavailable for all of them for too long.
+final class OutageDetector: Sendable {
+  private struct State {
+    /// The end of the latest put that did not fail with an outage.
+    var lastResponse = ContinuousClock.now
+    var outageStart: ContinuousClock.Instant?
+    var hasStopped = false
+  }
+
+  private let limit: Duration
+  private let state = Locked(State())
+
+  /// `timeout` is the timeout of one put.
+  init(timeout: Duration) { limit = timeout * 3 }
+
+  var hasStopped: Bool { state.withLock { $0.hasStopped } }
+
+  /// Calls `put` unless the import has stopped sending.
+  func attempt(_ put: () async -> Importer.PutResult) async -> Importer.PutResult {
+    guard !hasStopped else {
+      return .failed("not sent, because the cluster is unavailable", isPermanent: false)
+    }
+    let start = ContinuousClock.now
+    let result = await put()
+    state.withLock { state in
+      switch result {
+      case .expired: break
+      case .failed(_, _, isOutage: true), .unknown(_, isOutage: true):
+        // Time that was spent waiting for input before this put does not count.
+        let since = state.outageStart ?? max(start, state.lastResponse)
+        state.outageStart = since
+        if .now - since >= limit { state.hasStopped = true }
+      default: (state.lastResponse, state.outageStart) = (.now, nil)
+      }
+    }
+    return result
+  }
+}
