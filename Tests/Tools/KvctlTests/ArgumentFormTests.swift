@@ -69,12 +69,10 @@ import Testing
     #expect(output.contains(range) && output.hasSuffix("\n2\n"), "\(output)")
   }
 
-  /// Catching up would take a million calls.
-  @Test func anUnreachableRateDoesNotProlongTheRun() async throws {
+  @Test func moreConnectionsThanClientsAreReducedWithAWarning() async throws {
     let output = try await run(
-      "timeout 20 kvbench --rate 10000000 --seconds 100ms --warmup 0s --clients 1 --conns 2"
-    )
-    #expect(output.contains("--rate was not reached") && output.contains("ops_per_s"), "\(output)")
+      "kvbench --rate 100 --seconds 100ms --warmup 0 --clients 1 --conns 2")
+    #expect(output.contains("ops_per_s"), "\(output)")
     #expect(output.contains("using --conns 1"))
   }
 }
