@@ -99,6 +99,7 @@ let package = Package(
     // Layer 1.
     library("KVBase", in: .base, ["CXXHash"]),
     library("KVText", in: .base, []),
+    library("KVMetrics", in: .base, []),
     // Layer 2.
     library("KVCommand", in: .base, ["KVBase"]),
     library("KVRaft", in: .algorithms, ["KVBase"]),
@@ -122,9 +123,10 @@ let package = Package(
     library("KVNodeCore", in: .node, ["KVHost", "KVCPEngine", "KVAPEngine"]),
     library("KVRocks", in: .storage, ["KVState", "CRocksDB"]),
     library("KVFiles", in: .storage, ["KVLog", "CStatx"]),
+    library("KVBackup", in: .storage, ["KVState", "KVLog"]),
     library("KVLoop", in: .network, ["KVBase", "CLibUV"]),
     // Layer 5.
-    library("KVDriver", in: .node, ["KVNodeCore"]),
+    library("KVDriver", in: .node, ["KVNodeCore", "KVMetrics"]),
     library("KVMigration", in: .storage, ["KVRocks", "KVFiles", "KVPlacement"]),
     library(
       "KVServer", in: .node,

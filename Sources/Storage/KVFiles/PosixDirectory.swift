@@ -6,14 +6,17 @@ internal import KVLog
 package final class PosixDirectory: SegmentDirectory {
   package let path: String
   private let handle: FileHandle
+  private let isReadOnly: Bool
 
   /// Opens the directory and locks it against other processes for the lifetime of this object.
-  package init(_ path: String) throws(StorageError) {
+  /// Several read-only users can share the lock.
+  package init(_ path: String, isReadOnly: Bool = false) throws(StorageError) {
+    self.isReadOnly = isReadOnly
     let opened = unsafe Glibc.open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
     guard opened >= 0 else { throw systemError("cannot open directory \(path)") }
     handle = FileHandle(opened)
     self.path = path
-    guard flock(opened, LOCK_EX | LOCK_NB) == 0 else {
+    guard flock(opened, (isReadOnly ? LOCK_SH : LOCK_EX) | LOCK_NB) == 0 else {
       if errno == EWOULDBLOCK {
         throw .io("\(path) is in use by another process: \(DirectoryAdvice.inUse)")
       }
@@ -44,7 +47,8 @@ package final class PosixDirectory: SegmentDirectory {
   }
 
   package func open(_ name: String) throws(StorageError) -> PosixFile {
-    let opened = unsafe openat(handle.descriptor, name, O_RDWR | O_CLOEXEC)
+    let opened = unsafe openat(
+      handle.descriptor, name, (isReadOnly ? O_RDONLY : O_RDWR) | O_CLOEXEC)
     guard opened >= 0 else { throw systemError("cannot open \(path)/\(name)") }
     return PosixFile(FileHandle(opened), path: "\(path)/\(name)")
   }

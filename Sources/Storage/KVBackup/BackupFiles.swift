@@ -1,0 +1,142 @@
+package import KVBase
+package import KVLog
+package import KVState
+
+/// The data files of a backup. Each partition has one for its cp rows and one for its ap rows.
+///
+/// A file is a series of pages. Each is a u32 length, an encoded `BackupPage`, and a u64 XXH3-64 of
+/// that encoding. The hash is seeded with the previous page's, so pages cannot be reordered.
+private enum DataFile {
+  static func name(_ partition: PartitionID, _ plane: Plane) -> String {
+    let number = String(partition.rawValue)
+    let padding = String(repeating: "0", count: max(0, 4 - number.count))
+    return "partition-\(padding)\(number).\(plane == .cp ? "cp" : "ap")"
+  }
+
+  static func checksum(_ page: Bytes, after previous: UInt64) -> UInt64 {
+    unsafe page.withUnsafeBytes { unsafe XXH3.hash($0, seed: previous) }
+  }
+}
+
+/// Writes one data file of a backup. Rows must arrive in ascending order of keyspace and key.
+package struct BackupFileWriter<Directory: SegmentDirectory> {
+  private let file: Directory.File
+  private var page = BackupPage()
+  private var summary = BackupManifest.FileSummary()
+
+  package init(_ partition: PartitionID, _ plane: Plane, in directory: Directory)
+    throws(StorageError)
+  {
+    file = try directory.create(DataFile.name(partition, plane), size: 0)
+  }
+
+  package mutating func append(_ row: BackupPage.Row) throws(StorageError) {
+    guard row.value.count <= BackupPage.rowValueBytes else {
+      throw .misuse(
+        "cannot back up key \(row.key) of keyspace \(row.keyspace): its siblings have "
+          + "\(row.value.count) bytes, and the limit is \(BackupPage.rowValueBytes); resolve them")
+    }
+    if !page.hasRoom(for: row) { try flush() }
+    page.append(row)
+  }
+
+  /// Makes the file durable, and returns its entry for the manifest.
+  package mutating func finish() throws(StorageError) -> BackupManifest.FileSummary {
+    if !page.rows.isEmpty { try flush() }
+    try file.sync()
+    return summary
+  }
+
+  private mutating func flush() throws(StorageError) {
+    let encoded = page.encoded
+    summary.checksum = DataFile.checksum(encoded, after: summary.checksum)
+    var writer = ByteWriter(capacity: encoded.count + 12)
+    writer.append(sized: encoded)
+    writer.append(summary.checksum)
+    try file.write(writer.bytes, at: Int(summary.bytes))
+    summary.bytes += UInt64(writer.count)
+    summary.rows += UInt64(page.rows.count)
+    page = BackupPage()
+  }
+}
+
+/// Reads one data file of a backup, and checks it against the manifest.
+package struct BackupFileReader<Directory: SegmentDirectory> {
+  private let file: Directory.File
+  private let path: String
+  private let expected: BackupManifest.FileSummary
+  private var read = BackupManifest.FileSummary()
+
+  package init(
+    _ partition: PartitionID, _ plane: Plane, of manifest: BackupManifest, in directory: Directory
+  ) throws(StorageError) {
+    let name = DataFile.name(partition, plane)
+    path = "\(directory.path)/\(name)"
+    file = try directory.open(name)
+    expected = manifest.partitions[Int(partition.rawValue)].file(plane)
+    guard UInt64(file.size) == expected.bytes else {
+      throw .damaged("\(path) has \(file.size) bytes, but the manifest lists \(expected.bytes)")
+    }
+  }
+
+  /// Returns the next page, or `nil` once the whole file has matched the manifest.
+  package mutating func next() throws(StorageError) -> BackupPage? {
+    let (offset, remaining) = (Int(read.bytes), Int(expected.bytes - read.bytes))
+    guard remaining > 0 else {
+      guard read == expected else { throw .damaged("\(path) does not belong to this backup") }
+      return nil
+    }
+    let damage = StorageError.damaged("\(path) is damaged in the page at offset \(offset)")
+    guard remaining >= 12 else { throw damage }
+    let length = Int(try file.read(at: offset, count: 4).load(UInt32.self, at: 0))
+    guard length <= min(BackupPage.maximumBytes, remaining - 12) else { throw damage }
+    let bytes = try file.read(at: offset + 4, count: length + 8)
+    read.checksum = DataFile.checksum(bytes[0..<length], after: read.checksum)
+    guard read.checksum == bytes.load(UInt64.self, at: length),
+      let page = try? BackupPage(decoding: bytes[0..<length])
+    else { throw damage }
+    read.bytes += UInt64(length + 12)
+    read.rows += UInt64(page.rows.count)
+    return page
+  }
+}
+
+extension BackupManifest {
+  /// Reads the manifest of a complete backup.
+  package init(in directory: some SegmentDirectory) throws(StorageError) {
+    guard try directory.list().contains(Self.fileName) else {
+      throw .damaged("\(directory.path) has no manifest: it is not a backup, or an incomplete one")
+    }
+    let file = try directory.open(Self.fileName)
+    let bytes = try file.read(at: 0, count: min(file.size, Self.maximumBytes))
+    do {
+      try self.init(decoding: bytes)
+    } catch {
+      throw .damaged("\(directory.path)/\(Self.fileName) cannot be read: \(error)")
+    }
+  }
+
+  /// Completes the backup. Every data file must have been finished.
+  package func write(in directory: some SegmentDirectory) throws(StorageError) {
+    let temporary = Self.fileName + ".part"
+    let file = try directory.create(temporary, size: 0)
+    try file.write(encoded.array, at: 0)
+    try file.sync()
+    // The data files' names must be durable before the manifest's.
+    try directory.sync()
+    try directory.rename(temporary, to: Self.fileName)
+    try directory.sync()
+  }
+
+  /// Reads every data file to its end. `progress` receives the size of each page.
+  package func verify(in directory: some SegmentDirectory, progress: (Int) -> Void)
+    throws(StorageError)
+  {
+    for at in partitions.indices {
+      for plane in [Plane.cp, .ap] {
+        var reader = try BackupFileReader(PartitionID(UInt16(at)), plane, of: self, in: directory)
+        while let page = try reader.next() { progress(page.bytes) }
+      }
+    }
+  }
+}
