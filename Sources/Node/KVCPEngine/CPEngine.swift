@@ -23,6 +23,7 @@ package struct CPEngine: Sendable {
   private var dirty: [Int] = []
   private var isDirty: [Bool] = []
   private var timers = GroupTimers()
+  private var totals = CPStatistics()
 
   /// `firstTransfer` must be random; see `SnapshotBudget`.
   package init(
@@ -137,6 +138,7 @@ package struct CPEngine: Sendable {
     _ outputs: inout NodeOutputs
   ) -> ClusterMap? {
     guard let slot = touch(table.slot(of: result.group)) else { return nil }
+    if let sagas = result.sagas, table[slot].isLeader { totals.countEnded(sagas) }
     return table[slot].applied(result, now: now, host, &shared, &outbox, &outputs)
   }
 
@@ -374,6 +376,7 @@ package struct CPEngine: Sendable {
 
   package func leaders(of groups: Int) -> [NodeID] { table.leaders(of: groups) }
   package var groupReports: [NodeReport.Group] { table.live.map { table[$0].summary.report } }
+  package var statistics: CPStatistics { totals.measuring(table) }
   package var groupCount: Int { table.live.reduce(0) { count, _ in count + 1 } }
   package var groupsWithLeader: Int {
     table.live.reduce(0) { $0 + (table[$1].leader == nil ? 0 : 1) }

@@ -260,6 +260,12 @@ package struct NodeCore: Sendable {
       ))
   }
 
+  package func measurements(now: Now) -> NodeMeasurements {
+    NodeMeasurements(
+      report: report(now: now), health: health, gauges: host.gauges, map: host.map,
+      cp: shard.cp.statistics, isDiskStalled: shard.status.isDiskStalled)
+  }
+
   /// Bytes of values that ap reads hold while they wait for other replicas. At
   /// `DriverLimits.apReadBytes`, the driver defers the reads that have `ReadingClient.isHeld` set.
   package var heldReadBytes: Int { shard.ap.heldReadBytes }

@@ -3,22 +3,26 @@ internal import KVDriver
 internal import KVFiles
 internal import KVLog
 internal import KVLoop
+internal import KVMetrics
 
 /// The thread that writes the log. The work that the event loop queues during one sync is combined
 /// into the next write and shares one sync (group commit).
 final class LogThread: Sendable {
   private let queue = BlockingQueue<LogWriter.Work>()
   private let thread: NamedThread
+  private let syncs = Locked(LatencyHistogram())
 
   /// Starts the thread. `done` is called on the log thread each time that queued writes have become
   /// durable, or with an error that stops the node.
   init(log: FileLog, done: @escaping @Sendable (Result<LogWriter.Written, StorageError>) -> Void) {
-    let queue = queue
+    let (queue, syncs) = (queue, syncs)
     // Passing the log to the new thread is safe. The log requires that append, sync and compact are
     // called from a single thread, and only the log thread calls them.
     let log = Unchecked(log)
-    thread = NamedThread(name: "kv-log") { Self.run(queue, log.value, done) }
+    thread = NamedThread(name: "kv-log") { Self.run(queue, log.value, syncs, done) }
   }
+
+  var syncDurations: LatencyHistogram { syncs.withLock { $0 } }
 
   func append(_ work: LogWriter.Work) { queue.append(work) }
 
@@ -30,12 +34,12 @@ final class LogThread: Sendable {
   }
 
   private static func run(
-    _ queue: BlockingQueue<LogWriter.Work>, _ log: FileLog,
+    _ queue: BlockingQueue<LogWriter.Work>, _ log: FileLog, _ syncs: Locked<LatencyHistogram>,
     _ done: @Sendable (Result<LogWriter.Written, StorageError>) -> Void
   ) {
     while let work = queue.takeAll() {
       do throws(StorageError) {
-        try execute(work, log) { done(.success($0)) }
+        try execute(work, log, syncs: syncs) { done(.success($0)) }
       } catch {
         return done(.failure(error))
       }
@@ -46,13 +50,17 @@ final class LogThread: Sendable {
   }
 
   static func execute(
-    _ work: [LogWriter.Work], _ log: FileLog, durable: (LogWriter.Written) -> Void
+    _ work: [LogWriter.Work], _ log: FileLog, syncs: Locked<LatencyHistogram>? = nil,
+    durable: (LogWriter.Written) -> Void
   ) throws(StorageError) {
     var writer = LogWriter(work)
     while let written = try writer.writeNext(to: log) {
       if PlantedFault.persistedBeforeSync.isPlanted { durable(written) }
+      let began = SystemClock.instant()
       try log.sync()
+      let duration = SystemClock.instant() - began
       durable(written)
+      syncs?.withLock { $0.record(nanoseconds: duration.nanoseconds) }
     }
   }
 }

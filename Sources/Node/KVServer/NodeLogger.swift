@@ -67,7 +67,7 @@ struct NodeLogger {
   mutating func logRefusal(_ text: String, from remote: String? = nil) {
     guard let suppressed = refusals.take(text, SystemClock.instant()) else { return }
     lines.append(
-      (remote.map { "closing the connection from \($0): " } ?? "") + text
+      "warning: " + (remote.map { "closing the connection from \($0): " } ?? "") + text
         + (suppressed > 0 ? " (\(suppressed) similar messages suppressed)" : ""))
   }
 }

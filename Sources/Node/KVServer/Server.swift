@@ -18,6 +18,7 @@ package final class Server: Sendable {
   private let loop: EventLoop
   private let loopThread: NamedThread
   private let worker: Worker
+  private let collector: MetricsCollector
   /// The numeric address that the node listens on.
   package let address: String
 
@@ -59,6 +60,7 @@ package final class Server: Sendable {
     loop = try EventLoop()
     worker = try Worker(
       loop: loop, configuration: configuration, stores: opened, log: log, onStop: onStop)
+    collector = MetricsCollector(worker, configuration.node, store: opened.machines.value.store)
     loopThread = loop.start(name: "kv-loop")
     let started = Started()
     let worker = worker
@@ -103,6 +105,10 @@ package final class Server: Sendable {
     let worker = worker
     _ = loop.post { worker.assumeIsolated { $0.io.logger.reopenFiles() } }
   }
+
+  /// Returns the node's metrics in the Prometheus text format. It waits at most
+  /// `ServerLimits.metricsTimeout`, even if the event loop is blocked.
+  package func metrics() async -> String { await collector.page() }
 
   /// Logs a final line before the process exits.
   package func report(last line: String) { worker.report(last: line) }

@@ -21,12 +21,16 @@ final class ServerIO: NodeIO {
   let threads = FileThreads()
   var transports: [ConnectionID: Transport] = [:]
   var datagrams: DatagramSocket?
+  private(set) var eventCounts = EventCounts()
 
   init(logger: NodeLogger) { self.logger = logger }
 
   var now: Now { SystemClock.now() }
   func enqueue(_ work: LogWriter.Work) { logThread?.append(work) }
-  func log(_ event: NodeEvent, at now: Now) { logger.log(event, at: now) }
+  func log(_ event: NodeEvent, at now: Now) {
+    eventCounts.count(event)
+    logger.log(event, at: now)
+  }
   func stop(_ reason: StopReason) { worker?.assumeIsolated { $0.stop(for: reason) } }
 
   func submit(_ job: BackgroundJob) {

@@ -10,6 +10,8 @@ enum ServerLimits {
   static var peerOutputBytes: Int { 64 << 20 }
   /// Maximum time a thread waits for room in a full event loop queue. The post then fails.
   static var postTimeout: TimeAmount { .seconds(5) }
+  /// Maximum time a scrape waits for the event loop or RocksDB. It then omits their metrics.
+  static var metricsTimeout: TimeAmount { .seconds(2) }
   /// Number of threads for scans. Further jobs are queued.
   static var scanThreads: Int { 2 }
   /// Maximum number of events queued for the `--events` file. Further events are dropped.

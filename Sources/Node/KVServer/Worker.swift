@@ -17,6 +17,7 @@ actor Worker {
 
   let driver: NodeDriver<ServerIO>
   let io: ServerIO
+  nonisolated let metricsThread: ThreadPool
   private let configuration: ServerConfiguration
   private let stores: OpenedStores
   private let reports: WriterThread<String>
@@ -49,6 +50,7 @@ actor Worker {
     volumeMeter = VolumeMeter(directory: stores.directory.path)
     let io = ServerIO(logger: try NodeLogger(configuration, write: write))
     reports = io.logger.lines
+    metricsThread = io.threads.metrics
     var seed = SystemRandomNumberGenerator()
     driver = NodeDriver(
       configuration: configuration.node, recovery: stores.recovery,
@@ -251,7 +253,7 @@ actor Worker {
       threads.compactions.stop()
       loop.stop()
       directory.release()
-      if let problem { reports.append("stopped: \(problem)") }
+      if let problem { reports.append("error: stopped: \(problem)") }
       reports.stop()
       onStop(problem)
     }

@@ -19,7 +19,7 @@ internal import KVWire
 struct RaftGroup: Sendable {
   let identity: ReplicaIdentity
   let handle: ReplicaHandle
-  private var raft: RaftCore
+  private(set) var raft: RaftCore
   /// The outputs of `raft` that `execute` has not run yet. The buffer is reused.
   private var raftOutputs = RaftOutputs()
   private var held: HeldMessages
@@ -27,7 +27,7 @@ struct RaftGroup: Sendable {
   private var proposals = ProposalQueue()
   var reads: GroupReads
   private var transfers: SnapshotTransfers
-  private var duties: LeaderDuties
+  private(set) var duties: LeaderDuties
   private var backlog = FollowerBacklog()
 
   /// Pass `isDurable: false` for a new replica whose creation is not yet durable in the log. The

@@ -31,6 +31,9 @@ struct SagaDriver: Sendable {
   private var reminders = SagaReminders()
   private var nextSend = Instant.distantFuture
   var nextDeadline: Instant { min(nextSend, reminders.nextDeadline) }
+  var counts: (unfinished: Int, stuck: Int) {
+    (known?.count ?? 0, known?.count(where: \.record.isStuck) ?? 0)
+  }
 
   mutating func leadershipEnded() {
     known = nil

@@ -24,7 +24,7 @@ struct Shard: Sendable {
   private var moves = MoveCoordinator()
   private(set) var verifier: Verifier
   private var diskNotifier = DiskNotifier()
-  private var status: NodeStatus
+  private(set) var status: NodeStatus
   private(set) var receiveBudget = ReceiveBudget()
   private var log = LogBatch()
   /// Bytes submitted to the log but not yet durable. This excludes the records still in `log`.
