@@ -47,6 +47,12 @@ enum NodeFlags {
       "events", value: "FILE",
       "append events (role changes, commits, warnings, errors) to FILE as JSON lines"),
     Flag(
+      "log-format", value: "FORMAT", default: "text",
+      "format of the messages on standard error: text, or json for one object per line"),
+    Flag(
+      "log-level", value: "LEVEL", default: "info",
+      "lowest level of the messages on standard error: info, warning or error"),
+    Flag(
       "log-keep", value: "BYTES", default: "64MiB",
       "size of the log retained for lagging followers; a follower further behind gets a snapshot"),
     Flag(

@@ -3,7 +3,6 @@ import KVBase
 import KVCommandLine
 internal import KVNodeContract
 import KVServer
-import KVText
 
 /// The entry point of `kvnode`. Reads the settings and serves until it receives a stop signal.
 enum NodeMain {
@@ -63,11 +62,6 @@ enum NodeMain {
     Console.out(table.text())
   }
 
-  /// Formats every line of the log. The message may contain text from peers and clients.
-  static func logLine(_ message: String, node: UInt32) -> String {
-    "\(Console.time("%Y-%m-%dT%H:%M:%SZ")) kvnode \(node): \(message.escaped)"
-  }
-
   private static func serve(_ arguments: [String]) throws(UsageError) {
     guard let settings = try settings(NodeFlags.run, arguments) else { return }
     var configuration = try NodeSettings.configuration(settings, version: ToolVersion.current)
@@ -77,15 +71,18 @@ enum NodeMain {
     // Block the stop signals before any thread is created, so that every thread inherits the mask
     // and only `sigwait` receives them.
     stopped.block()
-    let log: @Sendable (String) -> Void = { Console.err(logLine($0, node: id)) }
-    if let planted { log(planted) }
+    let format = LogFormat(
+      node: id, isJSON: try LogFormat.isJSON(settings),
+      lowestLevel: try LogFormat.lowestLevel(settings))
+    let log: @Sendable (String) -> Void = { format.write($0) }
+    // As an error, this message is logged at every level.
+    if let planted { log("error: \(planted)") }
     if let join = try NodeSettings.join(settings, configuration) {
       do {
         try Server.checkStart(configuration, log: log)
         try join.prepare(&configuration)
       } catch {
-        Console.err(
-          "kvnode \(id): can't join the cluster through \(join.contact): \(error)".escaped)
+        log("error: can't join the cluster through \(join.contact): \(error)")
         ExitCode.other.exit()
       }
     }
@@ -95,8 +92,7 @@ enum NodeMain {
         (problem == nil ? ExitCode.ok : .other).exitImmediately()
       }
     } catch {
-      Console.err(
-        "kvnode \(id): can't start: \((error as? StorageError)?.withRemedy ?? "\(error)")".escaped)
+      log("error: can't start: \((error as? StorageError)?.withRemedy ?? "\(error)")")
       ExitCode.other.exit()
     }
     log("listening on \(server.address), data in \(configuration.dataDirectory)")

@@ -67,6 +67,8 @@ enum NodeSettings {
     node.verifyInterval = interval == .zero ? nil : interval.map { TimeAmount($0) }
     var configuration = ServerConfiguration(
       node: node, dataDirectory: settings.text("data-dir") ?? "./kvnode-\(id ?? 1)", listen: listen)
+    _ = checked { try LogFormat.isJSON(settings) }
+    _ = checked { try LogFormat.lowestLevel(settings) }
     configuration.eventsFile = settings.text("events")
     configuration.cacheBytes = checked { try settings.bytes("cache", in: 1 << 20...Int.max) }
     if settings.isExplicit("partitions") { configuration.givenPartitions = node.partitions }

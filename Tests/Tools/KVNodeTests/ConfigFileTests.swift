@@ -129,8 +129,7 @@ import Testing
     #expect(node.purgeHold == .milliseconds(1500) && node.verifyInterval == .seconds(604_800))
   }
 
-  @Test func theLogAndTheEventsEscapeControlCharacters() {
-    #expect(NodeMain.logLine("zone a\nb\u{1B}", node: 1).hasSuffix(#"kvnode 1: zone a\nb\x1b"#))
+  @Test func theEventsEscapeControlCharacters() {
     guard case .note(_, let text) = NodeLogger.escaped(.note(.info, "a\u{9B}")) else {
       Issue.record("the kind of the event changed")
       return

@@ -48,9 +48,9 @@ package enum Console {
     return Escaping.printable(RawText.bytes(text), keepsLayout: true)
   }
 
-  /// Returns the current time in UTC, formatted by `strftime`.
-  package static func time(_ format: String) -> String {
-    var now = Glibc.time(nil)
+  /// Returns a time in UTC, by default the current one, formatted by `strftime`.
+  package static func time(_ format: String, at unixSeconds: Int? = nil) -> String {
+    var now = unixSeconds ?? Glibc.time(nil)
     var parts = unsafe tm()
     unsafe gmtime_r(&now, &parts)
     var text = [CChar](repeating: 0, count: 64)
