@@ -171,6 +171,7 @@ let package = Package(
     tests("TidyTests", in: .repository, []),
     tests("KVBaseTests", in: .base, ["KVBase"]),
     tests("KVTextTests", in: .base, ["KVText"]),
+    tests("KVMetricsTests", in: .base, ["KVMetrics"]),
     tests("KVCommandTests", in: .base, ["KVCommand"]),
     tests("KVRaftTests", in: .algorithms, ["KVRaft", "GoldenBytes"], exclude: ["Transcripts"]),
     tests("KVSagaTests", in: .algorithms, ["KVSaga"]),

@@ -1,6 +1,8 @@
 import GoldenBytes
 import KVBase
+import KVCPEngine
 import KVCommand
+import KVNodeCore
 import KVSaga
 import KVWire
 import Testing
@@ -62,6 +64,12 @@ import Testing
     #expect(record.outcome == outcome)
     #expect(try [read("Alice", alice, in: .default), read("Bob", bob, in: .default)] == balances)
     try script.transcript.check(against: name)
+    #expect(sum(\.completedSagas) == (outcome == .completed ? 1 : 0))
+    #expect(sum(\.compensatedSagas) == (outcome == .compensated ? 1 : 0))
+  }
+
+  private func sum<Value: Numeric>(_ metric: (CPStatistics) -> Value) -> Value {
+    cluster.nodes.reduce(0) { $0 + metric($1.core.measurements(now: cluster.now).cp) }
   }
 
   @Test func completedTransfer() throws {
@@ -80,6 +88,7 @@ import Testing
     script.step("The debit takes effect, but its response does not reach the coordinator.")
     script.loses = { $0.contains("step 1 applied") }
     try transfer(30)
+    #expect(sum(\.runningSagas) == 1 && sum(\.stuckSagas) == 0)
     script.step("n1 fails. The new leader resends the debit, which takes effect only once.")
     script.loses = { _ in false }
     try cluster.setDown(0)

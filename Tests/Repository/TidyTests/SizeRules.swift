@@ -17,7 +17,8 @@ enum Sizes {
 
   static func lineFindings(_ file: SourceFile) -> [Finding] {
     let isRecorded = ["Tests/Golden/", "Tests/Releases/"].contains(where: file.path.hasPrefix)
-    guard !file.path.hasSuffix(".md"), !isRecorded else { return [] }
+    // JSON cannot break a string.
+    guard !file.path.hasSuffix(".md"), !file.path.hasSuffix(".json"), !isRecorded else { return [] }
     var result: [Finding] = []
     for number in 0..<file.lineCount where file.range(ofLine: number).count > lineLength {
       // Characters are counted only where there are enough bytes for too many of them.

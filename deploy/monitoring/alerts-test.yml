@@ -1,0 +1,295 @@
+# Run with `promtool test rules alerts-test.yml`. In each test, the series are healthy for ten
+# minutes and then show the problem. No alert may be active before. The rule must fire once after.
+rule_files:
+  - alerts.yml
+evaluation_interval: 1m
+tests:
+  - interval: 1m
+    input_series:
+      - series: 'up{job="kvnode",instance="n1"}'
+        values: 1x9 0x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVNodeDown",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_process_start_time_seconds'
+        values: 1x4 2x4 3+1x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVNodeRestarting",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_event_loop_responsive'
+        values: 1x9 0x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVEventLoopBlocked",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_event_loop_utilization_ratio'
+        values: 0.85x9 1x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVEventLoopSaturated",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_peer_connected{peer="2"}'
+        values: 1x9 0x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVPeerDisconnected",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_raft_groups_without_leader'
+        values: 0x9 3x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVGroupsWithoutLeader",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_raft_leader_changes_total'
+        values: 0+10x9 130+40x100
+      - series: 'kv_raft_groups'
+        values: 33x110
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVFrequentLeaderChanges",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_raft_replication_lag_entries{peer="2"}'
+        values: 500x9 20000x100
+      - series: 'kv_peer_connected{peer="2"}'
+        values: 1x110
+      - series: 'kv_raft_replication_lag_entries{peer="3"}'
+        values: 0x9 20000x100
+      - series: 'kv_peer_connected{peer="3"}'
+        values: 1x9 0x100
+      - series: 'kv_moves_in_progress'
+        values: 0x110
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVReplicationLag",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_raft_apply_lag_entries'
+        values: 500x9 20000x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVApplyLag",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_requests_total{operation="put",level="linearizable"}'
+        values: 0+600x9 6000+600x100
+      - series: 'kv_request_errors_total{code="unavailable"}'
+        values: 0+6x9 114+60x100
+      - series: 'kv_request_errors_total{code="invalid_argument"}'
+        values: 0+300x9 3000+300x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVHighErrorRate",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_request_duration_seconds_bucket{operation="put",le="0.004"}'
+        values: 0+600x9 5400+0x100
+      - series: 'kv_request_duration_seconds_bucket{operation="put",le="1.024"}'
+        values: 0+600x9 6000+600x100
+      - series: 'kv_request_duration_seconds_bucket{operation="put",le="+Inf"}'
+        values: 0+600x9 6000+600x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVSlowRequests",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_client_connections'
+        values: 80x9 95x100
+      - series: 'kv_client_connections_limit'
+        values: 100x110
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVConnectionsNearLimit",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_log_fsync_duration_seconds_bucket{le="0.004"}'
+        values: 0+600x9 5400+0x100
+      - series: 'kv_log_fsync_duration_seconds_bucket{le="0.512"}'
+        values: 0+600x9 6000+600x100
+      - series: 'kv_log_fsync_duration_seconds_bucket{le="+Inf"}'
+        values: 0+600x9 6000+600x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVSlowFsync",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_disk_stalled'
+        values: 0x9 1x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVDiskStalled",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_alarm{kind="disk_low"}'
+        values: 0x9 1x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVDiskLow",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_alarm{kind="disk_full"}'
+        values: 0x9 1x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVDiskFull",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_state_backpressure'
+        values: 0x9 1x100
+      - series: 'kv_rocksdb_write_stalled'
+        values: 0x9 1x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVWriteStall",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_alarm{kind="compaction_failed"}'
+        values: 0x9 1x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVCompactionFailed",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_alarm{kind="divergence"}'
+        values: 0x9 1x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVReplicasDiverged",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_alarm{kind="clock_skew"}'
+        values: 0x9 1x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVClockProblem",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_peer_clock_offset_seconds{peer="2"}'
+        values: 0.05x9 -0.2x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVClockOffset",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_ap_hint_age_seconds{peer="2"}'
+        values: 600x9 1000x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVHintsPending",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_ap_stable_time_lag_seconds'
+        values: 600x9 1000x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVStableTimeLag",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_ap_alarms'
+        values: 0x9 1x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVAPReplicaAlarm",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_sagas_stuck'
+        values: 0x9 1x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVSagasStuck",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_moves_in_progress'
+        values: 1x110
+      - series: 'kv_cluster_map_epoch'
+        values: 7x110
+      - series: 'kv_replica_received_bytes_total'
+        values: 0+1000x9 9000+0x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVMovesStalled",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
