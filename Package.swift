@@ -93,6 +93,9 @@ let package = Package(
     .systemLibrary(
       name: "CXXHash", path: "Sources/System/CXXHash", pkgConfig: "libxxhash",
       providers: [.apt(["libxxhash-dev"])]),
+    .systemLibrary(
+      name: "CCurl", path: "Sources/System/CCurl", pkgConfig: "libcurl",
+      providers: [.apt(["libcurl4-openssl-dev"])]),
     .systemLibrary(name: "CMalloc", path: "Sources/System/CMalloc"),
     .systemLibrary(name: "CStatx", path: "Sources/System/CStatx"),
     .systemLibrary(name: "CEpoll", path: "Jepsen-lite/CEpoll"),
@@ -127,10 +130,11 @@ let package = Package(
     library("KVLoop", in: .network, ["KVBase", "CLibUV"]),
     // Layer 5.
     library("KVDriver", in: .node, ["KVNodeCore", "KVMetrics"]),
+    library("KVTracing", in: .node, ["KVLoop", "KVMetrics", "CCurl"]),
     library("KVMigration", in: .storage, ["KVRocks", "KVFiles", "KVPlacement"]),
     library(
       "KVServer", in: .node,
-      ["KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc"]),
+      ["KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc", "KVTracing"]),
     library("KVSimulator", in: .simulation, ["KVDriver", "KVClientCore", "JepsenHistory"]),
     library("KVClient", in: .client, ["KVClientCore", "KVLoop", "KVSaga"]),
     // Layer 6.
@@ -188,6 +192,7 @@ let package = Package(
     tests("KVCommandLineTests", in: .tools, ["KVCommandLine"]),
     tests("KVNodeCoreTests", in: .node, ["KVDriver", "GoldenBytes"], exclude: ["Transcripts"]),
     tests("KVLoopTests", in: .network, ["KVLoop", "KVWire"]),
+    tests("KVTracingTests", in: .node, ["KVTracing"]),
     tests("KVServerTests", in: .node, ["KVServer"]),
     tests("KVNodeTests", in: .tools, ["kvnode"]),
     tests("AdviceTests", in: .node, ["KVServer", "JepsenFaults", "kvnode", "kvctl"]),

@@ -129,6 +129,10 @@ public struct Options: Hashable, Sendable {
   /// Whether reads in cp keyspaces also return uncommitted values, which unfinished sagas have
   /// written to the records that they have locked. Such values may still be rolled back.
   public var includesPending = false
+  /// The value of a W3C `traceparent` header, which makes the call part of that trace. If its
+  /// sampled flag is set, nodes that have a collector export a span for each request of the call.
+  /// An invalid value is ignored.
+  public var traceparent: String?
 
   /// Creates options for a call.
   ///
@@ -144,10 +148,26 @@ public struct Options: Hashable, Sendable {
     self.session = session
   }
 
+  /// Creates options for a call that is part of a trace.
+  ///
+  /// - Parameters:
+  ///   - keyspace: The name of the keyspace to access.
+  ///   - timeout: The time limit for the call, including retries. Must be greater than zero.
+  ///   - session: A session token after which writes to ap keyspaces are ordered, or `nil`.
+  ///   - traceparent: The value of a W3C `traceparent` header, or `nil`.
+  public init(
+    keyspace: String = "default", timeout: Duration = .seconds(5), session: SessionToken? = nil,
+    traceparent: String?
+  ) {
+    self.init(keyspace: keyspace, timeout: timeout, session: session)
+    self.traceparent = traceparent
+  }
+
   package func core(_ consistency: Consistency? = nil) -> CallOptions {
     var options = CallOptions(keyspace: keyspace, timeout: TimeAmount(timeout))
     options.session = session?.memory
     options.includesPending = includesPending
+    options.traceparent = traceparent.flatMap { TraceParent(Bytes($0)) }
     switch consistency {
     case nil: break
     case .linearizable: options.consistency = .linearizable

@@ -101,6 +101,8 @@ package struct CallOptions: Sendable {
   /// instead. A write to an ap keyspace ignores this option and is never retried after such an
   /// attempt, because the retry would be a separate write.
   package var retriesUnknown = true
+  /// The trace to which the requests of the call belong.
+  package var traceparent: TraceParent?
 
   package init(
     keyspace: String = "default", timeout: TimeAmount = .seconds(5),

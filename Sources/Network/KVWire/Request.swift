@@ -53,6 +53,8 @@ package struct Request: Sendable {
   package var group: GroupID?
   /// Options for a request to an ap keyspace.
   package var apOptions: APRequestOptions?
+  /// The trace to which the request belongs.
+  package var traceparent: TraceParent?
 
   package init(
     _ body: Body, deadline: TimeAmount? = nil, consistency: Consistency? = nil,
@@ -97,6 +99,7 @@ extension Request {
     case clock = 9
     case seen = 10
     case pending = 11
+    case traceparent = 12
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -132,6 +135,11 @@ extension Request {
         writer.append(short: context)
         count += 1
       }
+    }
+    if let traceparent {
+      writer.append(Tag.traceparent.rawValue)
+      writer.append(short: traceparent.text)
+      count += 1
     }
     writer.overwrite(count, at: countAt)
     switch body {
@@ -204,6 +212,7 @@ extension Request {
       let version = try Version(from: &reader)
       apOptions = updatedAPOptions { $0.seen = version }
     case .pending: _ = reader.readRest()
+    case .traceparent: traceparent = TraceParent(reader.readRest())
     }
     try reader.finish()
   }

@@ -16,8 +16,10 @@ final class CoreRunner<IO: NodeIO> {
     self.io = io
   }
 
-  func step(_ input: NodeInput) {
-    core.step(input, now: io.now, into: &outputs)
+  func step(_ input: NodeInput) { step(input, now: io.now) }
+
+  func step(_ input: NodeInput, now: Now) {
+    core.step(input, now: now, into: &outputs)
     needsTurn = true
   }
 

@@ -23,6 +23,9 @@ package struct DriverLimits: Sendable {
   /// Minimum time between two saves of the commit marks. A node that restarts without a majority
   /// may lack the entries that it applied during this time before its crash.
   package var commitMarkInterval = TimeAmount.milliseconds(500)
+  /// Maximum number of requests in flight whose results and latencies are measured. Further
+  /// requests are served normally and counted as `untracked`.
+  var trackedRequests = 65_536
 
   package init() {}
 }

@@ -1,4 +1,5 @@
 package import KVBase
+package import KVMetrics
 package import KVNodeContract
 package import KVNodeCore
 internal import KVState
@@ -21,6 +22,7 @@ internal import KVWire
 /// | `WriteGate` | holds back work on the state store while it ingests a snapshot |
 /// | `DiskWork` | reads the log, flushes the state and writes the small files |
 /// | `CommitMarker` | saves how far each group has been applied |
+/// | `RequestTracker` | counts and times client requests |
 ///
 /// After a storage error the memory may be ahead of the disk, so the driver stops at once.
 package final class NodeDriver<IO: NodeIO> {
@@ -34,6 +36,9 @@ package final class NodeDriver<IO: NodeIO> {
   private let gate: WriteGate<IO.Store>
   private let commits: CommitMarker<IO>
   private let turnLength: TimeAmount
+  /// No access to the tracker can start another, and the run-time checks for that would add much
+  /// to its cost per request.
+  @safe @exclusivity(unchecked) private var requests: RequestTracker
   /// The outputs that are being executed. Otherwise empty, and kept so that its capacity is reused.
   private var executing = NodeOutputs()
   package private(set) var hasStopped = false
@@ -42,7 +47,7 @@ package final class NodeDriver<IO: NodeIO> {
   package init(
     configuration: NodeConfiguration, recovery: NodeRecovery, stores: NodeStores<IO.Store, IO.Log>,
     files: IO.Files, io: IO, random: SeededRandom,
-    limits: DriverLimits = DriverLimits()
+    limits: DriverLimits = DriverLimits(), reporting: RequestReporting? = nil
   ) {
     let core = NodeCore(
       configuration: configuration, recovery: recovery, random: random, now: io.now)
@@ -58,6 +63,7 @@ package final class NodeDriver<IO: NodeIO> {
     commits = CommitMarker(
       runner, stores.machines, files: files, configuration, recovery, limits: limits)
     turnLength = limits.turnLength
+    requests = RequestTracker(limit: limits.trackedRequests, reporting)
   }
 
   /// Starts any background work that the ap replicas need after log replay.
@@ -82,11 +88,17 @@ package final class NodeDriver<IO: NodeIO> {
   /// Whether any read is waiting or running. Simulations use it to find leaks.
   package var hasReads: Bool { !reads.queue.isIdle }
 
+  package func writeRequestMetrics(to writer: inout MetricsWriter) { requests.write(to: &writer) }
+
   // MARK: Inputs
 
   package func step(_ input: NodeInput) {
     guard !hasStopped else { return }
-    runner.step(input)
+    let now = runner.io.now
+    runner.step(input, now: now)
+    if case .persisted(let last, _) = input {
+      requests.writesDurable(through: last, at: now.instant)
+    }
     if case .closed(let connection, _, _) = input { drained(connection) }
   }
 
@@ -151,6 +163,7 @@ package final class NodeDriver<IO: NodeIO> {
       runner.core.finishTurn(now: now, into: &runner.outputs)
       // Switch buffers, because the core appends new outputs while these are executed.
       swap(&executing, &runner.outputs)
+      requests.observe(&executing, now: now.instant)
       orStop { () throws(StorageError) in try execute(&executing, now: now) }
     }
     return true

@@ -96,14 +96,15 @@ package struct NodeOutputs: Sendable {
     package var number: UInt64
     package var group: GroupID
     package var command: ReadCommand
-    /// The connection of the client that waits for the result.
-    package var connection: ConnectionID
+    /// The request that waits for the result.
+    package var caller: Caller
+    package var connection: ConnectionID { caller.connection }
 
-    package init(number: UInt64, group: GroupID, command: ReadCommand, connection: ConnectionID) {
+    package init(number: UInt64, group: GroupID, command: ReadCommand, caller: Caller) {
       self.number = number
       self.group = group
       self.command = command
-      self.connection = connection
+      self.caller = caller
     }
   }
 
@@ -229,6 +230,10 @@ package struct NodeOutputs: Sendable {
   package var events: [NodeEvent] = []
   /// If set, the node must stop. The text gives the reason and any remedy.
   package var fatal: String?
+  /// The requests that arrived and the client connections that ended. They are for metrics and
+  /// request no action, so `isEmpty` ignores them.
+  package var arrivals: [RequestArrival] = []
+  package var endedClients: [ConnectionID] = []
 
   package init() {}
 
@@ -239,6 +244,12 @@ package struct NodeOutputs: Sendable {
 
   package mutating func fail(_ caller: Caller, _ failure: Failure) {
     reply(caller, .failed(failure))
+  }
+
+  /// Fails a request that could not be decoded.
+  package mutating func reject(_ caller: Caller, _ failure: Failure, now: Instant) {
+    arrivals.append(RequestArrival(from: caller, at: now))
+    fail(caller, failure)
   }
 
   package var isEmpty: Bool {
@@ -279,6 +290,8 @@ package struct NodeOutputs: Sendable {
     history = nil
     events.empty()
     fatal = nil
+    arrivals.empty()
+    endedClients.empty()
   }
 }
 

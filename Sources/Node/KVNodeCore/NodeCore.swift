@@ -103,7 +103,10 @@ package struct NodeCore: Sendable {
     case .upgradeHoldSaved(let isHeld): host.upgradeHoldSaved(isHeld, &outputs)
     case .shutdown: host.beginShutdown(now: now.instant, &shardInputs, &outputs)
     }
-    while let client = host.nextEndedClient() { shard.clientDisconnected(client) }
+    while let client = host.nextEndedClient() {
+      shard.clientDisconnected(client)
+      outputs.endedClients.append(client)
+    }
     deliverShardInputs(now: now, &outputs)
   }
 
@@ -124,7 +127,7 @@ package struct NodeCore: Sendable {
       do throws(Failure) {
         serve(try Request(framePayload: frame.payload), from: caller, now: now, &outputs)
       } catch {
-        outputs.fail(caller, error)
+        outputs.reject(caller, error, now: now.instant)
       }
     case .cancel: shard.cancel(Caller(connection: connection, stream: frame.stream))
     case .gossip:

@@ -14,6 +14,7 @@ package struct ServerConfiguration: Sendable {
   /// How long a start waits for the host name in `listen` to resolve.
   var listenNameTimeout = TimeAmount.seconds(15)
   package var eventsFile: String?
+  package var tracing = TracingSettings()
   /// Size of the state store's block cache in bytes, or `nil` for the default.
   package var cacheBytes: Int?
   /// Bootstrap settings that the operator specified explicitly, or `nil` if not specified. They

@@ -131,7 +131,8 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
       switch Protocol1Request.translate(frame.payload, map: map) {
       case .success(let request): frame.payload = request
       case .failure(let failure):
-        return driver.withCore { $1.fail(Caller(connection: id, stream: frame.stream), failure) }
+        let caller = Caller(connection: id, stream: frame.stream)
+        return driver.withCore { $1.reject(caller, failure, now: SystemClock.instant()) }
       }
     }
     driver.step(.frame(id, frame))

@@ -8,6 +8,7 @@ internal import KVNodeContract
 internal import KVNodeCore
 internal import KVRocks
 internal import KVState
+internal import KVTracing
 
 /// The event loop of a server. It is an actor that runs on that loop, passes socket events and
 /// ticks to the `NodeDriver`, measures the disk, and stops the process.
@@ -17,6 +18,7 @@ actor Worker {
 
   let driver: NodeDriver<ServerIO>
   let io: ServerIO
+  let spans: SpanExporter?
   private let configuration: ServerConfiguration
   private let stores: OpenedStores
   private let reports: WriterThread<String>
@@ -49,12 +51,15 @@ actor Worker {
     volumeMeter = VolumeMeter(directory: stores.directory.path)
     let io = ServerIO(logger: try NodeLogger(configuration, write: write))
     reports = io.logger.lines
+    let reporter = RequestReporter(configuration, io: io)
+    spans = reporter.exporter
     var seed = SystemRandomNumberGenerator()
     driver = NodeDriver(
       configuration: configuration.node, recovery: stores.recovery,
       stores: NodeStores(
         log: stores.log, machines: stores.machines.value, apStates: stores.apStates.value),
-      files: stores.directory, io: io, random: SeededRandom(seed: seed.next()))
+      files: stores.directory, io: io, random: SeededRandom(seed: seed.next()),
+      reporting: reporter.reporting)
     self.io = io
   }
 
@@ -239,7 +244,7 @@ actor Worker {
     let history = driver.withCore { core, _ in core.history }
     // Use a separate thread, because joining threads blocks and the event loop must keep running to
     // close its connections.
-    _ = NamedThread(name: "kv-stop") { [loop, reports, onStop] in
+    _ = NamedThread(name: "kv-stop") { [loop, reports, spans, onStop] in
       machines.value.store.cancelCompactions()
       logThread?.stop()
       threads.stop()
@@ -251,6 +256,7 @@ actor Worker {
       threads.compactions.stop()
       loop.stop()
       directory.release()
+      spans?.stop()
       if let problem { reports.append("stopped: \(problem)") }
       reports.stop()
       onStop(problem)

@@ -20,6 +20,8 @@ struct Context: Sendable {
   /// Whether `--raw` is set.
   let isRaw: Bool
   let timeout: Duration
+  /// The timeout and the trace of a call.
+  let baseOptions: Options
 
   init(_ settings: Settings) throws {
     self.settings = settings
@@ -28,6 +30,19 @@ struct Context: Sendable {
     isRaw = settings.all.contains { $0.name == "raw" } && settings.isOn("raw")
     form = isRaw ? .simple : chosen
     timeout = try settings.duration("timeout") ?? .seconds(5)
+    baseOptions = Options(timeout: timeout, traceparent: try Self.traceparent(settings))
+  }
+
+  /// Another program sets `TRACEPARENT`, so an invalid value there does not fail the command.
+  private static func traceparent(_ settings: Settings) throws(UsageError) -> String? {
+    guard let given = settings.text("traceparent") else {
+      return Console.environment["TRACEPARENT"]
+    }
+    guard given.isEmpty || TraceParent(Bytes(given)) != nil else {
+      throw settings.invalidValue(
+        "traceparent", "00-TRACE-SPAN-FLAGS, with 32, 16 and 2 lowercase hexadecimal digits")
+    }
+    return given
   }
 
   func positional(_ index: Int) -> String? {
@@ -37,7 +52,7 @@ struct Context: Sendable {
   /// Builds the call options from the flags that the command declares, including the consistency
   /// level.
   func options() throws(UsageError) -> CallOptions {
-    var options = CallOptions(timeout: TimeAmount(timeout))
+    var options = baseOptions.core()
     if has("keyspace"), let name = settings.text("keyspace") { options.keyspace = name }
     options.session = try sessionFile?.read()
     options.includesPending = has("pending") && settings.isOn("pending")
@@ -76,7 +91,7 @@ struct Context: Sendable {
   /// Whether the command's keyspace keeps siblings. Returns `false` if the keyspace does not exist.
   func keepsSiblings() async throws -> Bool {
     let name = try options().keyspace
-    let keyspaces = try await client.keyspaces(options: Options(timeout: timeout))
+    let keyspaces = try await client.keyspaces(options: baseOptions)
     guard case .ap(.siblings, _, _)? = keyspaces.first(where: { $0.name == name })?.mode else {
       return false
     }

@@ -45,6 +45,9 @@ enum Kvctl {
       "output format: simple, json or table; commands that have no table format print the simple"
         + " format instead"
     ).offering(Context.formats.map(\.name)),
+    Flag(
+      "traceparent", value: "VALUE",
+      "W3C traceparent to send with the requests (default: the variable TRACEPARENT)"),
     Flag("config", value: "FILE", "config file with 'flag = value' lines"),
   ]
 

@@ -4,7 +4,9 @@ import KVCommandLine
 enum NodeFlags {
   static let environmentPrefix = "KVNODE_"
 
-  static let flags: [Flag] = [
+  static let flags = general + TracingFlags.flags
+
+  private static let general: [Flag] = [
     Flag("id", value: "N", "this node's id, 1 to 65535"),
     Flag(
       "peers", value: "ID=HOST:PORT,…",

@@ -68,6 +68,7 @@ enum NodeSettings {
     var configuration = ServerConfiguration(
       node: node, dataDirectory: settings.text("data-dir") ?? "./kvnode-\(id ?? 1)", listen: listen)
     configuration.eventsFile = settings.text("events")
+    configuration.tracing = checked { try TracingFlags.settings(settings) } ?? TracingSettings()
     configuration.cacheBytes = checked { try settings.bytes("cache", in: 1 << 20...Int.max) }
     if settings.isExplicit("partitions") { configuration.givenPartitions = node.partitions }
     if settings.isExplicit("replication") { configuration.givenReplication = node.replication }

@@ -3,7 +3,7 @@
 enum Layers {
   static let table: [(module: String, imports: [String])] = [
     ("CRocksDB", []), ("CLibUV", []), ("CXXHash", []), ("CMalloc", []), ("CStatx", []),
-    ("CEpoll", []),
+    ("CEpoll", []), ("CCurl", []),
     ("KVBase", ["CXXHash"]),
     ("KVText", []),
     ("KVMetrics", []),
@@ -30,8 +30,12 @@ enum Layers {
     ("KVLoop", ["KVBase", "CLibUV"]),
     ("KVBackup", ["KVState", "KVLog"]),
     ("KVDriver", ["KVNodeCore", "KVMetrics"]),
+    ("KVTracing", ["KVLoop", "KVMetrics", "CCurl"]),
     ("KVMigration", ["KVRocks", "KVFiles", "KVPlacement"]),
-    ("KVServer", ["KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc"]),
+    (
+      "KVServer",
+      ["KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc", "KVTracing"]
+    ),
     ("JepsenHistory", ["KVBase", "KVText"]),
     ("KVSimulator", ["KVDriver", "KVClientCore", "JepsenHistory"]),
     ("KVClient", ["KVClientCore", "KVLoop", "KVSaga"]),
@@ -70,6 +74,7 @@ enum Layers {
     "JepsenSupport", "JepsenCheck", "JepsenSimulation", "JepsenCluster", "JepsenCrash", "JepsenRun",
     "JepsenHistory", "JepsenNetwork", "JepsenFaults", "JepsenReport",
     "kvnode", "kvctl", "kvbench", "jepsen-lite",
+    "KVTracing",
   ]
   private static let systemLibraries: Set<String> = ["Glibc", "Musl", "Darwin", "Dispatch"]
 

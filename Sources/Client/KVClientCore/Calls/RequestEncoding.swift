@@ -15,6 +15,7 @@ extension Call {
   ) {
     var request = Request(.map, deadline: min(deadline - now, .seconds(3600)))
     request.epoch = epoch
+    request.traceparent = options.traceparent
     if mode == .ap { request.apOptions = apRequestOptions(clock: clock) }
     switch work {
     case .mutate(let key, let change):

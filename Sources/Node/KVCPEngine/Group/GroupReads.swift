@@ -167,9 +167,8 @@ struct GroupReads: Sendable {
         replica: own.handle, caller: read.caller, receipt: receipt, bytes: read.bytes,
         keyspace: read.command.keyspace))
     outputs.reads.append(
-      NodeOutputs.Read(
-        number: number, group: own.group, command: read.command,
-        connection: read.caller.connection))
+      NodeOutputs.Read(number: number, group: own.group, command: read.command, caller: read.caller)
+    )
   }
 
   private func fail(

@@ -65,6 +65,8 @@ struct Shard: Sendable {
   ) -> NodeQuery? {
     // A client may reuse the stream of a request that was answered before its cancellation arrived.
     if !cancelled.isEmpty { cancelled.remove(caller) }
+    var arrival = RequestArrival(request, from: caller, at: now.instant)
+    defer { outputs.arrivals.append(arrival) }
     switch router.route(request, now: now.instant) {
     case .map: return .map
     case .status: return .status
@@ -82,6 +84,7 @@ struct Shard: Sendable {
       outputs.reply(caller, reply ?? .failed(router.notReplica(of: group)))
     case .partition(let partition, let apRequest):
       let group = GroupID(partition: partition)
+      (arrival.mode, arrival.group, arrival.level) = (.ap, group, apRequest.level)
       if let failure = router.refusal(
         of: group, request, successor: nil, isShuttingDown: status.isShuttingDown)
       {
@@ -90,6 +93,7 @@ struct Shard: Sendable {
         outputs.fail(caller, router.notReplica(of: group))
       }
     case .engine(let group, let cpRequest):
+      (arrival.mode, arrival.group, arrival.level) = (.cp, group, arrival.level ?? .linearizable)
       let successor = status.isShuttingDown ? cp.leader(of: group) : nil
       if let failure = router.refusal(
         of: group, request, successor: successor, isShuttingDown: status.isShuttingDown)

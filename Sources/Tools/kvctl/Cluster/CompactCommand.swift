@@ -28,7 +28,7 @@ enum CompactCommand {
     ]
   ) { context in
     let only = context.positional(0) == nil ? nil : try Administration(context).node()
-    let options = CallOptions(timeout: TimeAmount(context.timeout))
+    let options = context.baseOptions.core()
     let members = try await context.client.map(options).map.members.map(\.node).sorted()
     if let only, !members.contains(only) {
       throw KVError(

@@ -81,7 +81,7 @@ enum KeyspaceCommands {
         return .other
       }
     }
-    try await context.client.dropKeyspace(name, options: Options(timeout: context.timeout))
+    try await context.client.dropKeyspace(name, options: context.baseOptions)
     Console.out(context.form == .json ? "{\"dropped\":true}\n" : "OK\n")
     return .ok
   }

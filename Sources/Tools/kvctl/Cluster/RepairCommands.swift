@@ -64,7 +64,7 @@ enum RepairCommands {
     let isDryRun = context.settings.isOn("dry-run")
     let restores = context.settings.isOn("restore")
     if isDryRun, restores { throw UsageError("--restore and --dry-run cannot be used together") }
-    let view = try await context.client.map(CallOptions(timeout: TimeAmount(context.timeout)))
+    let view = try await context.client.map(context.baseOptions.core())
     let run = Run(
       context: context, isDryRun: isDryRun, restores: restores, partitions: view.map.partitions)
     return try await run.repair(try keyspaces(view, context.settings.text("keyspace")))

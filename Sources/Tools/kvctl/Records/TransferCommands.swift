@@ -57,7 +57,7 @@ enum TransferCommands {
     var file = try LineReader(path: path, isText: true)
     // Endpoints of two clusters are a usage error. Any other failure is reported for each record.
     do throws(KVError) {
-      _ = try await client.keyspaces(options: Options(timeout: context.timeout))
+      _ = try await client.keyspaces(options: context.baseOptions)
     } catch {
       if error.kind == .invalidArgument { throw error }
     }
@@ -138,7 +138,7 @@ enum TransferCommands {
     progress.clear()
     Console.err("\(Measure.records(done)) exported in \(Measure.decimal(progress.seconds)) s")
     do throws(KVError) {
-      let all = try await context.client.keyspaces(options: Options(timeout: context.timeout))
+      let all = try await context.client.keyspaces(options: context.baseOptions)
       if let note = omissionNote(exported: options.keyspace, of: all.map(\.name)) {
         Console.err(note)
       }

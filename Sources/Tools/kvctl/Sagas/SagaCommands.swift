@@ -117,7 +117,7 @@ enum SagaCommands {
     var left = 0
     // The cluster may hold far more than `limit` sagas. Keep only the newest ones in memory while
     // scanning.
-    _ = try await context.client.sagas(options: Options(timeout: context.timeout)) { saga in
+    _ = try await context.client.sagas(options: context.baseOptions) { saga in
       guard !isStuck || saga.state == .stuck else { return false }
       sagas.append(saga)
       if sagas.count >= 2 * limit {
@@ -166,7 +166,7 @@ enum SagaCommands {
     positionals: inputs
   ) { context in
     let (text, inputs) = try definition(context)
-    let options = Options(timeout: context.timeout)
+    let options = context.baseOptions
     let plan = try await context.client.sagaPlan(text, inputs: inputs, options: options)
     let map = try await context.client.map(try context.options()).map
     var table = Table([
@@ -202,7 +202,7 @@ enum SagaCommands {
       positionals: [id]
     ) { context in
       let id = try sagaID(context)
-      let options = Options(timeout: context.timeout)
+      let options = context.baseOptions
       switch name {
       case "abort": try await context.client.abortSaga(id, options: options)
       case "retry": try await context.client.retrySaga(id, options: options)
@@ -245,7 +245,7 @@ enum SagaCommands {
     let (text, inputs) = try definition(context)
     return try await context.client.startSaga(
       text, inputs: inputs, id: try context.settings.text("id").map(validated),
-      options: Options(timeout: context.timeout))
+      options: context.baseOptions)
   }
 
   /// Prints the saga's events as they occur, unless the output format is JSON. When the saga ends
@@ -253,7 +253,7 @@ enum SagaCommands {
   private static func follow(_ id: String, _ context: Context) async throws -> ExitCode {
     var timeline = SagaTimeline()
     var last: Saga?
-    let options = Options(timeout: context.timeout)
+    let options = context.baseOptions
     for try await saga in context.client.progress(ofSaga: id, options: options) {
       if context.form != .json {
         for line in timeline.newLines(in: saga) { Console.err("  \(line.escaped)") }
@@ -266,7 +266,7 @@ enum SagaCommands {
   }
 
   private static func find(_ id: String, _ context: Context) async throws -> Saga {
-    let saga = try await context.client.saga(id, options: Options(timeout: context.timeout))
+    let saga = try await context.client.saga(id, options: context.baseOptions)
     guard let saga else {
       throw KVError(.rejected, .notFound, "saga '\(id)' does not exist or is no longer retained")
     }

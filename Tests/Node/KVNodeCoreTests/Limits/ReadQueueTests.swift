@@ -11,7 +11,7 @@ import Testing
   private func read(_ number: UInt64, of connection: UInt64 = 1) -> NodeOutputs.Read {
     NodeOutputs.Read(
       number: number, group: GroupID(1), command: .get(keyspace: .default, key: "k"),
-      connection: ConnectionID(connection))
+      caller: Caller(connection: ConnectionID(connection), stream: 1))
   }
 
   /// What others have read from the files is in memory for those that wait: they take no place, and

@@ -1,0 +1,59 @@
+internal import KVBase
+internal import KVMetrics
+internal import KVNodeContract
+internal import KVWire
+
+/// Counts the requests that have ended, by operation and consistency level.
+struct RequestCounters {
+  private struct Series {
+    let labels: MetricsWriter.Labels
+    var results = [UInt64](repeating: 0, count: RequestResult.Kind.allCases.count)
+    var errors = [UInt64](repeating: 0, count: StatusCode.allCases.count)
+    var latency = LatencyHistogram()
+  }
+
+  /// The raw values of `Consistency`, and 0 for a request without a level.
+  private static var levels: Int { 7 }
+
+  /// A series exists from its first request on.
+  private var series: [Series] = []
+  /// The position in `series` of each combination of operation and level, or -1.
+  private var positions = [Int16](
+    repeating: -1, count: RequestArrival.Operation.allCases.count * levels)
+
+  /// `duration` is `nil` for a request that was not tracked.
+  mutating func count(_ request: RequestArrival, _ result: RequestResult, _ duration: TimeAmount?) {
+    let key = Int(request.operation.rawValue) * Self.levels + Int(request.level?.rawValue ?? 0)
+    if positions[key] < 0 { addSeries(for: request, key: key) }
+    let at = Int(positions[key])
+    series[at].results[Int(result.kind.rawValue)] += 1
+    if case .error = result.kind { series[at].errors[Int(result.code.rawValue)] += 1 }
+    if let duration { series[at].latency.record(nanoseconds: duration.nanoseconds) }
+  }
+
+  @inline(never) private mutating func addSeries(for request: RequestArrival, key: Int) {
+    positions[key] = Int16(series.count)
+    series.append(
+      Series(labels: [("operation", request.operationName), ("level", request.levelName)]))
+  }
+
+  func write(to writer: inout MetricsWriter) {
+    writer.begin("requests_total", .counter, "Client requests that have ended, with any result.")
+    for one in series { writer.sample(one.results.reduce(0, +), one.labels) }
+    writer.begin("request_results_total", .counter, "Client requests by result.")
+    for one in series {
+      for (kind, count) in zip(RequestResult.Kind.allCases, one.results) {
+        writer.sample(count, one.labels + [("result", kind.name)])
+      }
+    }
+    writer.begin("request_errors_total", .counter, "Client requests that failed, by status code.")
+    for one in series {
+      for (code, count) in zip(StatusCode.allCases, one.errors) where count > 0 {
+        writer.sample(count, one.labels + [("code", RequestResult.label("\(code)"))])
+      }
+    }
+    writer.begin(
+      "request_duration_seconds", .histogram, "Time from the arrival of a request to its reply.")
+    for one in series { writer.sample(one.latency, one.labels) }
+  }
+}

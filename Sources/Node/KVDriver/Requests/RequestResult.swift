@@ -1,0 +1,67 @@
+internal import KVCommand
+internal import KVNodeContract
+package import KVWire
+
+/// How a client request ended.
+package struct RequestResult: Sendable {
+  /// docs/operating/tracing.md defines these.
+  package enum Kind: UInt8, Sendable, CaseIterable {
+    case ok, notFound, declined, redirect, cancelled, disconnected, untracked, error
+
+    package var name: String { self == .notFound ? "not_found" : "\(self)" }
+  }
+
+  package var kind: Kind
+  /// The status code of an error, and otherwise `ok`.
+  package var code = StatusCode.ok
+  /// False if the node refused the request without starting it.
+  var wasStarted = true
+
+  init(_ kind: Kind) { self.kind = kind }
+
+  private init(error code: StatusCode) { (kind, self.code) = (.error, code) }
+
+  init(_ reply: Reply) {
+    switch reply {
+    case .applied(let result, _): self.init(result)
+    case .read(.record(nil), _): self.init(.notFound)
+    case .read(.keyspaceDropped, _): self.init(error: .notFound)
+    case .read(.tooLarge, _): self.init(error: .resourceExhausted)
+    case .values(let found, _): self.init(found.values.isEmpty ? .notFound : .ok)
+    case .failed(let failure): self.init(failure)
+    default: self.init(.ok)
+    }
+  }
+
+  private init(_ result: CommandResult) {
+    if case .written = result {
+      self.init(.ok)
+      return
+    }
+    switch result.conclusion {
+    case .effective, .other: self.init(.ok)
+    case .conditionFailed, .outOfRange, .refused: self.init(.declined)
+    case .sessionRefused: self.init(error: .aborted)
+    case .misuse: self.init(error: .invalidArgument)
+    case .keyspaceDropped: self.init(error: .notFound)
+    }
+  }
+
+  private init(_ failure: Failure) {
+    switch failure.reason {
+    case .notLeader, .notReplica, .mapBehind, .shuttingDown:
+      let isRedirect = failure.code == .unavailable && failure.notStarted
+      self = isRedirect ? Self(.redirect) : Self(error: failure.code)
+    default: self = failure.code == .cancelled ? Self(.cancelled) : Self(error: failure.code)
+    }
+    wasStarted = !failure.notStarted
+  }
+
+  /// The name of the status code in metrics, log lines and spans.
+  package var codeName: String { Self.label("\(code)") }
+
+  /// Converts the name of an enum case to snake case.
+  static func label(_ name: String) -> String {
+    name.map { $0.isUppercase ? "_" + $0.lowercased() : String($0) }.joined()
+  }
+}

@@ -1,0 +1,112 @@
+package import KVBase
+internal import KVMetrics
+internal import KVNodeContract
+internal import KVState
+internal import KVWire
+
+/// Selects the requests that the driver reports individually, for the slow-request log and traces.
+package struct RequestReporting {
+  /// The duration from which a request is slow, or `nil` if none is.
+  package var slowThreshold: TimeAmount?
+  /// The share of the requests without a `traceparent` to sample, or `nil` to sample no request.
+  package var sampleRatio: Double?
+  package var seed: UInt64
+  /// Called on the event loop with each request that is slow or sampled. It must not pass an input
+  /// to the driver.
+  package var report: (FinishedRequest, _ isSlow: Bool, _ isSampled: Bool, StageClock) -> Void
+
+  package init(
+    slowThreshold: TimeAmount?, sampleRatio: Double?, seed: UInt64,
+    report: @escaping (FinishedRequest, Bool, Bool, StageClock) -> Void
+  ) {
+    self.slowThreshold = slowThreshold
+    self.sampleRatio = sampleRatio
+    self.seed = seed
+    self.report = report
+  }
+}
+
+/// Follows each client request from its arrival to its reply or the end of its connection, and
+/// counts it exactly once. It only reads the core's outputs, uses the times that the driver has
+/// already taken, and allocates nothing for a request that is neither slow nor sampled.
+struct RequestTracker {
+  private var inFlight: InFlightRequests
+  private var counters = RequestCounters()
+  private var clock = StageClock()
+  private let reporting: RequestReporting?
+  private let slowThreshold: TimeAmount
+  private let sampleRatio: Double?
+  /// Separate from the core's generator, so that sampling changes none of its draws.
+  private var random: SeededRandom
+  private var slowCount: UInt64 = 0
+
+  init(limit: Int, _ reporting: RequestReporting?) {
+    self.reporting = reporting
+    slowThreshold = reporting?.slowThreshold ?? TimeAmount(nanoseconds: .max)
+    sampleRatio = reporting?.sampleRatio
+    random = SeededRandom(seed: reporting?.seed ?? 0)
+    inFlight = InFlightRequests(limit: limit, seed: random.next())
+  }
+
+  /// Called before the driver executes `outputs`. Takes their arrivals and ended clients. The loops
+  /// use indices, because iterating would copy and retain each element.
+  mutating func observe(_ outputs: inout NodeOutputs, now: Instant) {
+    for at in outputs.arrivals.indices {
+      let request = TrackedRequest(
+        arrival: outputs.arrivals[at], admitted: now, firstWrite: clock.submitted)
+      if !inFlight.insert(request) { counters.count(request.arrival, .init(.untracked), nil) }
+    }
+    outputs.arrivals.empty()
+    for at in outputs.persists.indices {
+      clock.writeSubmitted(outputs.persists[at].number, at: now)
+    }
+    for at in outputs.replies.indices {
+      guard let request = inFlight.remove(outputs.replies[at].caller) else { continue }
+      let wasApplied = if case .applied = outputs.replies[at].reply { true } else { false }
+      let result = RequestResult(outputs.replies[at].reply)
+      finish(FinishedRequest(request: request, result: result, end: now, wasApplied: wasApplied))
+    }
+    // This follows the replies, which belong to the previous batch of their group.
+    for at in outputs.applies.indices { clock.applyStarted(outputs.applies[at].group, at: now) }
+    for at in outputs.reads.indices {
+      inFlight.update(outputs.reads[at].caller) { $0.readReleased = now }
+    }
+    guard !outputs.endedClients.isEmpty else { return }
+    for request in inFlight.removeAll(of: outputs.endedClients) {
+      finish(
+        FinishedRequest(request: request, result: .init(.disconnected), end: now, wasApplied: false)
+      )
+    }
+    outputs.endedClients.empty()
+  }
+
+  mutating func writesDurable(through number: UInt64, at now: Instant) {
+    clock.writesDurable(through: number, at: now)
+  }
+
+  private mutating func finish(_ finished: FinishedRequest) {
+    counters.count(finished.request.arrival, finished.result, finished.duration)
+    if finished.duration >= slowThreshold || sampleRatio != nil { reportIfSelected(finished) }
+  }
+
+  @inline(never) private mutating func reportIfSelected(_ finished: FinishedRequest) {
+    let arrival = finished.request.arrival
+    // Steps of repairs and backups are long by design.
+    let isSlow = finished.duration >= slowThreshold && arrival.operation != .admin
+    var isSampled = false
+    if let sampleRatio {
+      isSampled =
+        arrival.traceparent?.isSampled ?? (Double(random.next() >> 11) * 0x1p-53 < sampleRatio)
+    }
+    if isSlow { slowCount += 1 }
+    if isSlow || isSampled { reporting?.report(finished, isSlow, isSampled, clock) }
+  }
+
+  func write(to writer: inout MetricsWriter) {
+    counters.write(to: &writer)
+    writer.single("requests_in_flight", .gauge, "Client requests without a reply.", inFlight.count)
+    writer.single(
+      "slow_requests_total", .counter, "Client requests that took --slow-request or longer.",
+      slowCount)
+  }
+}

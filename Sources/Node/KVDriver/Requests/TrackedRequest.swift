@@ -1,0 +1,30 @@
+package import KVBase
+package import KVNodeContract
+internal import KVWire
+
+/// A client request in flight.
+package struct TrackedRequest: Sendable {
+  package let arrival: RequestArrival
+  /// The end of the event loop iteration in which the request arrived.
+  let admitted: Instant
+  /// The position in the `StageClock` of the first log write after the arrival.
+  let firstWrite: Int
+  /// When the core released a cp read to the state store.
+  var readReleased: Instant?
+}
+
+/// A request that has been replied to, or whose connection has closed.
+package struct FinishedRequest: Sendable {
+  package let request: TrackedRequest
+  package let result: RequestResult
+  package let end: Instant
+  /// Whether the reply has the result of an applied log entry.
+  let wasApplied: Bool
+
+  package var duration: TimeAmount { end - request.arrival.time }
+}
+
+extension RequestArrival {
+  package var operationName: String { RequestResult.label("\(operation)") }
+  package var levelName: String { level?.name ?? "none" }
+}

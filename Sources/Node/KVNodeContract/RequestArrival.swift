@@ -1,0 +1,79 @@
+package import KVBase
+package import KVCommand
+package import KVWire
+
+/// A client request that the core has received. It holds neither keys nor values.
+package struct RequestArrival: Sendable {
+  package enum Operation: UInt8, Sendable, CaseIterable {
+    case get, multiGet, scan, put, delete, add, append
+    /// A write and a read of the keyspace that stores sagas.
+    case saga, sagaRead
+    case endSession, map, status, health
+    /// Any other request, such as a membership change or a step of a repair.
+    case admin
+    /// A request that could not be decoded or translated.
+    case unknown
+
+    package var isWrite: Bool {
+      switch self {
+      case .put, .delete, .add, .append, .saga, .endSession: true
+      case .get, .multiGet, .scan, .sagaRead, .map, .status, .health, .admin, .unknown: false
+      }
+    }
+  }
+
+  package var time: Instant
+  package var caller: Caller
+  package var keyspace: KeyspaceID?
+  /// The group and the mode are `nil` if the router did not select an engine.
+  package var group: GroupID?
+  package var mode: KeyspaceMode?
+  package var operation = Operation.unknown
+  /// The requested level. Routing replaces `nil` with the keyspace's default.
+  package var level: Consistency?
+  package var traceparent: TraceParent?
+
+  /// Describes a request that could not be decoded.
+  package init(from caller: Caller, at time: Instant) {
+    self.caller = caller
+    self.time = time
+  }
+
+  package init(_ request: Request, from caller: Caller, at time: Instant) {
+    self.init(from: caller, at: time)
+    level = request.consistency
+    traceparent = request.traceparent
+    switch request.body {
+    case .mutate(let command, _): classify(command.body)
+    case .read(let command): classify(command)
+    case .map: operation = .map
+    case .status: operation = .status
+    case .health: operation = .health
+    default: operation = .admin
+    }
+  }
+
+  private mutating func classify(_ body: CommandBody) {
+    guard case .mutate(let keyspace, _, let mutation) = body else {
+      operation = if case .endSession = body { .endSession } else { .admin }
+      return
+    }
+    self.keyspace = keyspace
+    switch mutation {
+    case .put: operation = keyspace == .sagas ? .saga : .put
+    case .delete: operation = .delete
+    case .add: operation = .add
+    case .append: operation = .append
+    }
+  }
+
+  private mutating func classify(_ read: ReadCommand) {
+    switch read {
+    case .get(let keyspace, _): (operation, self.keyspace) = (.get, keyspace)
+    case .multiGet(let keyspace, _): (operation, self.keyspace) = (.multiGet, keyspace)
+    case .scan(let scan): (operation, keyspace) = (.scan, scan.keyspace)
+    case .pending(let plain): classify(plain)
+    }
+    if keyspace == .sagas { operation = .sagaRead }
+  }
+}
