@@ -8,6 +8,7 @@ internal import KVNodeContract
 internal import KVNodeCore
 internal import KVRocks
 internal import KVState
+internal import KVTracing
 
 /// The event loop of a server. It is an actor that runs on that loop, passes socket events and
 /// ticks to the `NodeDriver`, measures the disk, and stops the process.
@@ -18,6 +19,7 @@ actor Worker {
   let driver: NodeDriver<ServerIO>
   let io: ServerIO
   nonisolated let metricsThread: ThreadPool
+  let spans: SpanExporter?
   private let configuration: ServerConfiguration
   private let stores: OpenedStores
   private let reports: WriterThread<String>
@@ -51,12 +53,15 @@ actor Worker {
     let io = ServerIO(logger: try NodeLogger(configuration, write: write))
     reports = io.logger.lines
     metricsThread = io.threads.metrics
+    let reporter = RequestReporter(configuration, io: io)
+    spans = reporter.exporter
     var seed = SystemRandomNumberGenerator()
     driver = NodeDriver(
       configuration: configuration.node, recovery: stores.recovery,
       stores: NodeStores(
         log: stores.log, machines: stores.machines.value, apStates: stores.apStates.value),
-      files: stores.directory, io: io, random: SeededRandom(seed: seed.next()))
+      files: stores.directory, io: io, random: SeededRandom(seed: seed.next()),
+      reporting: reporter.reporting)
     self.io = io
   }
 
@@ -241,7 +246,7 @@ actor Worker {
     let history = driver.withCore { core, _ in core.history }
     // Use a separate thread, because joining threads blocks and the event loop must keep running to
     // close its connections.
-    _ = NamedThread(name: "kv-stop") { [loop, reports, onStop] in
+    _ = NamedThread(name: "kv-stop") { [loop, reports, spans, onStop] in
       machines.value.store.cancelCompactions()
       logThread?.stop()
       threads.stop()
@@ -253,6 +258,7 @@ actor Worker {
       threads.compactions.stop()
       loop.stop()
       directory.release()
+      spans?.stop()
       if let problem { reports.append("error: stopped: \(problem)") }
       reports.stop()
       onStop(problem)

@@ -70,6 +70,7 @@ enum NodeSettings {
     _ = checked { try LogFormat.isJSON(settings) }
     _ = checked { try LogFormat.lowestLevel(settings) }
     configuration.eventsFile = settings.text("events")
+    configuration.tracing = checked { try TracingFlags.settings(settings) } ?? TracingSettings()
     configuration.cacheBytes = checked { try settings.bytes("cache", in: 1 << 20...Int.max) }
     if settings.isExplicit("partitions") { configuration.givenPartitions = node.partitions }
     if settings.isExplicit("replication") { configuration.givenReplication = node.replication }
