@@ -93,6 +93,9 @@ let package = Package(
     .systemLibrary(
       name: "CXXHash", path: "Sources/System/CXXHash", pkgConfig: "libxxhash",
       providers: [.apt(["libxxhash-dev"])]),
+    .systemLibrary(
+      name: "CMicroHTTPD", path: "Sources/System/CMicroHTTPD", pkgConfig: "libmicrohttpd",
+      providers: [.apt(["libmicrohttpd-dev"])]),
     .systemLibrary(name: "CMalloc", path: "Sources/System/CMalloc"),
     .systemLibrary(name: "CStatx", path: "Sources/System/CStatx"),
     .systemLibrary(name: "CEpoll", path: "Jepsen-lite/CEpoll"),
@@ -126,6 +129,7 @@ let package = Package(
     library("KVBackup", in: .storage, ["KVState", "KVLog"]),
     library("KVLoop", in: .network, ["KVBase", "CLibUV"]),
     // Layer 5.
+    library("KVHTTP", in: .network, ["KVLoop", "CMicroHTTPD"]),
     library("KVDriver", in: .node, ["KVNodeCore", "KVMetrics"]),
     library("KVMigration", in: .storage, ["KVRocks", "KVFiles", "KVPlacement"]),
     library(
@@ -136,7 +140,7 @@ let package = Package(
     // Layer 6.
     library("KVClientFoundation", in: .client, ["KVClient"]),
     library("KVCommandLine", in: .tools, ["KVClient", "KVMoves", "KVText"]),
-    tool("kvnode", ["KVServer", "KVCommandLine"]),
+    tool("kvnode", ["KVServer", "KVCommandLine", "KVHTTP"]),
     tool("kvctl", ["KVClient", "KVCommandLine"]),
     tool("kvbench", ["KVClient", "KVCommandLine"]),
     // The harness.
@@ -188,6 +192,7 @@ let package = Package(
     tests("KVCommandLineTests", in: .tools, ["KVCommandLine"]),
     tests("KVNodeCoreTests", in: .node, ["KVDriver", "GoldenBytes"], exclude: ["Transcripts"]),
     tests("KVLoopTests", in: .network, ["KVLoop", "KVWire"]),
+    tests("KVHTTPTests", in: .network, ["KVHTTP"]),
     tests("KVServerTests", in: .node, ["KVServer"]),
     tests("KVNodeTests", in: .tools, ["kvnode"]),
     tests("AdviceTests", in: .node, ["KVServer", "JepsenFaults", "kvnode", "kvctl"]),

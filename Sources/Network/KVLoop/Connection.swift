@@ -105,14 +105,13 @@ package final class Connection: LoopHandle, @unchecked Sendable {
   // MARK: Reading
 
   /// Stops reading until `resumeReading`, so that the peer's writes fill the socket buffers.
-  /// For tests: simulates a peer that does not read.
   package func pauseReading() {
     loop.checkCurrent()
     pausedByOwner = true
     updateReading()
   }
 
-  /// For tests: undoes `pauseReading`.
+  /// Undoes `pauseReading`.
   package func resumeReading() {
     loop.checkCurrent()
     pausedByOwner = false

@@ -215,6 +215,13 @@ package struct NodeCore: Sendable {
   /// Whether the node has finished all work after `shutdown` and can exit.
   package var isDrained: Bool { shard.isDrained && host.haveClientsLeft }
 
+  /// Whether the node runs its replicas as a member of a bootstrapped cluster. It may still lack a
+  /// quorum.
+  package var canServe: Bool { host.isAdmitted && host.holdsPartitions && host.map.isBootstrapped }
+
+  /// See `NodeReport.waitsFor`.
+  package var waitsFor: String { host.waitsFor }
+
   /// The ID of the last compaction that a client requested. The server runs it once, and reports
   /// the result in `NodeGauges.compactions`.
   package var requestedCompaction: UInt64? { compactions.admitted }

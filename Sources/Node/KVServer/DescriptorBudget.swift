@@ -16,15 +16,15 @@ struct DescriptorBudget {
   let tables: Int
   let clients: Int
 
-  /// Throws if `limit` leaves no room for clients.
-  init(limit: Int, _ node: NodeConfiguration) throws(Server.StartError) {
+  /// Throws if `limit` leaves no room for clients. `reserved` descriptors are left unused.
+  init(limit: Int, _ node: NodeConfiguration, reserved: Int = 0) throws(Server.StartError) {
     // Every retained log segment is open.
     let logBytes = max(node.logKeepBytes, NodeLimits.transferLogBytes)
     let segments = [logBytes, node.flushBytes].reduce(0) {
       $0 + $1 / ServerConfiguration.defaultSegmentBytes
     }
     // A node has one connection to each peer, and one from it.
-    let fixed = Self.others + segments + 2 * ServerLimits.connectionsForNodes
+    let fixed = Self.others + reserved + segments + 2 * ServerLimits.connectionsForNodes
     let spare = limit - fixed
     tables = min(RocksOptions().maximumOpenFiles, max(Self.fewestTables, spare / 2))
     clients = spare - tables
@@ -33,6 +33,12 @@ struct DescriptorBudget {
         "the limit of open files is \(limit), but the node needs at least "
           + "\(fixed + Self.fewestTables + Self.fewestClients): raise it with 'ulimit -n'")
     }
+  }
+
+  /// Divides the highest limit that the process may have.
+  init(_ configuration: ServerConfiguration) throws(Server.StartError) {
+    try self.init(
+      limit: Self.raiseLimit(), configuration.node, reserved: configuration.reservedDescriptors)
   }
 
   /// Raises the soft limit of open files to the hard limit, and returns the resulting limit.

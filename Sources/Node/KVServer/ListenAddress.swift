@@ -1,6 +1,6 @@
 internal import Glibc
 internal import KVBase
-internal import KVLoop
+package import KVLoop
 
 /// Resolves a node's listen address and turns failures into error messages with a remedy.
 enum ListenAddress {
@@ -9,7 +9,8 @@ enum ListenAddress {
   /// Repeats a failed name lookup for up to `timeout`, because the DNS record of a new container
   /// or machine may appear only after its process has started.
   static func find(
-    _ text: String, timeout: TimeAmount = .zero, log: (String) -> Void = { _ in },
+    _ text: String, flag: String = "--listen", timeout: TimeAmount = .zero,
+    log: (String) -> Void = { _ in },
     resolve: (HostPort) throws(LoopError) -> HostPort = Listener.numericAddress
   ) throws(Server.StartError) -> HostPort {
     guard let address = HostPort(parsing: text) else {
@@ -22,7 +23,7 @@ enum ListenAddress {
         return try resolve(address)
       } catch {
         guard error.kind == .nameNotFound, SystemClock.instant() < deadline else {
-          throw Server.StartError(sentence(error.kind, address) ?? error.description)
+          throw Server.StartError(sentence(error.kind, address, flag) ?? error.description)
         }
       }
       if !hasWarned {
@@ -33,20 +34,30 @@ enum ListenAddress {
     }
   }
 
-  private static func sentence(_ kind: LoopError.Kind, _ address: HostPort) -> String? {
+  private static func sentence(
+    _ kind: LoopError.Kind, _ address: HostPort, _ flag: String
+  ) -> String? {
     switch kind {
     case .addressInUse:
       "\(address) is in use by another program, perhaps a node that is still running: stop that "
-        + "program, or choose another address with --listen"
+        + "program, or choose another address with \(flag)"
     case .addressNotAvailable:
-      "\(address) is not an address of this machine: choose a local address with --listen, or "
+      "\(address) is not an address of this machine: choose a local address with \(flag), or "
         + "0.0.0.0:\(address.port) for all local addresses"
     case .permissionDenied:
-      "permission denied to listen on \(address): choose a port of 1024 or above with --listen"
+      "permission denied to listen on \(address): choose a port of 1024 or above with \(flag)"
     case .nameNotFound:
       "can't resolve the listen host '\(address.host)': correct the name, or choose an "
-        + "address with --listen, such as 0.0.0.0:\(address.port)"
+        + "address with \(flag), such as 0.0.0.0:\(address.port)"
     default: nil
     }
+  }
+}
+
+extension ServerConfiguration {
+  /// Returns the numeric address of the HTTP port, if there is one. Throws if it cannot be used.
+  package func resolveHTTPAddress(log: (String) -> Void) throws -> HostPort? {
+    guard let http else { return nil }
+    return try ListenAddress.find(http, flag: "--http", timeout: listenNameTimeout, log: log)
   }
 }

@@ -12,12 +12,15 @@ final class LogThread: Sendable {
 
   /// Starts the thread. `done` is called on the log thread each time that queued writes have become
   /// durable, or with an error that stops the node.
-  init(log: FileLog, done: @escaping @Sendable (Result<LogWriter.Written, StorageError>) -> Void) {
+  init(
+    log: FileLog, monitor: HealthMonitor = HealthMonitor(),
+    done: @escaping @Sendable (Result<LogWriter.Written, StorageError>) -> Void
+  ) {
     let queue = queue
     // Passing the log to the new thread is safe. The log requires that append, sync and compact are
     // called from a single thread, and only the log thread calls them.
     let log = Unchecked(log)
-    thread = NamedThread(name: "kv-log") { Self.run(queue, log.value, done) }
+    thread = NamedThread(name: "kv-log") { Self.run(queue, log.value, monitor, done) }
   }
 
   func append(_ work: LogWriter.Work) { queue.append(work) }
@@ -30,12 +33,17 @@ final class LogThread: Sendable {
   }
 
   private static func run(
-    _ queue: BlockingQueue<LogWriter.Work>, _ log: FileLog,
+    _ queue: BlockingQueue<LogWriter.Work>, _ log: FileLog, _ monitor: HealthMonitor,
     _ done: @Sendable (Result<LogWriter.Written, StorageError>) -> Void
   ) {
     while let work = queue.takeAll() {
+      monitor.recordLog(busySince: SystemClock.instant())
+      defer { monitor.recordLog(busySince: nil) }
       do throws(StorageError) {
-        try execute(work, log) { done(.success($0)) }
+        try execute(work, log) {
+          done(.success($0))
+          monitor.recordLog(busySince: SystemClock.instant())
+        }
       } catch {
         return done(.failure(error))
       }

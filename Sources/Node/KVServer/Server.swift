@@ -43,7 +43,7 @@ package final class Server: Sendable {
     let listen = try ListenAddress.find(
       configuration.listen, timeout: configuration.listenNameTimeout, log: log)
     address = listen.description
-    let descriptors = try DescriptorBudget(limit: DescriptorBudget.raiseLimit(), configuration.node)
+    let descriptors = try DescriptorBudget(configuration)
     configuration.node.clientLimit = descriptors.clients
     let opened = try OpenedStores(&configuration, openTables: descriptors.tables, log: log)
     if configuration.isJoinGiven, let map = opened.map,
@@ -87,7 +87,7 @@ package final class Server: Sendable {
   {
     _ = try ListenAddress.find(
       configuration.listen, timeout: configuration.listenNameTimeout, log: log)
-    _ = try DescriptorBudget(limit: DescriptorBudget.raiseLimit(), configuration.node)
+    _ = try DescriptorBudget(configuration)
     try DataDirectory.checkAccess(configuration.dataDirectory)
   }
 
@@ -97,6 +97,9 @@ package final class Server: Sendable {
     let worker = worker
     _ = loop.post { worker.assumeIsolated { $0.beginShutdown() } }
   }
+
+  /// The node's liveness and readiness. Does not wait for the event loop or the disk.
+  package var health: NodeHealth { worker.healthMonitor.health() }
 
   /// Reopens the events file, after a log rotation has renamed it.
   package func reopenFiles() {

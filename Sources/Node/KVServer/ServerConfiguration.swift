@@ -13,6 +13,10 @@ package struct ServerConfiguration: Sendable {
   package var listen: String
   /// How long a start waits for the host name in `listen` to resolve.
   var listenNameTimeout = TimeAmount.seconds(15)
+  /// The address of the HTTP port as `host:port`, or `nil` if there is none.
+  package var http: String?
+  /// File descriptors that the process needs for other purposes, such as the HTTP port.
+  package var reservedDescriptors = 0
   package var eventsFile: String?
   /// Size of the state store's block cache in bytes, or `nil` for the default.
   package var cacheBytes: Int?

@@ -10,6 +10,10 @@ enum ServerLimits {
   static var peerOutputBytes: Int { 64 << 20 }
   /// Maximum time a thread waits for room in a full event loop queue. The post then fails.
   static var postTimeout: TimeAmount { .seconds(5) }
+  /// Time without progress of the event loop or the log after which the node is not ready.
+  static var stallUntilNotReady: TimeAmount { .seconds(3) }
+  /// Time without such progress after which the node is not live.
+  static var stallUntilNotLive: TimeAmount { .seconds(20) }
   /// Number of threads for scans. Further jobs are queued.
   static var scanThreads: Int { 2 }
   /// Maximum number of events queued for the `--events` file. Further events are dropped.

@@ -17,6 +17,7 @@ actor Worker {
 
   let driver: NodeDriver<ServerIO>
   let io: ServerIO
+  nonisolated let healthMonitor = HealthMonitor()
   private let configuration: ServerConfiguration
   private let stores: OpenedStores
   private let reports: WriterThread<String>
@@ -62,7 +63,7 @@ actor Worker {
     RocksStore.disablePerfCounters()
     let loop = loop
     io.worker = self
-    io.logThread = LogThread(log: stores.log) { [weak self] result in
+    io.logThread = LogThread(log: stores.log, monitor: healthMonitor) { [weak self] result in
       guard let self else { return }
       // The post cannot fail for lack of room, because the core has only a few log writes in
       // flight.
@@ -80,6 +81,7 @@ actor Worker {
     self.timer = timer
     nextTurn = LoopTimer(loop: loop) {}
     driver.start()
+    sampleHealth()
   }
 
   /// Writes a line to the node's log output. Can be called from any thread.
@@ -115,6 +117,7 @@ actor Worker {
 
   private func tick() {
     ticksSinceGauges += 1
+    if ticksSinceGauges.isMultiple(of: 10) { sampleHealth() }
     // These measurements query the stores, which is too expensive to do on every 10 ms tick.
     if ticksSinceGauges >= 100 {
       ticksSinceGauges = 0
@@ -132,6 +135,15 @@ actor Worker {
     if let job = volumeMeter.tick(logBytes: log.bytesWritten, ballastBytes: ballast) {
       inBackground(io.threads.space, job) { $0.volumeMeter.finished($1) }
     }
+  }
+
+  private func sampleHealth() {
+    guard !hasStopped else { return }
+    let sample = driver.withCore { [node = configuration.node.node] core, _ in
+      HealthMonitor.Sample(
+        canServe: core.canServe, waitsFor: core.waitsFor, memberState: core.map.member(node)?.state)
+    }
+    healthMonitor.record(sample, now: SystemClock.instant())
   }
 
   /// Called after the event loop has read all available input.
@@ -207,6 +219,7 @@ actor Worker {
 
   func beginShutdown() {
     guard shutdownDeadline == nil, !hasStopped else { return stop(nil) }
+    healthMonitor.shutdownBegan()
     report("shutting down: transferring leaderships")
     shutdownDeadline = SystemClock.instant() + .seconds(10)
     driver.step(.shutdown)
@@ -228,6 +241,7 @@ actor Worker {
   func stop(_ problem: String?) {
     guard !hasStopped else { return }
     hasStopped = true
+    healthMonitor.loopStopped()
     timer?.close()
     nextTurn?.close()
     listener?.close()

@@ -25,6 +25,10 @@ enum NodeFlags {
       "address to listen on, if it differs from the address that other nodes use (default: this"
         + " node's entry in --peers, otherwise 127.0.0.1:7400+ID)"),
     Flag(
+      "http", value: "HOST:PORT",
+      "address for the probes /livez and /readyz, metrics and the dashboard, by convention the"
+        + " node's port plus 1000 (default: no HTTP port)"),
+    Flag(
       "mode", value: "MODE", default: "cp",
       "mode of the keyspace named 'default': cp or ap; fixed when the cluster is created. With ap,"
         + " it uses last-write-wins and consistency level 'quorum'. 'kvctl keyspace create' adds"

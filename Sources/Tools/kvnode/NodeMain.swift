@@ -79,7 +79,15 @@ enum NodeMain {
     stopped.block()
     let log: @Sendable (String) -> Void = { Console.err(logLine($0, node: id)) }
     if let planted { log(planted) }
-    if let join = try NodeSettings.join(settings, configuration) {
+    let join = try NodeSettings.join(settings, configuration)
+    let service = ServiceNotifier(socketName: Console.environment["NOTIFY_SOCKET"], log: log)
+    let http = HTTPPort()
+    do { try http.open(configuration, log: log) } catch {
+      Console.err("kvnode \(id): can't start: \(error)".escaped)
+      ExitCode.other.exit()
+    }
+    if let join {
+      service.starting("joining the cluster through \(join.contact)")
       do {
         try Server.checkStart(configuration, log: log)
         try join.prepare(&configuration)
@@ -89,6 +97,7 @@ enum NodeMain {
         ExitCode.other.exit()
       }
     }
+    service.starting("opening the data directory")
     let server: Server
     do {
       server = try Server(configuration, log: log) { problem in
@@ -99,10 +108,13 @@ enum NodeMain {
         "kvnode \(id): can't start: \((error as? StorageError)?.withRemedy ?? "\(error)")".escaped)
       ExitCode.other.exit()
     }
+    http.nodeStarted(server)
+    service.ready("listening on \(server.address)")
     log("listening on \(server.address), data in \(configuration.dataDirectory)")
     var requests = StopRequests()
     stopped.wait(onHangUp: server.reopenFiles)
     _ = requests.add(at: ContinuousClock().now)
+    service.stopping()
     server.beginShutdown()
     repeat { stopped.wait {} } while requests.add(at: ContinuousClock().now) != .stopAtOnce
     server.report(last: "received a second stop signal: stopping immediately")

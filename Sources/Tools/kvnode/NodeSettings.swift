@@ -4,6 +4,7 @@ import KVClientCore
 import KVCommand
 import KVCommandLine
 import KVFiles
+import KVHTTP
 internal import KVNodeContract
 import KVNodeCore
 import KVServer
@@ -68,6 +69,8 @@ enum NodeSettings {
     var configuration = ServerConfiguration(
       node: node, dataDirectory: settings.text("data-dir") ?? "./kvnode-\(id ?? 1)", listen: listen)
     configuration.eventsFile = settings.text("events")
+    configuration.http = checked { try http(settings, listen: listen) }
+    if configuration.http != nil { configuration.reservedDescriptors += HTTPLimits().descriptors }
     configuration.cacheBytes = checked { try settings.bytes("cache", in: 1 << 20...Int.max) }
     if settings.isExplicit("partitions") { configuration.givenPartitions = node.partitions }
     if settings.isExplicit("replication") { configuration.givenReplication = node.replication }
@@ -128,6 +131,16 @@ enum NodeSettings {
       )
     }
     return "127.0.0.1:\(portBase + id)"
+  }
+
+  /// Returns the address of `--http`. An empty value turns the port off.
+  private static func http(_ settings: Settings, listen: String) throws(UsageError) -> String? {
+    guard let text = settings.text("http"), !text.isEmpty else { return nil }
+    let http = try address(text, "--http: '\(text)'")
+    guard http != listen else {
+      throw UsageError("--http \(http) is the node's listen address: choose another port")
+    }
+    return http
   }
 
   private static let portBase: UInt32 = 7400

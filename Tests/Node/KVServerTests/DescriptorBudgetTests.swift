@@ -11,6 +11,11 @@ import Testing
     #expect(budget.tables == tables && budget.clients == clients)
   }
 
+  @Test func reservedDescriptorsAreNotGivenToClients() throws {
+    let configuration = DataDirectoryTests.configuration("unused").node
+    #expect(try DescriptorBudget(limit: 1024, configuration, reserved: 208).clients == 478 - 208)
+  }
+
   @Test func aLongerLogNeedsMoreDescriptors() throws {
     var configuration = DataDirectoryTests.configuration("unused").node
     configuration.logKeepBytes = 16 << 30

@@ -3,7 +3,7 @@
 enum Layers {
   static let table: [(module: String, imports: [String])] = [
     ("CRocksDB", []), ("CLibUV", []), ("CXXHash", []), ("CMalloc", []), ("CStatx", []),
-    ("CEpoll", []),
+    ("CEpoll", []), ("CMicroHTTPD", []),
     ("KVBase", ["CXXHash"]),
     ("KVText", []),
     ("KVMetrics", []),
@@ -28,6 +28,7 @@ enum Layers {
     ("KVRocks", ["KVState", "CRocksDB"]),
     ("KVFiles", ["KVLog", "CStatx"]),
     ("KVLoop", ["KVBase", "CLibUV"]),
+    ("KVHTTP", ["KVLoop", "CMicroHTTPD"]),
     ("KVBackup", ["KVState", "KVLog"]),
     ("KVDriver", ["KVNodeCore", "KVMetrics"]),
     ("KVMigration", ["KVRocks", "KVFiles", "KVPlacement"]),
@@ -37,7 +38,7 @@ enum Layers {
     ("KVClient", ["KVClientCore", "KVLoop", "KVSaga"]),
     ("KVClientFoundation", ["KVClient"]),
     ("KVCommandLine", ["KVClient", "KVMoves", "KVText"]),
-    ("kvnode", ["KVServer", "KVCommandLine"]),
+    ("kvnode", ["KVServer", "KVCommandLine", "KVHTTP"]),
     ("kvctl", ["KVClient", "KVCommandLine"]),
     ("kvbench", ["KVClient", "KVCommandLine"]),
     ("JepsenNetwork", ["KVBase", "CEpoll"]),
@@ -66,7 +67,7 @@ enum Layers {
 
   /// Modules that call the system: files, sockets, threads, signals.
   static let system: Set<String> = [
-    "KVBase", "KVRocks", "KVFiles", "KVLoop", "KVServer", "KVClient", "KVCommandLine",
+    "KVBase", "KVRocks", "KVFiles", "KVLoop", "KVServer", "KVClient", "KVCommandLine", "KVHTTP",
     "JepsenSupport", "JepsenCheck", "JepsenSimulation", "JepsenCluster", "JepsenCrash", "JepsenRun",
     "JepsenHistory", "JepsenNetwork", "JepsenFaults", "JepsenReport",
     "kvnode", "kvctl", "kvbench", "jepsen-lite",

@@ -22,6 +22,13 @@ import Testing
     return try NodeSettings.configuration(settings, version: "test")
   }
 
+  @Test func theHTTPPortIsOffUnlessItHasAnAddressOfItsOwn() throws {
+    #expect(try server(["--id", "1"]).http == nil)
+    #expect(try server(["--id", "1", "--http", "127.0.0.1:8401"]).reservedDescriptors >= 208)
+    #expect(try refusal(["--id", "1", "--http", "8401"]).contains("--http: '8401' has no host"))
+    #expect(try refusal(["--id", "1", "--http", "127.0.0.1:7401"]).contains("listen address"))
+  }
+
   @Test func theVerifyIntervalIsADayUnlessItIsSetOrDisabled() throws {
     #expect(try node(["--id", "1"]).verifyInterval == .seconds(86_400))
     #expect(try node(["--id", "1", "--verify-interval", "5m"]).verifyInterval == .seconds(300))

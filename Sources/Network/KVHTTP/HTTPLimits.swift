@@ -1,0 +1,34 @@
+package import KVBase
+
+/// The limits of an HTTP server. The variables can be lowered for tests.
+package struct HTTPLimits: Sendable {
+  /// Maximum number of connections. A further one replaces the least recently used connection, so
+  /// that idle or slow clients cannot lock out a probe.
+  package var connections = 64
+  /// Maximum number of running handlers per route. Further requests get status 503. The handler of
+  /// a closed connection is cancelled, but it counts until it returns.
+  package var handlersPerRoute = 64
+  /// Maximum time between requests. The connection is then closed.
+  package var idleTimeout = TimeAmount.seconds(120)
+  /// Maximum time from a request's first byte until its whole response is buffered for sending, and
+  /// then again for the last buffered bytes. The connection is then closed.
+  package var requestTimeout = TimeAmount.seconds(30)
+
+  /// The library's memory per connection, which holds the request line, the request headers and the
+  /// response headers. A request that does not fit gets status 414 or 431.
+  static var headerBytes: Int { 32 << 10 }
+  /// Maximum bytes passed to the library at once. It reads ahead into the memory that `headerBytes`
+  /// limits, so a long pipeline of requests would otherwise leave no room for a response.
+  static var inputStepBytes: Int { 4 << 10 }
+  /// Maximum bytes taken from the library at once. None are taken while the client's connection is
+  /// congested, so its buffered output stays near `LoopLimits.congestedBytes`.
+  static var outputStepBytes: Int { 64 << 10 }
+  /// Maximum steps for one connection per event loop iteration. The rest waits for the next one.
+  static var stepsPerTurn: Int { 64 }
+
+  package init() {}
+
+  /// The file descriptors that a server needs. A connection has a TCP socket and a socket pair. The
+  /// remainder is for the listener, the event loop and the library.
+  package var descriptors: Int { 3 * connections + 16 }
+}

@@ -1,0 +1,104 @@
+internal import Dispatch
+internal import KVBase
+package import KVLoop
+
+/// An HTTP/1.1 server for GET and HEAD requests. It has an event loop and a thread of its own, so
+/// it neither delays the node's event loop nor depends on it.
+package final class HTTPServer: Sendable {
+  package struct StartError: Error, CustomStringConvertible {
+    package let description: String
+  }
+
+  private let loop: EventLoop
+  private let thread: NamedThread
+  private let acceptor: Acceptor
+  /// The address that the server listens on, with the chosen port if port 0 was requested.
+  package let address: HostPort
+
+  /// Listens on the numeric `address` and serves `routes`, whose keys are exact paths. Blocks until
+  /// the server is listening. It then runs until `stop`, even if this object is released.
+  package init(
+    on address: HostPort, routes: [String: HTTPHandler], limits: HTTPLimits = HTTPLimits()
+  ) throws {
+    let loop = try EventLoop()
+    let acceptor = try Acceptor(Router(routes, limit: limits.handlersPerRoute), limits)
+    let result = Locked(Result<UInt16, any Error>.success(0))
+    let started = DispatchSemaphore(value: 0)
+    _ = loop.post {
+      let port = Result { try acceptor.listen(on: address, loop: loop) }
+      result.withLock { $0 = port }
+      started.signal()
+    }
+    thread = loop.start(name: "kv-http")
+    started.wait()
+    self.loop = loop
+    self.acceptor = acceptor
+    let port = result.withLock { $0 }
+    self.address = HostPort(host: address.host, port: (try? port.get()) ?? 0)
+    if case .failure(let error) = port {
+      stop()
+      throw error
+    }
+  }
+
+  /// Closes all connections, cancels their handlers without waiting for them, and joins the thread.
+  /// Call it at most once. For tests and a failed start: a node serves until its process exits.
+  package func stop() {
+    _ = loop.post { [acceptor] in acceptor.stop() }
+    loop.stop()
+    thread.join()
+  }
+}
+
+/// Owns the listener, the library's daemon and the sessions. After its creation, it is confined to
+/// the event loop's thread.
+private final class Acceptor: ListenerHandler, @unchecked Sendable {
+  private let router: Router
+  private let limits: HTTPLimits
+  private let daemon: Daemon
+  private var listener: Listener?
+  /// May include closed sessions, until the next connection arrives.
+  private var sessions: [HTTPSession] = []
+
+  init(_ router: Router, _ limits: HTTPLimits) throws(HTTPServer.StartError) {
+    guard let daemon = Daemon(connectionBytes: HTTPLimits.headerBytes) else {
+      throw .init(description: "can't start libmicrohttpd: out of memory or file descriptors")
+    }
+    self.router = router
+    self.limits = limits
+    self.daemon = daemon
+  }
+
+  func listen(on address: HostPort, loop: EventLoop) throws(LoopError) -> UInt16 {
+    let listener = try Listener(
+      loop: loop, on: address, connectionLimit: limits.connections, handler: self)
+    self.listener = listener
+    return listener.port
+  }
+
+  func stop() {
+    listener.take()?.close()
+    for session in sessions { session.close() }
+    sessions = []
+    daemon.stop()
+  }
+
+  func listener(_ listener: Listener, didAccept connection: Connection) {
+    sessions.removeAll(where: \.isClosed)
+    guard let session = HTTPSession(connection, daemon: daemon, router: router, limits: limits)
+    else { return }
+    sessions.append(session)
+    connection.handler = session
+  }
+
+  func listenerMakeRoom(_ listener: Listener) -> Bool {
+    // The listener counts a closed connection until the end of the event loop iteration.
+    sessions.removeAll(where: \.isClosed)
+    if sessions.count >= limits.connections { sessions.min { $0.lastUsed < $1.lastUsed }?.close() }
+    return true
+  }
+
+  /// Called only if the process is out of memory or file descriptors, which the node's own listener
+  /// reports.
+  func listener(_ listener: Listener, didRefuse error: LoopError) {}
+}

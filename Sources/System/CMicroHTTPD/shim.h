@@ -1,0 +1,34 @@
+#pragma once
+#include <microhttpd.h>
+#include <string.h>
+
+// The names under which Swift imports the library's enumerators depend on the header's version.
+static const enum MHD_Result kv_mhd_yes = MHD_YES;
+static const enum MHD_Result kv_mhd_no = MHD_NO;
+static const enum MHD_ValueKind kv_mhd_header = MHD_HEADER_KIND;
+static const enum MHD_ResponseMemoryMode kv_mhd_copy = MHD_RESPMEM_MUST_COPY;
+
+// Swift cannot call the library's variadic functions, so the functions below wrap them.
+
+// Leaves the path percent-encoded. The library's decoder would cut it off at "%00".
+static inline size_t kv_mhd_keep_escapes(void *context, struct MHD_Connection *connection,
+                                         char *text) {
+  return strlen(text);
+}
+
+// Starts a daemon that has no thread, no listening socket, no TLS and no timeouts. Unlike select,
+// epoll also accepts descriptors above 1023.
+static inline struct MHD_Daemon *kv_mhd_start(MHD_AccessHandlerCallback on_request,
+                                              MHD_RequestCompletedCallback on_completed,
+                                              void *context, size_t connection_bytes) {
+  return MHD_start_daemon(MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_ALLOW_SUSPEND_RESUME, 0,
+                          NULL, NULL, on_request, context,
+                          MHD_OPTION_NOTIFY_COMPLETED, on_completed, context,
+                          MHD_OPTION_UNESCAPE_CALLBACK, kv_mhd_keep_escapes, NULL,
+                          MHD_OPTION_CONNECTION_MEMORY_LIMIT, connection_bytes,
+                          MHD_OPTION_END);
+}
+
+static inline int kv_mhd_descriptor(struct MHD_Connection *connection) {
+  return MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
+}
