@@ -77,7 +77,15 @@ enum NodeMain {
     let log: @Sendable (String) -> Void = { format.write($0) }
     // As an error, this message is logged at every level.
     if let planted { log("error: \(planted)") }
-    if let join = try NodeSettings.join(settings, configuration) {
+    let join = try NodeSettings.join(settings, configuration)
+    let service = ServiceNotifier(socketName: Console.environment["NOTIFY_SOCKET"], log: log)
+    let http = HTTPPort()
+    do { try http.open(configuration, log: log) } catch {
+      log("error: can't start: \(error)")
+      ExitCode.other.exit()
+    }
+    if let join {
+      service.starting("joining the cluster through \(join.contact)")
       do {
         try Server.checkStart(configuration, log: log)
         try join.prepare(&configuration)
@@ -86,6 +94,7 @@ enum NodeMain {
         ExitCode.other.exit()
       }
     }
+    service.starting("opening the data directory")
     let server: Server
     do {
       server = try Server(configuration, log: log) { problem in
@@ -95,10 +104,13 @@ enum NodeMain {
       log("error: can't start: \((error as? StorageError)?.withRemedy ?? "\(error)")")
       ExitCode.other.exit()
     }
+    http.nodeStarted(server)
+    service.ready("listening on \(server.address)")
     log("listening on \(server.address), data in \(configuration.dataDirectory)")
     var requests = StopRequests()
     stopped.wait(onHangUp: server.reopenFiles)
     _ = requests.add(at: ContinuousClock().now)
+    service.stopping()
     server.beginShutdown()
     repeat { stopped.wait {} } while requests.add(at: ContinuousClock().now) != .stopAtOnce
     server.report(last: "received a second stop signal: stopping immediately")

@@ -4,6 +4,7 @@ import KVClientCore
 import KVCommand
 import KVCommandLine
 import KVFiles
+import KVHTTP
 internal import KVNodeContract
 import KVNodeCore
 import KVServer
@@ -71,6 +72,8 @@ enum NodeSettings {
     _ = checked { try LogFormat.lowestLevel(settings) }
     configuration.eventsFile = settings.text("events")
     configuration.tracing = checked { try TracingFlags.settings(settings) } ?? TracingSettings()
+    configuration.http = checked { try http(settings, listen: listen) }
+    if configuration.http != nil { configuration.reservedDescriptors += HTTPLimits().descriptors }
     configuration.cacheBytes = checked { try settings.bytes("cache", in: 1 << 20...Int.max) }
     if settings.isExplicit("partitions") { configuration.givenPartitions = node.partitions }
     if settings.isExplicit("replication") { configuration.givenReplication = node.replication }
@@ -131,6 +134,16 @@ enum NodeSettings {
       )
     }
     return "127.0.0.1:\(portBase + id)"
+  }
+
+  /// Returns the address of `--http`. An empty value turns the port off.
+  private static func http(_ settings: Settings, listen: String) throws(UsageError) -> String? {
+    guard let text = settings.text("http"), !text.isEmpty else { return nil }
+    let http = try address(text, "--http: '\(text)'")
+    guard http != listen else {
+      throw UsageError("--http \(http) is the node's listen address: choose another port")
+    }
+    return http
   }
 
   private static let portBase: UInt32 = 7400

@@ -3,7 +3,7 @@
 enum Layers {
   static let table: [(module: String, imports: [String])] = [
     ("CRocksDB", []), ("CLibUV", []), ("CXXHash", []), ("CMalloc", []), ("CStatx", []),
-    ("CEpoll", []), ("CCurl", []),
+    ("CEpoll", []), ("CCurl", []), ("CMicroHTTPD", []),
     ("KVBase", ["CXXHash"]),
     ("KVText", []),
     ("KVMetrics", []),
@@ -28,6 +28,7 @@ enum Layers {
     ("KVRocks", ["KVState", "CRocksDB"]),
     ("KVFiles", ["KVLog", "CStatx"]),
     ("KVLoop", ["KVBase", "CLibUV"]),
+    ("KVHTTP", ["KVLoop", "CMicroHTTPD"]),
     ("KVBackup", ["KVState", "KVLog"]),
     ("KVDriver", ["KVNodeCore", "KVMetrics"]),
     ("KVTracing", ["KVLoop", "KVMetrics", "CCurl"]),
@@ -41,7 +42,7 @@ enum Layers {
     ("KVClient", ["KVClientCore", "KVLoop", "KVSaga"]),
     ("KVClientFoundation", ["KVClient"]),
     ("KVCommandLine", ["KVClient", "KVMoves", "KVText"]),
-    ("kvnode", ["KVServer", "KVCommandLine"]),
+    ("kvnode", ["KVServer", "KVCommandLine", "KVHTTP"]),
     ("kvctl", ["KVClient", "KVCommandLine"]),
     ("kvbench", ["KVClient", "KVCommandLine"]),
     ("JepsenNetwork", ["KVBase", "CEpoll"]),
@@ -70,7 +71,7 @@ enum Layers {
 
   /// Modules that call the system: files, sockets, threads, signals.
   static let system: Set<String> = [
-    "KVBase", "KVRocks", "KVFiles", "KVLoop", "KVServer", "KVClient", "KVCommandLine",
+    "KVBase", "KVRocks", "KVFiles", "KVLoop", "KVServer", "KVClient", "KVCommandLine", "KVHTTP",
     "JepsenSupport", "JepsenCheck", "JepsenSimulation", "JepsenCluster", "JepsenCrash", "JepsenRun",
     "JepsenHistory", "JepsenNetwork", "JepsenFaults", "JepsenReport",
     "kvnode", "kvctl", "kvbench", "jepsen-lite",
