@@ -1,5 +1,4 @@
 package import KVBase
-package import KVMetrics
 package import KVNodeContract
 package import KVNodeCore
 internal import KVState
@@ -88,7 +87,7 @@ package final class NodeDriver<IO: NodeIO> {
   /// Whether any read is waiting or running. Simulations use it to find leaks.
   package var hasReads: Bool { !reads.queue.isIdle }
 
-  package func writeRequestMetrics(to writer: inout MetricsWriter) { requests.write(to: &writer) }
+  package var requestMetrics: RequestMetrics { requests.metrics }
 
   // MARK: Inputs
 

@@ -2,6 +2,7 @@ import Foundation
 import KVBase
 import KVCommand
 import KVNodeContract
+import KVTracing
 import Testing
 
 @testable import KVServer
@@ -23,6 +24,9 @@ import Testing
     var configuration = DataDirectoryTests.configuration(
       temporary.path + "/n1", partitions: partitions)
     configuration.node.diskReserveBytes = reserve
+    // A collector adds the metrics of the span exporter. No request is sampled.
+    let collector = try StartTests.Occupant()
+    configuration.tracing.collector = CollectorURL(base: "http://127.0.0.1:\(collector.port)")
     let (stopped, signal) = AsyncStream<Void>.makeStream()
     let server = try Server(configuration, log: { _ in }, onStop: { _ in signal.finish() })
     var page = ""
@@ -35,7 +39,7 @@ import Testing
     for await _ in stopped {}
     server.join()
     #expect(await server.metrics().contains("kv_event_loop_responsive 0\n"))
-    withExtendedLifetime(temporary) {}
+    withExtendedLifetime((temporary, collector)) {}
     return page
   }
 

@@ -1,5 +1,4 @@
 package import KVBase
-internal import KVMetrics
 internal import KVNodeContract
 internal import KVState
 internal import KVWire
@@ -102,11 +101,7 @@ struct RequestTracker {
     if isSlow || isSampled { reporting?.report(finished, isSlow, isSampled, clock) }
   }
 
-  func write(to writer: inout MetricsWriter) {
-    counters.write(to: &writer)
-    writer.single("requests_in_flight", .gauge, "Client requests without a reply.", inFlight.count)
-    writer.single(
-      "slow_requests_total", .counter, "Client requests that took --slow-request or longer.",
-      slowCount)
+  var metrics: RequestMetrics {
+    RequestMetrics(counters: counters, inFlight: inFlight.count, slowCount: slowCount)
   }
 }

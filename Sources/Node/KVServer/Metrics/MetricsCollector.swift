@@ -6,6 +6,7 @@ internal import KVMetrics
 internal import KVNodeContract
 internal import KVNodeCore
 internal import KVRocks
+internal import KVTracing
 
 /// Assembles the page of metrics that docs/operating/monitoring.md describes.
 ///
@@ -16,9 +17,11 @@ struct MetricsCollector: Sendable {
   private let loop: SharedReading<NodeMetrics>
   private let rocks: SharedReading<RocksMetrics>
   private let process: ProcessMetrics
+  private let spans: SpanExporter?
 
   init(_ worker: Worker, _ configuration: NodeConfiguration, store: RocksStore) {
     process = ProcessMetrics(configuration)
+    spans = worker.spans
     loop = SharedReading(timeout: ServerLimits.metricsTimeout) { finish in
       worker.loop.post { finish(worker.assumeIsolated { NodeMetrics($0, configuration) }) }
     }
@@ -33,6 +36,7 @@ struct MetricsCollector: Sendable {
     let node = await loop.read()
     var writer = MetricsWriter()
     process.write(to: &writer)
+    spans?.writeMetrics(to: &writer)
     writer.flag(
       "event_loop_responsive", "Whether the event loop answered this scrape in time.", node != nil)
     node?.write(to: &writer)

@@ -19,6 +19,7 @@ struct NodeMetrics: Sendable {
   ]
 
   private let core: NodeMeasurements
+  private let requests: RequestMetrics
   private let events: EventCounts
   private let syncs: LatencyHistogram
   private let clientLimit: Int
@@ -28,6 +29,7 @@ struct NodeMetrics: Sendable {
   init(_ worker: isolated Worker, _ configuration: NodeConfiguration) {
     let now = worker.io.now
     core = worker.driver.withCore { core, _ in core.measurements(now: now) }
+    requests = worker.driver.requestMetrics
     events = worker.io.eventCounts
     syncs = worker.io.logThread?.syncDurations ?? LatencyHistogram()
     clientLimit = configuration.clientLimit
@@ -35,6 +37,7 @@ struct NodeMetrics: Sendable {
   }
 
   func write(to writer: inout MetricsWriter) {
+    requests.write(to: &writer)
     writeNode(to: &writer)
     writePeers(to: &writer)
     writeRaft(to: &writer)

@@ -1,0 +1,16 @@
+package import KVMetrics
+
+/// A copy of the request counters, which another thread can render.
+package struct RequestMetrics: Sendable {
+  let counters: RequestCounters
+  let inFlight: Int
+  let slowCount: UInt64
+
+  package func write(to writer: inout MetricsWriter) {
+    counters.write(to: &writer)
+    writer.single("requests_in_flight", .gauge, "Client requests without a reply.", inFlight)
+    writer.single(
+      "slow_requests_total", .counter, "Client requests that took --slow-request or longer.",
+      slowCount)
+  }
+}
