@@ -31,7 +31,7 @@ package struct APRequest: Sendable {
   var body: Body
   var settings: APSettings
   /// The consistency level: `one`, `quorum`, `all`, or `session` (reads only).
-  var level: Consistency
+  package var level: Consistency
   /// The time at which the request times out.
   var deadline: Instant
   var terms: APRequestOptions

@@ -125,11 +125,18 @@ import Testing
         apOptions: APRequestOptions(
           context: "context", timeToLive: .seconds(60), clock: version.time, seen: version))
     ),
+    ("get-with-traceparent", traced),
     (
       "create-an-ap-keyspace",
       Request(.mutate(create, encoded: bytes { create.encode(into: &$0) }))
     ),
   ]
+
+  private static var traced: Request {
+    var request = Request(.read(.get(keyspace: KeyspaceID(1), key: "key")))
+    request.traceparent = TraceParent("00-0af7651916cd43dd8448eb211c80319c-00f067aa0ba902b7-01")
+    return request
+  }
 
   private static let version = Version(
     time: HybridTime(0x0123_4567_89AB_0001), replica: ReplicaID(node: NodeID(2)))

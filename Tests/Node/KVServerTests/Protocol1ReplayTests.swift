@@ -46,12 +46,17 @@ import Testing
     }
   }
 
-  private func withNode(_ body: (UInt16, Protocol1Recording) throws -> Void) throws {
+  /// The node logs every request as slow, within its rate limit.
+  private func withNode(
+    log: @escaping @Sendable (String) -> Void = { _ in },
+    _ body: (UInt16, Protocol1Recording) throws -> Void
+  ) throws {
     let temporary = try TemporaryDirectory()
     let port = try StartTests.Occupant().port
     var configuration = DataDirectoryTests.configuration(temporary.path + "/n1", partitions: 1)
     configuration.listen = "127.0.0.1:\(port)"
-    let server = try Server(configuration, log: { _ in }, onStop: { _ in })
+    configuration.tracing.slowThreshold = .zero
+    let server = try Server(configuration, log: log, onStop: { _ in })
     defer {
       server.beginShutdown()
       server.join()
@@ -118,6 +123,19 @@ import Testing
           #expect(try summary(reply) == summary(recorded), "\(name)")
         }
       }
+    }
+  }
+
+  @Test(arguments: ["put", "unknown"])
+  func aRequestIsTrackedEvenIfItCannotBeTranslated(operation: String) throws {
+    let lines = Locked("")
+    let log: @Sendable (String) -> Void = { line in lines.withLock { $0 += line } }
+    try withNode(log: log) { port, recording in
+      let socket = try Socket(port: port)
+      _ = try socket.exchange(.hello, recording.payload("hello-of-a-client"))
+      _ = try call(operation == "put" ? recording.payload("put-request") : "x", on: socket)
+      let expected = "warning: slow request: operation=\(operation) "
+      #expect(try LiveNode.wait { lines.withLock { $0.contains(expected) } })
     }
   }
 

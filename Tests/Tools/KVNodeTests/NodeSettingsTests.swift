@@ -22,6 +22,20 @@ import Testing
     return try NodeSettings.configuration(settings, version: "test")
   }
 
+  @Test func slowRequestsAreLoggedAndNothingIsTracedByDefault() throws {
+    let tracing = try server(["--id", "1"]).tracing
+    #expect(tracing.slowThreshold == .milliseconds(500))
+    #expect(tracing.collector == nil && tracing.sampleRatio == 0)
+    #expect(try server(["--id", "1", "--slow-request", "0"]).tracing.slowThreshold == nil)
+    let collector = ["--otlp-endpoint", "http://127.0.0.1:4318"]
+    for invalid in [
+      ["--trace-sample", "0.5"], collector + ["--trace-sample", "1.5"],
+      collector + ["--trace-sample", "nan"], ["--otlp-endpoint", "127.0.0.1:4318"],
+    ] {
+      #expect(throws: UsageError.self) { try server(["--id", "1"] + invalid) }
+    }
+  }
+
   @Test func theVerifyIntervalIsADayUnlessItIsSetOrDisabled() throws {
     #expect(try node(["--id", "1"]).verifyInterval == .seconds(86_400))
     #expect(try node(["--id", "1", "--verify-interval", "5m"]).verifyInterval == .seconds(300))

@@ -86,6 +86,8 @@ final class TestNode {
   var begun: [GroupID] = []
   /// Chunks of snapshots that were installed, by group.
   var chunksInstalled: [GroupID: Int] = [:]
+  /// Called with each request that takes 10 ms or longer.
+  var onSlowRequest: ((FinishedRequest, StageClock) -> Void)?
 
   /// `recentKeys`: of the ap plane, fewer than real nodes have where these are to overflow.
   init(
@@ -102,7 +104,10 @@ final class TestNode {
     started = NodeDriver(
       configuration: configuration, recovery: try stores.recover(configuration), stores: stores,
       files: TestFiles(node: self), io: self,
-      random: SeededRandom(seed: UInt64(configuration.node.rawValue)))
+      random: SeededRandom(seed: UInt64(configuration.node.rawValue)),
+      reporting: RequestReporting(slowThreshold: .milliseconds(10), sampleRatio: nil, seed: 0) {
+        [unowned self] finished, _, _, clock in onSlowRequest?(finished, clock)
+      })
     driver.start()
   }
 
