@@ -1,6 +1,6 @@
 internal import KVBase
 internal import KVClientCore
-internal import KVCommand
+package import KVCommand
 internal import KVLoop
 internal import KVPlacement
 package import KVSaga
@@ -209,7 +209,7 @@ extension Client {
     return try record.map { (record) throws(KVError) in try Self.saga(record) }
   }
 
-  private static func saga(_ record: Record) throws(KVError) -> Saga {
+  package static func saga(_ record: Record) throws(KVError) -> Saga {
     do throws(WireError) {
       return Saga(try SagaRecord(decoding: record.value))
     } catch {

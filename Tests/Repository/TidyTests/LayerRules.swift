@@ -37,6 +37,7 @@ enum Layers {
     ("KVClient", ["KVClientCore", "KVLoop", "KVSaga"]),
     ("KVClientFoundation", ["KVClient"]),
     ("KVCommandLine", ["KVClient", "KVMoves", "KVText"]),
+    ("KVDashboard", ["KVCommandLine"]),
     ("kvnode", ["KVServer", "KVCommandLine"]),
     ("kvctl", ["KVClient", "KVCommandLine"]),
     ("kvbench", ["KVClient", "KVCommandLine"]),

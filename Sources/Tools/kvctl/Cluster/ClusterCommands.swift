@@ -44,34 +44,13 @@ enum ClusterCommands {
     case .map(let found): view = found
     case let failure: return try await showEndpoints(context, options, KVError(failure))
     }
-    var rows = await rows(view, client, options)
+    var rows = await ClusterStatus.rows(view, client, options)
     for at in rows.indices where rows[at].report != nil {
       guard case .health(let health) = await client.perform(.health(rows[at].node.node), options)
       else { continue }
       rows[at].clockAlarms = health.alarms.filter { [.clockSkew, .clockStep].contains($0.kind) }
     }
     return Administration(context).show(ClusterStatus(view: view, rows: rows))
-  }
-
-  /// Requests the status report of every member concurrently. The rows are sorted by node ID.
-  static func rows(
-    _ view: ClusterView, _ client: Client, _ options: CallOptions
-  ) async -> [ClusterStatus.Row] {
-    await withTaskGroup(of: ClusterStatus.Row.self) { group in
-      for node in view.map.members {
-        group.addTask {
-          let outcome = await client.perform(.status(node.node), options)
-          guard case .status(let report) = outcome else {
-            return ClusterStatus.Row(
-              node: node, report: nil, problem: KVError(outcome).message)
-          }
-          return ClusterStatus.Row(node: node, report: report)
-        }
-      }
-      var rows: [ClusterStatus.Row] = []
-      for await row in group { rows.append(row) }
-      return rows.sorted { $0.node.node < $1.node.node }
-    }
   }
 
   /// Prints the status of each endpoint, for use when no node returns a cluster map. Throws `error`
@@ -234,11 +213,7 @@ enum ClusterCommands {
       if context.form == .json {
         let json = JSON.object([
           "node": .text(state.name), "ready": .bool(state.isReady), "detail": .text(state.text),
-          "alarms": .array(
-            state.alarms.map {
-              .object(["name": .text($0.kind.name), "message": .text($0.message)])
-            }
-          ),
+          "alarms": .array(state.alarms.map { .object($0.jsonMembers) }),
         ])
         Console.out(json.line + "\n")
       } else {

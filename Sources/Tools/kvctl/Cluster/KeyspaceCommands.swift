@@ -54,7 +54,7 @@ enum KeyspaceCommands {
       .createKeyspace(name: name, mode: mode, quorum: try APFlags.settings(settings)),
       try context.options())
     guard case .applied(.keyspace(let created), _) = outcome else { throw KVError(outcome) }
-    Console.out(context.form == .json ? json(created).line + "\n" : "OK\n")
+    Console.out(context.form == .json ? JSON.object(created.jsonMembers).line + "\n" : "OK\n")
     return .ok
   }
 
@@ -92,11 +92,13 @@ enum KeyspaceCommands {
     let view = try await context.client.map(try context.options())
     switch context.form {
     case .json:
-      for keyspace in view.map.keyspaces { Console.out(json(keyspace).line + "\n") }
+      for keyspace in view.map.keyspaces {
+        Console.out(JSON.object(keyspace.jsonMembers).line + "\n")
+      }
     case .simple, .table:
       var table = Table([.elastic("NAME"), .left("MODE"), .right("ID"), .left("SETTINGS")])
       for keyspace in view.map.keyspaces {
-        let settings = members(keyspace).map(\.1).joined(separator: ", ")
+        let settings = keyspace.settings.map(\.value).joined(separator: ", ")
         table.add([
           keyspace.name, keyspace.mode == .cp ? "cp" : "ap", "\(keyspace.id.rawValue)", settings,
         ])
@@ -104,23 +106,5 @@ enum KeyspaceCommands {
       Console.out(table.text())
     }
     return .ok
-  }
-
-  private static func json(_ keyspace: KeyspaceDescriptor) -> JSON {
-    .object(
-      [
-        .init("name", .text(keyspace.name)),
-        .init("mode", .text(keyspace.mode == .cp ? "cp" : "ap")),
-        .init("id", .unsigned(UInt64(keyspace.id.rawValue))),
-      ] + members(keyspace).map { .init($0.0, .text($0.1)) })
-  }
-
-  /// Returns the settings of an ap keyspace as pairs of flag name and value.
-  private static func members(_ keyspace: KeyspaceDescriptor) -> [(String, String)] {
-    guard keyspace.mode == .ap else { return [] }
-    return [
-      ("conflict", keyspace.apSettings.conflict.name), ("level", keyspace.apSettings.level.name),
-      ("durability", keyspace.apSettings.isPeriodic ? "periodic" : "synced"),
-    ]
   }
 }

@@ -18,7 +18,7 @@ enum MixedEndpoints {
       guard let view = try? await fetch.value, shown.insert(view.map.clusterID).inserted else {
         continue
       }
-      let rows = await ClusterCommands.rows(view, client, options)
+      let rows = await ClusterStatus.rows(view, client, options)
       Console.out("Cluster \(String(view.map.clusterID, radix: 16)), reached at \(endpoint):\n")
       Console.out(ClusterStatus(view: view, rows: rows).text(width: Console.outputWidth) + "\n")
     }

@@ -132,7 +132,7 @@ enum SagaCommands {
     sagas = Array(sagas.prefix(limit))
     if left > 0 { Console.err("\(left) older sagas are not shown; raise --limit to see them") }
     if context.form == .json {
-      for saga in sagas { Console.out(json(saga).line + "\n") }
+      for saga in sagas { Console.out(saga.json().line + "\n") }
       return .ok
     }
     var table = Table([.elastic("ID"), .left("STATE"), .right("STEPS"), .elastic("REASON")])
@@ -292,7 +292,7 @@ enum SagaCommands {
   }
 
   private static func show(_ saga: Saga, _ context: Context) {
-    if context.form == .json { return Console.out(json(saga).line + "\n") }
+    if context.form == .json { return Console.out(saga.json().line + "\n") }
     let reason = details(saga).map { ": \($0)" } ?? ""
     let line = "\(saga.id) \(saga.state.rawValue)\(reason)"
     let lines = TextLayout.wrapped(line.escaped, width: Console.outputWidth)
@@ -303,23 +303,5 @@ enum SagaCommands {
     Console.err("  kvctl saga retry \(id)    retry after fixing the cause")
     Console.err("  kvctl saga skip \(id)     skip the failed step or compensation")
     Console.err("  kvctl saga resolve \(id)  end the saga and keep its effects")
-  }
-
-  private static func json(_ saga: Saga) -> JSON {
-    var members: [JSON.Member] = [
-      .init("id", .text(saga.id)), .init("name", .text(saga.name)),
-      .init("state", .text(saga.state.rawValue)),
-    ]
-    if let reason = saga.reason { members.append(.init("reason", .text(reason))) }
-    members.append(.init("runs", .unsigned(UInt64(saga.runs))))
-    members.append(.init("started_ms", .unsigned(saga.startedMilliseconds)))
-    if let ended = saga.endedMilliseconds { members.append(.init("ended_ms", .unsigned(ended))) }
-    let steps = saga.steps.map {
-      JSON.object(
-        [.init("name", .text($0.name)), .init("state", .text($0.state.rawValue))]
-          + ($0.isLeftInPlace ? [SagaTimeline.leftInPlace] : []))
-    }
-    members.append(.init("steps", .array(steps)))
-    return .object(members)
   }
 }

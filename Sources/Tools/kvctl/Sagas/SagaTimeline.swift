@@ -4,9 +4,6 @@ internal import KVCommandLine
 
 /// Formats the events of a saga, each with the time elapsed since the saga started.
 struct SagaTimeline {
-  /// The JSON field of a step or an event whose compensation changed nothing.
-  static var leftInPlace: JSON.Member { .init("left_in_place", .bool(true)) }
-
   private var reported: Set<Saga.Event> = []
   /// Whether a restart has already been reported. Only the first restart is printed.
   private var hasReportedRestart = false
@@ -46,7 +43,7 @@ struct SagaTimeline {
       var members: [JSON.Member] = [.init("at_ms", .unsigned(milliseconds))]
       if let step { members.append(.init("step", .text(step))) }
       members.append(.init("event", .text(event)))
-      return .object(members + (isLeftInPlace ? [leftInPlace] : []))
+      return .object(members + (isLeftInPlace ? [Saga.leftInPlaceMember] : []))
     }
     return [line(saga.startedMilliseconds, nil, "started")]
       + saga.events.map {

@@ -1,0 +1,51 @@
+package import KVBase
+package import KVClient
+package import KVCommand
+
+// The JSON forms that `kvctl` and a node's `/v1/status` have in common.
+
+extension Alarm {
+  package var jsonMembers: [JSON.Member] {
+    [.init("name", .text(kind.name)), .init("message", .text(message))]
+  }
+}
+
+extension KeyspaceDescriptor {
+  /// The settings of an ap keyspace, named like the flags of `kvctl keyspace create`.
+  package var settings: [(name: String, value: String)] {
+    guard mode == .ap else { return [] }
+    return [
+      ("conflict", apSettings.conflict.name), ("level", apSettings.level.name),
+      ("durability", apSettings.isPeriodic ? "periodic" : "synced"),
+    ]
+  }
+
+  package var jsonMembers: [JSON.Member] {
+    [
+      .init("name", .text(name)), .init("mode", .text(mode == .cp ? "cp" : "ap")),
+      .init("id", .unsigned(UInt64(id.rawValue))),
+    ] + settings.map { .init($0.name, .text($0.value)) }
+  }
+}
+
+extension Saga {
+  /// The JSON field of a step or an event whose compensation changed nothing.
+  package static var leftInPlaceMember: JSON.Member { .init("left_in_place", .bool(true)) }
+
+  package func json() -> JSON {
+    var members: [JSON.Member] = [
+      .init("id", .text(id)), .init("name", .text(name)), .init("state", .text(state.rawValue)),
+    ]
+    if let reason { members.append(.init("reason", .text(reason))) }
+    members.append(.init("runs", .unsigned(UInt64(runs))))
+    members.append(.init("started_ms", .unsigned(startedMilliseconds)))
+    if let ended = endedMilliseconds { members.append(.init("ended_ms", .unsigned(ended))) }
+    let steps = steps.map {
+      JSON.object(
+        [.init("name", .text($0.name)), .init("state", .text($0.state.rawValue))]
+          + ($0.isLeftInPlace ? [Self.leftInPlaceMember] : []))
+    }
+    members.append(.init("steps", .array(steps)))
+    return .object(members)
+  }
+}

@@ -1,0 +1,115 @@
+internal import KVBase
+internal import KVClient
+internal import KVClientCore
+internal import KVCommand
+internal import KVCommandLine
+internal import KVWire
+
+/// Produces the JSON of `/v1/status`. It queries the cluster as a client at the node would, and
+/// does nothing between calls.
+package actor ClusterOverview {
+  /// A collection fetches the map and then the reports, so it takes at most the sum of these times.
+  private static let mapOptions = CallOptions(timeout: .milliseconds(400))
+  private static let reportOptions = CallOptions(timeout: .milliseconds(600))
+  private static let cacheTime = Duration.seconds(1)
+
+  private let endpoint: String
+  private let overrides: [String]
+  private var client: Client?
+  private var isClosed = false
+  /// The newest cluster map so far. It is also used when a fetch fails.
+  private var view: ClusterView?
+  private var ownID: NodeID?
+  private var sagas = SagaSurvey()
+  /// The latest collection. It has no expiry while it is running.
+  private var collection: (task: Task<[UInt8], Never>, expiry: ContinuousClock.Instant?)?
+
+  /// - Parameters:
+  ///   - endpoint: The `host:port` at which this node accepts clients.
+  ///   - overrides: The entries of `--peer-address`, each as `id=host:port`.
+  package init(endpoint: String, overrides: [String] = []) {
+    self.endpoint = endpoint
+    self.overrides = overrides
+  }
+
+  /// Returns one line of JSON. Failures are described in it.
+  package func json() async -> [UInt8] {
+    if let collection, collection.expiry.map({ .now < $0 }) ?? true {
+      return await collection.task.value
+    }
+    let task = Task {
+      var bytes: [UInt8] = []
+      await collect().write(into: &bytes)
+      collection?.expiry = .now + Self.cacheTime
+      return bytes + [UInt8(ascii: "\n")]
+    }
+    collection = (task, nil)
+    return await task.value
+  }
+
+  /// Closes the connections, which ends a running collection at once.
+  package func close() async {
+    isClosed = true
+    await client?.close()
+  }
+
+  private func collect() async -> JSON {
+    guard !isClosed else { return withoutMap(nil, problem: "the node is shutting down") }
+    let client: Client
+    do throws(KVError) {
+      if let open = self.client {
+        client = open
+      } else {
+        client = try Client(endpoints: [endpoint] + overrides)
+      }
+    } catch {
+      return withoutMap(nil, problem: error.message)
+    }
+    self.client = client
+    var problem: String?
+    do {
+      let fetched = try await client.map(Self.mapOptions)
+      if view.map({ fetched.map.epoch >= $0.map.epoch }) ?? true { view = fetched }
+    } catch {
+      problem = error.message
+    }
+    guard let view else {
+      switch await client.perform(.statusAt(endpoint: endpoint), Self.reportOptions) {
+      case .status(let report): return withoutMap(report, problem: problem ?? "")
+      case let failure: return withoutMap(nil, problem: KVError(failure).message)
+      }
+    }
+    async let rows = ClusterStatus.rows(view, client, Self.reportOptions)
+    async let alarms = Self.alarms(view, client)
+    async let survey = sagas.advanced(client, partitions: view.map.partitions, Self.reportOptions)
+    if ownID == nil,
+      case .status(let report) = await client.perform(
+        .statusAt(endpoint: endpoint), Self.reportOptions)
+    {
+      ownID = report.node
+    }
+    sagas = await survey
+    return await Overview(
+      node: ownID, status: ClusterStatus(view: view, rows: rows), alarms: alarms, sagas: sagas,
+      problem: problem
+    ).json()
+  }
+
+  private func withoutMap(_ report: NodeReport?, problem: String) -> JSON {
+    Overview.json(
+      withoutMap: EndpointStatus.Row(address: endpoint, report: report, problem: problem))
+  }
+
+  private static func alarms(_ view: ClusterView, _ client: Client) async -> [NodeAlarm] {
+    await withTaskGroup(of: Outcome.self) { group in
+      for member in view.map.members {
+        group.addTask { await client.perform(.health(member.node), reportOptions) }
+      }
+      var alarms: [NodeAlarm] = []
+      for await case .health(let report) in group {
+        alarms += report.alarms.map { NodeAlarm(node: report.node, alarm: $0) }
+      }
+      return alarms.sorted { $0.node < $1.node }
+    }
+  }
+}

@@ -1,0 +1,81 @@
+internal import KVBase
+internal import KVCommand
+internal import KVCommandLine
+internal import KVLoop
+internal import KVWire
+
+struct NodeAlarm: Sendable {
+  var node: NodeID
+  var alarm: Alarm
+}
+
+/// The result of one collection. docs/operating/dashboard.md describes its JSON.
+struct Overview: Sendable {
+  /// The node that collected the overview, if it has identified itself.
+  var node: NodeID?
+  var status: ClusterStatus
+  var alarms: [NodeAlarm] = []
+  var sagas = SagaSurvey()
+  /// Why the cluster map could not be refreshed.
+  var problem: String?
+
+  func json() -> JSON {
+    let map = status.view.map
+    let summary = status.json()
+    let availability = Availability(
+      status, fullNodes: alarms.filter { $0.alarm.kind == .diskFull }.map(\.node))
+    let moves = MovesListing(status)
+    let keyspaces = map.keyspaces.map {
+      JSON.object($0.jsonMembers + [.init("availability", availability.json(of: $0.mode))])
+    }
+    let metaLeader: NodeID? = status.leaders[0]
+    let hints: [JSON] = HintList(status.rows).hints.map { $0.hints.json(keptBy: $0.keeper) }
+    let alarms: [JSON] = alarms.map {
+      JSON.object($0.alarm.jsonMembers).adding("node", $0.node.json)
+    }
+    var members: [JSON.Member] = [
+      .init("node", node?.json ?? .null),
+      .init("collected_ms", .unsigned(SystemClock.wallMilliseconds())),
+      .init("verdict", Verdict(self, availability).json),
+      .init("problem", problem.map(JSON.text) ?? .null),
+    ]
+    for name in ["cluster", "epoch", "replication"] {
+      members.append(.init(name, summary[name] ?? .null))
+    }
+    members += [
+      .init("meta_leader", metaLeader?.json ?? .null), .init("nodes", nodes(summary)),
+      .init("partitions", RingListing(status, listsPartitions: true).json()),
+      .init("keyspaces", .array(keyspaces)), .init("hints", .array(hints)),
+      .init("moves", moves.json().adding("obstacles", .array(moves.obstacles.map(JSON.text)))),
+      .init("sagas", sagas.json(now: .now)), .init("alarms", .array(alarms)),
+    ]
+    return .object(members)
+  }
+
+  private func nodes(_ summary: JSON) -> JSON {
+    guard case .array(let nodes)? = summary["nodes"] else { return .array([]) }
+    return .array(
+      zip(nodes, status.rows).map { json, row in
+        json.adding("membership", .text(row.node.isExpected ? "expected" : "\(row.node.state)"))
+      })
+  }
+
+  /// The JSON of a node that has no cluster map, for example before bootstrap.
+  static func json(withoutMap own: EndpointStatus.Row) -> JSON {
+    let verdict = Verdict(
+      own.report == nil ? .unavailable : .starting, "No cluster map: \(own.reason)")
+    return .object([
+      "node": own.report?.node.json ?? .null,
+      "collected_ms": .unsigned(SystemClock.wallMilliseconds()), "verdict": verdict.json,
+      "problem": .text(own.reason), "cluster": .null,
+      "nodes": EndpointStatus(rows: [own]).json()["nodes"] ?? .array([]),
+    ])
+  }
+}
+
+extension JSON {
+  fileprivate func adding(_ name: String, _ value: JSON) -> JSON {
+    guard case .object(let members) = self else { return self }
+    return .object(members + [Member(name, value)])
+  }
+}

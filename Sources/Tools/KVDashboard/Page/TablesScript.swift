@@ -1,0 +1,104 @@
+/// Renders the tables of the dashboard from `/v1/status`.
+enum TablesScript {
+  static let source = #"""
+    function showNodes(status) {
+      const states = {
+        up: ['good', 'up'], waits: ['warn', 'lacks leaders'], starting: ['warn', 'starting'],
+        down: ['bad', 'no response'], refused: ['bad', 'refused']};
+      const held = new Map();
+      for (const id of (status.partitions ?? []).flatMap(partition => partition.replicas)) {
+        held.set(id, (held.get(id) ?? 0) + 1);
+      }
+      const known = (value, format) => value === undefined ? '–' : format(value);
+      const numbers = ['Leads', 'Holds', 'Lag', 'Data', 'Uptime'].map(title => [title, 'number']);
+      show('nodes', table(['Node', 'State', ...numbers, 'Address', 'Zone', 'Version'], status.nodes,
+        node => [
+          node.id ? [swatch(node.id), `n${node.id}`, node.id === status.node ? ' (this)' : ''] : '–',
+          [marked(...states[node.state]),
+            (node.membership ?? 'active') === 'active' ? '' : `, ${node.membership}`],
+          known(node.leads, leads => grouped(leads - (node.id === status.meta_leader ? 1 : 0))),
+          known(held.get(node.id), grouped), known(node.lag, grouped),
+          known(node.state_bytes || undefined, bytes), known(node.uptime_ms, duration),
+          node.address || '–', node.zone || '–', node.version ?? '–'],
+        node => [
+          node.problem, node.reason, node.waits_for,
+          node.ap?.alarms ? `ap alarms: ${node.ap.alarms} (see the node's log)` : '',
+        ].filter(Boolean).join('; ')));
+    }
+
+    // Keyspaces of one mode are equally available, so they share their rows.
+    function showKeyspaces(status) {
+      const total = status.partitions.length;
+      const share = value => html('td', {},
+        value === undefined ? '–' : value === 1 ? marked('good', 'yes')
+          : value === 0 ? marked('bad', 'no')
+          : marked('warn', `${Math.round(value * total)} of ${total}`));
+      const name = keyspace => html('div', {}, html('b', {}, keyspace.name), ' ', html('small', {},
+        keyspace.mode === 'cp' ? 'cp' : `ap, ${keyspace.conflict}, default ${keyspace.level}`));
+      const rows = ['cp', 'ap'].flatMap(mode => {
+        const keyspaces = status.keyspaces.filter(keyspace => keyspace.mode === mode);
+        if (!keyspaces.length) return [];
+        const {read, write} = keyspaces[0].availability;
+        return Object.keys(read).map((level, at, levels) => html('tr', {},
+          at ? null : html('td', {class: 'text', rowspan: levels.length},
+            html('div', {class: 'names'}, keyspaces.map(name))),
+          html('td', {}, level), share(read[level]), share(write[level])));
+      });
+      const titles = ['Keyspaces', 'Level', 'Read', 'Write'].map(title => html('th', {}, title));
+      show('keyspaces',
+        rows.length ? html('table', {}, html('tr', {}, titles), rows) : muted('No keyspaces.'),
+        muted(status.meta_leader
+          ? `n${status.meta_leader} leads the meta group.`
+          : 'The meta group has no reachable leader. Keyspaces and members cannot be changed.'));
+    }
+
+    function showAlarms({alarms}) {
+      show('alarms', !alarms.length ? muted('No alarms on the nodes that responded.')
+        : table(['Node', 'Alarm', ['Message', 'text']], alarms,
+          alarm => [`n${alarm.node}`, marked('warn', alarm.name), alarm.message]));
+    }
+
+    function showHints({hints}) {
+      const numbers = ['Records', 'Size', 'Age'].map(title => [title, 'number']);
+      show('hints', !hints.length ? muted('No pending hints.')
+        : table(['Target', 'Stored on', ...numbers], hints, hint => [
+          `n${hint.node}`, `n${hint.kept_by}`, grouped(hint.records), bytes(hint.bytes),
+          duration(hint.age_ms)]));
+    }
+
+    function showMoves({moves}) {
+      show('moves',
+        muted(moves.settled ? 'Nothing is moving.'
+          : `${moves.moving.length} moving, ${moves.queued} queued.`),
+        moves.obstacles.map(text => html('p', {}, marked('warn', text))),
+        !moves.moving.length ? null
+          : table(['Partition', 'From', 'To', 'Stage', 'Copied'], moves.moving, move => [
+            `${move.partition ?? 'meta'}`, nodeNames(move.from), nodeNames(move.to), move.stage,
+            !move.bytes ? '–' : [html('progress', {max: 100, value: move.percent}),
+              `${move.percent}% of ${bytes(move.bytes)}`]]));
+    }
+
+    function showSagas({sagas, collected_ms: now}) {
+      const counts = Object.entries(sagas.counts).filter(([, count]) => count)
+        .map(([state, count]) => `${grouped(count)} ${state}`).join(', ') || 'No sagas';
+      const age = sagas.complete ? `as of ${duration(sagas.age_ms)} ago` : 'so far; still counting';
+      show('sagas',
+        sagas.age_ms === null ? null : muted(`${counts} (${age}).`),
+        sagas.problem ? html('p', {}, marked('warn', `Cannot list sagas: ${sagas.problem}`)) : null,
+        !sagas.listed.length ? null : table(
+          [['ID', 'text'], ['Name', 'text'], 'State', ['Steps', 'number'], ['Age', 'number']],
+          sagas.listed, saga => [
+            saga.id, saga.name, saga.state === 'stuck' ? marked('bad', 'stuck') : saga.state,
+            `${saga.steps.filter(step => step.state === 'done').length}/${saga.steps.length}`,
+            duration(now - saga.started_ms)]));
+    }
+
+    function showPartitions({partitions}) {
+      show('partitions', !byId('details').open ? null : table(
+        ['Partition', 'Leader', 'Replicas', 'Moving to', ['Size', 'number']], partitions,
+        ({partition, leader, replicas, moving_to: next, bytes: size}) => [
+          `${partition}`, leader ? `n${leader}` : marked('bad', 'none'), nodeNames(replicas),
+          nodeNames(next ?? []), bytes(size)]));
+    }
+    """#
+}
