@@ -104,7 +104,7 @@ enum NodeMain {
       log("error: can't start: \((error as? StorageError)?.withRemedy ?? "\(error)")")
       ExitCode.other.exit()
     }
-    http.nodeStarted(server)
+    http.nodeStarted(server, configuration)
     service.ready("listening on \(server.address)")
     log("listening on \(server.address), data in \(configuration.dataDirectory)")
     var requests = StopRequests()

@@ -4,7 +4,6 @@ import KVClientCore
 import KVCommand
 import KVCommandLine
 import KVFiles
-import KVHTTP
 internal import KVNodeContract
 import KVNodeCore
 import KVServer
@@ -73,7 +72,7 @@ enum NodeSettings {
     configuration.eventsFile = settings.text("events")
     configuration.tracing = checked { try TracingFlags.settings(settings) } ?? TracingSettings()
     configuration.http = checked { try http(settings, listen: listen) }
-    if configuration.http != nil { configuration.reservedDescriptors += HTTPLimits().descriptors }
+    if configuration.http != nil { configuration.reservedDescriptors += HTTPPort.descriptors }
     configuration.cacheBytes = checked { try settings.bytes("cache", in: 1 << 20...Int.max) }
     if settings.isExplicit("partitions") { configuration.givenPartitions = node.partitions }
     if settings.isExplicit("replication") { configuration.givenReplication = node.replication }

@@ -41,6 +41,9 @@ import Testing
     for id in 2...3 { try start(id) }
     try nodes.awaitReady()
     for id in 1...3 { try expect("/readyz", of: id, 200, "ready\n") }
+    try expect("/", of: 1, 200, "<!doctype html>")
+    try expect("/metrics", of: 1, 200, "# HELP kv_")
+    try expect("/v1/status", of: 1, 200, "{")
 
     try nodes.wait("the drain") { try nodes.ask("members", "drain", "1").code == 0 }
     try expect("/readyz", of: 1, 503, "not ready\ndrained: ")
@@ -62,6 +65,7 @@ import Testing
     try nodes.run(2, of: 2...2, joining: 1)
     try nodes.awaitText("serving HTTP on", of: 2)
     try expect("/readyz", of: 2, 503, "not ready\nstarting: ")
+    try expect("/metrics", of: 2, 503, "the node is starting")
     try expect("/livez", of: 2, 200, "live\n")
   }
 

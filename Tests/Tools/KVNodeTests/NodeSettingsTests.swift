@@ -24,7 +24,7 @@ import Testing
 
   @Test func theHTTPPortIsOffUnlessItHasAnAddressOfItsOwn() throws {
     #expect(try server(["--id", "1"]).http == nil)
-    #expect(try server(["--id", "1", "--http", "127.0.0.1:8401"]).reservedDescriptors >= 208)
+    #expect(try server(["--id", "1", "--http", "127.0.0.1:8401"]).reservedDescriptors >= 280)
     #expect(try refusal(["--id", "1", "--http", "8401"]).contains("--http: '8401' has no host"))
     #expect(try refusal(["--id", "1", "--http", "127.0.0.1:7401"]).contains("listen address"))
   }
