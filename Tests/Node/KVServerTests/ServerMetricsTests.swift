@@ -83,7 +83,9 @@ import Testing
     let dashboard = try file("deploy/monitoring/grafana-dashboard.json")
     let manual = try file("docs/operating/monitoring.md")
     _ = try JSON(parsing: dashboard.utf8)
-    #expect(metrics(in: rules + ruleTests + dashboard + manual).subtracting(exported) == [])
+    let tracing = try file("docs/operating/tracing.md")
+    #expect(
+      metrics(in: rules + ruleTests + dashboard + manual + tracing).subtracting(exported) == [])
     let listed = manual.matches(of: /\n\| `(kv_[a-z0-9_]+)/).map(\.1)
     #expect(listed.sorted() == exported.sorted())
 
