@@ -93,12 +93,19 @@ let package = Package(
     .systemLibrary(
       name: "CXXHash", path: "Sources/System/CXXHash", pkgConfig: "libxxhash",
       providers: [.apt(["libxxhash-dev"])]),
+    .systemLibrary(
+      name: "CCurl", path: "Sources/System/CCurl", pkgConfig: "libcurl",
+      providers: [.apt(["libcurl4-openssl-dev"])]),
+    .systemLibrary(
+      name: "CMicroHTTPD", path: "Sources/System/CMicroHTTPD", pkgConfig: "libmicrohttpd",
+      providers: [.apt(["libmicrohttpd-dev"])]),
     .systemLibrary(name: "CMalloc", path: "Sources/System/CMalloc"),
     .systemLibrary(name: "CStatx", path: "Sources/System/CStatx"),
     .systemLibrary(name: "CEpoll", path: "Jepsen-lite/CEpoll"),
     // Layer 1.
     library("KVBase", in: .base, ["CXXHash"]),
     library("KVText", in: .base, []),
+    library("KVMetrics", in: .base, []),
     // Layer 2.
     library("KVCommand", in: .base, ["KVBase"]),
     library("KVRaft", in: .algorithms, ["KVBase"]),
@@ -122,19 +129,23 @@ let package = Package(
     library("KVNodeCore", in: .node, ["KVHost", "KVCPEngine", "KVAPEngine"]),
     library("KVRocks", in: .storage, ["KVState", "CRocksDB"]),
     library("KVFiles", in: .storage, ["KVLog", "CStatx"]),
+    library("KVBackup", in: .storage, ["KVState", "KVLog"]),
     library("KVLoop", in: .network, ["KVBase", "CLibUV"]),
     // Layer 5.
-    library("KVDriver", in: .node, ["KVNodeCore"]),
+    library("KVHTTP", in: .network, ["KVLoop", "CMicroHTTPD"]),
+    library("KVDriver", in: .node, ["KVNodeCore", "KVMetrics"]),
+    library("KVTracing", in: .node, ["KVLoop", "KVMetrics", "CCurl"]),
     library("KVMigration", in: .storage, ["KVRocks", "KVFiles", "KVPlacement"]),
     library(
       "KVServer", in: .node,
-      ["KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc"]),
+      ["KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc", "KVTracing"]),
     library("KVSimulator", in: .simulation, ["KVDriver", "KVClientCore", "JepsenHistory"]),
     library("KVClient", in: .client, ["KVClientCore", "KVLoop", "KVSaga"]),
     // Layer 6.
     library("KVClientFoundation", in: .client, ["KVClient"]),
     library("KVCommandLine", in: .tools, ["KVClient", "KVMoves", "KVText"]),
-    tool("kvnode", ["KVServer", "KVCommandLine"]),
+    library("KVDashboard", in: .tools, ["KVCommandLine"]),
+    tool("kvnode", ["KVServer", "KVCommandLine", "KVHTTP", "KVDashboard"]),
     tool("kvctl", ["KVClient", "KVCommandLine"]),
     tool("kvbench", ["KVClient", "KVCommandLine"]),
     // The harness.
@@ -169,6 +180,7 @@ let package = Package(
     tests("TidyTests", in: .repository, []),
     tests("KVBaseTests", in: .base, ["KVBase"]),
     tests("KVTextTests", in: .base, ["KVText"]),
+    tests("KVMetricsTests", in: .base, ["KVMetrics"]),
     tests("KVCommandTests", in: .base, ["KVCommand"]),
     tests("KVRaftTests", in: .algorithms, ["KVRaft", "GoldenBytes"], exclude: ["Transcripts"]),
     tests("KVSagaTests", in: .algorithms, ["KVSaga"]),
@@ -184,8 +196,11 @@ let package = Package(
     tests("KVClientCoreTests", in: .client, ["KVClientCore"]),
     tests("KVClientTests", in: .client, ["KVClient", "KVClientFoundation", "Loopback"]),
     tests("KVCommandLineTests", in: .tools, ["KVCommandLine"]),
+    tests("KVDashboardTests", in: .tools, ["KVDashboard", "Loopback"]),
     tests("KVNodeCoreTests", in: .node, ["KVDriver", "GoldenBytes"], exclude: ["Transcripts"]),
     tests("KVLoopTests", in: .network, ["KVLoop", "KVWire"]),
+    tests("KVTracingTests", in: .node, ["KVTracing"]),
+    tests("KVHTTPTests", in: .network, ["KVHTTP"]),
     tests("KVServerTests", in: .node, ["KVServer"]),
     tests("KVNodeTests", in: .tools, ["kvnode"]),
     tests("AdviceTests", in: .node, ["KVServer", "JepsenFaults", "kvnode", "kvctl"]),

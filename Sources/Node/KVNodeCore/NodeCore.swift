@@ -103,7 +103,10 @@ package struct NodeCore: Sendable {
     case .upgradeHoldSaved(let isHeld): host.upgradeHoldSaved(isHeld, &outputs)
     case .shutdown: host.beginShutdown(now: now.instant, &shardInputs, &outputs)
     }
-    while let client = host.nextEndedClient() { shard.clientDisconnected(client) }
+    while let client = host.nextEndedClient() {
+      shard.clientDisconnected(client)
+      outputs.endedClients.append(client)
+    }
     deliverShardInputs(now: now, &outputs)
   }
 
@@ -124,7 +127,7 @@ package struct NodeCore: Sendable {
       do throws(Failure) {
         serve(try Request(framePayload: frame.payload), from: caller, now: now, &outputs)
       } catch {
-        outputs.fail(caller, error)
+        outputs.reject(caller, error, now: now.instant)
       }
     case .cancel: shard.cancel(Caller(connection: connection, stream: frame.stream))
     case .gossip:
@@ -215,6 +218,13 @@ package struct NodeCore: Sendable {
   /// Whether the node has finished all work after `shutdown` and can exit.
   package var isDrained: Bool { shard.isDrained && host.haveClientsLeft }
 
+  /// Whether the node runs its replicas as a member of a bootstrapped cluster. It may still lack a
+  /// quorum.
+  package var canServe: Bool { host.isAdmitted && host.holdsPartitions && host.map.isBootstrapped }
+
+  /// See `NodeReport.waitsFor`.
+  package var waitsFor: String { host.waitsFor }
+
   /// The ID of the last compaction that a client requested. The server runs it once, and reports
   /// the result in `NodeGauges.compactions`.
   package var requestedCompaction: UInt64? { compactions.admitted }
@@ -258,6 +268,12 @@ package struct NodeCore: Sendable {
         receivedBytes: shard.receiveBudget.receivedBytes,
         bytesPerSecond: UInt64(host.transferBytesPerSecond)
       ))
+  }
+
+  package func measurements(now: Now) -> NodeMeasurements {
+    NodeMeasurements(
+      report: report(now: now), health: health, gauges: host.gauges, map: host.map,
+      cp: shard.cp.statistics, isDiskStalled: shard.status.isDiskStalled)
   }
 
   /// Bytes of values that ap reads hold while they wait for other replicas. At

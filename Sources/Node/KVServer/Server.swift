@@ -18,6 +18,7 @@ package final class Server: Sendable {
   private let loop: EventLoop
   private let loopThread: NamedThread
   private let worker: Worker
+  private let collector: MetricsCollector
   /// The numeric address that the node listens on.
   package let address: String
 
@@ -43,7 +44,7 @@ package final class Server: Sendable {
     let listen = try ListenAddress.find(
       configuration.listen, timeout: configuration.listenNameTimeout, log: log)
     address = listen.description
-    let descriptors = try DescriptorBudget(limit: DescriptorBudget.raiseLimit(), configuration.node)
+    let descriptors = try DescriptorBudget(configuration)
     configuration.node.clientLimit = descriptors.clients
     let opened = try OpenedStores(&configuration, openTables: descriptors.tables, log: log)
     if configuration.isJoinGiven, let map = opened.map,
@@ -59,6 +60,7 @@ package final class Server: Sendable {
     loop = try EventLoop()
     worker = try Worker(
       loop: loop, configuration: configuration, stores: opened, log: log, onStop: onStop)
+    collector = MetricsCollector(worker, configuration.node, store: opened.machines.value.store)
     loopThread = loop.start(name: "kv-loop")
     let started = Started()
     let worker = worker
@@ -87,7 +89,7 @@ package final class Server: Sendable {
   {
     _ = try ListenAddress.find(
       configuration.listen, timeout: configuration.listenNameTimeout, log: log)
-    _ = try DescriptorBudget(limit: DescriptorBudget.raiseLimit(), configuration.node)
+    _ = try DescriptorBudget(configuration)
     try DataDirectory.checkAccess(configuration.dataDirectory)
   }
 
@@ -98,11 +100,18 @@ package final class Server: Sendable {
     _ = loop.post { worker.assumeIsolated { $0.beginShutdown() } }
   }
 
+  /// The node's liveness and readiness. Does not wait for the event loop or the disk.
+  package var health: NodeHealth { worker.healthMonitor.health() }
+
   /// Reopens the events file, after a log rotation has renamed it.
   package func reopenFiles() {
     let worker = worker
     _ = loop.post { worker.assumeIsolated { $0.io.logger.reopenFiles() } }
   }
+
+  /// Returns the node's metrics in the Prometheus text format. It waits at most
+  /// `ServerLimits.metricsTimeout`, even if the event loop is blocked.
+  package func metrics() async -> String { await collector.page() }
 
   /// Logs a final line before the process exits.
   package func report(last line: String) { worker.report(last: line) }

@@ -8,6 +8,7 @@ internal import KVNodeContract
 internal import KVNodeCore
 internal import KVRocks
 internal import KVState
+internal import KVTracing
 
 /// The event loop of a server. It is an actor that runs on that loop, passes socket events and
 /// ticks to the `NodeDriver`, measures the disk, and stops the process.
@@ -17,6 +18,9 @@ actor Worker {
 
   let driver: NodeDriver<ServerIO>
   let io: ServerIO
+  nonisolated let metricsThread: ThreadPool
+  let spans: SpanExporter?
+  nonisolated let healthMonitor = HealthMonitor()
   private let configuration: ServerConfiguration
   private let stores: OpenedStores
   private let reports: WriterThread<String>
@@ -49,12 +53,16 @@ actor Worker {
     volumeMeter = VolumeMeter(directory: stores.directory.path)
     let io = ServerIO(logger: try NodeLogger(configuration, write: write))
     reports = io.logger.lines
+    metricsThread = io.threads.metrics
+    let reporter = RequestReporter(configuration, io: io)
+    spans = reporter.exporter
     var seed = SystemRandomNumberGenerator()
     driver = NodeDriver(
       configuration: configuration.node, recovery: stores.recovery,
       stores: NodeStores(
         log: stores.log, machines: stores.machines.value, apStates: stores.apStates.value),
-      files: stores.directory, io: io, random: SeededRandom(seed: seed.next()))
+      files: stores.directory, io: io, random: SeededRandom(seed: seed.next()),
+      reporting: reporter.reporting)
     self.io = io
   }
 
@@ -62,7 +70,7 @@ actor Worker {
     RocksStore.disablePerfCounters()
     let loop = loop
     io.worker = self
-    io.logThread = LogThread(log: stores.log) { [weak self] result in
+    io.logThread = LogThread(log: stores.log, monitor: healthMonitor) { [weak self] result in
       guard let self else { return }
       // The post cannot fail for lack of room, because the core has only a few log writes in
       // flight.
@@ -80,6 +88,7 @@ actor Worker {
     self.timer = timer
     nextTurn = LoopTimer(loop: loop) {}
     driver.start()
+    sampleHealth()
   }
 
   /// Writes a line to the node's log output. Can be called from any thread.
@@ -115,6 +124,7 @@ actor Worker {
 
   private func tick() {
     ticksSinceGauges += 1
+    if ticksSinceGauges.isMultiple(of: 10) { sampleHealth() }
     // These measurements query the stores, which is too expensive to do on every 10 ms tick.
     if ticksSinceGauges >= 100 {
       ticksSinceGauges = 0
@@ -132,6 +142,15 @@ actor Worker {
     if let job = volumeMeter.tick(logBytes: log.bytesWritten, ballastBytes: ballast) {
       inBackground(io.threads.space, job) { $0.volumeMeter.finished($1) }
     }
+  }
+
+  private func sampleHealth() {
+    guard !hasStopped else { return }
+    let sample = driver.withCore { [node = configuration.node.node] core, _ in
+      HealthMonitor.Sample(
+        canServe: core.canServe, waitsFor: core.waitsFor, memberState: core.map.member(node)?.state)
+    }
+    healthMonitor.record(sample, now: SystemClock.instant())
   }
 
   /// Called after the event loop has read all available input.
@@ -207,6 +226,7 @@ actor Worker {
 
   func beginShutdown() {
     guard shutdownDeadline == nil, !hasStopped else { return stop(nil) }
+    healthMonitor.shutdownBegan()
     report("shutting down: transferring leaderships")
     shutdownDeadline = SystemClock.instant() + .seconds(10)
     driver.step(.shutdown)
@@ -228,6 +248,7 @@ actor Worker {
   func stop(_ problem: String?) {
     guard !hasStopped else { return }
     hasStopped = true
+    healthMonitor.loopStopped()
     timer?.close()
     nextTurn?.close()
     listener?.close()
@@ -239,7 +260,7 @@ actor Worker {
     let history = driver.withCore { core, _ in core.history }
     // Use a separate thread, because joining threads blocks and the event loop must keep running to
     // close its connections.
-    _ = NamedThread(name: "kv-stop") { [loop, reports, onStop] in
+    _ = NamedThread(name: "kv-stop") { [loop, reports, spans, onStop] in
       machines.value.store.cancelCompactions()
       logThread?.stop()
       threads.stop()
@@ -251,7 +272,8 @@ actor Worker {
       threads.compactions.stop()
       loop.stop()
       directory.release()
-      if let problem { reports.append("stopped: \(problem)") }
+      spans?.stop()
+      if let problem { reports.append("error: stopped: \(problem)") }
       reports.stop()
       onStop(problem)
     }

@@ -4,7 +4,9 @@ import KVCommandLine
 enum NodeFlags {
   static let environmentPrefix = "KVNODE_"
 
-  static let flags: [Flag] = [
+  static let flags = general + TracingFlags.flags
+
+  private static let general: [Flag] = [
     Flag("id", value: "N", "this node's id, 1 to 65535"),
     Flag(
       "peers", value: "ID=HOST:PORT,…",
@@ -24,6 +26,10 @@ enum NodeFlags {
       "listen", value: "HOST:PORT",
       "address to listen on, if it differs from the address that other nodes use (default: this"
         + " node's entry in --peers, otherwise 127.0.0.1:7400+ID)"),
+    Flag(
+      "http", value: "HOST:PORT",
+      "address for the probes /livez and /readyz, metrics and the dashboard, by convention the"
+        + " node's port plus 1000 (default: no HTTP port)"),
     Flag(
       "mode", value: "MODE", default: "cp",
       "mode of the keyspace named 'default': cp or ap; fixed when the cluster is created. With ap,"
@@ -46,6 +52,12 @@ enum NodeFlags {
     Flag(
       "events", value: "FILE",
       "append events (role changes, commits, warnings, errors) to FILE as JSON lines"),
+    Flag(
+      "log-format", value: "FORMAT", default: "text",
+      "format of the messages on standard error: text, or json for one object per line"),
+    Flag(
+      "log-level", value: "LEVEL", default: "info",
+      "lowest level of the messages on standard error: info, warning or error"),
     Flag(
       "log-keep", value: "BYTES", default: "64MiB",
       "size of the log retained for lagging followers; a follower further behind gets a snapshot"),

@@ -67,7 +67,12 @@ enum NodeSettings {
     node.verifyInterval = interval == .zero ? nil : interval.map { TimeAmount($0) }
     var configuration = ServerConfiguration(
       node: node, dataDirectory: settings.text("data-dir") ?? "./kvnode-\(id ?? 1)", listen: listen)
+    _ = checked { try LogFormat.isJSON(settings) }
+    _ = checked { try LogFormat.lowestLevel(settings) }
     configuration.eventsFile = settings.text("events")
+    configuration.tracing = checked { try TracingFlags.settings(settings) } ?? TracingSettings()
+    configuration.http = checked { try http(settings, listen: listen) }
+    if configuration.http != nil { configuration.reservedDescriptors += HTTPPort.descriptors }
     configuration.cacheBytes = checked { try settings.bytes("cache", in: 1 << 20...Int.max) }
     if settings.isExplicit("partitions") { configuration.givenPartitions = node.partitions }
     if settings.isExplicit("replication") { configuration.givenReplication = node.replication }
@@ -128,6 +133,16 @@ enum NodeSettings {
       )
     }
     return "127.0.0.1:\(portBase + id)"
+  }
+
+  /// Returns the address of `--http`. An empty value turns the port off.
+  private static func http(_ settings: Settings, listen: String) throws(UsageError) -> String? {
+    guard let text = settings.text("http"), !text.isEmpty else { return nil }
+    let http = try address(text, "--http: '\(text)'")
+    guard http != listen else {
+      throw UsageError("--http \(http) is the node's listen address: choose another port")
+    }
+    return http
   }
 
   private static let portBase: UInt32 = 7400

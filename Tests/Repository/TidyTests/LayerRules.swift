@@ -3,9 +3,10 @@
 enum Layers {
   static let table: [(module: String, imports: [String])] = [
     ("CRocksDB", []), ("CLibUV", []), ("CXXHash", []), ("CMalloc", []), ("CStatx", []),
-    ("CEpoll", []),
+    ("CEpoll", []), ("CCurl", []), ("CMicroHTTPD", []),
     ("KVBase", ["CXXHash"]),
     ("KVText", []),
+    ("KVMetrics", []),
     ("KVCommand", ["KVBase"]),
     ("KVRaft", ["KVBase"]),
     ("KVGossip", ["KVBase"]),
@@ -27,15 +28,22 @@ enum Layers {
     ("KVRocks", ["KVState", "CRocksDB"]),
     ("KVFiles", ["KVLog", "CStatx"]),
     ("KVLoop", ["KVBase", "CLibUV"]),
-    ("KVDriver", ["KVNodeCore"]),
+    ("KVHTTP", ["KVLoop", "CMicroHTTPD"]),
+    ("KVBackup", ["KVState", "KVLog"]),
+    ("KVDriver", ["KVNodeCore", "KVMetrics"]),
+    ("KVTracing", ["KVLoop", "KVMetrics", "CCurl"]),
     ("KVMigration", ["KVRocks", "KVFiles", "KVPlacement"]),
-    ("KVServer", ["KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc"]),
+    (
+      "KVServer",
+      ["KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc", "KVTracing"]
+    ),
     ("JepsenHistory", ["KVBase", "KVText"]),
     ("KVSimulator", ["KVDriver", "KVClientCore", "JepsenHistory"]),
     ("KVClient", ["KVClientCore", "KVLoop", "KVSaga"]),
     ("KVClientFoundation", ["KVClient"]),
     ("KVCommandLine", ["KVClient", "KVMoves", "KVText"]),
-    ("kvnode", ["KVServer", "KVCommandLine"]),
+    ("KVDashboard", ["KVCommandLine"]),
+    ("kvnode", ["KVServer", "KVCommandLine", "KVHTTP", "KVDashboard"]),
     ("kvctl", ["KVClient", "KVCommandLine"]),
     ("kvbench", ["KVClient", "KVCommandLine"]),
     ("JepsenNetwork", ["KVBase", "CEpoll"]),
@@ -64,10 +72,11 @@ enum Layers {
 
   /// Modules that call the system: files, sockets, threads, signals.
   static let system: Set<String> = [
-    "KVBase", "KVRocks", "KVFiles", "KVLoop", "KVServer", "KVClient", "KVCommandLine",
+    "KVBase", "KVRocks", "KVFiles", "KVLoop", "KVServer", "KVClient", "KVCommandLine", "KVHTTP",
     "JepsenSupport", "JepsenCheck", "JepsenSimulation", "JepsenCluster", "JepsenCrash", "JepsenRun",
     "JepsenHistory", "JepsenNetwork", "JepsenFaults", "JepsenReport",
     "kvnode", "kvctl", "kvbench", "jepsen-lite",
+    "KVTracing",
   ]
   private static let systemLibraries: Set<String> = ["Glibc", "Musl", "Darwin", "Dispatch"]
 

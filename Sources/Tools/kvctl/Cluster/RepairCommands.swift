@@ -23,7 +23,7 @@ enum RepairCommands {
   ) { context in
     let options = try ClusterCommands.statusOptions(context)
     let view = try await context.client.map(options)
-    let rows = await ClusterCommands.rows(view, context.client, options)
+    let rows = await ClusterStatus.rows(view, context.client, options)
     let list = HintList(rows)
     if context.form == .json {
       for (keeper, hint) in list.hints { Console.out(hint.json(keptBy: keeper).line + "\n") }
@@ -64,7 +64,7 @@ enum RepairCommands {
     let isDryRun = context.settings.isOn("dry-run")
     let restores = context.settings.isOn("restore")
     if isDryRun, restores { throw UsageError("--restore and --dry-run cannot be used together") }
-    let view = try await context.client.map(CallOptions(timeout: TimeAmount(context.timeout)))
+    let view = try await context.client.map(context.baseOptions.core())
     let run = Run(
       context: context, isDryRun: isDryRun, restores: restores, partitions: view.map.partitions)
     return try await run.repair(try keyspaces(view, context.settings.text("keyspace")))

@@ -117,7 +117,7 @@ enum SagaCommands {
     var left = 0
     // The cluster may hold far more than `limit` sagas. Keep only the newest ones in memory while
     // scanning.
-    _ = try await context.client.sagas(options: Options(timeout: context.timeout)) { saga in
+    _ = try await context.client.sagas(options: context.baseOptions) { saga in
       guard !isStuck || saga.state == .stuck else { return false }
       sagas.append(saga)
       if sagas.count >= 2 * limit {
@@ -132,7 +132,7 @@ enum SagaCommands {
     sagas = Array(sagas.prefix(limit))
     if left > 0 { Console.err("\(left) older sagas are not shown; raise --limit to see them") }
     if context.form == .json {
-      for saga in sagas { Console.out(json(saga).line + "\n") }
+      for saga in sagas { Console.out(saga.json().line + "\n") }
       return .ok
     }
     var table = Table([.elastic("ID"), .left("STATE"), .right("STEPS"), .elastic("REASON")])
@@ -166,7 +166,7 @@ enum SagaCommands {
     positionals: inputs
   ) { context in
     let (text, inputs) = try definition(context)
-    let options = Options(timeout: context.timeout)
+    let options = context.baseOptions
     let plan = try await context.client.sagaPlan(text, inputs: inputs, options: options)
     let map = try await context.client.map(try context.options()).map
     var table = Table([
@@ -202,7 +202,7 @@ enum SagaCommands {
       positionals: [id]
     ) { context in
       let id = try sagaID(context)
-      let options = Options(timeout: context.timeout)
+      let options = context.baseOptions
       switch name {
       case "abort": try await context.client.abortSaga(id, options: options)
       case "retry": try await context.client.retrySaga(id, options: options)
@@ -245,7 +245,7 @@ enum SagaCommands {
     let (text, inputs) = try definition(context)
     return try await context.client.startSaga(
       text, inputs: inputs, id: try context.settings.text("id").map(validated),
-      options: Options(timeout: context.timeout))
+      options: context.baseOptions)
   }
 
   /// Prints the saga's events as they occur, unless the output format is JSON. When the saga ends
@@ -253,7 +253,7 @@ enum SagaCommands {
   private static func follow(_ id: String, _ context: Context) async throws -> ExitCode {
     var timeline = SagaTimeline()
     var last: Saga?
-    let options = Options(timeout: context.timeout)
+    let options = context.baseOptions
     for try await saga in context.client.progress(ofSaga: id, options: options) {
       if context.form != .json {
         for line in timeline.newLines(in: saga) { Console.err("  \(line.escaped)") }
@@ -266,7 +266,7 @@ enum SagaCommands {
   }
 
   private static func find(_ id: String, _ context: Context) async throws -> Saga {
-    let saga = try await context.client.saga(id, options: Options(timeout: context.timeout))
+    let saga = try await context.client.saga(id, options: context.baseOptions)
     guard let saga else {
       throw KVError(.rejected, .notFound, "saga '\(id)' does not exist or is no longer retained")
     }
@@ -292,7 +292,7 @@ enum SagaCommands {
   }
 
   private static func show(_ saga: Saga, _ context: Context) {
-    if context.form == .json { return Console.out(json(saga).line + "\n") }
+    if context.form == .json { return Console.out(saga.json().line + "\n") }
     let reason = details(saga).map { ": \($0)" } ?? ""
     let line = "\(saga.id) \(saga.state.rawValue)\(reason)"
     let lines = TextLayout.wrapped(line.escaped, width: Console.outputWidth)
@@ -303,23 +303,5 @@ enum SagaCommands {
     Console.err("  kvctl saga retry \(id)    retry after fixing the cause")
     Console.err("  kvctl saga skip \(id)     skip the failed step or compensation")
     Console.err("  kvctl saga resolve \(id)  end the saga and keep its effects")
-  }
-
-  private static func json(_ saga: Saga) -> JSON {
-    var members: [JSON.Member] = [
-      .init("id", .text(saga.id)), .init("name", .text(saga.name)),
-      .init("state", .text(saga.state.rawValue)),
-    ]
-    if let reason = saga.reason { members.append(.init("reason", .text(reason))) }
-    members.append(.init("runs", .unsigned(UInt64(saga.runs))))
-    members.append(.init("started_ms", .unsigned(saga.startedMilliseconds)))
-    if let ended = saga.endedMilliseconds { members.append(.init("ended_ms", .unsigned(ended))) }
-    let steps = saga.steps.map {
-      JSON.object(
-        [.init("name", .text($0.name)), .init("state", .text($0.state.rawValue))]
-          + ($0.isLeftInPlace ? [SagaTimeline.leftInPlace] : []))
-    }
-    members.append(.init("steps", .array(steps)))
-    return .object(members)
   }
 }
