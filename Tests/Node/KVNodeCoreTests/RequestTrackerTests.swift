@@ -1,6 +1,7 @@
 import KVBase
 import KVCommand
 import KVMetrics
+import KVNodeCore
 import KVWire
 import Testing
 
