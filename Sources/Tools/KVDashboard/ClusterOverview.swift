@@ -6,11 +6,12 @@ internal import KVCommandLine
 internal import KVWire
 
 /// Produces the JSON of `/v1/status`. It queries the cluster as a client at the node would, and
-/// does nothing between calls.
+/// only when it is called.
 package actor ClusterOverview {
   /// A collection fetches the map and then the reports, so it takes at most the sum of these times.
   private static let mapOptions = CallOptions(timeout: .milliseconds(400))
-  private static let reportOptions = CallOptions(timeout: .milliseconds(600))
+  private static let reportTime = Duration.milliseconds(600)
+  private static let reportOptions = CallOptions(timeout: TimeAmount(reportTime))
   private static let cacheTime = Duration.seconds(1)
 
   private let endpoint: String
@@ -21,6 +22,7 @@ package actor ClusterOverview {
   private var view: ClusterView?
   private var ownID: NodeID?
   private var sagas = SagaSurvey()
+  private var isScanning = false
   /// The latest collection. It has no expiry while it is running.
   private var collection: (task: Task<[UInt8], Never>, expiry: ContinuousClock.Instant?)?
 
@@ -79,20 +81,33 @@ package actor ClusterOverview {
       case let failure: return withoutMap(nil, problem: KVError(failure).message)
       }
     }
+    let deadline = ContinuousClock.now + Self.reportTime
     async let rows = ClusterStatus.rows(view, client, Self.reportOptions)
     async let alarms = Self.alarms(view, client)
-    async let survey = sagas.advanced(client, partitions: view.map.partitions, Self.reportOptions)
     if ownID == nil,
       case .status(let report) = await client.perform(
         .statusAt(endpoint: endpoint), Self.reportOptions)
     {
       ownID = report.node
     }
-    sagas = await survey
-    return await Overview(
-      node: ownID, status: ClusterStatus(view: view, rows: rows), alarms: alarms, sagas: sagas,
-      problem: problem
-    ).json()
+    let status = await ClusterStatus(view: view, rows: rows)
+    let found = await alarms
+    await advanceSagas(client, partitions: view.map.partitions, waitingUntil: deadline)
+    return Overview(node: ownID, status: status, alarms: found, sagas: sagas, problem: problem)
+      .json()
+  }
+
+  /// A page of the scan can take seconds. It then appears in a later collection.
+  private func advanceSagas(
+    _ client: Client, partitions: Int, waitingUntil deadline: ContinuousClock.Instant
+  ) async {
+    guard !isScanning else { return }
+    isScanning = true
+    Task {
+      sagas = await sagas.advanced(client, partitions: partitions)
+      isScanning = false
+    }
+    while isScanning, .now < deadline { try? await Task.sleep(for: .milliseconds(5)) }
   }
 
   private func withoutMap(_ report: NodeReport?, problem: String) -> JSON {

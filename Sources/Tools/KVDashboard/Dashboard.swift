@@ -29,6 +29,6 @@ package enum Dashboard {
   ].joined(separator: "\n")
 
   // After a change to the script or the style, `PageTests` fails and prints the new hash.
-  private static let scriptHash = "ZHedbCj56YdwJfVWpUTw9KncA6bikvobF6Pp71EOV50="
-  private static let styleHash = "/qtZcNfpj1lN5g7VdcPeyInOIBs0XsKJYO5ar0c3QrA="
+  private static let scriptHash = "pq7ftUir61xuohW6aDBj0JcBiCskTHLBazsEEcMsTxA="
+  private static let styleHash = "6An8o2eeBaxOg33pjPwCfTp7gsEf3Zn1nm0dz5XCv+I="
 }

@@ -17,6 +17,9 @@ struct SagaSurvey: Sendable {
   }
 
   static let maximumListed = 20
+  /// Stale reads keep the scan working without a majority.
+  private static let options = CallOptions(
+    keyspace: KeyspaceDescriptor.sagas.name, timeout: .seconds(10), consistency: .stale)
   /// The pause after a scan or a failure. A scan sends at least one request to each partition, so
   /// the pause is longer in a cluster with many partitions.
   private static let shortestPause = Duration.seconds(5)
@@ -36,17 +39,15 @@ struct SagaSurvey: Sendable {
   private var shown: Pass? { finished ?? current }
   var stuck: Int { shown?.counts[.stuck] ?? 0 }
 
-  /// Reads the next page if it is due. Stale reads keep this working without a majority.
-  func advanced(_ client: Client, partitions: Int, _ options: CallOptions) async -> SagaSurvey {
+  /// Reads the next page if it is due.
+  func advanced(_ client: Client, partitions: Int) async -> SagaSurvey {
     var next = self
     let now = ContinuousClock.now
     if let nextPage {
       guard now >= nextPage else { return self }
       if now - nextPage > Self.idleTime { next = SagaSurvey() }
     }
-    var options = options
-    (options.keyspace, options.consistency) = (KeyspaceDescriptor.sagas.name, .stale)
-    let outcome = await client.perform(.scan(next.query), options)
+    let outcome = await client.perform(.scan(next.query), Self.options)
     let pause = max(Self.shortestPause, Self.pausePerPartition * partitions)
     do throws(KVError) {
       guard case .page(let page) = outcome else { throw KVError(outcome) }

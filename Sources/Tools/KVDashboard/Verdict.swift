@@ -79,14 +79,17 @@ struct Verdict: Hashable, Sendable {
     guard (levels.reads + levels.writes).contains(where: { $0.partitions < all }) else {
       return nil
     }
-    func describe(_ levels: [Availability.Level], _ verb: String) -> String {
-      if let best = levels.first(where: { $0.partitions == all }) {
-        return "\(verb) at level \(best.name)"
-      }
+    // The scope is `nil` if no level works in any partition.
+    func scope(_ levels: [Availability.Level]) -> String? {
+      if let best = levels.first(where: { $0.partitions == all }) { return "at level \(best.name)" }
       let served = levels.last?.partitions ?? 0
-      return served == 0 ? "cannot \(verb)" : "\(verb) in \(served) of \(all) partitions"
+      return served == 0 ? nil : "in \(served) of \(all) partitions"
     }
-    return "The \(mode == .cp ? "cp" : "ap") keyspaces \(describe(levels.reads, "read")) and "
-      + describe(levels.writes, "write")
+    let subject = "The \(mode == .cp ? "cp" : "ap") keyspaces"
+    guard let reads = scope(levels.reads) else { return "\(subject) cannot read or write" }
+    guard let writes = scope(levels.writes) else {
+      return "\(subject) read \(reads) but cannot write"
+    }
+    return "\(subject) read \(reads == writes ? "" : reads + " ")and write \(writes)"
   }
 }

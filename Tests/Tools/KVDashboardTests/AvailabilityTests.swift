@@ -1,6 +1,5 @@
 import KVBase
 import KVCommand
-import KVWire
 import Testing
 
 @Suite struct AvailabilityTests {
@@ -27,7 +26,7 @@ import Testing
     #expect(scenario.levels(.ap) == "quorum one / quorum one")
     expectVerdict(
       scenario, "degraded",
-      "No response from n3. The ap keyspaces read at level quorum and write at level quorum.")
+      "No response from n3. The ap keyspaces read and write at level quorum.")
   }
 
   @Test func theMinoritySideKeepsStaleAndOne() {
@@ -37,7 +36,7 @@ import Testing
     expectVerdict(
       scenario, "unavailable",
       "No response from n1, n2. No leader for 1 of 1 partitions. The cp keyspaces read at level"
-        + " stale and cannot write. The ap keyspaces read at level one and write at level one.")
+        + " stale but cannot write. The ap keyspaces read and write at level one.")
   }
 
   @Test func cpNeedsBothALeaderAndAMajority() {

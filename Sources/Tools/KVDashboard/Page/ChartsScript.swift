@@ -36,7 +36,7 @@ enum ChartsScript {
       return (lower + (upper - lower) * (rank - below) / (count - below)) * 1000;
     }
 
-    // `text` is null after a failed request. A failure or a counter reset leaves a gap in the charts.
+    // `text` is null after a failed request. A failure or a counter reset leaves a gap.
     function addReading(text, time) {
       const counters = text === null ? null : readCounters(text);
       const point = {time};
@@ -61,7 +61,8 @@ enum ChartsScript {
       const [width, height, left, right, top, bottom] = [byId(id).clientWidth, 150, 52, 14, 8, 20];
       const now = points.at(-1).time;
       const span = [30, 60, 120].find(span => now - points[0].time <= span) ?? chartSeconds;
-      const peak = Math.max(...series.flatMap(([name]) => points.map(point => point[name] ?? 0))) || 1;
+      const peak =
+        Math.max(...series.flatMap(([name]) => points.map(point => point[name] ?? 0))) || 1;
       const magnitude = 10 ** Math.floor(Math.log10(peak / 4));
       const step = [1, 2, 5, 10].map(factor => factor * magnitude).find(step => step * 4 >= peak)
         ?? peak;

@@ -31,9 +31,10 @@ enum ElementsScript {
       const cell = (tag, at, content) => html(tag, {class: parts[at][1] ?? ''}, content);
       const rows = items.flatMap(item => [
         html('tr', {}, cells(item).map((content, at) => cell('td', at, content))),
-        note(item) ? html('tr', {}, html('td', {class: 'note', colspan: parts.length}, note(item)))
-          : null]);
-      return html('table', {}, html('tr', {}, parts.map(([title], at) => cell('th', at, title))), rows);
+        !note(item) ? null : html('tr', {},
+          html('td', {class: 'note', colspan: parts.length}, html('div', {}, note(item))))]);
+      const titles = parts.map(([title], at) => cell('th', at, title));
+      return html('table', {}, html('tr', {}, titles), rows);
     }
 
     const grouped = number => number.toLocaleString('en-US');

@@ -26,9 +26,10 @@ enum PageStyle {
     small, .muted, th { color: var(--muted); font-weight: normal; }
     main { display: grid; gap: 10px; grid-template-columns: minmax(0, 1fr); }
     @media (min-width: 860px) { main { grid-template-columns: repeat(2, minmax(0, 1fr)); } }
-    main.stale { opacity: .5; filter: grayscale(1); }
+    main.stale { opacity: .65; filter: grayscale(1); }
     section, .banner {
-      padding: 10px 12px; border: 1px solid var(--line); border-radius: 6px; background: var(--card);
+      padding: 10px 12px; border: 1px solid var(--line); border-radius: 6px;
+      background: var(--card);
     }
     .wide { grid-column: 1 / -1; }
     .banner { margin: 8px 0 10px; font-size: 15px; overflow-wrap: anywhere; }
@@ -44,9 +45,11 @@ enum PageStyle {
     th, td { padding: 4px 10px 4px 0; text-align: left; vertical-align: top; white-space: nowrap; }
     th { position: sticky; top: 0; background: var(--card); font-size: 12px; }
     td { border-top: 1px solid var(--line); }
-    td.text { min-width: 7em; white-space: normal; overflow-wrap: anywhere; unicode-bidi: plaintext; }
+    td.text { min-width: 8em; white-space: normal; overflow-wrap: anywhere; }
     td.note { padding-top: 0; border: 0; color: var(--muted); white-space: normal; }
+    td.note div { position: sticky; left: 0; max-width: calc(100vw - 66px); font-size: 12px; }
     .number { text-align: right; }
+    .number + :not(.number) { padding-left: 14px; }
     .names { max-height: 190px; overflow: auto; }
     progress { width: 56px; margin-right: 6px; }
     summary { color: var(--muted); cursor: pointer; }

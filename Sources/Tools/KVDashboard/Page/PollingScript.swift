@@ -24,8 +24,9 @@ enum PollingScript {
 
     function showStatus(status) {
       const [tone, title] = {
-        healthy: ['good', 'Healthy'], degraded: ['warn', 'Degraded'], starting: ['warn', 'Starting'],
-        unavailable: ['bad', 'Requests fail']}[status.verdict.state];
+        healthy: ['good', 'Healthy'], degraded: ['warn', 'Degraded'],
+        starting: ['warn', 'Starting'],
+        unavailable: ['bad', 'Some requests fail']}[status.verdict.state];
       showVerdict(tone, title, status.verdict.text, false);
       show('identity', [
         status.node && `seen from n${status.node}`, status.cluster && `cluster ${status.cluster}`,

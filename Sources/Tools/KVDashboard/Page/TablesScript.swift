@@ -11,9 +11,13 @@ enum TablesScript {
       }
       const known = (value, format) => value === undefined ? '–' : format(value);
       const numbers = ['Leads', 'Holds', 'Lag', 'Data', 'Uptime'].map(title => [title, 'number']);
-      show('nodes', table(['Node', 'State', ...numbers, 'Address', 'Zone', 'Version'], status.nodes,
+      // A long table scrolls, so it starts with the nodes that need attention.
+      const rank = node => status.nodes.length > 10 && node.state !== 'up' ? 0 : 1;
+      const nodes = [...status.nodes].sort((a, b) => rank(a) - rank(b));
+      show('nodes', table(['Node', 'State', ...numbers, 'Address', 'Zone', 'Version'], nodes,
         node => [
-          node.id ? [swatch(node.id), `n${node.id}`, node.id === status.node ? ' (this)' : ''] : '–',
+          node.id ? [swatch(node.id), `n${node.id}`, node.id === status.node ? ' (this)' : '']
+            : '–',
           [marked(...states[node.state]),
             (node.membership ?? 'active') === 'active' ? '' : `, ${node.membership}`],
           known(node.leads, leads => grouped(leads - (node.id === status.meta_leader ? 1 : 0))),
@@ -21,7 +25,7 @@ enum TablesScript {
           known(node.state_bytes || undefined, bytes), known(node.uptime_ms, duration),
           node.address || '–', node.zone || '–', node.version ?? '–'],
         node => [
-          node.problem, node.reason, node.waits_for,
+          node.problem?.split('; nothing was changed')[0], node.reason, node.waits_for,
           node.ap?.alarms ? `ap alarms: ${node.ap.alarms} (see the node's log)` : '',
         ].filter(Boolean).join('; ')));
     }
@@ -83,7 +87,7 @@ enum TablesScript {
         .map(([state, count]) => `${grouped(count)} ${state}`).join(', ') || 'No sagas';
       const age = sagas.complete ? `as of ${duration(sagas.age_ms)} ago` : 'so far; still counting';
       show('sagas',
-        sagas.age_ms === null ? null : muted(`${counts} (${age}).`),
+        muted(sagas.age_ms === null ? 'Not counted yet.' : `${counts} (${age}).`),
         sagas.problem ? html('p', {}, marked('warn', `Cannot list sagas: ${sagas.problem}`)) : null,
         !sagas.listed.length ? null : table(
           [['ID', 'text'], ['Name', 'text'], 'State', ['Steps', 'number'], ['Age', 'number']],
