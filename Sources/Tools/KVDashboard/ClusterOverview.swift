@@ -12,6 +12,7 @@ package actor ClusterOverview {
   private static let mapOptions = CallOptions(timeout: .milliseconds(400))
   private static let reportTime = Duration.milliseconds(600)
   private static let reportOptions = CallOptions(timeout: TimeAmount(reportTime))
+  private static let transferTime = Duration.milliseconds(150)
   private static let cacheTime = Duration.seconds(1)
 
   private let endpoint: String
@@ -82,7 +83,7 @@ package actor ClusterOverview {
       }
     }
     let deadline = ContinuousClock.now + Self.reportTime
-    async let rows = ClusterStatus.rows(view, client, Self.reportOptions)
+    async let reports = Self.status(view, client, deadline: deadline)
     async let alarms = Self.alarms(view, client)
     if ownID == nil,
       case .status(let report) = await client.perform(
@@ -90,7 +91,7 @@ package actor ClusterOverview {
     {
       ownID = report.node
     }
-    let status = await ClusterStatus(view: view, rows: rows)
+    let status = await reports
     let found = await alarms
     await advanceSagas(client, partitions: view.map.partitions, waitingUntil: deadline)
     return Overview(node: ownID, status: status, alarms: found, sagas: sagas, problem: problem)
@@ -113,6 +114,21 @@ package actor ClusterOverview {
   private func withoutMap(_ report: NodeReport?, problem: String) -> JSON {
     Overview.json(
       withoutMap: EndpointStatus.Row(address: endpoint, report: report, problem: problem))
+  }
+
+  /// A routine leadership transfer leaves a group without a leader for a moment. If that may be the
+  /// case, the nodes are queried again, so that the transfer is not reported as an outage.
+  private static func status(
+    _ view: ClusterView, _ client: Client, deadline: ContinuousClock.Instant
+  ) async -> ClusterStatus {
+    let rows = await ClusterStatus.rows(view, client, reportOptions)
+    let first = ClusterStatus(view: view, rows: rows)
+    let remaining = deadline - .now - transferTime
+    guard first.leaders.contains(nil), remaining > transferTime else { return first }
+    try? await Task.sleep(for: transferTime)
+    let options = CallOptions(timeout: TimeAmount(remaining))
+    let second = ClusterStatus(view: view, rows: await ClusterStatus.rows(view, client, options))
+    return second.unresponsive == first.unresponsive ? second : first
   }
 
   private static func alarms(_ view: ClusterView, _ client: Client) async -> [NodeAlarm] {
