@@ -1,0 +1,168 @@
+# A three-node cluster for Kubernetes 1.27 or later. Set the image before you apply this file.
+# docs/operating/installing.md describes how to add, remove and replace nodes.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: kvstore
+  labels:
+    app.kubernetes.io/name: kvstore
+# A pod reads these variables when it starts. KVNODE_NAME sets the flag --name of kvnode.
+data:
+  # The IDs of the nodes that create the cluster. Do not change them afterwards.
+  FOUNDERS: "1 2 3"
+  # The IDs of the founders whose disks were replaced. They join the cluster like new nodes.
+  REPLACED: ""
+  KVNODE_CACHE: 256MiB
+---
+# Gives each pod the name that the other nodes and the clients find in the cluster map.
+apiVersion: v1
+kind: Service
+metadata:
+  name: kvstore-peers
+  labels:
+    app.kubernetes.io/name: kvstore
+spec:
+  clusterIP: None
+  # The nodes must reach each other before they can become ready.
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: kvstore
+  ports:
+    - {name: kv, port: 7401, targetPort: kv}
+    - {name: gossip, port: 7401, targetPort: gossip, protocol: UDP}
+---
+# The first contact of clients and joining nodes. It leads to any ready node.
+apiVersion: v1
+kind: Service
+metadata:
+  name: kvstore
+  labels:
+    app.kubernetes.io/name: kvstore
+spec:
+  selector:
+    app.kubernetes.io/name: kvstore
+  ports:
+    - {name: kv, port: 7401, targetPort: kv}
+    - {name: http, port: 8401, targetPort: http}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: kvstore
+  labels:
+    app.kubernetes.io/name: kvstore
+spec:
+  # A partition with three replicas tolerates one failure, whatever the size of the cluster.
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: kvstore
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: kvstore
+  labels:
+    app.kubernetes.io/name: kvstore
+spec:
+  serviceName: kvstore-peers
+  replicas: 3
+  # The pod kvstore-N is node N.
+  ordinals:
+    start: 1
+  # The first node cannot become ready alone. Updates still replace one pod at a time.
+  podManagementPolicy: Parallel
+  minReadySeconds: 10
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: kvstore
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: kvstore
+    spec:
+      # The node transfers its leaderships and exits within about 10 s.
+      terminationGracePeriodSeconds: 30
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/name: kvstore
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile:
+          type: RuntimeDefault
+      containers:
+        - name: kvnode
+          image: kvstore:local
+          imagePullPolicy: IfNotPresent
+          command:
+            - /bin/sh
+            - -ec
+            - |
+              id=${POD_NAME##*-}
+              entry() { echo "$1=kvstore-$1.kvstore-peers.$POD_NAMESPACE.svc:7401"; }
+              is_in() { case " $1 " in *" $id "*) ;; *) return 1 ;; esac; }
+              if is_in "$FOUNDERS" && ! is_in "$REPLACED"; then
+                peers=$(for founder in $FOUNDERS; do entry "$founder"; done | paste -sd,)
+                exec kvnode --id "$id" --peers "$peers"
+              fi
+              exec kvnode --id "$id" --peers "$(entry "$id")" --join kvstore:7401
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
+          envFrom:
+            - configMapRef: {name: kvstore}
+          ports:
+            - {name: kv, containerPort: 7401}
+            - {name: gossip, containerPort: 7401, protocol: UDP}
+            - {name: http, containerPort: 8401}
+          # Allows an hour for a log replay or a migration.
+          startupProbe:
+            httpGet: {path: /livez, port: http}
+            periodSeconds: 5
+            timeoutSeconds: 5
+            failureThreshold: 720
+          # /livez does not depend on a quorum, so an outage of other nodes restarts no pod.
+          livenessProbe:
+            httpGet: {path: /livez, port: http}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /readyz, port: http}
+            periodSeconds: 5
+            timeoutSeconds: 5
+            failureThreshold: 2
+          # There is no CPU limit, because throttling delays heartbeats and causes elections.
+          resources:
+            requests: {cpu: "1", memory: 2Gi}
+            limits: {memory: 2Gi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/kvstore}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+        labels:
+          app.kubernetes.io/name: kvstore
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 20Gi}

@@ -1,0 +1,124 @@
+"""Runs programs in a root folder the way a container engine would, with Linux namespaces."""
+
+import ctypes
+import os
+import signal
+import subprocess
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from common import Nodes, require, run
+
+CLONE_NEWNET = 0x40000000
+PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
+
+# The arguments are the root, the host name, ro or rw, pairs of a source and a mount point, and
+# the command after "--". The mounts end with the namespace.
+ENTER = """
+    root=$1 access=$3
+    hostname "$2"
+    shift 3
+    mount --bind "$root" "$root"
+    mount -t proc proc "$root/proc"
+    while [ "$1" != -- ]; do
+      mkdir -p "$root$2"
+      mount --bind "$1" "$root$2"
+      shift 2
+    done
+    shift
+    mount -o "remount,bind,$access" "$root"
+    exec "$@"
+"""
+
+
+@dataclass
+class Container:
+    """The settings of a program that has its own mounts, host name and process IDs."""
+
+    root: Path
+    name: str = "localhost"
+    user: str = "0:0"
+    is_read_only: bool = False
+    environment: dict[str, str] = field(default_factory=dict)
+    # The source of each mount point.
+    mounts: dict[str, Path] = field(default_factory=dict)
+    # The process that holds the network namespace. Without one, that of this script is used.
+    network: int | None = None
+    address: str = ""
+
+    def command(self, *words: object) -> list[object]:
+        network = ["nsenter", f"--net=/proc/{self.network}/ns/net"] if self.network else []
+        unshare = ["unshare", "--mount", "--uts", "--pid", "--fork", "--kill-child"]
+        setup = ["sh", "-ec", ENTER, "sh", self.root, self.name]
+        setup += ["ro" if self.is_read_only else "rw"]
+        for point, source in self.mounts.items():
+            setup += [source, point]
+        enter = ["setpriv", "--no-new-privs", "chroot", f"--userspec={self.user}", self.root]
+        variables = [f"{name}={value}" for name, value in self.environment.items()]
+        clean = ["/usr/bin/env", "-i", f"PATH={PATH}", *variables]
+        return [*network, *unshare, *setup, "--", *enter, *clean, *words]
+
+    def run(self, *words: object) -> str:
+        return run(*self.command(*words))
+
+
+def leave_network() -> None:
+    """Move this script to a network namespace that has only a loopback interface and a bridge."""
+    if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) != 0:
+        raise OSError(ctypes.get_errno(), "cannot create a network namespace")
+    run("ip", "link", "set", "lo", "up")
+    run("ip", "link", "add", "name", "switch", "up", "type", "bridge")
+    run("ip", "address", "add", "192.0.2.254/24", "dev", "switch")
+
+
+class Hosts(Nodes):
+    """Containers on the bridge of `leave_network`, which find each other through /etc/hosts."""
+
+    # An address is never reused, so that a restarted container gets a new one.
+    last_address = 0
+
+    def __init__(self, root: Path) -> None:
+        super().__init__()
+        self.root = root
+        self.names: dict[str, str] = {}
+        self.running: dict[str, subprocess.Popen[bytes]] = {}
+        (root / "etc/nsswitch.conf").write_text("passwd: files\ngroup: files\nhosts: files\n")
+
+    def volume(self, name: str, user: str) -> Path:
+        path = self.folder / name
+        path.mkdir(exist_ok=True)
+        run("chown", user, path)
+        return path
+
+    def connect(self, container: Container, *names: str) -> None:
+        """Give a container a new network namespace, and an address to which `names` resolve."""
+        Hosts.last_address += 1
+        container.address = f"192.0.2.{Hosts.last_address}"
+        self.start("unshare", "--net", "sleep", "infinity")
+        container.network = holder = self.processes[-1].pid
+        namespace, own = f"/proc/{holder}/ns/net", os.readlink("/proc/self/ns/net")
+        self.wait_until(lambda: require(os.readlink(namespace) != own, "no namespace yet"))
+        port = ("name", f"port{Hosts.last_address}", "master", "switch", "up")
+        run("ip", "link", "add", *port, "type", "veth", "peer", "name", "eth0", "netns", holder)
+        script = 'ip link set lo up; ip link set eth0 up; ip address add "$0/24" dev eth0'
+        run("nsenter", f"--net={namespace}", "sh", "-ec", script, container.address)
+        self.names.update(dict.fromkeys(names, container.address))
+        lines = [f"{address} {name}\n" for name, address in self.names.items()]
+        (self.root / "etc/hosts").write_text("".join(["127.0.0.1 localhost\n", *lines]))
+
+    def launch(self, container: Container, *words: object) -> None:
+        self.start(*container.command(*words))
+        self.running[container.name] = self.processes[-1]
+
+    def process_id(self, container: Container) -> int:
+        """Return the ID of the container's program, which is the only child of `unshare`."""
+        parent = self.running[container.name].pid
+        return int(run("pgrep", "--parent", parent))
+
+    def stop(self, container: Container, seconds: float) -> None:
+        """Send SIGTERM, and require exit code 0 within the grace period."""
+        os.kill(self.process_id(container), signal.SIGTERM)
+        process = self.running.pop(container.name)
+        if process.wait(seconds) != 0:
+            self.check()
+        self.processes.remove(process)
