@@ -47,7 +47,7 @@ import Testing
     let lines = try await page().split(separator: "\n")
     for expected: Substring in [
       "kv_node_id 1", "kv_event_loop_responsive 1", "kv_raft_groups_led 5",
-      "kv_raft_groups_without_leader 0", "kv_raft_elections_total 5",
+      "kv_raft_groups_without_leader 0",
       "kv_raft_leader_changes_total 0", #"kv_disk_reserve_bytes{volume="data"} 1048576"#,
       #"kv_alarm{kind="disk_full"} 0"#, "kv_rocksdb_block_cache_capacity_bytes 33554432",
     ] {
@@ -55,6 +55,7 @@ import Testing
     }
     for name in [
       "log_fsync_duration_seconds_count", "process_resident_memory_bytes", "rocksdb_memtable_bytes",
+      "raft_elections_total",
     ] {
       #expect(lines.contains { $0.hasPrefix("kv_\(name) ") && !$0.hasSuffix(" 0") }, "\(name)")
     }

@@ -4,7 +4,6 @@ internal import KVDriver
 internal import KVLoop
 internal import KVMetrics
 internal import KVNodeContract
-internal import KVNodeCore
 internal import KVRocks
 internal import KVTracing
 
