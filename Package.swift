@@ -137,7 +137,7 @@ let package = Package(
     library("KVClientFoundation", in: .client, ["KVClient"]),
     library("KVCommandLine", in: .tools, ["KVClient", "KVMoves", "KVText"]),
     tool("kvnode", ["KVServer", "KVCommandLine"]),
-    tool("kvctl", ["KVClient", "KVCommandLine"]),
+    tool("kvctl", ["KVClient", "KVCommandLine", "KVBackup", "KVFiles"]),
     tool("kvbench", ["KVClient", "KVCommandLine"]),
     // The harness.
     .target(name: "FaultControl", path: "Jepsen-lite/FaultControl"),
@@ -182,6 +182,7 @@ let package = Package(
     tests("KVLinkTests", in: .network, ["KVLink"]),
     tests("KVLogTests", in: .storage, ["KVFiles"]),
     tests("KVStateTests", in: .storage, ["KVRocks"]),
+    tests("KVBackupTests", in: .storage, ["KVBackup", "GoldenBytes"]),
     tests("KVMigrationTests", in: .storage, ["KVMigration"]),
     tests("KVClientCoreTests", in: .client, ["KVClientCore"]),
     tests("KVClientTests", in: .client, ["KVClient", "KVClientFoundation", "Loopback"]),

@@ -15,6 +15,8 @@ extension Command {
     case saga = 19
     case version = 20
     case digestState = 21
+    case backupHold = 22
+    case backupRelease = 23
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -33,6 +35,12 @@ extension Command {
       writer.append(milliseconds)
     case .endSession: encodeHeader(Kind.endSession.rawValue, into: &writer)
     case .digestState: encodeHeader(Kind.digestState.rawValue, into: &writer)
+    case .backupHold(let attempt):
+      encodeHeader(Kind.backupHold.rawValue, into: &writer)
+      writer.append(attempt)
+    case .backupRelease(let attempt):
+      encodeHeader(Kind.backupRelease.rawValue, into: &writer)
+      writer.append(attempt)
     case .saga(let entry):
       encodeHeader(Kind.saga.rawValue, into: &writer)
       writer.append(sized: entry)
@@ -93,6 +101,8 @@ extension Command {
       body = .expireSessions(createdThroughMilliseconds: try reader.read(UInt64.self))
     case .endSession: body = .endSession
     case .digestState: body = .digestState
+    case .backupHold: body = .backupHold(attempt: try reader.read(UInt64.self))
+    case .backupRelease: body = .backupRelease(attempt: try reader.read(UInt64.self))
     case .saga:
       body = .saga(try reader.readSized(limit: Limits.sagaEntryBytes, what: "saga entry"))
     case .version: body = .version(try ClusterVersion(from: &reader))
@@ -112,6 +122,15 @@ extension Command {
   package static func digestsState(_ entry: LogEntry) -> Bool {
     entry.kind == .command && entry.payload.count == headerSize
       && entry.payload[1] == Kind.digestState.rawValue
+  }
+
+  /// Returns the attempt if a valid encoded command is a backup's hold or release.
+  package static func backupStep(inEncoded bytes: Bytes) -> (attempt: UInt64, isHold: Bool)? {
+    let kind = bytes[1]
+    guard kind == Kind.backupHold.rawValue || kind == Kind.backupRelease.rawValue else {
+      return nil
+    }
+    return (bytes.load(UInt64.self, at: headerSize), kind == Kind.backupHold.rawValue)
   }
 
   /// Returns a fingerprint of the operation in a valid encoded command: the XXH3-64 of the bytes

@@ -45,6 +45,11 @@ package enum CommandBody: Hashable, Sendable {
   /// Changes no state. Each replica takes a view of its state at this entry, so that the leader can
   /// compare the replicas. Requires `ClusterVersion.second`.
   case digestState
+  /// Changes no state. Each replica takes a view of its state at this entry for a backup, and the
+  /// leader holds back other entries until the release. Requires `ClusterVersion.second`.
+  case backupHold(attempt: UInt64)
+  /// Changes no state, and ends the attempt's hold. Requires `ClusterVersion.second`.
+  case backupRelease(attempt: UInt64)
   /// Meta group only.
   case meta(MetaCommand)
 }

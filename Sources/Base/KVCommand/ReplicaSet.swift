@@ -19,6 +19,9 @@ package struct ReplicaSet: Hashable, Sendable {
 
   package var nodes: [NodeID] { (voters + learners).map(\.node) }
 
+  /// The epoch that established this set or announced a change to it. Ap replicas go by it.
+  package var apEpoch: Epoch { max(epoch, move?.epoch ?? epoch) }
+
   /// The voters after the current move completes, or the current voters if there is no move.
   package var nextVoters: [ReplicaID] { move?.voters ?? voters }
   /// The voters that the move adds.

@@ -85,6 +85,11 @@ extension ClientCore {
       guard routes.view != nil else { return waitForMap(slot, now) }
       calls[slot].route = .group(Int(group.rawValue))
       return true
+    case .backup(let node?, _): return resolve(slot, to: node, now, &outputs)
+    case .backup(nil, let request):
+      guard routes.view != nil else { return waitForMap(slot, now) }
+      calls[slot].route = .group(Int((request.entry?.group ?? .meta).rawValue))
+      return true
     case .mutate(let key, _), .get(let key):
       guard resolveKeyspace(slot, now, &outputs) else { return false }
       calls[slot].route = .group(routes.group(of: key))

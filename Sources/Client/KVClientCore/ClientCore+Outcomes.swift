@@ -139,9 +139,13 @@ extension ClientCore {
     switch call.route {
     case .group(let group) where answered > 0:
       let others = list.isEmpty ? "" : "; \(list)"
-      let isVerify = if case .verify = call.work { true } else { false }
+      let isRead =
+        switch call.work {
+        case .verify, .backup: false
+        default: !call.work.isMutation
+        }
       let advice =
-        !call.work.isMutation && !isVerify
+        isRead
         ? "; retry, or read with --consistency stale"
         // If the outcome is unknown, `fail` appends the advice instead.
         : call.attempts.uncertain == 0 ? "; retry when more nodes are up" : ""

@@ -45,7 +45,7 @@ extension ClientCore {
     case (.mutate, .applied(let result, let receipt)), (.meta, .applied(let result, let receipt)):
       learnLeader(slot, from: receipt, peer)
       handleResult(slot, result, receipt, isCurrent: isCurrent, now, &outputs)
-    case (.endSession, .applied(.done, let receipt)):
+    case (.endSession, .applied(.done, let receipt)), (.backup, .applied(.done, let receipt)):
       learnLeader(slot, from: receipt, peer)
       finish(slot, .applied(.done, receipt), now, &outputs)
     case (.get, .read(.record(let record), let receipt)):
@@ -71,6 +71,7 @@ extension ClientCore {
     case (.upgrade, .upgrade(let report)): finish(slot, .upgrade(report), now, &outputs)
     case (.health, .health(let report)):
       finish(slot, .health(report), now, &outputs)
+    case (.backup, .backup(let reply)): finish(slot, .backup(reply), now, &outputs)
     case (.verify, .verify(let step)): finish(slot, .verify(step), now, &outputs)
     case (.compact, .compaction(let report)): finish(slot, .compaction(report), now, &outputs)
     default:

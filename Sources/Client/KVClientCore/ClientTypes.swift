@@ -68,6 +68,9 @@ package enum ClientOperation: Sendable {
   case repair(PartitionID, after: Bytes?, isDryRun: Bool)
   /// Starts a comparison of a Raft group's replicas, or polls it with the index from the reply.
   case verify(GroupID, after: LogIndex?)
+  /// Sends a step of a backup to the node. A hold or a release goes to its group's leader instead,
+  /// and needs no node.
+  indirect case backup(NodeID?, BackupRequest)
 }
 
 package struct CallOptions: Sendable {
@@ -141,6 +144,7 @@ package enum Outcome: Sendable {
   case repair(RepairStep)
   case upgrade(UpgradeReport)
   case verify(VerificationStep)
+  case backup(BackupReply)
   /// The call had no effect and never will. A failed read or `repair` may still have repaired
   /// replicas.
   case rejected(Failure)

@@ -24,6 +24,7 @@ package enum Reply: Sendable {
   case upgrade(UpgradeReport)
   case verify(VerificationStep)
   case compaction(CompactionReport)
+  case backup(BackupReply)
   case failed(Failure)
 
   /// The size of the keys and values in the reply, plus an allowance for its other fields.
@@ -40,6 +41,7 @@ package enum Reply: Sendable {
     case .keyPage(let keys, _, _):
       return keys.reduce(header) { $0 + $1.key.count + $1.found.encodedSize }
     case .compaction: return header
+    case .backup(let reply): return header + reply.approximateSize
     case .read, .applied, .stored, .map, .status, .health, .repair, .verify, .upgrade, .failed:
       return header
     }
@@ -63,6 +65,7 @@ extension Reply {
     case upgrade = 13
     case verify = 14
     case compaction = 15
+    case backup = 16
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -115,6 +118,9 @@ extension Reply {
     case .compaction(let report):
       Self.encodeHeader(.compaction, into: &writer)
       report.encode(into: &writer)
+    case .backup(let reply):
+      Self.encodeHeader(.backup, into: &writer)
+      reply.encode(into: &writer)
     case .failed(let failure):
       writer.append(failure.code.rawValue)
       writer.append(failure.notStarted)
@@ -237,6 +243,7 @@ extension Reply {
     case .upgrade: self = .upgrade(try UpgradeReport(from: &reader))
     case .verify: self = .verify(try VerificationStep(from: &reader))
     case .compaction: self = .compaction(try CompactionReport(from: &reader))
+    case .backup: self = .backup(try BackupReply(from: &reader))
     }
     try reader.finish()
   }

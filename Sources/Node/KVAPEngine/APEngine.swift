@@ -261,6 +261,9 @@ package struct APEngine: Sendable {
   /// Bytes of values that pending reads hold while they wait for other replicas.
   package var heldReadBytes: Int { node.reads.heldBytes }
 
+  /// The status of each partition's replica, or `nil` if this node has none that serves reads.
+  package var backupStatuses: [APBackupStatus?] { replicas.map { $0.flatMap(APBackupStatus.init) } }
+
   package var waitingWriteSizes: [Int] { replicas.flatMap { $0?.writes.waitingSizes ?? [] } }
 
   /// Describes resource counters that are not zero. See `APSharedState.leakedResources`.

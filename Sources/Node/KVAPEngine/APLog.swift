@@ -47,7 +47,7 @@ struct APLog: Sendable {
   private var applied: UInt64
   /// Sequence number of the last log record that contains an early-acknowledged write (one
   /// acknowledged before it was synced). Reads wait until this record is applied.
-  private var acknowledgedEarly: UInt64 = 0
+  private(set) var acknowledgedEarly: UInt64 = 0
   private var buffer = EntryBuffer()
   /// Completed records of this event loop iteration that have not been added to the log batch yet.
   private var closed: [(sequence: UInt64, payload: Bytes)] = []

@@ -44,7 +44,7 @@ struct QuorumSet: Sendable {
     replicas =
       present.live + sides.dropFirst().flatMap(\.live).filter { !present.live.contains($0) }
     others = replicas.filter { $0 != own }
-    epoch = max(set.epoch, set.move?.epoch ?? set.epoch)
+    epoch = set.apEpoch
     quorumEpoch = isJoint ? epoch : set.epoch
     if PlantedFault.jointQuorumIgnored.isPlanted, self.isJoint { sides[1] = sides[0] }
   }

@@ -11,6 +11,9 @@ package enum CPLimits {
   /// Maximum number of paused snapshots that a node keeps open so that their transfers can resume
   /// in a later term. Any further snapshot is released, and its transfer restarts.
   package static var pausedSnapshots: Int { 4 }
+  /// Maximum number of writes per group that wait for a backup's hold to end. Further writes get
+  /// RESOURCE_EXHAUSTED.
+  package static var heldWrites: Int { 4096 }
   /// Maximum number of waiting reads per group. Further reads get RESOURCE_EXHAUSTED.
   package static var waitingReads: Int { 16_384 }
 }

@@ -11,17 +11,20 @@ final class ApplyScheduler<IO: NodeIO> {
   private let machines: StateMachines<IO.Store>
   private let apStates: APStates<IO.Store>
   private let digests: DigestIO<IO>
+  private let backups: BackupIO<IO>
   private let gate: WriteGate<IO.Store>
   private(set) var lookups: ApplyLookups
 
   init(
     _ runner: CoreRunner<IO>, _ machines: StateMachines<IO.Store>, _ apStates: APStates<IO.Store>,
-    _ gate: WriteGate<IO.Store>, _ digests: DigestIO<IO>, limits: DriverLimits
+    _ gate: WriteGate<IO.Store>, _ digests: DigestIO<IO>, _ backups: BackupIO<IO>,
+    limits: DriverLimits
   ) {
     self.runner = runner
     self.machines = machines
     self.apStates = apStates
     self.digests = digests
+    self.backups = backups
     self.gate = gate
     lookups = ApplyLookups(byteLimit: limits.lookupBytes)
   }
@@ -31,10 +34,11 @@ final class ApplyScheduler<IO: NodeIO> {
   func apply(_ requests: [ApplyRequest]) throws(StorageError) {
     let outcome = try machines.applyInMemory(requests)
     try runner.io.didApply(requests, outcome.results)
-    // The entries after a digest entry wait only for the view, so they continue at once.
+    // The entries after a digest or hold entry wait only for the view, so they continue at once.
     var resumed: [ApplyRequest] = []
-    for result in outcome.results where result.endsAtDigestEntry {
-      try digests.takeView(of: result.group)
+    for result in outcome.results where result.awaitsView {
+      if result.endsAtDigestEntry { try digests.takeView(of: result.group) }
+      if let attempt = result.backupAttempt { try backups.takeView(of: result.group, for: attempt) }
       resumed += outcome.parked.map(\.request).filter { $0.group == result.group }
     }
     if !outcome.results.isEmpty { runner.step(.applied(outcome.results)) }

@@ -23,6 +23,12 @@ package struct DriverLimits: Sendable {
   /// Minimum time between two saves of the commit marks. A node that restarts without a majority
   /// may lack the entries that it applied during this time before its crash.
   package var commitMarkInterval = TimeAmount.milliseconds(500)
+  /// Maximum number of backup attempts with views. See `BackupIO` for the behavior at the limit.
+  package var backupAttempts = 4
+  /// Maximum number of backup pages that are being read. Further reads get RESOURCE_EXHAUSTED.
+  package var backupReads = 8
+  /// The time after its last request at which a backup attempt's views are released.
+  package var backupLease = TimeAmount.seconds(30)
 
   package init() {}
 }

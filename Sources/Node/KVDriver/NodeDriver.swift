@@ -18,6 +18,7 @@ internal import KVWire
 /// | `ApplyScheduler` | applies entries and looks up the records that they wait for |
 /// | `SnapshotIO` | reads and installs snapshots |
 /// | `DigestIO` | computes the digests with which replicas are compared |
+/// | `BackupIO` | keeps and reads the views of backups |
 /// | `WriteGate` | holds back work on the state store while it ingests a snapshot |
 /// | `DiskWork` | reads the log, flushes the state and writes the small files |
 /// | `CommitMarker` | saves how far each group has been applied |
@@ -30,6 +31,7 @@ package final class NodeDriver<IO: NodeIO> {
   let applies: ApplyScheduler<IO>
   private let snapshots: SnapshotIO<IO>
   private let digests: DigestIO<IO>
+  private let backups: BackupIO<IO>
   private let disk: DiskWork<IO>
   private let gate: WriteGate<IO.Store>
   private let commits: CommitMarker<IO>
@@ -51,8 +53,9 @@ package final class NodeDriver<IO: NodeIO> {
     gate = WriteGate(stores.machines.store)
     reads = ReadScheduler(runner, stores.machines, stores.apStates, gate, limits: limits)
     digests = DigestIO(runner, stores.machines)
+    backups = BackupIO(runner, stores.machines, gate, limits: limits)
     applies = ApplyScheduler(
-      runner, stores.machines, stores.apStates, gate, digests, limits: limits)
+      runner, stores.machines, stores.apStates, gate, digests, backups, limits: limits)
     snapshots = SnapshotIO(runner, stores.machines, gate)
     disk = DiskWork(runner: runner, configuration: configuration, stores: stores, files: files)
     commits = CommitMarker(
@@ -70,6 +73,7 @@ package final class NodeDriver<IO: NodeIO> {
     hasStopped = true
     snapshots.closeAll()
     digests.closeAll()
+    backups.closeAll()
     gate.discard()
   }
 
@@ -103,6 +107,7 @@ package final class NodeDriver<IO: NodeIO> {
     // triggering a retry.
     orStop(gate.resume)
     orStop(resumeReads)
+    backups.expire(now: io.now.instant)
     commits.saveIfDue(now: io.now.instant)
     step(.tick(gauges))
   }
@@ -177,6 +182,7 @@ package final class NodeDriver<IO: NodeIO> {
     }
     for read in outputs.logReads { disk.read(read) }
     for operation in outputs.digests { digests.execute(operation) }
+    for operation in outputs.backups { try backups.execute(operation) }
     for (group, through) in outputs.compactions { io.enqueue(.compact(group, through: through)) }
     for group in outputs.rewrites { io.enqueue(.rewrite(group)) }
     if outputs.recyclesLog { io.enqueue(.recycle) }

@@ -67,8 +67,8 @@ package enum JobKind: Sendable, CaseIterable {
   case flush, file
   /// A write of the commit marks, which must not wait for a flush.
   case commitMarks
-  /// A step of reading or installing a snapshot, or of a state digest. The bulk loader relies on
-  /// the order of these.
+  /// A step of reading or installing a snapshot, of a state digest or of a backup. The bulk loader
+  /// relies on the order of these.
   case snapshot
   /// Data that a replica is blocked on: records that cp or ap entries need before they can be
   /// applied, and log entries that are no longer in memory.

@@ -182,6 +182,20 @@ package struct NodeOutputs: Sendable {
     case close(GroupID, LogIndex)
   }
 
+  /// A client's request about the views of a backup. The driver replies to it.
+  package struct Backup: Sendable {
+    package var caller: Caller
+    package var request: BackupRequest
+    /// The content of the reply `BackupReply.replicas`, as of now.
+    package var epochs: [Epoch?]
+
+    package init(caller: Caller, request: BackupRequest, epochs: [Epoch?]) {
+      self.caller = caller
+      self.request = request
+      self.epochs = epochs
+    }
+  }
+
   package var persists: [Persist] = []
   /// Replies to clients. The transport encodes them in the protocol that each client speaks.
   package var replies: [(caller: Caller, reply: Reply)] = []
@@ -204,6 +218,7 @@ package struct NodeOutputs: Sendable {
   package var logReads: [LogRead] = []
   package var snapshots: [Snapshot] = []
   package var digests: [Digest] = []
+  package var backups: [Backup] = []
   /// Compact each group's log through the given index.
   package var compactions: [(group: GroupID, through: LogIndex)] = []
   /// These groups must keep old entries, which prevents reuse of the shared log's segments. After
@@ -246,7 +261,7 @@ package struct NodeOutputs: Sendable {
       && peerFrames.isEmpty && creations.isEmpty && removals.isEmpty
       && applies.isEmpty && reads.isEmpty && apApplies.isEmpty && apReads.isEmpty
       && logReads.isEmpty && snapshots.isEmpty && compactions.isEmpty && rewrites.isEmpty
-      && digests.isEmpty && !sealsLog && !recyclesLog && !flushState
+      && digests.isEmpty && backups.isEmpty && !sealsLog && !recyclesLog && !flushState
       && datagrams.isEmpty && incarnation == nil && identity == nil && events.isEmpty
       && upgradeHold == nil && history == nil && fatal == nil
   }
@@ -268,6 +283,7 @@ package struct NodeOutputs: Sendable {
     logReads.empty()
     snapshots.empty()
     digests.empty()
+    backups.empty()
     compactions.empty()
     rewrites.empty()
     sealsLog = false

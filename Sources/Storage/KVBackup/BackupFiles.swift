@@ -31,11 +31,7 @@ package struct BackupFileWriter<Directory: SegmentDirectory> {
   }
 
   package mutating func append(_ row: BackupPage.Row) throws(StorageError) {
-    guard row.value.count <= BackupPage.rowValueBytes else {
-      throw .misuse(
-        "cannot back up key \(row.key) of keyspace \(row.keyspace): its siblings have "
-          + "\(row.value.count) bytes, and the limit is \(BackupPage.rowValueBytes); resolve them")
-    }
+    if let problem = row.problem { throw .misuse(problem) }
     if !page.hasRoom(for: row) { try flush() }
     page.append(row)
   }
@@ -126,6 +122,14 @@ extension BackupManifest {
     try directory.sync()
     try directory.rename(temporary, to: Self.fileName)
     try directory.sync()
+  }
+
+  /// Removes the files of a backup that has failed, the manifest first.
+  package static func discard(in directory: some SegmentDirectory) throws(StorageError) {
+    let names = try directory.list()
+    for prefix in [fileName, "partition-"] {
+      for name in names where name.hasPrefix(prefix) { try directory.remove(name) }
+    }
   }
 
   /// Reads every data file to its end. `progress` receives the size of each page.

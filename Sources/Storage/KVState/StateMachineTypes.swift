@@ -46,6 +46,11 @@ package struct ApplyResult: Sendable {
   /// Whether `applyInMemory` has stopped at a digest entry, so that the caller can take a view of
   /// the state at `index` (`StateMachines.beginDigest`).
   package var endsAtDigestEntry = false
+  /// The backup attempt at whose hold entry `applyInMemory` has stopped, for the same purpose.
+  package var backupAttempt: UInt64?
+
+  /// Whether the remaining entries wait only until the caller has taken a view.
+  package var awaitsView: Bool { endsAtDigestEntry || backupAttempt != nil }
 
   package init(
     group: GroupID, generation: Generation, index: LogIndex, term: Term, results: [CommandResult],

@@ -25,6 +25,7 @@ enum Kvctl {
     ("Cluster state", [ClusterCommands.status, ClusterCommands.health, WhereCommand.command]),
     ("Membership", MembersCommand.all + PlanCommands.all),
     ("Replicas and leaders", MoveCommands.all + LeaderCommands.all),
+    ("Backups", BackupCommands.all),
     ("Maintenance", [VerifyCommand.command, CompactCommand.compact] + UpgradeCommands.all),
     ("Other", [ExplainCommand.explain, CompletionCommand.completion, ClusterCommands.version]),
   ]

@@ -51,6 +51,8 @@ enum Samples {
     (.expireSessions(createdThroughMilliseconds: 77), head("11") + "000000000000004d"),
     (.endSession, head("12")),
     (.digestState, head("15")),
+    (.backupHold(attempt: 9), head("16") + "0000000000000009"),
+    (.backupRelease(attempt: 9), head("17") + "0000000000000009"),
     (
       .meta(.createKeyspace(name: "cart", mode: .ap)),
       head("20") + "0004" + "63617274" + "02" + "010200"

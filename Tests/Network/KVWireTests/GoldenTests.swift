@@ -111,6 +111,16 @@ import Testing
         group: GroupID(5))
     ),
     ("verify", Request(.verify, after: LogIndex(77), group: GroupID(5))),
+    ("backup-hold", Request(.backup(BackupRequest(attempt: 9, .hold(GroupID(5)))))),
+    ("backup-release", Request(.backup(BackupRequest(attempt: 9, .release(GroupID(5)))))),
+    ("backup-open", Request(.backup(BackupRequest(attempt: 9, .open)))),
+    ("backup-renew", Request(.backup(BackupRequest(attempt: 9, .renew)))),
+    ("backup-close", Request(.backup(BackupRequest(attempt: 9, .close)))),
+    (
+      "backup-read",
+      Request(
+        .backup(BackupRequest(attempt: 9, .read(GroupID(5), .ap, from: KeyName(.default, "k")))))
+    ),
     (
       "get-with-all-metadata",
       Request(
@@ -205,6 +215,8 @@ import Testing
     ),
     ("verify-running", .verify(.running(after: LogIndex(77)))),
     ("verify-done", .verify(.done(comparison))),
+    ("backup-replicas", .backup(.replicas(epochs: [Epoch(3), nil]))),
+    ("backup-page", .backup(.page(state: "state", rows: "rows", next: KeyName(.default, "k")))),
     (
       "compaction",
       .compaction(

@@ -38,7 +38,7 @@ enum Layers {
     ("KVClientFoundation", ["KVClient"]),
     ("KVCommandLine", ["KVClient", "KVMoves", "KVText"]),
     ("kvnode", ["KVServer", "KVCommandLine"]),
-    ("kvctl", ["KVClient", "KVCommandLine"]),
+    ("kvctl", ["KVClient", "KVCommandLine", "KVBackup", "KVFiles"]),
     ("kvbench", ["KVClient", "KVCommandLine"]),
     ("JepsenNetwork", ["KVBase", "CEpoll"]),
     ("FaultControl", []),

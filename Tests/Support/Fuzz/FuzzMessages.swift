@@ -110,6 +110,9 @@ extension FuzzTarget {
     Request(.health),
     Request(.compact(id: 9)),
     Request(.verify, after: LogIndex(7), group: GroupID(1)),
+    Request(.backup(BackupRequest(attempt: 9, .hold(GroupID(1))))),
+    Request(
+      .backup(BackupRequest(attempt: 9, .read(GroupID(1), .ap, from: KeyName(.default, "k"))))),
   ]
   return requests
 }
@@ -133,6 +136,8 @@ extension FuzzTarget {
     .read(.records([record, nil]), receipt),
     .read(.page([ScannedRecord(key: "key", record: record)], more: true), receipt),
     .map(view), .status(report),
+    .backup(.replicas(epochs: [Epoch(3), nil])),
+    .backup(.page(state: "state", rows: "rows", next: KeyName(.default, "k"))),
     .compaction(CompactionReport(id: 9, hasEnded: true, bytesBefore: 3, problem: "no space")),
     .health(
       HealthReport(

@@ -23,6 +23,7 @@ extension ClientOperation {
     case .repair(let partition, let after, let isDryRun):
       .repair(partition, after: after, isDryRun: isDryRun)
     case .verify(let group, let after): .verify(group, after: after)
+    case .backup(let node, let request): .backup(node, request)
     }
   }
 
@@ -47,6 +48,7 @@ extension ClientOperation {
       return KeyspaceDescriptor.problem(withName: name) ?? quorum.problem
     case .dropKeyspace(let name): return KeyspaceDescriptor.problem(withName: name)
     case .compact: return nil
+    case .backup: return nil
     case .changeMembers, .endSessions, .map, .status, .statusAt, .health, .upgrade, .repair,
       .verify:
       return nil

@@ -8,6 +8,8 @@ internal import KVWire
 /// Proposes commands on the leader and holds them, in index order, until they are applied. The
 /// queue is emptied when leadership is lost. The entry applied at a queued index is therefore the
 /// queued command, and not another leader's entry.
+///
+/// During a backup's hold, client commands wait in `hold` and internal commands are refused.
 struct ProposalQueue: Sendable {
   private struct Pending: Sendable {
     var index: LogIndex
@@ -17,12 +19,51 @@ struct ProposalQueue: Sendable {
 
   private var pending = RingQueue<Pending>(limit: CPLimits.pendingProposals)
   private var uncommitted = UncommittedBytes.Share()
+  private var hold = BackupHold()
 
-  var isEmpty: Bool { pending.isEmpty }
+  var isEmpty: Bool { pending.isEmpty && !hold.isActive }
+  var isHeld: Bool { hold.isActive }
+  var nextDeadline: Instant { hold.deadline }
   var count: Int { pending.count }
 
-  /// Proposes a client's command. Returns the failure if the command is rejected.
-  mutating func propose(
+  /// Proposes a client's command, keeps it until a hold ends, or replies with a failure.
+  mutating func submit(
+    _ command: Bytes, caller: Caller, _ own: LocalReplica, _ raft: inout RaftCore, now: Now,
+    _ raftOutputs: inout RaftOutputs, _ host: NodeStatus, _ shared: inout CPSharedState,
+    _ outputs: inout NodeOutputs
+  ) {
+    let step = Command.backupStep(inEncoded: command)
+    if hold.isActive, step == nil {
+      guard !shared.uncommitted.isFull, hold.enqueue(command, of: caller) else {
+        return outputs.fail(caller, host.overloaded("writes that wait for a backup"))
+      }
+      return countUncommitted(raft.unappliedBytes, &shared)
+    }
+    let failure = propose(
+      command, caller: caller, own, &raft, now: now, &raftOutputs, host, &shared, &outputs)
+    if let failure { outputs.fail(caller, failure) }
+    guard let step else { return }
+    if step.isHold {
+      if failure == nil { hold.begin(step.attempt, now: now.instant) }
+    } else if hold.attempt == step.attempt {
+      endHold(own, &raft, now: now, &raftOutputs, host, &shared, &outputs)
+    }
+  }
+
+  /// Ends the hold, and proposes the commands that waited for it.
+  mutating func endHold(
+    _ own: LocalReplica, _ raft: inout RaftCore, now: Now, _ raftOutputs: inout RaftOutputs,
+    _ host: NodeStatus, _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
+  ) {
+    let waiting = hold.end()
+    countUncommitted(raft.unappliedBytes, &shared)
+    for (command, caller) in waiting {
+      submit(command, caller: caller, own, &raft, now: now, &raftOutputs, host, &shared, &outputs)
+    }
+  }
+
+  /// Returns the failure if the command is rejected.
+  private mutating func propose(
     _ command: Bytes, caller: Caller, _ own: LocalReplica, _ raft: inout RaftCore, now: Now,
     _ raftOutputs: inout RaftOutputs, _ host: NodeStatus, _ shared: inout CPSharedState,
     _ outputs: inout NodeOutputs
@@ -64,7 +105,7 @@ struct ProposalQueue: Sendable {
   mutating func proposeInternal(
     _ body: CommandBody, _ raft: inout RaftCore, now: Now, _ raftOutputs: inout RaftOutputs
   ) -> LogIndex? {
-    guard raft.role == .leader, !pending.isFull else { return nil }
+    guard raft.role == .leader, !pending.isFull, !hold.isActive else { return nil }
     var writer = ByteWriter()
     Command(session: .none, body: body).encode(into: &writer)
     let payload = writer.take()
@@ -80,7 +121,7 @@ struct ProposalQueue: Sendable {
 
   /// Sets this group's share of the node's uncommitted bytes.
   mutating func countUncommitted(_ bytes: Int, _ shared: inout CPSharedState) {
-    uncommitted.update(bytes, in: &shared.uncommitted)
+    uncommitted.update(bytes + hold.bytes, in: &shared.uncommitted)
   }
 
   /// Replies to the callers of the applied commands. All replies use `receipt`, each with its own
@@ -107,6 +148,12 @@ struct ProposalQueue: Sendable {
   mutating func failAll(_ failure: Failure, into outputs: inout NodeOutputs) {
     while let first = pending.popFirst() {
       if let caller = first.caller { outputs.fail(caller, failure) }
+    }
+    for (_, caller) in hold.end() {
+      let message = "the leader changed while the write waited for a backup; retry"
+      outputs.fail(
+        caller, Failure(.unavailable, .notLeader, notStarted: true, message, leader: failure.leader)
+      )
     }
   }
 

@@ -71,7 +71,8 @@ struct RaftGroup: Sendable {
   private var isEstablishedLeader: Bool { isLeader && raft.hasCommittedInOwnTerm }
 
   var nextDeadline: Instant {
-    min(raft.nextDeadline, reads.nextDeadline, transfers.nextDeadline, duties.sagas.nextDeadline)
+    let others = min(reads.nextDeadline, transfers.nextDeadline, duties.sagas.nextDeadline)
+    return min(raft.nextDeadline, proposals.nextDeadline, others)
   }
 
   var summary: ReplicaSummary { ReplicaSummary(raft, applying) }
@@ -95,7 +96,7 @@ struct RaftGroup: Sendable {
       "\(group): \(raft.role) with \(proposals.count) proposals, \(reads.waitingForRound) reads")
   }
 
-  // MARK: Requests
+  // MARK: Requests and messages
 
   mutating func request(
     _ request: CPRequest, caller: Caller, now: Now, _ host: NodeStatus,
@@ -103,9 +104,8 @@ struct RaftGroup: Sendable {
   ) {
     switch request {
     case .mutate(let command):
-      let failure = proposals.propose(
+      proposals.submit(
         command, caller: caller, own, &raft, now: now, &raftOutputs, host, &shared, &outputs)
-      if let failure { outputs.fail(caller, failure) }
     case .read(let command, let limits):
       reads.request(
         command, limits, caller: caller, own, &raft, applied: applying.index, now: now.instant,
@@ -117,8 +117,6 @@ struct RaftGroup: Sendable {
     defer { proposals.countUncommitted(raft.unappliedBytes, &shared) }
     return proposals.proposeInternal(body, &raft, now: now, &raftOutputs)
   }
-
-  // MARK: Messages
 
   mutating func message(
     _ message: PeerMessage, now: Now, _ host: NodeStatus, _ shared: inout CPSharedState,
@@ -261,9 +259,8 @@ struct RaftGroup: Sendable {
     if requested.commitAdvanced {
       outputs.events.append(.committed(group: group, index: raft.commitIndex))
     }
-    if requested.commitAdvanced || requested.configurationChanged, reads.waitsForIndex,
-      raft.isRemoved
-    {
+    let mayHaveLeft = requested.commitAdvanced || requested.configurationChanged
+    if mayHaveLeft, reads.waitsForIndex, raft.isRemoved {
       reads.leftGroup(own, raft, host, &shared, &outputs)
     }
     if requested.configurationChanged {
@@ -302,6 +299,9 @@ struct RaftGroup: Sendable {
       Candidacy.mayTick(raft, host, now: now.instant)
     {
       raft.tick(now: now.instant, into: &raftOutputs)
+    }
+    if now.instant >= proposals.nextDeadline {
+      proposals.endHold(own, &raft, now: now, &raftOutputs, host, &shared, &outputs)
     }
     transfers.tick(own, &raft, now: now.instant, &raftOutputs, host, &shared.snapshots, &outputs)
     reads.tick(own, applied: applying.index, now: now.instant, host, &shared, &outputs)
@@ -366,7 +366,7 @@ struct RaftGroup: Sendable {
     _ move: ReplicaMove, verified: [ReplicaID], now: Now, _ host: NodeStatus,
     _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
   ) -> MoveStep {
-    guard isEstablishedLeader, !raft.isTransferring else { return .wait }
+    guard isEstablishedLeader, !raft.isTransferring, !proposals.isHeld else { return .wait }
     let step = duties.moves.advance(move, verified: verified, &raft, now: now, &raftOutputs, host)
     if step == .proposed { execute(now: now, host, &shared, &outputs) }
     return step

@@ -20,6 +20,7 @@ struct RequestRouter: Sendable {
     case engine(GroupID, CPRequest)
     case partition(PartitionID, APRequest)
     case verify(GroupID)
+    case backup(BackupRequest)
     case refused(Failure)
     /// There is no cluster map yet; the reply is `notServing`.
     case notServing
@@ -76,7 +77,8 @@ struct RequestRouter: Sendable {
     case .repair(let command) where map.isBootstrapped:
       return route(command, request, now: now)
     case .verify where map.isBootstrapped: return routeVerification(of: request.group)
-    case .map, .read, .mutate, .repair, .verify: return .notServing
+    case .backup(let backup) where map.isBootstrapped: return route(backup)
+    case .map, .read, .mutate, .repair, .verify, .backup: return .notServing
     }
   }
 
@@ -248,6 +250,19 @@ struct RequestRouter: Sendable {
         Failure(.failedPrecondition, .none, notStarted: true, VerificationStep.versionMessage))
     }
     return .verify(group)
+  }
+
+  private func route(_ backup: BackupRequest) -> Route {
+    guard map.version >= .second else {
+      return .refused(
+        Failure(.failedPrecondition, .none, notStarted: true, BackupRequest.versionMessage))
+    }
+    guard let (group, body) = backup.entry else {
+      return isAdmitted ? .backup(backup) : .notServing
+    }
+    var writer = ByteWriter()
+    Command(session: .none, body: body).encode(into: &writer)
+    return .engine(group, .mutate(writer.take()))
   }
 
   // MARK: Errors

@@ -23,6 +23,7 @@ struct Shard: Sendable {
   private var sagas = SagaRouter()
   private var moves = MoveCoordinator()
   private(set) var verifier: Verifier
+  private var backups = BackupRequests()
   private var diskNotifier = DiskNotifier()
   private var status: NodeStatus
   private(set) var receiveBudget = ReceiveBudget()
@@ -80,6 +81,7 @@ struct Shard: Sendable {
         failure.map(Reply.failed)
         ?? verifier.serve(group, after: request.after, now: now.instant, status, cp)
       outputs.reply(caller, reply ?? .failed(router.notReplica(of: group)))
+    case .backup(let backup): backups.serve(backup, caller: caller, ap, status, &outputs)
     case .partition(let partition, let apRequest):
       let group = GroupID(partition: partition)
       if let failure = router.refusal(
@@ -95,6 +97,8 @@ struct Shard: Sendable {
         of: group, request, successor: successor, isShuttingDown: status.isShuttingDown)
       {
         outputs.fail(caller, failure)
+      } else if case .backup = request.body, cp.leads(group), cp.version(of: group) < .second {
+        outputs.fail(caller, BackupRequests.versionNotApplied(in: group))
       } else if !cp.request(cpRequest, of: group, caller: caller, now: now, status, &outputs) {
         outputs.fail(caller, router.notReplica(of: group))
       }
@@ -299,6 +303,7 @@ struct Shard: Sendable {
     // Local ap replicas may just have completed saga steps. Deliver the responses now, because the
     // sagas' coordinators may be on this node.
     if ap.hasFinishedSagaSteps { finishGroups(now: now, &outputs) }
+    backups.finishTurn(ap, &outputs)
     cp.turnEnded()
   }
 

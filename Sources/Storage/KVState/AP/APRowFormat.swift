@@ -49,6 +49,15 @@ package struct APProgress: Hashable, Sendable {
     version = new
   }
 
+  /// Adds another replica's times and purge points, as a backup records them.
+  package mutating func merge(_ other: APProgress) {
+    raise(to: max(other.version, .second))
+    add(other.purge)
+    stable = max(stable, other.stable)
+    latest = max(latest, other.latest)
+    ceiling = max(ceiling, other.ceiling)
+  }
+
   mutating func countTombstone(_ keyspace: KeyspaceID, by change: Int) {
     let at = tombstones.firstIndex { $0.keyspace >= keyspace } ?? tombstones.count
     if at == tombstones.count || tombstones[at].keyspace != keyspace {

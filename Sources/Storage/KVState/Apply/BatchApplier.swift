@@ -91,6 +91,7 @@ struct BatchApplier<Store: StateStore> {
     var results: [CommandResult] = []
     results.reserveCapacity(count)
     var endsAtDigestEntry = false
+    var backupAttempt: UInt64?
     for position in 0..<count {
       let entry = requests[request].entries[position]
       guard entry.index == state.progress.index.next, entry.term >= state.progress.term else {
@@ -121,6 +122,10 @@ struct BatchApplier<Store: StateStore> {
         endsAtDigestEntry = true
         break
       }
+      if case .backupHold(let attempt)? = command?.command.body, tier == .memory {
+        backupAttempt = attempt
+        break
+      }
     }
     var result = ApplyResult(
       group: state.group, generation: state.generation, index: state.progress.index,
@@ -132,6 +137,7 @@ struct BatchApplier<Store: StateStore> {
     result.elapsedMilliseconds = state.progress.elapsedMilliseconds
     result.sagas = state.sagas.takeUpdates()
     result.endsAtDigestEntry = endsAtDigestEntry
+    result.backupAttempt = backupAttempt
     return result
   }
 
@@ -307,7 +313,7 @@ struct BatchApplier<Store: StateStore> {
     case .version(let version):
       state.raise(to: version)
       return .done
-    case .digestState: return .done
+    case .digestState, .backupHold, .backupRelease: return .done
     case .meta(let command):
       // Only the meta group has a cluster map. In any other group the command has nothing to act
       // on.

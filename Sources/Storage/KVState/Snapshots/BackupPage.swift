@@ -17,6 +17,13 @@ package struct BackupPage: Hashable, Sendable {
       self.value = value
     }
 
+    /// An error message if the row is too large for a page.
+    package var problem: String? {
+      guard value.count > BackupPage.rowValueBytes else { return nil }
+      return "cannot back up key \(key) of keyspace \(keyspace): its siblings have "
+        + "\(value.count) bytes, and the limit is \(BackupPage.rowValueBytes); resolve them"
+    }
+
     fileprivate var bytes: Int { 10 + key.count + value.count }
   }
 

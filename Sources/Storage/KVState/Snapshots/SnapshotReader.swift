@@ -112,19 +112,31 @@ package final class SnapshotReader<View: StateView> {
   func scanRecords(
     from suffix: Bytes, visit: (_ suffix: Bytes, _ value: Bytes) -> Bool
   ) throws(StorageError) {
+    try view.scanRecords(of: key, from: suffix, skipping: header.dropped, visit: visit)
+  }
+}
+
+extension StateView {
+  /// Visits a replica's records in key order, starting at the key `suffix`, until `visit` returns
+  /// false.
+  func scanRecords(
+    of key: StateKey, from suffix: Bytes, skipping keyspaces: KeyspaceIDSet,
+    visit: (_ suffix: Bytes, _ value: Bytes) -> Bool
+  ) throws(StorageError) {
     let isWithin = !suffix.isEmpty && suffix[0] == StateKey.Kind.record.rawValue
     var from = isWithin ? Bytes(key.prefix + suffix.array) : key.start(of: .record)
     // Scan around dropped keyspaces. The store keeps their rows until it compacts them, and passing
     // millions of such rows would take so long that the receiver gives up.
-    let dropped = header.dropped.ranges.map {
+    let dropped = keyspaces.ranges.map {
       (
         key.records(of: KeyspaceID($0.lowerBound)).from,
         key.records(of: KeyspaceID($0.upperBound)).to
       )
     }
+    let end = key.records(of: KeyspaceID(.max)).to
     var continues = true
-    for (to, next) in dropped + [(key.end, key.end)] where continues && from < next {
-      try view.scan(from: from, to: to, descending: false) { stored, value in
+    for (to, next) in dropped + [(end, end)] where continues && from < next {
+      try scan(from: from, to: to, descending: false) { stored, value in
         continues = visit(StateKey.suffix(of: stored), value)
         return continues
       }

@@ -1,0 +1,58 @@
+internal import KVAPEngine
+internal import KVBase
+internal import KVNodeContract
+internal import KVWire
+
+/// Passes requests about the views of backups to the driver.
+///
+/// A keyspace with periodic durability acknowledges a write before it is applied. A request to open
+/// the ap view therefore waits until the writes that were acknowledged before it are applied.
+struct BackupRequests: Sendable {
+  /// Maximum number of waiting requests. Further ones get RESOURCE_EXHAUSTED.
+  private static let waitingLimit = 16
+
+  private var waiting: [(request: BackupRequest, caller: Caller, asOf: [APBackupStatus?])] = []
+
+  /// The error for a hold or a release in a group whose version entry is still in flight.
+  static func versionNotApplied(in group: GroupID) -> Failure {
+    Failure(
+      .unavailable, .starting, notStarted: true,
+      "\(Refusals.name(of: group)) has not applied cluster version 2 yet; retry")
+  }
+
+  mutating func serve(
+    _ request: BackupRequest, caller: Caller, _ ap: APEngine, _ host: NodeStatus,
+    _ outputs: inout NodeOutputs
+  ) {
+    switch request.action {
+    case .open:
+      guard waiting.count < Self.waitingLimit else {
+        return outputs.fail(caller, host.overloaded("backups"))
+      }
+      waiting.append((request, caller, ap.backupStatuses))
+    case .renew:
+      let epochs = ap.backupStatuses.map { $0?.epoch }
+      outputs.backups.append(NodeOutputs.Backup(caller: caller, request: request, epochs: epochs))
+    case .hold, .release, .close, .read:
+      outputs.backups.append(NodeOutputs.Backup(caller: caller, request: request, epochs: []))
+    }
+  }
+
+  mutating func finishTurn(_ ap: borrowing APEngine, _ outputs: inout NodeOutputs) {
+    guard !waiting.isEmpty else { return }
+    let current = ap.backupStatuses
+    waiting.removeAll { request, caller, earlier in
+      var epochs: [Epoch?] = []
+      for (then, now) in zip(earlier, current) {
+        guard let then, let now, then.epoch == now.epoch else {
+          epochs.append(nil)
+          continue
+        }
+        guard now.applied >= then.acknowledged else { return false }
+        epochs.append(now.epoch)
+      }
+      outputs.backups.append(NodeOutputs.Backup(caller: caller, request: request, epochs: epochs))
+      return true
+    }
+  }
+}

@@ -1,0 +1,54 @@
+package import KVBase
+internal import KVCommand
+package import KVLeaderless
+
+/// One replica in a view of the store, from which a backup reads pages on any thread.
+package struct BackupView<View: StateView> {
+  private let key: StateKey
+  private let view: View
+  /// The encoded `GroupProgress` and cluster map of a cp replica, or the encoded `APProgress`.
+  package let state: Bytes
+  private let dropped: KeyspaceIDSet
+
+  fileprivate init(_ group: GroupState, in view: View) {
+    var writer = ByteWriter()
+    GroupMetaFormat.encode(group.progress, into: &writer)
+    group.meta?.encode(into: &writer)
+    (key, self.view, state, dropped) = (group.key, view, writer.take(), group.dropped)
+  }
+
+  /// Opens an ap replica. This may wait for file I/O.
+  package init(_ partition: PartitionID, in view: View) throws(StorageError) {
+    let head = try APState.loadHead(partition, from: view)
+    // The tombstone counts are left out, because the state must fit next to the largest row.
+    var progress = APProgress()
+    progress.merge(head.progress)
+    var writer = ByteWriter()
+    APRowFormat.encode(progress, into: &writer)
+    (key, self.view, state, dropped) = (head.key, view, writer.take(), head.dropped)
+  }
+
+  /// Returns the rows from `start` on that fit in a page, and the name of the next row, if any.
+  package func page(from start: KeyName?) throws(StorageError) -> (BackupPage, next: KeyName?) {
+    var page = BackupPage()
+    var next: KeyName?
+    let suffix = start.map { StateKey.suffix(of: key.record($0.keyspace, $0.key)) } ?? Bytes()
+    try view.scanRecords(of: key, from: suffix, skipping: dropped) { suffix, value in
+      let row = BackupPage.Row(
+        keyspace: KeyspaceID(suffix.load(UInt32.self, at: 1)), key: suffix[5..<suffix.count],
+        value: value)
+      if page.hasRoom(for: row) { page.append(row) } else { next = KeyName(row.keyspace, row.key) }
+      return next == nil
+    }
+    return (page, next)
+  }
+}
+
+extension StateMachines {
+  /// Takes a view of the group's state at its applied index, without file I/O. Returns `nil` if the
+  /// group is not open. Call on the apply thread.
+  package func beginBackup(of group: GroupID) throws(StorageError) -> BackupView<Store.View>? {
+    guard let state = groups[group] else { return nil }
+    return BackupView(state, in: try store.makeView())
+  }
+}

@@ -1,0 +1,101 @@
+internal import KVBackup
+internal import KVBase
+internal import KVClient
+internal import KVClientCore
+internal import KVCommand
+internal import KVCommandLine
+internal import KVWire
+
+/// Sends the requests of one attempt at a backup's cut. Writes pause from the holds to the
+/// releases, so all requests of a phase are sent concurrently.
+struct CutTaker {
+  /// The longest wait for the replies of a phase. By then the leaders have ended their holds.
+  private static let phaseTimeout = TimeAmount.seconds(2)
+  private static let renewalInterval = Duration.seconds(5)
+
+  let context: Context
+  /// The cluster map before the cut.
+  let map: ClusterMap
+  let attempt = UInt64.random(in: .min ... .max)
+
+  private var groups: [GroupID] { map.replicaSets.indices.map { GroupID(UInt32($0)) } }
+
+  /// Returns a valid cut, and the node that has confirmed each group's hold.
+  func take(allowsGap: Bool) async throws -> (BackupCut, leaders: [GroupID: NodeID]) {
+    // Connect and find the leaders first, and pause no write for an attempt that cannot succeed. A
+    // release without a hold has no effect.
+    for (_, outcome) in await commit({ .release($0) }, timeout: TimeAmount(context.timeout)) {
+      if case .applied = outcome { continue }
+      throw KVError(.rejected, .unavailable, "cannot start a backup: \(KVError(outcome).message)")
+    }
+    var cut = BackupCut()
+    cut.apViews = await send(.renew, to: map.members.map(\.node))
+    for at in 0..<map.partitions {
+      _ = try cut.apSources(of: PartitionID(UInt16(at)), in: map, allowsGap: allowsGap)
+    }
+
+    let holds = receipts(await commit({ .hold($0) }, timeout: Self.phaseTimeout))
+    let hasAP = map.keyspaces.contains { $0.mode == .ap }
+    let opens = hasAP && holds.count == groups.count
+    cut.apViews = await send(.open, to: opens ? Array(cut.apViews.keys) : [])
+    let releases = receipts(await commit({ .release($0) }, timeout: Self.phaseTimeout))
+    cut.holds = holds.mapValues(\.index)
+    cut.releases = releases.mapValues(\.index)
+    try cut.validate(groups: groups.count)
+    return (cut, holds.mapValues(\.node))
+  }
+
+  /// Runs `body` while keeping the attempt's views open, and then releases them.
+  func keepingViews<Value>(_ body: () async throws -> Value) async throws -> Value {
+    let nodes = map.members.map(\.node)
+    let renewals = Task {
+      while true {
+        try await Task.sleep(for: Self.renewalInterval)
+        _ = await send(.renew, to: nodes)
+      }
+    }
+    let result: Result<Value, any Error>
+    do { result = .success(try await body()) } catch { result = .failure(error) }
+    renewals.cancel()
+    _ = await send(.close, to: nodes)
+    return try result.get()
+  }
+
+  private func commit(_ action: (GroupID) -> BackupRequest.Action, timeout: TimeAmount) async
+    -> [(GroupID, Outcome)]
+  {
+    let operations = groups.map {
+      ClientOperation.backup(nil, BackupRequest(attempt: attempt, action($0)))
+    }
+    return Array(zip(groups, await perform(operations, timeout: timeout)))
+  }
+
+  private func receipts(_ outcomes: [(GroupID, Outcome)]) -> [GroupID: KVWire.Receipt] {
+    var receipts: [GroupID: KVWire.Receipt] = [:]
+    for case (let group, .applied(.done, let receipt)) in outcomes { receipts[group] = receipt }
+    return receipts
+  }
+
+  /// Returns the epochs of the ap replicas on each node that has responded.
+  private func send(_ action: BackupRequest.Action, to nodes: [NodeID]) async -> [NodeID: [Epoch?]]
+  {
+    let request = BackupRequest(attempt: attempt, action)
+    let outcomes = await perform(nodes.map { .backup($0, request) }, timeout: Self.phaseTimeout)
+    var epochs: [NodeID: [Epoch?]] = [:]
+    for case (let node, .backup(.replicas(let list))) in zip(nodes, outcomes) {
+      epochs[node] = list
+    }
+    return epochs
+  }
+
+  private func perform(_ operations: [ClientOperation], timeout: TimeAmount) async -> [Outcome] {
+    await withTaskGroup(of: (Int, Outcome).self) { [client = context.client] tasks in
+      for (at, operation) in operations.enumerated() {
+        tasks.addTask { (at, await client.perform(operation, CallOptions(timeout: timeout))) }
+      }
+      var outcomes: [(Int, Outcome)] = []
+      for await outcome in tasks { outcomes.append(outcome) }
+      return outcomes.sorted { $0.0 < $1.0 }.map(\.1)
+    }
+  }
+}

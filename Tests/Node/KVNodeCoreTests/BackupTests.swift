@@ -1,0 +1,169 @@
+import KVBase
+import KVCommand
+import KVLeaderless
+import KVNodeContract
+import KVState
+import KVWire
+import Testing
+
+/// The holds and views of backups, on whole nodes with one partition.
+@Suite struct BackupTests {
+  private let group = GroupID(1)
+  private let cluster: TestCluster
+  private let leader: Int
+
+  init() throws {
+    cluster = try TestCluster(partitions: 1)
+    try cluster.run(milliseconds: 3000)
+    leader = try #require(cluster.leader(of: group))
+    _ = try cluster.ask(leader, cluster.put("before", "v"), timeout: 500)
+  }
+
+  private func ask(_ action: BackupRequest.Action, at node: Int? = nil, attempt: UInt64 = 1) throws
+    -> Reply?
+  {
+    let request = Request(.backup(BackupRequest(attempt: attempt, action)))
+    return try cluster.ask(node ?? leader, request, timeout: 200)
+  }
+
+  @discardableResult
+  private func commit(_ action: BackupRequest.Action, attempt: UInt64 = 1) throws -> LogIndex {
+    try #require(index(of: try ask(action, attempt: attempt)))
+  }
+
+  private func index(of reply: Reply?) -> LogIndex? {
+    if case .applied(_, let receipt)? = reply { receipt.index } else { nil }
+  }
+
+  /// Sends a put that must wait, and returns a function that looks for its reply.
+  private func waitingPut() throws -> () -> Reply? {
+    let stream = cluster.nextStream
+    #expect(try cluster.ask(leader, cluster.put("during", "v"), timeout: 100) == nil)
+    return { cluster.nodes[leader].replies.first { $0.stream == stream }?.reply }
+  }
+
+  /// Returns the keys in a view, or `nil` if the node has none.
+  private func keys(_ plane: Plane = .cp, at node: Int? = nil, attempt: UInt64 = 1) throws
+    -> [Bytes]?
+  {
+    var keys: [Bytes] = []
+    var start: KeyName?
+    repeat {
+      let reply = try ask(.read(group, plane, from: start), at: node, attempt: attempt)
+      guard case .backup(.page(_, let rows, let next))? = reply else { return nil }
+      keys += try BackupPage(decoding: rows).rows.map(\.key)
+      start = next
+    } while start != nil
+    return keys
+  }
+
+  @Test func writesWaitForTheReleaseAndAreInNoView() throws {
+    let hold = try commit(.hold(group))
+    let put = try waitingPut()
+    guard case .read? = try cluster.ask(leader, cluster.get("before"), timeout: 100) else {
+      throw TestFailure()
+    }
+    #expect(try commit(.release(group)) == hold.next)
+    try cluster.run(milliseconds: 200)
+    #expect(index(of: put()) == hold.next.next)
+    for node in 0..<3 { #expect(try keys(at: node) == ["before"]) }
+  }
+
+  @Test func internalEntriesWaitForTheRelease() throws {
+    let hold = try commit(.hold(group))
+    _ = try cluster.ask(leader, Request(.verify, group: group))
+    try cluster.run(milliseconds: 500)
+    #expect(try commit(.release(group)) == hold.next)
+    try cluster.run(milliseconds: 500)
+    #expect(try cluster.nodes[leader].commands(of: group).last?.body == .digestState)
+  }
+
+  @Test func aHoldTimesOutEvenIfItIsRepeated() throws {
+    try commit(.hold(group))
+    let put = try waitingPut()
+    try cluster.run(milliseconds: 500)
+    let hold = try commit(.hold(group), attempt: 2)
+    try cluster.run(milliseconds: 500)
+    #expect(index(of: put()) == hold.next)
+    #expect(try commit(.release(group), attempt: 2) > hold.next)
+  }
+
+  @Test func theReleaseOfAnotherAttemptEndsNoHold() throws {
+    try commit(.hold(group))
+    try commit(.release(group), attempt: 2)
+    _ = try waitingPut()
+  }
+
+  @Test func aWaitingWriteFailsAsNotStartedWhenLeadershipEnds() throws {
+    try commit(.hold(group))
+    let put = try waitingPut()
+    for node in 0..<3 where node != leader { try cluster.setDown(node) }
+    try cluster.run(milliseconds: 900)
+    guard case .failed(let failure)? = put() else { throw TestFailure() }
+    #expect(failure.notStarted && failure.reason == .notLeader)
+  }
+
+  @Test func aFollowerThatAppliesLateHasTheSameView() throws {
+    let follower = (leader + 1) % 3
+    try cluster.setDown(follower)
+    try commit(.hold(group))
+    try commit(.release(group))
+    _ = try cluster.ask(leader, cluster.put("later", "v"), timeout: 200)
+    try cluster.setUp(follower)
+    try cluster.run(milliseconds: 2000)
+    #expect(try keys(at: follower) == ["before"])
+  }
+
+  @Test func pagesContinueWithoutGaps() throws {
+    let value = Bytes([UInt8](repeating: 1, count: BackupPage.targetBytes / 2))
+    for key: Bytes in ["c", "d", "e"] {
+      _ = try cluster.ask(leader, cluster.put(key, value), timeout: 500)
+    }
+    try commit(.hold(group))
+    #expect(try keys() == ["before", "c", "d", "e"])
+  }
+
+  @Test func viewsEndWhenTheyAreClosedOrNotRenewed() throws {
+    for attempt: UInt64 in 1...3 { try commit(.hold(group), attempt: attempt) }
+    _ = try ask(.close, attempt: 1)
+    #expect(try keys(attempt: 1) == nil)
+    for _ in 0..<2 {
+      cluster.milliseconds += 16_000
+      _ = try ask(.renew, attempt: 3)
+      try cluster.run(milliseconds: 10)
+    }
+    #expect(try keys(attempt: 2) == nil && keys(attempt: 3) != nil)
+  }
+
+  @Test func newAttemptsReplaceOnlyViewsWithoutAReader() throws {
+    try commit(.hold(group))
+    #expect(try keys() != nil)
+    for attempt: UInt64 in 2...9 { try commit(.hold(group), attempt: attempt) }
+    #expect(try keys(attempt: 1) != nil && keys(attempt: 2) == nil && keys(attempt: 9) != nil)
+  }
+
+  @Test func theAPViewHasWritesThatWereAcknowledgedBeforeTheyWereApplied() throws {
+    let create = MetaCommand.createKeyspace(
+      name: "notes", mode: .ap, quorum: APSettings(isPeriodic: true))
+    let meta = try #require(cluster.leader(of: .meta))
+    _ = try cluster.ask(meta, cluster.mutation(.meta(create)), timeout: 500)
+    try cluster.run(milliseconds: 1000)
+    let notes = try #require(cluster.nodes[0].map.keyspace(named: "notes")).id
+    func put(_ key: Bytes) throws {
+      let request = cluster.mutation(.mutate(keyspace: notes, key: key, .put(value: "v")))
+      guard case .stored? = try cluster.ask(leader, request, timeout: 500) else {
+        throw TestFailure()
+      }
+    }
+    try put("first")
+    try cluster.run(milliseconds: 20)
+    try put("second")
+    guard case .backup(.replicas(let epochs))? = try ask(.open) else { throw TestFailure() }
+    #expect(epochs == [cluster.nodes[0].map.replicaSet(of: group)?.apEpoch])
+    try put("third")
+    _ = try ask(.open)
+    #expect(try keys(.ap) == ["first", "second"])
+  }
+
+  private struct TestFailure: Error {}
+}
