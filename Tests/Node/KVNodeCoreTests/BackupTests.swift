@@ -74,6 +74,7 @@ import Testing
     _ = try cluster.ask(leader, Request(.verify, group: group))
     try cluster.run(milliseconds: 500)
     #expect(try commit(.release(group)) == hold.next)
+    _ = try cluster.ask(leader, Request(.verify, group: group))
     try cluster.run(milliseconds: 500)
     #expect(try cluster.nodes[leader].commands(of: group).last?.body == .digestState)
   }
@@ -109,9 +110,12 @@ import Testing
     try commit(.hold(group))
     try commit(.release(group))
     _ = try cluster.ask(leader, cluster.put("later", "v"), timeout: 200)
-    try cluster.setUp(follower)
-    try cluster.run(milliseconds: 2000)
-    #expect(try keys(at: follower) == ["before"])
+    try cluster.restart(follower)
+    try cluster.run(milliseconds: 3000)
+    let read = try cluster.ask(follower, cluster.get("later", .stale))
+    guard case .read(.record(_?), _)? = read else { throw TestFailure() }
+    let found = try keys(at: follower)
+    #expect(found == ["before"])
   }
 
   @Test func pagesContinueWithoutGaps() throws {

@@ -1,4 +1,3 @@
-internal import KVBackup
 internal import KVBase
 internal import KVClient
 internal import KVClientCore
