@@ -146,7 +146,7 @@ let package = Package(
     library("KVCommandLine", in: .tools, ["KVClient", "KVMoves", "KVText"]),
     library("KVDashboard", in: .tools, ["KVCommandLine"]),
     tool("kvnode", ["KVServer", "KVCommandLine", "KVHTTP", "KVDashboard"]),
-    tool("kvctl", ["KVClient", "KVCommandLine"]),
+    tool("kvctl", ["KVClient", "KVCommandLine", "KVBackup", "KVFiles"]),
     tool("kvbench", ["KVClient", "KVCommandLine"]),
     // The harness.
     .target(name: "FaultControl", path: "Jepsen-lite/FaultControl"),
@@ -192,6 +192,7 @@ let package = Package(
     tests("KVLinkTests", in: .network, ["KVLink"]),
     tests("KVLogTests", in: .storage, ["KVFiles"]),
     tests("KVStateTests", in: .storage, ["KVRocks"]),
+    tests("KVBackupTests", in: .storage, ["KVBackup", "GoldenBytes"]),
     tests("KVMigrationTests", in: .storage, ["KVMigration"]),
     tests("KVClientCoreTests", in: .client, ["KVClientCore"]),
     tests("KVClientTests", in: .client, ["KVClient", "KVClientFoundation", "Loopback"]),

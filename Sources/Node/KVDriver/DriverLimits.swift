@@ -26,6 +26,12 @@ package struct DriverLimits: Sendable {
   /// Maximum number of requests in flight whose results and latencies are measured. Further
   /// requests are served normally and counted as `untracked`.
   var trackedRequests = 65_536
+  /// Maximum number of backup attempts with views. See `BackupIO` for the behavior at the limit.
+  package var backupAttempts = 4
+  /// Maximum number of backup pages that are being read. Further reads get RESOURCE_EXHAUSTED.
+  package var backupReads = 8
+  /// The time after its last request at which a backup attempt's views are released.
+  package var backupLease = TimeAmount.seconds(30)
 
   package init() {}
 }

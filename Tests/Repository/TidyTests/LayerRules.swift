@@ -44,7 +44,7 @@ enum Layers {
     ("KVCommandLine", ["KVClient", "KVMoves", "KVText"]),
     ("KVDashboard", ["KVCommandLine"]),
     ("kvnode", ["KVServer", "KVCommandLine", "KVHTTP", "KVDashboard"]),
-    ("kvctl", ["KVClient", "KVCommandLine"]),
+    ("kvctl", ["KVClient", "KVCommandLine", "KVBackup", "KVFiles"]),
     ("kvbench", ["KVClient", "KVCommandLine"]),
     ("JepsenNetwork", ["KVBase", "CEpoll"]),
     ("FaultControl", []),
