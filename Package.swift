@@ -136,8 +136,9 @@ let package = Package(
     // Layer 6.
     library("KVClientFoundation", in: .client, ["KVClient"]),
     library("KVCommandLine", in: .tools, ["KVClient", "KVMoves", "KVText"]),
+    library("KVRestore", in: .tools, ["KVCommandLine", "KVBackup", "KVFiles"]),
     tool("kvnode", ["KVServer", "KVCommandLine"]),
-    tool("kvctl", ["KVClient", "KVCommandLine"]),
+    tool("kvctl", ["KVClient", "KVCommandLine", "KVRestore"]),
     tool("kvbench", ["KVClient", "KVCommandLine"]),
     // The harness.
     .target(name: "FaultControl", path: "Jepsen-lite/FaultControl"),

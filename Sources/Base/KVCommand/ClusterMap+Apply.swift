@@ -3,7 +3,8 @@ package import KVBase
 extension ClusterMap {
   /// Applies a meta group command. Increments the epoch if the command changed the map.
   package mutating func apply(_ command: MetaCommand) -> CommandResult {
-    switch command {
+    if restore != nil, command.conflictsWithRestore { return .restoreRefused(.inProgress) }
+    return switch command {
     case .createKeyspace(let name, let mode, let quorum): createKeyspace(name, mode, quorum)
     case .dropKeyspace(let name): dropKeyspace(name)
     case .registerMember(let member): register(member)

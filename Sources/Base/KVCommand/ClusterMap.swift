@@ -34,6 +34,7 @@ package struct ClusterMap: Hashable, Sendable {
   package var keyspaces: [KeyspaceDescriptor]
   /// IDs of the dropped keyspaces.
   package var dropped: KeyspaceIDSet
+  package var restore: RestoreState?
 
   /// The initial state of the meta group, before bootstrap.
   package static var empty: ClusterMap {
@@ -97,8 +98,10 @@ package struct ClusterMap: Hashable, Sendable {
   /// dropped (`KeyspaceIDSet`), `MovePolicy`, `LeaderChoices`. Version 4 can still be decoded; it
   /// lacks the last two fields. Above the first cluster version, the format version is 6 and the
   /// `ClusterVersion` follows it. Format 7 appends the removed directories (u32 count; u64 each).
+  /// Format 8 appends the `RestoreState` to that.
   package func encode(into writer: inout ByteWriter) {
-    let format = version == .first ? 5 : removedDirectoryIDs.isEmpty ? 6 : Self.formatVersion
+    let format: UInt8 =
+      version == .first ? 5 : restore != nil ? 8 : removedDirectoryIDs.isEmpty ? 6 : 7
     writer.append(format)
     if version > .first { writer.append(version.rawValue) }
     writer.append(epoch.rawValue)
@@ -119,9 +122,10 @@ package struct ClusterMap: Hashable, Sendable {
     guard format > 6 else { return }
     writer.append(UInt32(removedDirectoryIDs.count))
     for directoryID in removedDirectoryIDs { writer.append(directoryID) }
+    restore?.encode(into: &writer)
   }
 
-  private static let formatVersion: UInt8 = 7
+  private static let formatVersion: UInt8 = 8
 
   package init(from reader: inout ByteReader) throws(WireError) {
     let format = try reader.read(UInt8.self)
@@ -156,5 +160,6 @@ package struct ClusterMap: Hashable, Sendable {
     let removed = try reader.readCount(
       limit: MapLimits.removedDirectories, minimumSize: 8, what: "removed directories")
     for _ in 0..<removed { removedDirectoryIDs.append(try reader.read(UInt64.self)) }
+    if format == 8 { restore = try RestoreState(from: &reader) }
   }
 }

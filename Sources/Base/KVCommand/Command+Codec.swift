@@ -15,6 +15,7 @@ extension Command {
     case saga = 19
     case version = 20
     case digestState = 21
+    case restore = 24
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -39,6 +40,9 @@ extension Command {
     case .version(let version):
       encodeHeader(Kind.version.rawValue, into: &writer)
       writer.append(version.rawValue)
+    case .restore(let entry):
+      encodeHeader(Kind.restore.rawValue, into: &writer)
+      entry.encode(into: &writer)
     case .meta(let command):
       encodeHeader(command.kind.rawValue, into: &writer)
       command.encode(into: &writer)
@@ -96,6 +100,7 @@ extension Command {
     case .saga:
       body = .saga(try reader.readSized(limit: Limits.sagaEntryBytes, what: "saga entry"))
     case .version: body = .version(try ClusterVersion(from: &reader))
+    case .restore: body = .restore(try RestoreEntry(from: &reader))
     }
   }
 

@@ -45,6 +45,7 @@ package enum CommandBody: Hashable, Sendable {
   /// Changes no state. Each replica takes a view of its state at this entry, so that the leader can
   /// compare the replicas. Requires `ClusterVersion.second`.
   case digestState
+  case restore(RestoreEntry)
   /// Meta group only.
   case meta(MetaCommand)
 }

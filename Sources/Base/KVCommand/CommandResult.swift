@@ -4,8 +4,7 @@ package import KVBase
 /// client's command is executed, the result is stored in the client session, so that a retry gets
 /// the same result.
 package enum CommandResult: Hashable, Sendable {
-  /// A put took effect, and the record's new version is the entry's index. Also returned for an
-  /// accepted saga.
+  /// A put took effect, and the record has this version. Also returned for an accepted saga.
   case written(version: LogIndex)
   /// A delete took effect, or there was nothing to delete.
   case deleted(existed: Bool, version: LogIndex)
@@ -59,6 +58,8 @@ package enum CommandResult: Hashable, Sendable {
   /// The saga was not started because the creation time in its ID is in the future. `milliseconds`
   /// is the current time according to the coordinator partition's log.
   case sagaAhead(milliseconds: UInt64)
+  /// A step of a restore, or another command during a restore, was rejected; nothing changed.
+  case restoreRefused(RestoreRefusal)
 }
 
 /// The reason why a membership change or a related cluster map change was rejected.
@@ -129,7 +130,7 @@ package enum SagaRefusal: UInt8, Sendable {
 
 /// The category of a `CommandResult`, which tells a client whether its command took effect.
 package enum Conclusion: Hashable, Sendable {
-  /// The mutation took effect, or there was nothing to do. `version` is the index of its log entry.
+  /// The mutation took effect, or there was nothing to do. `version` comes from its log entry.
   case effective(version: LogIndex)
   /// The mutation's condition did not hold; nothing changed. `current` is the record's version.
   case conditionFailed(current: LogIndex)
@@ -171,6 +172,7 @@ extension CommandResult {
       .refused("the record is locked by saga '\(saga.text ?? "\(saga)")': wait for the saga to end")
     case .sagaRefused(let refusal): .refused(refusal.text)
     case .memberRefused(let refusal): .refused(refusal.text)
+    case .restoreRefused(let refusal): .refused(refusal.text)
     case .sagaAhead:
       .refused("the timestamp in the saga ID is ahead of the nodes' clocks")
     case .done, .keyspace, .keyspaceExists, .noSuchKeyspace, .tooManyKeyspaces, .invalidName,
@@ -244,6 +246,7 @@ extension CommandResult {
     case .sagaAhead(let milliseconds):
       writer.append(UInt8(24))
       writer.append(milliseconds)
+    case .restoreRefused(let refusal): writer.append(raw: [27, refusal.rawValue] as [UInt8])
     }
   }
 
@@ -291,6 +294,7 @@ extension CommandResult {
       }
       self = .memberRefused(refusal)
     case 24: self = .sagaAhead(milliseconds: try reader.read(UInt64.self))
+    case 27: self = .restoreRefused(try RestoreRefusal(from: &reader))
     default: throw .unknownValue(what: "result", value: UInt64(kind))
     }
   }

@@ -81,7 +81,8 @@ extension ClientCore {
       guard routes.view != nil else { return waitForMap(slot, now) }
       calls[slot].route = .group(0)
       return true
-    case .verify(let group, _):
+    case .restore(_, _, let node?): return resolve(slot, to: node, now, &outputs)
+    case .verify(let group, _), .restore(_, let group, nil):
       guard routes.view != nil else { return waitForMap(slot, now) }
       calls[slot].route = .group(Int(group.rawValue))
       return true

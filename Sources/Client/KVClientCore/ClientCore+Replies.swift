@@ -48,6 +48,9 @@ extension ClientCore {
     case (.endSession, .applied(.done, let receipt)):
       learnLeader(slot, from: receipt, peer)
       finish(slot, .applied(.done, receipt), now, &outputs)
+    case (.restore, .applied(let result, let receipt)):
+      learnLeader(slot, from: receipt, peer)
+      finish(slot, .applied(result, receipt), now, &outputs)
     case (.get, .read(.record(let record), let receipt)):
       learnLeader(slot, from: receipt, peer)
       finish(slot, .record(record, receipt), now, &outputs)

@@ -68,6 +68,8 @@ package enum ClientOperation: Sendable {
   case repair(PartitionID, after: Bytes?, isDryRun: Bool)
   /// Starts a comparison of a Raft group's replicas, or polls it with the index from the reply.
   case verify(GroupID, after: LogIndex?)
+  /// Sends a step of a restore to the group's leader, or to the given node.
+  case restore(RestoreRequest, GroupID, NodeID?)
 }
 
 package struct CallOptions: Sendable {

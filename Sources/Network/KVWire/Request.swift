@@ -15,6 +15,7 @@ package enum Method: UInt16, Sendable, CaseIterable {
   case upgrade = 0x0205
   case verify = 0x0206
   case compact = 0x0207
+  case restore = 0x0209
 }
 
 /// The payload of a REQUEST frame: u16 method, u8 count of metadata pairs, the pairs (u8 tag, u16
@@ -34,6 +35,7 @@ package struct Request: Sendable {
     case verify
     /// Starts the compaction with this ID (u64) unless it has started, and requests its state.
     case compact(id: UInt64)
+    case restore(RestoreRequest)
   }
 
   package var body: Body
@@ -80,6 +82,7 @@ package struct Request: Sendable {
     case .upgrade: .upgrade
     case .verify: .verify
     case .compact: .compact
+    case .restore: .restore
     }
   }
 }
@@ -139,6 +142,7 @@ extension Request {
     case .mutate(_, let encoded): writer.append(raw: encoded)
     case .repair(let command): command.encode(into: &writer)
     case .compact(let id): writer.append(id)
+    case .restore(let step): step.encode(into: &writer)
     case .map, .status, .health, .verify: break
     case .upgrade(let action): writer.append(action.rawValue)
     }
@@ -173,6 +177,7 @@ extension Request {
     case .verify: body = .verify
     case .repair: body = .repair(try RepairCommand(from: &reader))
     case .compact: body = .compact(id: try reader.read(UInt64.self))
+    case .restore: body = .restore(try RestoreRequest(from: &reader))
     }
     try reader.finish()
   }

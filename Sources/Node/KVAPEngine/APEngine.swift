@@ -31,6 +31,7 @@ package struct APEngine: Sendable {
   private var sagaWrites = SagaWrites()
   /// Whether there is an ap keyspace or an ap replica move. If not, clocks need not be compared.
   private var isUsed = false
+  private var isRestoring = false
 
   package init(_ recovered: [APStatus], _ configuration: NodeConfiguration, random: SeededRandom) {
     let limits = configuration.replicaLimits
@@ -73,7 +74,7 @@ package struct APEngine: Sendable {
       // the cluster map but before the `dropKeyspace` entry was durable. Drop them now.
       for gone in status.keyspaces where map.dropped.contains(gone) {
         touch(at)
-        replicas[at]?.drop(gone)
+        replicas[at]?.append(.dropKeyspace(gone))
       }
     }
     // Also drop keyspaces that this node never saw in a cluster map, because other coordinators may
@@ -82,7 +83,7 @@ package struct APEngine: Sendable {
     where keyspaces.first(where: { $0.id == gone })?.mode != .cp {
       for at in replicas.indices where replicas[at] != nil {
         touch(at)
-        replicas[at]?.drop(gone)
+        replicas[at]?.append(.dropKeyspace(gone))
       }
     }
     keyspaces = map.keyspaces
@@ -90,7 +91,7 @@ package struct APEngine: Sendable {
     isUsed =
       !node.keyspaces.isEmpty
       || map.replicaSets.contains { ($0.move?.stage ?? .ready) != .ready }
-    dropped = map.dropped
+    (dropped, isRestoring) = (map.dropped, map.restore != nil)
     for at in replicas.indices where isUsed && replicas[at]?.raise(to: map.version) == true {
       touch(at)
     }
@@ -123,6 +124,18 @@ package struct APEngine: Sendable {
     {
       _ = begin(request, of: partition, caller: .sagaStep(number), now: now, host, &outputs)
     }
+    return true
+  }
+
+  /// Starts a step of a restore. Returns false if this node has no replica of the partition.
+  package mutating func restore(
+    _ step: APRestoreStep, of partition: PartitionID, caller: Caller, now: Now, _ host: NodeStatus,
+    _ outputs: inout NodeOutputs
+  ) -> Bool {
+    let (at, now) = (Int(partition.rawValue), node.corrected(now))
+    guard at < replicas.count, replicas[at] != nil else { return false }
+    touch(at)
+    replicas[at]?.restore(step, caller: caller, now: now, &node, host, &random, &outputs)
     return true
   }
 
@@ -330,6 +343,8 @@ package struct APEngine: Sendable {
     {
       _ = node.clockRounds.requestRound()
     }
+    // An anti-entropy round would pass the versions that restored sagas have reserved.
+    guard !isRestoring else { return }
     for at in replicas.indices where replicas[at]?.hasWork(host.peers, now: now) ?? false {
       touch(at)
       replicas[at]?.tick(now: now, &node, host, &outputs)
@@ -348,7 +363,7 @@ package struct APEngine: Sendable {
       let at = replicas.firstIndex(where: { $0 != nil })
     {
       touch(at)
-      replicas[at]?.raise(ceiling: ceiling)
+      replicas[at]?.append(.ceiling(ceiling))
     }
     for at in dirty { replicas[at]?.flush(into: &log, fragmentBytes: node.fragments.size) }
     dirty.removeAll(keepingCapacity: true)

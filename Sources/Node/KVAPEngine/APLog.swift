@@ -23,6 +23,8 @@ struct APLog: Sendable {
     case query(APQuery, QueryPurpose, of: NodeOutputs.ReadingClient? = nil)
     /// Report that a page of the initial copy is stored, so that the next page can be requested.
     case copied
+    /// Acknowledge a step of a restore.
+    case restored(Caller)
     /// Tell the replica that drives the anti-entropy round (possibly this one) that the write fence
     /// is durable: updates at or below `through` are now rejected.
     case fenced(round: UInt64, through: HybridTime, to: ReplicaID)

@@ -11,8 +11,8 @@ internal import KVWire
 /// replica also sends messages to itself, which `APEngine` delivers in the same event loop
 /// iteration.
 struct APReplica: Sendable {
-  private(set) var local: LocalReplica
-  private(set) var writes: APWrites
+  var local: LocalReplica
+  var writes: APWrites
   private(set) var reads: APReads
   private(set) var antiEntropy: AntiEntropyMember
   private var lag: StableLag
@@ -323,7 +323,7 @@ struct APReplica: Sendable {
 
   // MARK: Timers and maintenance
 
-  mutating func raise(ceiling: HybridTime) { local.append(.ceiling(ceiling)) }
+  mutating func append(_ entry: APEntry) { local.append(entry) }
 
   /// Appends a version entry if one is due, and returns whether it did.
   mutating func raise(to version: ClusterVersion) -> Bool {
@@ -331,8 +331,6 @@ struct APReplica: Sendable {
     local.append(.version(version))
     return true
   }
-
-  mutating func drop(_ keyspace: KeyspaceID) { local.append(.dropKeyspace(keyspace)) }
 
   mutating func dropHints(for replica: ReplicaID) { local.dropHints(for: replica) }
 

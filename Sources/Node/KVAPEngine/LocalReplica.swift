@@ -98,6 +98,11 @@ struct LocalReplica: Sendable {
     case .query(let query, let purpose, let client):
       let isSubmitted = node.submit(query, partition, for: purpose, of: client, &outputs)
       if !isSubmitted, case .hintRecords(let replica, _) = purpose { hints.endLookup(replica) }
+    case .restored(let caller):
+      let receipt = Receipt(
+        served: .commit, node: host.node, group: GroupID(partition: partition), term: .zero,
+        index: .zero, replicas: 1)
+      outputs.reply(caller, .applied(.done, receipt))
     case .copied:
       let actions = membership.pageStored(node.keyspaces, host, now: now.instant)
       execute(actions, now: now, &node, host, &outputs)

@@ -56,6 +56,7 @@ struct MetaDuties: Sendable {
       let version = awaited.map { allowed(by: $0.node) ?? .first }.min() ?? .first
       if version > map.version { return .version(version) }
     }
+    guard map.restore == nil else { return nil }
     let unreachable = peers.unreachable(for: HostLimits.moveTargetTimeout, now: now)
     if let idleAt, idleAt == (map.epoch, unreachable) { return nil }
     let move = plan.next(map, unreachable: unreachable)

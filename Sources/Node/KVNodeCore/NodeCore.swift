@@ -234,11 +234,13 @@ package struct NodeCore: Sendable {
   }
 
   var health: HealthReport {
-    HealthReport(
+    let isRestoring = host.map.restore != nil
+    return HealthReport(
       node: node,
-      groupsWithLeader: host.holdsPartitions ? UInt32(shard.cp.groupsWithLeader) : 0,
+      groupsWithLeader: host.holdsPartitions && !isRestoring
+        ? UInt32(shard.cp.groupsWithLeader) : 0,
       groups: UInt32(shard.cp.groupCount), isShuttingDown: host.isShuttingDown,
-      waitsFor: host.waitsFor,
+      waitsFor: isRestoring ? RestoreRefusal.inProgress.text : host.waitsFor,
       alarms: host.diskAlarms + host.gauges.compactions.alarms + shard.ap.clockAlarms
         + [divergenceAlarm].compactMap { $0 })
   }

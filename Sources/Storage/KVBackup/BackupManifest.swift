@@ -19,7 +19,7 @@ package struct BackupManifest: Hashable, Sendable {
   }
 
   package struct Partition: Hashable, Sendable {
-    /// The state of the Raft group. No record or saga of the partition has a version above `index`.
+    /// The state of the Raft group. No record or saga has a version above its `recordVersion`.
     package var cp = GroupProgress()
     /// The merged state of the ap replicas: their highest stable time, timestamp and clock ceiling,
     /// and all of their purge points. The other fields are unused.

@@ -28,6 +28,8 @@ struct GroupState {
     _modify { yield &sagaTable[0] }
   }
 
+  var stagedSagaRows = StagedSagaRows()
+
   /// The metadata that the current batch changed, and that must be written to the store at its end.
   var changed: Rows = []
   /// Whether the current batch contains an entry of this group.
@@ -168,7 +170,12 @@ extension GroupState {
     } catch {
       throw .damaged("state of \(group), generation \(generation): \(error)")
     }
-    loaded.sagas = try SagaTable.load(key, from: view, limits)
+    let sagaRows = try SagaTable.rows(of: key, in: view)
+    if loaded.progress.isRestoring {
+      for row in sagaRows { loaded.stagedSagaRows.add(row) }
+    } else {
+      loaded.sagas = try SagaTable(group, limits, rows: sagaRows)
+    }
     return loaded
   }
 

@@ -26,6 +26,7 @@ enum Kvctl {
     ("Membership", MembersCommand.all + PlanCommands.all),
     ("Replicas and leaders", MoveCommands.all + LeaderCommands.all),
     ("Maintenance", [VerifyCommand.command, CompactCommand.compact] + UpgradeCommands.all),
+    ("Backups", [RestoreCommand.restore]),
     ("Other", [ExplainCommand.explain, CompletionCommand.completion, ClusterCommands.version]),
   ]
   static let commands = topics.flatMap(\.commands)

@@ -51,6 +51,7 @@ enum Samples {
     (.expireSessions(createdThroughMilliseconds: 77), head("11") + "000000000000004d"),
     (.endSession, head("12")),
     (.digestState, head("15")),
+    (.restore(RestoreEntry(Epoch(2), .lock)), head("18") + "0000000000000002" + "06"),
     (
       .meta(.createKeyspace(name: "cart", mode: .ap)),
       head("20") + "0004" + "63617274" + "02" + "010200"
@@ -108,6 +109,7 @@ enum Samples {
     (.valueTooLong(current: 258), "1300000102"),
     (.createdAhead(renewAt: 258), "140000000000000102"),
     (.sequenceReused, "15"),
+    (.restoreRefused(.notEmpty), "1b02"),
   ]
 
   static var map: (state: ClusterMap, bytes: String) {

@@ -40,7 +40,8 @@ extension FakeCluster {
       return .health(
         HealthReport(node: node, groupsWithLeader: 3, groups: 3, isShuttingDown: false))
     case .compact(let id): return .compaction(CompactionReport(id: id))
-    case .repair, .verify, .upgrade: return Self.failure(.wrongMode, code: .invalidArgument)
+    case .repair, .verify, .upgrade, .restore:
+      return Self.failure(.wrongMode, code: .invalidArgument)
     case .mutate(let command, _):
       let group = command.target.map { self.group(of: $0.key) } ?? request.group ?? .meta
       if let refusal = refusal(node, group, request) { return refusal }

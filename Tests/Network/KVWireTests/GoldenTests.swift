@@ -104,6 +104,24 @@ import Testing
     ("mutate", Request(.mutate(put, encoded: bytes { put.encode(into: &$0) }))),
     ("map", Request(.map)), ("status", Request(.status)), ("health", Request(.health)),
     ("compact", Request(.compact(id: 9))), ("upgrade", Request(.upgrade(.hold))),
+    ("restore-start", restore(.start(backup: 9, versionBase: 258))),
+    ("restore-install", restore(.install([.sagas], dropped: [KeyspaceID(2)], next: KeyspaceID(3)))),
+    ("restore-rows", restore(.rows("page"))),
+    (
+      "restore-activate",
+      restore(
+        .activate(
+          .init(versionBase: 258, logTimeMilliseconds: 7, elapsedMilliseconds: 5, dropped: [])))
+    ),
+    ("restore-ap-rows", Request(.restore(.apRows(attempt: Epoch(2), "page")), group: GroupID(1))),
+    (
+      "restore-ap-end",
+      Request(
+        .restore(
+          .apEnd(
+            attempt: Epoch(2), stable: HybridTime(3), clock: HybridTime(4),
+            PurgePoints(impliedBy: HybridTime(3)))), group: GroupID(1))
+    ),
     (
       "repair",
       Request(
@@ -155,6 +173,10 @@ import Testing
       #expect(Self.bytes { decoded.encode(into: &$0) } == encoded)
     }
     #expect(Set(Self.requests.map(\.request.method)) == Set(Method.allCases))
+  }
+
+  private static func restore(_ step: RestoreEntry.Step) -> Request {
+    Request(.restore(.entry(RestoreEntry(Epoch(2), step))), group: GroupID(1))
   }
 
   /// Of a level, the number stands on the wire.

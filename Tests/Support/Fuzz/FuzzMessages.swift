@@ -109,6 +109,7 @@ extension FuzzTarget {
     Request(.read(.scan(scan)), group: GroupID(2)), Request(.map), Request(.status),
     Request(.health),
     Request(.compact(id: 9)),
+    Request(.restore(.entry(RestoreEntry(Epoch(2), .rows("page")))), group: GroupID(1)),
     Request(.verify, after: LogIndex(7), group: GroupID(1)),
   ]
   return requests

@@ -35,12 +35,13 @@ enum Work: Sendable {
   case statusAt(endpoint: String)
   case repair(PartitionID, after: Bytes?, isDryRun: Bool)
   case verify(GroupID, after: LogIndex?)
+  case restore(RestoreRequest, GroupID, NodeID?)
 
   var isMutation: Bool {
     switch self {
     case .mutate, .meta: true
     case .get, .gets, .page, .multiGet, .scan, .endSessions, .endSession, .map, .status, .statusAt,
-      .health, .upgrade, .compact, .repair, .verify:
+      .health, .upgrade, .compact, .repair, .verify, .restore:
       false
     }
   }
@@ -48,7 +49,7 @@ enum Work: Sendable {
   /// Whether the request can be slow even on a healthy node, and so gets a longer attempt timeout.
   var isLong: Bool {
     switch self {
-    case .gets, .page, .repair: true
+    case .gets, .page, .repair, .restore: true
     default: false
     }
   }
@@ -71,6 +72,7 @@ enum Work: Sendable {
     case .compact: "compaction"
     case .repair: "repair"
     case .verify: "verification"
+    case .restore: "restore"
     }
   }
 }

@@ -23,6 +23,7 @@ extension ClientOperation {
     case .repair(let partition, let after, let isDryRun):
       .repair(partition, after: after, isDryRun: isDryRun)
     case .verify(let group, let after): .verify(group, after: after)
+    case .restore(let step, let group, let node): .restore(step, group, node)
     }
   }
 
@@ -46,7 +47,7 @@ extension ClientOperation {
     case .createKeyspace(let name, _, let quorum):
       return KeyspaceDescriptor.problem(withName: name) ?? quorum.problem
     case .dropKeyspace(let name): return KeyspaceDescriptor.problem(withName: name)
-    case .compact: return nil
+    case .compact, .restore: return nil
     case .changeMembers, .endSessions, .map, .status, .statusAt, .health, .upgrade, .repair,
       .verify:
       return nil

@@ -44,6 +44,9 @@ extension Call {
     case .verify(let group, let after):
       (request.body, request.group, request.after) = (.verify, group, after)
       request.encode(into: &writer)
+    case .restore(let step, let group, _):
+      (request.body, request.group) = (.restore(step), group)
+      request.encode(into: &writer)
     case .map: request.encode(into: &writer)
     case .status, .statusAt:
       request.body = .status

@@ -141,6 +141,7 @@ extension Command {
   /// Whether this is a client's write that can add data. An operator's command to a saga is sent as
   /// a put, but only helps the saga to end.
   fileprivate var addsData: Bool {
+    if case .restore(let entry) = body, case .rows = entry.step { return true }
     guard case .mutate(let keyspace, _, let mutation) = body else { return false }
     switch mutation {
     case .delete: return false

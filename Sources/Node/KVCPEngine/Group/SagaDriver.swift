@@ -29,6 +29,7 @@ struct SagaDriver: Sendable {
   /// The unfinished sagas, sorted by ID; `nil` until this leader knows all of them.
   private var known: [Live]?
   private var reminders = SagaReminders()
+  private var versionBase: UInt64 = 0
   private var nextSend = Instant.distantFuture
   var nextDeadline: Instant { min(nextSend, reminders.nextDeadline) }
 
@@ -45,6 +46,7 @@ struct SagaDriver: Sendable {
   ) {
     for response in updates.responses { outbox.append(SagaOutboxEntry(to: response)) }
     reminders.applied(updates, now: now)
+    versionBase = updates.versionBase
     if PlantedFault.sagasJudgedEarly.isPlanted, known == nil { known = [] }
     guard var live = updates.isFullState ? [] : known else { return }
     // Drop the second reference so that `live` is mutated in place instead of copied.
@@ -56,12 +58,16 @@ struct SagaDriver: Sendable {
     let unfinished = (known ?? []).map(\.record.run.index)
     // A participant has asked which sagas have ended. A watermark covers all ended sagas only if it
     // lists every unfinished one, so list them all. On ordinary messages the list is limited.
-    let watermark = SagaWatermark(live: unfinished, applied: index, limit: unfinished.count)
+    let watermark = SagaWatermark(
+      live: unfinished, applied: runIndex(at: index), limit: unfinished.count)
     for other in updates.reminders {
       outbox.append(
         SagaOutboxEntry(destination: .group(other), entry: .ended(coordinator: group, watermark)))
     }
   }
+
+  /// Returns the index of a saga run that starts with the log entry at `index`.
+  private func runIndex(at index: LogIndex) -> LogIndex { LogIndex(index.rawValue + versionBase) }
 
   private static func set(_ record: SagaRecord, in live: inout [Live], now: Instant) {
     let at = live.firstIndex { $0.record.id >= record.id } ?? live.endIndex
@@ -122,7 +128,8 @@ struct SagaDriver: Sendable {
     // Drop the second reference so that `live` is mutated in place instead of copied.
     known = nil
     if live.contains(where: { $0.sendAt <= now }) {
-      let watermark = SagaWatermark(live: live.map(\.record.run.index), applied: applied)
+      let watermark = SagaWatermark(
+        live: live.map(\.record.run.index), applied: runIndex(at: applied))
       for at in live.indices where live[at].sendAt <= now {
         Self.send(&live[at], watermark, now: now, &outbox)
       }

@@ -20,6 +20,7 @@ struct RequestRouter: Sendable {
     case engine(GroupID, CPRequest)
     case partition(PartitionID, APRequest)
     case verify(GroupID)
+    case restore(GroupID, RoutedRestore)
     case refused(Failure)
     /// There is no cluster map yet; the reply is `notServing`.
     case notServing
@@ -63,6 +64,9 @@ struct RequestRouter: Sendable {
   private var apRoute: APRoute { APRoute(readTimeout: readTimeout) }
 
   func route(_ request: Request, now: Instant) -> Route {
+    if let stage = map.restore?.stage, let failure = RestoreRoute.refusal(of: request, in: stage) {
+      return .refused(failure)
+    }
     switch request.body {
     case .status: return .status
     case .health: return .health
@@ -76,7 +80,9 @@ struct RequestRouter: Sendable {
     case .repair(let command) where map.isBootstrapped:
       return route(command, request, now: now)
     case .verify where map.isBootstrapped: return routeVerification(of: request.group)
-    case .map, .read, .mutate, .repair, .verify: return .notServing
+    case .restore(let step) where map.isBootstrapped:
+      return RestoreRoute.route(step, of: request.group, map, behind: mapBehind)
+    case .map, .read, .mutate, .repair, .verify, .restore: return .notServing
     }
   }
 

@@ -64,6 +64,8 @@ struct SagaRouter: Sendable {
     _ post: SagaEnvelope, _ entry: SagaEntry, _ map: ClusterMap, now: Now, _ host: NodeStatus,
     _ cp: inout CPEngine, _ ap: inout APEngine, _ outputs: inout NodeOutputs
   ) {
+    // A step must not time out only because a restore has not unlocked its participant yet.
+    if map.restore != nil, case .timedOut = entry { return }
     // Rotate among the candidate nodes every few seconds, because a reachable node may still be
     // unable to handle the message.
     let turn = Int(now.instant.nanoseconds / Self.rotationInterval.nanoseconds % 1024)

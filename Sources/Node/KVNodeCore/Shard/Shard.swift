@@ -80,6 +80,14 @@ struct Shard: Sendable {
         failure.map(Reply.failed)
         ?? verifier.serve(group, after: request.after, now: now.instant, status, cp)
       outputs.reply(caller, reply ?? .failed(router.notReplica(of: group)))
+    case .restore(let group, let step):
+      if let failure = router.refusal(
+        of: group, request, successor: nil, isShuttingDown: status.isShuttingDown)
+      {
+        outputs.fail(caller, failure)
+      } else if !step.start(in: group, caller: caller, now: now, status, &cp, &ap, &outputs) {
+        outputs.fail(caller, router.notReplica(of: group))
+      }
     case .partition(let partition, let apRequest):
       let group = GroupID(partition: partition)
       if let failure = router.refusal(
@@ -249,7 +257,9 @@ struct Shard: Sendable {
       }
       moves.advance(router.map, now: now, status, &cp, &ap, &verifier, &outputs)
     case .dropRecords:
-      guard !router.map.dropped.isEmpty, !status.isShuttingDown else { return }
+      guard !router.map.dropped.isEmpty, router.map.restore == nil, !status.isShuttingDown else {
+        return
+      }
       cp.dropRecords(of: router.map.dropped, now: now)
     case .propose(let command): cp.propose(command, to: .meta, now: now)
     case .flushed(let groups): cp.compact(groups, now: now.instant, status, &outputs)

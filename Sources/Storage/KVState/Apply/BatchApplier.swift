@@ -131,6 +131,7 @@ struct BatchApplier<Store: StateStore> {
     result.version = state.progress.version
     result.elapsedMilliseconds = state.progress.elapsedMilliseconds
     result.sagas = state.sagas.takeUpdates()
+    result.sagas?.versionBase = state.progress.versionBase
     result.endsAtDigestEntry = endsAtDigestEntry
     return result
   }
@@ -232,7 +233,7 @@ struct BatchApplier<Store: StateStore> {
       return .done
     }
     if PlantedFault.appliedTwice.isPlanted, entry.index.rawValue % 8 == 0 {
-      _ = try execute(command, at: entry.index, position, on: &state, store)
+      _ = try execute(command, position, on: &state, store)
     }
     return try applyOnce(command, of: entry, position, to: &state, store)
   }
@@ -245,7 +246,7 @@ struct BatchApplier<Store: StateStore> {
     let index = entry.index
     let command = decoded.command
     guard command.session.client != .none, !PlantedFault.sessionsIgnored.isPlanted else {
-      return try execute(decoded, at: index, position, on: &state, store)
+      return try execute(decoded, position, on: &state, store)
     }
     if case .endSession = command.body {
       state.sessions.end(command.session.client, at: index)
@@ -261,7 +262,7 @@ struct BatchApplier<Store: StateStore> {
     case .respond(let result):
       return result
     case .execute(let admitted):
-      let result = try execute(decoded, at: index, position, on: &state, store)
+      let result = try execute(decoded, position, on: &state, store)
       state.sessions.cache(result, of: use, admittedAt: admitted)
       return result
     }
@@ -270,10 +271,15 @@ struct BatchApplier<Store: StateStore> {
   // MARK: Commands
 
   private mutating func execute(
-    _ decoded: Decoded, at index: LogIndex, _ position: BatchWrites.Position,
-    on state: inout GroupState, _ store: Store
+    _ decoded: Decoded, _ position: BatchWrites.Position, on state: inout GroupState,
+    _ store: Store
   ) throws(StorageError) -> CommandResult {
+    // Records and sagas know an entry only by this number, which includes the version base.
+    let index = state.progress.recordVersion
     switch decoded.command.body {
+    case .mutate where state.progress.isRestoring, .saga where state.progress.isRestoring:
+      return .restoreRefused(.inProgress)
+    case .restore(let entry): return try restore(entry, at: index, on: &state)
     case .mutate(.sagas, let name, let mutation):
       return try executeSagaRequest(name, mutation, at: index, on: &state)
     case .mutate(let keyspace, let key, let mutation):
@@ -284,7 +290,7 @@ struct BatchApplier<Store: StateStore> {
       }
       let effect = mutation.effect(on: nil, at: index)
       if write(effect.change, keyspace, key, at: index, on: state, isBlind: true) {
-        writes.note(position)
+        writes.note(position, version: index)
         noteWrite(mutation, keyspace, key, at: index, on: &state)
       }
       return effect.result
@@ -336,6 +342,19 @@ struct BatchApplier<Store: StateStore> {
       noteWrite(mutation, keyspace, key, at: index, on: &state)
     }
     return effect.result
+  }
+
+  private mutating func restore(
+    _ entry: RestoreEntry, at index: LogIndex, on state: inout GroupState
+  ) throws(StorageError) -> CommandResult {
+    var restored: [GroupRestore.Write] = []
+    let result = try GroupRestore.apply(entry, to: &state, writes: &restored)
+    for (keyspace, key, record) in restored {
+      write(record, keyspace, key, of: state, isBlind: true)
+      writes.note(state.group, keyspace, key, record)
+    }
+    writeSagas(of: &state, at: index)
+    return result
   }
 
   // MARK: Sagas

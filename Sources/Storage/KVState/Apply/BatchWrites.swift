@@ -19,7 +19,7 @@ struct BatchWrites {
     var entry: Int
   }
 
-  private var unindexed: [Position] = []
+  private var unindexed: [(position: Position, version: LogIndex)] = []
   /// The latest write to each key. A `nil` value means that the key was deleted.
   private var latest: [Target: Record?] = [:]
 
@@ -30,7 +30,9 @@ struct BatchWrites {
   }
 
   /// Records the write of a mutation that did not read its record.
-  mutating func note(_ position: Position) { unindexed.append(position) }
+  mutating func note(_ position: Position, version: LogIndex) {
+    unindexed.append((position, version))
+  }
 
   /// Records a write under its key. A `nil` record means a delete.
   mutating func note(_ group: GroupID, _ keyspace: KeyspaceID, _ key: Bytes, _ record: Record?) {
@@ -43,14 +45,18 @@ struct BatchWrites {
     _ group: GroupID, _ keyspace: KeyspaceID, _ key: Bytes, in requests: [ApplyRequest]
   ) throws(WireError) -> Record?? {
     if !unindexed.isEmpty {
-      for position in unindexed { try indexWrite(requests[position.request], position.entry) }
+      for (position, version) in unindexed {
+        try indexWrite(requests[position.request], position.entry, version)
+      }
       unindexed.removeAll(keepingCapacity: true)
     }
     guard !latest.isEmpty else { return .none }
     return latest[Target(group: group, keyspace: keyspace, key: key)]
   }
 
-  private mutating func indexWrite(_ request: ApplyRequest, _ position: Int) throws(WireError) {
+  private mutating func indexWrite(
+    _ request: ApplyRequest, _ position: Int, _ version: LogIndex
+  ) throws(WireError) {
     let entry = request.entries[position]
     let command: Command
     do {
@@ -63,10 +69,10 @@ struct BatchWrites {
       preconditionFailure(
         "invalid apply batch: log entry \(entry.index) is listed as a write but is not a mutation")
     }
-    switch mutation.effect(on: nil, at: entry.index).change {
+    switch mutation.effect(on: nil, at: version).change {
     case .none: break
     case .put(let value):
-      note(request.group, keyspace, key, Record(version: entry.index, value: value))
+      note(request.group, keyspace, key, Record(version: version, value: value))
     case .delete: note(request.group, keyspace, key, nil)
     }
   }

@@ -39,6 +39,9 @@ struct SagaTable {
   private var retainedValueBytes = 0
   private var changes: [Change] = []
   private var updates = SagaUpdates()
+  /// Whether the store has a saga row of this group. The last row is never deleted, because a
+  /// coordinator keeps its floor and a participant keeps its watermarks.
+  private(set) var hasRows = false
 
   init(_ group: GroupID, _ limits: ReplicaLimits) {
     self.limits = limits
@@ -273,6 +276,7 @@ struct SagaTable {
   /// Returns and clears the record changes made by the current entry.
   mutating func takeChanges() -> [Change] {
     guard !changes.isEmpty else { return [] }
+    hasRows = true
     defer { changes = [] }
     return changes
   }
@@ -300,15 +304,27 @@ struct SagaTable {
 // MARK: Loading
 
 extension SagaTable {
-  /// Loads a group's saga state from a view of the store.
-  static func load<View: StateView>(
-    _ key: StateKey, from view: View, _ limits: ReplicaLimits
-  ) throws(StorageError) -> SagaTable {
-    var table = SagaTable(key.group, limits)
+  /// Reads a group's saga rows from a view of the store.
+  static func rows(of key: StateKey, in view: some StateView) throws(StorageError)
+    -> [BackupPage.Row]
+  {
+    try view.records(of: .sagas, in: key) + view.records(of: .sagaState, in: key)
+  }
+
+  /// Adopts the rows of a backup, and reports them like the first entry of a term.
+  mutating func replace(by rows: [BackupPage.Row], dropped: KeyspaceIDSet) throws(StorageError) {
+    self = try SagaTable(coordinator.group, limits, rows: rows)
+    for target in keys.keys where dropped.contains(target.keyspace) { set(nil, at: target) }
+    termStarted()
+  }
+
+  init(_ group: GroupID, _ limits: ReplicaLimits, rows: [BackupPage.Row]) throws(StorageError) {
+    self.init(group, limits)
+    hasRows = !rows.isEmpty
     var live: [SagaRecord] = []
     var ended: [(at: LogIndex, saga: EndedSaga)] = []
     var floor: UInt64?
-    for row in try view.records(of: .sagas, in: key) {
+    for row in rows where row.keyspace == .sagas {
       do throws(WireError) {
         let stored = try RecordFormat.decode(row.value)
         if let saga = try EndedSaga.read(stored.value) {
@@ -317,21 +333,20 @@ extension SagaTable {
           live.append(try SagaRecord(decoding: stored.value.detached()))
         }
       } catch {
-        throw .damaged("cannot decode the stored saga \(row.key) of \(key.group): \(error)")
+        throw .damaged("cannot decode the stored saga \(row.key) of \(group): \(error)")
       }
     }
-    for row in try view.records(of: .sagaState, in: key) {
+    for row in rows where row.keyspace == .sagaState {
       do throws(WireError) {
         let stored = try RecordFormat.decode(row.value)
-        try table.restore(row.key, stored.value.detached(), floor: &floor)
+        try restore(row.key, stored.value.detached(), floor: &floor)
       } catch {
-        throw .damaged("cannot decode the saga state of \(key.group): \(error)")
+        throw .damaged("cannot decode the saga state of \(group): \(error)")
       }
     }
     // A saga's record is last written when the saga ends, so version order is completion order.
-    table.coordinator.restore(
+    coordinator.restore(
       live, ended: ended.sorted { $0.at < $1.at }.map(\.saga), floorMilliseconds: floor)
-    return table
   }
 
   private mutating func restore(
@@ -367,11 +382,11 @@ extension SagaTable {
 extension StateView {
   fileprivate func records(
     of keyspace: KeyspaceID, in key: StateKey
-  ) throws(StorageError) -> [(key: Bytes, value: Bytes)] {
-    var found: [(key: Bytes, value: Bytes)] = []
+  ) throws(StorageError) -> [BackupPage.Row] {
+    var found: [BackupPage.Row] = []
     let range = key.records(of: keyspace)
     try scan(from: range.from, to: range.to, descending: false) {
-      found.append((StateKey.userKey(in: $0), $1))
+      found.append(BackupPage.Row(keyspace: keyspace, key: StateKey.userKey(in: $0), value: $1))
       return true
     }
     return found

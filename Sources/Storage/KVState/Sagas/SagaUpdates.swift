@@ -15,6 +15,8 @@ package struct SagaUpdates: Sendable {
   package var reminders: [GroupID] = []
   /// Coordinator partitions that have answered this group's query about which sagas have ended.
   package var respondedCoordinators: [GroupID] = []
+  /// See `GroupProgress.versionBase`. Watermarks must add it to the applied index.
+  package var versionBase: UInt64 = 0
 
   package init() {}
 

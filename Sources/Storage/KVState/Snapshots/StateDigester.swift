@@ -80,6 +80,7 @@ package final class StateDigester<View: StateView> {
     writer.append(state.progress.version.rawValue)
     writer.append(state.progress.logTimeMilliseconds)
     if state.progress.version >= .second { writer.append(state.progress.elapsedMilliseconds) }
+    if state.progress.versionBase > 0 { writer.append(state.progress.versionBase) }
     trailer = writer.take()
     let new = SnapshotReader(state, view: view)
     reader = new

@@ -15,6 +15,15 @@ package struct GroupProgress: Hashable, Sendable {
   /// The version of the last applied version entry. Apply rules may depend on it, but never on the
   /// cluster map, which replicas receive at different points of the group's log.
   package var version = ClusterVersion.first
+  /// The latest restore that has reached the group (`RestoreState.attempt`), or 0.
+  package var restoreAttempt = Epoch(0)
+  /// Whether that restore has locked the group.
+  package var isRestoring = false
+  /// Keeps new versions above those of a restored backup. It is 0 without a restore.
+  package var versionBase: UInt64 = 0
+
+  /// The version of the records that the entry at `index` writes. Saga runs are numbered alike.
+  package var recordVersion: LogIndex { LogIndex(index.rawValue + versionBase) }
 
   package init() {}
 }
@@ -36,19 +45,23 @@ package struct ProgressRow: Hashable, Sendable {
 ///   `GroupProgress`); then u64 index at which the sessions were last stored in full, u32 count,
 ///   and the session changes that this batch made (`SessionFormat`). Above the first cluster
 ///   version, the first byte is 3 and the `ClusterVersion` and the u64 elapsed time follow the
-///   session floor.
+///   session floor. After a restore, the first byte is 4, and the u64 attempt, the u8 lock flag and
+///   the u64 version base follow the elapsed time.
 /// - configuration: see `GroupConfiguration`
 /// - dropped keyspaces: u8 2, `KeyspaceIDSet`
 /// - cluster map: see `ClusterMap`
 package enum GroupMetaFormat {
   package static let formatVersion: UInt8 = 2
   private static let versionedFormat: UInt8 = 3
+  private static let restoredFormat: UInt8 = 4
 
   package static func encode(_ progress: GroupProgress, into writer: inout ByteWriter) {
     let isVersioned = progress.version != .first
+    let isRestored = progress.restoreAttempt.rawValue > 0
+    let format = !isVersioned ? formatVersion : isRestored ? restoredFormat : versionedFormat
     // Use a single append for speed, because every batch encodes this for each of its groups.
     unsafe writer.append(fixed: 41) { row in
-      unsafe row.storeBytes(of: isVersioned ? versionedFormat : formatVersion, as: UInt8.self)
+      unsafe row.storeBytes(of: format, as: UInt8.self)
       unsafe row.storeBytes(of: progress.index.rawValue.bigEndian, toByteOffset: 1, as: UInt64.self)
       unsafe row.storeBytes(of: progress.term.rawValue.bigEndian, toByteOffset: 9, as: UInt64.self)
       unsafe row.storeBytes(
@@ -60,11 +73,15 @@ package enum GroupMetaFormat {
     guard isVersioned else { return }
     writer.append(progress.version.rawValue)
     writer.append(progress.elapsedMilliseconds)
+    guard isRestored else { return }
+    writer.append(progress.restoreAttempt.rawValue)
+    writer.append(progress.isRestoring)
+    writer.append(progress.versionBase)
   }
 
   package static func progress(from reader: inout ByteReader) throws(WireError) -> GroupProgress {
     let format = try reader.read(UInt8.self)
-    guard format == formatVersion || format == versionedFormat else {
+    guard format == formatVersion || format == versionedFormat || format == restoredFormat else {
       throw .unknownValue(what: "progress version", value: UInt64(format))
     }
     var progress = GroupProgress()
@@ -73,9 +90,13 @@ package enum GroupMetaFormat {
     progress.logTimeMilliseconds = try reader.read(UInt64.self)
     progress.digest = try reader.read(UInt64.self)
     progress.sessionFloorMilliseconds = try reader.read(UInt64.self)
-    guard format == versionedFormat else { return progress }
+    guard format != formatVersion else { return progress }
     progress.version = try ClusterVersion(from: &reader)
     progress.elapsedMilliseconds = try reader.read(UInt64.self)
+    guard format == restoredFormat else { return progress }
+    progress.restoreAttempt = Epoch(try reader.read(UInt64.self))
+    progress.isRestoring = try reader.readBool()
+    progress.versionBase = try reader.read(UInt64.self)
     return progress
   }
 

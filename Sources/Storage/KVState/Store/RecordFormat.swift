@@ -1,9 +1,9 @@
 package import KVBase
 package import KVCommand
 
-/// The encoding of a stored record: u8 version 1, u64 key version (the index of the entry that
-/// wrote it), u64 expiry in milliseconds, then the user's value. The expiry is reserved: nodes
-/// write 0 and ignore the field when reading.
+/// The encoding of a stored record: u8 version 1, u64 key version (`GroupProgress.recordVersion`),
+/// u64 expiry in milliseconds, then the user's value. The expiry is reserved: nodes write 0 and
+/// ignore the field when reading.
 package enum RecordFormat {
   package static let formatVersion: UInt8 = 1
   package static let headerSize = 17

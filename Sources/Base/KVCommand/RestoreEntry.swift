@@ -1,0 +1,179 @@
+package import KVBase
+
+/// A log entry of a restore. Every entry is idempotent, so none needs a client session. Requires
+/// `ClusterVersion.second`. See docs/internals/restore.md.
+package struct RestoreEntry: Hashable, Sendable {
+  package enum Step: Hashable, Sendable {
+    /// Records the restore in the cluster map, if the map's epoch is still `attempt`.
+    case start(backup: UInt64, versionBase: UInt64)
+    /// Installs the backup's keyspaces in the cluster map, and enters the stage `loading`.
+    case install([KeyspaceDescriptor], dropped: KeyspaceIDSet, next: KeyspaceID)
+    /// Enters the stage `resuming`.
+    case resume
+    /// Enters the stage `cancelling`.
+    case cancel
+    /// Removes the restore from the cluster map.
+    case finish
+    /// Makes a partition's group reject mutations and ignore saga messages.
+    case lock
+    /// Stores an encoded `BackupPage` in a locked group.
+    case rows(Bytes)
+    /// Unlocks a group whose rows are complete, and starts its sagas.
+    case activate(Activation)
+    /// Unlocks a group after the restore was cancelled.
+    case unlock
+  }
+
+  /// The state that a group adopts in addition to its rows.
+  package struct Activation: Hashable, Sendable {
+    package var versionBase: UInt64
+    package var logTimeMilliseconds: UInt64
+    package var elapsedMilliseconds: UInt64
+    package var dropped: KeyspaceIDSet
+
+    package init(
+      versionBase: UInt64, logTimeMilliseconds: UInt64, elapsedMilliseconds: UInt64,
+      dropped: KeyspaceIDSet
+    ) {
+      self.versionBase = versionBase
+      self.logTimeMilliseconds = logTimeMilliseconds
+      self.elapsedMilliseconds = elapsedMilliseconds
+      self.dropped = dropped
+    }
+  }
+
+  /// See `RestoreState.attempt`.
+  package var attempt: Epoch
+  package var step: Step
+
+  package init(_ attempt: Epoch, _ step: Step) {
+    self.attempt = attempt
+    self.step = step
+  }
+
+  /// The stage in which a partition's group accepts the entry, or `nil` for a meta group entry.
+  package var partitionStage: RestoreState.Stage? {
+    switch step {
+    case .start, .install, .resume, .cancel, .finish: nil
+    case .lock: .checking
+    case .rows: .loading
+    case .activate: .resuming
+    case .unlock: .cancelling
+    }
+  }
+}
+
+/// Encoding: u64 attempt, u8 kind of the step, then the step's fields.
+extension RestoreEntry {
+  private enum Kind: UInt8 {
+    case start = 1
+    case install = 2
+    case resume = 3
+    case cancel = 4
+    case finish = 5
+    case lock = 6
+    case rows = 7
+    case activate = 8
+    case unlock = 9
+  }
+
+  package func encode(into writer: inout ByteWriter) {
+    writer.append(attempt.rawValue)
+    switch step {
+    case .start(let backup, let versionBase):
+      writer.append(Kind.start.rawValue)
+      writer.append(backup)
+      writer.append(versionBase)
+    case .install(let keyspaces, let dropped, let next):
+      writer.append(Kind.install.rawValue)
+      writer.append(UInt32(keyspaces.count))
+      for keyspace in keyspaces { keyspace.encode(into: &writer) }
+      dropped.encode(into: &writer)
+      writer.append(next.rawValue)
+    case .resume: writer.append(Kind.resume.rawValue)
+    case .cancel: writer.append(Kind.cancel.rawValue)
+    case .finish: writer.append(Kind.finish.rawValue)
+    case .lock: writer.append(Kind.lock.rawValue)
+    case .rows(let page):
+      writer.append(Kind.rows.rawValue)
+      writer.append(sized: page)
+    case .activate(let activation):
+      writer.append(Kind.activate.rawValue)
+      writer.append(activation.versionBase)
+      writer.append(activation.logTimeMilliseconds)
+      writer.append(activation.elapsedMilliseconds)
+      activation.dropped.encode(into: &writer)
+    case .unlock: writer.append(Kind.unlock.rawValue)
+    }
+  }
+
+  package init(from reader: inout ByteReader) throws(WireError) {
+    attempt = Epoch(try reader.read(UInt64.self))
+    let raw = try reader.read(UInt8.self)
+    switch Kind(rawValue: raw) {
+    case .start:
+      step = .start(backup: try reader.read(UInt64.self), versionBase: try Self.counter(&reader))
+    case .install:
+      var keyspaces: [KeyspaceDescriptor] = []
+      let count = try reader.readCount(
+        limit: MapLimits.keyspaces, minimumSize: 7, what: "keyspaces")
+      for _ in 0..<count { keyspaces.append(try KeyspaceDescriptor(from: &reader)) }
+      let dropped = try KeyspaceIDSet(from: &reader)
+      step = .install(keyspaces, dropped: dropped, next: KeyspaceID(try reader.read(UInt32.self)))
+    case .resume: step = .resume
+    case .cancel: step = .cancel
+    case .finish: step = .finish
+    case .lock: step = .lock
+    case .rows: step = .rows(try reader.readSized(limit: 2 * Limits.valueBytes, what: "rows"))
+    case .activate:
+      step = .activate(
+        Activation(
+          versionBase: try Self.counter(&reader), logTimeMilliseconds: try Self.counter(&reader),
+          elapsedMilliseconds: try Self.counter(&reader), dropped: try KeyspaceIDSet(from: &reader))
+      )
+    case .unlock: step = .unlock
+    case nil: throw .unknownValue(what: "restore step", value: UInt64(raw))
+    }
+  }
+
+  /// Reads a number that apply rules add to, and that must therefore be far from overflowing.
+  private static func counter(_ reader: inout ByteReader) throws(WireError) -> UInt64 {
+    let value = try reader.read(UInt64.self)
+    guard value < 1 << 62 else { throw .invalid("restore step: a number is out of range") }
+    return value
+  }
+}
+
+/// The reason why a restore, or a command during a restore, was rejected.
+package enum RestoreRefusal: UInt8, Sendable {
+  case inProgress = 1
+  case notEmpty = 2
+  case hasKeyspaces = 3
+  case changingMembers = 4
+  case outdated = 5
+  case invalidRows = 6
+
+  init(from reader: inout ByteReader) throws(WireError) {
+    let raw = try reader.read(UInt8.self)
+    guard let refusal = RestoreRefusal(rawValue: raw) else {
+      throw .unknownValue(what: "restore rejection reason", value: UInt64(raw))
+    }
+    self = refusal
+  }
+
+  package var text: String {
+    switch self {
+    case .inProgress:
+      "a backup is being restored into this cluster: wait for 'kvctl backup restore' to finish, or "
+        + "run it again if it was interrupted"
+    case .notEmpty: "the cluster is not empty: it has records or sagas; restore into a new cluster"
+    case .hasKeyspaces:
+      "the cluster is not empty: it has or had a keyspace other than a cp keyspace 'default'; "
+        + "restore into a new cluster whose nodes were started without --mode ap"
+    case .changingMembers:
+      "cannot restore while replicas are moving: retry when 'kvctl moves' shows no moves"
+    case .outdated: "the request does not match the current stage of the restore; retry"
+    case .invalidRows: "the backup contains a row that this release cannot decode"
+    }
+  }
+}

@@ -1,0 +1,98 @@
+internal import KVAPEngine
+internal import KVBase
+internal import KVCPEngine
+internal import KVCommand
+internal import KVNodeContract
+internal import KVState
+internal import KVWire
+
+/// Routes the requests of a restore, and decides which other requests a node serves meanwhile.
+enum RestoreRoute {
+  /// Returns the error for a request that must wait for the end of the restore.
+  static func refusal(of request: Request, in stage: RestoreState.Stage) -> Failure? {
+    let isServed =
+      switch request.body {
+      // The restore itself reads: to check that the cluster is empty, and to follow the sagas.
+      case .read(let command):
+        stage == .checking || stage == .cancelling
+          || stage == .resuming && command.keyspace == .sagas
+      case .mutate(let command, _):
+        if case .meta(let change) = command.body {
+          !change.conflictsWithRestore
+        } else {
+          command.target == nil
+        }
+      case .map, .status, .health, .upgrade, .compact, .verify, .restore: true
+      default: false
+      }
+    guard !isServed else { return nil }
+    return Failure(
+      .unavailable, .starting, notStarted: true, RestoreRefusal.inProgress.text,
+      retryAfter: .milliseconds(200))
+  }
+
+  /// `behind` is the error for a request that this node's cluster map does not allow yet.
+  static func route(
+    _ request: RestoreRequest, of group: GroupID?, _ map: ClusterMap, behind: Failure
+  ) -> RequestRouter.Route {
+    let (attempt, stage): (Epoch, RestoreState.Stage?) =
+      switch request {
+      case .entry(let entry): (entry.attempt, entry.partitionStage)
+      case .apRows(let attempt, _), .apEnd(let attempt, _, _, _): (attempt, .loading)
+      }
+    guard let group, (group == .meta) == (stage == nil) else {
+      return .refused(Refusals.malformed("a restore request must specify the group of its step"))
+    }
+    if let stage, map.restore?.attempt != attempt || map.restore?.stage != stage {
+      let isBehind =
+        map.epoch <= attempt
+        || map.restore.map { $0.attempt == attempt && $0.stage.rawValue < stage.rawValue } ?? false
+      let outdated = Failure(
+        .failedPrecondition, .none, notStarted: true, RestoreRefusal.outdated.text)
+      return .refused(isBehind ? behind : outdated)
+    }
+    switch request {
+    case .entry(let entry):
+      var writer = ByteWriter()
+      Command(session: .none, body: .restore(entry)).encode(into: &writer)
+      return .restore(group, .entry(writer.take()))
+    case .apRows(_, let page):
+      do throws(WireError) {
+        let records = try RestoredRows.apRecords(in: BackupPage(decoding: page), map)
+        return .restore(group, .ap(.rows(records)))
+      } catch {
+        return .refused(Refusals.malformed("cannot decode the rows of the backup: \(error)"))
+      }
+    case .apEnd(_, let stable, let clock, let purge):
+      return .restore(group, .ap(.end(stable: stable, clock: clock, purge)))
+    }
+  }
+}
+
+/// A validated step of a restore.
+enum RoutedRestore: Sendable {
+  /// An encoded command for the group's log.
+  case entry(Bytes)
+  case ap(APRestoreStep)
+
+  /// Passes the step to its engine. Returns false if this node has no replica of the group.
+  func start(
+    in group: GroupID, caller: Caller, now: Now, _ host: NodeStatus, _ cp: inout CPEngine,
+    _ ap: inout APEngine, _ outputs: inout NodeOutputs
+  ) -> Bool {
+    switch self {
+    case .entry(let command):
+      guard !cp.leads(group) || cp.version(of: group) >= .second else {
+        let message =
+          "a restore needs cluster version 2, which \(Refusals.name(of: group)) has not reached; "
+          + "see 'kvctl upgrade'"
+        outputs.fail(caller, Failure(.unavailable, .starting, notStarted: true, message))
+        return true
+      }
+      return cp.request(.mutate(command), of: group, caller: caller, now: now, host, &outputs)
+    case .ap(let step):
+      guard let partition = group.partition else { return false }
+      return ap.restore(step, of: partition, caller: caller, now: now, host, &outputs)
+    }
+  }
+}

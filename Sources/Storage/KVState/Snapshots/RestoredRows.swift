@@ -1,0 +1,41 @@
+package import KVBase
+package import KVCommand
+package import KVLeaderless
+
+/// Decodes the rows of a backup for a restore. A row that passes can be stored and loaded safely.
+package enum RestoredRows {
+  /// Returns the record of each row of a cp page.
+  package static func cpRecords(in page: BackupPage) throws(WireError) -> [Record] {
+    var records: [Record] = []
+    for row in page.rows {
+      let limit = row.keyspace == .sagaState ? BackupPage.rowKeyBytes : Limits.keyBytes
+      guard (1...limit).contains(row.key.count) else { throw .invalid("length of a row's key") }
+      records.append(try RecordFormat.decode(row.value))
+    }
+    // A group must be able to load its saga rows whenever it starts.
+    let sagaRows = page.rows.filter(\.isSagaRow)
+    guard (try? SagaTable(.meta, ReplicaLimits(), rows: sagaRows)) != nil else {
+      throw .invalid("saga row")
+    }
+    return records
+  }
+
+  /// Returns the records of an ap page, which must match their keyspaces in `map`.
+  package static func apRecords(in page: BackupPage, _ map: ClusterMap) throws(WireError)
+    -> [KeyedRecord]
+  {
+    var records: [KeyedRecord] = []
+    for row in page.rows {
+      let record = try APRecord(decoding: row.value)
+      guard let keyspace = map.keyspace(row.keyspace), keyspace.mode == .ap,
+        keyspace.apSettings.conflict == record.policy, (1...Limits.keyBytes).contains(row.key.count)
+      else { throw .invalid("ap row: it does not match its keyspace") }
+      records.append(KeyedRecord(KeyName(row.keyspace, row.key), record))
+    }
+    return records
+  }
+}
+
+extension BackupPage.Row {
+  var isSagaRow: Bool { keyspace == .sagas || keyspace == .sagaState }
+}

@@ -1,0 +1,81 @@
+internal import KVBackup
+internal import KVBase
+package import KVClient
+internal import KVClientCore
+internal import KVCommand
+internal import KVFiles
+internal import KVLoop
+internal import KVWire
+
+/// Restores a backup into a new, empty cluster, or continues an interrupted restore of the same
+/// backup. See docs/internals/restore.md.
+package struct Restorer: Sendable {
+  private let cluster: TargetCluster
+  private let directory: String
+
+  /// `timeout` applies to each request. Once the restore has started, failed requests are repeated
+  /// for at least `TargetCluster.retryTime`.
+  package init(client: Client, directory: String, timeout: Duration) {
+    cluster = TargetCluster(client: client, timeout: timeout)
+    self.directory = directory
+  }
+
+  /// Throws a `StorageError` if the backup is incomplete or damaged, and otherwise a `KVError`.
+  /// Shows its progress if standard error is a terminal.
+  package func run() async throws {
+    let manifest = try BackupManifest(in: PosixDirectory(directory, isReadOnly: true))
+    // Refuse an unsuitable cluster early, because verifying a large backup takes long.
+    _ = try await suitableMap(for: manifest)
+    let backup = try VerifiedBackup(path: directory, manifest: manifest)
+    var retries = 0
+    while true {
+      do {
+        return try await restore(backup)
+      } catch is TargetCluster.Outdated {
+        // The map was stale, or has changed since it was fetched.
+        retries += 1
+        guard retries <= 50 else { throw KVError(.outdated) }
+        try await Task.sleep(for: .milliseconds(100))
+      }
+    }
+  }
+
+  /// Returns the cluster map, unless the backup cannot be restored into the cluster.
+  private func suitableMap(for manifest: BackupManifest) async throws -> ClusterMap {
+    let map = try await cluster.client.map(cluster.options).map
+    guard map.partitions == manifest.map.partitions else {
+      throw KVError(
+        .rejected, .conditionFailed,
+        "partition counts differ: the backup has \(manifest.map.partitions) and the cluster has "
+          + "\(map.partitions); restore into a new cluster whose nodes were started with "
+          + "--partitions \(manifest.map.partitions)")
+    }
+    if let restore = map.restore {
+      guard restore.backup != manifest.id else { return map }
+      throw KVError(
+        .rejected, .conditionFailed,
+        "the cluster has an unfinished restore of another backup: run that restore again, or "
+          + "restore into a new cluster")
+    }
+    if let obstacle = map.obstacleToRestore { throw KVError(obstacle) }
+    guard try await cluster.isEmpty() else { throw KVError(.notEmpty) }
+    return map
+  }
+
+  private func restore(_ backup: VerifiedBackup) async throws {
+    var map = try await suitableMap(for: backup.manifest)
+    if map.restore == nil {
+      let base = max(backup.highestVersion, SystemClock.wallMilliseconds() * 1000)
+      let start = RestoreEntry(map.epoch, .start(backup: backup.manifest.id, versionBase: base))
+      try await cluster.send(.entry(start), to: .meta)
+      _ = map.apply(start)
+    }
+    while let state = map.restore {
+      let stages = RestoreStages(backup: backup, cluster: cluster, map: map, state: state)
+      let next = RestoreEntry(state.attempt, try await stages.runCurrent())
+      try await cluster.send(.entry(next), to: .meta)
+      _ = map.apply(next)
+      if state.stage == .cancelling { throw KVError(.notEmpty) }
+    }
+  }
+}

@@ -1,0 +1,110 @@
+internal import KVBackup
+internal import KVBase
+internal import KVCommand
+internal import KVCommandLine
+internal import KVFiles
+internal import KVLeaderless
+internal import KVSaga
+internal import KVState
+
+/// A backup whose checksums match and whose rows can all be decoded.
+struct VerifiedBackup: Sendable {
+  let path: String
+  let manifest: BackupManifest
+  /// At least as high as every cp version in the backup.
+  private(set) var highestVersion: UInt64 = 0
+  /// At least as late as every ap version, stable time and reserved version in the backup.
+  private(set) var clock = HybridTime.zero
+  /// The sagas whose current step has reserved an ap version.
+  private(set) var reservations: [(saga: SagaID, version: Version)] = []
+
+  init(path: String, manifest: BackupManifest) throws {
+    self.path = path
+    self.manifest = manifest
+    var meter = RowMeter("verify", manifest)
+    defer { meter.clear() }
+    for (partition, stored) in zip(partitions, manifest.partitions) {
+      highestVersion = max(highestVersion, stored.cp.recordVersion.rawValue)
+      clock = max(clock, stored.ap.stable, stored.ap.latest, stored.ap.ceiling)
+      for plane in [Plane.cp, .ap] {
+        var pages = try pages(of: partition, plane)
+        while let page = try pages.next() {
+          do throws(WireError) {
+            try note(page, plane)
+          } catch {
+            throw StorageError.damaged("\(path) has an invalid row in \(partition): \(error)")
+          }
+          meter.add(page)
+        }
+      }
+    }
+  }
+
+  var partitions: [PartitionID] { manifest.partitions.indices.map { PartitionID(UInt16($0)) } }
+
+  func pages(of partition: PartitionID, _ plane: Plane) throws(StorageError) -> Pages {
+    let directory = try PosixDirectory(path, isReadOnly: true)
+    return Pages(
+      reader: try BackupFileReader(partition, plane, of: manifest, in: directory),
+      dropped: manifest.map.dropped)
+  }
+
+  /// Reads a data file. It omits the rows of dropped keyspaces, which replicas delete with a delay.
+  struct Pages {
+    fileprivate var reader: BackupFileReader<PosixDirectory>
+    fileprivate let dropped: KeyspaceIDSet
+
+    mutating func next() throws(StorageError) -> BackupPage? {
+      guard let page = try reader.next() else { return nil }
+      guard page.rows.contains(where: { dropped.contains($0.keyspace) }) else { return page }
+      var kept = BackupPage()
+      for row in page.rows where !dropped.contains(row.keyspace) { kept.append(row) }
+      return kept
+    }
+  }
+
+  private mutating func note(_ page: BackupPage, _ plane: Plane) throws(WireError) {
+    guard plane == .cp else {
+      for keyed in try RestoredRows.apRecords(in: page, manifest.map) {
+        clock = max(clock, keyed.record.latest)
+      }
+      return
+    }
+    for (row, record) in zip(page.rows, try RestoredRows.cpRecords(in: page)) {
+      highestVersion = max(highestVersion, record.version.rawValue)
+      guard row.keyspace == .sagas, try EndedSaga.read(record.value) == nil else { continue }
+      let saga = try SagaRecord(decoding: record.value.detached())
+      guard let version = saga.reservedVersion else { continue }
+      reservations.append((saga.id, version))
+      clock = max(clock, version.time)
+    }
+  }
+}
+
+extension SagaRecord {
+  /// The version with which the saga's current step is being written to an ap keyspace.
+  var reservedVersion: Version? {
+    if case .running(let running) = state { running.version } else { nil }
+  }
+}
+
+/// Shows the progress of one pass over a backup.
+struct RowMeter: Sendable {
+  private var bar: Progress
+  private let totalBytes: UInt64
+  private var rows = 0
+  private var bytes = 0
+
+  init(_ name: String, _ manifest: BackupManifest) {
+    bar = Progress(name)
+    totalBytes = manifest.partitions.reduce(1) { $0 + $1.cpFile.bytes + $1.apFile.bytes }
+  }
+
+  mutating func add(_ page: BackupPage) {
+    rows += page.rows.count
+    bytes += page.bytes
+    bar.update(count: rows, share: Double(bytes) / Double(totalBytes))
+  }
+
+  mutating func clear() { bar.clear() }
+}

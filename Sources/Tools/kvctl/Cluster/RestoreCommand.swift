@@ -1,0 +1,25 @@
+internal import KVCommandLine
+internal import KVRestore
+
+/// The `kvctl backup restore` command.
+enum RestoreCommand {
+  static let restore = Kvctl.command(
+    "backup restore", "restore a backup into a new, empty cluster",
+    examples: [("kvctl backup restore /backups/monday", "restore all keyspaces and sagas")],
+    positionals: [Positional("DIR", "directory of the backup")],
+    notes: [
+      "The cluster must have as many partitions as the backup, and can have any number of nodes."
+        + " All nodes must be running. It must have no records, no sagas and only the cp keyspace"
+        + " 'default', which the backup's keyspaces replace.",
+      "The whole backup is verified before anything is written. The cluster serves no data until"
+        + " the restore is complete. If the command is interrupted, run it again.",
+      "Exits with 1 if the backup is incomplete or damaged, and with 4 if the cluster is not empty"
+        + " or has another number of partitions. Exits with 5 if a node stays unavailable for 30s,"
+        + " or for --timeout if that is longer.",
+    ]
+  ) { context in
+    let directory = context.positional(0) ?? ""
+    try await Restorer(client: context.client, directory: directory, timeout: context.timeout).run()
+    return Administration(context).done("The backup was restored.")
+  }
+}
