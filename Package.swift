@@ -183,6 +183,7 @@ let package = Package(
     tests("KVLinkTests", in: .network, ["KVLink"]),
     tests("KVLogTests", in: .storage, ["KVFiles"]),
     tests("KVStateTests", in: .storage, ["KVRocks"]),
+    tests("KVBackupTests", in: .storage, ["KVBackup", "GoldenBytes"]),
     tests("KVMigrationTests", in: .storage, ["KVMigration"]),
     tests("KVClientCoreTests", in: .client, ["KVClientCore"]),
     tests("KVClientTests", in: .client, ["KVClient", "KVClientFoundation", "Loopback"]),

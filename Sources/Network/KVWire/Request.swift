@@ -15,6 +15,7 @@ package enum Method: UInt16, Sendable, CaseIterable {
   case upgrade = 0x0205
   case verify = 0x0206
   case compact = 0x0207
+  case backup = 0x0208
   case restore = 0x0209
 }
 
@@ -35,7 +36,8 @@ package struct Request: Sendable {
     case verify
     /// Starts the compaction with this ID (u64) unless it has started, and requests its state.
     case compact(id: UInt64)
-    case restore(RestoreRequest)
+    indirect case backup(BackupRequest)
+    indirect case restore(RestoreRequest)
   }
 
   package var body: Body
@@ -82,6 +84,7 @@ package struct Request: Sendable {
     case .upgrade: .upgrade
     case .verify: .verify
     case .compact: .compact
+    case .backup: .backup
     case .restore: .restore
     }
   }
@@ -142,6 +145,7 @@ extension Request {
     case .mutate(_, let encoded): writer.append(raw: encoded)
     case .repair(let command): command.encode(into: &writer)
     case .compact(let id): writer.append(id)
+    case .backup(let request): request.encode(into: &writer)
     case .restore(let step): step.encode(into: &writer)
     case .map, .status, .health, .verify: break
     case .upgrade(let action): writer.append(action.rawValue)
@@ -177,6 +181,7 @@ extension Request {
     case .verify: body = .verify
     case .repair: body = .repair(try RepairCommand(from: &reader))
     case .compact: body = .compact(id: try reader.read(UInt64.self))
+    case .backup: body = .backup(try BackupRequest(from: &reader))
     case .restore: body = .restore(try RestoreRequest(from: &reader))
     }
     try reader.finish()

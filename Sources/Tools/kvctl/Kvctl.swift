@@ -25,8 +25,8 @@ enum Kvctl {
     ("Cluster state", [ClusterCommands.status, ClusterCommands.health, WhereCommand.command]),
     ("Membership", MembersCommand.all + PlanCommands.all),
     ("Replicas and leaders", MoveCommands.all + LeaderCommands.all),
+    ("Backups", BackupCommands.all + [RestoreCommand.restore]),
     ("Maintenance", [VerifyCommand.command, CompactCommand.compact] + UpgradeCommands.all),
-    ("Backups", [RestoreCommand.restore]),
     ("Other", [ExplainCommand.explain, CompletionCommand.completion, ClusterCommands.version]),
   ]
   static let commands = topics.flatMap(\.commands)

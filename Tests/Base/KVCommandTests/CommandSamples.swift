@@ -51,6 +51,8 @@ enum Samples {
     (.expireSessions(createdThroughMilliseconds: 77), head("11") + "000000000000004d"),
     (.endSession, head("12")),
     (.digestState, head("15")),
+    (.backupHold(attempt: 9), head("16") + "0000000000000009"),
+    (.backupRelease(attempt: 9), head("17") + "0000000000000009"),
     (.restore(RestoreEntry(Epoch(2), .lock)), head("18") + "0000000000000002" + "06"),
     (
       .meta(.createKeyspace(name: "cart", mode: .ap)),

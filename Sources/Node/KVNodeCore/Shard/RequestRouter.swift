@@ -20,7 +20,8 @@ struct RequestRouter: Sendable {
     case engine(GroupID, CPRequest)
     case partition(PartitionID, APRequest)
     case verify(GroupID)
-    case restore(GroupID, RoutedRestore)
+    case backup(BackupRequest)
+    indirect case restore(GroupID, RoutedRestore)
     case refused(Failure)
     /// There is no cluster map yet; the reply is `notServing`.
     case notServing
@@ -80,9 +81,10 @@ struct RequestRouter: Sendable {
     case .repair(let command) where map.isBootstrapped:
       return route(command, request, now: now)
     case .verify where map.isBootstrapped: return routeVerification(of: request.group)
+    case .backup(let backup) where map.isBootstrapped: return route(backup)
     case .restore(let step) where map.isBootstrapped:
       return RestoreRoute.route(step, of: request.group, map, behind: mapBehind)
-    case .map, .read, .mutate, .repair, .verify, .restore: return .notServing
+    case .map, .read, .mutate, .repair, .verify, .backup, .restore: return .notServing
     }
   }
 
@@ -254,6 +256,19 @@ struct RequestRouter: Sendable {
         Failure(.failedPrecondition, .none, notStarted: true, VerificationStep.versionMessage))
     }
     return .verify(group)
+  }
+
+  private func route(_ backup: BackupRequest) -> Route {
+    guard map.version >= .second else {
+      return .refused(
+        Failure(.failedPrecondition, .none, notStarted: true, BackupRequest.versionMessage))
+    }
+    guard let (group, body) = backup.entry else {
+      return isAdmitted ? .backup(backup) : .notServing
+    }
+    var writer = ByteWriter()
+    Command(session: .none, body: body).encode(into: &writer)
+    return .engine(group, .mutate(writer.take()))
   }
 
   // MARK: Errors
