@@ -1,0 +1,32 @@
+import KVBase
+import KVCommand
+import KVLeaderless
+import KVWire
+
+/// The steps of a restore that have fields, for the golden bytes of requests.
+enum RestoreSamples {
+  static let requests: [(name: String, request: Request)] = [
+    ("restore-start", restore(.start(backup: 9, versionBase: 258))),
+    ("restore-install", restore(.install([.sagas], dropped: [KeyspaceID(2)], next: KeyspaceID(3)))),
+    ("restore-rows", restore(.rows("page"))),
+    (
+      "restore-activate",
+      restore(
+        .activate(
+          .init(versionBase: 258, logTimeMilliseconds: 7, elapsedMilliseconds: 5, dropped: [])))
+    ),
+    ("restore-ap-rows", Request(.restore(.apRows(attempt: Epoch(2), "page")), group: GroupID(1))),
+    (
+      "restore-ap-end",
+      Request(
+        .restore(
+          .apEnd(
+            attempt: Epoch(2), stable: HybridTime(3), clock: HybridTime(4),
+            PurgePoints(impliedBy: HybridTime(3)))), group: GroupID(1))
+    ),
+  ]
+
+  private static func restore(_ step: RestoreEntry.Step) -> Request {
+    Request(.restore(.entry(RestoreEntry(Epoch(2), step))), group: GroupID(1))
+  }
+}
