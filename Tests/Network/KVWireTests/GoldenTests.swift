@@ -80,67 +80,66 @@ import Testing
 
   // MARK: Requests
 
-  private static let requests: [(name: String, request: Request)] =
-    RestoreSamples.requests + [
-      ("get", Request(.read(.get(keyspace: KeyspaceID(1), key: "key")))),
-      ("multi-get", Request(.read(.multiGet(keyspace: KeyspaceID(2), keys: ["a", "bc"])))),
-      (
-        "scan",
-        Request(
-          .read(
-            .scan(
-              ScanCommand(
-                keyspace: KeyspaceID(1), from: "a", to: "b", descending: true, keysOnly: true,
-                limit: 100))), group: GroupID(5))
-      ),
-      (
-        "scan-of-all",
-        Request(
-          .read(
-            .scan(
-              ScanCommand(
-                keyspace: KeyspaceID(1), from: Bytes(), to: nil, descending: false, keysOnly: false,
-                limit: 1))), group: GroupID(5))
-      ),
-      ("mutate", Request(.mutate(put, encoded: bytes { put.encode(into: &$0) }))),
-      ("map", Request(.map)), ("status", Request(.status)), ("health", Request(.health)),
-      ("compact", Request(.compact(id: 9))), ("upgrade", Request(.upgrade(.hold))),
-      (
-        "repair",
-        Request(
-          .repair(RepairCommand(keyspace: KeyspaceID(2), after: "key", isDryRun: true)),
-          group: GroupID(5))
-      ),
-      ("verify", Request(.verify, after: LogIndex(77), group: GroupID(5))),
-      ("backup-hold", Request(.backup(BackupRequest(attempt: 9, .hold(GroupID(5)))))),
-      ("backup-release", Request(.backup(BackupRequest(attempt: 9, .release(GroupID(5)))))),
-      ("backup-open", Request(.backup(BackupRequest(attempt: 9, .open)))),
-      ("backup-renew", Request(.backup(BackupRequest(attempt: 9, .renew)))),
-      ("backup-close", Request(.backup(BackupRequest(attempt: 9, .close)))),
-      (
-        "backup-read",
-        Request(
-          .backup(BackupRequest(attempt: 9, .read(GroupID(5), .ap, from: KeyName(.default, "k")))))
-      ),
-      (
-        "get-with-all-metadata",
-        Request(
-          .read(.get(keyspace: KeyspaceID(1), key: "key")), deadline: .milliseconds(1500),
-          consistency: .session, epoch: Epoch(4), after: LogIndex(77), maximumAge: .seconds(2),
-          group: GroupID(3))
-      ),
-      (
-        "put-with-quorum-terms",
-        Request(
-          .mutate(put, encoded: bytes { put.encode(into: &$0) }), consistency: .one,
-          apOptions: APRequestOptions(
-            context: "context", timeToLive: .seconds(60), clock: version.time, seen: version))
-      ),
-      (
-        "create-an-ap-keyspace",
-        Request(.mutate(create, encoded: bytes { create.encode(into: &$0) }))
-      ),
-    ]
+  private static let ordinaryRequests: [(name: String, request: Request)] = [
+    ("get", Request(.read(.get(keyspace: KeyspaceID(1), key: "key")))),
+    ("multi-get", Request(.read(.multiGet(keyspace: KeyspaceID(2), keys: ["a", "bc"])))),
+    (
+      "scan",
+      Request(
+        .read(
+          .scan(
+            ScanCommand(
+              keyspace: KeyspaceID(1), from: "a", to: "b", descending: true, keysOnly: true,
+              limit: 100))), group: GroupID(5))
+    ),
+    (
+      "scan-of-all",
+      Request(
+        .read(
+          .scan(
+            ScanCommand(
+              keyspace: KeyspaceID(1), from: Bytes(), to: nil, descending: false, keysOnly: false,
+              limit: 1))), group: GroupID(5))
+    ),
+    ("mutate", Request(.mutate(put, encoded: bytes { put.encode(into: &$0) }))),
+    ("map", Request(.map)), ("status", Request(.status)), ("health", Request(.health)),
+    ("compact", Request(.compact(id: 9))), ("upgrade", Request(.upgrade(.hold))),
+    (
+      "repair",
+      Request(
+        .repair(RepairCommand(keyspace: KeyspaceID(2), after: "key", isDryRun: true)),
+        group: GroupID(5))
+    ),
+    ("verify", Request(.verify, after: LogIndex(77), group: GroupID(5))),
+    ("backup-hold", Request(.backup(BackupRequest(attempt: 9, .hold(GroupID(5)))))),
+    ("backup-release", Request(.backup(BackupRequest(attempt: 9, .release(GroupID(5)))))),
+    ("backup-open", Request(.backup(BackupRequest(attempt: 9, .open)))),
+    ("backup-renew", Request(.backup(BackupRequest(attempt: 9, .renew)))),
+    ("backup-close", Request(.backup(BackupRequest(attempt: 9, .close)))),
+    (
+      "backup-read",
+      Request(
+        .backup(BackupRequest(attempt: 9, .read(GroupID(5), .ap, from: KeyName(.default, "k")))))
+    ),
+    (
+      "get-with-all-metadata",
+      Request(
+        .read(.get(keyspace: KeyspaceID(1), key: "key")), deadline: .milliseconds(1500),
+        consistency: .session, epoch: Epoch(4), after: LogIndex(77), maximumAge: .seconds(2),
+        group: GroupID(3))
+    ),
+    (
+      "put-with-quorum-terms",
+      Request(
+        .mutate(put, encoded: bytes { put.encode(into: &$0) }), consistency: .one,
+        apOptions: APRequestOptions(
+          context: "context", timeToLive: .seconds(60), clock: version.time, seen: version))
+    ),
+    (
+      "create-an-ap-keyspace",
+      Request(.mutate(create, encoded: bytes { create.encode(into: &$0) }))
+    ),
+  ]
 
   private static let version = Version(
     time: HybridTime(0x0123_4567_89AB_0001), replica: ReplicaID(node: NodeID(2)))
@@ -166,6 +165,10 @@ import Testing
       #expect(Self.bytes { decoded.encode(into: &$0) } == encoded)
     }
     #expect(Set(Self.requests.map(\.request.method)) == Set(Method.allCases))
+  }
+
+  static var requests: [(name: String, request: Request)] {
+    ordinaryRequests + RestoreSamples.requests
   }
 
   /// Of a level, the number stands on the wire.
