@@ -145,8 +145,9 @@ let package = Package(
     library("KVClientFoundation", in: .client, ["KVClient"]),
     library("KVCommandLine", in: .tools, ["KVClient", "KVMoves", "KVText"]),
     library("KVDashboard", in: .tools, ["KVCommandLine"]),
+    library("KVRestore", in: .tools, ["KVCommandLine", "KVBackup", "KVFiles"]),
     tool("kvnode", ["KVServer", "KVCommandLine", "KVHTTP", "KVDashboard"]),
-    tool("kvctl", ["KVClient", "KVCommandLine", "KVBackup", "KVFiles"]),
+    tool("kvctl", ["KVClient", "KVCommandLine", "KVRestore"]),
     tool("kvbench", ["KVClient", "KVCommandLine"]),
     // The harness.
     .target(name: "FaultControl", path: "Jepsen-lite/FaultControl"),

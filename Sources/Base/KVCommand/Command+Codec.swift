@@ -17,6 +17,7 @@ extension Command {
     case digestState = 21
     case backupHold = 22
     case backupRelease = 23
+    case restore = 24
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -47,6 +48,9 @@ extension Command {
     case .version(let version):
       encodeHeader(Kind.version.rawValue, into: &writer)
       writer.append(version.rawValue)
+    case .restore(let entry):
+      encodeHeader(Kind.restore.rawValue, into: &writer)
+      entry.encode(into: &writer)
     case .meta(let command):
       encodeHeader(command.kind.rawValue, into: &writer)
       command.encode(into: &writer)
@@ -106,6 +110,7 @@ extension Command {
     case .saga:
       body = .saga(try reader.readSized(limit: Limits.sagaEntryBytes, what: "saga entry"))
     case .version: body = .version(try ClusterVersion(from: &reader))
+    case .restore: body = .restore(try RestoreEntry(from: &reader))
     }
   }
 

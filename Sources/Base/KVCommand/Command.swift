@@ -50,6 +50,8 @@ package enum CommandBody: Hashable, Sendable {
   case backupHold(attempt: UInt64)
   /// Changes no state, and ends the attempt's hold. Requires `ClusterVersion.second`.
   case backupRelease(attempt: UInt64)
+  /// A step of a restore, for the meta group or a partition.
+  indirect case restore(RestoreEntry)
   /// Meta group only.
   case meta(MetaCommand)
 }

@@ -71,6 +71,8 @@ package enum ClientOperation: Sendable {
   /// Sends a step of a backup to the node. A hold or a release goes to its group's leader instead,
   /// and needs no node.
   indirect case backup(NodeID?, BackupRequest)
+  /// Sends a step of a restore to the group's leader, or to the given node.
+  indirect case restore(RestoreRequest, GroupID, NodeID?)
 }
 
 package struct CallOptions: Sendable {

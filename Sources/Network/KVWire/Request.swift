@@ -16,6 +16,7 @@ package enum Method: UInt16, Sendable, CaseIterable {
   case verify = 0x0206
   case compact = 0x0207
   case backup = 0x0208
+  case restore = 0x0209
 }
 
 /// The payload of a REQUEST frame: u16 method, u8 count of metadata pairs, the pairs (u8 tag, u16
@@ -36,6 +37,7 @@ package struct Request: Sendable {
     /// Starts the compaction with this ID (u64) unless it has started, and requests its state.
     case compact(id: UInt64)
     indirect case backup(BackupRequest)
+    indirect case restore(RestoreRequest)
   }
 
   package var body: Body
@@ -85,6 +87,7 @@ package struct Request: Sendable {
     case .verify: .verify
     case .compact: .compact
     case .backup: .backup
+    case .restore: .restore
     }
   }
 }
@@ -151,6 +154,7 @@ extension Request {
     case .repair(let command): command.encode(into: &writer)
     case .compact(let id): writer.append(id)
     case .backup(let request): request.encode(into: &writer)
+    case .restore(let step): step.encode(into: &writer)
     case .map, .status, .health, .verify: break
     case .upgrade(let action): writer.append(action.rawValue)
     }
@@ -186,6 +190,7 @@ extension Request {
     case .repair: body = .repair(try RepairCommand(from: &reader))
     case .compact: body = .compact(id: try reader.read(UInt64.self))
     case .backup: body = .backup(try BackupRequest(from: &reader))
+    case .restore: body = .restore(try RestoreRequest(from: &reader))
     }
     try reader.finish()
   }

@@ -53,6 +53,7 @@ enum Samples {
     (.digestState, head("15")),
     (.backupHold(attempt: 9), head("16") + "0000000000000009"),
     (.backupRelease(attempt: 9), head("17") + "0000000000000009"),
+    (.restore(RestoreEntry(Epoch(2), .lock)), head("18") + "0000000000000002" + "06"),
     (
       .meta(.createKeyspace(name: "cart", mode: .ap)),
       head("20") + "0004" + "63617274" + "02" + "010200"
@@ -110,6 +111,7 @@ enum Samples {
     (.valueTooLong(current: 258), "1300000102"),
     (.createdAhead(renewAt: 258), "140000000000000102"),
     (.sequenceReused, "15"),
+    (.restoreRefused(.notEmpty), "1b02"),
   ]
 
   static var map: (state: ClusterMap, bytes: String) {

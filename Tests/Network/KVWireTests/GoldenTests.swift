@@ -80,7 +80,7 @@ import Testing
 
   // MARK: Requests
 
-  private static let requests: [(name: String, request: Request)] = [
+  private static let ordinaryRequests: [(name: String, request: Request)] = [
     ("get", Request(.read(.get(keyspace: KeyspaceID(1), key: "key")))),
     ("multi-get", Request(.read(.multiGet(keyspace: KeyspaceID(2), keys: ["a", "bc"])))),
     (
@@ -172,6 +172,10 @@ import Testing
       #expect(Self.bytes { decoded.encode(into: &$0) } == encoded)
     }
     #expect(Set(Self.requests.map(\.request.method)) == Set(Method.allCases))
+  }
+
+  static var requests: [(name: String, request: Request)] {
+    ordinaryRequests + RestoreSamples.requests
   }
 
   /// Of a level, the number stands on the wire.

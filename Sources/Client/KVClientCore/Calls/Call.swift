@@ -36,12 +36,13 @@ enum Work: Sendable {
   case repair(PartitionID, after: Bytes?, isDryRun: Bool)
   case verify(GroupID, after: LogIndex?)
   indirect case backup(NodeID?, BackupRequest)
+  indirect case restore(RestoreRequest, GroupID, NodeID?)
 
   var isMutation: Bool {
     switch self {
     case .mutate, .meta: true
     case .get, .gets, .page, .multiGet, .scan, .endSessions, .endSession, .map, .status, .statusAt,
-      .health, .upgrade, .compact, .repair, .verify, .backup:
+      .health, .upgrade, .compact, .repair, .verify, .backup, .restore:
       false
     }
   }
@@ -49,7 +50,7 @@ enum Work: Sendable {
   /// Whether the request can be slow even on a healthy node, and so gets a longer attempt timeout.
   var isLong: Bool {
     switch self {
-    case .gets, .page, .repair, .backup: true
+    case .gets, .page, .repair, .backup, .restore: true
     default: false
     }
   }
@@ -73,6 +74,7 @@ enum Work: Sendable {
     case .repair: "repair"
     case .verify: "verification"
     case .backup: "backup request"
+    case .restore: "restore"
     }
   }
 }

@@ -48,6 +48,9 @@ extension Call {
     case .backup(_, let backup):
       request.body = .backup(backup)
       request.encode(into: &writer)
+    case .restore(let step, let group, _):
+      (request.body, request.group) = (.restore(step), group)
+      request.encode(into: &writer)
     case .map: request.encode(into: &writer)
     case .status, .statusAt:
       request.body = .status

@@ -21,6 +21,7 @@ struct RequestRouter: Sendable {
     case partition(PartitionID, APRequest)
     case verify(GroupID)
     case backup(BackupRequest)
+    indirect case restore(GroupID, RoutedRestore)
     case refused(Failure)
     /// There is no cluster map yet; the reply is `notServing`.
     case notServing
@@ -64,6 +65,9 @@ struct RequestRouter: Sendable {
   private var apRoute: APRoute { APRoute(readTimeout: readTimeout) }
 
   func route(_ request: Request, now: Instant) -> Route {
+    if let stage = map.restore?.stage, let failure = RestoreRoute.refusal(of: request, in: stage) {
+      return .refused(failure)
+    }
     switch request.body {
     case .status: return .status
     case .health: return .health
@@ -78,7 +82,9 @@ struct RequestRouter: Sendable {
       return route(command, request, now: now)
     case .verify where map.isBootstrapped: return routeVerification(of: request.group)
     case .backup(let backup) where map.isBootstrapped: return route(backup)
-    case .map, .read, .mutate, .repair, .verify, .backup: return .notServing
+    case .restore(let step) where map.isBootstrapped:
+      return RestoreRoute.route(step, of: request.group, map, behind: mapBehind)
+    case .map, .read, .mutate, .repair, .verify, .backup, .restore: return .notServing
     }
   }
 
