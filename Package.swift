@@ -131,12 +131,13 @@ let package = Package(
     library(
       "KVServer", in: .node,
       ["KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc"]),
+    library("KVRecovery", in: .node, ["KVDriver", "KVRocks", "KVFiles", "KVBackup"]),
     library("KVSimulator", in: .simulation, ["KVDriver", "KVClientCore", "JepsenHistory"]),
     library("KVClient", in: .client, ["KVClientCore", "KVLoop", "KVSaga"]),
     // Layer 6.
     library("KVClientFoundation", in: .client, ["KVClient"]),
     library("KVCommandLine", in: .tools, ["KVClient", "KVMoves", "KVText"]),
-    tool("kvnode", ["KVServer", "KVCommandLine"]),
+    tool("kvnode", ["KVServer", "KVRecovery", "KVCommandLine"]),
     tool("kvctl", ["KVClient", "KVCommandLine"]),
     tool("kvbench", ["KVClient", "KVCommandLine"]),
     // The harness.
@@ -189,6 +190,7 @@ let package = Package(
     tests("KVNodeCoreTests", in: .node, ["KVDriver", "GoldenBytes"], exclude: ["Transcripts"]),
     tests("KVLoopTests", in: .network, ["KVLoop", "KVWire"]),
     tests("KVServerTests", in: .node, ["KVServer"]),
+    tests("KVRecoveryTests", in: .node, ["KVRecovery"]),
     tests("KVNodeTests", in: .tools, ["kvnode"]),
     tests("AdviceTests", in: .node, ["KVServer", "JepsenFaults", "kvnode", "kvctl"]),
     tests("KvctlTests", in: .tools, ["kvctl", "kvnode", "kvbench", "Loopback"]),

@@ -32,12 +32,13 @@ enum Layers {
     ("KVDriver", ["KVNodeCore", "KVMetrics"]),
     ("KVMigration", ["KVRocks", "KVFiles", "KVPlacement"]),
     ("KVServer", ["KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc"]),
+    ("KVRecovery", ["KVDriver", "KVRocks", "KVFiles", "KVBackup"]),
     ("JepsenHistory", ["KVBase", "KVText"]),
     ("KVSimulator", ["KVDriver", "KVClientCore", "JepsenHistory"]),
     ("KVClient", ["KVClientCore", "KVLoop", "KVSaga"]),
     ("KVClientFoundation", ["KVClient"]),
     ("KVCommandLine", ["KVClient", "KVMoves", "KVText"]),
-    ("kvnode", ["KVServer", "KVCommandLine"]),
+    ("kvnode", ["KVServer", "KVRecovery", "KVCommandLine"]),
     ("kvctl", ["KVClient", "KVCommandLine"]),
     ("kvbench", ["KVClient", "KVCommandLine"]),
     ("JepsenNetwork", ["KVBase", "CEpoll"]),
@@ -69,7 +70,7 @@ enum Layers {
     "KVBase", "KVRocks", "KVFiles", "KVLoop", "KVServer", "KVClient", "KVCommandLine",
     "JepsenSupport", "JepsenCheck", "JepsenSimulation", "JepsenCluster", "JepsenCrash", "JepsenRun",
     "JepsenHistory", "JepsenNetwork", "JepsenFaults", "JepsenReport",
-    "kvnode", "kvctl", "kvbench", "jepsen-lite",
+    "kvnode", "kvctl", "kvbench", "jepsen-lite", "KVRecovery",
   ]
   private static let systemLibraries: Set<String> = ["Glibc", "Musl", "Darwin", "Dispatch"]
 

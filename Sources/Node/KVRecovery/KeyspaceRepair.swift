@@ -1,0 +1,52 @@
+internal import KVBase
+package import KVCommand
+
+/// Reconciles the keyspaces of the surviving cluster map with the partitions, whose logs may be
+/// ahead of the meta group's.
+package struct KeyspaceRepair: Sendable {
+  /// Records of one keyspace that a partition holds.
+  struct Holding: Hashable, Sendable {
+    var keyspace: KeyspaceID
+    /// The conflict policy of ap records, or `nil` for cp records.
+    var policy: ConflictPolicy?
+
+    fileprivate func fits(_ descriptor: KeyspaceDescriptor) -> Bool {
+      policy == (descriptor.mode == .ap ? descriptor.apSettings.conflict : nil)
+    }
+  }
+
+  package private(set) var map: ClusterMap
+  /// Keyspaces that have records but were not in the map. Their names and settings are lost.
+  package private(set) var added: [KeyspaceDescriptor] = []
+  /// Keyspaces of the map that a partition has dropped.
+  package private(set) var removed: [KeyspaceDescriptor] = []
+
+  /// - Parameter mentioned: Further IDs that new keyspaces must not get.
+  init(_ surviving: ClusterMap, holdings: [Holding], dropped: [KeyspaceID], mentioned: [KeyspaceID])
+  {
+    map = surviving
+    for id in dropped { map.dropped.insert(id) }
+    removed = map.keyspaces.filter { map.dropped.contains($0.id) }
+    map.keyspaces.removeAll { removed.contains($0) }
+    for id in Set(holdings.map(\.keyspace)).sorted() where !map.dropped.contains(id) {
+      let held = holdings.filter { $0.keyspace == id }
+      // The descriptor may come from an uncommitted entry that a later leader has replaced.
+      if let known = map.keyspace(id), held.contains(where: { $0.fits(known) }) { continue }
+      add(id, policy: held.first?.policy)
+    }
+    if let highest = (holdings.map(\.keyspace) + dropped + mentioned).max() {
+      map.nextKeyspace = max(map.nextKeyspace, KeyspaceID(highest.rawValue + 1))
+    }
+  }
+
+  private mutating func add(_ id: KeyspaceID, policy: ConflictPolicy?) {
+    var name = "recovered-\(id.rawValue)"
+    while map.keyspace(named: name) != nil { name += "_" }
+    let descriptor = KeyspaceDescriptor(
+      id: id, name: name, mode: policy == nil ? .cp : .ap,
+      apSettings: APSettings(conflict: policy ?? .lastWriteWins))
+    map.keyspaces = (map.keyspaces.filter { $0.id != id } + [descriptor]).sorted { $0.id < $1.id }
+    if policy != nil { map.hasHadAPKeyspace = true }
+    added.append(descriptor)
+  }
+}

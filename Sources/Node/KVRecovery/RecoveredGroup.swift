@@ -1,0 +1,94 @@
+internal import KVBase
+internal import KVCommand
+internal import KVLeaderless
+internal import KVRocks
+internal import KVState
+
+/// A Raft group's state in a scratch copy, after its whole log was applied.
+struct RecoveredGroup {
+  private let store: RocksStore
+  private let key: StateKey
+  let progress: GroupProgress
+  let status: GroupStatus
+
+  init(store: RocksStore, key: StateKey, status: GroupStatus) throws(StorageError) {
+    (self.store, self.key, self.status) = (store, key, status)
+    // Successive batches store their progress in different rows.
+    var latest: GroupProgress?
+    let (from, to) = (key.meta(.progress), key.meta(.configuration))
+    try store.makeView().scan(from: from, to: to, descending: false) { _, row in
+      latest = try? GroupMetaFormat.progressRow(row).progress
+      return latest?.index != status.appliedIndex
+    }
+    guard let latest, latest.index == status.appliedIndex else {
+      throw .damaged("the state of \(key.group) does not record its applied index")
+    }
+    progress = latest
+  }
+
+  /// Visits the rows of a keyspace in key order.
+  func scan(
+    _ keyspace: KeyspaceID, visit: (BackupPage.Row) throws(StorageError) -> Void
+  ) throws(StorageError) {
+    let range = key.records(of: keyspace)
+    var problem: StorageError?
+    try store.makeView().scan(from: range.from, to: range.to, descending: false) { row, value in
+      do throws(StorageError) {
+        try visit(BackupPage.Row(keyspace: keyspace, key: StateKey.userKey(in: row), value: value))
+      } catch {
+        problem = error
+      }
+      return problem == nil
+    }
+    if let problem { throw problem }
+  }
+
+  /// Returns the user keyspaces that have records, with one seek for each.
+  func keyspaces() throws(StorageError) -> [KeyspaceID] {
+    let (view, end) = (try store.makeView(), key.records(of: .sagas).from)
+    var found: [KeyspaceID] = []
+    var from = key.start(of: .record)
+    while from < end {
+      let start = from
+      from = end
+      try view.scan(from: start, to: end, descending: false) { row, _ in
+        let keyspace = KeyspaceID(row.load(UInt32.self, at: StateKey.prefixSize + 1))
+        found.append(keyspace)
+        from = key.records(of: keyspace).to
+        return false
+      }
+    }
+    return found
+  }
+
+  func sagas() throws(StorageError) -> SagaInventory {
+    var inventory = SagaInventory()
+    // The version entry at `progress.index` was not in the surviving log.
+    inventory.lastIndex = progress.index.previous
+    for keyspace in [KeyspaceID.sagas, .sagaState] {
+      try scan(keyspace) { row throws(StorageError) in
+        do throws(WireError) {
+          try inventory.add(row)
+        } catch {
+          throw .damaged("cannot decode the saga state of \(key.group): \(error)")
+        }
+      }
+    }
+    return inventory
+  }
+
+  func write(_ changes: [SagaRepair.Change]) throws(StorageError) {
+    guard !changes.isEmpty else { return }
+    var (batch, header) = (RocksBatch(), ByteWriter())
+    for change in changes {
+      let row = key.record(change.name.keyspace, change.name.key)
+      if let record = change.record {
+        RecordFormat.appendHeader(version: record.version, to: &header)
+        batch.put(key: row, header: header.take(), value: record.value)
+      } else {
+        batch.delete(key: row)
+      }
+    }
+    try store.write(&batch)
+  }
+}

@@ -1,0 +1,182 @@
+internal import KVBackup
+package import KVBase
+internal import KVCommand
+internal import KVFiles
+internal import KVLeaderless
+package import KVLog
+internal import KVNodeContract
+internal import KVState
+
+/// Builds a backup from the data directories of a cluster that has lost its majority.
+///
+/// The initializer copies the survivors, applies the most up-to-date log of each Raft group, and
+/// repairs the sagas and the keyspaces. It changes only the copies. The caller shows `report`,
+/// calls `writeBackup`, and removes the copies once it has released this object.
+package final class Recovery {
+  package let report: RecoveryReport
+  private let survivors: [Survivor]
+  /// Indexed by partition.
+  private let groups: [RecoveredGroup?]
+  /// The highest log index that any survivor has or mentions.
+  private let highestIndex: LogIndex
+
+  package init(_ sources: [SourceDirectory], scratch: String) throws(StorageError) {
+    try Self.checkCluster(of: sources)
+    let survivors = try sources.indices.map { at throws(StorageError) in
+      do throws(StorageError) {
+        return try Survivor(sources[at], copyingTo: "\(scratch)/\(at + 1)")
+      } catch {
+        throw .io("cannot read the survivor \(sources[at].path): \(error)")
+      }
+    }
+    guard let meta = try Self.recover(.meta, from: survivors, members: nil),
+      let map = meta.state.status.meta, map.isBootstrapped
+    else { throw .foreign("none of the data directories has a cluster map") }
+    var groups: [RecoveredGroup?] = []
+    var partitions: [RecoveryReport.Partition] = []
+    for number in 0..<map.partitions {
+      let partition = PartitionID(UInt16(number))
+      let cp = try Self.recover(GroupID(partition: partition), from: survivors, members: map)
+      groups.append(cp?.state)
+      partitions.append(.init(cp: cp?.report, ap: Self.apChoice(partition, survivors)))
+    }
+    let inventories = try groups.map { group throws(StorageError) in
+      try group?.sagas() ?? SagaInventory()
+    }
+    let sagas = SagaRepair(inventories)
+    for (group, changes) in zip(groups, sagas.changes) { try group?.write(changes) }
+    let suspects = sagas.suspects
+    report = RecoveryReport(
+      meta: meta.report, partitions: partitions,
+      keyspaces: try Self.keyspaces(map, groups, survivors, sagas: suspects), sagas: suspects)
+    let lastIndexes = survivors.flatMap { survivor in
+      (0...map.partitions).compactMap { survivor.replica(of: GroupID(UInt32($0)))?.log.lastIndex }
+    }
+    highestIndex = (lastIndexes + inventories.map(\.highestMentioned)).max()?.next ?? .zero
+    (self.survivors, self.groups) = (survivors, groups)
+  }
+
+  private static func checkCluster(of sources: [SourceDirectory]) throws(StorageError) {
+    for source in sources {
+      guard source.identity.clusterID != 0 else {
+        throw .foreign("\(source.path) is not the data directory of a cluster member")
+      }
+      guard source.identity.clusterID == sources[0].identity.clusterID else {
+        throw .foreign("\(sources[0].path) and \(source.path) belong to different clusters")
+      }
+    }
+  }
+
+  /// Returns `nil` if the group has no survivor. `map` is `nil` for the meta group, in which case
+  /// each survivor's directory is checked against the maps of all survivors.
+  private static func recover(
+    _ group: GroupID, from survivors: [Survivor], members map: ClusterMap?
+  ) throws(StorageError) -> (state: RecoveredGroup, report: RecoveryReport.Group)? {
+    let map =
+      map ?? survivors.compactMap { $0.replica(of: .meta)?.status.meta }.max { $0.epoch < $1.epoch }
+    let logs = survivors.indices.compactMap { at in
+      let identity = survivors[at].identity
+      return survivors[at].replica(of: group).map {
+        SurvivingLog(
+          survivor: at, node: identity.node, outline: $0.log.outline,
+          committed: $0.status.appliedIndex,
+          isMember: map?.member(identity.node)?.directoryID == identity.directoryID)
+      }
+    }
+    guard let choice = LogChoice(among: logs) else { return nil }
+    let state = try survivors[choice.survivor].applyWholeLog(of: group)
+    return (state, .init(choice: choice, lastEntryMilliseconds: state.progress.logTimeMilliseconds))
+  }
+
+  private static func apChoice(_ partition: PartitionID, _ survivors: [Survivor]) -> APChoice? {
+    APChoice(
+      among: survivors.indices.map { at in
+        SurvivingAPReplica(
+          survivor: at, node: survivors[at].identity.node,
+          status: survivors[at].apReplicas[partition] ?? APStatus(partition: partition),
+          replicas: survivors[at].replica(of: .meta)?.status.meta?
+            .replicaSet(of: GroupID(partition: partition)))
+      })
+  }
+
+  private static func keyspaces(
+    _ map: ClusterMap, _ groups: [RecoveredGroup?], _ survivors: [Survivor], sagas: [SuspectSaga]
+  ) throws(StorageError) -> KeyspaceRepair {
+    var holdings: [KeyspaceRepair.Holding] = []
+    var dropped: Set<KeyspaceID> = []
+    for case let group? in groups {
+      holdings += try group.keyspaces().map { .init(keyspace: $0) }
+      dropped.formUnion(group.status.droppedKeyspaces)
+    }
+    let replicas = survivors.flatMap { survivor in survivor.apReplicas.values.map { (survivor, $0) }
+    }
+    let apKeyspaces = Set(
+      map.keyspaces.filter { $0.mode == .ap }.map(\.id) + replicas.flatMap(\.1.keyspaces))
+    for (survivor, status) in replicas {
+      for keyspace in apKeyspaces {
+        guard let first = try survivor.apRecords(status.partition, keyspace, limit: 1) else {
+          dropped.insert(keyspace)
+          continue
+        }
+        holdings += first.map { .init(keyspace: keyspace, policy: $0.record.policy) }
+      }
+    }
+    return KeyspaceRepair(
+      map, holdings: holdings, dropped: dropped.sorted(),
+      mentioned: sagas.flatMap(\.keys).map(\.keyspace))
+  }
+
+  // MARK: The backup
+
+  /// Writes the recovered data as an ordinary backup. `progress` receives the number of rows so far
+  /// after each partition.
+  package func writeBackup(
+    in directory: some SegmentDirectory, nowMilliseconds: UInt64, progress: (UInt64) -> Void
+  ) throws(StorageError) {
+    var manifest = BackupManifest(createdMilliseconds: nowMilliseconds, map: report.keyspaces.map)
+    let keyspaces = manifest.map.keyspaces
+    var rows: UInt64 = 0
+    for (at, group) in groups.enumerated() {
+      let partition = PartitionID(UInt16(at))
+      var cp = try BackupFileWriter(partition, .cp, in: directory)
+      for keyspace in keyspaces.filter({ $0.mode == .cp }).map(\.id) + [.sagas, .sagaState] {
+        try group?.scan(keyspace) { row throws(StorageError) in try cp.append(row) }
+      }
+      var ap = try BackupFileWriter(partition, .ap, in: directory)
+      if let choice = report.partitions[at].ap {
+        for keyspace in keyspaces where keyspace.mode == .ap {
+          var merge = APMerge(partition, keyspace, choice, survivors)
+          while let row = try merge.next() { try ap.append(row) }
+        }
+      }
+      var entry = BackupManifest.Partition()
+      entry.cp = group?.progress ?? entry.cp
+      // A lost tail may have used any index that another partition mentions.
+      (entry.cp.index, entry.cp.version) = (highestIndex, .newest)
+      entry.ap = try apProgress(at)
+      (entry.cpFile, entry.apFile) = (try cp.finish(), try ap.finish())
+      manifest.partitions[at] = entry
+      rows += entry.cpFile.rows + entry.apFile.rows
+      progress(rows)
+    }
+    try manifest.write(in: directory)
+  }
+
+  private func apProgress(_ partition: Int) throws(StorageError) -> APProgress {
+    var progress = APProgress()
+    progress.version = .newest
+    // A node has one clock for all partitions, so every replica's ceiling limits new timestamps.
+    progress.ceiling = survivors.flatMap(\.apReplicas.values).map(\.ceiling).max() ?? .zero
+    guard let choice = report.partitions[partition].ap else { return progress }
+    (progress.stable, progress.latest) = (choice.stable, choice.highest(\.latest))
+    // The purge points are the optional last field of the row.
+    var row = ByteWriter()
+    APRowFormat.encode(progress, into: &row)
+    choice.purge.encode(into: &row)
+    do throws(WireError) {
+      return try APRowFormat.progress(row.take())
+    } catch {
+      throw .misuse("cannot encode the ap progress of partition \(partition): \(error)")
+    }
+  }
+}

@@ -1,0 +1,26 @@
+package import KVBase
+
+/// Describes the data that a recovery keeps and the data that it may lose.
+package struct RecoveryReport: Sendable {
+  package struct Group: Sendable {
+    package var choice: LogChoice
+    /// The log time of the last surviving entry.
+    package var lastEntryMilliseconds: UInt64
+  }
+
+  package struct Partition: Sendable {
+    /// `nil` if no survivor has a replica.
+    package var cp: Group?
+    package var ap: APChoice?
+  }
+
+  package var meta: Group
+  package var partitions: [Partition]
+  package var keyspaces: KeyspaceRepair
+  package var sagas: [SuspectSaga]
+
+  /// The partitions whose cp records are all lost.
+  package var lostPartitions: [PartitionID] {
+    partitions.indices.filter { partitions[$0].cp == nil }.map { PartitionID(UInt16($0)) }
+  }
+}

@@ -1,0 +1,204 @@
+package import KVBase
+internal import KVCommand
+package import KVLeaderless
+internal import KVPlacement
+internal import KVSaga
+internal import KVState
+
+/// A saga that may have taken effect only partly after a recovery.
+package struct SuspectSaga: Hashable, Sendable {
+  package enum Finding: Hashable, Sendable {
+    /// The saga is unfinished, and its partitions agree. It continues in the new cluster.
+    case continues
+    /// The saga is unfinished, and its partitions disagree. It ends as `resolved`.
+    case resolved
+    /// The saga has ended, but a participant has lost a step or a compensation.
+    case incomplete
+    /// The saga held keys, but its coordinator partition has no record of it.
+    case unknown
+  }
+
+  package var id: Bytes
+  package var finding: Finding
+  /// The keys of its steps. For an unknown saga, only the keys that it still held.
+  package var keys: [KeyName]
+}
+
+/// Makes the saga state of the recovered partitions consistent.
+///
+/// Each partition's log ends at a different point, so a participant can be ahead of a saga's
+/// coordinator or behind it. Unrepaired, a saga could repeat a step whose row was deleted, or wait
+/// forever for a participant that considers it ended. A write intent that no coordinator knows
+/// would never be released. The rules are:
+///
+/// 1. An unfinished saga continues only if no participant contradicts its record. Otherwise it ends
+///    as `resolved`, and the effects that survived stay.
+/// 2. The write intents and step rows of all other runs are removed. A value that was pending under
+///    a lock becomes visible, unless the coordinator knows that its run was compensated.
+/// 3. Watermarks and reservations are removed. No message of the old cluster reaches the new one,
+///    and reservations only provide fairness.
+struct SagaRepair: Sendable {
+  /// A record to write, or to delete if `record` is `nil`.
+  struct Change: Hashable, Sendable {
+    var name: KeyName
+    var record: Record?
+  }
+
+  private let partitions: [SagaInventory]
+  private var records: [SagaID: SagaRecord] = [:]
+  private var continuing: Set<SagaRun> = []
+  private var findings: [SagaID: SuspectSaga] = [:]
+  /// The changes to each partition's rows.
+  private(set) var changes: [[Change]]
+
+  var suspects: [SuspectSaga] { findings.values.sorted { $0.id < $1.id } }
+
+  init(_ partitions: [SagaInventory]) {
+    self.partitions = partitions
+    changes = partitions.map { _ in [] }
+    let intents = partitions.flatMap(\.keys).flatMap(\.state.intents)
+    let claims = Dictionary(grouping: intents, by: \.saga)
+    for (at, partition) in partitions.enumerated() {
+      for (record, version) in partition.sagas {
+        records[record.id] = record
+        check(record, version: version, in: at, claims: claims[record.id] ?? [])
+      }
+    }
+    for at in partitions.indices { release(in: at) }
+  }
+
+  // MARK: Coordinators
+
+  private mutating func check(
+    _ record: SagaRecord, version: LogIndex, in partition: Int, claims: [WriteIntent]
+  ) {
+    if let outcome = Self.decidedOutcome(of: record) {
+      let isTorn = outcome != .compensated && hasLostStep(record)
+      if isTorn || outcome == .compensated && hasLostCompensation(record) {
+        note(record, .incomplete)
+      }
+      // A saga that is releasing its keys can always finish.
+      if record.outcome == nil { continuing.insert(record.run) }
+    } else if claims.allSatisfy({ $0.run == record.run }), participantsAgree(with: record) {
+      continuing.insert(record.run)
+      note(record, .continues)
+    } else {
+      var writer = ByteWriter()
+      Self.resolved(record).encode(into: &writer)
+      let stored = Record(version: version, value: writer.take())
+      changes[partition].append(Change(name: KeyName(.sagas, record.id.name), record: stored))
+      note(record, .resolved)
+    }
+  }
+
+  private static func decidedOutcome(of record: SagaRecord) -> SagaRecord.Outcome? {
+    if case .ending(let ending) = record.state { ending.outcome } else { record.outcome }
+  }
+
+  private mutating func note(_ record: SagaRecord, _ finding: SuspectSaga.Finding) {
+    let keys = Set(record.operations.map { KeyName($0.keyspace, $0.key) }).sorted()
+    findings[record.id] = SuspectSaga(id: record.id.name, finding: finding, keys: keys)
+  }
+
+  private func participant(of operation: SagaOperation) -> SagaInventory {
+    partitions[Int(Ring.partition(of: operation.key, partitions: partitions.count).rawValue)]
+  }
+
+  private func row(_ record: SagaRecord, _ number: Int) -> SagaRow? {
+    participant(of: record.operations[number]).steps[.init(run: record.run, number: number)]?.state
+  }
+
+  /// Whether a step has a version beyond the end of its participant's log.
+  private func hasLostStep(_ record: SagaRecord) -> Bool {
+    zip(record.operations, record.results).contains { operation, result in
+      switch result {
+      case .written(let version), .deleted(_, let version), .added(_, let version),
+        .appended(_, let version):
+        !operation.isAP && version > participant(of: operation).lastIndex
+      default: false
+      }
+    }
+  }
+
+  /// Whether a step is still in effect although the coordinator has recorded its compensation.
+  private func hasLostCompensation(_ record: SagaRecord) -> Bool {
+    record.operations.indices.contains { number in
+      guard let row = row(record, number), case .applied = row.state, !row.isClosed else {
+        return false
+      }
+      guard case .compensating(let undoing) = record.state else { return true }
+      return undoing.steps[number] == .done
+    }
+  }
+
+  private func participantsAgree(with record: SagaRecord) -> Bool {
+    guard !partitions.contains(where: { $0.watermarks.hasEnded(record.run) }) else { return false }
+    let rows = record.operations.indices.map { row(record, $0) }
+    switch record.state {
+    case .running(let running), .stuck(let running, _):
+      let isReleased = rows.compactMap(\.self).contains {
+        if case .undone = $0.state { true } else { $0.isClosed }
+      }
+      return !isReleased && !hasLostStep(record)
+        && rows.dropFirst(running.step + 1).allSatisfy { $0 == nil }
+    case .compensating, .ending, .ended: return !hasLostCompensation(record)
+    }
+  }
+
+  /// Returns a record with the saga's ID and plan that only has to end as `resolved`. The ID stays
+  /// known, so a repeated request does not run the saga again.
+  private static func resolved(_ record: SagaRecord) -> SagaRecord {
+    // An abort followed by a skipped compensation resolves a saga, if its first step allows both.
+    var operations = record.operations
+    (operations[0].role, operations[0].isAP) = (.compensatable, false)
+    var resolved = SagaRecord(
+      record.id, title: record.title, digest: record.digest, operations, run: record.run,
+      milliseconds: record.age.milliseconds)
+    resolved.execute(.abort)
+    resolved.handleUndoResponse(0, .closed)
+    return resolved
+  }
+
+  // MARK: Participants
+
+  private mutating func release(in at: Int) {
+    let ended = partitions[at].steps.filter { !continuing.contains($0.key.run) }.map(\.value.row)
+    for row in ended.sorted() + partitions[at].watermarkRows {
+      changes[at].append(Change(name: KeyName(.sagaState, row)))
+    }
+    for (row, version, name, before) in partitions[at].keys {
+      var key = before
+      for intent in before.intents where !continuing.contains(intent.run) {
+        key.end(intent.run, of: intent.saga, isFinal: false)
+        noteLeftover(intent.saga, on: name)
+        if intent.isLock, let pending = before.pending, !wasCompensated(intent) {
+          changes[at].append(Change(name: name, record: pending))
+        }
+      }
+      if let reservation = key.reservation {
+        key.end(SagaRun(coordinator: .meta, index: .zero), of: reservation.saga, isFinal: true)
+      }
+      guard key != before else { continue }
+      var writer = ByteWriter()
+      key.encode(into: &writer)
+      let stored = key.isEmpty ? nil : Record(version: version, value: writer.take())
+      changes[at].append(Change(name: KeyName(.sagaState, row), record: stored))
+    }
+  }
+
+  private func wasCompensated(_ intent: WriteIntent) -> Bool {
+    guard let record = records[intent.saga] else { return false }
+    return intent.run < record.run
+      || intent.run == record.run && Self.decidedOutcome(of: record) == .compensated
+  }
+
+  private mutating func noteLeftover(_ saga: SagaID, on key: KeyName) {
+    guard let record = records[saga] else {
+      let unknown = SuspectSaga(id: saga.name, finding: .unknown, keys: [])
+      return findings[saga, default: unknown].keys.append(key)
+    }
+    // A completed saga whose participant has lost only the release is intact.
+    let isIntact = Self.decidedOutcome(of: record) == .completed && record.runs == 1
+    if findings[saga] == nil, !isIntact { note(record, .incomplete) }
+  }
+}

@@ -1,0 +1,83 @@
+internal import Glibc
+package import KVBase
+internal import KVFiles
+
+/// A survivor's data directory. It is only read: opening a log or a state store writes to it, so
+/// recovery works on a copy.
+package final class SourceDirectory {
+  private static let smallFiles = ["history", "committed"]
+  private static let chunkBytes = 1 << 20
+
+  package let path: String
+  let identity: Identity
+  private let lock: Int32
+
+  /// Keeps nodes from starting on the directory for the lifetime of this object.
+  package init(_ path: String) throws(StorageError) {
+    guard let bytes = try Files.read(path + "/identity", limit: 4096) else {
+      throw .foreign("\(path) is not a kvnode data directory: it has no identity file")
+    }
+    self.path = path
+    identity = try IdentityFormat.decode(bytes, file: path + "/identity")
+    // `Files.lock` would create the file, and needs write access.
+    lock = unsafe open(path + "/LOCK", O_RDONLY | O_CLOEXEC)
+    guard lock >= 0 || errno == ENOENT else { throw Self.failure("cannot open \(path)/LOCK") }
+    guard lock < 0 || flock(lock, LOCK_SH | LOCK_NB) == 0 else {
+      throw .foreign("\(path) is in use by a running kvnode: \(DirectoryAdvice.inUse)")
+    }
+  }
+
+  deinit { if lock >= 0 { close(lock) } }
+
+  /// The files that recovery needs, relative to the directory.
+  private func files() throws(StorageError) -> [(name: String, status: stat)] {
+    var names = Self.smallFiles
+    for folder in ["log", "state"] {
+      names += try Files.names(in: "\(path)/\(folder)").map { "\(folder)/\($0)" }
+    }
+    return names.compactMap { name in
+      var status = stat()
+      guard unsafe stat("\(path)/\(name)", &status) == 0 else { return nil }
+      return status.st_mode & S_IFMT == S_IFREG ? (name, status) : nil
+    }
+  }
+
+  /// RocksDB never modifies a table file, so a hard link can replace its copy. Log segments are
+  /// recycled and overwritten.
+  private static func isImmutable(_ name: String) -> Bool { name.hasSuffix(".sst") }
+
+  /// The space that `copy` needs on the file system `device`.
+  package func copiedBytes(onDevice device: UInt64) throws(StorageError) -> UInt64 {
+    try files().filter { !Self.isImmutable($0.name) || UInt64($0.status.st_dev) != device }
+      .reduce(0) { $0 + UInt64($1.status.st_size) }
+  }
+
+  func copy(to target: String) throws(StorageError) {
+    for folder in ["log", "state"] { try Files.makeDirectory("\(target)/\(folder)") }
+    let source = try PosixDirectory(path, isReadOnly: true)
+    let copy = try PosixDirectory(target)
+    for (name, _) in try files() {
+      if Self.isImmutable(name), unsafe link("\(path)/\(name)", "\(target)/\(name)") == 0 {
+        continue
+      }
+      let (from, to) = (try source.open(name), try copy.create(name, size: 0))
+      let size = from.size
+      for offset in stride(from: 0, to: size, by: Self.chunkBytes) {
+        let chunk = try from.read(at: offset, count: min(Self.chunkBytes, size - offset))
+        try to.write(chunk.array, at: offset)
+      }
+    }
+  }
+
+  /// Removes a copy, or a folder of copies. Symbolic links are removed but not followed.
+  package static func removeCopies(at path: String) throws(StorageError) {
+    guard unsafe unlink(path) != 0, errno != ENOENT else { return }
+    guard errno == EISDIR else { throw failure("cannot remove \(path)") }
+    for name in try Files.names(in: path) { try removeCopies(at: "\(path)/\(name)") }
+    guard unsafe rmdir(path) == 0 else { throw failure("cannot remove \(path)") }
+  }
+
+  private static func failure(_ action: String, code: Int32 = errno) -> StorageError {
+    .io("\(action): \(unsafe String(cString: strerror(code)))")
+  }
+}

@@ -1,0 +1,97 @@
+internal import KVBase
+internal import KVCommand
+internal import KVDriver
+internal import KVFiles
+internal import KVLeaderless
+internal import KVLog
+internal import KVNodeContract
+internal import KVRocks
+internal import KVState
+
+/// The opened scratch copy of a survivor's data directory.
+final class Survivor {
+  let identity: Identity
+  private let stores: NodeStores<RocksStore, FileLog>
+  private let recovery: NodeRecovery
+  /// The ap replicas, raised to the newest cluster version.
+  private(set) var apReplicas: [PartitionID: APStatus] = [:]
+
+  /// Copies `source` to `path`, and replays the copy's log as a starting node would.
+  init(_ source: SourceDirectory, copyingTo path: String) throws(StorageError) {
+    try source.copy(to: path)
+    identity = source.identity
+    let log = try FileLog.open(
+      directory: path + "/log", nodeID: identity.node, creationDigest: identity.creationDigest)
+    let store = try RocksStore(path: path + "/state")
+    stores = NodeStores(
+      log: log, machines: StateMachines(store: store), apStates: APStates(store: store))
+    var configuration = NodeConfiguration(
+      node: identity.node, members: [], directoryID: identity.directoryID)
+    // Without these files, more entries count as unconfirmed, but the same entries are applied.
+    configuration.commitMarks = try Files.read(path + "/committed", limit: 1 << 20)
+      .flatMap { try? CommitMarks(decoding: Bytes($0)) }
+    configuration.history =
+      try Files.read(path + "/history", limit: 1 << 20)
+      .flatMap { try? DirectoryHistory(decoding: Bytes($0)) } ?? DirectoryHistory()
+    recovery = try stores.recover(configuration)
+    for status in recovery.partitions {
+      let raise = APEntries(sequence: status.sequence + 1, entries: [.version(.newest)])
+      let request = APApplyRequest(partition: status.partition, batches: [raise], end: log.end)
+      var raised = try stores.apStates.apply([request], tier: .all).results.last ?? status
+      raised.keyspaces = status.keyspaces
+      apReplicas[status.partition] = raised
+    }
+  }
+
+  /// The replica as it was before `applyWholeLog`.
+  func replica(of group: GroupID) -> NodeRecovery.Group? {
+    recovery.groups.first { $0.group == group }
+  }
+
+  // MARK: Raft groups
+
+  /// Applies every entry of the group's log, committed or not. A version entry follows, so that a
+  /// directory of an earlier release yields the current formats.
+  func applyWholeLog(of group: GroupID) throws(StorageError) -> RecoveredGroup {
+    guard let replica = replica(of: group) else { throw .misuse("no replica of \(group)") }
+    let (generation, last) = (replica.log.generation, replica.log.lastIndex)
+    var applied = replica.status.appliedIndex
+    while applied < last {
+      let entries = try stores.log.read(
+        group, from: applied.next, through: last, maxBytes: NodeLimits.applyBytes)
+      applied = try apply(entries, to: group, generation).index
+    }
+    var payload = ByteWriter()
+    Command(session: .none, body: .version(.newest)).encode(into: &payload)
+    let raise = LogEntry(
+      index: last.next, term: replica.log.outline.lastTerm, kind: .command, logTimeMilliseconds: 0,
+      payload: payload.take())
+    _ = try apply([raise], to: group, generation)
+    return try RecoveredGroup(
+      store: stores.machines.store, key: StateKey(group, generation),
+      status: stores.machines.status(of: group) ?? replica.status)
+  }
+
+  private func apply(
+    _ entries: [LogEntry], to group: GroupID, _ generation: Generation
+  ) throws(StorageError) -> ApplyResult {
+    let request = ApplyRequest(group: group, generation: generation, entries: entries)
+    guard let result = try stores.machines.apply([request]).last else {
+      throw .misuse("no entry of \(group) was applied")
+    }
+    return result
+  }
+
+  // MARK: Ap replicas
+
+  /// Returns the next records of a keyspace, or `nil` if the replica has dropped the keyspace.
+  func apRecords(
+    _ partition: PartitionID, _ keyspace: KeyspaceID, from key: Bytes = Bytes(),
+    limit: Int = Limits.pageRecords
+  ) throws(StorageError) -> [KeyedRecord]? {
+    let range = RecordRange(keyspace, from: key, to: nil, limit: limit)
+    let response = try stores.apStates.read(partition, .page(range), tier: .all)
+    if case .page(let records, _)? = response?.result { return records }
+    return nil
+  }
+}

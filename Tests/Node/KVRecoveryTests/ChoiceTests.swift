@@ -1,0 +1,128 @@
+import KVBase
+import KVCommand
+import KVLeaderless
+import KVState
+import Testing
+
+@testable import KVRecovery
+
+private func replicas(_ nodes: [UInt32]) -> [ReplicaID] {
+  nodes.map { ReplicaID(node: NodeID($0)) }
+}
+
+@Suite struct LogChoiceTests {
+  private func log(
+    _ node: UInt32, terms: [UInt64], committed: UInt64 = 0,
+    in configuration: GroupConfiguration = GroupConfiguration(voters: replicas([1, 2, 3]))
+  ) -> SurvivingLog {
+    var outline = LogOutline(baseIndex: .zero, baseTerm: .zero, configuration: configuration)
+    for term in terms { outline.append(index: outline.lastIndex.next, term: Term(term)) }
+    return SurvivingLog(
+      survivor: Int(node), node: NodeID(node), outline: outline, committed: LogIndex(committed))
+  }
+
+  @Test func theLastTermDecidesBeforeTheLength() {
+    let (long, later) = (log(1, terms: [1, 1, 1, 1]), log(2, terms: [1, 2]))
+    #expect(LogChoice(among: [long, later])?.node == NodeID(2))
+    #expect(LogChoice(among: [log(3, terms: [1, 2, 2]), later])?.node == NodeID(3))
+  }
+
+  @Test func aLogThatContradictsACommittedEntryLoses() {
+    let logs = [log(1, terms: [1, 2], committed: 2), log(2, terms: [1, 3], committed: 1)]
+    #expect(LogChoice(among: logs)?.node == NodeID(1))
+  }
+
+  @Test func anySurvivorCanConfirmAnEntry() {
+    let logs = [
+      log(1, terms: [1, 1, 1, 1], committed: 1), log(2, terms: [1, 1, 1], committed: 3),
+    ]
+    #expect(LogChoice(among: logs)?.unconfirmedEntries == 1)
+    #expect(LogChoice(among: [logs[0]])?.unconfirmedEntries == 3)
+  }
+
+  @Test func anEmptyLogIsNotASurvivor() { #expect(LogChoice(among: [log(1, terms: [])]) == nil) }
+
+  @Test func aLogIsCompleteOnlyIfEveryMajorityHasASurvivor() {
+    let (first, second) = (log(1, terms: [1]), log(2, terms: [1]))
+    var replaced = second
+    replaced.isMember = false
+    #expect(LogChoice(among: [first, second])?.isComplete == true)
+    for logs in [[first], [first, first], [first, replaced], [first, log(4, terms: [1])]] {
+      #expect(LogChoice(among: logs)?.isComplete == false)
+    }
+    let pair = GroupConfiguration(voters: replicas([1, 2]))
+    #expect(LogChoice(among: [log(1, terms: [1], in: pair)])?.isComplete == true)
+    let joint = GroupConfiguration(voters: replicas([1, 2]), outgoing: replicas([1, 3, 4]))
+    #expect(LogChoice(among: [log(1, terms: [1], in: joint)])?.isComplete == false)
+  }
+}
+
+@Suite struct APChoiceTests {
+  private func replica(_ node: UInt32, stable: UInt64 = 0, latest: UInt64 = 0)
+    -> SurvivingAPReplica
+  {
+    var status = APStatus(partition: PartitionID(0))
+    (status.stable, status.fence) = (HybridTime(stable), HybridTime(stable))
+    status.latest = HybridTime(latest)
+    return SurvivingAPReplica(
+      survivor: Int(node), node: NodeID(node), status: status,
+      replicas: ReplicaSet(epoch: Epoch(1), voters: replicas([1, 2, 3])))
+  }
+
+  private func record(at time: UInt64, _ value: Bytes?) -> APRecord {
+    let version = Version(time: HybridTime(time), replica: ReplicaID(node: NodeID(1)))
+    return APRecord(.lastWriteWins, live: [VersionedValue(version, value)])
+  }
+
+  @Test func blankAndHalfCopiedReplicasCountOnlyAsALastResort() {
+    let (full, blank, copying) = (replica(1, latest: 9), replica(2), replica(4, latest: 9))
+    #expect(APChoice(among: [full, blank, copying])?.nodes == [NodeID(1)])
+    #expect(APChoice(among: [blank, copying])?.isPartial == true)
+    #expect(APChoice(among: [blank])?.isPartial == false)
+    #expect(APChoice(among: [replica(4)]) == nil)
+    #expect(APChoice(among: [replica(4, stable: 5, latest: 9)])?.isPartial == false)
+  }
+
+  @Test func aPurgedDeletionStaysDeletedAndRecentWritesSurvive() throws {
+    let survivors = [replica(1, stable: 10, latest: 30), replica(2, stable: 20, latest: 30)]
+    let choice = try #require(APChoice(among: survivors))
+    func merge(_ records: APRecord?...) -> APRecord? {
+      choice.merge(records, policy: .lastWriteWins)
+    }
+    #expect(merge(record(at: 5, "deleted"), nil) == nil)
+    #expect(merge(record(at: 25, "new"), record(at: 5, "old")) == record(at: 25, "new"))
+    #expect(merge(nil, record(at: 15, "missed")) == record(at: 15, "missed"))
+    #expect(merge(record(at: 5, "old"), record(at: 25, nil)) == record(at: 25, nil))
+  }
+}
+
+@Suite struct KeyspaceRepairTests {
+  private let map = ClusterMap(forming: 1, members: [], replicaSets: [], defaultMode: .cp)
+
+  @Test func recordsOfUnknownKeyspacesAreKept() {
+    let holdings: [KeyspaceRepair.Holding] = [
+      .init(keyspace: .default), .init(keyspace: KeyspaceID(2)),
+      .init(keyspace: KeyspaceID(3), policy: .siblings),
+    ]
+    let repair = KeyspaceRepair(map, holdings: holdings, dropped: [], mentioned: [KeyspaceID(5)])
+    #expect(repair.map.keyspaces.map(\.name) == ["default", "recovered-2", "recovered-3"])
+    #expect(repair.added.map(\.mode) == [.cp, .ap])
+    #expect(repair.added.last?.apSettings.conflict == .siblings)
+    #expect(repair.map.nextKeyspace == KeyspaceID(6))
+  }
+
+  @Test func aDropInOnePartitionAppliesToAll() {
+    let ids = [KeyspaceID.default, KeyspaceID(2)]
+    let repair = KeyspaceRepair(
+      map, holdings: ids.map { .init(keyspace: $0) }, dropped: ids, mentioned: [])
+    #expect(repair.map.keyspaces.isEmpty && repair.removed.map(\.name) == ["default"])
+    #expect(repair.map.nextKeyspace == KeyspaceID(3))
+  }
+
+  @Test func aDescriptorThatContradictsTheRecordsIsReplaced() {
+    let repair = KeyspaceRepair(
+      map, holdings: [.init(keyspace: .default, policy: .lastWriteWins)], dropped: [], mentioned: []
+    )
+    #expect(repair.map.keyspaces.map(\.mode) == [.ap])
+  }
+}
