@@ -14,6 +14,9 @@ enum NodeMain {
       } else if arguments.first == "export" {
         let settings = try settings(ExportCommand.spec, Array(arguments.dropFirst()))
         if let settings { try ExportCommand.run(settings) }
+      } else if arguments.first == "recover" {
+        let settings = try settings(RecoverCommand.spec, Array(arguments.dropFirst()))
+        if let settings { try RecoverCommand(settings).run() }
       } else if arguments.first == "version" || arguments.first == "--version" {
         Console.out("kvnode \(ToolVersion.current)\n")
       } else if arguments.first == "help" {

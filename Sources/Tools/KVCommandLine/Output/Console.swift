@@ -48,9 +48,9 @@ package enum Console {
     return Escaping.printable(RawText.bytes(text), keepsLayout: true)
   }
 
-  /// Returns the current time in UTC, formatted by `strftime`.
-  package static func time(_ format: String) -> String {
-    var now = Glibc.time(nil)
+  /// Formats a Unix time, by default the current one, in UTC with `strftime`.
+  package static func time(_ format: String, seconds: Int? = nil) -> String {
+    var now = seconds ?? Glibc.time(nil)
     var parts = unsafe tm()
     unsafe gmtime_r(&now, &parts)
     var text = [CChar](repeating: 0, count: 64)

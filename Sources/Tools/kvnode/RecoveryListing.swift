@@ -1,0 +1,101 @@
+import KVBase
+import KVCommand
+import KVCommandLine
+import KVLeaderless
+import KVRecovery
+import KVText
+
+/// Formats the report of `kvnode recover`. The sagas come first, because their list can be long.
+struct RecoveryListing {
+  let report: RecoveryReport
+
+  var text: String {
+    let hasAP = report.keyspaces.map.keyspaces.contains { $0.mode == .ap }
+    return [sagas, cp, hasAP ? ap : "", summary].filter { !$0.isEmpty }.joined(separator: "\n")
+  }
+
+  private static func time(_ milliseconds: UInt64) -> String {
+    Console.time("%Y-%m-%dT%H:%M:%SZ", seconds: Int(milliseconds / 1000))
+  }
+
+  private static func table(_ heading: String, _ columns: [Table.Column], _ rows: [[String]])
+    -> String
+  {
+    var table = Table(columns)
+    table.width = .max
+    for row in rows { table.add(row) }
+    return heading + "\n" + table.text()
+  }
+
+  private var cp: String {
+    let partitions = report.partitions.enumerated().map { ("\($0)", $1.cp) }
+    let rows = ([("meta", report.meta)] + partitions).map { name, group -> [String] in
+      guard let group else { return [name, "none", "-", "-", "everything"] }
+      let choice = group.choice
+      let since = group.lastEntryMilliseconds
+      let tail = since == 0 ? "any write" : "writes after \(Self.time(since))"
+      return [
+        name, "node \(choice.node.rawValue)", "\(choice.lastIndex)", "\(choice.unconfirmedEntries)",
+        choice.isComplete ? "nothing" : tail,
+      ]
+    }
+    return Self.table(
+      "Raft groups (the cluster map, cp keyspaces and sagas):",
+      [
+        .left("partition"), .left("survivor"), .right("last entry"), .right("unconfirmed"),
+        .left("may be lost"),
+      ], rows)
+  }
+
+  private var ap: String {
+    let rows = report.partitions.enumerated().map { number, partition -> [String] in
+      guard let choice = partition.ap else { return ["\(number)", "none", "everything"] }
+      let nodes = choice.nodes.map { "node \($0.rawValue)" }.joined(separator: ", ")
+      let recent =
+        choice.stable == .zero
+        ? "any write" : "writes after \(Self.time(choice.stable.milliseconds))"
+      return ["\(number)", nodes, choice.isPartial ? "any record (incomplete copy)" : recent]
+    }
+    return Self.table(
+      "Replicas of ap keyspaces:", [.left("partition"), .left("survivors"), .left("may be lost")],
+      rows)
+  }
+
+  private var sagas: String {
+    guard !report.sagas.isEmpty else { return "" }
+    let rows = report.sagas.map { saga in
+      let keys = saga.keys.map {
+        "\(report.keyspaces.map.keyspace($0.keyspace)?.name ?? "\($0.keyspace)"):\($0.key)"
+      }
+      return [saga.id.text ?? "\(saga.id)", "\(saga.finding)", keys.joined(separator: " ")]
+    }
+    return Self.table(
+      "Sagas that may be torn:", [.left("saga"), .left("finding"), .left("keys")], rows)
+  }
+
+  private var summary: String {
+    var lines: [String] = []
+    let groups = [report.meta] + report.partitions.compactMap(\.cp)
+    let unconfirmed = groups.reduce(0) { $0 + $1.choice.unconfirmedEntries }
+    lines.append("Entries applied although not known to be committed: \(unconfirmed)")
+    let lost = report.lostPartitions.map { "\($0.rawValue)" }
+    lines.append(
+      "Partitions without a survivor: "
+        + (lost.isEmpty ? "none" : lost.joined(separator: ", ") + " (they will be empty)"))
+    lines.append("Sagas that may be torn: \(report.sagas.count)")
+    for keyspace in report.keyspaces.added {
+      lines.append(
+        "Keyspace \(keyspace.id.rawValue) is not in the surviving cluster map. Its records are"
+          + " kept in the \(keyspace.mode) keyspace '\(keyspace.name)'.")
+    }
+    for keyspace in report.keyspaces.removed {
+      lines.append("Keyspace '\(keyspace.name)' is omitted, because a partition has dropped it.")
+    }
+    if lost.isEmpty, groups.allSatisfy(\.choice.isComplete) {
+      lines.append("No acknowledged cp write is lost, if these are the nodes' latest directories.")
+    } else {
+      lines.append("Acknowledged writes that reached none of these survivors are lost.")
+    }
+    return lines.joined(separator: "\n") + "\n"
+  }
+}

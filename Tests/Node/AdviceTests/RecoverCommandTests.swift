@@ -1,0 +1,160 @@
+import Foundation
+import KVBase
+import Testing
+
+/// `kvnode recover` builds a working cluster from the survivors of a lost majority.
+@Suite(.serialized) struct RecoverCommandTests {
+  private let files = FileManager.default
+
+  /// The new node is node 1, in the directory `new`.
+  private func recover(_ nodes: RealNodes, from survivors: [String], _ flags: String...) throws
+    -> (code: Int32, text: String)
+  {
+    let outputs = ["--backup", nodes.folder + "/backup", "--data-dir", nodes.folder + "/new"]
+    return try RealNodes.run(
+      "kvnode",
+      ["recover", "--listen", nodes.address(1)] + survivors.flatMap { ["--from", $0] } + outputs
+        + flags)
+  }
+
+  private func startRecoveredNode(_ nodes: RealNodes) throws {
+    try nodes.start(1, of: 1...1, in: nodes.folder + "/new")
+    try succeed(nodes, "health --wait 100s")
+  }
+
+  /// Runs `kvctl` against node 1 alone.
+  private func ask(_ nodes: RealNodes, _ command: String) throws -> (code: Int32, text: String) {
+    let words = command.split(separator: " ").map(String.init)
+    return try RealNodes.run("kvctl", words + ["--endpoints", nodes.address(1), "--timeout", "1m"])
+  }
+
+  @discardableResult
+  private func succeed(_ nodes: RealNodes, _ command: String) throws -> String {
+    let result = try ask(nodes, command)
+    try #require(result.code == 0, "kvctl \(command): \(result.text)")
+    return result.text
+  }
+
+  private func contents(of directory: String) throws -> [String: Data?] {
+    let names = try files.subpathsOfDirectory(atPath: directory)
+    return Dictionary(
+      uniqueKeysWithValues: names.map { ($0, files.contents(atPath: "\(directory)/\($0)")) })
+  }
+
+  @Test func anAcknowledgedWriteThatWasNotAppliedIsRecovered() throws {
+    let nodes = try RealNodes()
+    try nodes.startAll()
+    try succeed(nodes, "keyspace create carts --mode ap")
+    try nodes.put("applied")
+    let running = try recover(nodes, from: [nodes.directory(3)], "--yes")
+    #expect(running.code == 1 && running.text.contains("in use"), "\(running.text)")
+
+    // Without node 2, every acknowledged write is in the log of node 3. The survivor gets that log,
+    // but the state and the commit marks from before the write.
+    try nodes.stop(2)
+    let survivor = try nodes.copyDirectory(of: 3, as: "survivor")
+    try nodes.put("logged")
+    try succeed(nodes, "put cart tea -k carts")
+    let written = try succeed(nodes, "get logged -o json")
+    let later = try nodes.copyDirectory(of: 3, as: "later")
+    try files.removeItem(atPath: survivor + "/log")
+    try files.moveItem(atPath: later + "/log", toPath: survivor + "/log")
+    try nodes.stopAll()
+
+    let before = try contents(of: survivor)
+    let plan = try recover(nodes, from: [survivor], "--dry-run")
+    #expect(plan.code == 0 && plan.text.contains("writes after 20"), "\(plan.text)")
+    #expect(plan.text.contains(/not known to be committed: [1-9]/), "\(plan.text)")
+    #expect(try files.contentsOfDirectory(atPath: nodes.folder + "/backup") == [])
+    let result = try recover(nodes, from: [survivor], "--yes")
+    try #require(result.code == 0, "\(result.text)")
+    #expect(try contents(of: survivor) == before)
+
+    try startRecoveredNode(nodes)
+    #expect(try succeed(nodes, "get logged -o json").contains(version(in: written)))
+    #expect(try succeed(nodes, "get applied").contains("v-applied"))
+    #expect(try succeed(nodes, "get cart -k carts").contains("tea"))
+
+    // An old node that returns is refused, and neither side is harmed.
+    try nodes.start(3)
+    try nodes.awaitText("\(DirectoryAdvice.otherCluster)", of: 1)
+    try succeed(nodes, "put afterwards 1")
+    try nodes.stopAll()
+    try nodes.startAll()
+    try nodes.expect(["logged"])
+
+    let mixed = try RealNodes.run(
+      "kvnode",
+      ["recover", "--from", survivor, "--from", nodes.folder + "/new", "--dry-run"]
+        + ["--backup", nodes.folder + "/second"])
+    #expect(mixed.code == 1 && mixed.text.contains("different clusters"), "\(mixed.text)")
+  }
+
+  private func version(in json: String) throws -> Substring {
+    try #require(json.firstMatch(of: /"version":"?\d+/)).output
+  }
+
+  /// With one replica of each partition, half of the partitions have no survivor.
+  @Test func noKeyStaysLockedByATornSaga() throws {
+    let nodes = try RealNodes(1...2)
+    nodes.extraFlags = ["--replication", "1"]
+    try nodes.startAll()
+    let definition = nodes.folder + "/stuck.json"
+    try #"""
+    {"name": "stuck", "inputs": ["n"], "steps": [
+      {"name": "a", "lock": true, "put": {"keyspace": "default", "key": "a${n}", "value": "x"}},
+      {"name": "b", "pivot": true, "put": {"keyspace": "default", "key": "b${n}", "value": "x"}},
+      {"name": "c", "add": {"keyspace": "default", "key": "c${n}", "delta": -1, "minimum": 0}}]}
+    """#.write(toFile: definition, atomically: false, encoding: .utf8)
+    let numbers = 0..<10
+    for n in numbers {
+      let run = try ask(nodes, "saga run \(definition) n=\(n) --id s\(n)")
+      try #require(run.code == 9, "\(run.text)")
+    }
+    try nodes.stopAll()
+
+    let result = try recover(nodes, from: [nodes.directory(1)], "--yes")
+    try #require(result.code == 0, "\(result.text)")
+    for part in [" resolved ", " unknown ", "they will be empty"] {
+      #expect(result.text.contains(part), "\(result.text)")
+    }
+    try startRecoveredNode(nodes)
+    for match in result.text.matches(of: /(s\d) +continues/) {
+      _ = try ask(nodes, "saga resolve \(match.1)")
+    }
+    for match in result.text.matches(of: /(s\d) +resolved/) {
+      try nodes.wait("the end of saga \(match.1)") {
+        try ask(nodes, "saga show \(match.1) -o json").text.contains(#""state":"resolved""#)
+      }
+    }
+    for n in numbers { try succeed(nodes, "put a\(n) free") }
+  }
+
+  @Test(arguments: RecordedRelease.names)
+  func theDirectoriesOfAnEarlierReleaseAreRecovered(name: String) throws {
+    let release = try RecordedRelease(name, nodes: 1...3)
+    let nodes = release.nodes
+    try release.unpack("killed.tar.gz")
+    let result = try recover(nodes, from: [nodes.directory(3), nodes.directory(1)], "--yes")
+    try #require(result.code == 0, "\(result.text)")
+    try startRecoveredNode(nodes)
+    func lines(_ command: String) throws -> [String] {
+      try succeed(nodes, command + " -o json").split(separator: "\n").map(String.init)
+        .filter { $0.hasPrefix("{") }
+    }
+    #expect(try lines("keyspace ls") == release.expected("keyspaces"))
+    let expiring = "/expiring".utf8.map { String($0, radix: 16) }.joined()
+    for keyspace in ["default", "accounts", "carts"] {
+      let expected = try release.expected("\(keyspace).scan").filter { !$0.contains(expiring) }
+      let found = try lines("scan -k \(keyspace) --hex").filter { !$0.contains(expiring) }
+      #expect(found.difference(from: expected).map { $0 } == [], "\(keyspace)")
+    }
+  }
+
+  @Test func anOutputInsideASurvivorIsRefused() throws {
+    let nodes = try RealNodes(1...1)
+    let result = try recover(nodes, from: [nodes.folder], "--yes")
+    #expect(result.code == 2 && result.text.contains("must be outside"), "\(result.text)")
+    #expect(try files.contentsOfDirectory(atPath: nodes.folder) == [])
+  }
+}
