@@ -137,8 +137,9 @@ let package = Package(
     // Layer 6.
     library("KVClientFoundation", in: .client, ["KVClient"]),
     library("KVCommandLine", in: .tools, ["KVClient", "KVMoves", "KVText"]),
-    tool("kvnode", ["KVServer", "KVRecovery", "KVCommandLine"]),
-    tool("kvctl", ["KVClient", "KVCommandLine"]),
+    library("KVRestore", in: .tools, ["KVCommandLine", "KVBackup", "KVFiles"]),
+    tool("kvnode", ["KVServer", "KVRecovery", "KVRestore", "KVCommandLine"]),
+    tool("kvctl", ["KVClient", "KVCommandLine", "KVRestore"]),
     tool("kvbench", ["KVClient", "KVCommandLine"]),
     // The harness.
     .target(name: "FaultControl", path: "Jepsen-lite/FaultControl"),
@@ -183,6 +184,7 @@ let package = Package(
     tests("KVLinkTests", in: .network, ["KVLink"]),
     tests("KVLogTests", in: .storage, ["KVFiles"]),
     tests("KVStateTests", in: .storage, ["KVRocks"]),
+    tests("KVBackupTests", in: .storage, ["KVBackup", "GoldenBytes"]),
     tests("KVMigrationTests", in: .storage, ["KVMigration"]),
     tests("KVClientCoreTests", in: .client, ["KVClientCore"]),
     tests("KVClientTests", in: .client, ["KVClient", "KVClientFoundation", "Loopback"]),

@@ -15,6 +15,9 @@ extension Command {
     case saga = 19
     case version = 20
     case digestState = 21
+    case backupHold = 22
+    case backupRelease = 23
+    case restore = 24
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -33,12 +36,21 @@ extension Command {
       writer.append(milliseconds)
     case .endSession: encodeHeader(Kind.endSession.rawValue, into: &writer)
     case .digestState: encodeHeader(Kind.digestState.rawValue, into: &writer)
+    case .backupHold(let attempt):
+      encodeHeader(Kind.backupHold.rawValue, into: &writer)
+      writer.append(attempt)
+    case .backupRelease(let attempt):
+      encodeHeader(Kind.backupRelease.rawValue, into: &writer)
+      writer.append(attempt)
     case .saga(let entry):
       encodeHeader(Kind.saga.rawValue, into: &writer)
       writer.append(sized: entry)
     case .version(let version):
       encodeHeader(Kind.version.rawValue, into: &writer)
       writer.append(version.rawValue)
+    case .restore(let entry):
+      encodeHeader(Kind.restore.rawValue, into: &writer)
+      entry.encode(into: &writer)
     case .meta(let command):
       encodeHeader(command.kind.rawValue, into: &writer)
       command.encode(into: &writer)
@@ -93,9 +105,12 @@ extension Command {
       body = .expireSessions(createdThroughMilliseconds: try reader.read(UInt64.self))
     case .endSession: body = .endSession
     case .digestState: body = .digestState
+    case .backupHold: body = .backupHold(attempt: try reader.read(UInt64.self))
+    case .backupRelease: body = .backupRelease(attempt: try reader.read(UInt64.self))
     case .saga:
       body = .saga(try reader.readSized(limit: Limits.sagaEntryBytes, what: "saga entry"))
     case .version: body = .version(try ClusterVersion(from: &reader))
+    case .restore: body = .restore(try RestoreEntry(from: &reader))
     }
   }
 
@@ -112,6 +127,15 @@ extension Command {
   package static func digestsState(_ entry: LogEntry) -> Bool {
     entry.kind == .command && entry.payload.count == headerSize
       && entry.payload[1] == Kind.digestState.rawValue
+  }
+
+  /// Returns the attempt if a valid encoded command is a backup's hold or release.
+  package static func backupStep(inEncoded bytes: Bytes) -> (attempt: UInt64, isHold: Bool)? {
+    let kind = bytes[1]
+    guard kind == Kind.backupHold.rawValue || kind == Kind.backupRelease.rawValue else {
+      return nil
+    }
+    return (bytes.load(UInt64.self, at: headerSize), kind == Kind.backupHold.rawValue)
   }
 
   /// Returns a fingerprint of the operation in a valid encoded command: the XXH3-64 of the bytes

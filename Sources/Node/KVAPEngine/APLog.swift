@@ -23,6 +23,8 @@ struct APLog: Sendable {
     case query(APQuery, QueryPurpose, of: NodeOutputs.ReadingClient? = nil)
     /// Report that a page of the initial copy is stored, so that the next page can be requested.
     case copied
+    /// Acknowledge a step of a restore.
+    case restored(Caller)
     /// Tell the replica that drives the anti-entropy round (possibly this one) that the write fence
     /// is durable: updates at or below `through` are now rejected.
     case fenced(round: UInt64, through: HybridTime, to: ReplicaID)
@@ -47,7 +49,7 @@ struct APLog: Sendable {
   private var applied: UInt64
   /// Sequence number of the last log record that contains an early-acknowledged write (one
   /// acknowledged before it was synced). Reads wait until this record is applied.
-  private var acknowledgedEarly: UInt64 = 0
+  private(set) var acknowledgedEarly: UInt64 = 0
   private var buffer = EntryBuffer()
   /// Completed records of this event loop iteration that have not been added to the log batch yet.
   private var closed: [(sequence: UInt64, payload: Bytes)] = []

@@ -20,6 +20,8 @@ struct RequestRouter: Sendable {
     case engine(GroupID, CPRequest)
     case partition(PartitionID, APRequest)
     case verify(GroupID)
+    case backup(BackupRequest)
+    indirect case restore(GroupID, RoutedRestore)
     case refused(Failure)
     /// There is no cluster map yet; the reply is `notServing`.
     case notServing
@@ -63,6 +65,9 @@ struct RequestRouter: Sendable {
   private var apRoute: APRoute { APRoute(readTimeout: readTimeout) }
 
   func route(_ request: Request, now: Instant) -> Route {
+    if let stage = map.restore?.stage, let failure = RestoreRoute.refusal(of: request, in: stage) {
+      return .refused(failure)
+    }
     switch request.body {
     case .status: return .status
     case .health: return .health
@@ -76,7 +81,10 @@ struct RequestRouter: Sendable {
     case .repair(let command) where map.isBootstrapped:
       return route(command, request, now: now)
     case .verify where map.isBootstrapped: return routeVerification(of: request.group)
-    case .map, .read, .mutate, .repair, .verify: return .notServing
+    case .backup(let backup) where map.isBootstrapped: return route(backup)
+    case .restore(let step) where map.isBootstrapped:
+      return RestoreRoute.route(step, of: request.group, map, behind: mapBehind)
+    case .map, .read, .mutate, .repair, .verify, .backup, .restore: return .notServing
     }
   }
 
@@ -248,6 +256,19 @@ struct RequestRouter: Sendable {
         Failure(.failedPrecondition, .none, notStarted: true, VerificationStep.versionMessage))
     }
     return .verify(group)
+  }
+
+  private func route(_ backup: BackupRequest) -> Route {
+    guard map.version >= .second else {
+      return .refused(
+        Failure(.failedPrecondition, .none, notStarted: true, BackupRequest.versionMessage))
+    }
+    guard let (group, body) = backup.entry else {
+      return isAdmitted ? .backup(backup) : .notServing
+    }
+    var writer = ByteWriter()
+    Command(session: .none, body: body).encode(into: &writer)
+    return .engine(group, .mutate(writer.take()))
   }
 
   // MARK: Errors

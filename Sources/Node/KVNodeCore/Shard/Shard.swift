@@ -23,6 +23,7 @@ struct Shard: Sendable {
   private var sagas = SagaRouter()
   private var moves = MoveCoordinator()
   private(set) var verifier: Verifier
+  private var backups = BackupRequests()
   private var diskNotifier = DiskNotifier()
   private var status: NodeStatus
   private(set) var receiveBudget = ReceiveBudget()
@@ -80,6 +81,15 @@ struct Shard: Sendable {
         failure.map(Reply.failed)
         ?? verifier.serve(group, after: request.after, now: now.instant, status, cp)
       outputs.reply(caller, reply ?? .failed(router.notReplica(of: group)))
+    case .backup(let backup): backups.serve(backup, caller: caller, ap, status, &outputs)
+    case .restore(let group, let step):
+      if let failure = router.refusal(
+        of: group, request, successor: nil, isShuttingDown: status.isShuttingDown)
+      {
+        outputs.fail(caller, failure)
+      } else if !step.start(in: group, caller: caller, now: now, status, &cp, &ap, &outputs) {
+        outputs.fail(caller, router.notReplica(of: group))
+      }
     case .partition(let partition, let apRequest):
       let group = GroupID(partition: partition)
       if let failure = router.refusal(
@@ -95,6 +105,8 @@ struct Shard: Sendable {
         of: group, request, successor: successor, isShuttingDown: status.isShuttingDown)
       {
         outputs.fail(caller, failure)
+      } else if case .backup = request.body, cp.leads(group), cp.version(of: group) < .second {
+        outputs.fail(caller, BackupRequests.versionNotApplied(in: group))
       } else if !cp.request(cpRequest, of: group, caller: caller, now: now, status, &outputs) {
         outputs.fail(caller, router.notReplica(of: group))
       }
@@ -249,7 +261,9 @@ struct Shard: Sendable {
       }
       moves.advance(router.map, now: now, status, &cp, &ap, &verifier, &outputs)
     case .dropRecords:
-      guard !router.map.dropped.isEmpty, !status.isShuttingDown else { return }
+      guard !router.map.dropped.isEmpty, router.map.restore == nil, !status.isShuttingDown else {
+        return
+      }
       cp.dropRecords(of: router.map.dropped, now: now)
     case .propose(let command): cp.propose(command, to: .meta, now: now)
     case .flushed(let groups): cp.compact(groups, now: now.instant, status, &outputs)
@@ -299,6 +313,7 @@ struct Shard: Sendable {
     // Local ap replicas may just have completed saga steps. Deliver the responses now, because the
     // sagas' coordinators may be on this node.
     if ap.hasFinishedSagaSteps { finishGroups(now: now, &outputs) }
+    backups.finishTurn(ap, &outputs)
     cp.turnEnded()
   }
 

@@ -91,6 +91,7 @@ struct BatchApplier<Store: StateStore> {
     var results: [CommandResult] = []
     results.reserveCapacity(count)
     var endsAtDigestEntry = false
+    var backupAttempt: UInt64?
     for position in 0..<count {
       let entry = requests[request].entries[position]
       guard entry.index == state.progress.index.next, entry.term >= state.progress.term else {
@@ -121,6 +122,10 @@ struct BatchApplier<Store: StateStore> {
         endsAtDigestEntry = true
         break
       }
+      if case .backupHold(let attempt)? = command?.command.body, tier == .memory {
+        backupAttempt = attempt
+        break
+      }
     }
     var result = ApplyResult(
       group: state.group, generation: state.generation, index: state.progress.index,
@@ -131,7 +136,9 @@ struct BatchApplier<Store: StateStore> {
     result.version = state.progress.version
     result.elapsedMilliseconds = state.progress.elapsedMilliseconds
     result.sagas = state.sagas.takeUpdates()
+    result.sagas?.versionBase = state.progress.versionBase
     result.endsAtDigestEntry = endsAtDigestEntry
+    result.backupAttempt = backupAttempt
     return result
   }
 
@@ -232,7 +239,7 @@ struct BatchApplier<Store: StateStore> {
       return .done
     }
     if PlantedFault.appliedTwice.isPlanted, entry.index.rawValue % 8 == 0 {
-      _ = try execute(command, at: entry.index, position, on: &state, store)
+      _ = try execute(command, position, on: &state, store)
     }
     return try applyOnce(command, of: entry, position, to: &state, store)
   }
@@ -245,7 +252,7 @@ struct BatchApplier<Store: StateStore> {
     let index = entry.index
     let command = decoded.command
     guard command.session.client != .none, !PlantedFault.sessionsIgnored.isPlanted else {
-      return try execute(decoded, at: index, position, on: &state, store)
+      return try execute(decoded, position, on: &state, store)
     }
     if case .endSession = command.body {
       state.sessions.end(command.session.client, at: index)
@@ -261,7 +268,7 @@ struct BatchApplier<Store: StateStore> {
     case .respond(let result):
       return result
     case .execute(let admitted):
-      let result = try execute(decoded, at: index, position, on: &state, store)
+      let result = try execute(decoded, position, on: &state, store)
       state.sessions.cache(result, of: use, admittedAt: admitted)
       return result
     }
@@ -270,10 +277,15 @@ struct BatchApplier<Store: StateStore> {
   // MARK: Commands
 
   private mutating func execute(
-    _ decoded: Decoded, at index: LogIndex, _ position: BatchWrites.Position,
-    on state: inout GroupState, _ store: Store
+    _ decoded: Decoded, _ position: BatchWrites.Position, on state: inout GroupState,
+    _ store: Store
   ) throws(StorageError) -> CommandResult {
+    // Records and sagas know an entry only by this number, which includes the version base.
+    let index = state.progress.recordVersion
     switch decoded.command.body {
+    case .mutate where state.progress.isRestoring, .saga where state.progress.isRestoring:
+      return .restoreRefused(.inProgress)
+    case .restore(let entry): return try restore(entry, at: index, on: &state)
     case .mutate(.sagas, let name, let mutation):
       return try executeSagaRequest(name, mutation, at: index, on: &state)
     case .mutate(let keyspace, let key, let mutation):
@@ -284,7 +296,7 @@ struct BatchApplier<Store: StateStore> {
       }
       let effect = mutation.effect(on: nil, at: index)
       if write(effect.change, keyspace, key, at: index, on: state, isBlind: true) {
-        writes.note(position)
+        writes.note(position, version: index)
         noteWrite(mutation, keyspace, key, at: index, on: &state)
       }
       return effect.result
@@ -307,7 +319,7 @@ struct BatchApplier<Store: StateStore> {
     case .version(let version):
       state.raise(to: version)
       return .done
-    case .digestState: return .done
+    case .digestState, .backupHold, .backupRelease: return .done
     case .meta(let command):
       // Only the meta group has a cluster map. In any other group the command has nothing to act
       // on.
@@ -336,6 +348,19 @@ struct BatchApplier<Store: StateStore> {
       noteWrite(mutation, keyspace, key, at: index, on: &state)
     }
     return effect.result
+  }
+
+  private mutating func restore(
+    _ entry: RestoreEntry, at index: LogIndex, on state: inout GroupState
+  ) throws(StorageError) -> CommandResult {
+    var restored: [GroupRestore.Write] = []
+    let result = try GroupRestore.apply(entry, to: &state, writes: &restored)
+    for (keyspace, key, record) in restored {
+      write(record, keyspace, key, of: state, isBlind: true)
+      writes.note(state.group, keyspace, key, record)
+    }
+    writeSagas(of: &state, at: index)
+    return result
   }
 
   // MARK: Sagas
