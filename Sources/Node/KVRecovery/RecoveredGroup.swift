@@ -64,7 +64,7 @@ struct RecoveredGroup {
   func sagas() throws(StorageError) -> SagaInventory {
     var inventory = SagaInventory()
     // The version entry at `progress.index` was not in the surviving log.
-    inventory.lastIndex = progress.index.previous
+    inventory.lastVersion = progress.recordVersion.previous
     for keyspace in [KeyspaceID.sagas, .sagaState] {
       try scan(keyspace) { row throws(StorageError) in
         do throws(WireError) {

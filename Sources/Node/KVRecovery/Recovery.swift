@@ -17,8 +17,8 @@ package final class Recovery {
   private let survivors: [Survivor]
   /// Indexed by partition.
   private let groups: [RecoveredGroup?]
-  /// The highest log index that any survivor has or mentions.
-  private let highestIndex: LogIndex
+  /// The highest version that any survivor has or mentions.
+  private let highestVersion: LogIndex
 
   package init(_ sources: [SourceDirectory], scratch: String) throws(StorageError) {
     try Self.checkCluster(of: sources)
@@ -29,14 +29,17 @@ package final class Recovery {
         throw .io("cannot read the survivor \(sources[at].path): \(error)")
       }
     }
-    guard let meta = try Self.recover(.meta, from: survivors, members: nil),
+    guard let meta = try Self.recover(.meta, from: survivors),
       let map = meta.state.status.meta, map.isBootstrapped
     else { throw .foreign("none of the data directories has a cluster map") }
+    guard map.restore == nil else {
+      throw .foreign("the cluster has an unfinished restore: restore that backup again instead")
+    }
     var groups: [RecoveredGroup?] = []
     var partitions: [RecoveryReport.Partition] = []
     for number in 0..<map.partitions {
       let partition = PartitionID(UInt16(number))
-      let cp = try Self.recover(GroupID(partition: partition), from: survivors, members: map)
+      let cp = try Self.recover(GroupID(partition: partition), from: survivors)
       groups.append(cp?.state)
       partitions.append(.init(cp: cp?.report, ap: Self.apChoice(partition, survivors)))
     }
@@ -52,7 +55,9 @@ package final class Recovery {
     let lastIndexes = survivors.flatMap { survivor in
       (0...map.partitions).compactMap { survivor.replica(of: GroupID(UInt32($0)))?.log.lastIndex }
     }
-    highestIndex = (lastIndexes + inventories.map(\.highestMentioned)).max()?.next ?? .zero
+    let base = groups.compactMap { $0?.progress.versionBase }.max() ?? 0
+    let versions = lastIndexes.map { LogIndex($0.rawValue + base) }
+    highestVersion = (versions + inventories.map(\.highestMentioned)).max() ?? .zero
     (self.survivors, self.groups) = (survivors, groups)
   }
 
@@ -67,13 +72,13 @@ package final class Recovery {
     }
   }
 
-  /// Returns `nil` if the group has no survivor. `map` is `nil` for the meta group, in which case
-  /// each survivor's directory is checked against the maps of all survivors.
+  /// Returns `nil` if the group has no survivor.
   private static func recover(
-    _ group: GroupID, from survivors: [Survivor], members map: ClusterMap?
+    _ group: GroupID, from survivors: [Survivor]
   ) throws(StorageError) -> (state: RecoveredGroup, report: RecoveryReport.Group)? {
-    let map =
-      map ?? survivors.compactMap { $0.replica(of: .meta)?.status.meta }.max { $0.epoch < $1.epoch }
+    let map = survivors.compactMap { $0.replica(of: .meta)?.status.meta }.max {
+      $0.epoch < $1.epoch
+    }
     let logs = survivors.indices.compactMap { at in
       let identity = survivors[at].identity
       return survivors[at].replica(of: group).map {
@@ -150,9 +155,10 @@ package final class Recovery {
         }
       }
       var entry = BackupManifest.Partition()
-      entry.cp = group?.progress ?? entry.cp
-      // A lost tail may have used any index that another partition mentions.
-      (entry.cp.index, entry.cp.version) = (highestIndex, .newest)
+      // A lost tail may have used any version that another partition mentions.
+      (entry.cp.index, entry.cp.version) = (highestVersion, .newest)
+      entry.cp.logTimeMilliseconds = group?.progress.logTimeMilliseconds ?? 0
+      entry.cp.elapsedMilliseconds = group?.progress.elapsedMilliseconds ?? 0
       entry.ap = try apProgress(at)
       (entry.cpFile, entry.apFile) = (try cp.finish(), try ap.finish())
       manifest.partitions[at] = entry

@@ -18,8 +18,8 @@ struct SagaInventory: Sendable {
     case watermark = 3
   }
 
-  /// The partition's last log index. Zero if it has no survivor.
-  var lastIndex = LogIndex.zero
+  /// The partition's version at its last entry. Zero if it has no survivor.
+  var lastVersion = LogIndex.zero
   /// The sagas that the partition coordinates, with the versions of their rows.
   var sagas: [(record: SagaRecord, version: LogIndex)] = []
   /// Keys with write intents or reservations. `row` is the key of the row that stores them.

@@ -114,7 +114,7 @@ struct SagaRepair: Sendable {
       switch result {
       case .written(let version), .deleted(_, let version), .added(_, let version),
         .appended(_, let version):
-        !operation.isAP && version > participant(of: operation).lastIndex
+        !operation.isAP && version > participant(of: operation).lastVersion
       default: false
       }
     }

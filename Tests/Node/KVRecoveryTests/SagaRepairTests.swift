@@ -33,7 +33,7 @@ import Testing
         ApplyRequest(group: group, generation: Generation(1), entries: [entry])
       ])
       var inventory = SagaInventory()
-      inventory.lastIndex = entry.index
+      inventory.lastVersion = entry.index
       for keyspace in [KeyspaceID.sagas, .sagaState] {
         let range = StateKey(group, Generation(1)).records(of: keyspace)
         try machines.store.makeView().scan(from: range.from, to: range.to, descending: false) {

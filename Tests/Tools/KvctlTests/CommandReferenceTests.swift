@@ -44,7 +44,8 @@ import Testing
     ]
     blocks += Kvctl.commands.flatMap { section("###", $0.spec, omitting: common) }
     blocks += section("##", NodeFlags.run) + section("###", NodeFlags.config)
-    blocks += section("###", ExportCommand.spec) + section("##", Bench.spec)
+    blocks += section("###", ExportCommand.spec) + section("###", RecoverCommand.spec)
+    blocks += section("##", Bench.spec)
     return blocks.joined(separator: "\n\n") + "\n"
   }
 
