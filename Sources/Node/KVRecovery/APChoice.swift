@@ -40,12 +40,8 @@ package struct APChoice: Sendable {
 
   package var nodes: [NodeID] { replicas.map(\.node) }
   /// Every write up to this time survives.
-  package var stable: HybridTime { highest(\.stable) }
-  var purge: PurgePoints { replicas.reduce(PurgePoints()) { $0.union($1.status.purge) } }
-
-  func highest(_ time: (APStatus) -> HybridTime) -> HybridTime {
-    replicas.map { time($0.status) }.max() ?? .zero
-  }
+  package var stable: HybridTime { replicas.map(\.status.stable).max() ?? .zero }
+  private var purge: PurgePoints { replicas.reduce(PurgePoints()) { $0.union($1.status.purge) } }
 
   /// Merges one key's records, which are in the order of `replicas`. A replica without the key may
   /// have purged its tombstone, so it takes part with an empty record. Returns `nil` if nothing is

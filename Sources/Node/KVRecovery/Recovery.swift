@@ -159,7 +159,7 @@ package final class Recovery {
       (entry.cp.index, entry.cp.version) = (highestVersion, .newest)
       entry.cp.logTimeMilliseconds = group?.progress.logTimeMilliseconds ?? 0
       entry.cp.elapsedMilliseconds = group?.progress.elapsedMilliseconds ?? 0
-      entry.ap = try apProgress(at)
+      entry.ap = try apProgress(partition)
       (entry.cpFile, entry.apFile) = (try cp.finish(), try ap.finish())
       manifest.partitions[at] = entry
       rows += entry.cpFile.rows + entry.apFile.rows
@@ -168,21 +168,13 @@ package final class Recovery {
     try manifest.write(in: directory)
   }
 
-  private func apProgress(_ partition: Int) throws(StorageError) -> APProgress {
+  private func apProgress(_ partition: PartitionID) throws(StorageError) -> APProgress {
     var progress = APProgress()
-    progress.version = .newest
+    for replica in report.partitions[Int(partition.rawValue)].ap?.replicas ?? [] {
+      progress.merge(try survivors[replica.survivor].apProgress(partition))
+    }
     // A node has one clock for all partitions, so every replica's ceiling limits new timestamps.
     progress.ceiling = survivors.flatMap(\.apReplicas.values).map(\.ceiling).max() ?? .zero
-    guard let choice = report.partitions[partition].ap else { return progress }
-    (progress.stable, progress.latest) = (choice.stable, choice.highest(\.latest))
-    // The purge points are the optional last field of the row.
-    var row = ByteWriter()
-    APRowFormat.encode(progress, into: &row)
-    choice.purge.encode(into: &row)
-    do throws(WireError) {
-      return try APRowFormat.progress(row.take())
-    } catch {
-      throw .misuse("cannot encode the ap progress of partition \(partition): \(error)")
-    }
+    return progress
   }
 }

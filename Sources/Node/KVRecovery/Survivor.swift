@@ -84,6 +84,16 @@ final class Survivor {
 
   // MARK: Ap replicas
 
+  func apProgress(_ partition: PartitionID) throws(StorageError) -> APProgress {
+    let key = StateKey(partition).meta(.progress)
+    guard let row = try stores.machines.store.makeView().get(key) else { return APProgress() }
+    do throws(WireError) {
+      return try APRowFormat.progress(row)
+    } catch {
+      throw .damaged("cannot decode the ap progress of partition \(partition): \(error)")
+    }
+  }
+
   /// Returns the next records of a keyspace, or `nil` if the replica has dropped the keyspace.
   func apRecords(
     _ partition: PartitionID, _ keyspace: KeyspaceID, from key: Bytes = Bytes(),

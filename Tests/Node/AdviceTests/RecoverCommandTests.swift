@@ -104,7 +104,7 @@ import Testing
     {"name": "stuck", "inputs": ["n"], "steps": [
       {"name": "a", "lock": true, "put": {"keyspace": "default", "key": "a${n}", "value": "x"}},
       {"name": "b", "pivot": true, "put": {"keyspace": "default", "key": "b${n}", "value": "x"}},
-      {"name": "c", "add": {"keyspace": "default", "key": "c${n}", "delta": -1, "minimum": 0}}]}
+      {"name": "c", "add": {"keyspace": "default", "key": "a${n}", "delta": 1}}]}
     """#.write(toFile: definition, atomically: false, encoding: .utf8)
     let numbers = 0..<10
     for n in numbers {
