@@ -139,6 +139,7 @@ let package = Package(
     library(
       "KVServer", in: .node,
       ["KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc", "KVTracing"]),
+    library("KVRecovery", in: .node, ["KVDriver", "KVRocks", "KVFiles", "KVBackup"]),
     library("KVSimulator", in: .simulation, ["KVDriver", "KVClientCore", "JepsenHistory"]),
     library("KVClient", in: .client, ["KVClientCore", "KVLoop", "KVSaga"]),
     // Layer 6.
@@ -146,7 +147,8 @@ let package = Package(
     library("KVCommandLine", in: .tools, ["KVClient", "KVMoves", "KVText"]),
     library("KVDashboard", in: .tools, ["KVCommandLine"]),
     library("KVRestore", in: .tools, ["KVCommandLine", "KVBackup", "KVFiles"]),
-    tool("kvnode", ["KVServer", "KVCommandLine", "KVHTTP", "KVDashboard"]),
+    tool(
+      "kvnode", ["KVServer", "KVRecovery", "KVRestore", "KVCommandLine", "KVHTTP", "KVDashboard"]),
     tool("kvctl", ["KVClient", "KVCommandLine", "KVRestore"]),
     tool("kvbench", ["KVClient", "KVCommandLine"]),
     // The harness.
@@ -204,6 +206,7 @@ let package = Package(
     tests("KVTracingTests", in: .node, ["KVTracing"]),
     tests("KVHTTPTests", in: .network, ["KVHTTP"]),
     tests("KVServerTests", in: .node, ["KVServer"]),
+    tests("KVRecoveryTests", in: .node, ["KVRecovery"]),
     tests("KVNodeTests", in: .tools, ["kvnode"]),
     tests("AdviceTests", in: .node, ["KVServer", "JepsenFaults", "kvnode", "kvctl"]),
     tests("KvctlTests", in: .tools, ["kvctl", "kvnode", "kvbench", "Loopback"]),

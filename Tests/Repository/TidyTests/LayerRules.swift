@@ -37,6 +37,7 @@ enum Layers {
       "KVServer",
       ["KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc", "KVTracing"]
     ),
+    ("KVRecovery", ["KVDriver", "KVRocks", "KVFiles", "KVBackup"]),
     ("JepsenHistory", ["KVBase", "KVText"]),
     ("KVSimulator", ["KVDriver", "KVClientCore", "JepsenHistory"]),
     ("KVClient", ["KVClientCore", "KVLoop", "KVSaga"]),
@@ -44,7 +45,7 @@ enum Layers {
     ("KVCommandLine", ["KVClient", "KVMoves", "KVText"]),
     ("KVDashboard", ["KVCommandLine"]),
     ("KVRestore", ["KVCommandLine", "KVBackup", "KVFiles"]),
-    ("kvnode", ["KVServer", "KVCommandLine", "KVHTTP", "KVDashboard"]),
+    ("kvnode", ["KVServer", "KVRecovery", "KVRestore", "KVCommandLine", "KVHTTP", "KVDashboard"]),
     ("kvctl", ["KVClient", "KVCommandLine", "KVRestore"]),
     ("kvbench", ["KVClient", "KVCommandLine"]),
     ("JepsenNetwork", ["KVBase", "CEpoll"]),
@@ -76,7 +77,7 @@ enum Layers {
     "KVBase", "KVRocks", "KVFiles", "KVLoop", "KVServer", "KVClient", "KVCommandLine", "KVHTTP",
     "JepsenSupport", "JepsenCheck", "JepsenSimulation", "JepsenCluster", "JepsenCrash", "JepsenRun",
     "JepsenHistory", "JepsenNetwork", "JepsenFaults", "JepsenReport",
-    "kvnode", "kvctl", "kvbench", "jepsen-lite",
+    "kvnode", "kvctl", "kvbench", "jepsen-lite", "KVRecovery",
     "KVTracing",
   ]
   private static let systemLibraries: Set<String> = ["Glibc", "Musl", "Darwin", "Dispatch"]
