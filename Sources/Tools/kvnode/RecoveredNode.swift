@@ -74,6 +74,8 @@ struct RecoveredNode: Sendable {
     let failure = Locked<String?>(nil)
     let (restored, stopped) = (DispatchSemaphore(value: 0), DispatchSemaphore(value: 0))
     let server = try Server(configuration) { line in
+      // The advice for an unintended single-node cluster would discard the recovered directory.
+      guard !line.contains(DirectoryAdvice.clusterOfOne.description) else { return }
       Console.err(NodeMain.logLine(line, node: id))
     } onStop: { problem in
       failure.withLock { $0 = problem ?? $0 }

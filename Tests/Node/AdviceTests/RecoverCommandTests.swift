@@ -124,7 +124,7 @@ import Testing
     }
     for match in result.text.matches(of: /(s\d) +resolved/) {
       try nodes.wait("the end of saga \(match.1)") {
-        try ask(nodes, "saga show \(match.1) -o json").text.contains(#""state":"resolved""#)
+        try ask(nodes, "saga get \(match.1) -o json").text.contains(#""state":"resolved""#)
       }
     }
     for n in numbers { try succeed(nodes, "put a\(n) free") }
