@@ -76,7 +76,7 @@ struct RecoveredNode: Sendable {
     let server = try Server(configuration) { line in
       // The advice for an unintended single-node cluster would discard the recovered directory.
       guard !line.contains(DirectoryAdvice.clusterOfOne.description) else { return }
-      Console.err(NodeMain.logLine(line, node: id))
+      LogFormat(node: id).write(line)
     } onStop: { problem in
       failure.withLock { $0 = problem ?? $0 }
       stopped.signal()
