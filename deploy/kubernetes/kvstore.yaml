@@ -129,7 +129,7 @@ spec:
             - {name: kv, containerPort: 7401}
             - {name: gossip, containerPort: 7401, protocol: UDP}
             - {name: http, containerPort: 8401}
-          # Allows an hour for a log replay or a migration.
+          # Passes as soon as the HTTP port is open, which is before a log replay or a migration.
           startupProbe:
             httpGet: {path: /livez, port: http}
             periodSeconds: 5
