@@ -1,4 +1,5 @@
 package import KVBase
+package import KVCommand
 package import KVNodeContract
 package import KVNodeCore
 internal import KVState
@@ -86,6 +87,9 @@ package final class NodeDriver<IO: NodeIO> {
 
   /// Whether any read is waiting or running. Simulations use it to find leaks.
   package var hasReads: Bool { !reads.queue.isIdle }
+
+  /// Unlike `withCore`, this does not cause another call of `finishTurn`.
+  package var map: ClusterMap { runner.core.map }
 
   package var requestMetrics: RequestMetrics { requests.metrics }
 

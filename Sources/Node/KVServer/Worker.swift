@@ -179,7 +179,7 @@ actor Worker {
     }
   }
 
-  var map: ClusterMap { driver.withCore { core, _ in core.map } }
+  var map: ClusterMap { driver.map }
 
   /// Measures disk usage on a background thread, because the store may have to read files.
   private func measureState() {

@@ -1,3 +1,4 @@
+internal import KVBase
 internal import KVNodeContract
 
 /// A hash table of the requests in flight, with linear probing. A `Dictionary` would spend more
@@ -28,11 +29,9 @@ struct InFlightRequests {
     return true
   }
 
-  mutating func update(_ caller: Caller, _ change: (inout TrackedRequest) -> Void) {
+  mutating func readReleased(_ caller: Caller, at now: Instant) {
     let at = slot(of: caller)
-    guard var request = slots[at] else { return }
-    change(&request)
-    slots[at] = request
+    slots[at]?.readReleased = now
   }
 
   mutating func remove(_ caller: Caller) -> TrackedRequest? {

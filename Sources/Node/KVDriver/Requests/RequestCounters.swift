@@ -10,6 +10,12 @@ struct RequestCounters {
     var results = [UInt64](repeating: 0, count: RequestResult.Kind.allCases.count)
     var errors = [UInt64](repeating: 0, count: StatusCode.allCases.count)
     var latency = LatencyHistogram()
+
+    mutating func count(_ result: RequestResult, _ duration: TimeAmount?) {
+      results[Int(result.kind.rawValue)] += 1
+      if case .error = result.kind { errors[Int(result.code.rawValue)] += 1 }
+      if let duration { latency.record(nanoseconds: duration.nanoseconds) }
+    }
   }
 
   /// The raw values of `Consistency`, and 0 for a request without a level.
@@ -25,10 +31,7 @@ struct RequestCounters {
   mutating func count(_ request: RequestArrival, _ result: RequestResult, _ duration: TimeAmount?) {
     let key = Int(request.operation.rawValue) * Self.levels + Int(request.level?.rawValue ?? 0)
     if positions[key] < 0 { addSeries(for: request, key: key) }
-    let at = Int(positions[key])
-    series[at].results[Int(result.kind.rawValue)] += 1
-    if case .error = result.kind { series[at].errors[Int(result.code.rawValue)] += 1 }
-    if let duration { series[at].latency.record(nanoseconds: duration.nanoseconds) }
+    series[Int(positions[key])].count(result, duration)
   }
 
   @inline(never) private mutating func addSeries(for request: RequestArrival, key: Int) {

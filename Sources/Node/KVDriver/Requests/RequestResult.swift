@@ -16,6 +16,8 @@ package struct RequestResult: Sendable {
   package var code = StatusCode.ok
   /// False if the node refused the request without starting it.
   var wasStarted = true
+  /// Whether the reply has the result of an applied log entry.
+  var wasApplied = false
 
   init(_ kind: Kind) { self.kind = kind }
 
@@ -23,7 +25,9 @@ package struct RequestResult: Sendable {
 
   init(_ reply: Reply) {
     switch reply {
-    case .applied(let result, _): self.init(result)
+    case .applied(let result, _):
+      self.init(result)
+      wasApplied = true
     case .read(.record(nil), _): self.init(.notFound)
     case .read(.keyspaceDropped, _): self.init(error: .notFound)
     case .read(.tooLarge, _): self.init(error: .resourceExhausted)

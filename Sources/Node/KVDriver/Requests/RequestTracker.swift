@@ -61,20 +61,15 @@ struct RequestTracker {
     }
     for at in outputs.replies.indices {
       guard let request = inFlight.remove(outputs.replies[at].caller) else { continue }
-      let wasApplied = if case .applied = outputs.replies[at].reply { true } else { false }
       let result = RequestResult(outputs.replies[at].reply)
-      finish(FinishedRequest(request: request, result: result, end: now, wasApplied: wasApplied))
+      finish(FinishedRequest(request: request, result: result, end: now))
     }
     // This follows the replies, which belong to the previous batch of their group.
     for at in outputs.applies.indices { clock.applyStarted(outputs.applies[at].group, at: now) }
-    for at in outputs.reads.indices {
-      inFlight.update(outputs.reads[at].caller) { $0.readReleased = now }
-    }
+    for at in outputs.reads.indices { inFlight.readReleased(outputs.reads[at].caller, at: now) }
     guard !outputs.endedClients.isEmpty else { return }
     for request in inFlight.removeAll(of: outputs.endedClients) {
-      finish(
-        FinishedRequest(request: request, result: .init(.disconnected), end: now, wasApplied: false)
-      )
+      finish(FinishedRequest(request: request, result: .init(.disconnected), end: now))
     }
     outputs.endedClients.empty()
   }

@@ -71,7 +71,7 @@ package struct StageClock: Sendable {
       finished.result.wasStarted || end > request.admitted
     else { return unattributed }
     if mode == .ap { return [queued, (.replicas, end)] }
-    if request.arrival.operation.isWrite || finished.wasApplied {
+    if request.arrival.operation.isWrite || finished.result.wasApplied {
       // The leader's entry is in the first log write after the request's arrival.
       guard request.firstWrite < submitted else { return [(.queued, end)] }
       guard request.firstWrite >= submitted - Self.history else { return unattributed }
@@ -80,7 +80,7 @@ package struct StageClock: Sendable {
         (.queued, write.submitted), (.logSync, write.durable),
       ]
       guard write.durable <= end else { return logged }
-      guard finished.wasApplied else { return logged + [(.replication, end)] }
+      guard finished.result.wasApplied else { return logged + [(.replication, end)] }
       return logged + [(.replication, applyStarts[Int(group.rawValue)]), (.apply, end)]
     }
     guard let released = request.readReleased else {

@@ -18,8 +18,6 @@ package struct FinishedRequest: Sendable {
   package let request: TrackedRequest
   package let result: RequestResult
   package let end: Instant
-  /// Whether the reply has the result of an applied log entry.
-  let wasApplied: Bool
 
   package var duration: TimeAmount { end - request.arrival.time }
 }
