@@ -23,12 +23,17 @@ final class BackupIO<IO: NodeIO> {
     init(_ id: UInt64, now: Instant) { (self.id, lastUsed) = (id, now) }
   }
 
+  private static var endedLimit: Int { 1024 }
+
   private let runner: CoreRunner<IO>
   private let machines: StateMachines<IO.Store>
   private let gate: WriteGate<IO.Store>
   private let limits: DriverLimits
   /// Oldest first.
   private var attempts: [Attempt] = []
+  /// The latest attempts whose views were released. They get no views again, because a delayed
+  /// request would otherwise replace the ap view with one from after the cut.
+  private var ended: [UInt64] = []
   private var readsInFlight = 0
 
   init(
@@ -55,22 +60,31 @@ final class BackupIO<IO: NodeIO> {
       _ = use(id)
       reply(caller, .backup(.replicas(epochs: operation.epochs)))
     case .close:
-      attempts.removeAll { $0.id == id }
+      end(id)
       reply(caller, .backup(.replicas(epochs: [])))
     case .read(let group, let plane, let start): read(group, plane, from: start, of: id, caller)
     case .hold, .release: preconditionFailure("\(operation.request) must go to the Raft group")
     }
   }
 
-  func expire(now: Instant) { attempts.removeAll { now - $0.lastUsed >= limits.backupLease } }
+  func expire(now: Instant) {
+    for attempt in attempts where now - attempt.lastUsed >= limits.backupLease { end(attempt.id) }
+  }
 
   func closeAll() { attempts = [] }
 
+  private func end(_ id: UInt64) {
+    attempts.removeAll { $0.id == id }
+    if ended.count == Self.endedLimit { ended.removeFirst() }
+    ended.append(id)
+  }
+
   private func admit(_ id: UInt64) -> Attempt? {
     if let known = attempts.first(where: { $0.id == id }) { return known }
+    guard !ended.contains(id) else { return nil }
     if attempts.count >= limits.backupAttempts {
-      guard let idle = attempts.firstIndex(where: { !$0.hasReader }) else { return nil }
-      attempts.remove(at: idle)
+      guard let idle = attempts.first(where: { !$0.hasReader }) else { return nil }
+      end(idle.id)
     }
     attempts.append(Attempt(id, now: runner.io.now.instant))
     return attempts.last
@@ -85,7 +99,10 @@ final class BackupIO<IO: NodeIO> {
 
   private func open(_ operation: NodeOutputs.Backup) throws(StorageError) {
     guard let attempt = admit(operation.request.attempt) else {
-      let message = "backup limit reached (\(limits.backupAttempts)); wait for a backup to finish"
+      let message =
+        ended.contains(operation.request.attempt)
+        ? "the backup attempt has ended on this node; start a new one"
+        : "backup limit reached (\(limits.backupAttempts)); wait for a backup to finish"
       return fail(operation.caller, .failedPrecondition, message)
     }
     // A resent request may arrive after the release, so it must not replace the view.

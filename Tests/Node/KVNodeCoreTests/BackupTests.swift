@@ -146,6 +146,21 @@ import Testing
     #expect(try keys(attempt: 1) != nil && keys(attempt: 2) == nil && keys(attempt: 9) != nil)
   }
 
+  @Test func aDelayedRequestOpensNoViewForAnAttemptThatHasEnded() throws {
+    func opens(_ attempt: UInt64) throws -> Bool {
+      if case .backup? = try ask(.open, attempt: attempt) { true } else { false }
+    }
+    // The fifth attempt replaces the first.
+    for attempt: UInt64 in 1...5 { #expect(try opens(attempt)) }
+    #expect(try !opens(1))
+    _ = try ask(.close, attempt: 2)
+    try commit(.hold(group), attempt: 2)
+    #expect(try keys(attempt: 2) == nil)
+    cluster.milliseconds += 31_000
+    try cluster.run(milliseconds: 10)
+    #expect(try !opens(3))
+  }
+
   @Test func theAPViewHasWritesThatWereAcknowledgedBeforeTheyWereApplied() throws {
     let create = MetaCommand.createKeyspace(
       name: "notes", mode: .ap, quorum: APSettings(isPeriodic: true))
