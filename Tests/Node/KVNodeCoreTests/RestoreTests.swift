@@ -236,6 +236,26 @@ import Testing
     #expect(refusal == .restoreRefused(.hasKeyspaces))
   }
 
+  @Test func stepsThatReachTheInternalKeyspacesAreRejected() throws {
+    func expectRejection(_ step: RestoreEntry.Step) throws {
+      let reason: Reason? =
+        if case .failed(let failure)? = try ask(request(step)) { failure.reason } else { nil }
+      #expect(reason == .malformed, "\(step)")
+    }
+    let exposed = KeyspaceDescriptor(id: .sagaState, name: "state", mode: .cp)
+    try send(.start(backup: 9, versionBase: base), .lock)
+    try expectRejection(.install([exposed], dropped: [], next: KeyspaceID(4)))
+    try expectRejection(.install([carts, carts], dropped: [], next: KeyspaceID(4)))
+    try expectRejection(.install([carts], dropped: [.sagas], next: KeyspaceID(4)))
+    try expectRejection(.install([carts], dropped: [], next: .sagas))
+    try startLoading()
+    try send(.resume)
+    try expectRejection(
+      .activate(
+        .init(versionBase: base, logTimeMilliseconds: 1, elapsedMilliseconds: 0, dropped: [.sagas]))
+    )
+  }
+
   @Test func anAPRowOfAnotherPolicyIsRejected() throws {
     try startLoading()
     guard case .failed(let failure)? = try ask(apRow(.siblings)) else {

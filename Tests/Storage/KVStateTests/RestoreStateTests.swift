@@ -123,6 +123,32 @@ import Testing
     #expect(try target.apply(lock) == .restoreRefused(.notEmpty))
   }
 
+  @Test func aSagaRowThatWouldStopTheNodeLaterIsRejected() throws {
+    var target = try stage()
+    try target.apply(lock)
+    func result(_ keyspace: KeyspaceID, _ key: Bytes, _ encode: (inout ByteWriter) -> Void) throws
+      -> CommandResult
+    {
+      var (page, writer) = (BackupPage(), ByteWriter())
+      RecordFormat.appendHeader(version: LogIndex(1), to: &writer)
+      encode(&writer)
+      page.append(.init(keyspace: keyspace, key: key, value: writer.take()))
+      return try target.apply(Self.entry(.rows(page.encoded)))
+    }
+    let refused = CommandResult.restoreRefused(.invalidRows)
+    // The retention time is added to the end time.
+    #expect(try result(.sagaState, Bytes([8, 115])) { $0.append(UInt64.max) } == refused)
+    #expect(try result(.sagaState, Bytes([8, 115])) { $0.append(UInt64(5)) } == .done)
+    for keyspace in [KeyspaceID.sagas, .sagaState, .default] {
+      let saga = SagaRecord(
+        SagaID(createdMilliseconds: 1, name: "s"), digest: 1,
+        [SagaOperation(keyspace, "k", .put(value: "v"), role: .pivot)],
+        run: SagaRun(coordinator: sagaGroup, index: LogIndex(1)), milliseconds: 1)
+      let found = try result(.sagas, "s") { saga.encode(into: &$0) }
+      #expect(found == (keyspace == .default ? .done : refused))
+    }
+  }
+
   @Test(arguments: [KeyspaceID.default, .sagas, .sagaState])
   func aRowThatCannotBeLoadedIsRejected(keyspace: KeyspaceID) throws {
     var writer = ByteWriter()

@@ -53,6 +53,9 @@ enum RestoreRoute {
     }
     switch request {
     case .entry(let entry):
+      if let problem = problem(with: entry.step, map) {
+        return .refused(Refusals.malformed("invalid restore step: \(problem)"))
+      }
       var writer = ByteWriter()
       Command(session: .none, body: .restore(entry)).encode(into: &writer)
       return .restore(group, .entry(writer.take()))
@@ -65,6 +68,26 @@ enum RestoreRoute {
       }
     case .apEnd(_, let stable, let clock, let purge):
       return .restore(group, .ap(.end(stable: stable, clock: clock, purge)))
+    }
+  }
+
+  /// Rejects a step that would let clients write to the internal keyspaces, or would drop them.
+  private static func problem(with step: RestoreEntry.Step, _ map: ClusterMap) -> String? {
+    switch step {
+    case .install(let keyspaces, let dropped, let next):
+      let ids = keyspaces.map(\.id)
+      guard next.rawValue < 1 << 31, dropped.ranges.last?.upperBound ?? 0 < next.rawValue,
+        ids.allSatisfy({ $0 < next && !dropped.contains($0) }), Set(ids).count == ids.count
+      else { return "a keyspace ID is repeated or out of range" }
+      guard Set(keyspaces.map(\.name)).count == ids.count else {
+        return "a keyspace name is repeated"
+      }
+      return keyspaces.compactMap { KeyspaceDescriptor.problem(withName: $0.name) }.first
+    case .activate(let activation):
+      let matches =
+        activation.dropped == map.dropped && activation.versionBase == map.restore?.versionBase
+      return matches ? nil : "the version base or the dropped keyspaces differ from the cluster map"
+    case .start, .resume, .cancel, .finish, .lock, .rows, .unlock: return nil
     }
   }
 }

@@ -1,6 +1,7 @@
 package import KVBase
 package import KVCommand
 package import KVLeaderless
+internal import KVSaga
 
 /// Decodes the rows of a backup for a restore. A row that passes can be stored and loaded safely.
 package enum RestoredRows {
@@ -16,6 +17,27 @@ package enum RestoredRows {
     let sagaRows = page.rows.filter(\.isSagaRow)
     guard (try? SagaTable(.meta, ReplicaLimits(), rows: sagaRows)) != nil else {
       throw .invalid("saga row")
+    }
+    // Apply rules increment these numbers, and rely on the checks that preceded the saga's start.
+    for (row, record) in zip(page.rows, records) where row.isSagaRow {
+      if row.keyspace == .sagaState {
+        guard row.key[0] == SagaRowName.Kind.endTime.rawValue else { continue }
+        var reader = ByteReader(record.value)
+        guard try reader.read(UInt64.self) < 1 << 62 else { throw .invalid("end time of a saga") }
+        continue
+      }
+      guard try EndedSaga.read(record.value) == nil else { continue }
+      let saga = try SagaRecord(decoding: record.value)
+      var isValid = saga.id.name == row.key && saga.runs < 1 << 31
+      if case .running(let running) = saga.state, running.attempt >= 1 << 31 { isValid = false }
+      for (at, step) in saga.operations.enumerated() {
+        if step.keyspace >= .sagas { isValid = false }
+        if case .add(let add) = step.mutation, add.delta == .min { isValid = false }
+        for case .answer(let earlier, _) in step.value?.pieces ?? [] where earlier >= at {
+          isValid = false
+        }
+      }
+      guard isValid else { throw .invalid("saga record") }
     }
     return records
   }
