@@ -78,8 +78,9 @@ package struct APEngine: Sendable {
       }
     }
     // Also drop keyspaces that this node never saw in a cluster map, because other coordinators may
-    // have written to them on this node.
-    for gone in map.dropped.subtracting(dropped ?? map.dropped, limit: .max)
+    // have written to them on this node. A backup's dropped keyspaces were never in this cluster.
+    let known = map.restore == nil ? dropped ?? map.dropped : map.dropped
+    for gone in map.dropped.subtracting(known, limit: .max)
     where keyspaces.first(where: { $0.id == gone })?.mode != .cp {
       for at in replicas.indices where replicas[at] != nil {
         touch(at)
