@@ -35,6 +35,7 @@ final class HealthMonitor: Sendable {
     /// See `NodeReport.waitsFor`.
     var waitsFor = ""
     var memberState: MemberRecord.State?
+    var isRestoring = false
   }
 
   private struct State {
@@ -81,6 +82,7 @@ final class HealthMonitor: Sendable {
     case .leaving: notReady("leaving", "the node is being removed from the cluster")
     case .active, nil: break
     }
+    if state.sample.isRestoring { notReady("restoring", RestoreRefusal.inProgress.text) }
     let waitsFor = state.sample.waitsFor
     if !state.sample.canServe {
       notReady(

@@ -148,7 +148,8 @@ actor Worker {
     guard !hasStopped else { return }
     let sample = driver.withCore { [node = configuration.node.node] core, _ in
       HealthMonitor.Sample(
-        canServe: core.canServe, waitsFor: core.waitsFor, memberState: core.map.member(node)?.state)
+        canServe: core.canServe, waitsFor: core.waitsFor, memberState: core.map.member(node)?.state,
+        isRestoring: core.map.restore != nil)
     }
     healthMonitor.record(sample, now: SystemClock.instant())
   }

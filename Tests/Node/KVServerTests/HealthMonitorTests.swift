@@ -8,6 +8,12 @@ import Testing
   private let monitor = HealthMonitor()
   private let serving = HealthMonitor.Sample(canServe: true, memberState: .active)
 
+  @Test func aNodeIsLiveButNotReadyDuringARestore() {
+    monitor.record(.init(canServe: true, isRestoring: true), now: .zero)
+    let health = monitor.health(now: .zero)
+    #expect(health.notReady.map(\.code) == ["restoring"] && health.notLive.isEmpty)
+  }
+
   /// Returns the codes of the liveness check and of the readiness check.
   private func codes(after time: TimeAmount) -> [[String]] {
     let health = monitor.health(now: .zero + time)
