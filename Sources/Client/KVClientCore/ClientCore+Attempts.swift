@@ -153,6 +153,8 @@ extension ClientCore {
         problem +=
           "; 'default' is \(keyspace.mode == .cp ? "a cp" : "an ap") keyspace (in kvctl, select"
         problem += " another with -k NAME)"
+        // A restore may have changed its mode since the map was fetched.
+        if keyspace.mode == .cp, routes.view?.map.hasHadAPKeyspace == false { fetchMap(now) }
       }
       fail(
         slot, Failure(.invalidArgument, .wrongMode, notStarted: true, problem), now, &outputs)

@@ -65,6 +65,16 @@ extension ClientCore {
       (.page, .read(.keyspaceDropped, _)), (.get, .applied(.keyspaceDropped, _)),
       (.gets, .applied(.keyspaceDropped, _)), (.page, .applied(.keyspaceDropped, _)):
       keyspaceDropped(slot, now, &outputs)
+    // A restore has made `default` an ap keyspace. Resending a write would store it again.
+    case (.mutate, .stored) where calls[slot].keyspace == .default,
+      (.get, .values) where calls[slot].keyspace == .default:
+      fetchMap(now)
+      handleAPReply(slot, reply, by: peer, now, &outputs)
+    case (.gets, .valuesOfKeys) where calls[slot].keyspace == .default,
+      (.page, .keyPage) where calls[slot].keyspace == .default:
+      fetchMap(now)
+      let message = "keyspace mode changed: a restore has made 'default' an ap keyspace; retry"
+      fail(slot, Failure(.unavailable, .wrongMode, notStarted: true, message), now, &outputs)
     case (.map, .map(let view)):
       if let problem = mapArrived(slot, view, now, &outputs) {
         protocolViolation(slot, problem, by: peer, now, &outputs)

@@ -113,6 +113,21 @@ import Testing
     }
   }
 
+  @Test(arguments: [put, get, .scan(ScanQuery())], [nil, Consistency.one])
+  func theClientLearnsThatARestoreMadeDefaultAP(first: ClientOperation, level: Consistency?) {
+    let cluster = FakeCluster()
+    _ = cluster.run(Self.get)
+    cluster.view.map.keyspaces[0].mode = .ap
+    let options = CallOptions(consistency: level)
+    _ = cluster.run(first, options)
+    #expect(cluster.received.count(where: { $0.command != nil }) <= 1)
+    cluster.advance(milliseconds: 1_000)
+    guard case .stored = cluster.run(Self.put, options) else {
+      Issue.record("\(cluster.completions)")
+      return
+    }
+  }
+
   @Test func aKeyspaceIsCreatedWithItsSettings() {
     let cluster = FakeCluster()
     let settings = APSettings(conflict: .lastWriteWins, level: .one, isPeriodic: true)
