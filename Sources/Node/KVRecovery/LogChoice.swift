@@ -30,6 +30,9 @@ package struct LogChoice: Hashable, Sendable {
   /// write.
   package let isComplete: Bool
 
+  /// The last entry that a survivor knows to be committed.
+  var confirmedIndex: LogIndex { LogIndex(lastIndex.rawValue - unconfirmedEntries) }
+
   /// Chooses the most up-to-date log: by last term, then by last index (Raft paper §5.4.1). Returns
   /// `nil` if no survivor has an entry.
   init?(among replicas: [SurvivingLog]) {

@@ -89,8 +89,10 @@ package final class Recovery {
       }
     }
     guard let choice = LogChoice(among: logs) else { return nil }
-    let state = try survivors[choice.survivor].applyWholeLog(of: group)
-    return (state, .init(choice: choice, lastEntryMilliseconds: state.progress.logTimeMilliseconds))
+    let survivor = survivors[choice.survivor]
+    let time = try survivor.logTime(of: group, at: choice.confirmedIndex)
+    let state = try survivor.applyWholeLog(of: group)
+    return (state, .init(choice: choice, confirmedMilliseconds: time))
   }
 
   private static func apChoice(_ partition: PartitionID, _ survivors: [Survivor]) -> APChoice? {

@@ -4,8 +4,9 @@ package import KVBase
 package struct RecoveryReport: Sendable {
   package struct Group: Sendable {
     package var choice: LogChoice
-    /// The log time of the last surviving entry.
-    package var lastEntryMilliseconds: UInt64
+    /// The log time of the last entry that is known to be committed. Later entries may be from a
+    /// deposed leader, whose successor acknowledged other writes in the meantime.
+    package var confirmedMilliseconds: UInt64
   }
 
   package struct Partition: Sendable {

@@ -74,11 +74,11 @@ struct SagaRepair: Sendable {
   ) {
     if let outcome = Self.decidedOutcome(of: record) {
       let isTorn = outcome != .compensated && hasLostStep(record)
-      if isTorn || outcome == .compensated && hasLostCompensation(record) {
-        note(record, .incomplete)
-      }
-      // A saga that is releasing its keys can always finish.
-      if record.outcome == nil { continuing.insert(record.run) }
+      let isUncompensated = outcome == .compensated && hasLostCompensation(record)
+      if isTorn || isUncompensated { note(record, .incomplete) }
+      // A saga that is releasing its keys can always finish. However, the release would publish a
+      // pending value whose compensation was lost, so recovery removes those locks itself.
+      if record.outcome == nil, !isUncompensated { continuing.insert(record.run) }
     } else if claims.allSatisfy({ $0.run == record.run }), participantsAgree(with: record) {
       continuing.insert(record.run)
       note(record, .continues)

@@ -35,11 +35,17 @@ package final class SourceDirectory {
     for folder in ["log", "state"] {
       names += try Files.names(in: "\(path)/\(folder)").map { "\(folder)/\($0)" }
     }
-    return names.compactMap { name in
+    var files: [(name: String, status: stat)] = []
+    for name in names {
       var status = stat()
-      guard unsafe stat("\(path)/\(name)", &status) == 0 else { return nil }
-      return status.st_mode & S_IFMT == S_IFREG ? (name, status) : nil
+      if unsafe stat("\(path)/\(name)", &status) == 0 {
+        if status.st_mode & S_IFMT == S_IFREG { files.append((name, status)) }
+      } else if case let code = errno, code != ENOENT || !Self.smallFiles.contains(name) {
+        // A copy without the last log segment could look like an intact, shorter log.
+        throw Self.failure("cannot read \(path)/\(name)", code: code)
+      }
     }
+    return files
   }
 
   /// RocksDB never modifies a table file, so a hard link can replace its copy. Log segments are

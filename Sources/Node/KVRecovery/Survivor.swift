@@ -50,6 +50,15 @@ final class Survivor {
 
   // MARK: Raft groups
 
+  /// Returns the log time at `index`, which must not be below the replica's applied index.
+  func logTime(of group: GroupID, at index: LogIndex) throws(StorageError) -> UInt64 {
+    guard let status = replica(of: group)?.status else { throw .misuse("no replica of \(group)") }
+    guard index > status.appliedIndex else { return status.logTimeMilliseconds }
+    let entries = try stores.log.read(
+      group, from: index, through: index, maxBytes: NodeLimits.applyBytes)
+    return max(status.logTimeMilliseconds, entries.last?.logTimeMilliseconds ?? 0)
+  }
+
   /// Applies every entry of the group's log, committed or not. A version entry follows, so that a
   /// directory of an earlier release yields the current formats.
   func applyWholeLog(of group: GroupID) throws(StorageError) -> RecoveredGroup {

@@ -66,8 +66,14 @@ struct RecoverCommand {
     isDryRun = settings.isOn("dry-run")
     node = isDryRun || settings.isOn("backup-only") ? nil : try RecoveredNode(settings)
     let outputs = [backup] + (node.map { [$0.directory] } ?? [])
+    // A survivor's log and state may be links to other disks.
+    let inputs = sources.flatMap { [$0, $0 + "/log", $0 + "/state"] }
+    let scratch = "\(backup)/\(Self.scratchName)"
+    if let input = inputs.first(where: { Self.resolved($0).starts(with: Self.resolved(scratch)) }) {
+      throw UsageError("\(input) must be outside \(scratch), which this command deletes")
+    }
     for (at, output) in outputs.enumerated() {
-      let others = sources + outputs.indices.filter { $0 != at }.map { outputs[$0] }
+      let others = inputs + outputs.indices.filter { $0 != at }.map { outputs[$0] }
       if let other = others.first(where: { Self.resolved(output).starts(with: Self.resolved($0)) })
       {
         throw UsageError("\(output) must be outside \(other): choose a separate directory")

@@ -32,7 +32,7 @@ struct RecoveryListing {
     let rows = ([("meta", report.meta)] + partitions).map { name, group -> [String] in
       guard let group else { return [name, "none", "-", "-", "everything"] }
       let choice = group.choice
-      let since = group.lastEntryMilliseconds
+      let since = group.confirmedMilliseconds
       let tail = since == 0 ? "any write" : "writes after \(Self.time(since))"
       return [
         name, "node \(choice.node.rawValue)", "\(choice.lastIndex)", "\(choice.unconfirmedEntries)",

@@ -61,6 +61,11 @@ import Testing
     try files.moveItem(atPath: later + "/log", toPath: survivor + "/log")
     try nodes.stopAll()
 
+    try files.createSymbolicLink(atPath: survivor + "/log/gone", withDestinationPath: "missing")
+    let unreadable = try recover(nodes, from: [survivor], "--dry-run")
+    #expect(unreadable.code == 1 && unreadable.text.contains("log/gone"), "\(unreadable.text)")
+    try files.removeItem(atPath: survivor + "/log/gone")
+
     let before = try contents(of: survivor)
     let plan = try recover(nodes, from: [survivor], "--dry-run")
     #expect(plan.code == 0 && plan.text.contains("writes after 20"), "\(plan.text)")
@@ -156,5 +161,18 @@ import Testing
     let result = try recover(nodes, from: [nodes.folder], "--yes")
     #expect(result.code == 2 && result.text.contains("must be outside"), "\(result.text)")
     #expect(try files.contentsOfDirectory(atPath: nodes.folder) == [])
+  }
+
+  @Test func aSurvivorInTheScratchFolderOrWithAnOutputInItsLogIsRefused() throws {
+    let nodes = try RealNodes(1...1)
+    let (inScratch, linked) = (nodes.folder + "/backup/recovery-scratch/1", nodes.folder + "/old")
+    for path in [inScratch, linked] {
+      try files.createDirectory(atPath: path, withIntermediateDirectories: true)
+    }
+    try files.createSymbolicLink(atPath: linked + "/log", withDestinationPath: "../backup")
+    for survivor in [inScratch, linked] {
+      let result = try recover(nodes, from: [survivor], "--yes")
+      #expect(result.code == 2 && result.text.contains("must be outside"), "\(result.text)")
+    }
   }
 }

@@ -38,6 +38,7 @@ private func replicas(_ nodes: [UInt32]) -> [ReplicaID] {
     ]
     #expect(LogChoice(among: logs)?.unconfirmedEntries == 1)
     #expect(LogChoice(among: [logs[0]])?.unconfirmedEntries == 3)
+    #expect(LogChoice(among: logs)?.confirmedIndex == LogIndex(3))
   }
 
   @Test func anEmptyLogIsNotASurvivor() { #expect(LogChoice(among: [log(1, terms: [])]) == nil) }

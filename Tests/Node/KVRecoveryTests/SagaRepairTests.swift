@@ -120,6 +120,16 @@ import Testing
     }
   }
 
+  @Test func aValueWhoseCompensationWasLostIsNotPublished() {
+    var before = inventories([1, 1, 0])
+    before[0].sagas[0].record.execute(.abort)
+    before[0].sagas[0].record.handleUndoResponse(0, .undone)
+    let repair = SagaRepair(before)
+    #expect(repair.suspects.map(\.finding) == [.incomplete])
+    #expect(repair.changes[1].contains { $0.name.key == before[1].keys[0].row && $0.record == nil })
+    #expect(!repair.changes[1].contains { $0.name.key == keys[0] })
+  }
+
   @Test func aParticipantMentionsIndexesThatItsCoordinatorHasLost() {
     #expect(inventories([0, 3, 0])[1].highestMentioned == LogIndex(5))
   }
