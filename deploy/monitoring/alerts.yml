@@ -211,6 +211,7 @@ groups:
           max by (job) (kv_moves_in_progress) > 0
           and max by (job) (changes(kv_cluster_map_epoch[15m])) == 0
           and sum by (job) (rate(kv_replica_received_bytes_total[15m])) == 0
+          unless max by (job) (kv_moves_paused) == 1
         for: 30m
         labels: {severity: warning}
         annotations:

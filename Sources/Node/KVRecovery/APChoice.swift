@@ -1,6 +1,5 @@
 package import KVBase
 internal import KVCommand
-internal import KVLeaderless
 internal import KVState
 
 /// A survivor's ap replica of one partition.
@@ -41,20 +40,4 @@ package struct APChoice: Sendable {
   package var nodes: [NodeID] { replicas.map(\.node) }
   /// Every write up to this time survives.
   package var stable: HybridTime { replicas.map(\.status.stable).max() ?? .zero }
-  private var purge: PurgePoints { replicas.reduce(PurgePoints()) { $0.union($1.status.purge) } }
-
-  /// Merges one key's records, which are in the order of `replicas`. A replica without the key may
-  /// have purged its tombstone, so it takes part with an empty record. Returns `nil` if nothing is
-  /// left.
-  func merge(_ records: [APRecord?], policy: ConflictPolicy) -> APRecord? {
-    var merged: APRecord?
-    var floor = HybridTime.zero
-    for (replica, found) in zip(replicas, records) {
-      let (record, stable) = (found ?? APRecord(policy), replica.status.stable)
-      merged = merged?.merged(with: record, floor: floor, otherFloor: stable) ?? record
-      floor = max(floor, stable)
-    }
-    merged?.trim(through: floor, purge: purge)
-    return merged?.isEmpty == false ? merged : nil
-  }
 }

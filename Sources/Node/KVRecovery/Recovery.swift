@@ -152,8 +152,9 @@ package final class Recovery {
       var ap = try BackupFileWriter(partition, .ap, in: directory)
       if let choice = report.partitions[at].ap {
         for keyspace in keyspaces where keyspace.mode == .ap {
-          var merge = APMerge(partition, keyspace, choice, survivors)
-          while let row = try merge.next() { try ap.append(row) }
+          let holders = choice.replicas.map { survivors[$0.survivor] }
+          var merged = try SurvivingAPRows(partition, keyspace, holders)
+          while let row = try merged.next() { try ap.append(row) }
         }
       }
       var entry = BackupManifest.Partition()

@@ -70,11 +70,6 @@ private func replicas(_ nodes: [UInt32]) -> [ReplicaID] {
       replicas: ReplicaSet(epoch: Epoch(1), voters: replicas([1, 2, 3])))
   }
 
-  private func record(at time: UInt64, _ value: Bytes?) -> APRecord {
-    let version = Version(time: HybridTime(time), replica: ReplicaID(node: NodeID(1)))
-    return APRecord(.lastWriteWins, live: [VersionedValue(version, value)])
-  }
-
   @Test func blankAndHalfCopiedReplicasCountOnlyAsALastResort() {
     let (full, blank, copying) = (replica(1, latest: 9), replica(2), replica(4, latest: 9))
     #expect(APChoice(among: [full, blank, copying])?.nodes == [NodeID(1)])
@@ -82,18 +77,6 @@ private func replicas(_ nodes: [UInt32]) -> [ReplicaID] {
     #expect(APChoice(among: [blank])?.isPartial == false)
     #expect(APChoice(among: [replica(4)]) == nil)
     #expect(APChoice(among: [replica(4, stable: 5, latest: 9)])?.isPartial == false)
-  }
-
-  @Test func aPurgedDeletionStaysDeletedAndRecentWritesSurvive() throws {
-    let survivors = [replica(1, stable: 10, latest: 30), replica(2, stable: 20, latest: 30)]
-    let choice = try #require(APChoice(among: survivors))
-    func merge(_ records: APRecord?...) -> APRecord? {
-      choice.merge(records, policy: .lastWriteWins)
-    }
-    #expect(merge(record(at: 5, "deleted"), nil) == nil)
-    #expect(merge(record(at: 25, "new"), record(at: 5, "old")) == record(at: 25, "new"))
-    #expect(merge(nil, record(at: 15, "missed")) == record(at: 15, "missed"))
-    #expect(merge(record(at: 5, "old"), record(at: 25, nil)) == record(at: 25, nil))
   }
 }
 
