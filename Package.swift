@@ -140,7 +140,8 @@ let package = Package(
       "KVServer", in: .node,
       ["KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc", "KVTracing"]),
     library("KVRecovery", in: .node, ["KVDriver", "KVRocks", "KVFiles", "KVBackup"]),
-    library("KVSimulator", in: .simulation, ["KVDriver", "KVClientCore", "JepsenHistory"]),
+    library(
+      "KVSimulator", in: .simulation, ["KVDriver", "KVClientCore", "KVBackup", "JepsenHistory"]),
     library("KVClient", in: .client, ["KVClientCore", "KVLoop", "KVSaga"]),
     // Layer 6.
     library("KVClientFoundation", in: .client, ["KVClient"]),

@@ -190,6 +190,10 @@ enum SelfTestCatalogue {
     .elapsedCountedTwice: "a new leader adds the time before its election to the elapsed time",
     .idStartsAnew: "a duplicate start request runs a saga again after the saga's record is purged",
     .upgradeHoldIgnored: "the cluster version rises although a node holds the upgrade",
+    .lateReleaseAccepted:
+      "a backup's cut is accepted although writes were committed during its hold",
+    .tooFewViewsAccepted:
+      "a backup is accepted with the views of only a minority of the ap replicas",
     .diskReadsUnbounded: "client reads from disk start at once, however many are running",
     .lookupsUnbounded: "lookups for entries that wait to be applied ignore their memory limit",
     .batchesUnbounded: "apply batches ignore their size limit",

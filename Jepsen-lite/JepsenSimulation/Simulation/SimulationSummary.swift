@@ -13,6 +13,7 @@ struct SimulationSummary: Sendable {
   private var slowestRecovery: UInt64 = 0
   private var changesMembers = false
   private var abortsMoves = false
+  private var takesBackups = false
 
   init() {}
 
@@ -38,6 +39,7 @@ struct SimulationSummary: Sendable {
     kinds = OperationKind.issued(in: report.profile)
     abortsMoves = SimulationProfile.named(report.profile)?.interferesWithMoves ?? false
     changesMembers = SimulationProfile.named(report.profile)?.changesMembers ?? false
+    takesBackups = SimulationProfile.named(report.profile)?.takesBackups ?? false
     runs += 1
     if !report.violations.isEmpty { violated.append(report.seed) }
     if !report.undecided.isEmpty { undecided.append(report.seed) }
@@ -76,6 +78,9 @@ struct SimulationSummary: Sendable {
     if abortsMoves, counts.runsWithAborts < UInt64(runs / 4) {
       found.append(
         "too few runs tested an aborted replica move: \(counts.runsWithAborts) of \(runs)")
+    }
+    if takesBackups, counts.acceptedCuts < UInt64(runs) {
+      found.append("too few backup cuts were accepted: \(counts.acceptedCuts) in \(runs) runs")
     }
     if kinds.contains(.saga), counts.sagas["completed", default: 0] == 0 {
       found.append("no saga was completed")
@@ -118,6 +123,11 @@ struct SimulationSummary: Sendable {
     if !counts.sagas.isEmpty {
       let sagas = counts.sagas.sorted { $0.key < $1.key }.map { "\($0.key) \($0.value)" }
       lines.append("sagas: " + sagas.joined(separator: ", "))
+    }
+    if takesBackups {
+      lines.append(
+        "backup cuts: \(counts.acceptedCuts) accepted, \(counts.invalidCuts) invalid, "
+          + "\(counts.abandonedCuts) abandoned")
     }
     // A profile without clients has no nodes either, so the remaining lines do not apply.
     guard !kinds.isEmpty else { return lines }

@@ -321,6 +321,13 @@
   /// The meta group's leader raises the cluster version although another node holds the upgrade.
   case upgradeHoldIgnored
 
+  // Backups.
+
+  /// A cut is accepted although a group committed other entries between its hold and its release.
+  case lateReleaseAccepted
+  /// A cut is accepted with the ap views of fewer than a majority of a partition's replicas.
+  case tooFewViewsAccepted
+
   // The driver.
 
   /// The driver starts every client read from disk at once, however many are already running.

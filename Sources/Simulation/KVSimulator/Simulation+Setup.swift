@@ -93,20 +93,36 @@ extension Simulation {
     return (Int(random.below(5)), 1_000_000_000 + random.below(5_000_000_000))
   }
 
+  private static func clientSettings(_ profile: SimulationProfile) -> ClientSettings {
+    let endpoints = (0..<profile.nodes).map { Endpoint(address: Transports.address(of: $0)) }
+    var settings = ClientSettings(endpoints: endpoints)
+    // Another cluster's node may occupy an address during the first call, which must not fail the
+    // workload. Dialing all endpoints would also change the run of every recorded seed.
+    settings.comparisonWait = nil
+    return settings
+  }
+
+  /// Returns the client of the `BackupOperator`. Its index follows those of the workload's clients.
+  static func makeBackupClient(
+    _ profile: SimulationProfile, _ random: inout SeededRandom
+  ) -> SimulatedClient {
+    let index = profile.workload.clients
+    return SimulatedClient(
+      index: index, endpoint: profile.nodes + index, pinnedNode: nil, lanes: profile.workload.lanes,
+      groups: profile.groups, settings: clientSettings(profile), clockAhead: 0,
+      random: random.fork())
+  }
+
   static func makeClients(
     _ world: World, _ random: inout SeededRandom
   ) -> ClientRunner {
     let profile = world.options.profile
-    let endpoints = (0..<profile.nodes).map { Endpoint(address: Transports.address(of: $0)) }
     // By default a client sends ap requests to the partition's first replica. In some runs each
     // client is pinned to one node instead, so that every node acts as a coordinator.
     let pinsClients =
       profile.apSettings != nil && random.chance(1, in: 2) && !profile.changesMembers
     let clients = (0..<profile.workload.clients).map { index in
-      var settings = ClientSettings(endpoints: endpoints)
-      // Another cluster's node may occupy an address during the first call, which must not fail
-      // the workload. Dialing all endpoints would also change the run of every recorded seed.
-      settings.comparisonWait = nil
+      var settings = clientSettings(profile)
       // Every second client has a short attempt timeout, so that it retries requests that were
       // already applied.
       if index % 2 == 1 { settings.attemptTimeout = .milliseconds(120) }

@@ -17,6 +17,7 @@ import KVWire
 /// | `FaultInjector` | executes the fault plan | `World`, nodes |
 /// | `MemberOperator`, `AddressOperator` | membership and address changes | `World`, nodes |
 /// | `UpgradeOperator` | releases upgrade holds | `World`, nodes |
+/// | `BackupOperator` | takes backups and checks them | `World` |
 /// | `Recovery` | conditions that must hold after healing | reads all |
 ///
 /// Nodes and clients communicate only through the simulated network.
@@ -32,6 +33,7 @@ package final class Simulation {
   private var faults: FaultInjector
   private var members: MemberOperator
   private var addresses: AddressOperator?
+  private var backups: BackupOperator?
   /// When a node last lost power during a log write. That can be long after the fault has ended,
   /// because the power loss waits for the node's next write.
   private var lastPowerLoss: UInt64 = 0
@@ -52,7 +54,7 @@ package final class Simulation {
     var faultRandom = random.fork()
     let muting = LeaderMuting(nodes: profile.nodes, random: faultRandom.fork())
     let transports = Transports(
-      nodes: profile.nodes, clients: profile.workload.clients,
+      nodes: profile.nodes, clients: profile.workload.clients + (profile.takesBackups ? 1 : 0),
       latenessNanoseconds: profile.latenessNanoseconds, random: random.fork())
     world = World(options, transports: transports, muting: muting)
     nodes = try Self.makeNodes(world, &random)
@@ -60,6 +62,9 @@ package final class Simulation {
     members = MemberOperator(
       nodes, options)
     if profile.changesAddresses { addresses = try AddressOperator(nodes, options) }
+    if profile.takesBackups {
+      backups = BackupOperator(Self.makeBackupClient(profile, &random), nodes: nodes)
+    }
     faults = FaultInjector(plan, nodes: nodes, random: faultRandom)
   }
 
@@ -77,6 +82,7 @@ package final class Simulation {
     if profile.changesMembers { world.schedule(.memberOperatorStep, at: 1_000_000_000) }
     if profile.changesAddresses { world.schedule(.addressOperatorStep, at: 1_000_000_000) }
     if profile.upgrades { world.schedule(.upgradeOperatorStep, at: UpgradeOperator.stepInterval) }
+    if profile.takesBackups { world.schedule(.backupOperatorStep, at: 500_000_000) }
     if let (node, time) = world.options.powerLoss {
       runUntil(time)
       nodes[node].stop(losesPower: true)
@@ -164,6 +170,7 @@ package final class Simulation {
       running(life)?.stop(losesPower: true)
     case .drainCheck(let life, let giveUpAt):
       running(life)?.stopWhenDrained(giveUpAt: giveUpAt)
+    case .clientWake(let index) where index == backups?.client.index: backups?.wake(world)
     case .clientWake(let index): clients.wake(index, world)
     case .clientNextOperation(let index, let lane):
       clients.startNextOperation(index, lane: lane, world)
@@ -174,6 +181,7 @@ package final class Simulation {
     case .memberOperatorStep: members.act(world)
     case .addressOperatorStep: addresses?.act(world)
     case .upgradeOperatorStep: UpgradeOperator(nodes: nodes).act(world)
+    case .backupOperatorStep: backups?.act(world)
     case .datagram(let node, let payload): receive(.node(node, .datagram(payload)))
     case .flap(let index, let isBlocked): faults.flap(index, isBlocked: isBlocked, world)
     }
@@ -182,6 +190,8 @@ package final class Simulation {
   private func receive(_ arrival: Arrival) {
     if addresses?.intercept(arrival, world) ?? false { return }
     switch arrival {
+    case .client(let index, let arrival) where index == backups?.client.index:
+      backups?.receive(arrival, world)
     case .client(let index, let arrival): clients.receive(arrival, at: index, world)
     case .node(let index, .closed(let connection, let isRefused, _)):
       nodes[index].enqueue(.core(.closed(connection, isRefused: isRefused)))

@@ -24,6 +24,7 @@ enum SimulationEvent {
   case memberOperatorStep
   case addressOperatorStep
   case upgradeOperatorStep
+  case backupOperatorStep
   case datagram(to: Int, Bytes)
   case flap(fault: Int, isBlocked: Bool)
 }

@@ -4,7 +4,8 @@ extension SimulationProfile {
     "sessions", "links", "forming", "stale", "ap", "ap-siblings", "ap-away", "ap-deleted",
     "ap-clocks", "ap-periodic", "ap-sagas", "ap-members", "pressure", "succession", "disk-queue",
     "sagas", "restored", "ap-restored", "upgrade", "ap-upgrade", "full", "ap-full", "saga-full",
-    "members", "replaced", "saga-members", "aborts", "ap-aborts", "addresses", SagaRulesRun.profile,
+    "members", "replaced", "saga-members", "aborts", "ap-aborts", "addresses", "backup",
+    "ap-backup", SagaRulesRun.profile,
   ]
 
   package static func named(_ name: String) -> SimulationProfile? {
@@ -21,6 +22,8 @@ extension SimulationProfile {
     case "ap-restored": ap.restoring(as: name)
     case "upgrade": sagas.upgrading(as: name)
     case "ap-upgrade": ap.upgrading(as: name)
+    case "backup": sagas.takingBackups(as: name)
+    case "ap-backup": ap.takingBackups(as: name)
     case "full": cp.fillingDisks(as: name)
     case "ap-full": ap.fillingDisks(as: name)
     case "saga-full": sagas.fillingDisks(as: name)
@@ -58,6 +61,12 @@ extension SimulationProfile {
     return profile
   }
 
+  private func takingBackups(as name: String) -> SimulationProfile {
+    var profile = self
+    (profile.name, profile.takesBackups) = (name, true)
+    return profile
+  }
+
   /// Returns a one-line description of the named profile, for `jepsen-lite sim --profiles`.
   package static func text(of name: String) -> String {
     switch name {
@@ -73,6 +82,8 @@ extension SimulationProfile {
     case "ap-restored": "an ap keyspace; nodes restart on older copies of their data directories"
     case "upgrade": "the cluster version rises during saga transfers, under all faults"
     case "ap-upgrade": "the cluster version rises under an ap keyspace, under all faults"
+    case "backup": "backups are taken during saga transfers, under all faults"
+    case "ap-backup": "backups of an ap keyspace are taken, under all faults"
     case "full": "disks fill up and get space again"
     case "ap-full": "an ap keyspace; disks fill up and get space again"
     case "saga-full": "sagas run while disks fill up and get space again"

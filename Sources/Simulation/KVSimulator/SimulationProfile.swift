@@ -19,6 +19,8 @@ package struct SimulationProfile: Sendable {
   var changesAddresses = false
   /// Whether the cluster starts at the first version and raises it (see `UpgradeOperator`).
   var upgrades = false
+  /// Whether backups are taken during the load (see `BackupOperator`).
+  package var takesBackups = false
   package var partitions = 4
   package var workload = Workload()
   /// Settings of the clients' keyspace if it is an ap keyspace; `nil` for a cp keyspace.

@@ -26,6 +26,11 @@ package struct SimulationCounts: Hashable, Sendable {
   package var memberChanges: UInt64 = 0
   /// Number of runs in which a partition's replica move was aborted.
   package var runsWithAborts: UInt64 = 0
+  /// Backup attempts by outcome. An attempt is accepted if its cut is valid and enough views were
+  /// read. It is invalid if it failed in any phase.
+  package var acceptedCuts: UInt64 = 0
+  package var invalidCuts: UInt64 = 0
+  package var abandonedCuts: UInt64 = 0
   package var snapshotChunks: UInt64 = 0
   package var snapshotsInstalled: UInt64 = 0
   package var framesWithoutConnection: UInt64 = 0
@@ -92,6 +97,9 @@ extension SimulationCounts {
     logReads += other.logReads
     memberChanges += other.memberChanges
     runsWithAborts += other.runsWithAborts
+    acceptedCuts += other.acceptedCuts
+    invalidCuts += other.invalidCuts
+    abandonedCuts += other.abandonedCuts
     snapshotChunks += other.snapshotChunks
     snapshotsInstalled += other.snapshotsInstalled
     framesWithoutConnection += other.framesWithoutConnection

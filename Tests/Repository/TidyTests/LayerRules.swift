@@ -39,7 +39,7 @@ enum Layers {
     ),
     ("KVRecovery", ["KVDriver", "KVRocks", "KVFiles", "KVBackup"]),
     ("JepsenHistory", ["KVBase", "KVText"]),
-    ("KVSimulator", ["KVDriver", "KVClientCore", "JepsenHistory"]),
+    ("KVSimulator", ["KVDriver", "KVClientCore", "KVBackup", "JepsenHistory"]),
     ("KVClient", ["KVClientCore", "KVLoop", "KVSaga"]),
     ("KVClientFoundation", ["KVClient"]),
     ("KVCommandLine", ["KVClient", "KVMoves", "KVText"]),

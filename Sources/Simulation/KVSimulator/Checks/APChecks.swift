@@ -29,11 +29,11 @@ struct APChecks {
   }
 
   /// All writes to each key. Used only for lookups, so dictionary order cannot affect a run.
-  private var updates: [KeyName: [ObservedUpdate]] = [:]
+  private(set) var updates: [KeyName: [ObservedUpdate]] = [:]
   /// Acknowledged writes that no replica has logged yet (allowed with periodic syncs).
   private var early: [(key: KeyName, version: Version)] = []
   /// The keys of `updates`, in the order of their first write.
-  private var names: [KeyName] = []
+  private(set) var names: [KeyName] = []
   /// The latest status of each replica, indexed by node and then by partition.
   private var statuses: [[APStatus?]]
   private let partitions: Int

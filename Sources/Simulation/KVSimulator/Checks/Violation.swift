@@ -98,6 +98,9 @@ package enum Check: String, Sendable, CaseIterable {
   case sagas
   /// The cluster version does not rise while a member holds the upgrade, and rises afterward.
   case upgrade
+  /// An accepted cut shows all groups at one instant. Its cp views hold the state of that instant,
+  /// and its merged ap views cover every write that was acknowledged at `quorum` before the holds.
+  case backup
   /// Every message that a node sends is valid for its receiver.
   case peerProtocol = "peer protocol"
 }

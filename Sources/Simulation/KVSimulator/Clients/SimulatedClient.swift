@@ -146,11 +146,16 @@ final class SimulatedClient {
   /// Ends the client's sessions in all groups that have no request in flight. The client keeps
   /// running.
   func endSessions(_ world: World) {
+    leaving.append(call(.endSessions, timeout: ClientLimits.sessionEndTimeout, world))
+  }
+
+  /// Starts a call that belongs to no lane.
+  func call(_ operation: ClientOperation, timeout: TimeAmount, _ world: World) -> CallID {
     lastCall += 1
-    leaving.append(CallID(lastCall))
     core.call(
-      CallID(lastCall), .endSessions, options: CallOptions(timeout: ClientLimits.sessionEndTimeout),
-      now: now(world.time), into: &outputs)
+      CallID(lastCall), operation, options: CallOptions(timeout: timeout), now: now(world.time),
+      into: &outputs)
+    return CallID(lastCall)
   }
 
   /// Handles the completion of `call` if `endSessions` started it. Returns false for any other

@@ -121,6 +121,8 @@ package enum Planting {
     ([.replicaTakenForAnother], "replaced", [.admission]),
     ([.removedDiskAdmitted], "members", [.admission]),
     ([.upgradeHoldIgnored], "upgrade", [.upgrade]),
+    ([.lateReleaseAccepted], "backup", [.backup]),
+    ([.tooFewViewsAccepted], "ap-backup", [.backup]),
     ([.clustersMerged], "addresses", [.admission]),
     ([.configurationAtApply, .removedReplicaVotes], "members", [.electionQuorum]),
     (
