@@ -22,7 +22,7 @@ struct ComparisonOverview {
   let availability: [Row]
   let lost: Row
   let rows: [Row]
-  /// Explains what the rows cover.
+  /// Explains the period and the data of each row.
   let note: String
 
   init(_ record: ComparisonRecord, _ analysis: ComparisonAnalysis) {

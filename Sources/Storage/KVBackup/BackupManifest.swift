@@ -8,7 +8,7 @@ package import KVState
 /// partition of the map its `GroupProgress` and its `APProgress` (each after a u32 length) and two
 /// file summaries, then a u64 XXH3-64 of all preceding bytes.
 package struct BackupManifest: Hashable, Sendable {
-  /// What a data file must contain.
+  /// The expected contents of a data file.
   package struct FileSummary: Hashable, Sendable {
     package var rows: UInt64 = 0
     package var bytes: UInt64 = 0

@@ -1,5 +1,4 @@
 internal import KVBase
-internal import KVClientCore
 internal import KVCommandLine
 
 /// An etcd client that uses one node until a request fails, and then switches to the next node.

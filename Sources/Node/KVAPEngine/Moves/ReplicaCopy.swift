@@ -115,7 +115,9 @@ struct ReplicaCopy: Sendable {
     source.requestedAt = nil
     source.more = more
     if let last = records.last?.name.key {
-      source.range.from = Bytes(last.array + [0])
+      let next = KeyOrder.successor(of: last)
+      source.range.from = next ?? last
+      source.more = more && next != nil
       let fitting =
         records.count * NodeLimits.snapshotChunkBytes / records.reduce(1) { $0 + $1.size }
       source.range.limit = min(max(1, fitting), Self.maxPageRecords)

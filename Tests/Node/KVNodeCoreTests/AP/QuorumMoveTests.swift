@@ -204,6 +204,20 @@ import Testing
     #expect(copy.tick([.default], source, now: now + .seconds(9)).isEmpty)
   }
 
+  /// The source refuses a request whose bound is longer than a key.
+  @Test func aCopyContinuesAfterAKeyOfTheMaximumLength() {
+    var random = SeededRandom(seed: 1)
+    var copy = ReplicaCopy(for: Epoch(5), &random)
+    let now = Instant(nanoseconds: 1)
+    _ = copy.tick([.default], Self.replicas(2), now: now)
+    _ = copy.pageReceived([], more: false, stable: HybridTime(3), clock: HybridTime(8))
+    _ = copy.pageStored([.default], now: now)
+    let stem = String(repeating: "k", count: Limits.keyBytes - 1)
+    let page = [record(Bytes(stem + "a"))]
+    _ = copy.pageReceived(page, more: true, stable: HybridTime(3), clock: HybridTime(8))
+    #expect(copy.pageStored([.default], now: now).map(word) == ["ask 1 \(Bytes(stem + "b"))"])
+  }
+
   /// A link that breaks for a moment costs nothing.
   @Test func anotherReplicaGoesOnWithTheCopy() {
     var random = SeededRandom(seed: 1)

@@ -1,5 +1,3 @@
-package import KVBase
-
 /// Computes adjacent keys in bytewise order, for use as scan bounds.
 package enum KeyOrder {
   /// Returns the smallest key greater than `key`, or `nil` if none exists within the key length
