@@ -65,23 +65,39 @@ struct RecoverCommand {
     self.backup = backup
     isDryRun = settings.isOn("dry-run")
     node = isDryRun || settings.isOn("backup-only") ? nil : try RecoveredNode(settings)
-    let outputs = [backup] + (node.map { [$0.directory] } ?? [])
-    // A survivor's log and state may be links to other disks.
-    let inputs = sources.flatMap { [$0, $0 + "/log", $0 + "/state"] }
-    let scratch = "\(backup)/\(Self.scratchName)"
-    if let input = inputs.first(where: { Self.resolved($0).starts(with: Self.resolved(scratch)) }) {
-      throw UsageError("\(input) must be outside \(scratch), which this command deletes")
-    }
-    for (at, output) in outputs.enumerated() {
-      let others = inputs + outputs.indices.filter { $0 != at }.map { outputs[$0] }
-      if let other = others.first(where: { Self.resolved(output).starts(with: Self.resolved($0)) })
-      {
-        throw UsageError("\(output) must be outside \(other): choose a separate directory")
-      }
-    }
+    try checkPaths()
     guard isDryRun || settings.isOn("yes") || Console.isInputTerminal else {
       throw UsageError(
         "standard input is not a terminal: review the report with --dry-run, then add --yes")
+    }
+  }
+
+  private func checkPaths() throws(UsageError) {
+    var seen: Set<[Substring]> = []
+    for source in sources where !seen.insert(Self.resolved(source)).inserted {
+      throw UsageError("--from \(source) repeats a directory: specify each survivor once")
+    }
+    typealias Path = (name: String, parts: [Substring])
+    func path(_ flag: String, _ value: String, _ suffix: String = "") -> Path {
+      ("\(flag) \(value)", Self.resolved(value + suffix))
+    }
+    let outputs =
+      [path("--backup", backup)] + (node.map { [path("--data-dir", $0.directory)] } ?? [])
+    // A survivor's log and state may be links to other disks.
+    let inputs = sources.flatMap { source in
+      [path("--from", source)]
+        + ["log", "state"].map { path("the \($0) directory of --from", source, "/" + $0) }
+    }
+    let scratch = path("the scratch directory of --backup", backup, "/" + Self.scratchName)
+    if let input = inputs.first(where: { $0.parts.starts(with: scratch.parts) }) {
+      throw UsageError("\(input.name) must be outside \(scratch.name), which this command deletes")
+    }
+    for (at, output) in outputs.enumerated() {
+      let others = inputs + outputs.indices.filter { $0 != at }.map { outputs[$0] }
+      if let other = others.first(where: { output.parts.starts(with: $0.parts) }) {
+        throw UsageError(
+          "\(output.name) must be outside \(other.name): choose a separate directory")
+      }
     }
   }
 
@@ -114,6 +130,11 @@ struct RecoverCommand {
 
   /// Returns the recovered cluster map, or `nil` if no backup was written.
   private func writeBackup(_ survivors: [SourceDirectory]) throws -> ClusterMap? {
+    // A dry run removes the directories that it creates, innermost first.
+    let parts = Self.resolved(backup)
+    let created = parts.indices.reversed().map { "/" + parts[...$0].joined(separator: "/") }
+      .filter { !Files.exists($0) }
+    defer { for path in created where isDryRun { unsafe rmdir(path) } }
     try Files.makeDirectory(backup)
     let directory = try PosixDirectory(backup)
     let scratch = "\(backup)/\(Self.scratchName)"

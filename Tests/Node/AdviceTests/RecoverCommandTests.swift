@@ -93,6 +93,7 @@ import Testing
       ["recover", "--from", survivor, "--from", nodes.folder + "/new", "--dry-run"]
         + ["--backup", nodes.folder + "/second"])
     #expect(mixed.code == 1 && mixed.text.contains("different clusters"), "\(mixed.text)")
+    #expect(!files.fileExists(atPath: nodes.folder + "/second"))
   }
 
   private func version(in json: String) throws -> Substring {
@@ -156,10 +157,16 @@ import Testing
     }
   }
 
+  @Test func aRepeatedSurvivorIsRefused() throws {
+    let nodes = try RealNodes(1...1)
+    let result = try recover(nodes, from: [nodes.directory(1), nodes.directory(1) + "/."], "--yes")
+    #expect(result.code == 2 && result.text.contains("repeats a directory"), "\(result.text)")
+  }
+
   @Test func anOutputInsideASurvivorIsRefused() throws {
     let nodes = try RealNodes(1...1)
     let result = try recover(nodes, from: [nodes.folder], "--yes")
-    #expect(result.code == 2 && result.text.contains("must be outside"), "\(result.text)")
+    #expect(result.code == 2 && result.text.contains("must be outside --from"), "\(result.text)")
     #expect(try files.contentsOfDirectory(atPath: nodes.folder) == [])
   }
 
