@@ -293,3 +293,13 @@ tests:
       - expr: count(ALERTS{alertname="KVMovesStalled",alertstate="firing"})
         eval_time: 60m
         exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_restore_in_progress'
+        values: 0x9 1x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVRestoreUnfinished",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]

@@ -217,3 +217,11 @@ groups:
         annotations:
           summary: "Replica moves make no progress."
           runbook: docs/operating/monitoring.md#kvmovesstalled
+
+      - alert: KVRestoreUnfinished
+        expr: max by (job) (kv_restore_in_progress) == 1
+        for: 30m
+        labels: {severity: critical}
+        annotations:
+          summary: "An unfinished restore blocks data requests."
+          runbook: docs/operating/monitoring.md#kvrestoreunfinished

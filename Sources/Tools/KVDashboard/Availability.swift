@@ -31,23 +31,29 @@ struct Availability: Sendable {
     let reach = Reach(status, fullNodes: fullNodes)
     let leaders = status.leaders
     let groups = map.replicaSets.indices.dropFirst()
-    func level(_ name: String, _ works: (Int, ReplicaSet) -> Bool) -> Level {
-      Level(name: name, partitions: groups.count { works($0, map.replicaSets[$0]) })
+    // A restore blocks all writes, and also reads once it has replaced the keyspaces.
+    let blocksReads = map.restore?.stage == .loading || map.restore?.stage == .resuming
+    func level(_ name: String, isWrite: Bool, _ works: (Int, ReplicaSet) -> Bool) -> Level {
+      let isBlocked = isWrite ? map.restore != nil : blocksReads
+      return Level(
+        name: name, partitions: groups.count { !isBlocked && works($0, map.replicaSets[$0]) })
     }
     func leaderLevels(isWrite: Bool) -> [Level] {
-      let linearizable = level("linearizable") { group, set in
+      let linearizable = level("linearizable", isWrite: isWrite) { group, set in
         leaders[group].map { reach.hasMajority($0, of: group, set, isWrite: isWrite) } ?? false
       }
       return [linearizable, Level(name: "quorum", partitions: linearizable.partitions)]
     }
     func quorumLevels(isWrite: Bool) -> [Level] {
       QuorumLevel.allCases.reversed().map { quorum in
-        level(quorum.name) { _, set in reach.hasQuorum(quorum, of: set, isWrite: isWrite) }
+        level(quorum.name, isWrite: isWrite) { _, set in
+          reach.hasQuorum(quorum, of: set, isWrite: isWrite)
+        }
       }
     }
     partitions = map.partitions
     cp = Levels(
-      reads: leaderLevels(isWrite: false) + [level("stale", reach.hasReplica)],
+      reads: leaderLevels(isWrite: false) + [level("stale", isWrite: false, reach.hasReplica)],
       writes: leaderLevels(isWrite: true))
     ap = Levels(reads: quorumLevels(isWrite: false), writes: quorumLevels(isWrite: true))
   }

@@ -54,6 +54,7 @@ struct Verdict: Hashable, Sendable {
 
   private static func problems(_ overview: Overview) -> [String] {
     var found: [String] = []
+    if overview.status.view.map.restore != nil { found.append("A restore is unfinished") }
     let silent = overview.status.unresponsive
     if !silent.isEmpty {
       found.append(

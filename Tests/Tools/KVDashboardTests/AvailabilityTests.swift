@@ -20,6 +20,14 @@ import Testing
       Scenario(), "healthy", "All 3 nodes are up. Every keyspace reads and writes at every level.")
   }
 
+  @Test func anUnfinishedRestoreBlocksRequests() {
+    #expect(Scenario(restore: .checking).levels(.cp) == "linearizable quorum stale / -")
+    expectVerdict(
+      Scenario(restore: .loading), "unavailable",
+      "A restore is unfinished. The cp keyspaces cannot read or write. The ap keyspaces cannot"
+        + " read or write.")
+  }
+
   @Test func theMajoritySideLosesOnlyLevelAll() {
     let scenario = Scenario(side: [1, 2])
     #expect(scenario.levels(.cp) == everyCPLevel)

@@ -1,8 +1,8 @@
 import KVBase
-import KVCommand
 import KVCommandLine
 import KVWire
 
+@testable import KVCommand
 @testable import KVDashboard
 
 /// A cluster with the cp keyspace `default`, an ap keyspace at level `quorum`, and a network
@@ -20,6 +20,7 @@ struct Scenario {
   var full: [UInt32] = []
   var quarantined: [UInt32] = []
   var lostDisks: [UInt32] = []
+  var restore: RestoreState.Stage?
 
   private func replicas(_ ids: [UInt32]) -> [ReplicaID] { ids.map { ReplicaID(node: NodeID($0)) } }
 
@@ -36,6 +37,9 @@ struct Scenario {
     }
     var map = ClusterMap(forming: 9, members: members, replicaSets: sets, defaultMode: .cp)
     map.keyspaces.append(KeyspaceDescriptor(id: KeyspaceID(7), name: "carts", mode: .ap))
+    map.restore = restore.map {
+      RestoreState(attempt: Epoch(1), backup: 1, versionBase: 1, stage: $0)
+    }
     return map
   }
 

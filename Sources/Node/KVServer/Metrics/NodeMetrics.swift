@@ -71,6 +71,7 @@ struct NodeMetrics: Sendable {
     writer.single("cluster_members", .gauge, "Nodes in the cluster map.", core.map.members.count)
     writer.single(
       "cluster_map_epoch", .gauge, "The epoch of the cluster map.", report.epoch.rawValue)
+    writer.flag("restore_in_progress", "Whether a restore is unfinished.", core.map.restore != nil)
   }
 
   /// Writes a gauge with a sample for each peer that has a value.

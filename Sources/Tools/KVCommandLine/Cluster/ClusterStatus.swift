@@ -176,6 +176,9 @@ package struct ClusterStatus: Sendable {
     }
     var lines = [""]
     lines += TextLayout.wrapped(summary, width: width)
+    if view.map.restore != nil {
+      lines += TextLayout.wrapped("unavailable: \(RestoreRefusal.inProgress.text)", width: width)
+    }
     for row in rows {
       if let report = row.report {
         let apSummary = hasAPKeyspaces && !report.apReport.isQuiet ? report.apReport.summary : ""
