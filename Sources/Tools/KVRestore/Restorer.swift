@@ -22,8 +22,11 @@ package struct Restorer: Sendable {
 
   /// Throws a `StorageError` if the backup is incomplete or damaged, and otherwise a `KVError`.
   /// Shows its progress if standard error is a terminal.
-  package func run() async throws {
+  ///
+  /// - Parameter versionWait: How long to wait for a new cluster to raise its version.
+  package func run(versionWait: Duration = .seconds(5)) async throws {
     let manifest = try BackupManifest(in: PosixDirectory(directory, isReadOnly: true))
+    try await awaitVersion(until: .now + versionWait)
     // Refuse an unsuitable cluster early, because verifying a large backup takes long.
     _ = try await suitableMap(for: manifest)
     let backup = try VerifiedBackup(path: directory, manifest: manifest)
@@ -37,6 +40,15 @@ package struct Restorer: Sendable {
         guard retries <= 50 else { throw KVError(.outdated) }
         try await Task.sleep(for: .milliseconds(100))
       }
+    }
+  }
+
+  private func awaitVersion(until deadline: ContinuousClock.Instant) async throws {
+    while try await cluster.client.map(cluster.options).map.version < .second {
+      guard .now < deadline else {
+        throw KVError(.rejected, .conditionFailed, BackupRequest.versionMessage)
+      }
+      try await Task.sleep(for: .milliseconds(100))
     }
   }
 
@@ -57,7 +69,10 @@ package struct Restorer: Sendable {
         "the cluster has an unfinished restore of another backup: run that restore again, or "
           + "restore into a new cluster")
     }
-    if let obstacle = map.obstacleToRestore { throw KVError(obstacle) }
+    if let obstacle = map.obstacleToRestore {
+      let isDefaultAP = map.keyspaces.contains { $0.id == .default && $0.mode == .ap }
+      throw KVError(obstacle, isDefaultAP: isDefaultAP)
+    }
     guard try await cluster.isEmpty() else { throw KVError(.notEmpty) }
     return map
   }

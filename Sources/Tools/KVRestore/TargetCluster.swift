@@ -65,10 +65,7 @@ struct TargetCluster: Sendable {
         guard [.unavailable, .deadlineExceeded, .resourceExhausted].contains(failure.code) else {
           return outcome
         }
-        guard ContinuousClock.now < deadline else {
-          throw KVError(
-            .rejected, .unavailable, "restore interrupted (\(failure.message)); \(Self.advice)")
-        }
+        guard ContinuousClock.now < deadline else { throw KVError(interruptedBy: failure.message) }
         try await Task.sleep(for: .milliseconds(100))
       default: return outcome
       }
@@ -77,5 +74,28 @@ struct TargetCluster: Sendable {
 }
 
 extension KVError {
-  init(_ refusal: RestoreRefusal) { self.init(.rejected, .conditionFailed, refusal.text) }
+  /// - Parameter isDefaultAP: Whether the cluster's keyspace `default` is an ap keyspace.
+  init(_ refusal: RestoreRefusal, isDefaultAP: Bool = false) {
+    guard refusal == .notEmpty || refusal == .hasKeyspaces else {
+      self.init(.rejected, .conditionFailed, refusal.text)
+      return
+    }
+    let content =
+      refusal == .notEmpty
+      ? "has records or sagas" : "has or had a keyspace other than a cp keyspace 'default'"
+    self.init(
+      .rejected, .conditionFailed,
+      "the cluster is not empty: it \(content); an earlier restore may have completed; otherwise, "
+        + "restore into a new cluster"
+        + (isDefaultAP ? " whose nodes were started without --mode ap" : ""))
+  }
+
+  /// A full disk has no error code of its own. The node's advice to delete keys is omitted, because
+  /// a restore blocks deletes.
+  init(interruptedBy message: String) {
+    let isFull = message.contains("disk full")
+    let cause = isFull ? String(message.prefix { $0 != ";" }) : message
+    let advice = isFull ? "add disk space, and run the restore again" : TargetCluster.advice
+    self.init(.rejected, .unavailable, "restore interrupted (\(cause)); \(advice)")
+  }
 }

@@ -91,19 +91,21 @@ extension SagaRecord {
 /// Shows the progress of one pass over a backup.
 struct RowMeter: Sendable {
   private var bar: Progress
-  private let totalBytes: UInt64
+  private let totalBytes: Double
   private var rows = 0
   private var bytes = 0
 
   init(_ name: String, _ manifest: BackupManifest) {
     bar = Progress(name)
-    totalBytes = manifest.partitions.reduce(1) { $0 + $1.cpFile.bytes + $1.apFile.bytes }
+    totalBytes = manifest.partitions.reduce(1) {
+      $0 + Double($1.cpFile.bytes) + Double($1.apFile.bytes)
+    }
   }
 
   mutating func add(_ page: BackupPage) {
     rows += page.rows.count
     bytes += page.bytes
-    bar.update(count: rows, share: Double(bytes) / Double(totalBytes))
+    bar.update(count: rows, share: Double(bytes) / totalBytes)
   }
 
   mutating func clear() { bar.clear() }

@@ -98,7 +98,8 @@ struct RecoveredNode: Sendable {
   private func load(_ backup: String) async throws {
     let client = try Client(endpoints: [address])
     do {
-      _ = try await Restorer(client: client, directory: backup, timeout: Self.timeout).run()
+      try await Restorer(client: client, directory: backup, timeout: Self.timeout)
+        .run(versionWait: Self.timeout)
     } catch {
       await client.close()
       throw error

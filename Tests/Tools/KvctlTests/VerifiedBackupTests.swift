@@ -1,6 +1,7 @@
 import Foundation
 import KVBackup
 import KVBase
+import KVClient
 import KVCommand
 import KVFiles
 import KVLeaderless
@@ -61,6 +62,25 @@ import Testing
       var pages = try backup.pages(of: partition, .cp)
       #expect(try pages.next()?.rows.map(\.keyspace) == [.default, .sagas])
     }
+  }
+
+  @Test func progressToleratesHugeCounts() throws {
+    try withBackup([]) { backup in
+      var manifest = backup.manifest
+      manifest.partitions[0].cpFile.bytes = .max
+      #expect(throws: StorageError.self) {
+        try VerifiedBackup(path: backup.path, manifest: manifest)
+      }
+    }
+  }
+
+  @Test func errorsGiveOnlyAdviceThatApplies() {
+    let message = KVError(.hasKeyspaces).message
+    #expect(message.contains("earlier restore") && !message.contains("--mode ap"))
+    #expect(KVError(.hasKeyspaces, isDefaultAP: true).message.contains("--mode ap"))
+    #expect(
+      KVError(interruptedBy: "disk full on node 1; delete keys").message
+        == "restore interrupted (disk full on node 1); add disk space, and run the restore again")
   }
 
   @Test func refusesAnInvalidRowWhoseChecksumMatches() throws {

@@ -77,7 +77,8 @@ enum BackupCommands {
     try manifest.verify(in: directory) {
       read += $0
       let share = min(1, Double(read) / Double(bytes))
-      progress.update(count: Int(share * Double(rows)), share: share)
+      // The manifest's counts are not verified yet. A row takes at least one byte.
+      progress.update(count: Int(min(share * Double(rows), Double(read))), share: share)
     }
     progress.clear()
     return show(manifest, "verified", in: path, context)

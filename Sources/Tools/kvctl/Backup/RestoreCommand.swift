@@ -13,9 +13,9 @@ enum RestoreCommand {
         + " 'default', which the backup's keyspaces replace.",
       "The whole backup is verified before anything is written. The cluster serves no data until"
         + " the restore is complete. If the command is interrupted, run it again.",
-      "Exits with 1 if the backup is incomplete or damaged, and with 4 if the cluster is not empty"
-        + " or has another number of partitions. Exits with 5 if a node stays unavailable for 30s,"
-        + " or for --timeout if that is longer.",
+      "Exits with 1 if the backup is incomplete or damaged, and with 4 if the cluster is not empty,"
+        + " has another number of partitions or is below cluster version 2. Exits with 5 if a node"
+        + " stays unavailable or its disk stays full for 30s, or for --timeout if that is longer.",
     ]
   ) { context in
     let directory = context.positional(0) ?? ""
