@@ -70,7 +70,7 @@ import Testing
     let plan = try recover(nodes, from: [survivor], "--dry-run")
     #expect(plan.code == 0 && plan.text.contains("writes after 20"), "\(plan.text)")
     #expect(plan.text.contains(/not known to be committed: [1-9]/), "\(plan.text)")
-    #expect(try files.contentsOfDirectory(atPath: nodes.folder + "/backup") == [])
+    #expect(!files.fileExists(atPath: nodes.folder + "/backup"))
     let result = try recover(nodes, from: [survivor], "--yes")
     try #require(result.code == 0, "\(result.text)")
     #expect(try contents(of: survivor) == before)
