@@ -24,6 +24,9 @@ struct VerifiedBackup: Sendable {
     var meter = RowMeter("verify", manifest)
     defer { meter.clear() }
     for (partition, stored) in zip(partitions, manifest.partitions) {
+      guard max(stored.cp.index.rawValue, stored.cp.versionBase) <= Int64.max else {
+        throw StorageError.damaged("\(path) has an invalid version in \(partition)")
+      }
       highestVersion = max(highestVersion, stored.cp.recordVersion.rawValue)
       clock = max(clock, stored.ap.stable, stored.ap.latest, stored.ap.ceiling)
       for plane in [Plane.cp, .ap] {
