@@ -24,7 +24,7 @@ struct VerifiedBackup: Sendable {
     var meter = RowMeter("verify", manifest)
     defer { meter.clear() }
     for (partition, stored) in zip(partitions, manifest.partitions) {
-      guard max(stored.cp.index.rawValue, stored.cp.versionBase) <= Int64.max else {
+      guard max(stored.cp.index.rawValue, stored.cp.versionBase) < 1 << 62 else {
         throw StorageError.damaged("\(path) has an invalid version in \(partition)")
       }
       highestVersion = max(highestVersion, stored.cp.recordVersion.rawValue)
