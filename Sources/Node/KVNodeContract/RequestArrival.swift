@@ -39,8 +39,13 @@ package struct RequestArrival: Sendable {
     self.time = time
   }
 
-  package init(_ request: Request, from caller: Caller, at time: Instant) {
+  /// Borrows `request`, because the caller of an initializer would otherwise have to copy it.
+  package init(_ request: borrowing Request, from caller: Caller, at time: Instant) {
     self.init(from: caller, at: time)
+    classify(request)
+  }
+
+  private mutating func classify(_ request: Request) {
     level = request.consistency
     traceparent = request.traceparent
     switch request.body {

@@ -65,11 +65,18 @@ final class LogThread: Sendable {
     var writer = LogWriter(work)
     while let written = try writer.writeNext(to: log) {
       if PlantedFault.persistedBeforeSync.isPlanted { durable(written) }
-      let began = SystemClock.instant()
-      try log.sync()
-      let duration = SystemClock.instant() - began
+      try timedSync(log, syncs)
       durable(written)
-      syncs?.withLock { $0.record(nanoseconds: duration.nanoseconds) }
     }
+  }
+
+  /// Not inlined, so that `deploy/bench --metrics` can count the cost of the timing.
+  @inline(never) private static func timedSync(
+    _ log: FileLog, _ syncs: Locked<LatencyHistogram>?
+  ) throws(StorageError) {
+    let began = SystemClock.instant()
+    try log.sync()
+    let duration = SystemClock.instant() - began
+    syncs?.withLock { $0.record(nanoseconds: duration.nanoseconds) }
   }
 }

@@ -23,7 +23,8 @@ package struct RequestResult: Sendable {
 
   private init(error code: StatusCode) { (kind, self.code) = (.error, code) }
 
-  init(_ reply: Reply) {
+  /// `reply` is `inout` only for speed, because the caller would otherwise copy it from its array.
+  init(_ reply: inout Reply) {
     switch reply {
     case .applied(let result, _):
       self.init(result)

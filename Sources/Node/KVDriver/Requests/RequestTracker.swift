@@ -61,7 +61,7 @@ struct RequestTracker {
     }
     for at in outputs.replies.indices {
       guard let request = inFlight.remove(outputs.replies[at].caller) else { continue }
-      let result = RequestResult(outputs.replies[at].reply)
+      let result = RequestResult(&outputs.replies[at].reply)
       finish(FinishedRequest(request: request, result: result, end: now))
     }
     // This follows the replies, which belong to the previous batch of their group.
