@@ -9,16 +9,19 @@ enum TablesScript {
       for (const id of (status.partitions ?? []).flatMap(partition => partition.replicas)) {
         held.set(id, (held.get(id) ?? 0) + 1);
       }
+      // A node without partitions has only new replicas, which their leaders contact later.
+      const state = node =>
+        node.state === 'waits' && status.meta_leader && !held.has(node.id) ? 'up' : node.state;
       const known = (value, format) => value === undefined ? '–' : format(value);
       const numbers = ['Leads', 'Holds', 'Lag', 'Data', 'Uptime'].map(title => [title, 'number']);
       // A long table scrolls, so it starts with the nodes that need attention.
-      const rank = node => status.nodes.length > 10 && node.state !== 'up' ? 0 : 1;
+      const rank = node => status.nodes.length > 10 && state(node) !== 'up' ? 0 : 1;
       const nodes = [...status.nodes].sort((a, b) => rank(a) - rank(b));
       show('nodes', table(['Node', 'State', ...numbers, 'Address', 'Zone', 'Version'], nodes,
         node => [
           node.id ? [swatch(node.id), `n${node.id}`, node.id === status.node ? ' (this)' : '']
             : '–',
-          [marked(...states[node.state]),
+          [marked(...states[state(node)]),
             (node.membership ?? 'active') === 'active' ? '' : `, ${node.membership}`],
           known(node.leads, leads => grouped(leads - (node.id === status.meta_leader ? 1 : 0))),
           known(held.get(node.id), grouped), known(node.lag, grouped),
