@@ -70,7 +70,9 @@ struct SagaDriver: Sendable {
   }
 
   /// Returns the index of a saga run that starts with the log entry at `index`.
-  private func runIndex(at index: LogIndex) -> LogIndex { LogIndex(index.rawValue + versionBase) }
+  private func runIndex(at index: LogIndex) -> LogIndex {
+    GroupProgress.recordVersion(at: index, base: versionBase)
+  }
 
   private static func set(_ record: SagaRecord, in live: inout [Live], now: Instant) {
     let at = live.firstIndex { $0.record.id >= record.id } ?? live.endIndex

@@ -23,9 +23,13 @@ package struct GroupProgress: Hashable, Sendable {
   package var versionBase: UInt64 = 0
 
   /// The version of the records that the entry at `index` writes. Saga runs are numbered alike.
-  package var recordVersion: LogIndex { LogIndex(index.rawValue + versionBase) }
+  package var recordVersion: LogIndex { Self.recordVersion(at: index, base: versionBase) }
 
   package init() {}
+
+  package static func recordVersion(at index: LogIndex, base: UInt64) -> LogIndex {
+    LogIndex(index.rawValue + base)
+  }
 }
 
 /// The value that each apply batch stores for a group: how far the log has been applied, and the
