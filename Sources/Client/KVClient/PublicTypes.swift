@@ -96,12 +96,13 @@ public struct NodeHealth: Hashable, Sendable {
   /// The node ID.
   public var node: UInt32
   /// The number of the node's Raft groups that have a known leader. 0 until the node has joined the
-  /// cluster.
+  /// cluster, and while a restore is unfinished.
   public var groupsWithLeader: Int
   /// The number of Raft groups in which the node has a replica.
   public var groups: Int
   /// Whether the node can serve requests. A node is ready if it has joined the cluster, has at
-  /// least one Raft group, knows the leader of each of its groups, and is not shutting down.
+  /// least one Raft group, knows the leader of each of its groups, and is not shutting down. No
+  /// node is ready while a restore is unfinished.
   public var isReady: Bool
 
   /// Creates a report, for example in a test double.

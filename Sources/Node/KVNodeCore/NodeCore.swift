@@ -243,6 +243,8 @@ package struct NodeCore: Sendable {
     ClusterView(map: host.map, leaders: shard.cp.leaders(of: host.map.replicaSets.count))
   }
 
+  /// Clients derive readiness from `groupsWithLeader` and ignore `waitsFor`, so a node that cannot
+  /// serve data reports no leaders.
   var health: HealthReport {
     let isRestoring = host.map.restore != nil
     return HealthReport(
