@@ -24,10 +24,12 @@ struct VerifiedBackup: Sendable {
     var meter = RowMeter("verify", manifest)
     defer { meter.clear() }
     for (partition, stored) in zip(partitions, manifest.partitions) {
-      guard max(stored.cp.index.rawValue, stored.cp.versionBase) < 1 << 62 else {
+      let (version, overflow) = stored.cp.index.rawValue.addingReportingOverflow(
+        stored.cp.versionBase)
+      guard !overflow, version < 1 << 62 else {
         throw StorageError.damaged("\(path) has an invalid version in \(partition)")
       }
-      highestVersion = max(highestVersion, stored.cp.recordVersion.rawValue)
+      highestVersion = max(highestVersion, version)
       clock = max(clock, stored.ap.stable, stored.ap.latest, stored.ap.ceiling)
       for plane in [Plane.cp, .ap] {
         var pages = try pages(of: partition, plane)
