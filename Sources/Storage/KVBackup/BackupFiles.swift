@@ -20,9 +20,14 @@ private enum DataFile {
 
 /// Writes one data file of a backup. Rows must arrive in ascending order of keyspace and key.
 package struct BackupFileWriter<Directory: SegmentDirectory> {
+  /// The file is synced after this many bytes. One sync of a large file would delay the log syncs
+  /// of a node on the same disk, and with them the clients' writes.
+  private static var syncBytes: UInt64 { 4 << 20 }
+
   private let file: Directory.File
   private var page = BackupPage()
   private var summary = BackupManifest.FileSummary()
+  private var syncedBytes: UInt64 = 0
 
   package init(_ partition: PartitionID, _ plane: Plane, in directory: Directory)
     throws(StorageError)
@@ -53,6 +58,9 @@ package struct BackupFileWriter<Directory: SegmentDirectory> {
     summary.bytes += UInt64(writer.count)
     summary.rows += UInt64(page.rows.count)
     page = BackupPage()
+    guard summary.bytes - syncedBytes >= Self.syncBytes else { return }
+    try file.sync()
+    syncedBytes = summary.bytes
   }
 }
 

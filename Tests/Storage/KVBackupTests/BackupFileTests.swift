@@ -59,6 +59,14 @@ import Testing
     return (try? BackupManifest(in: directory).verify(in: directory) { _ in }) != nil
   }
 
+  @Test func aLargeFileIsSyncedWhileItIsWritten() throws {
+    let directory = MemoryDirectory()
+    var writer = try BackupFileWriter(PartitionID(0), .cp, in: directory)
+    directory.inject(.failedSync)
+    let row = Self.rows(ofFile: 0, valueBytes: 1 << 20)[0]
+    #expect(throws: StorageError.self) { for _ in 0..<16 { try writer.append(row) } }
+  }
+
   @Test(arguments: [2, BackupPage.targetBytes / 2 - 20, BackupPage.targetBytes + 1])
   func rowsAndManifestAreReadBack(valueBytes: Int) throws {
     let directory = MemoryDirectory()
