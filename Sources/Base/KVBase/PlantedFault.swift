@@ -328,6 +328,15 @@
   /// A cut is accepted with the ap views of fewer than a majority of a partition's replicas.
   case tooFewViewsAccepted
 
+  // Access control.
+
+  /// An open connection keeps the permissions that its user had when it was opened.
+  case revocationIgnored
+  /// Different users can use the same client session, and get its cached results.
+  case sessionSharedByUsers
+  /// Only the first step of a saga is authorized.
+  case sagaStepsUnchecked
+
   // The driver.
 
   /// The driver starts every client read from disk at once, however many are already running.

@@ -24,6 +24,7 @@ extension ClusterMap {
     case .completeMove(let group, let number): completeMove(group, number)
     case .deleteMember(let node): deleteMember(node)
     case .bootstrap(let map): bootstrap(map)
+    case .access(let command): changeAccess(command)
     }
   }
 
@@ -64,6 +65,7 @@ extension ClusterMap {
     }
     let descriptor = keyspaces.remove(at: index)
     dropped.insert(descriptor.id)
+    access.removeGrants { $0 == descriptor.id }
     advanceEpoch()
     return .keyspace(descriptor)
   }
@@ -88,6 +90,18 @@ extension ClusterMap {
     members[at] = known
     advanceEpoch()
     return .done
+  }
+
+  private mutating func changeAccess(_ command: AccessCommand) -> CommandResult {
+    do throws(AccessRefusal) {
+      let table = try AccessEditor.table(after: command, in: self)
+      guard table != access else { return .done }
+      access = table
+      advanceEpoch()
+      return .done
+    } catch {
+      return .accessRefused(error)
+    }
   }
 
   private mutating func bootstrap(_ first: ClusterMap) -> CommandResult {

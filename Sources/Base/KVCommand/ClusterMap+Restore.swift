@@ -71,7 +71,10 @@ extension ClusterMap {
     case (.start(state.backup, state.versionBase), .checking), (.install, .loading),
       (.resume, .resuming), (.cancel, .cancelling):
       return .done
-    case (.install(let installed, let dropped, let next), .checking):
+    case (.install(let installed, let dropped, let next, let restored), .checking):
+      guard let merged = access.merged(with: restored) else { return .accessRefused(.tooLarge) }
+      access = merged
+      access.removeGrants(on: dropped.contains)
       (keyspaces, self.dropped, nextKeyspace) = (installed, dropped, next)
       hasHadAPKeyspace = installed.contains { $0.mode == .ap }
       restore?.stage = .loading
@@ -91,7 +94,7 @@ extension MetaCommand {
     switch self {
     case .createKeyspace, .dropKeyspace, .addMember, .removeMember, .replaceMember, .move: true
     case .registerMember, .drainMember, .undrainMember, .preferLeaders, .pauseMoves, .limitMoves,
-      .abortMoves, .abortMove, .advanceMove, .completeMove, .deleteMember, .bootstrap:
+      .abortMoves, .abortMove, .advanceMove, .completeMove, .deleteMember, .bootstrap, .access:
       false
     }
   }

@@ -35,6 +35,8 @@ package struct ClusterMap: Hashable, Sendable {
   /// IDs of the dropped keyspaces.
   package var dropped: KeyspaceIDSet
   package var restore: RestoreState?
+  /// The users and roles. Always empty at the first cluster version, and in a client's map.
+  package var access = AccessTable()
 
   /// The initial state of the meta group, before bootstrap.
   package static var empty: ClusterMap {
@@ -98,12 +100,12 @@ package struct ClusterMap: Hashable, Sendable {
   /// dropped (`KeyspaceIDSet`), `MovePolicy`, `LeaderChoices`. Version 4 can still be decoded; it
   /// lacks the last two fields. Above the first cluster version, the format version is 6 and the
   /// `ClusterVersion` follows it. Format 7 appends the removed directories (u32 count; u64 each).
-  /// Format 8 appends the `RestoreState` to that.
+  /// Format 8 appends the `RestoreState` to that. Format 9 instead appends a u8 whether the
+  /// `RestoreState` follows, that state, and the `AccessTable`.
   package func encode(into writer: inout ByteWriter) {
-    let format: UInt8 =
-      version == .first ? 5 : restore != nil ? 8 : removedDirectoryIDs.isEmpty ? 6 : 7
+    let format = format
     writer.append(format)
-    if version > .first { writer.append(version.rawValue) }
+    if format > 5 { writer.append(version.rawValue) }
     writer.append(epoch.rawValue)
     writer.append(clusterID)
     writer.append(UInt32(members.count))
@@ -122,10 +124,18 @@ package struct ClusterMap: Hashable, Sendable {
     guard format > 6 else { return }
     writer.append(UInt32(removedDirectoryIDs.count))
     for directoryID in removedDirectoryIDs { writer.append(directoryID) }
+    if format == 9 { writer.append(restore != nil) }
     restore?.encode(into: &writer)
+    if format == 9 { access.encode(into: &writer) }
   }
 
-  private static let formatVersion: UInt8 = 8
+  /// The oldest format that can hold the map.
+  private var format: UInt8 {
+    if !access.isEmpty { return 9 }
+    return version == .first ? 5 : restore != nil ? 8 : removedDirectoryIDs.isEmpty ? 6 : 7
+  }
+
+  private static let formatVersion: UInt8 = 9
 
   package init(from reader: inout ByteReader) throws(WireError) {
     let format = try reader.read(UInt8.self)
@@ -160,6 +170,8 @@ package struct ClusterMap: Hashable, Sendable {
     let removed = try reader.readCount(
       limit: MapLimits.removedDirectories, minimumSize: 8, what: "removed directories")
     for _ in 0..<removed { removedDirectoryIDs.append(try reader.read(UInt64.self)) }
-    if format == 8 { restore = try RestoreState(from: &reader) }
+    let hasRestore = format == 9 ? try reader.readBool() : format == 8
+    if hasRestore { restore = try RestoreState(from: &reader) }
+    if format == 9 { access = try AccessTable(from: &reader) }
   }
 }

@@ -60,6 +60,8 @@ package enum CommandResult: Hashable, Sendable {
   case sagaAhead(milliseconds: UInt64)
   /// A step of a restore, or another command during a restore, was rejected; nothing changed.
   case restoreRefused(RestoreRefusal)
+  /// A change of users or roles was rejected; nothing changed.
+  case accessRefused(AccessRefusal)
 }
 
 /// The reason why a membership change or a related cluster map change was rejected.
@@ -173,6 +175,7 @@ extension CommandResult {
     case .sagaRefused(let refusal): .refused(refusal.text)
     case .memberRefused(let refusal): .refused(refusal.text)
     case .restoreRefused(let refusal): .refused(refusal.text)
+    case .accessRefused(let refusal): .refused(refusal.text)
     case .sagaAhead:
       .refused("the timestamp in the saga ID is ahead of the nodes' clocks")
     case .done, .keyspace, .keyspaceExists, .noSuchKeyspace, .tooManyKeyspaces, .invalidName,
@@ -247,6 +250,7 @@ extension CommandResult {
       writer.append(UInt8(24))
       writer.append(milliseconds)
     case .restoreRefused(let refusal): writer.append(raw: [27, refusal.rawValue] as [UInt8])
+    case .accessRefused(let refusal): writer.append(raw: [28, refusal.rawValue] as [UInt8])
     }
   }
 
@@ -295,6 +299,7 @@ extension CommandResult {
       self = .memberRefused(refusal)
     case 24: self = .sagaAhead(milliseconds: try reader.read(UInt64.self))
     case 27: self = .restoreRefused(try RestoreRefusal(from: &reader))
+    case 28: self = .accessRefused(try AccessRefusal(from: &reader))
     default: throw .unknownValue(what: "result", value: UInt64(kind))
     }
   }

@@ -21,6 +21,7 @@ extension MetaCommand {
     case limitMoves = 48
     case abortMoves = 49
     case abortMove = 50
+    case access = 51
   }
 
   var kind: Kind {
@@ -43,6 +44,7 @@ extension MetaCommand {
     case .limitMoves: .limitMoves
     case .abortMoves: .abortMoves
     case .abortMove: .abortMove
+    case .access: .access
     }
   }
 
@@ -80,6 +82,7 @@ extension MetaCommand {
       writer.append(atOnce)
       writer.append(bytesPerSecond)
     case .abortMoves: break
+    case .access(let command): command.encode(into: &writer)
     }
   }
 
@@ -123,6 +126,7 @@ extension MetaCommand {
       let atOnce = try reader.read(UInt16.self)
       self = .limitMoves(atOnce: atOnce, bytesPerSecond: try reader.read(UInt64.self))
     case .abortMoves: self = .abortMoves
+    case .access: self = .access(try AccessCommand(from: &reader))
     case .abortMove:
       let group = GroupID(try reader.read(UInt32.self))
       self = .abortMove(group, number: try reader.read(UInt32.self))

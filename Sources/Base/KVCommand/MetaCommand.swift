@@ -46,13 +46,15 @@ package enum MetaCommand: Hashable, Sendable {
   /// Installs the first version of the cluster map. Has no effect if the cluster is already
   /// bootstrapped, except that a migrated map without a cluster ID adopts the given one.
   indirect case bootstrap(ClusterMap)
+  /// Changes the users and roles.
+  indirect case access(AccessCommand)
 
   /// Whether only the meta group's leader may propose this command. Such a command is rejected if a
   /// client sends it.
   package var isInternal: Bool {
     switch self {
     case .createKeyspace, .dropKeyspace, .addMember, .removeMember, .replaceMember, .drainMember,
-      .undrainMember, .preferLeaders, .pauseMoves, .limitMoves, .abortMoves:
+      .undrainMember, .preferLeaders, .pauseMoves, .limitMoves, .abortMoves, .access:
       false
     case .registerMember, .abortMove, .move, .advanceMove, .completeMove, .deleteMember, .bootstrap:
       true

@@ -7,7 +7,9 @@ package struct RestoreEntry: Hashable, Sendable {
     /// Records the restore in the cluster map, if the map's epoch is still `attempt`.
     case start(backup: UInt64, versionBase: UInt64)
     /// Installs the backup's keyspaces in the cluster map, and enters the stage `loading`.
-    case install([KeyspaceDescriptor], dropped: KeyspaceIDSet, next: KeyspaceID)
+    case install(
+      [KeyspaceDescriptor], dropped: KeyspaceIDSet, next: KeyspaceID,
+      access: AccessTable = AccessTable())
     /// Enters the stage `resuming`.
     case resume
     /// Enters the stage `cancelling`.
@@ -84,12 +86,13 @@ extension RestoreEntry {
       writer.append(Kind.start.rawValue)
       writer.append(backup)
       writer.append(versionBase)
-    case .install(let keyspaces, let dropped, let next):
+    case .install(let keyspaces, let dropped, let next, let access):
       writer.append(Kind.install.rawValue)
       writer.append(UInt32(keyspaces.count))
       for keyspace in keyspaces { keyspace.encode(into: &writer) }
       dropped.encode(into: &writer)
       writer.append(next.rawValue)
+      access.encode(into: &writer)
     case .resume: writer.append(Kind.resume.rawValue)
     case .cancel: writer.append(Kind.cancel.rawValue)
     case .finish: writer.append(Kind.finish.rawValue)
@@ -119,7 +122,9 @@ extension RestoreEntry {
         limit: MapLimits.keyspaces, minimumSize: 7, what: "keyspaces")
       for _ in 0..<count { keyspaces.append(try KeyspaceDescriptor(from: &reader)) }
       let dropped = try KeyspaceIDSet(from: &reader)
-      step = .install(keyspaces, dropped: dropped, next: KeyspaceID(try reader.read(UInt32.self)))
+      let next = KeyspaceID(try reader.read(UInt32.self))
+      let access = try AccessTable(from: &reader)
+      step = .install(keyspaces, dropped: dropped, next: next, access: access)
     case .resume: step = .resume
     case .cancel: step = .cancel
     case .finish: step = .finish

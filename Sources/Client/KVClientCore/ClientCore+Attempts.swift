@@ -59,7 +59,7 @@ extension ClientCore {
     _ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs
   ) -> Bool {
     switch calls[slot].work {
-    case .map:
+    case .map, .access(nil, _):
       calls[slot].route = .anyone
       return true
     case .status(let node), .health(let node), .upgrade(let node, _), .compact(let node, _):
@@ -81,7 +81,8 @@ extension ClientCore {
       guard routes.view != nil else { return waitForMap(slot, now) }
       calls[slot].route = .group(0)
       return true
-    case .restore(_, _, let node?): return resolve(slot, to: node, now, &outputs)
+    case .restore(_, _, let node?), .access(let node?, _):
+      return resolve(slot, to: node, now, &outputs)
     case .verify(let group, _), .restore(_, let group, nil):
       guard routes.view != nil else { return waitForMap(slot, now) }
       calls[slot].route = .group(Int(group.rawValue))

@@ -81,6 +81,7 @@ extension ClientCore {
       }
     case (.status, .status(let report)), (.statusAt, .status(let report)):
       finish(slot, .status(report), now, &outputs)
+    case (.access, .access(let report)): finish(slot, .access(report), now, &outputs)
     case (.upgrade, .upgrade(let report)): finish(slot, .upgrade(report), now, &outputs)
     case (.health, .health(let report)):
       finish(slot, .health(report), now, &outputs)
@@ -250,7 +251,7 @@ extension ClientCore {
       calls.makeReady(slot)
     case .overloaded where calls[slot].mode == .ap:
       calls.makeReady(slot)
-    case .overloaded:
+    case .overloaded, .rateLimited:
       backOff(slot, atLeast: min(failure.retryAfter, .seconds(1)), now)
     case .unknownKeyspace:
       // Either the node's cluster map or the client's may be stale. Refetch the map and resolve the

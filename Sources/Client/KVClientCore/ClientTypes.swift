@@ -45,7 +45,7 @@ package enum ClientOperation: Sendable {
   case createKeyspace(
     name: String, mode: KeyspaceMode, quorum: APSettings = APSettings())
   case dropKeyspace(name: String)
-  /// Sends a membership command to the meta group, such as adding, removing or replacing a node.
+  /// Sends a command to the meta group, such as adding a node or a user.
   case changeMembers(MetaCommand)
   /// Tells the partitions that this client has finished, so that they evict its retry deduplication
   /// state first. Partitions with a mutation of this client in flight are skipped. The client
@@ -73,6 +73,8 @@ package enum ClientOperation: Sendable {
   indirect case backup(NodeID?, BackupRequest)
   /// Sends a step of a restore to the group's leader, or to the given node.
   indirect case restore(RestoreRequest, GroupID, NodeID?)
+  /// Requests users and roles from the given node, or from any node.
+  case access(NodeID?, AccessQuery)
 }
 
 package struct CallOptions: Sendable {
@@ -149,6 +151,7 @@ package enum Outcome: Sendable {
   case upgrade(UpgradeReport)
   case verify(VerificationStep)
   case backup(BackupReply)
+  indirect case access(AccessReport)
   /// The call had no effect and never will. A failed read or `repair` may still have repaired
   /// replicas.
   case rejected(Failure)

@@ -4,11 +4,16 @@ package import KVCommand
 /// The information that a client needs to route requests: a version of the cluster map, and the
 /// leaders as known to the responding node.
 package struct ClusterView: Hashable, Sendable {
-  package var map: ClusterMap
+  /// The map without its users and roles.
+  package var map: ClusterMap {
+    didSet { map.access = AccessTable() }
+  }
   /// The leader of each group, indexed by group ID with the meta group first. 0 means unknown.
   package var leaders: [NodeID]
 
   package init(map: ClusterMap, leaders: [NodeID]) {
+    var map = map
+    map.access = AccessTable()
     self.map = map
     self.leaders = leaders
   }

@@ -1,4 +1,5 @@
 package import KVBase
+internal import KVCommand
 
 /// The payload of a HELLO frame, which each side sends first unless it refuses the connection.
 package struct Hello: Hashable, Sendable {
@@ -22,6 +23,8 @@ package struct Hello: Hashable, Sendable {
   package static let comparesStarts: UInt32 = 1 << 8
   /// Feature bit: the sender keeps the cluster version from rising.
   package static let holdsUpgrade: UInt32 = 1 << 9
+  /// Feature bit: a token follows. The encoder sets it if there is a `token`.
+  static let hasToken: UInt32 = 1 << 10
 
   /// The protocol versions that this build speaks. A connection uses the highest version that both
   /// sides support. Each version only adds to the one before it.
@@ -49,6 +52,8 @@ package struct Hello: Hashable, Sendable {
   /// The recent process starts on the sender's data directory, which let peers detect a rollback.
   /// Sent only with the feature `comparesStarts`.
   package var starts = StartHistory()
+  /// The token with which a client authenticates.
+  package var token: AccessToken?
 
   package var isEmptyNode: Bool { bootstrapState == .empty }
   /// The highest protocol version that the sender and this build share, or `nil` if there is none.
@@ -75,13 +80,14 @@ package struct Hello: Hashable, Sendable {
 
   /// Encoding: u8 role, u16 lowest version, u16 highest version, u32 features, u64 cluster, u64
   /// digest, u32 node, u64 data directory ID, u8 bootstrap state, u32 frame limit, software and
-  /// address (each u16 length, bytes), and `starts` if the feature `comparesStarts` is set.
+  /// address (each u16 length, bytes), `starts` if the feature `comparesStarts` is set, and
+  /// the token (u16 length, bytes) if the feature `hasToken` is set.
   /// Trailing bytes are ignored, so that later versions can add fields.
   package func encode(into writer: inout ByteWriter) {
     writer.append(role.rawValue)
     writer.append(lowestVersion)
     writer.append(highestVersion)
-    writer.append(features)
+    writer.append(token == nil ? features & ~Self.hasToken : features | Self.hasToken)
     writer.append(clusterID)
     writer.append(creationDigest)
     writer.append(node.rawValue)
@@ -91,6 +97,7 @@ package struct Hello: Hashable, Sendable {
     writer.append(short: software)
     writer.append(short: address)
     if features & Self.comparesStarts != 0 { starts.encode(into: &writer) }
+    if let token { writer.append(short: token.secret) }
   }
 
   package init(decoding bytes: Bytes) throws(WireError) {
@@ -116,6 +123,10 @@ package struct Hello: Hashable, Sendable {
     software = try reader.readText(limit: Limits.addressBytes, what: "software")
     address = try reader.readText(limit: Limits.addressBytes, what: "address")
     if features & Self.comparesStarts != 0 { starts = try StartHistory(from: &reader) }
+    guard features & Self.hasToken != 0 else { return }
+    features &= ~Self.hasToken
+    token = AccessToken(try reader.readShort(limit: AccessLimits.tokenBytes, what: "token"))
+    guard token != nil else { throw .invalid("token: must consist of visible ASCII characters") }
   }
 }
 
@@ -151,6 +162,11 @@ package struct Goaway: Hashable, Sendable {
     /// The receiver's data directory was rolled back to an older copy, or is in use by two
     /// processes. This is permanent, and the receiver must stop.
     case rolledBack = 12
+    /// The receiver's credentials are missing or invalid, or its certificate is not that of the
+    /// node that it claims to be.
+    case unauthenticated = 13
+    /// The sender accepts only TLS connections.
+    case tlsRequired = 14
 
     /// Whether the refused node must stop, because waiting cannot change the decision.
     package var isFinal: Bool { self == .wipedDisk || self == .notAMember || self == .rolledBack }
@@ -164,6 +180,7 @@ package struct Goaway: Hashable, Sendable {
       case .protocolViolation: .invalidArgument
       case .version: .unimplemented
       case .tooManyClients: .resourceExhausted
+      case .unauthenticated, .tlsRequired: .unauthenticated
       case .wrongCluster, .notAMember, .creationDiffers, .wipedDisk, .wrongNode, .rolledBack:
         .failedPrecondition
       }

@@ -25,6 +25,7 @@ package enum Reply: Sendable {
   case verify(VerificationStep)
   case compaction(CompactionReport)
   case backup(BackupReply)
+  indirect case access(AccessReport)
   case failed(Failure)
 
   /// The size of the keys and values in the reply, plus an allowance for its other fields.
@@ -41,6 +42,7 @@ package enum Reply: Sendable {
     case .keyPage(let keys, _, _):
       return keys.reduce(header) { $0 + $1.key.count + $1.found.encodedSize }
     case .compaction: return header
+    case .access(let report): return header + report.table.encodedSize
     case .backup(let reply): return header + reply.approximateSize
     case .read, .applied, .stored, .map, .status, .health, .repair, .verify, .upgrade, .failed:
       return header
@@ -66,6 +68,7 @@ extension Reply {
     case verify = 14
     case compaction = 15
     case backup = 16
+    case access = 17
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -121,16 +124,10 @@ extension Reply {
     case .backup(let reply):
       Self.encodeHeader(.backup, into: &writer)
       reply.encode(into: &writer)
-    case .failed(let failure):
-      writer.append(failure.code.rawValue)
-      writer.append(failure.notStarted)
-      writer.append(failure.reason.rawValue)
-      writer.append(failure.leader?.rawValue ?? 0)
-      writer.append(UInt32(clamping: failure.retryAfter.milliseconds))
-      writer.append(failure.renewAt)
-      writer.append(message: failure.message)
-      writer.append(failure.route != nil)
-      failure.route?.encode(into: &writer)
+    case .access(let report):
+      Self.encodeHeader(.access, into: &writer)
+      report.encode(into: &writer)
+    case .failed(let failure): failure.encode(into: &writer)
     }
   }
 
@@ -244,6 +241,7 @@ extension Reply {
     case .verify: self = .verify(try VerificationStep(from: &reader))
     case .compaction: self = .compaction(try CompactionReport(from: &reader))
     case .backup: self = .backup(try BackupReply(from: &reader))
+    case .access: self = .access(try AccessReport(from: &reader))
     }
     try reader.finish()
   }
@@ -271,6 +269,18 @@ extension Reply {
 }
 
 extension Failure {
+  func encode(into writer: inout ByteWriter) {
+    writer.append(code.rawValue)
+    writer.append(notStarted)
+    writer.append(reason.rawValue)
+    writer.append(leader?.rawValue ?? 0)
+    writer.append(UInt32(clamping: retryAfter.milliseconds))
+    writer.append(renewAt)
+    writer.append(message: message)
+    writer.append(route != nil)
+    route?.encode(into: &writer)
+  }
+
   init(
     from reader: inout ByteReader, code: StatusCode, notStarted: Bool
   ) throws(WireError) {

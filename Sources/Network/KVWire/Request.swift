@@ -17,6 +17,7 @@ package enum Method: UInt16, Sendable, CaseIterable {
   case compact = 0x0207
   case backup = 0x0208
   case restore = 0x0209
+  case access = 0x020A
 }
 
 /// The payload of a REQUEST frame: u16 method, u8 count of metadata pairs, the pairs (u8 tag, u16
@@ -38,6 +39,7 @@ package struct Request: Sendable {
     case compact(id: UInt64)
     indirect case backup(BackupRequest)
     indirect case restore(RestoreRequest)
+    case access(AccessQuery)
   }
 
   package var body: Body
@@ -88,6 +90,7 @@ package struct Request: Sendable {
     case .compact: .compact
     case .backup: .backup
     case .restore: .restore
+    case .access: .access
     }
   }
 }
@@ -157,6 +160,7 @@ extension Request {
     case .restore(let step): step.encode(into: &writer)
     case .map, .status, .health, .verify: break
     case .upgrade(let action): writer.append(action.rawValue)
+    case .access(let query): writer.append(query.rawValue)
     }
   }
 
@@ -191,6 +195,7 @@ extension Request {
     case .compact: body = .compact(id: try reader.read(UInt64.self))
     case .backup: body = .backup(try BackupRequest(from: &reader))
     case .restore: body = .restore(try RestoreRequest(from: &reader))
+    case .access: body = .access(try AccessQuery(from: &reader))
     }
     try reader.finish()
   }

@@ -62,6 +62,8 @@ package enum Reason: UInt8, Sendable, CaseIterable {
   /// A clock differs too much from the other nodes' clocks, so the timestamp of an ap write cannot
   /// be assigned or accepted.
   case clock = 16
+  /// The user has exceeded a rate limit; retry after `retryAfter`.
+  case rateLimited = 17
 }
 
 /// The route to one group, according to the responding node's cluster map. It lets a client with an

@@ -97,6 +97,7 @@ package struct NodeConfiguration: Sendable {
   /// The state machines must be created with the same value.
   package var replicaLimits = ReplicaLimits()
   package var memory = MemoryLimits()
+  package var security = SecuritySettings()
 
   package init(node: NodeID, members: [Member], directoryID: UInt64) {
     self.node = node

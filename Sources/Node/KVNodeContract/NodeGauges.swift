@@ -1,3 +1,5 @@
+package import KVBase
+
 /// Measurements that the driver passes to the core with every tick.
 package struct NodeGauges: Sendable {
   package var logRetainedBytes: Int
@@ -11,6 +13,8 @@ package struct NodeGauges: Sendable {
   /// Event loop utilization, 0 to 1000.
   package var load: UInt16
   package var compactions: CompactionStatus
+  /// Conditions that only the driver can detect, such as a certificate that expires soon.
+  package var alarms: [Alarm] = []
 
   package init(
     logRetainedBytes: Int = 0, logWrittenBytes: UInt64 = 0, disk: DiskUsage = DiskUsage(),

@@ -243,6 +243,8 @@ package struct NodeOutputs: Sendable {
   /// `NodeConfiguration.history` when the node next starts.
   package var history: DirectoryHistory?
   package var events: [NodeEvent] = []
+  /// Append these records to the audit log. No response.
+  package var audits: [AuditRecord] = []
   /// If set, the node must stop. The text gives the reason and any remedy.
   package var fatal: String?
   /// The requests that arrived and the client connections that ended. They are for metrics and
@@ -274,7 +276,7 @@ package struct NodeOutputs: Sendable {
       && logReads.isEmpty && snapshots.isEmpty && compactions.isEmpty && rewrites.isEmpty
       && digests.isEmpty && backups.isEmpty && !sealsLog && !recyclesLog && !flushState
       && datagrams.isEmpty && incarnation == nil && identity == nil && events.isEmpty
-      && upgradeHold == nil && history == nil && fatal == nil
+      && upgradeHold == nil && history == nil && fatal == nil && audits.isEmpty
   }
 
   package mutating func removeAll() {
@@ -305,6 +307,7 @@ package struct NodeOutputs: Sendable {
     incarnation = nil
     history = nil
     events.empty()
+    audits.empty()
     fatal = nil
     arrivals.empty()
     endedClients.empty()

@@ -69,6 +69,7 @@ package struct NodeCore: Sendable {
       if host.isAdmitted { shard.tick(now: now, &outputs) }
     case .accepted(let connection, let remote):
       host.accepted(connection, from: remote, now: now.instant)
+    case .secured: break
     case .opened(let connection): host.opened(connection, now: now.instant, &outputs)
     case .frame(let connection, let frame):
       receive(frame, on: connection, now: now, &outputs)
@@ -252,7 +253,7 @@ package struct NodeCore: Sendable {
       groups: UInt32(shard.cp.groupCount), isShuttingDown: host.isShuttingDown,
       waitsFor: isRestoring ? RestoreRefusal.inProgress.text : host.waitsFor,
       alarms: host.diskAlarms + host.gauges.compactions.alarms + shard.ap.clockAlarms
-        + [divergenceAlarm].compactMap { $0 })
+        + host.gauges.alarms + [divergenceAlarm].compactMap { $0 })
   }
 
   func report(now: Now) -> NodeReport {

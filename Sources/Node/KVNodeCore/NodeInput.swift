@@ -13,6 +13,9 @@ package enum NodeInput: Sendable {
   case accepted(ConnectionID, from: String)
   /// An outbound connection that the core requested is now open.
   case opened(ConnectionID)
+  /// Describes an inbound or outbound connection before its first frame arrives. Without this
+  /// input, the connection is plaintext and not on loopback.
+  indirect case secured(ConnectionID, ChannelSecurity)
   /// A frame arrived. The driver must not modify its payload afterward.
   case frame(ConnectionID, Frame)
   /// A request from a protocol front end that manages its own connections. It gets exactly one

@@ -54,7 +54,8 @@ struct LoopbackQuorum {
     case .read(.scan(let scan)) where scan.keyspace == Self.keyspace.id:
       let keys = values.keys.sorted().map { FoundKey(key: $0, found: found($0)) }
       return .keyPage(keys, more: false, receipt(request, nil))
-    case .read, .map, .status, .health, .compact, .repair, .verify, .upgrade, .backup, .restore:
+    case .read, .map, .status, .health, .compact, .repair, .verify, .upgrade, .backup, .restore,
+      .access:
       return nil
     }
   }

@@ -205,7 +205,7 @@ extension LoopbackServer {
     case .health:
       return .health(
         HealthReport(node: NodeID(1), groupsWithLeader: 2, groups: 2, isShuttingDown: false))
-    case .status, .compact, .repair, .verify, .upgrade, .backup, .restore:
+    case .status, .compact, .repair, .verify, .upgrade, .backup, .restore, .access:
       return .failed(Failure(.unimplemented, .none, notStarted: true, "not here"))
     }
   }

@@ -12,6 +12,7 @@ package struct Alarm: Hashable, Sendable {
     package static var clockStep: Kind { Kind("clock_step") }
     package static var divergence: Kind { Kind("divergence") }
     package static var compactionFailed: Kind { Kind("compaction_failed") }
+    package static var certificateExpiry: Kind { Kind("certificate_expiry") }
   }
 
   package var kind: Kind

@@ -37,12 +37,13 @@ enum Work: Sendable {
   case verify(GroupID, after: LogIndex?)
   indirect case backup(NodeID?, BackupRequest)
   indirect case restore(RestoreRequest, GroupID, NodeID?)
+  case access(NodeID?, AccessQuery)
 
   var isMutation: Bool {
     switch self {
     case .mutate, .meta: true
     case .get, .gets, .page, .multiGet, .scan, .endSessions, .endSession, .map, .status, .statusAt,
-      .health, .upgrade, .compact, .repair, .verify, .backup, .restore:
+      .health, .upgrade, .compact, .repair, .verify, .backup, .restore, .access:
       false
     }
   }
@@ -61,6 +62,7 @@ enum Work: Sendable {
     case .mutate(_, let mutation): mutation.name
     case .meta(.createKeyspace): "create keyspace"
     case .meta(.dropKeyspace): "drop keyspace"
+    case .meta(.access): "change of users and roles"
     case .meta: "membership change"
     case .get: "get"
     case .gets, .multiGet: "multi-get"
@@ -75,6 +77,7 @@ enum Work: Sendable {
     case .verify: "verification"
     case .backup: "backup request"
     case .restore: "restore"
+    case .access: "request for users and roles"
     }
   }
 }

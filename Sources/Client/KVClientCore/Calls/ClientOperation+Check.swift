@@ -25,6 +25,7 @@ extension ClientOperation {
     case .verify(let group, let after): .verify(group, after: after)
     case .backup(let node, let request): .backup(node, request)
     case .restore(let step, let group, let node): .restore(step, group, node)
+    case .access(let node, let query): .access(node, query)
     }
   }
 
@@ -48,7 +49,7 @@ extension ClientOperation {
     case .createKeyspace(let name, _, let quorum):
       return KeyspaceDescriptor.problem(withName: name) ?? quorum.problem
     case .dropKeyspace(let name): return KeyspaceDescriptor.problem(withName: name)
-    case .compact, .backup, .restore: return nil
+    case .compact, .backup, .restore, .access: return nil
     case .changeMembers, .endSessions, .map, .status, .statusAt, .health, .upgrade, .repair,
       .verify:
       return nil

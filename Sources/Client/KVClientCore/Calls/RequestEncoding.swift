@@ -51,6 +51,9 @@ extension Call {
     case .restore(let step, let group, _):
       (request.body, request.group) = (.restore(step), group)
       request.encode(into: &writer)
+    case .access(_, let query):
+      request.body = .access(query)
+      request.encode(into: &writer)
     case .map: request.encode(into: &writer)
     case .status, .statusAt:
       request.body = .status

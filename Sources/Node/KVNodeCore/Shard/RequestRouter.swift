@@ -72,6 +72,7 @@ struct RequestRouter: Sendable {
     case .status: return .status
     case .health: return .health
     case .compact(let id): return .compact(id: id)
+    case .access: return .notServing
     case _ where isFenced: return .refused(Refusals.shuttingDown(node))
     case .upgrade(let action): return .upgrade(action)
     case .map where map.isBootstrapped: return .map

@@ -22,7 +22,7 @@ enum RestoreRoute {
         } else {
           command.target == nil
         }
-      case .map, .status, .health, .upgrade, .compact, .verify, .restore: true
+      case .map, .status, .health, .upgrade, .compact, .verify, .restore, .access: true
       default: false
       }
     guard !isServed else { return nil }
@@ -74,7 +74,7 @@ enum RestoreRoute {
   /// Rejects a step that would let clients write to the internal keyspaces, or would drop them.
   private static func problem(with step: RestoreEntry.Step, _ map: ClusterMap) -> String? {
     switch step {
-    case .install(let keyspaces, let dropped, let next):
+    case .install(let keyspaces, let dropped, let next, _):
       let ids = keyspaces.map(\.id)
       guard next.rawValue < 1 << 31, dropped.ranges.last?.upperBound ?? 0 < next.rawValue,
         ids.allSatisfy({ $0 < next && !dropped.contains($0) }), Set(ids).count == ids.count

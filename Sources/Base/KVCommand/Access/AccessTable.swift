@@ -1,0 +1,90 @@
+package import KVBase
+
+/// The users and roles of a cluster. They share one namespace. The table is part of the meta
+/// group's cluster map, but `ClusterView` leaves it out. See docs/internals/access-control.md.
+package struct AccessTable: Hashable, Sendable {
+  /// Whether clients must authenticate. Otherwise every request is permitted.
+  package var isEnabled = false
+  package var users: [User] = []
+  /// The built-in roles are not listed.
+  package var roles: [Role] = []
+
+  package init() {}
+
+  /// The table of a cluster that is created with certificates.
+  package static var secure: AccessTable {
+    var table = AccessTable()
+    table.isEnabled = true
+    table.users = [User(name: Role.admin, roles: [Role.admin])]
+    return table
+  }
+
+  package var isEmpty: Bool { !isEnabled && users.isEmpty && roles.isEmpty }
+
+  package func user(_ name: String) -> User? { users.first { $0.name == name } }
+  package func role(_ name: String) -> Role? { roles.first { $0.name == name } }
+
+  /// The user's own grants and those of the user's roles.
+  package func grants(of user: User) -> [Grant] {
+    user.grants + user.roles.flatMap { role($0)?.grants ?? [] }
+  }
+
+  /// Returns a message that explains why a user or a role cannot have this name, or `nil`.
+  package static func problem(withName name: String) -> String? {
+    let reserved = CertificateSubject.nodePrefix
+    guard KeyspaceDescriptor.problem(withName: name) == nil, !name.hasPrefix("-") else {
+      return "the name of a user or role must consist of 1 to \(AccessLimits.nameBytes) letters, "
+        + "digits, '-', '_' or '.', and must not start with '-'"
+    }
+    return name.hasPrefix(reserved) ? "names that start with '\(reserved)' are for nodes" : nil
+  }
+
+  /// Removes the grants on keyspaces that the predicate selects.
+  mutating func removeGrants(on isGone: (KeyspaceID) -> Bool) {
+    for at in users.indices { users[at].grants.removeAll { $0.keyspace.map(isGone) == true } }
+    for at in roles.indices { roles[at].grants.removeAll { $0.keyspace.map(isGone) == true } }
+  }
+
+  /// Adds the users and roles of a backup. Existing ones are kept, so that the administrator who
+  /// runs the restore keeps access. Returns `nil` if the result would be too large.
+  package func merged(with restored: AccessTable) -> AccessTable? {
+    let taken = Set(users.map(\.name) + roles.map(\.name))
+    var merged = self
+    merged.roles += restored.roles.filter { !taken.contains($0.name) }
+    for var user in restored.users where !taken.contains(user.name) {
+      user.roles.removeAll { !Role.isBuiltIn($0) && merged.role($0) == nil }
+      merged.users.append(user)
+    }
+    return merged.encodedSize <= 2 * AccessLimits.tableBytes ? merged : nil
+  }
+
+  package var encodedSize: Int {
+    var writer = ByteWriter()
+    encode(into: &writer)
+    return writer.count
+  }
+
+  /// Encoding: u8 whether it is enabled, users (u32 count; `User`), roles (u32 count; `Role`).
+  package func encode(into writer: inout ByteWriter) {
+    writer.append(isEnabled)
+    writer.append(UInt32(users.count))
+    for user in users { user.encode(into: &writer) }
+    writer.append(UInt32(roles.count))
+    for role in roles { role.encode(into: &writer) }
+  }
+
+  package init(from reader: inout ByteReader) throws(WireError) {
+    isEnabled = try reader.readBool()
+    let limit = AccessLimits.tableBytes
+    for _ in 0..<(try reader.readCount(limit: limit, minimumSize: 18, what: "users")) {
+      users.append(try User(from: &reader))
+    }
+    for _ in 0..<(try reader.readCount(limit: limit, minimumSize: 6, what: "roles")) {
+      roles.append(try Role(from: &reader))
+    }
+  }
+
+  static func name(from reader: inout ByteReader) throws(WireError) -> String {
+    try reader.readText(limit: AccessLimits.nameBytes, what: "user or role name")
+  }
+}

@@ -1,0 +1,43 @@
+internal import KVBase
+
+/// A user, who authenticates with a token or with a certificate that has the user's name.
+package struct User: Hashable, Sendable {
+  package var name: String
+  package var roles: [String]
+  package var grants: [Grant] = []
+  package var tokens: [TokenRecord]
+  /// Maximum requests per second on each node, or 0 for no limit.
+  package var requestsPerSecond: UInt32 = 0
+
+  package init(name: String, roles: [String] = [], tokens: [TokenRecord] = []) {
+    self.name = name
+    self.roles = roles
+    self.tokens = tokens
+  }
+
+  package var isAdmin: Bool { roles.contains(Role.admin) }
+
+  /// Encoding: name (u16 length, bytes), roles (u32 count; names), grants, tokens (u32 count;
+  /// `TokenRecord`), u32 requests per second.
+  func encode(into writer: inout ByteWriter) {
+    writer.append(short: name)
+    writer.append(UInt32(roles.count))
+    for role in roles { writer.append(short: role) }
+    Grant.encode(grants, into: &writer)
+    writer.append(UInt32(tokens.count))
+    for token in tokens { token.encode(into: &writer) }
+    writer.append(requestsPerSecond)
+  }
+
+  init(from reader: inout ByteReader) throws(WireError) {
+    self.init(name: try AccessTable.name(from: &reader))
+    let roleCount = try reader.readCount(
+      limit: AccessLimits.rolesPerUser, minimumSize: 2, what: "roles")
+    for _ in 0..<roleCount { roles.append(try AccessTable.name(from: &reader)) }
+    grants = try Grant.list(from: &reader)
+    let tokenCount = try reader.readCount(
+      limit: AccessLimits.tokensPerUser, minimumSize: 41, what: "tokens")
+    for _ in 0..<tokenCount { tokens.append(try TokenRecord(from: &reader)) }
+    requestsPerSecond = try reader.read(UInt32.self)
+  }
+}

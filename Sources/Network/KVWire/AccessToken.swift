@@ -1,0 +1,18 @@
+package import KVBase
+internal import KVCommand
+
+/// The secret with which a user authenticates. It never appears in a description or a dump.
+package struct AccessToken: Hashable, Sendable, CustomStringConvertible, CustomReflectable {
+  package let secret: Bytes
+
+  /// Returns `nil` unless the text has 1 to `AccessLimits.tokenBytes` visible ASCII characters.
+  package init?(_ secret: Bytes) {
+    guard (1...AccessLimits.tokenBytes).contains(secret.count),
+      secret.array.allSatisfy({ (0x21...0x7E).contains($0) })
+    else { return nil }
+    self.secret = secret.detached()
+  }
+
+  package var description: String { "(token)" }
+  package var customMirror: Mirror { Mirror(self, children: []) }
+}

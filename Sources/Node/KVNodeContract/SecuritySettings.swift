@@ -1,0 +1,29 @@
+package import KVBase
+package import KVCommand
+package import KVWire
+
+/// The part of a node's configuration that concerns TLS and authentication.
+package struct SecuritySettings: Sendable {
+  package var mode = TLSMode.off
+  /// Computes SHA-256, for which the core has no library. Without it, no token is valid.
+  package var sha256: (@Sendable (Bytes) -> Bytes)?
+
+  package init() {}
+}
+
+/// What the driver knows about the protection of a connection.
+package struct ChannelSecurity: Hashable, Sendable {
+  package var isEncrypted: Bool
+  /// Whether the other side has a loopback address.
+  package var isLoopback: Bool
+  /// The owner of the other side's verified certificate, or `nil` if it sent none.
+  package var subject: CertificateSubject?
+
+  package init(
+    isEncrypted: Bool = false, isLoopback: Bool = false, subject: CertificateSubject? = nil
+  ) {
+    self.isEncrypted = isEncrypted
+    self.isLoopback = isLoopback
+    self.subject = subject
+  }
+}
