@@ -99,6 +99,9 @@ let package = Package(
     .systemLibrary(
       name: "CMicroHTTPD", path: "Sources/System/CMicroHTTPD", pkgConfig: "libmicrohttpd",
       providers: [.apt(["libmicrohttpd-dev"])]),
+    .systemLibrary(
+      name: "COpenSSL", path: "Sources/System/COpenSSL", pkgConfig: "openssl",
+      providers: [.apt(["libssl-dev"])]),
     .systemLibrary(name: "CMalloc", path: "Sources/System/CMalloc"),
     .systemLibrary(name: "CStatx", path: "Sources/System/CStatx"),
     .systemLibrary(name: "CEpoll", path: "Jepsen-lite/CEpoll"),
@@ -130,7 +133,8 @@ let package = Package(
     library("KVRocks", in: .storage, ["KVState", "CRocksDB"]),
     library("KVFiles", in: .storage, ["KVLog", "CStatx"]),
     library("KVBackup", in: .storage, ["KVState", "KVLog"]),
-    library("KVLoop", in: .network, ["KVBase", "CLibUV"]),
+    library("KVTLS", in: .network, ["KVBase", "COpenSSL"]),
+    library("KVLoop", in: .network, ["KVBase", "KVTLS", "CLibUV"]),
     // Layer 5.
     library("KVHTTP", in: .network, ["KVLoop", "CMicroHTTPD"]),
     library("KVDriver", in: .node, ["KVNodeCore", "KVMetrics"]),

@@ -1,5 +1,6 @@
 internal import CLibUV
 package import KVBase
+package import KVTLS
 
 /// The state of an outgoing connection attempt. The host's addresses are tried one after another.
 /// An address that is slow to respond gives way to the next one, and is tried once more at the end.
@@ -33,17 +34,23 @@ extension Connection {
   /// Connects to `target`, which is a host name or a numeric address. On success the handler gets
   /// `connectionDidOpen`. On failure it gets `didClose` with `failed` and an error kind such as
   /// `refused`, `timedOut`, `unreachable` or `nameNotFound`.
+  ///
+  /// With `tls`, the timeout includes the handshake, and the server's certificate must contain the
+  /// target's host. In TLS 1.3, a rejection of the client's certificate arrives after
+  /// `connectionDidOpen`.
   package static func connect(
     loop: EventLoop, to target: HostPort, timeout: TimeAmount = LoopLimits.connectTimeout,
-    handler: any ConnectionHandler
+    tls: TLSContext? = nil, handler: any ConnectionHandler
   ) -> Connection {
     let attempt = ConnectAttempt(target: target)
     let connection = Connection(connecting: attempt, loop: loop, handler: handler)
+    connection.tls = tls.map { TLSLayer(connecting: connection, to: target, context: $0) }
     guard !loop.isStopping else {
       connection.close(reason: .loopStopped)
       return connection
     }
     let timer = LoopTimer(loop: loop) { [weak connection] in
+      if case .handshaking = connection?.state { connection?.tls?.timedOut() }
       connection?.close(
         reason: .failed(LoopError(.timedOut, attempt: "connect to \(target)")))
     }
@@ -108,12 +115,21 @@ extension Connection {
       return
     }
     guard status == 0 else { return connection.connectFailed(attempt, status) }
+    connection.state = .handshaking(deadline: attempt.timer.take())
     attempt.end(connection.loop.resolver, isConnected: true)
-    connection.state = .open
-    connection.setSocketOptions()
-    connection.updateReading()
-    connection.handler?.connectionDidOpen(connection)
-    if connection.output.count > 0 { connection.setNeedsFlush() }
+    connection.socketDidConnect()
+    if let tls = connection.tls { tls.advanceOutbound() } else { connection.becomeReady() }
+  }
+
+  /// Opens an outgoing connection, and sends the output that was held back.
+  func becomeReady() {
+    if case .handshaking(let deadline) = state {
+      deadline?.close()
+      state = .open
+      updateReading()
+      handler?.connectionDidOpen(self)
+    }
+    if output.count > 0 { setNeedsFlush() }
   }
 
   // MARK: Name resolution

@@ -1,5 +1,6 @@
 internal import CLibUV
 package import KVBase
+internal import KVTLS
 
 extension Connection {
   /// Schedules `output` to be sent at the end of the event loop iteration. Sends it now if it is
@@ -28,6 +29,7 @@ extension Connection {
   package func closeAfterFlush(within limit: TimeAmount = LoopLimits.closeFlushTimeout) {
     loop.checkCurrent()
     guard case .open = state else { return close() }
+    if output.count == 0, tls?.isBeforeData == true { return close() }
     let timer = LoopTimer(loop: loop) { [weak self] in self?.close() }
     timer.start(after: limit)
     state = .finishing(timer)
@@ -44,7 +46,7 @@ extension Connection {
   /// write. Output that is added in the meantime waits until that write completes.
   func flush() {
     switch state {
-    case .open, .finishing: break
+    case .open, .finishing, .handshaking: break
     case .connecting:
       updateCongestion()
       return
@@ -52,22 +54,26 @@ extension Connection {
       output.removeAll()
       return
     }
-    if inFlightWriteBytes == 0 && output.count > 0 { writeOutput() }
+    if inFlightWriteBytes == 0 { writeOutput() }
     updateCongestion()
     if pendingBytes == 0, case .finishing = state { shutDownSending() }
   }
 
   private func writeOutput() {
-    guard let stream = unsafe rawAs(uv_stream_t.self) else { return }
-    let sent = unsafe output.bytes.withUnsafeMutableBytes { bytes in
-      var buffer = unsafe uv_buf_t(
-        base: bytes.baseAddress?.assumingMemoryBound(to: CChar.self), len: bytes.count)
-      return unsafe uv_try_write(stream, &buffer, 1)
+    let status: Int32
+    if let tls {
+      let isLast = if case .finishing = state { true } else { false }
+      if tls.encryptOutput(isLast: isLast) { clearOutput() }
+      status = sendRecords()
+    } else {
+      guard output.count > 0 else { return }
+      status = unsafe output.bytes.withUnsafeBytes { unsafe send($0) }
+      clearOutput()
     }
-    guard sent >= 0 || sent == UV_EAGAIN.rawValue else { return fail(sent, "write") }
-    let taken = max(0, Int(sent))
-    bytesWritten += UInt64(taken)
-    if taken < output.count { unsafe queueRemaining(from: taken, stream: stream) }
+    if status < 0 { fail(status, "write") }
+  }
+
+  private func clearOutput() {
     // Release a large buffer, so that connections do not keep the memory of one large response.
     if output.bytes.capacity > LoopLimits.idleOutputBytes {
       output = ByteWriter()
@@ -76,18 +82,37 @@ extension Connection {
     }
   }
 
-  private func queueRemaining(from start: Int, stream: UnsafeMutablePointer<uv_stream_t>) {
-    let remaining = output.count - start
+  /// Sends the TLS session's output. No write may be in flight. Returns a libuv status.
+  func sendRecords() -> Int32 {
+    unsafe tls?.session?.drainOutput(keptCapacity: LoopLimits.idleOutputBytes) { unsafe send($0) }
+      ?? 0
+  }
+
+  /// Writes `bytes`, and queues a copy of those that the socket does not accept. Returns a libuv
+  /// status.
+  private func send(_ bytes: UnsafeRawBufferPointer) -> Int32 {
+    guard let stream = unsafe rawAs(uv_stream_t.self) else { return 0 }
+    let base = unsafe UnsafeMutableRawPointer(mutating: bytes.baseAddress)
+    var buffer = unsafe uv_buf_t(base: base?.assumingMemoryBound(to: CChar.self), len: bytes.count)
+    let sent = unsafe uv_try_write(stream, &buffer, 1)
+    guard sent >= 0 || sent == UV_EAGAIN.rawValue else { return sent }
+    let taken = max(0, Int(sent))
+    bytesWritten += UInt64(taken)
+    guard taken < bytes.count else { return 0 }
+    return unsafe queue(UnsafeRawBufferPointer(rebasing: bytes[taken...]), on: stream)
+  }
+
+  private func queue(
+    _ bytes: UnsafeRawBufferPointer, on stream: UnsafeMutablePointer<uv_stream_t>
+  ) -> Int32 {
+    let remaining = bytes.count
     // Allocate the write request and the bytes to send in one block.
     let header = unsafe MemoryLayout<uv_write_t>.stride
     let block = unsafe UnsafeMutableRawPointer.allocate(
       byteCount: header + remaining, alignment: MemoryLayout<uv_write_t>.alignment)
     let request = unsafe block.bindMemory(to: uv_write_t.self, capacity: 1)
     let target = unsafe block + header
-    unsafe output.bytes.withUnsafeBytes {
-      unsafe UnsafeMutableRawBufferPointer(start: target, count: remaining).copyMemory(
-        from: UnsafeRawBufferPointer(rebasing: $0[start...]))
-    }
+    unsafe UnsafeMutableRawBufferPointer(start: target, count: remaining).copyMemory(from: bytes)
     unsafe request.pointee.data = Unmanaged.passRetained(self).toOpaque()
     var buffer = unsafe uv_buf_t(
       base: target.bindMemory(to: CChar.self, capacity: remaining), len: remaining)
@@ -95,9 +120,10 @@ extension Connection {
       request, stream, &buffer, 1, { unsafe Connection.didWrite($0, $1) })
     guard status == 0 else {
       unsafe Self.free(request)
-      return fail(status, "write")
+      return status
     }
     inFlightWriteBytes = remaining
+    return 0
   }
 
   private static func didWrite(_ request: UnsafeMutablePointer<uv_write_t>?, _ status: Int32) {

@@ -1,6 +1,7 @@
 internal import CLibUV
 internal import Glibc
 package import KVBase
+internal import KVTLS
 
 /// A TCP connection on an event loop.
 ///
@@ -8,11 +9,13 @@ package import KVBase
 /// loop iteration is normally sent in one write at the end of that iteration, or earlier if
 /// `output` reaches `LoopLimits.flushBytes`. Bytes that the socket does not accept stay buffered.
 /// The connection is congested above `LoopLimits.congestedBytes` buffered bytes, and is closed
-/// above `outputLimit`.
+/// above `outputLimit`. With TLS, `output` and the handler's bytes are plaintext.
 @safe
 package final class Connection: LoopHandle, @unchecked Sendable {
   enum State {
     case connecting(ConnectAttempt)
+    /// An outgoing connection in its TLS handshake. An accepted one is `open` from the start.
+    case handshaking(deadline: LoopTimer?)
     case open
     /// Sending the remaining output. Then the write side is shut down, and finally the connection
     /// is closed.
@@ -36,7 +39,16 @@ package final class Connection: LoopHandle, @unchecked Sendable {
   package var pausesWhenCongested: Bool
   package var outputLimit = LoopLimits.connectionOutputBytes
 
+  /// Whether a TLS handshake has completed. Valid from `connectionDidOpen` or the first `didRead`.
+  package private(set) var isEncrypted = false
+  /// The common name of the peer's verified certificate. `nil` if there is no certificate, or if it
+  /// has no single, well-formed common name. Valid when `isEncrypted` is.
+  package private(set) var peerCommonName: String?
+  /// Whether the peer's address is a loopback address.
+  package private(set) var isLoopback = false
+
   package private(set) var isCongested = false
+  /// Bytes on the wire, including the overhead of TLS.
   package internal(set) var bytesRead: UInt64 = 0
   package internal(set) var bytesWritten: UInt64 = 0
   /// Byte counts at the last `hasDrained` call: acknowledged by the peer (`taken`), and not yet
@@ -44,13 +56,15 @@ package final class Connection: LoopHandle, @unchecked Sendable {
   private var drain = (taken: 0, waiting: 0)
 
   var state: State
+  /// `nil` on a plaintext connection.
+  var tls: TLSLayer?
   /// Bytes in the write that libuv is performing, or 0. At most one write is in flight.
   var inFlightWriteBytes = 0
   var flushScheduled = false
   /// Whether the write side has been shut down.
   var sendingShutDown = false
   private var pausedByOwner = false
-  private var reading = false
+  private(set) var reading = false
   /// The listener whose connection limit this connection counts against.
   weak var listener: Listener?
 
@@ -82,19 +96,31 @@ package final class Connection: LoopHandle, @unchecked Sendable {
       releaseRaw()
       return nil
     }
+    socketDidConnect()
+    tls = listener.tls.map { TLSLayer(accepted: self, by: $0) }
+  }
+
+  func socketDidConnect() {
     setSocketOptions()
+    isLoopback = unsafe address(uv_tcp_getpeername)?.isLoopback ?? false
+  }
+
+  func didSecure(peerCommonName: String?) {
+    isEncrypted = true
+    self.peerCommonName = peerCommonName
+    becomeReady()
   }
 
   /// The peer's numeric `host:port`, or `nil` if there is no connected peer.
-  package var remoteAddress: String? { unsafe address(uv_tcp_getpeername) }
+  package var remoteAddress: String? { unsafe address(uv_tcp_getpeername)?.description }
 
   private func address(
     _ ask: (UnsafePointer<uv_tcp_t>?, UnsafeMutablePointer<sockaddr>?, UnsafeMutablePointer<Int32>?)
       -> Int32
-  ) -> String? {
+  ) -> SocketAddress? {
     loop.checkCurrent()
     guard let tcp = unsafe rawAs(uv_tcp_t.self) else { return nil }
-    return unsafe SocketAddress(asking: { unsafe ask(tcp, $0, $1) })?.description
+    return unsafe SocketAddress(asking: { unsafe ask(tcp, $0, $1) })
   }
 
   package var isOpen: Bool {
@@ -121,20 +147,22 @@ package final class Connection: LoopHandle, @unchecked Sendable {
   /// Starts or stops reading to match the connection's state.
   func updateReading() {
     guard let stream = unsafe rawAs(uv_stream_t.self) else { return }
-    let mustRead =
+    let stateReads =
       switch state {
       case .open: !pausedByOwner && !(isCongested && pausesWhenCongested)
       // Keep reading and discard the data. Closing a socket with unread bytes resets the
       // connection, and the peer could lose the last responses.
-      case .finishing: true
+      case .finishing, .handshaking: true
       case .connecting, .closing, .closed: false
       }
+    let mustRead = stateReads && tls?.blocksReading != true
     guard mustRead != reading else { return }
     reading = mustRead
     guard mustRead else {
       unsafe uv_read_stop(stream)
       return
     }
+    tls?.readingResumed()
     let status = unsafe uv_read_start(
       stream, { unsafe Connection.allocate($0, $1, $2) }, { unsafe Connection.didRead($0, $1, $2) })
     if status < 0 { fail(status, "read") }
@@ -148,7 +176,8 @@ package final class Connection: LoopHandle, @unchecked Sendable {
     let connection = unsafe Unmanaged<Connection>.fromOpaque(data).takeUnretainedValue()
     let shared = unsafe connection.loop.readBuffer
     unsafe buffer?.pointee.base = shared.baseAddress?.assumingMemoryBound(to: CChar.self)
-    unsafe buffer?.pointee.len = shared.count
+    unsafe buffer?.pointee.len =
+      connection.tls?.isBeforeData == true ? LoopLimits.handshakeReadBytes : shared.count
   }
 
   private static func didRead(
@@ -168,16 +197,40 @@ package final class Connection: LoopHandle, @unchecked Sendable {
 
   private func received(_ count: Int) {
     bytesRead += UInt64(count)
-    guard case .open = state, let handler else { return }
     let source = unsafe UnsafeRawBufferPointer(rebasing: loop.readBuffer[0..<count])
+    if let tls { unsafe tls.received(source) } else { unsafe deliver(source) }
+  }
+
+  /// Drops the TLS layer of an accepted connection whose first bytes are plaintext.
+  func continueInPlaintext(_ first: UnsafeRawBufferPointer) {
+    tls = nil
+    unsafe deliver(first, detectsTLS: false)
+    becomeReady()
+  }
+
+  private func deliver(_ source: UnsafeRawBufferPointer, detectsTLS: Bool = true) {
+    guard case .open = state, let handler else { return }
+    let count = source.count
     let bytes = unsafe [UInt8](unsafeUninitializedCapacity: count) { target, initialized in
       unsafe UnsafeMutableRawBufferPointer(target).copyMemory(from: source)
       initialized = count
     }
+    if bytesRead == count, detectsTLS, TLSLayer.isRecord(Bytes(bytes)) { return rejectTLS() }
     handler.connection(self, didRead: Bytes(bytes))
   }
 
-  private func receivedEnd() {
+  /// Closes a plaintext connection whose peer uses TLS.
+  private func rejectTLS() {
+    let attempt = "communicate with \(remoteAddress ?? "a disconnected peer")"
+    let detail =
+      "the peer uses TLS, but this side uses plaintext; configure certificates on both sides"
+    // An answer lets a TLS client distinguish a plaintext server from one that is stopping.
+    output.append(raw: Bytes("TLS is not enabled on this port\n"))
+    flush()
+    close(reason: .failed(LoopError(.tls, attempt: attempt, detail: detail)))
+  }
+
+  func receivedEnd() {
     if case .finishing = state { return close(reason: .requested) }
     close(reason: .endOfStream)
   }
@@ -203,8 +256,10 @@ package final class Connection: LoopHandle, @unchecked Sendable {
     return last.waiting >= LoopLimits.idleOutputBytes && drain.taken > last.taken
   }
 
-  /// The bytes in `output` plus those of the write in flight.
-  package var pendingBytes: Int { inFlightWriteBytes + output.count }
+  /// The bytes in `output` plus those of the write in flight and of unsent TLS records.
+  package var pendingBytes: Int {
+    inFlightWriteBytes + output.count + (tls?.session?.outputCount ?? 0)
+  }
 
   /// Checks the pending bytes against the congestion and output limits.
   func updateCongestion() {
@@ -234,9 +289,11 @@ package final class Connection: LoopHandle, @unchecked Sendable {
     case .closing, .closed: return
     case .connecting(let attempt): attempt.end(loop.resolver)
     case .finishing(let timer): timer.close()
+    case .handshaking(let deadline): deadline?.close()
     case .open: break
     }
     state = .closing(reason)
+    if let tls { state = .closing(tls.connectionWillClose(reason)) }
     reading = false
     output = ByteWriter()
     if unsafe raw != nil {

@@ -30,7 +30,7 @@ package enum CloseReason: Hashable, Sendable, CustomStringConvertible {
 /// per-connection state is confined to the same thread as the connection, and may therefore be
 /// `@unchecked Sendable`.
 package protocol ConnectionHandler: AnyObject {
-  /// Called when an outgoing connection has been established.
+  /// Called when an outgoing connection has been established, including its TLS handshake.
   func connectionDidOpen(_ connection: Connection)
   /// Called with the bytes of one read, in a newly allocated buffer.
   func connection(_ connection: Connection, didRead bytes: Bytes)

@@ -28,6 +28,7 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
   private(set) var phase = Phase.running
   var liveHandles = 0
   let resolver = NameResolver()
+  let handshakes = HandshakeScheduler()
   var connectionsMade: UInt64 = 0
   var items: [LoopItem] = []
   var running: [LoopItem] = []

@@ -1,5 +1,6 @@
 internal import CLibUV
-internal import KVBase
+package import KVBase
+package import KVTLS
 
 /// Receives a listener's events on the event loop's thread.
 package protocol ListenerHandler: AnyObject {
@@ -32,14 +33,20 @@ package final class Listener: LoopHandle, @unchecked Sendable {
   package let connectionLimit: Int
   package private(set) var connections = 0
   package private(set) var refused: UInt64 = 0
+  let tls: InboundTLS?
   private var pause: LoopTimer?
   private var isPaused = false
   /// Whether a connection arrived during the pause and libuv is holding it.
   private var hasPendingConnection = false
 
   /// Listens on a numeric address or `localhost`. Port 0 selects a free port.
+  /// - Parameter tls: If set, the listener accepts both TLS and plaintext, and distinguishes them
+  ///   by the first byte. The handler must check `Connection.isEncrypted` if it requires TLS.
+  /// - Parameter asksForCertificate: Whether TLS clients are asked for a certificate. They may
+  ///   always omit it.
   package init(
-    loop: EventLoop, on address: HostPort, connectionLimit: Int, handler: any ListenerHandler
+    loop: EventLoop, on address: HostPort, connectionLimit: Int, tls: TLSContext? = nil,
+    asksForCertificate: Bool = true, handler: any ListenerHandler
   ) throws(LoopError) {
     let attempt = "listen on \(address)"
     guard !loop.isStopping else { throw LoopError(.loopStopped, attempt: attempt) }
@@ -47,6 +54,10 @@ package final class Listener: LoopHandle, @unchecked Sendable {
     guard let socketAddress = SocketAddress(numeric: host, port: address.port) else {
       throw LoopError(.invalidAddress, attempt: attempt)
     }
+    guard tls == nil || tls?.certificateExpiry != nil else {
+      throw LoopError(.tls, attempt: attempt, detail: "a TLS server needs a certificate and a key")
+    }
+    self.tls = tls.map { InboundTLS(context: $0, asksForCertificate: asksForCertificate) }
     self.handler = handler
     self.connectionLimit = connectionLimit
     super.init(loop: loop)
@@ -73,6 +84,13 @@ package final class Listener: LoopHandle, @unchecked Sendable {
     loop.checkCurrent()
     guard let tcp = unsafe rawAs(uv_tcp_t.self) else { return 0 }
     return unsafe SocketAddress(asking: { unsafe uv_tcp_getsockname(tcp, $0, $1) })?.port ?? 0
+  }
+
+  /// For tests: replaces the limits of TLS handshakes.
+  package func limitHandshakes(to count: Int, timeout: TimeAmount) {
+    loop.checkCurrent()
+    tls?.handshakeLimit = count
+    tls?.handshakeTimeout = timeout
   }
 
   /// Stops accepting connections. Connections that were already accepted stay open.

@@ -22,6 +22,8 @@ package struct LoopError: Error, Hashable, Sendable, CustomStringConvertible {
     case cancelled
     /// The loop is stopping or has stopped.
     case loopStopped
+    /// A certificate was rejected, only one side uses TLS, or the TLS protocol failed.
+    case tls
     case other
   }
 
@@ -30,8 +32,11 @@ package struct LoopError: Error, Hashable, Sendable, CustomStringConvertible {
   package let code: Int32
   /// The operation that failed, such as `connect to 127.0.0.1:7401`.
   package let attempt: String
+  /// The cause, if `kind` and `code` do not identify it.
+  private var detail: String?
 
-  init(_ kind: Kind, attempt: String) {
+  init(_ kind: Kind, attempt: String, detail: String? = nil) {
+    self.detail = detail
     self.kind = kind
     code = 0
     self.attempt = attempt
@@ -62,7 +67,7 @@ package struct LoopError: Error, Hashable, Sendable, CustomStringConvertible {
     }
   }
 
-  package var description: String { "can't \(attempt): \(reason)" }
+  package var description: String { "can't \(attempt): \(detail ?? reason)" }
 
   private var reason: String {
     guard code == 0 else { return unsafe String(cString: uv_strerror(code)) }

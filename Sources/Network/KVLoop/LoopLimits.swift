@@ -39,4 +39,21 @@ package enum LoopLimits {
   package static var rememberedNames: Int { 1024 }
   /// Maximum number of resolved addresses tried for one host name. The rest are ignored.
   package static var addressesPerName: Int { 8 }
+  /// Maximum number of TLS handshakes in progress on a listener. A further one replaces a stalled
+  /// handshake or is refused.
+  package static var handshakesPerListener: Int { 1024 }
+  /// Age from which a handshake that is waiting for its peer counts as stalled.
+  package static var stalledHandshakeAge: TimeAmount { .seconds(1) }
+  /// Maximum duration of an inbound TLS handshake. The connection then fails with `timedOut`.
+  package static var handshakeTimeout: TimeAmount { .seconds(5) }
+  /// Maximum bytes received during a TLS handshake. The connection then fails.
+  package static var handshakeBytes: Int { 64 << 10 }
+  /// Maximum size of one read before the TLS handshake has completed.
+  package static var handshakeReadBytes: Int { 16 << 10 }
+  /// Maximum share of an event loop's time for inbound TLS handshakes. Further handshakes wait.
+  package static var handshakeCPUPercent: Int { 25 }
+  /// Maximum CPU time that an event loop can save up for a burst of inbound TLS handshakes.
+  package static var handshakeBurstMilliseconds: Int { 25 }
+  /// Time that a rejected TLS client has to read the alert before the connection is closed.
+  package static var alertTimeout: TimeAmount { .milliseconds(500) }
 }

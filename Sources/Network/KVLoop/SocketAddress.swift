@@ -63,6 +63,12 @@ struct SocketAddress: Equatable, CustomStringConvertible {
 
   var isIPv6: Bool { Int32(storage.ss_family) == AF_INET6 }
 
+  /// Whether the address is in 127.0.0.0/8, also when mapped to IPv6, or is `::1`.
+  var isLoopback: Bool {
+    let host = host
+    return host.hasPrefix("127.") || host.hasPrefix("::ffff:127.") || host == "::1"
+  }
+
   var port: UInt16 {
     unsafe withSockaddr { address in
       let raw = unsafe UnsafeRawPointer(address)

@@ -17,6 +17,9 @@ package enum SystemClock {
     Now(instant: instant(), wallMilliseconds: wallMilliseconds())
   }
 
+  /// Returns the CPU time that the calling thread has used.
+  static func threadNanoseconds() -> UInt64 { read(CLOCK_THREAD_CPUTIME_ID) }
+
   private static func read(_ clock: clockid_t) -> UInt64 {
     var time = timespec()
     let status = unsafe clock_gettime(clock, &time)

@@ -3,7 +3,7 @@
 enum Layers {
   static let table: [(module: String, imports: [String])] = [
     ("CRocksDB", []), ("CLibUV", []), ("CXXHash", []), ("CMalloc", []), ("CStatx", []),
-    ("CEpoll", []), ("CCurl", []), ("CMicroHTTPD", []),
+    ("CEpoll", []), ("CCurl", []), ("CMicroHTTPD", []), ("COpenSSL", []),
     ("KVBase", ["CXXHash"]),
     ("KVText", []),
     ("KVMetrics", []),
@@ -27,7 +27,8 @@ enum Layers {
     ("KVNodeCore", ["KVHost", "KVCPEngine", "KVAPEngine"]),
     ("KVRocks", ["KVState", "CRocksDB"]),
     ("KVFiles", ["KVLog", "CStatx"]),
-    ("KVLoop", ["KVBase", "CLibUV"]),
+    ("KVTLS", ["KVBase", "COpenSSL"]),
+    ("KVLoop", ["KVBase", "KVTLS", "CLibUV"]),
     ("KVHTTP", ["KVLoop", "CMicroHTTPD"]),
     ("KVBackup", ["KVState", "KVLog"]),
     ("KVDriver", ["KVNodeCore", "KVMetrics"]),
@@ -78,7 +79,7 @@ enum Layers {
     "JepsenSupport", "JepsenCheck", "JepsenSimulation", "JepsenCluster", "JepsenCrash", "JepsenRun",
     "JepsenHistory", "JepsenNetwork", "JepsenFaults", "JepsenReport",
     "kvnode", "kvctl", "kvbench", "jepsen-lite", "KVRecovery",
-    "KVTracing",
+    "KVTracing", "KVTLS",
   ]
   private static let systemLibraries: Set<String> = ["Glibc", "Musl", "Darwin", "Dispatch"]
 

@@ -1,0 +1,77 @@
+internal import COpenSSL
+internal import Glibc
+
+/// A reference to a parsed certificate. Descriptions contain only printable ASCII, because a peer
+/// chooses their content.
+@safe
+final class X509Certificate {
+  let raw: OpaquePointer
+
+  init(owning raw: OpaquePointer) { unsafe self.raw = raw }
+
+  convenience init?(retaining raw: OpaquePointer?) {
+    guard let raw = unsafe raw, unsafe X509_up_ref(raw) == 1 else { return nil }
+    unsafe self.init(owning: raw)
+  }
+
+  deinit { unsafe X509_free(raw) }
+
+  /// The subject's common name. `nil` if it has none or several, or if the name is empty or
+  /// contains a control character such as NUL.
+  var commonName: String? {
+    let name = unsafe X509_get_subject_name(raw)
+    let index = unsafe X509_NAME_get_index_by_NID(name, NID_commonName, -1)
+    guard index >= 0, unsafe X509_NAME_get_index_by_NID(name, NID_commonName, index) < 0 else {
+      return nil
+    }
+    var text: UnsafeMutablePointer<UInt8>? = nil
+    let count = unsafe ASN1_STRING_to_UTF8(
+      &text, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(name, index)))
+    defer { unsafe kv_openssl_free(text) }
+    guard count > 0 else { return nil }
+    let bytes = unsafe Array(UnsafeBufferPointer(start: text, count: Int(count)))
+    guard bytes.allSatisfy({ $0 >= 0x20 && $0 != 0x7F }) else { return nil }
+    return String(validating: bytes, as: UTF8.self)
+  }
+
+  /// The end of the validity period in wall-clock milliseconds, or 0 if it is malformed.
+  var expiry: UInt64 {
+    var time = unsafe tm()
+    guard unsafe ASN1_TIME_to_tm(X509_get0_notAfter(raw), &time) == 1 else { return 0 }
+    return UInt64(max(0, unsafe timegm(&time))) * 1000
+  }
+
+  var subject: String { unsafe Self.describe(name: X509_get_subject_name(raw)) }
+  var issuer: String { unsafe Self.describe(name: X509_get_issuer_name(raw)) }
+  var notBefore: String { unsafe Self.describe(time: X509_get0_notBefore(raw)) }
+  var notAfter: String { unsafe Self.describe(time: X509_get0_notAfter(raw)) }
+
+  /// The subject alternative names, such as `DNS:db1, IP Address:10.0.0.1`.
+  var alternativeNames: String? {
+    let index = unsafe X509_get_ext_by_NID(raw, NID_subject_alt_name, -1)
+    guard index >= 0 else { return nil }
+    return unsafe Self.printed { unsafe X509V3_EXT_print($0, X509_get_ext(raw, index), 0, 0) }
+  }
+
+  private static func describe(name: OpaquePointer?) -> String {
+    unsafe printed { unsafe X509_NAME_print_ex($0, name, 0, UInt(XN_FLAG_SEP_CPLUS_SPC)) }
+  }
+
+  private static func describe(time: UnsafePointer<ASN1_TIME>?) -> String {
+    unsafe printed { unsafe ASN1_TIME_print_ex($0, time, UInt(ASN1_DTFLGS_ISO8601)) }
+  }
+
+  /// Returns the start of the text that `write` writes to a BIO.
+  private static func printed(_ write: (OpaquePointer) -> Int32) -> String {
+    guard let bio = unsafe BIO_new(BIO_s_mem()) else { return "" }
+    defer { unsafe BIO_free(bio) }
+    _ = unsafe write(bio)
+    var bytes = [UInt8](repeating: 0, count: 200)
+    let capacity = Int32(bytes.count)
+    let count = unsafe BIO_read(bio, &bytes, capacity)
+    let shown = bytes.prefix(max(0, Int(count))).map {
+      (0x20..<0x7F).contains($0) ? $0 : UInt8(ascii: "?")
+    }
+    return String(decoding: shown, as: UTF8.self) + (count == capacity ? "..." : "")
+  }
+}
