@@ -14,7 +14,7 @@ package struct TLSFiles: Hashable, Sendable {
   }
 }
 
-/// A failure to load TLS files, or of a TLS session. The description gives the cause and the remedy.
+/// A failure of TLS files or of a TLS session. The description gives the cause and the remedy.
 package struct TLSError: Error, Hashable, Sendable, CustomStringConvertible {
   package let description: String
   package init(_ description: String) { self.description = description }

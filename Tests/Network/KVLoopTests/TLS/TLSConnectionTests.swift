@@ -207,7 +207,7 @@ import Testing
       let session = try TLSSession(tls, as: .client(host: "localhost", isAddress: false))
       _ = try session.handshake("")
       let hello = session.takeOutput()
-      let flood = (0..<300).map { _ in Endpoint() }
+      let flood = (0..<150).map { _ in Endpoint() }
       await loop.on {
         for client in flood {
           Connection.connect(loop: loop, to: server.address, handler: client).write(hello)

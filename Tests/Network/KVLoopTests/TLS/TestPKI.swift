@@ -63,7 +63,7 @@ final class TestPKI: Sendable {
     defer { try? FileManager.default.removeItem(at: directory) }
     let shell = try Program(["sh", "-c", script], in: directory)
     let (status, output) = shell.finish()
-    guard status == 0 else { throw TestFailure("can't generate certificates: \(output.suffix(400))") }
+    guard status == 0 else { throw TestFailure("openssl failed: \(output.suffix(400))") }
     let names = try FileManager.default.contentsOfDirectory(atPath: directory.path)
     return try Dictionary(
       uniqueKeysWithValues: names.filter { $0.hasSuffix(".crt") || $0.hasSuffix(".key") }.map {
@@ -92,7 +92,9 @@ final class TestPKI: Sendable {
   }
 
   func write(_ data: Data, to name: String) throws {
-    try data.write(to: directory.appendingPathComponent(name))
+    // `Data.write` would wait for an fsync.
+    let descriptor = unsafe open(path(name), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0o600)
+    try FileHandle(fileDescriptor: descriptor, closeOnDealloc: true).write(contentsOf: data)
   }
 
   func copy(_ source: String, to name: String) throws {
