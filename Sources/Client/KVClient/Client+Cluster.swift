@@ -63,18 +63,21 @@ extension Client {
   /// - Parameter options: Options for the call. The timeout applies separately to fetching the
   ///   cluster map and to each node.
   /// - Returns: One element per member. `health` is `nil` if the request to that node failed.
-  /// - Throws: `KVError`: a common error (see `Client`) if the cluster map cannot be fetched. The
-  ///   call changes nothing and is safe to repeat.
+  /// - Throws: `KVError`: a common error (see `Client`) if the cluster map cannot be fetched, or
+  ///   `permissionDenied` if the user lacks the role `monitor`. The call changes nothing and is
+  ///   safe to repeat.
   public func health(
     options: Options = Options()
   ) async throws(KVError) -> [(node: UInt32, health: NodeHealth?)] {
     let nodes = try await map(options.core()).map.members
     var answers: [(node: UInt32, health: NodeHealth?)] = []
+    var denial: KVError?
     for node in nodes {
       let outcome = await perform(.health(node.node), options.core())
       guard case .health(let report) = outcome else {
         // A cancelled request does not show that the node is down.
         if KVError(outcome).kind == .cancelled { throw KVError(outcome) }
+        if KVError(outcome).kind == .permissionDenied { denial = KVError(outcome) }
         answers.append((node.node.rawValue, nil))
         continue
       }
@@ -86,6 +89,7 @@ extension Client {
             groups: Int(report.groups), isReady: report.isReady)
         ))
     }
+    if let denial, answers.allSatisfy({ $0.health == nil }) { throw denial }
     return answers
   }
 

@@ -25,7 +25,9 @@ package import KVLoop
 /// - `notFound`: the call accesses a keyspace that does not exist.
 /// - `unavailable`: no node, leader or quorum could serve the call, a connection was lost, or the
 ///   cluster refused the client's session.
-/// - `resourceExhausted`: the client or the cluster is overloaded.
+/// - `resourceExhausted`: the client or the cluster is overloaded, or the user has exceeded a rate
+///   limit (see `KVError.retryAfter`).
+/// - `permissionDenied`: the credentials are missing or invalid, or the user lacks a permission.
 /// - `deadlineExceeded`: a request got no response within `Options.timeout`, or too few replicas
 ///   acknowledged an ap write. The outcome is `unknown`.
 /// - `cancelled`: the task was cancelled or the client was closed. A task that is already
@@ -48,13 +50,27 @@ public final class Client: Sendable {
     try self.init(endpoints: endpoints, loop: nil, seed: nil)
   }
 
+  /// Creates a client that uses TLS, credentials or both.
+  ///
+  /// - Parameters:
+  ///   - endpoints: The addresses from which the client discovers the cluster, as for
+  ///     `init(endpoints:)`.
+  ///   - security: The TLS settings and credentials.
+  /// - Throws: The same errors as `init(endpoints:)`.
+  public convenience init(endpoints: [String], security: Security) throws(KVError) {
+    try self.init(endpoints: endpoints, security: security, loop: nil, seed: nil)
+  }
+
   /// Creates a client that runs on `loop`. If `loop` is `nil`, the client uses the event loop that
   /// all clients of the process share. If `seed` is `nil`, a random seed is used.
-  package init(endpoints: [String], loop: EventLoop?, seed: UInt64?) throws(KVError) {
+  package init(
+    endpoints: [String], security: Security = Security(), loop: EventLoop?, seed: UInt64?
+  ) throws(KVError) {
     let settings = try Self.settings(endpoints)
     if let loop { self.loop = loop } else { self.loop = try SharedLoop.get() }
     var generator = SystemRandomNumberGenerator()
-    front = ClientFront(loop: self.loop, settings: settings, seed: seed ?? generator.next())
+    front = ClientFront(
+      loop: self.loop, settings: settings, security: security, seed: seed ?? generator.next())
   }
 
   deinit {

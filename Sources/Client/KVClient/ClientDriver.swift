@@ -1,6 +1,7 @@
 internal import KVBase
 package import KVClientCore
 package import KVLoop
+internal import KVTLS
 package import KVWire
 
 /// The production driver of `ClientCore`. It executes the core's outputs with real connections and
@@ -13,6 +14,8 @@ package final class ClientDriver: @unchecked Sendable {
   package typealias CompletionHook = (CallID, Outcome) -> Void
 
   package let loop: EventLoop
+  /// If set, every connection uses TLS.
+  let tls: TLSContext?
   private var core: ClientCore
   private var outputs = ClientOutputs()
   private var draining = ClientOutputs()
@@ -31,10 +34,13 @@ package final class ClientDriver: @unchecked Sendable {
 
   /// Creates a driver. No connection is opened until the first call.
   package init(
-    loop: EventLoop, settings: ClientSettings, seed: UInt64,
+    loop: EventLoop, settings: ClientSettings, security: Client.Security, seed: UInt64,
     onCompletion: @escaping CompletionHook
   ) {
     self.loop = loop
+    tls = security.tls
+    var settings = settings
+    settings.token = security.token
     core = ClientCore(
       settings: settings, random: SeededRandom(seed: seed), now: SystemClock.now())
     self.onCompletion = onCompletion
@@ -175,9 +181,10 @@ package final class ClientDriver: @unchecked Sendable {
     connections[Int(connection.peer.rawValue)] === connection
   }
 
-  func didOpen(_ connection: PeerConnection) {
+  func didOpen(_ connection: PeerConnection, isConfidential: Bool) {
     guard isCurrent(connection) else { return }
-    core.opened(connection.peer, now: SystemClock.now(), into: &outputs)
+    core.opened(
+      connection.peer, isConfidential: isConfidential, now: SystemClock.now(), into: &outputs)
     executeOutputs()
   }
 
@@ -209,6 +216,20 @@ package final class ClientDriver: @unchecked Sendable {
     core.closed(
       connection.peer, refused: refused, because: because, now: SystemClock.now(),
       into: &outputs)
+    executeOutputs()
+  }
+
+  func didFailTLS(_ connection: PeerConnection, _ error: LoopError) {
+    guard isCurrent(connection) else { return }
+    connections[Int(connection.peer.rawValue)] = nil
+    // The core's messages name the peer themselves.
+    let cause = error.description.trimmingPrefix("can't \(error.attempt): ")
+    let isRejected =
+      cause.hasPrefix("the peer rejected the certificate")
+      || cause.hasPrefix("the peer requires a client certificate")
+    core.tlsFailed(
+      connection.peer, "TLS failed: \(cause)", isCertificateRejected: isRejected,
+      now: SystemClock.now(), into: &outputs)
     executeOutputs()
   }
 }

@@ -10,14 +10,16 @@ final class ClientFront: @unchecked Sendable {
   private let lastID = Atomic<UInt64>(0)
   private let loop: EventLoop
   private let settings: ClientSettings
+  private let security: Client.Security
   private let seed: UInt64
   private var driver: ClientDriver?
   private var isClosed = false
   private var waiting: [UInt64: CheckedContinuation<Outcome, Never>] = [:]
 
-  init(loop: EventLoop, settings: ClientSettings, seed: UInt64) {
+  init(loop: EventLoop, settings: ClientSettings, security: Client.Security, seed: UInt64) {
     self.loop = loop
     self.settings = settings
+    self.security = security
     self.seed = seed
   }
 
@@ -37,7 +39,8 @@ final class ClientFront: @unchecked Sendable {
   }
 
   private func makeDriver() -> ClientDriver {
-    let made = ClientDriver(loop: loop, settings: settings, seed: seed) { [weak self] id, outcome in
+    let made = ClientDriver(loop: loop, settings: settings, security: security, seed: seed) {
+      [weak self] id, outcome in
       self?.waiting.removeValue(forKey: id.rawValue)?.resume(returning: outcome)
     }
     driver = made

@@ -39,7 +39,8 @@ public struct KVError: Error, Hashable, Sendable, CustomStringConvertible {
     case deadlineExceeded
     /// The calling task was cancelled or the client was closed.
     case cancelled
-    /// The node does not accept this request from a client.
+    /// The client's credentials are missing or invalid, the node requires TLS, or the user lacks
+    /// the permission for the request.
     case permissionDenied
     /// The cluster does not support the requested feature.
     case unimplemented
@@ -59,6 +60,9 @@ public struct KVError: Error, Hashable, Sendable, CustomStringConvertible {
   /// Whether the call failed because too few of the nodes that it needs were available, such as a
   /// majority of a partition's replicas.
   public var isNoQuorum: Bool
+  /// If the user has exceeded a rate limit, how long to wait before the next call. The kind is then
+  /// `resourceExhausted`.
+  public var retryAfter: Duration?
 
   /// Creates an error, for example in a test double.
   public init(
@@ -97,6 +101,7 @@ public struct KVError: Error, Hashable, Sendable, CustomStringConvertible {
       case .ok, .unknown, .internal, .dataLoss: .internal
       }
     self.init(outcome, kind, failure.message, isNoQuorum: failure.reason == .noQuorum)
+    if failure.reason == .rateLimited { retryAfter = .nanoseconds(failure.retryAfter.nanoseconds) }
   }
 
   /// The same text as `message`.

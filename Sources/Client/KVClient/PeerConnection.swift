@@ -16,7 +16,7 @@ final class PeerConnection: ConnectionHandler {
   init(driver: ClientDriver, peer: PeerID, target: HostPort) {
     self.driver = driver
     self.peer = peer
-    connection = Connection.connect(loop: driver.loop, to: target, handler: self)
+    connection = Connection.connect(loop: driver.loop, to: target, tls: driver.tls, handler: self)
   }
 
   func send(_ type: FrameType, stream: UInt32, bytes: [UInt8], from start: Int, to end: Int) {
@@ -47,7 +47,8 @@ final class PeerConnection: ConnectionHandler {
   // MARK: ConnectionHandler
 
   func connectionDidOpen(_ connection: Connection) {
-    if self.connection != nil { driver.didOpen(self) }
+    guard self.connection != nil else { return }
+    driver.didOpen(self, isConfidential: connection.isEncrypted || connection.isLoopback)
   }
 
   func connection(_ connection: Connection, didRead bytes: Bytes) {
@@ -64,6 +65,7 @@ final class PeerConnection: ConnectionHandler {
       driver.didClose(self, refused: true, because: nil)
     case .failed(let error) where error.kind == .nameNotFound || error.kind == .unreachable:
       driver.didClose(self, refused: false, because: error.description)
+    case .failed(let error) where error.kind == .tls: driver.didFailTLS(self, error)
     default:
       driver.didClose(self, refused: false, because: nil)
     }

@@ -316,12 +316,11 @@ extension ClientCore {
     guard calls[slot].state == .sent(peer: peer, stream: stream) else { return }
     markBlocked(slot, peer)
     if !calls[slot].mayResend {
-      fail(
-        slot,
-        Failure(
-          .unavailable, .none, notStarted: false,
-          "the connection to \(peers.name(of: peer)) was lost before a response arrived"),
-        now, &outputs)
+      let lost = Failure(
+        .unavailable, .none, notStarted: false,
+        "the connection to \(peers.name(of: peer)) was lost before a response arrived")
+      let denial = ConnectionDenial.failure(among: [Int32(peer)], peers, now.instant)
+      fail(slot, denial ?? lost, now, &outputs)
     } else {
       calls.makeReady(slot)
     }
@@ -352,7 +351,7 @@ extension ClientCore {
       }
       return
     }
-    if isBlocked, calls[slot].attempts.outstanding == 0, mayFailEarly(slot, now) {
+    if isBlocked, calls[slot].attempts.outstanding == 0, mayFailEarly(slot, candidates, now) {
       failEarly(slot, candidates, now, &outputs)
       return
     }
@@ -362,8 +361,13 @@ extension ClientCore {
     backOff(slot, atLeast: min(advised, .seconds(1)), now)
   }
 
-  private func mayFailEarly(_ slot: Int32, _ now: Now) -> Bool {
+  private func mayFailEarly(_ slot: Int32, _ candidates: [Int32], _ now: Now) -> Bool {
     if case .peer = calls[slot].route { return true }
+    if calls[slot].round.denials > 0 { return true }
+    // This wait exceeds a link's back-off, so every node is dialed again before the call fails.
+    if ConnectionDenial.isUnanimous(among: candidates, peers) {
+      return now.instant - calls[slot].began >= settings.noQuorumTimeout
+    }
     // An ap keyspace has no leader, so there is no election to wait for.
     let timeout =
       calls[slot].mode == .ap ? settings.connectionWait : settings.noQuorumTimeout

@@ -32,10 +32,10 @@ extension ClientCore {
     _ slot: Int32, isBlocked: Bool, _ now: Now, _ outputs: inout ClientOutputs
   ) -> Bool {
     var isWanted = false
+    let denial = isBlocked ? denial(of: calls[slot], now) : nil
     for call in mapFetch.releaseWaiting()
     where calls.isLive(call) && calls[call.slot].state == .waitingForMap {
-      guard isBlocked, calls[call.slot].mayFailEarly(after: settings.noQuorumTimeout, now.instant)
-      else {
+      guard isBlocked, mayFailEarlyWithoutMap(call.slot, now) else {
         mapFetch.wait(call)
         isWanted = true
         continue
@@ -44,10 +44,16 @@ extension ClientCore {
         .unavailable, .none, notStarted: true,
         "no node is reachable (\(peers.describeUsable(now.instant))); "
           + advice(on: peers.usable))
-      fail(call.slot, failure, now, &outputs)
+      fail(call.slot, denial ?? failure, now, &outputs)
     }
     if !isWanted, let fetch = mapFetch.abandon() { calls.remove(fetch.slot) }
     return isWanted
+  }
+
+  private func mayFailEarlyWithoutMap(_ slot: Int32, _ now: Now) -> Bool {
+    ConnectionDenial.isUnanimous(among: peers.usable, peers)
+      ? now.instant - calls[slot].began >= settings.noQuorumTimeout
+      : calls[slot].mayFailEarly(after: settings.noQuorumTimeout, now.instant)
   }
 
   /// The last error that a node returned instead of the cluster map, or `nil` if there was none or

@@ -96,6 +96,9 @@ extension ClientCore {
         now, &outputs)
       return
     }
+    if let denial = denial(of: call, now) { return fail(slot, denial, now, &outputs) }
+    let refusal = call.state == .waitingForMap ? mapRefusal : call.lastFailure
+    if let refusal, refusal.reason == .rateLimited { return fail(slot, refusal, now, &outputs) }
     var code = StatusCode.unavailable
     if call.lastFailure?.code == .resourceExhausted { code = .resourceExhausted }
     let cause = failureCause(call, now)
@@ -116,6 +119,7 @@ extension ClientCore {
     _ slot: Int32, _ candidates: [Int32], _ now: Now, _ outputs: inout ClientOutputs
   ) {
     let call = calls[slot]
+    if let denial = denial(of: call, now) { return fail(slot, denial, now, &outputs) }
     // Prefer the node's own error if it is more specific. In an ap keyspace, the coordinator knows
     // which replicas it could not reach.
     if let failure = call.lastFailure,
@@ -160,6 +164,13 @@ extension ClientCore {
     }
     fail(
       slot, Failure(.unavailable, .noQuorum, notStarted: true, message), now, &outputs)
+  }
+
+  /// Returns the error for a call that no node has served, if the cause is a denial.
+  func denial(of call: Call, _ now: Now) -> Failure? {
+    if let failure = call.lastFailure, failure.isDenial { return failure }
+    let candidates = call.state == .waitingForMap ? peers.usable : routes.candidates(of: call.route)
+    return ConnectionDenial.failure(among: candidates, peers, now.instant)
   }
 
   // MARK: Error messages

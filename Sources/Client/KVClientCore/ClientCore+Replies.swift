@@ -231,11 +231,13 @@ extension ClientCore {
   ) {
     followLeaderHint(slot, failure, by: peer)
     guard isCurrent else { return }
-    calls[slot].lastFailure = failure
+    // A denial explains more than the redirects that follow it.
+    if calls[slot].round.denials == 0 || failure.isDenial { calls[slot].lastFailure = failure }
     if !isDefinite, !calls[slot].mayResend {
       fail(slot, failure, now, &outputs)
       return
     }
+    if failure.isDenial { return denied(slot, failure, by: peer, now, &outputs) }
     switch failure.reason {
     case .notLeader, .noLeader, .starting, .shuttingDown, .leadershipLost, .expired:
       calls.makeReady(slot)
@@ -251,7 +253,8 @@ extension ClientCore {
       calls.makeReady(slot)
     case .overloaded where calls[slot].mode == .ap:
       calls.makeReady(slot)
-    case .overloaded, .rateLimited:
+    case .rateLimited: rateLimited(slot, failure, now, &outputs)
+    case .overloaded:
       backOff(slot, atLeast: min(failure.retryAfter, .seconds(1)), now)
     case .unknownKeyspace:
       // Either the node's cluster map or the client's may be stale. Refetch the map and resolve the
@@ -266,6 +269,33 @@ extension ClientCore {
     case .none:
       refusedWithoutReason(slot, failure, now, &outputs)
     }
+  }
+
+  /// Asks a second node, because the first may not have applied a recent grant yet.
+  private mutating func denied(
+    _ slot: Int32, _ failure: Failure, by peer: Int, _ now: Now, _ outputs: inout ClientOutputs
+  ) {
+    markBlocked(slot, peer)
+    calls[slot].round.denials += 1
+    guard calls[slot].round.denials > 1, !mapFetch.isFetch(calls.ref(slot)) else {
+      return calls.makeReady(slot)
+    }
+    fail(slot, failure, now, &outputs)
+  }
+
+  /// Waits for as long as the node asks, or fails at once if the deadline comes first. The call
+  /// does not evade the limit by moving on to another node.
+  private mutating func rateLimited(
+    _ slot: Int32, _ failure: Failure, _ now: Now, _ outputs: inout ClientOutputs
+  ) {
+    calls[slot].lastFailure = failure
+    let remaining = max(calls[slot].deadline, now.instant) - now.instant
+    guard failure.retryAfter < remaining else { return fail(slot, failure, now, &outputs) }
+    // Jitter separates the calls that were limited together.
+    let wait = failure.retryAfter.nanoseconds
+    let slack = min(wait, remaining.nanoseconds - wait) / 2
+    let jitter = random.amount(from: .zero, to: TimeAmount(nanoseconds: slack))
+    backOff(slot, atLeast: failure.retryAfter + jitter, now)
   }
 
   /// Reroutes after a request reached a node that has no replica of the group. If the response

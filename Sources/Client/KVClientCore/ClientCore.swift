@@ -38,6 +38,10 @@ package import KVWire
 /// cp call fails before its deadline for lack of a quorum only if every replica was unusable or
 /// reported that it has no quorum.
 ///
+/// **Denials.** One node may be misconfigured or have an outdated copy of the users and roles. A
+/// denied request therefore fails when a second node has denied it, or no other node can serve it.
+/// A node that denies the connection is skipped like one that is down (see `ConnectionDenial`).
+///
 /// **Outcomes.** An attempt is *uncertain* from the time it is sent until a response reveals its
 /// effect. A failed call is `rejected` only if none of its attempts is uncertain; otherwise it is
 /// `unknown`. In a cp keyspace, a retry carries the same sequence number as the first attempt, so
@@ -156,16 +160,29 @@ package struct ClientCore: Sendable {
 
   /// The HELLO message that the client sends first on every connection.
   private var hello: Hello {
-    Hello(
+    var hello = Hello(
       role: .client, clusterID: routes.clusterID, creationDigest: 0, node: NodeID(0),
       directoryID: 0, isEmptyNode: false, software: settings.software)
+    hello.token = settings.token
+    return hello
   }
 
   /// Called by the driver when a connection requested by a `connect` step has opened.
+  ///
+  /// - Parameter isConfidential: Whether the connection is encrypted or stays on this machine. A
+  ///   client with a token closes any other connection without sending anything.
   package mutating func opened(
-    _ peer: PeerID, now: Now, into outputs: inout ClientOutputs
+    _ peer: PeerID, isConfidential: Bool = true, now: Now, into outputs: inout ClientOutputs
   ) {
-    peers.opened(peer.index, hello, now.instant, &outputs)
+    guard settings.token != nil, !isConfidential else {
+      return peers.opened(peer.index, hello, now.instant, &outputs)
+    }
+    let problem = PeerProblem.Kind.denied(
+      "the token was not sent, because the connection has no TLS and the address is not a"
+        + " loopback address; give the client the cluster's CA (--certs-dir or --ca-file)")
+    outputs.steps.append(.close(peer))
+    peers.closed(peer.index, isRefused: false, problem, now.instant, &outputs)
+    run(now, &outputs)
   }
 
   /// Called by the driver when a frame arrives from `peer`.
@@ -202,7 +219,23 @@ package struct ClientCore: Sendable {
     _ peer: PeerID, refused: Bool, because: String? = nil, now: Now,
     into outputs: inout ClientOutputs
   ) {
-    peers.closed(peer.index, isRefused: refused, because: because, now.instant, &outputs)
+    let problem = because.map { PeerProblem.Kind.address($0) }
+    peers.closed(peer.index, isRefused: refused, problem, now.instant, &outputs)
+    run(now, &outputs)
+  }
+
+  /// Called by the driver instead of `closed` if a TLS error has closed the connection.
+  ///
+  /// - Parameter isCertificateRejected: Whether the node rejected the client's certificate.
+  package mutating func tlsFailed(
+    _ peer: PeerID, _ cause: String, isCertificateRejected: Bool, now: Now,
+    into outputs: inout ClientOutputs
+  ) {
+    var problem: PeerProblem.Kind? = isCertificateRejected ? .denied(cause) : .tls(cause)
+    // The node closes the connection after its GOAWAY, which has the better explanation.
+    if peers.isDraining(peer.index) { problem = nil }
+    if peers.isConnected(peer.index) { problem = .other(cause) }
+    peers.closed(peer.index, isRefused: false, problem, now.instant, &outputs)
     run(now, &outputs)
   }
 

@@ -1,10 +1,13 @@
 package import KVBase
 package import KVLink
+package import KVWire
 
 /// The configuration of a `ClientCore`.
 package struct ClientSettings: Sendable {
   package var endpoints: [Endpoint]
   package var software: String = ""
+  /// The token to send in each HELLO. See `ClientCore.opened`.
+  package var token: AccessToken?
 
   /// The connection settings. The reconnection back-off also determines how long the client avoids
   /// a node that has left a request unanswered.

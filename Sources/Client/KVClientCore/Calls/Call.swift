@@ -123,6 +123,8 @@ struct RetryRound: Sendable {
   var blocked: UInt64 = 0
   /// A bit mask of the nodes that reported that they have no quorum.
   var withoutQuorum: UInt64 = 0
+  /// The number of nodes that denied permission for the request.
+  var denials: UInt8 = 0
   /// The number of leader redirects followed in this round to a node that was already tried.
   private var redirects: UInt8 = 0
 
@@ -134,6 +136,7 @@ struct RetryRound: Sendable {
     tried = 0
     blocked = 0
     withoutQuorum = 0
+    denials = 0
   }
 
   mutating func begin() {
@@ -141,6 +144,7 @@ struct RetryRound: Sendable {
     tried = 0
     blocked = 0
     withoutQuorum = 0
+    denials = 0
     redirects = 0
   }
 

@@ -21,6 +21,11 @@ struct PeerProblem: Sendable {
     case version(String)
     /// The address is invalid or unreachable, or belongs to a different node than expected.
     case address(String)
+    /// The node does not accept the client's credentials or its lack of TLS, or the credentials
+    /// cannot be sent safely.
+    case denied(String)
+    /// The TLS handshake failed for a reason other than the client's certificate.
+    case tls(String)
     /// Any other problem. The message is complete and needs no additional advice.
     case other(String)
   }
@@ -67,7 +72,9 @@ extension PeerProblem.Kind {
     case .notANode: "\(name) does not speak the kvnode protocol"
     case .timedOut: "\(name) timed out\(lasting)"
     case .unreachable: "\(name) unreachable\(lasting)"
-    case .version(let text), .address(let text), .other(let text): "\(name): \(text)"
+    case .version(let text), .address(let text), .denied(let text), .tls(let text),
+      .other(let text):
+      "\(name): \(text)"
     }
   }
 
@@ -76,10 +83,16 @@ extension PeerProblem.Kind {
   var isHang: Bool {
     switch self {
     case .timedOut, .unreachable, .noHello(isClosed: false): true
-    case .refused, .disconnected, .noHello(isClosed: true), .notANode, .version, .address, .other:
+    case .refused, .disconnected, .noHello(isClosed: true), .notANode, .version, .address, .denied,
+      .tls, .other:
       false
     }
   }
+
+  var isDenial: Bool { if case .denied = self { true } else { false } }
+
+  /// Whether the problem is caused by certificates, tokens or TLS settings.
+  var concernsSecurity: Bool { if case .tls = self { true } else { isDenial } }
 
   /// The remedy to suggest, or `nil` if the message already includes one or waiting is the only
   /// remedy.
@@ -90,12 +103,17 @@ extension PeerProblem.Kind {
     case .notANode, .address: .checkAddress
     case .timedOut, .unreachable: .checkNetwork
     case .version: .sameRelease
-    case .disconnected, .other: nil
+    case .disconnected, .denied, .tls, .other: nil
     }
   }
 }
 
 extension PeerProblem.Kind {
+  init(_ goaway: Goaway) {
+    let isDenial = goaway.reason == .unauthenticated || goaway.reason == .tlsRequired
+    self = isDenial ? .denied(goaway.message) : .other(goaway.message)
+  }
+
   init(_ end: LinkEnd) {
     switch end.cause {
     case .refused: self = .refused
@@ -104,7 +122,8 @@ extension PeerProblem.Kind {
     case .connectTimeout: self = .unreachable
     case .helloTimeout: self = .noHello(isClosed: false)
     case .silence: self = .timedOut
-    case .goaway(let goaway), .rejected(let goaway): self = .other(goaway.message)
+    case .goaway(let goaway): self.init(goaway)
+    case .rejected(let goaway): self = .other(goaway.message)
     case .version(let lowest, let highest):
       self = .version(
         "protocol version mismatch: the node supports \(lowest) to \(highest), this client uses "

@@ -102,9 +102,13 @@ struct PeerTable: Sendable {
     }
   }
 
+  func problem(of peer: Int) -> PeerProblem.Kind? { peers[peer].problem?.kind }
+
   func isSilent(_ peer: Int) -> Bool { peers[peer].isSilent }
 
   func isConnected(_ peer: Int) -> Bool { peers[peer].link.isReady }
+
+  func isDraining(_ peer: Int) -> Bool { peers[peer].isEstablished && !isConnected(peer) }
 
   /// Whether a connection to `peer` is being opened or is waiting for the peer's HELLO.
   func isConnecting(_ peer: Int) -> Bool {
@@ -239,13 +243,13 @@ struct PeerTable: Sendable {
     execute(peers[peer].link.refuse(goaway, now: now), peer, now, &outputs, .address(problem))
   }
 
-  /// Handles a closed transport or a failed dial. `because` is recorded for error messages.
+  /// Handles a closed transport or a failed dial. `problem` is the cause, if it is known.
   mutating func closed(
-    _ peer: Int, isRefused: Bool, because: String?, _ now: Instant,
+    _ peer: Int, isRefused: Bool, _ problem: PeerProblem.Kind?, _ now: Instant,
     _ outputs: inout ClientOutputs
   ) {
     let action = peers[peer].link.closed(isRefused: isRefused, now: now)
-    execute(action, peer, now, &outputs, because.map { .address($0) })
+    execute(action, peer, now, &outputs, problem)
   }
 
   /// Closes the connection to `peer`, if there is one, without counting that as a failure.
@@ -327,7 +331,7 @@ struct PeerTable: Sendable {
     case .validate(let hello): events.append(.hello(peer: peer, hello))
     case .sendPing: outputs.send(.ping, to: peer, from: outputs.sendBytes.count)
     case .drain(let goaway):
-      peers[peer].note(.other(goaway.message), now)
+      peers[peer].note(PeerProblem.Kind(goaway), now)
       closeIfIdle(peer, now, &outputs)
     case .end(let end): self.end(peer, end, now, &outputs, problem)
     case .deliver, .sendHello, .sendPong, .sendGoaway:

@@ -5,6 +5,17 @@ internal import KVCommand
 package import KVWire
 
 extension ClusterStatus {
+  /// Like `rows`, but throws if a node has denied the request and none has returned a report.
+  package static func permittedRows(
+    _ view: ClusterView, _ client: Client, _ options: CallOptions
+  ) async throws(KVError) -> [Row] {
+    let rows = await rows(view, client, options)
+    guard let denied = rows.first(where: \.isDenied), rows.allSatisfy({ $0.report == nil }) else {
+      return rows
+    }
+    throw KVError(.rejected, .permissionDenied, denied.problem)
+  }
+
   /// Requests the status report of every member concurrently. The rows are sorted by node ID.
   package static func rows(
     _ view: ClusterView, _ client: Client, _ options: CallOptions
@@ -14,7 +25,10 @@ extension ClusterStatus {
         group.addTask {
           let outcome = await client.perform(.status(node.node), options)
           guard case .status(let report) = outcome else {
-            return Row(node: node, report: nil, problem: KVError(outcome).message)
+            let error = KVError(outcome)
+            var row = Row(node: node, report: nil, problem: error.message)
+            row.isDenied = error.kind == .permissionDenied
+            return row
           }
           return Row(node: node, report: report)
         }

@@ -10,6 +10,8 @@ package struct ClusterStatus: Sendable {
     /// The node's report, or `nil` if it did not respond. `problem` then holds the error.
     package var report: NodeReport?
     package var problem: String
+    /// Whether the node denied the request or the client's credentials.
+    package var isDenied = false
     /// The node's alarms about its wall clock.
     package var clockAlarms: [Alarm] = []
 
@@ -137,6 +139,7 @@ package struct ClusterStatus: Sendable {
   }
 
   private func state(_ row: Row) -> String {
+    if row.isDenied { return "denied" }
     guard let report = row.report else { return refusal(of: row) == nil ? "down" : "refused" }
     if report.groups.isEmpty { return "starting" }
     return report.groups.contains { $0.leader.rawValue == 0 } ? "waits" : "up"

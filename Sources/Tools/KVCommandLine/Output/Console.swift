@@ -45,7 +45,23 @@ package enum Console {
 
   static func errorText(_ tool: String, _ problem: String) -> String {
     let text = problem.hasPrefix("\(tool) ") ? problem : "\(tool): \(problem)"
-    return Escaping.printable(RawText.bytes(text), keepsLayout: true)
+    return Escaping.printable(hidingTokens(RawText.bytes(text)), keepsLayout: true)
+  }
+
+  /// Removes the digits of each token. A usage error can quote a token that was typed in the wrong
+  /// place, such as an argument or a line of the config file.
+  private static func hidingTokens(_ text: [UInt8]) -> [UInt8] {
+    var shown: [UInt8] = []
+    var rest = text[...]
+    while let byte = rest.popFirst() {
+      shown.append(byte)
+      guard shown.suffix(4).elementsEqual("kvt_".utf8) else { continue }
+      let digits = rest.prefix { Character(Unicode.Scalar($0)).isHexDigit }.count
+      guard digits >= 16 else { continue }
+      rest = rest.dropFirst(digits)
+      shown += "(hidden)".utf8
+    }
+    return shown
   }
 
   /// Returns a time in UTC, by default the current one, formatted by `strftime`.
