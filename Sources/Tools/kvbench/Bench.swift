@@ -69,7 +69,7 @@ enum Bench {
       Flag("seed", value: "N", default: "1", "random seed"),
       Flag("no-load", "skip preloading the keys for --op get, mixed or scan"),
       Flag("config", value: "FILE", "config file with 'flag = value' lines"),
-    ],
+    ] + SecurityFlags.client,
     notes: [
       "The result is one JSON object on standard output, with the fields system, op, mode, level,"
         + " durability, clients, conns, value_size, keys, ops, failed, ops_per_s, p50_us, p90_us,"
@@ -77,6 +77,8 @@ enum Bench {
       "With --op transfer, the field transfers covers every saga, including those outside the"
         + " measurement time: completed_per_s, compensated, unfinished (stuck, or failed with an"
         + " error) and net (the amount moved from account-0 to account-1).",
+      "kvbench stops and exits with 7 if a node denies a call. It needs the admin role only to"
+        + " create a missing ap keyspace.",
       "kvbench leaves its records (key-000000000000 and so on) in the keyspace. For easy cleanup,"
         + " use a separate keyspace: 'kvctl keyspace create bench', 'kvbench -k bench', 'kvctl"
         + " keyspace drop bench'.",
@@ -117,6 +119,7 @@ enum Bench {
   private static func run(_ plan: Plan) throws -> ExitCode {
     if plan.op.hasSteps {
       let result = try SagaLoad(plan).run()
+      if let denial = result.denial { throw denial }
       if let problem = result.firstProblem { Console.err("first failure: \(problem)") }
       Console.out(result.line(plan) + "\n")
       return result.histogram.count > 0 ? .ok : .unavailable
@@ -149,6 +152,7 @@ enum Bench {
     for thread in threads { thread.begin(kind) }
     var total = LoadResult()
     for thread in threads { total.merge(thread.wait()) }
+    if let denial = total.denial { throw denial }
     if kind != .prepare, let problem = total.firstProblem {
       Console.err("first failure: \(problem)")
     }
@@ -157,7 +161,7 @@ enum Bench {
 }
 
 enum Phase: Sendable {
-  /// Creates the ap keyspace, or checks that the keyspace of a cp workload is not an ap keyspace.
+  /// Checks that the keyspace suits the workload, and creates a missing ap keyspace.
   case prepare
   case load, measure
 }
@@ -167,12 +171,15 @@ struct LoadResult: Sendable {
   var histogram = Histogram()
   var failed = 0
   var firstProblem: String?
+  /// The first denial, which ends the run.
+  var denial: KVError?
   var transfers = Transfers()
 
   mutating func merge(_ other: LoadResult) {
     histogram.merge(other.histogram)
     failed += other.failed
     firstProblem = firstProblem ?? other.firstProblem
+    denial = denial ?? other.denial
     transfers.merge(other.transfers)
   }
 

@@ -30,6 +30,7 @@ final class LoadThread: @unchecked Sendable {
   private var measureFrom = Instant.zero
   private var measureUntil = Instant.zero
   private var nextToLoad = 0
+  private var preparationStep = 0
   private var running = 0
   /// The schedule at which calls are started. `nil` without `--rate` and before the measure phase.
   private var pace: Pace?
@@ -81,9 +82,7 @@ final class LoadThread: @unchecked Sendable {
     if drivers.isEmpty { makeDrivers() }
     var clients = share(of: plan.clients)
     switch phase {
-    case .prepare:
-      clients = 1
-      nextToLoad = 0
+    case .prepare: clients = 1
     case .load:
       // Loading is not measured, so speed it up with extra clients if the values are small.
       clients = max(clients, min(256, (4 << 20) / max(1, plan.valueSize)))
@@ -107,13 +106,15 @@ final class LoadThread: @unchecked Sendable {
   private func makeDrivers() {
     for _ in 0..<max(1, share(of: plan.conns)) {
       drivers.append(
-        ClientDriver(loop: loop, settings: plan.core, seed: random.next()) {
+        ClientDriver(loop: loop, settings: plan.core, security: plan.security, seed: random.next())
+        {
           [unowned self] id, outcome in self.completed(Int(id.rawValue), outcome)
         })
     }
   }
 
   private func next(_ client: Int) {
+    guard result.denial == nil else { return end() }
     switch phase {
     case .prepare: prepareKeyspace()
     case .load: loadNext(client)
@@ -124,7 +125,9 @@ final class LoadThread: @unchecked Sendable {
 
   private func beginDueCalls() {
     let now = SystemClock.instant()
-    while pace?.isPast(measureUntil) ?? false, idle.popLast() != nil { end() }
+    while result.denial != nil || pace?.isPast(measureUntil) == true, idle.popLast() != nil {
+      end()
+    }
     while let client = idle.last, let since = pace?.next(now: now) {
       idle.removeLast()
       // A call that was due before the end of the run is normally started, however late it is. If
@@ -141,14 +144,17 @@ final class LoadThread: @unchecked Sendable {
       CallID(UInt64(client)), operation, options: isWrite ? plan.writeOptions : plan.options)
   }
 
+  /// Fetches the map first, because only an admin may ask to create a keyspace.
   private func prepareKeyspace() {
-    guard nextToLoad == 0 else { return end() }
-    nextToLoad = 1
-    let operation =
-      plan.apSettings.map {
-        ClientOperation.createKeyspace(name: plan.options.keyspace, mode: .ap, quorum: $0)
-      } ?? .map
-    drivers[0].call(CallID(0), operation, options: CallOptions(timeout: plan.options.timeout))
+    let options = CallOptions(timeout: plan.options.timeout)
+    let name = plan.options.keyspace
+    preparationStep += 1
+    if preparationStep == 1 { return drivers[0].call(CallID(0), .map, options: options) }
+    guard preparationStep == 2, let settings = plan.apSettings,
+      drivers[0].map?.map.keyspace(named: name) == nil
+    else { return end() }
+    let create = ClientOperation.createKeyspace(name: name, mode: .ap, quorum: settings)
+    drivers[0].call(CallID(0), create, options: options)
   }
 
   private func loadNext(_ client: Int) {
@@ -187,7 +193,12 @@ final class LoadThread: @unchecked Sendable {
     // With a fixed rate, also measure calls that finish after the end of the run, so that a stall
     // at the end is not missed.
     let isMeasured = phase != .measure || now >= measureFrom && (now <= measureUntil || pace != nil)
-    if let problem = problem(outcome) {
+    if outcome.denial != nil {
+      result.denial = result.denial ?? KVError(outcome)
+    } else if phase == .prepare, preparationStep == 1, drivers[0].map == nil {
+      // The cluster may still be starting, so the run continues.
+      Console.err("warning: \(KVError(outcome).message)")
+    } else if let problem = problem(outcome) {
       // Count every failure after the warm-up, including a call that hung past the end of the run.
       if isMeasured || now >= measureFrom {
         result.failed += 1
@@ -207,10 +218,6 @@ final class LoadThread: @unchecked Sendable {
     case .values(let found, _): found.values.isEmpty ? "key not found" : nil
     case .applied(.keyspaceExists(let keyspace), _): plan.problem(withExisting: keyspace)
     case .map(let view): plan.problem(in: view.map)
-    // Ignore a failure to fetch the cluster map for a cp workload. The workload's own calls will
-    // report the problem.
-    case .rejected where phase == .prepare && plan.apSettings == nil: nil
-    case .unknown where phase == .prepare && plan.apSettings == nil: nil
     case .rejected(let failure): failure.message
     case .unknown(let failure): "outcome unknown: \(failure.message)"
     default: "the response does not match the request"

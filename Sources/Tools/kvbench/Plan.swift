@@ -44,6 +44,7 @@ struct Plan: Sendable {
   /// reads support. Puts then use the default level.
   var writeOptions: CallOptions
   var core: ClientSettings
+  var security: Client.Security
 
   init(_ settings: Settings) throws {
     let operations = Operation.allCases.map { (name: $0.name, value: $0) }
@@ -98,6 +99,7 @@ struct Plan: Sendable {
     }
     core = try Client.settings(settings.texts("endpoints"))
     core.software = "kvbench"
+    security = try SecurityFlags.security(settings)
   }
 
   /// Returns a warning for each given count that is higher than the workload can use.
@@ -126,14 +128,13 @@ struct Plan: Sendable {
     return nil
   }
 
-  /// Returns an error message if a cp workload targets an ap keyspace, and `nil` otherwise. A
-  /// missing keyspace is reported later by the workload's own calls.
+  /// Returns the reason why the workload cannot use its keyspace, or `nil` if it can. A missing cp
+  /// keyspace is reported later by the workload's own calls.
   func problem(in map: ClusterMap) -> String? {
     let name = options.keyspace
-    guard apSettings == nil, map.keyspaces.contains(where: { $0.name == name && $0.mode == .ap })
-    else {
-      return nil
-    }
+    guard let keyspace = map.keyspace(named: name) else { return nil }
+    guard apSettings == nil else { return problem(withExisting: keyspace) }
+    guard keyspace.mode == .ap else { return nil }
     return "'\(name)' is an ap keyspace; use --mode ap --level LEVEL"
   }
 }

@@ -9,10 +9,13 @@ internal import KVCommandLine
 final class SagaLoad: Sendable {
   private let plan: Plan
   private let connections: [Client]
+  private let denial = Locked<KVError?>(nil)
 
   init(_ plan: Plan) throws {
     self.plan = plan
-    connections = try (0..<plan.conns).map { _ in try Client(endpoints: plan.endpoints) }
+    connections = try (0..<plan.conns).map { _ in
+      try Client(endpoints: plan.endpoints, security: plan.security)
+    }
   }
 
   /// Runs the workload and blocks until it has finished.
@@ -33,6 +36,7 @@ final class SagaLoad: Sendable {
       for await result in group { total.merge(result) }
     }
     for client in connections { await client.close() }
+    total.denial = denial.withLock { $0 }
     return total
   }
 
@@ -45,7 +49,7 @@ final class SagaLoad: Sendable {
     var result = LoadResult()
     while true {
       let began = ContinuousClock.now
-      guard began < until else { return result }
+      guard began < until, denial.withLock({ $0 == nil }) else { return result }
       let problem: String?
       if plan.op == .transfer {
         let source = number % 2
@@ -95,7 +99,7 @@ final class SagaLoad: Sendable {
       let problem = ended.state == .completed ? nil : ended.reason ?? "a saga was compensated"
       return (ended.state, problem)
     } catch {
-      return (nil, error.message)
+      return (nil, note(error))
     }
   }
 
@@ -104,7 +108,15 @@ final class SagaLoad: Sendable {
       for key in keys { try await client.add(key, 1, options: options) }
       return nil
     } catch {
-      return error.message
+      return note(error)
     }
+  }
+
+  /// Ends the run if `error` is a denial. Returns its message.
+  private func note(_ error: KVError) -> String {
+    if error.kind == .permissionDenied, error.outcome == .rejected {
+      denial.withLock { $0 = $0 ?? error }
+    }
+    return error.message
   }
 }

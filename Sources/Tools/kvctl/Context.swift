@@ -14,7 +14,14 @@ struct Context: Sendable {
     ("simple", .simple), ("json", .json), ("table", .table),
   ]
 
+  /// The commands that contact no node. They work even if the configured certificates do not exist
+  /// yet.
+  private static let offlineCommands = [
+    "certs", "version", "completion", "explain", "saga validate", "backup verify",
+  ]
+
   let settings: Settings
+  let security: Client.Security
   let client: Client
   let form: OutputFormat
   /// Whether `--raw` is set.
@@ -25,7 +32,9 @@ struct Context: Sendable {
 
   init(_ settings: Settings) throws {
     self.settings = settings
-    client = try Client(endpoints: settings.texts("endpoints"))
+    let isOffline = Self.offlineCommands.contains { settings.command.hasPrefix("kvctl \($0)") }
+    security = isOffline ? Client.Security() : try SecurityFlags.security(settings)
+    client = try Client(endpoints: settings.texts("endpoints"), security: security)
     let chosen = try settings.choice("output", Self.formats) ?? .simple
     isRaw = settings.all.contains { $0.name == "raw" } && settings.isOn("raw")
     form = isRaw ? .simple : chosen

@@ -32,25 +32,26 @@ enum Kvctl {
   static let commands = topics.flatMap(\.commands)
 
   /// The flags that every command accepts.
-  static let commonFlags: [Flag] = [
-    Flag(
-      "endpoints", value: "LIST", default: "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403",
-      repeats: true,
-      "comma-separated node addresses (host:port). An entry of the form id=host:port overrides the"
-        + " address that the cluster advertises for that node"),
-    Flag(
-      "timeout", value: "TIME", default: "5s",
-      "timeout of each call, such as 500ms, 2s or 1m; a bare number is seconds"),
-    Flag(
-      "output", short: "o", value: "FORM", default: "simple",
-      "output format: simple, json or table; commands that have no table format print the simple"
-        + " format instead"
-    ).offering(Context.formats.map(\.name)),
-    Flag(
-      "traceparent", value: "VALUE",
-      "W3C traceparent to send with the requests (default: the variable TRACEPARENT)"),
-    Flag("config", value: "FILE", "config file with 'flag = value' lines"),
-  ]
+  static let commonFlags: [Flag] =
+    [
+      Flag(
+        "endpoints", value: "LIST", default: "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403",
+        repeats: true,
+        "comma-separated node addresses (host:port). An entry of the form id=host:port overrides the"
+          + " address that the cluster advertises for that node"),
+      Flag(
+        "timeout", value: "TIME", default: "5s",
+        "timeout of each call, such as 500ms, 2s or 1m; a bare number is seconds"),
+      Flag(
+        "output", short: "o", value: "FORM", default: "simple",
+        "output format: simple, json or table; commands that have no table format print the simple"
+          + " format instead"
+      ).offering(Context.formats.map(\.name)),
+      Flag(
+        "traceparent", value: "VALUE",
+        "W3C traceparent to send with the requests (default: the variable TRACEPARENT)"),
+      Flag("config", value: "FILE", "config file with 'flag = value' lines"),
+    ] + SecurityFlags.client
 
   static let keyspaceFlag = Flag(
     "keyspace", short: "k", value: "NAME", default: "default", "keyspace to use")

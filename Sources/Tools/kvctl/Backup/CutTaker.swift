@@ -26,6 +26,7 @@ struct CutTaker {
     // release without a hold has no effect.
     for (_, outcome) in await commit({ .release($0) }, timeout: TimeAmount(context.timeout)) {
       if case .applied = outcome { continue }
+      if outcome.denial != nil { throw KVError(outcome) }
       throw KVError(.rejected, .unavailable, "cannot start a backup: \(KVError(outcome).message)")
     }
     var cut = BackupCut()

@@ -51,7 +51,7 @@ struct Administration {
   func status() async throws -> ClusterStatus {
     var view = try await context.client.map(try context.options())
     let options = try ClusterCommands.statusOptions(context)
-    let rows = await ClusterStatus.rows(view, context.client, options)
+    let rows = try await ClusterStatus.permittedRows(view, context.client, options)
     let newest = rows.compactMap { $0.report?.epoch }.max() ?? view.map.epoch
     guard view.map.epoch < newest else { return ClusterStatus(view: view, rows: rows) }
     let end = ContinuousClock.now + context.timeout
@@ -66,7 +66,7 @@ struct Administration {
       view = try await context.client.map(try context.options())
     }
     return ClusterStatus(
-      view: view, rows: await ClusterStatus.rows(view, context.client, options))
+      view: view, rows: try await ClusterStatus.permittedRows(view, context.client, options))
   }
 
   /// Returns the status for a decision that depends on which nodes are up. If a node seems to be

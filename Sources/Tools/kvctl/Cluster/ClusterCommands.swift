@@ -27,14 +27,15 @@ enum ClusterCommands {
         + " its slowest group has not applied yet. LOG and DATA are sizes on disk.",
       "STATE is 'waits' if some of the node's groups have no leader, 'starting' if the node is not"
         + " serving requests yet, and 'refused' if the other nodes reject it because it has the"
-        + " wrong data directory. The lines below the table give the cause and the remedy.",
+        + " wrong data directory. It is 'denied' if only this node rejects your credentials. The"
+        + " lines below the table give the cause and the remedy.",
       "For ap keyspaces, an extra line appears for each node that needs attention. The line shows"
         + " the anti-entropy lag, the number of tombstones and the pending hints (see 'kvctl"
         + " hints'). The anti-entropy lag is the age of the oldest write that is not yet confirmed"
         + " on all replicas.",
       "Exits with 5 if no node returns a cluster map, with 2 if the endpoints belong to different"
-        + " clusters, and otherwise with 0, even if nodes are down."
-        + " In scripts, use 'kvctl health', which exits with 5 if any node is not ready.",
+        + " clusters, with 7 without the role monitor or admin, and otherwise with 0, even if nodes"
+        + " are down. In scripts, use 'kvctl health', which exits with 5 if any node is not ready.",
     ]
   ) { context in
     let options = try statusOptions(context)
@@ -44,7 +45,7 @@ enum ClusterCommands {
     case .map(let found): view = found
     case let failure: return try await showEndpoints(context, options, KVError(failure))
     }
-    var rows = await ClusterStatus.rows(view, client, options)
+    var rows = try await ClusterStatus.permittedRows(view, client, options)
     for at in rows.indices where rows[at].report != nil {
       guard case .health(let health) = await client.perform(.health(rows[at].node.node), options)
       else { continue }
@@ -62,6 +63,7 @@ enum ClusterCommands {
       try await MixedEndpoints.show(context, options)
       throw error
     }
+    if error.kind == .permissionDenied { throw error }
     let status = await endpointStatus(context, options)
     guard status.hasResponse else { throw error }
     Administration(context).show(status)
@@ -118,7 +120,7 @@ enum ClusterCommands {
     notes: [
       "A node is ready if each of its Raft groups has a leader and it is not shutting down.",
       "Exits with 5 if any node is not ready. Alarms are listed below their node, and do not change"
-        + " the exit code.",
+        + " the exit code. Exits with 7 without the role monitor or admin.",
     ]
   ) { context in
     let wait = try context.settings.duration("wait") ?? .zero
@@ -128,6 +130,12 @@ enum ClusterCommands {
     while true {
       let states = await states(context)
       let isReady = !states.isEmpty && states.allSatisfy(\.isReady)
+      if !states.contains(where: \.hasReport), let denial = states.compactMap(\.denial).first,
+        // A cluster that is still starting may not know the user yet.
+        denial.code == .permissionDenied || clock.now >= end
+      {
+        throw KVError(.rejected, denial)
+      }
       if isReady || clock.now >= end {
         show(states, context)
         return isReady ? .ok : .unavailable
@@ -146,6 +154,8 @@ enum ClusterCommands {
     var isReady: Bool
     var text: String
     var alarms: [Alarm] = []
+    var hasReport = false
+    var denial: Failure?
   }
 
   private static func states(_ context: Context) async -> [State] {
@@ -154,7 +164,9 @@ enum ClusterCommands {
     guard case .map(let view) = map else {
       let status = await endpointStatus(context, options)
       guard status.hasResponse else {
-        return [State(name: "cluster", isReady: false, text: KVError(map).message)]
+        return [
+          State(name: "cluster", isReady: false, text: KVError(map).message, denial: map.denial)
+        ]
       }
       return status.rows.map { row in
         let name = row.report.map { "\($0.node)" } ?? row.address
@@ -170,7 +182,8 @@ enum ClusterCommands {
         silent.append((found.count, node.node))
         found.append(
           State(
-            name: "\(node.node)", isReady: false, text: KVError(outcome).message)
+            name: "\(node.node)", isReady: false, text: KVError(outcome).message,
+            denial: outcome.denial)
         )
         continue
       }
@@ -183,9 +196,9 @@ enum ClusterCommands {
       found.append(
         State(
           name: "\(node.node)", isReady: report.isReady, text: "\(node.node): \(state)",
-          alarms: report.alarms))
+          alarms: report.alarms, hasReport: true))
     }
-    guard !silent.isEmpty else { return found }
+    guard !silent.isEmpty, silent.count < found.count else { return found }
     let reports = await reports(of: view.map.members.map(\.node), but: silent.map(\.node), context)
     for (at, node) in silent {
       found[at].text = ClusterStatus.refusal(of: node, reports) ?? found[at].text

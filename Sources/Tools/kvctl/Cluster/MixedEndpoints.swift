@@ -11,7 +11,9 @@ enum MixedEndpoints {
   /// client serves one cluster, so each endpoint gets its own.
   static func show(_ context: Context, _ options: CallOptions) async throws {
     guard context.form != .json else { return }
-    let clients = try context.settings.texts("endpoints").map { ($0, try Client(endpoints: [$0])) }
+    let clients = try context.settings.texts("endpoints").map {
+      ($0, try Client(endpoints: [$0], security: context.security))
+    }
     let fetches = clients.map { _, client in Task { try await client.map(options) } }
     var shown: Set<UInt64> = []
     for ((endpoint, client), fetch) in zip(clients, fetches) {

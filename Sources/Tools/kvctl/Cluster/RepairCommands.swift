@@ -23,7 +23,7 @@ enum RepairCommands {
   ) { context in
     let options = try ClusterCommands.statusOptions(context)
     let view = try await context.client.map(options)
-    let rows = await ClusterStatus.rows(view, context.client, options)
+    let rows = try await ClusterStatus.permittedRows(view, context.client, options)
     let list = HintList(rows)
     if context.form == .json {
       for (keeper, hint) in list.hints { Console.out(hint.json(keptBy: keeper).line + "\n") }

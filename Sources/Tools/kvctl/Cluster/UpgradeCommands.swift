@@ -66,8 +66,12 @@ enum UpgradeCommands {
     if let obstacle = try await listing(.report, context).obstacle {
       throw KVError(.rejected, .conditionFailed, "can't finalize the upgrade: \(obstacle)")
     }
-    // From here on, some holds may be released, so every failure has an unknown outcome.
-    let listing = try? await poll(.release, context, for: wait) { $0.isFinal }
+    // From here on, some holds may be released, so every failure except a denial has an unknown
+    // outcome.
+    var listing: UpgradeListing?
+    do { listing = try await poll(.release, context, for: wait) { $0.isFinal } } catch {
+      if (error as? KVError)?.kind == .permissionDenied { throw error }
+    }
     guard let listing, listing.isFinal else {
       throw KVError(
         .unknown, .deadlineExceeded,
@@ -108,9 +112,12 @@ enum UpgradeCommands {
     let map = try await context.client.map(try context.options()).map
     let options = try ClusterCommands.statusOptions(context)
     var rows: [UpgradeListing.Row] = []
+    var denial: Failure?
     for member in map.members {
+      let outcome = await context.client.perform(.upgrade(member.node, action), options)
+      denial = denial ?? outcome.denial
       let state: UpgradeListing.State =
-        switch await context.client.perform(.upgrade(member.node, action), options) {
+        switch outcome {
         case .upgrade(let report): .reported(report)
         // Protocol version 7 treats an unknown method as a malformed request.
         case .rejected(let failure) where failure.reason == .malformed: .withoutUpgrades
@@ -118,6 +125,8 @@ enum UpgradeCommands {
         }
       rows.append(UpgradeListing.Row(node: member.node, state: state))
     }
-    return UpgradeListing(mapVersion: map.version, rows: rows)
+    let listing = UpgradeListing(mapVersion: map.version, rows: rows)
+    if let denial, listing.reports.isEmpty { throw KVError(.rejected, denial) }
+    return listing
   }
 }

@@ -56,7 +56,7 @@ enum VerifyCommand {
         }
         absent.formUnion(comparison.missing.map(\.node))
         listing.add(comparison)
-      } catch let error as KVError {
+      } catch let error as KVError where error.kind != .permissionDenied {
         listing.add(group, failure: error.message)
       }
     }

@@ -21,9 +21,7 @@ enum WhereCommand {
     let key = try context.bytes(context.positional(0) ?? "", "the key")
     if key.isEmpty { throw UsageError("the key is empty; a key must have 1 to 4,096 bytes") }
     let name = try context.options().keyspace
-    // Query all nodes, because each node knows only the leaders of its own groups.
-    let status = try await Administration(context).status()
-    let map = status.view.map
+    let (map, leaders) = try await placement(context)
     // The placement of a key does not depend on the default keyspace, which may have been dropped.
     let mode = map.keyspace(named: name)?.mode
     if mode == nil, context.settings.isExplicit("keyspace") {
@@ -32,7 +30,7 @@ enum WhereCommand {
     let partition = Ring.partition(of: key, partitions: map.partitions)
     let group = Int(GroupID(partition: partition).rawValue)
     let set = map.replicaSets[group]
-    let leader = mode != .ap ? status.leaders[group] : nil
+    let leader = mode != .ap ? leaders[group] : nil
     let digits = String(Ring.token(of: key).rawValue, radix: 16)
     let token = String(repeating: "0", count: 16 - digits.count) + digits
     if context.form == .json {
@@ -51,6 +49,18 @@ enum WhereCommand {
     lines += ["cp        \(cp(set))", "ap        \(ap(set))", "token     \(token)"]
     Console.out(lines.joined(separator: "\n") + "\n")
     return .ok
+  }
+
+  /// Queries all nodes, because each node knows only the leaders of its own groups. A user who may
+  /// not do that gets the leaders that one node knows.
+  private static func placement(_ context: Context) async throws -> (ClusterMap, [NodeID?]) {
+    let view = try await context.client.map(try context.options())
+    do {
+      let status = try await Administration(context).status()
+      return (status.view.map, status.leaders)
+    } catch let error as KVError where error.kind == .permissionDenied {
+      return (view.map, view.leaders.map { $0.rawValue == 0 ? nil : $0 })
+    }
   }
 
   private static func cp(_ set: ReplicaSet) -> String {

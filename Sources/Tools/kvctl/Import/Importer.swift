@@ -5,6 +5,7 @@ internal import KVCommand
 internal import KVCommandLine
 internal import KVLoop
 internal import KVText
+internal import KVWire
 
 /// Writes the records of an import concurrently, so that the last record for each key wins.
 ///
@@ -23,6 +24,8 @@ struct Importer {
     /// `isOutage` is whether the cluster was unavailable or the put timed out.
     case failed(String, isPermanent: Bool, isOutage: Bool = false)
     case unknown(String, isOutage: Bool = false)
+    /// `affectsAll` is whether the credentials were refused, rather than access to this key.
+    case denied(String, affectsAll: Bool)
   }
 
   /// The worst result among the records of one key.
@@ -36,7 +39,7 @@ struct Importer {
     var after: KeyState {
       switch result {
       case .imported, .expired: before
-      case .failed: max(before, .failed)
+      case .failed, .denied: max(before, .failed)
       case .unknown: .unknown
       }
     }
@@ -45,6 +48,8 @@ struct Importer {
   let retryFile: RetryFile
   private var failures = ImportFailures()
   private(set) var siblings = ImportedSiblings()
+  /// Whether permission for a record was denied.
+  private(set) var wasDenied = false
   private let parallel: Int
   private let put: @Sendable (TransferLine) async -> PutResult
   private let outage: OutageDetector
@@ -142,6 +147,7 @@ struct Importer {
     switch completion.result {
     case .failed(let text, let isPermanent, _): problem = .init(text, isPermanent: isPermanent)
     case .unknown(let text, _): problem = .init(text, isPermanent: false)
+    case .denied(let text, _): (problem, wasDenied) = (.init(text, isPermanent: false), true)
     case .expired: tally.expired += 1
     case .imported:
       if completion.before != .clean, isSiblingKeyspace == nil {
@@ -204,6 +210,9 @@ struct Importer {
     switch outcome {
     case .applied(.written, _), .stored: return .imported
     default: break
+    }
+    if let denial = outcome.denial {
+      return .denied(denial.message, affectsAll: denial.code == .unauthenticated)
     }
     let error = KVError(outcome)
     let isOutage = error.kind == .unavailable || error.kind == .deadlineExceeded

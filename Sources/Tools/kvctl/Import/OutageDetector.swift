@@ -1,12 +1,14 @@
 internal import KVBase
 
-/// Stops the puts of an import if the cluster has been unavailable for all of them for too long.
+/// Stops the puts of an import if the cluster has been unavailable for all of them for too long,
+/// or has refused the credentials.
 final class OutageDetector: Sendable {
   private struct State {
     /// The end of the latest put that did not fail with an outage.
     var lastResponse = ContinuousClock.now
     var outageStart: ContinuousClock.Instant?
     var hasStopped = false
+    var denial: Importer.PutResult?
   }
 
   private let limit: Duration
@@ -22,11 +24,13 @@ final class OutageDetector: Sendable {
     guard !hasStopped else {
       return .failed("not sent, because the cluster is unavailable", isPermanent: false)
     }
+    if let denial = state.withLock({ $0.denial }) { return denial }
     let start = ContinuousClock.now
     let result = await put()
     state.withLock { state in
       switch result {
       case .expired: break
+      case .denied(_, affectsAll: true): state.denial = result
       case .failed(_, _, isOutage: true), .unknown(_, isOutage: true):
         // Time that was spent waiting for input before this put does not count.
         let since = state.outageStart ?? max(start, state.lastResponse)

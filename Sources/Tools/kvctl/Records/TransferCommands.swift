@@ -44,7 +44,8 @@ enum TransferCommands {
         + " already expired are skipped and counted.",
       "The last record for a key wins. In a keyspace that keeps siblings, every record becomes a"
         + " sibling instead.",
-      "Exits with 1 if any record failed or the input is incomplete.",
+      "Exits with 1 if any record failed or the input is incomplete, and with 7 if permission for"
+        + " any record was denied.",
     ]
   ) { context in
     let path = context.positional(0) ?? "-"
@@ -59,11 +60,12 @@ enum TransferCommands {
       prefix: "kvctl: the import was interrupted (records imported: ",
       suffix: "); you can repeat it with the same input")
     defer { InterruptionNote.disable() }
-    // Endpoints of two clusters are a usage error. Any other failure is reported for each record.
+    // Endpoints of two clusters and invalid credentials end the import. Any other failure is
+    // reported for each record.
     do throws(KVError) {
       _ = try await client.keyspaces(options: context.baseOptions)
     } catch {
-      if error.kind == .invalidArgument { throw error }
+      if error.kind == .invalidArgument || error.kind == .permissionDenied { throw error }
     }
     var reader = try ImportReader(
       ImportInput { try file.nextChunk() }, path: path, format: format, hasHeader: hasHeader)
@@ -88,6 +90,7 @@ enum TransferCommands {
       again: [kept ?? path] + formatFlag, omitting: ["failures", "format", "header"])
     Console.err(importer.summary(path: kept, command: again))
     _ = try saved.get()
+    if importer.wasDenied { return .notAuthorised }
     if importer.siblings.count > 0, try await !context.keepsSiblings() {
       Console.err(importer.siblings.warning(in: options.keyspace))
     }
