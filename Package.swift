@@ -137,6 +137,7 @@ let package = Package(
     library("KVLoop", in: .network, ["KVBase", "KVTLS", "CLibUV"]),
     // Layer 5.
     library("KVHTTP", in: .network, ["KVLoop", "CMicroHTTPD"]),
+    library("KVCertificates", in: .tools, ["KVCommand", "KVFiles", "KVTLS", "COpenSSL"]),
     library("KVDriver", in: .node, ["KVNodeCore", "KVMetrics"]),
     library("KVTracing", in: .node, ["KVLoop", "KVMetrics", "CCurl"]),
     library("KVMigration", in: .storage, ["KVRocks", "KVFiles", "KVPlacement"]),
@@ -154,7 +155,7 @@ let package = Package(
     library("KVRestore", in: .tools, ["KVCommandLine", "KVBackup", "KVFiles"]),
     tool(
       "kvnode", ["KVServer", "KVRecovery", "KVRestore", "KVCommandLine", "KVHTTP", "KVDashboard"]),
-    tool("kvctl", ["KVClient", "KVCommandLine", "KVRestore"]),
+    tool("kvctl", ["KVClient", "KVCommandLine", "KVRestore", "KVCertificates"]),
     tool("kvbench", ["KVClient", "KVCommandLine"]),
     // The harness.
     .target(name: "FaultControl", path: "Jepsen-lite/FaultControl"),
@@ -205,6 +206,7 @@ let package = Package(
     tests("KVClientCoreTests", in: .client, ["KVClientCore"]),
     tests("KVClientTests", in: .client, ["KVClient", "KVClientFoundation", "Loopback"]),
     tests("KVCommandLineTests", in: .tools, ["KVCommandLine"]),
+    tests("KVCertificatesTests", in: .tools, ["KVCertificates"]),
     tests("KVDashboardTests", in: .tools, ["KVDashboard", "Loopback"]),
     tests("KVNodeCoreTests", in: .node, ["KVDriver", "GoldenBytes"], exclude: ["Transcripts"]),
     tests("KVLoopTests", in: .network, ["KVLoop", "KVWire"]),

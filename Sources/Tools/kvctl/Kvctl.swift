@@ -26,6 +26,7 @@ enum Kvctl {
     ("Membership", MembersCommand.all + PlanCommands.all),
     ("Replicas and leaders", MoveCommands.all + LeaderCommands.all),
     ("Backups", BackupCommands.all + [RestoreCommand.restore]),
+    ("Certificates", CertificateCommands.all),
     ("Maintenance", [VerifyCommand.command, CompactCommand.compact] + UpgradeCommands.all),
     ("Other", [ExplainCommand.explain, CompletionCommand.completion, ClusterCommands.version]),
   ]

@@ -45,9 +45,10 @@ enum Layers {
     ("KVClientFoundation", ["KVClient"]),
     ("KVCommandLine", ["KVClient", "KVMoves", "KVText"]),
     ("KVDashboard", ["KVCommandLine"]),
+    ("KVCertificates", ["KVCommand", "KVFiles", "KVTLS", "COpenSSL"]),
     ("KVRestore", ["KVCommandLine", "KVBackup", "KVFiles"]),
     ("kvnode", ["KVServer", "KVRecovery", "KVRestore", "KVCommandLine", "KVHTTP", "KVDashboard"]),
-    ("kvctl", ["KVClient", "KVCommandLine", "KVRestore"]),
+    ("kvctl", ["KVClient", "KVCommandLine", "KVRestore", "KVCertificates"]),
     ("kvbench", ["KVClient", "KVCommandLine"]),
     ("JepsenNetwork", ["KVBase", "CEpoll"]),
     ("FaultControl", []),
@@ -78,7 +79,7 @@ enum Layers {
     "KVBase", "KVRocks", "KVFiles", "KVLoop", "KVServer", "KVClient", "KVCommandLine", "KVHTTP",
     "JepsenSupport", "JepsenCheck", "JepsenSimulation", "JepsenCluster", "JepsenCrash", "JepsenRun",
     "JepsenHistory", "JepsenNetwork", "JepsenFaults", "JepsenReport",
-    "kvnode", "kvctl", "kvbench", "jepsen-lite", "KVRecovery",
+    "kvnode", "kvctl", "kvbench", "jepsen-lite", "KVRecovery", "KVCertificates",
     "KVTracing", "KVTLS",
   ]
   private static let systemLibraries: Set<String> = ["Glibc", "Musl", "Darwin", "Dispatch"]
