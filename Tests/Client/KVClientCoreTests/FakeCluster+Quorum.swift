@@ -28,7 +28,8 @@ extension FakeCluster {
     switch request.body {
     case .mutate(let command, _): id = command.target?.keyspace
     case .read(let read): id = read.keyspace
-    case .map, .status, .health, .compact, .repair, .verify, .upgrade, .backup, .restore: id = nil
+    case .map, .status, .health, .compact, .repair, .verify, .upgrade, .backup, .restore, .access:
+      id = nil
     }
     guard let id, let keyspace = view.map.keyspace(id), keyspace.mode == .ap else { return nil }
     if let refusal = quorum.refusals[node] { return .failed(refusal) }
@@ -55,7 +56,8 @@ extension FakeCluster {
       var request = request
       request.body = .read(plain)
       return quorumAnswer(node, request)
-    case .map, .status, .health, .compact, .repair, .verify, .upgrade, .backup, .restore: return nil
+    case .map, .status, .health, .compact, .repair, .verify, .upgrade, .backup, .restore, .access:
+      return nil
     }
   }
 

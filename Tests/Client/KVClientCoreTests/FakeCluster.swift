@@ -57,6 +57,13 @@ final class FakeCluster {
   var goaways: [Goaway] = []
   /// Instead of HELLO.
   var refusal: Goaway?
+  /// Like `refusal`, for single nodes.
+  var refusals: [NodeID: Goaway] = [:]
+  /// The nodes whose TLS handshake fails, and whether they reject the client's certificate.
+  var tlsFailures: [NodeID: Bool] = [:]
+  var isConfidential = true
+  /// The HELLO messages that the client sent.
+  var hellos: [Hello] = []
   /// Of the protocol.
   var versions = Hello.protocols
   private(set) var open: [PeerID: NodeID] = [:]
@@ -224,13 +231,18 @@ final class FakeCluster {
       core.closed(peer, refused: true, now: clock, into: &outputs)
       return
     }
+    if let isRejected = tlsFailures[node] {
+      core.tlsFailed(
+        peer, "handshake failed", isCertificateRejected: isRejected, now: clock, into: &outputs)
+      return
+    }
     switch health[node] ?? .up {
     case .down: core.closed(peer, refused: true, now: clock, into: &outputs)
     case .blackHole: break
     case .up, .silent, .mute, .hangsUp, .babbles:
       open[peer] = node
       connection[peer] = connectCount
-      core.opened(peer, now: clock, into: &outputs)
+      core.opened(peer, isConfidential: isConfidential, now: clock, into: &outputs)
     }
   }
 
@@ -279,7 +291,8 @@ final class FakeCluster {
         .tooLong(what: "frame", length: 1 << 30, limit: 1), from: send.peer, now: clock,
         into: &outputs)
     case .hello:
-      if let refusal {
+      if let hello = try? Hello(decoding: payload) { hellos.append(hello) }
+      if let refusal = refusals[node] ?? refusal {
         give(.goaway, 0, { refusal.encode(into: &$0) }, send.peer)
       } else {
         var hello = hello(of: node)

@@ -1,6 +1,7 @@
 import KVBase
 import KVCommand
 import KVLoop
+import KVTLS
 import KVWire
 
 /// A server on loopback that speaks the protocol and keeps one dictionary: a cluster of one node,
@@ -32,6 +33,12 @@ final class LoopbackServer: ListenerHandler, @unchecked Sendable {
     var dropped: [String] = []
     /// The encoded record that a read of any saga returns.
     var sagaRecord: Bytes?
+    /// The token or the certificate's common name of each HELLO.
+    var credentials: [String] = []
+    /// Sent instead of HELLO.
+    var refusal: Goaway?
+    /// Returns the error with which to answer a request, if any.
+    var failure: @Sendable (Request) -> Failure? = { _ in nil }
   }
 
   let loop: EventLoop
@@ -53,11 +60,11 @@ final class LoopbackServer: ListenerHandler, @unchecked Sendable {
     thread = loop.start(name: "loopback")
   }
 
-  static func start() async throws -> LoopbackServer {
+  static func start(tls: TLSContext? = nil) async throws -> LoopbackServer {
     let server = try LoopbackServer()
     await withCheckedContinuation { continuation in
       let posted = server.loop.post {
-        server.listen()
+        server.listen(tls)
         continuation.resume()
       }
       precondition(posted, "the loop refuses work")
@@ -65,10 +72,11 @@ final class LoopbackServer: ListenerHandler, @unchecked Sendable {
     return server
   }
 
-  private func listen() {
+  private func listen(_ tls: TLSContext?) {
     do {
       listener = try Listener(
-        loop: loop, on: HostPort(host: "127.0.0.1", port: 0), connectionLimit: 1024, handler: self)
+        loop: loop, on: HostPort(host: "127.0.0.1", port: 0), connectionLimit: 1024, tls: tls,
+        handler: self)
     } catch {
       preconditionFailure("\(error)")
     }
@@ -115,6 +123,14 @@ final class ServedConnection: ConnectionHandler {
   private func take(_ frame: Frame, _ connection: Connection) throws(WireError) {
     switch frame.type {
     case .hello:
+      let name = try Hello(decoding: frame.payload).token?.secret.text ?? connection.peerCommonName
+      server.shared.withLock { $0.credentials.append(name ?? "") }
+      if let refusal = server.shared.withLock({ $0.refusal }) {
+        let position = FrameEncoder.begin(.goaway, stream: 0, into: &connection.output)
+        refusal.encode(into: &connection.output)
+        FrameEncoder.end(position, into: &connection.output)
+        return connection.setNeedsFlush()
+      }
       let hello = Hello(
         role: .node, clusterID: server.shared.withLock { $0.clusterID }, creationDigest: 1,
         node: NodeID(1), directoryID: 1, isEmptyNode: false, software: "loopback")
@@ -166,6 +182,7 @@ extension LoopbackServer {
   }
 
   fileprivate func reply(to request: Request) -> Reply {
+    if let failure = shared.withLock({ $0.failure })(request) { return .failed(failure) }
     if let reply = quorum.reply(to: request) { return reply }
     switch request.body {
     case .map:
@@ -205,7 +222,10 @@ extension LoopbackServer {
     case .health:
       return .health(
         HealthReport(node: NodeID(1), groupsWithLeader: 2, groups: 2, isShuttingDown: false))
-    case .status, .compact, .repair, .verify, .upgrade, .backup, .restore, .access:
+    case .access:
+      let caller = shared.withLock { $0.credentials.last ?? "" }
+      return .access(AccessReport(epoch: Epoch(1), mode: .off, caller: caller, table: .init()))
+    case .status, .compact, .repair, .verify, .upgrade, .backup, .restore:
       return .failed(Failure(.unimplemented, .none, notStarted: true, "not here"))
     }
   }
