@@ -34,6 +34,11 @@ package struct KeyspaceRepair: Sendable {
       if let known = map.keyspace(id), held.contains(where: { $0.fits(known) }) { continue }
       add(id, policy: held.first?.policy)
     }
+    // A grant on a replaced descriptor would apply to the records of another keyspace.
+    let gone = Set((added + removed).map(\.id))
+    func isGone(_ grant: Grant) -> Bool { grant.keyspace.map(gone.contains) == true }
+    for at in map.access.users.indices { map.access.users[at].grants.removeAll(where: isGone) }
+    for at in map.access.roles.indices { map.access.roles[at].grants.removeAll(where: isGone) }
     if let highest = (holdings.map(\.keyspace) + dropped + mentioned).max() {
       map.nextKeyspace = max(map.nextKeyspace, KeyspaceID(highest.rawValue + 1))
     }

@@ -7,11 +7,17 @@ package final class PosixDirectory: SegmentDirectory {
   package let path: String
   private let handle: FileHandle
   private let isReadOnly: Bool
+  private let fileMode: mode_t
 
   /// Opens the directory and locks it against other processes for the lifetime of this object.
   /// Several read-only users can share the lock.
-  package init(_ path: String, isReadOnly: Bool = false) throws(StorageError) {
+  ///
+  /// - Parameter createsPrivateFiles: Whether only the owner has access to new files.
+  package init(_ path: String, isReadOnly: Bool = false, createsPrivateFiles: Bool = false)
+    throws(StorageError)
+  {
     self.isReadOnly = isReadOnly
+    fileMode = createsPrivateFiles ? 0o600 : 0o644
     let opened = unsafe Glibc.open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
     guard opened >= 0 else { throw systemError("cannot open directory \(path)") }
     handle = FileHandle(opened)
@@ -23,6 +29,10 @@ package final class PosixDirectory: SegmentDirectory {
       throw systemError("cannot lock \(path)")
     }
   }
+
+  /// Gives only the owner access to the directory. A directory of another user, such as a mount
+  /// point, or on a file system without permissions stays as it is.
+  package func makePrivate() { fchmod(handle.descriptor, 0o700) }
 
   package func list() throws(StorageError) -> [String] {
     // Use a separate descriptor, because `fdopendir` takes ownership of it and moves its offset.
@@ -57,7 +67,7 @@ package final class PosixDirectory: SegmentDirectory {
   /// has no blocks to allocate.
   package func create(_ name: String, size: Int) throws(StorageError) -> PosixFile {
     let opened = unsafe openat(
-      handle.descriptor, name, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0o644)
+      handle.descriptor, name, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, fileMode)
     guard opened >= 0 else { throw systemError("cannot create \(path)/\(name)") }
     let file = PosixFile(FileHandle(opened), path: "\(path)/\(name)")
     let chunk = [UInt8](repeating: 0, count: min(size, 1 << 20))

@@ -16,6 +16,8 @@ struct RestoreStages: Sendable {
   let cluster: TargetCluster
   let map: ClusterMap
   let state: RestoreState
+  /// The users and roles to install.
+  let access: AccessTable
 
   /// Does the work of the current stage, and returns the meta group's step that ends the stage.
   func runCurrent() async throws -> RestoreEntry.Step {
@@ -29,7 +31,8 @@ struct RestoreStages: Sendable {
       // Locked groups reject writes, so this result is final.
       guard try await cluster.isEmpty() else { return .cancel }
       let source = backup.manifest.map
-      return .install(source.keyspaces, dropped: source.dropped, next: source.nextKeyspace)
+      return .install(
+        source.keyspaces, dropped: source.dropped, next: source.nextKeyspace, access: access)
     case .loading:
       let meter = Locked(RowMeter("restore", backup.manifest))
       defer { meter.withLock { $0.clear() } }

@@ -3,6 +3,7 @@ internal import KVBase
 package import KVClient
 internal import KVClientCore
 internal import KVCommand
+package import KVCommandLine
 internal import KVFiles
 internal import KVLoop
 internal import KVWire
@@ -10,25 +11,38 @@ internal import KVWire
 /// Restores a backup into a new, empty cluster, or continues an interrupted restore of the same
 /// backup. See docs/internals/restore.md.
 package struct Restorer: Sendable {
+  package static let keepTokensFlag = Flag(
+    "keep-tokens", isSetting: false,
+    "keep the restored tokens valid, including any that were revoked later (default: disable them)")
+
   private let cluster: TargetCluster
   private let directory: String
+  private let keepsTokens: Bool
 
   /// `timeout` applies to each request. Once the restore has started, failed requests are repeated
   /// for at least `TargetCluster.retryTime`.
-  package init(client: Client, directory: String, timeout: Duration) {
+  ///
+  /// - Parameter keepsTokens: Whether the backup's tokens stay valid. Otherwise they are disabled.
+  package init(client: Client, directory: String, timeout: Duration, keepsTokens: Bool) {
     cluster = TargetCluster(client: client, timeout: timeout)
     self.directory = directory
+    self.keepsTokens = keepsTokens
   }
 
   /// Throws a `StorageError` if the backup is incomplete or damaged, and otherwise a `KVError`.
   /// Shows its progress if standard error is a terminal.
   ///
   /// - Parameter versionWait: How long to wait for a new cluster to raise its version.
-  package func run(versionWait: Duration = .seconds(5)) async throws {
+  package func run(versionWait: Duration = .seconds(5)) async throws -> RestoredUsers {
     let manifest = try BackupManifest(in: PosixDirectory(directory, isReadOnly: true))
     try await awaitVersion(until: .now + versionWait)
     // Refuse an unsuitable cluster early, because verifying a large backup takes long.
     _ = try await suitableMap(for: manifest)
+    if manifest.map.access.isEnabled, try await !cluster.accessReport().table.isEnabled {
+      Console.err(
+        "warning: the backup's cluster required authentication, but this cluster does not. Every"
+          + " client can read and change the restored data until you run 'kvctl auth enable'")
+    }
     let backup = try VerifiedBackup(path: directory, manifest: manifest)
     var retries = 0
     while true {
@@ -77,20 +91,36 @@ package struct Restorer: Sendable {
     return map
   }
 
-  private func restore(_ backup: VerifiedBackup) async throws {
+  private func restore(_ backup: VerifiedBackup) async throws -> RestoredUsers {
+    // This copy of the map only tracks the stages. It lacks the cluster's users and roles.
     var map = try await suitableMap(for: backup.manifest)
+    let target = try await cluster.accessReport()
+    guard target.epoch == map.epoch else { throw TargetCluster.Outdated() }
+    let access = RestoredUsers.table(from: backup.manifest.map.access, keepsTokens: keepsTokens)
+    let isInstalled = map.restore?.stage == .loading || map.restore?.stage == .resuming
+    let users = RestoredUsers(access, into: target.table, isInstalled: isInstalled)
     if map.restore == nil {
       let base = max(backup.highestVersion, SystemClock.wallMilliseconds() * 1000)
       let start = RestoreEntry(map.epoch, .start(backup: backup.manifest.id, versionBase: base))
       try await cluster.send(.entry(start), to: .meta)
       _ = map.apply(start)
     }
+    var cancellation = KVError(.notEmpty)
     while let state = map.restore {
-      let stages = RestoreStages(backup: backup, cluster: cluster, map: map, state: state)
-      let next = RestoreEntry(state.attempt, try await stages.runCurrent())
-      try await cluster.send(.entry(next), to: .meta)
+      let stages = RestoreStages(
+        backup: backup, cluster: cluster, map: map, state: state, access: access)
+      var next = RestoreEntry(state.attempt, try await stages.runCurrent())
+      do {
+        try await cluster.send(.entry(next), to: .meta)
+      } catch let error as TargetCluster.NotInstallable {
+        // Unlock the groups, or the cluster would never accept writes again.
+        cancellation = KVError(.rejected, .conditionFailed, "restore cancelled: \(error.reason)")
+        next.step = .cancel
+        try await cluster.send(.entry(next), to: .meta)
+      }
       _ = map.apply(next)
-      if state.stage == .cancelling { throw KVError(.notEmpty) }
+      if state.stage == .cancelling { throw cancellation }
     }
+    return users
   }
 }

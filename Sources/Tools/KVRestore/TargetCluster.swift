@@ -11,6 +11,8 @@ struct TargetCluster: Sendable {
   struct Outdated: Error {}
   /// A group cannot be locked, because it has taken part in a saga.
   struct HasSagas: Error {}
+  /// The backup's keyspaces or users were rejected, so repeating the restore cannot complete it.
+  struct NotInstallable: Error { let reason: String }
 
   static let advice = "check that all nodes are running, and run the restore again"
 
@@ -23,15 +25,30 @@ struct TargetCluster: Sendable {
 
   /// Sends a step to the leader of `group`, or to `node`.
   func send(_ request: RestoreRequest, to group: GroupID, on node: NodeID? = nil) async throws {
-    switch try await perform(.restore(request, group, node), options) {
+    let outcome = try await perform(.restore(request, group, node), options)
+    switch outcome {
     case .applied(.done, _): return
     case .applied(.restoreRefused(.outdated), _): throw Outdated()
     case .rejected(let failure) where failure.code == .failedPrecondition: throw Outdated()
     case .unknown(let failure) where failure.code == .failedPrecondition: throw Outdated()
     case .applied(.restoreRefused(.notEmpty), _): throw HasSagas()
     case .applied(.restoreRefused(let refusal), _): throw KVError(refusal)
-    case let outcome: throw KVError(outcome)
+    case .applied(.accessRefused, _):
+      throw NotInstallable(
+        reason: "the users and roles of the backup and of the cluster exceed the size limit; remove"
+          + " some from the cluster")
+    case .rejected(let failure) where failure.reason == .malformed:
+      guard case .entry(let entry) = request, case .install = entry.step else { fallthrough }
+      throw NotInstallable(reason: failure.message)
+    default: throw KVError(outcome)
     }
+  }
+
+  /// Returns the users and roles as one of the nodes has them.
+  func accessReport() async throws -> AccessReport {
+    let outcome = try await perform(.access(nil, .everyone), options)
+    guard case .access(let report) = outcome else { throw KVError(outcome) }
+    return report
   }
 
   /// Whether a cluster whose only keyspace is `default` has neither records nor sagas.

@@ -25,6 +25,7 @@ enum Kvctl {
     ("Cluster state", [ClusterCommands.status, ClusterCommands.health, WhereCommand.command]),
     ("Membership", MembersCommand.all + PlanCommands.all),
     ("Replicas and leaders", MoveCommands.all + LeaderCommands.all),
+    ("Users and roles", UserCommands.all + RoleCommands.all + GrantCommands.all + AuthCommands.all),
     ("Backups", BackupCommands.all + [RestoreCommand.restore]),
     ("Maintenance", [VerifyCommand.command, CompactCommand.compact] + UpgradeCommands.all),
     ("Other", [ExplainCommand.explain, CompletionCommand.completion, ClusterCommands.version]),

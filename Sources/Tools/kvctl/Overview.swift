@@ -47,10 +47,12 @@ enum Overview {
     if !parts.isEmpty, let second = words.dropFirst().first {
       let list = parts.map { "'kvctl \($0)'" }.joined(separator: ", ")
       // Map verbs that other tools use to the `kvctl` equivalents.
-      let drop = first == "members" ? "remove" : "drop"
-      let aliases = ["list": "ls", "delete": drop, "rm": drop, "del": drop, "add": "create"]
+      let synonyms = [
+        ["list", "ls"], ["drop", "remove", "delete", "rm", "del"], ["add", "create"],
+      ]
       let nearest =
-        aliases[second].map { "\(first) \($0)" }.flatMap { parts.contains($0) ? $0 : nil }
+        synonyms.first { $0.contains(second) }?.map { "\(first) \($0)" }.first(
+          where: parts.contains)
         ?? Suggestion.nearest(to: "\(first) \(second)", among: parts)
       let problem = "unknown command '\(first) \(second)'"
       guard let nearest else { return UsageError("\(problem); the subcommands are \(list)") }

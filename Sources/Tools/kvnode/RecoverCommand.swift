@@ -4,6 +4,7 @@ import KVCommand
 import KVCommandLine
 import KVFiles
 import KVRecovery
+import KVRestore
 
 /// `kvnode recover`: builds a new cluster from the survivors of one that has lost its majority.
 struct RecoverCommand {
@@ -34,13 +35,16 @@ struct RecoverCommand {
       Flag("dry-run", isSetting: false, "print the report and stop"),
       Flag("backup-only", isSetting: false, "write the backup, but create no cluster"),
       Flag("yes", isSetting: false, "skip the confirmation; required without a terminal"),
-    ],
+      Restorer.keepTokensFlag,
+    ] + SecurityFlags.node,
     notes: [
       "Use this command only if a majority of some group's disks is permanently lost. Acknowledged"
         + " writes that reached no survivor are lost.",
       "The survivors' directories are not changed. Scratch copies are kept in the backup directory"
         + " while the command runs. They need the size of the logs, plus the size of the state if"
         + " that directory is on another file system.",
+      "With certificates, the new cluster requires TLS and authentication. They are mandatory if"
+        + " the old cluster required authentication.",
       "The new cluster has its own cluster id, and refuses the old data directories.",
     ])
 
@@ -124,7 +128,7 @@ struct RecoverCommand {
       ExitCode.ok.exitImmediately()
     } catch {
       Console.reportError("kvnode", "\(error)")
-      ExitCode.other.exitImmediately()
+      (error is UsageError ? ExitCode.usage : .other).exitImmediately()
     }
   }
 
@@ -136,7 +140,7 @@ struct RecoverCommand {
       .filter { !Files.exists($0) }
     defer { for path in created where isDryRun { unsafe rmdir(path) } }
     try Files.makeDirectory(backup)
-    let directory = try PosixDirectory(backup)
+    let directory = try PosixDirectory(backup, createsPrivateFiles: true)
     let scratch = "\(backup)/\(Self.scratchName)"
     guard try directory.list().allSatisfy([Self.scratchName, "lost+found"].contains) else {
       throw StorageError.foreign("\(backup) is not empty: choose a new directory with --backup")
@@ -166,7 +170,9 @@ struct RecoverCommand {
   ) throws -> ClusterMap? {
     let recovery = try Recovery(survivors, scratch: scratch)
     Console.out(RecoveryListing(report: recovery.report).text)
+    try node?.check(protects: recovery.report.keyspaces.map.access)
     guard !isDryRun, try isConfirmed() else { return nil }
+    directory.makePrivate()
     var progress = Progress("recover")
     var (done, total) = (0.0, 0)
     try recovery.writeBackup(in: directory, nowMilliseconds: UInt64(time(nil)) * 1000) { rows in

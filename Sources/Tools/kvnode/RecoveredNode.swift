@@ -6,6 +6,7 @@ import KVCommandLine
 import KVFiles
 import KVRestore
 import KVServer
+import KVTLS
 
 /// The first node of the cluster that `kvnode recover` creates.
 struct RecoveredNode: Sendable {
@@ -15,6 +16,9 @@ struct RecoveredNode: Sendable {
   let directory: String
   private let id: UInt32
   private let address: String
+  /// The flags that name the node's certificate files. They are empty without TLS.
+  private let certificateFlags: [String]
+  private let keepsTokens: Bool
 
   init(_ settings: Settings) throws(UsageError) {
     guard let directory = settings.text("data-dir") else {
@@ -22,6 +26,11 @@ struct RecoveredNode: Sendable {
     }
     self.directory = directory
     id = try settings.integer("id", in: UInt32(1)...65_535) ?? 1
+    keepsTokens = settings.isOn("keep-tokens")
+    _ = try SecurityFlags.tlsFiles(settings, node: NodeID(id))
+    certificateFlags = SecurityFlags.node.flatMap { flag in
+      settings.text(flag.name).map { ["--\(flag.name)", $0] } ?? []
+    }
     let listen = settings.text("listen").map { ["--listen", $0] } ?? []
     address = try Self.configuration(["--id", "\(id)"] + listen).listen
     guard !MemberRecord.isWildcard(address) else {
@@ -37,40 +46,73 @@ struct RecoveredNode: Sendable {
     return try NodeSettings.configuration(settings, version: ToolVersion.current)
   }
 
-  private var flags: [String] { ["--id", "\(id)", "--listen", address, "--data-dir", directory] }
+  private var flags: [String] {
+    ["--id", "\(id)", "--listen", address, "--data-dir", directory] + certificateFlags
+  }
 
   /// Throws if the node could not start, so that a long recovery does not fail at its end.
   func check() throws {
     guard !DataDirectory.isForeign(directory), !Files.exists(directory + "/identity") else {
       throw StorageError.foreign("\(directory) is not empty: \(DirectoryAdvice.notEmpty)")
     }
-    try Server.checkStart(Self.configuration(flags), log: Console.err)
+    var configuration = try Self.configuration(flags)
+    try configuration.loadCertificates(log: Console.err)
+    try Server.checkStart(configuration, log: Console.err)
+  }
+
+  /// Throws if the node would serve data without the authentication that protected it.
+  func check(protects old: AccessTable) throws(UsageError) {
+    guard old.isEnabled, certificateFlags.isEmpty else { return }
+    throw UsageError(
+      "the old cluster required authentication, so the recovered node needs certificates: add"
+        + " --certs-dir, or use --backup-only and restore the backup into a cluster that requires"
+        + " authentication")
   }
 
   /// Runs the node until it has restored `backup`, and prints the next steps.
   func restore(_ backup: String, _ map: ClusterMap) throws {
     let shape = ["--partitions", "\(map.partitions)", "--replication", "\(map.replication)"]
-    let start = (["kvnode"] + flags).map(Settings.quoted).joined(separator: " ")
+    func line(_ words: [String]) -> String { words.map(Settings.quoted).joined(separator: " ") }
+    let start = line(["kvnode"] + flags)
+    var configuration = try Self.configuration(flags + shape)
+    // A node's certificate has the admin role, even if no user has valid credentials.
+    var kvctl = ["kvctl", "--endpoints", address]
+    if let files = configuration.tlsFiles, let certificate = files.certificate, let key = files.key
+    {
+      kvctl += ["--ca-file", files.authority, "--cert-file", certificate, "--key-file", key]
+    }
+    let retry = kvctl + ["backup", "restore", backup] + (keepsTokens ? ["--keep-tokens"] : [])
+    var users: [String]
     do {
-      try run(Self.configuration(flags + shape), restoring: backup)
+      try configuration.loadCertificates { _ in }
+      users = try run(configuration, restoring: backup, map.access)
     } catch {
       throw StorageError.io(
         "the backup \(backup) is complete, but restoring it failed: \(error). To retry, start"
-          + " '\(start) \(shape.joined(separator: " "))' and run 'kvctl --endpoints \(address)"
-          + " backup restore \(Settings.quoted(backup))'")
+          + " '\(start) \(shape.joined(separator: " "))' and run '\(line(retry))'")
     }
+    if configuration.tls != nil {
+      users.append("The new cluster requires TLS and authentication. To list its users, run:")
+    }
+    Console.out((users.isEmpty ? "" : "\n") + TextLayout.sentences(users, width: 80))
+    if configuration.tls != nil { Console.out("  \(line(kvctl + ["user", "list"]))\n") }
+    let certificates = configuration.tls == nil ? "" : " --certs-dir DIR"
     Console.out(
       """
 
       The new cluster is ready. Start its first node:
         \(start)
       It holds the only replica of each partition. Add further nodes, each with an empty directory:
-        kvnode --id ID --listen HOST:PORT --data-dir DIR --join \(address)
+        kvnode --id ID --listen HOST:PORT --data-dir DIR\(certificates) --join \(address)
 
       """)
   }
 
-  private func run(_ configuration: ServerConfiguration, restoring backup: String) throws {
+  /// Returns the report on the restored users.
+  private func run(
+    _ configuration: ServerConfiguration, restoring backup: String, _ access: AccessTable
+  ) throws -> [String] {
+    let users = Locked<[String]>([])
     let failure = Locked<String?>(nil)
     let (restored, stopped) = (DispatchSemaphore(value: 0), DispatchSemaphore(value: 0))
     let server = try Server(configuration) { line in
@@ -83,7 +125,8 @@ struct RecoveredNode: Sendable {
     }
     Task.detached {
       do {
-        try await load(backup)
+        let report = try await load(backup, access, tls: configuration.tls)
+        users.withLock { $0 = report.sentences }
       } catch {
         failure.withLock { $0 = $0 ?? "\(error)" }
       }
@@ -93,17 +136,26 @@ struct RecoveredNode: Sendable {
     server.beginShutdown()
     stopped.wait()
     if let problem = failure.withLock({ $0 }) { throw StorageError.io(problem) }
+    return users.withLock { $0 }
   }
 
-  private func load(_ backup: String) async throws {
-    let client = try Client(endpoints: [address])
+  private func load(_ backup: String, _ access: AccessTable, tls: TLSContext?) async throws
+    -> RestoredUsers
+  {
+    let client = try Client(endpoints: [address], security: .init(tls: tls, token: nil))
+    let restorer = Restorer(
+      client: client, directory: backup, timeout: Self.timeout, keepsTokens: keepsTokens)
+    func restore() async throws -> RestoredUsers {
+      try await restorer.run(versionWait: Self.timeout)
+    }
     do {
-      try await Restorer(client: client, directory: backup, timeout: Self.timeout)
-        .run(versionWait: Self.timeout)
+      let secure = RecoveredAccess(client: client, timeout: Self.timeout)
+      let users = tls == nil ? try await restore() : try await secure.restoring(access, restore)
+      await client.close()
+      return users
     } catch {
       await client.close()
       throw error
     }
-    await client.close()
   }
 }

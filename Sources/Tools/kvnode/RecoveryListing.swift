@@ -83,6 +83,15 @@ struct RecoveryListing {
       "Partitions without a survivor: "
         + (lost.isEmpty ? "none" : lost.joined(separator: ", ") + " (they will be empty)"))
     lines.append("Sagas that may be torn: \(report.sagas.count)")
+    if case let access = report.keyspaces.map.access, !access.isEmpty {
+      lines.append(
+        "Authentication: \(access.isEnabled ? "on" : "off"), with "
+          + "\(Measure.counted(access.users.count, "user")) and "
+          + Measure.counted(access.roles.count, "role"))
+      if !report.meta.choice.isComplete {
+        lines.append("Recent changes of users and grants, including revocations, may be lost.")
+      }
+    }
     for keyspace in report.keyspaces.added {
       lines.append(
         "Keyspace \(keyspace.id.rawValue) is not in the surviving cluster map. Its records are"

@@ -248,6 +248,18 @@ import Testing
     try expectRejection(.install([carts, carts], dropped: [], next: KeyspaceID(4)))
     try expectRejection(.install([carts], dropped: [.sagas], next: KeyspaceID(4)))
     try expectRejection(.install([carts], dropped: [], next: .sagas))
+    let token = TokenRecord(hash: Bytes([UInt8](repeating: 1, count: TokenRecord.hashBytes)))
+    let defects: [(inout AccessTable) -> Void] = [
+      { $0.users[0].grants = [Grant(.write, .sagas)] }, { $0.users[0].name = "kvnode-1" },
+      { $0.users += $0.users }, { $0.roles = [Role(name: Role.monitor)] },
+      { $0.users[0].roles.append("missing") }, { $0.users[0].roles = [] },
+      { $0.users[0].tokens = [token, token] },
+    ]
+    for defect in defects {
+      var table = AccessTable.secure
+      defect(&table)
+      try expectRejection(.install([carts], dropped: [], next: KeyspaceID(4), access: table))
+    }
     try startLoading()
     try send(.resume)
     try expectRejection(

@@ -104,9 +104,12 @@ private func replicas(_ nodes: [UInt32]) -> [ReplicaID] {
   }
 
   @Test func aDescriptorThatContradictsTheRecordsIsReplaced() {
+    var map = map
+    map.access.roles = [Role(name: "r", grants: [Grant(.read, .default), Grant(.read, nil)])]
     let repair = KeyspaceRepair(
       map, holdings: [.init(keyspace: .default, policy: .lastWriteWins)], dropped: [], mentioned: []
     )
     #expect(repair.map.keyspaces.map(\.mode) == [.ap])
+    #expect(repair.map.access.roles[0].grants == [Grant(.read, nil)])
   }
 }

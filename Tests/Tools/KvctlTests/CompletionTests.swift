@@ -39,6 +39,7 @@ import Testing
     ("kvctl keyspace create x --conflict ", "lww siblings"), ("kvctl completion z", "zsh"),
     ("kvctl saga run ", "FILES"), ("kvctl saga run --id x ", "FILES"), ("kvctl saga run f ", ""),
     ("kvctl get --session ", "FILES"), ("kvctl put a < ", "FILES"), ("kvctl get -- --r", ""),
+    ("kvctl grant shop r", "read readwrite"), ("kvctl user add a --role ", "admin monitor"),
     ("kvctl get --context --r", "--raw"), ("kvctl put --context --t", ""),
   ])
   func bashCompletes(_ line: String, _ expected: String) throws {

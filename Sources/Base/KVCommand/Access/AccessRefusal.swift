@@ -16,7 +16,7 @@ package enum AccessRefusal: UInt8, Error, Sendable, CaseIterable {
     case .noSuchToken: "the user has no such token: list the tokens with 'kvctl user show'"
     case .noSuchGrant:
       "no such grant: the permission, keyspace and prefix must equal those that were granted"
-    case .noSuchKeyspace: "no such keyspace: list the keyspaces with 'kvctl keyspace list'"
+    case .noSuchKeyspace: "no such keyspace: list the keyspaces with 'kvctl keyspace ls'"
     case .builtIn: "the roles 'admin' and 'monitor' are built in and cannot be changed"
     case .lastAdmin: "authentication requires at least one user with the role 'admin'"
     case .tooLarge:

@@ -74,7 +74,7 @@ enum RestoreRoute {
   /// Rejects a step that would let clients write to the internal keyspaces, or would drop them.
   private static func problem(with step: RestoreEntry.Step, _ map: ClusterMap) -> String? {
     switch step {
-    case .install(let keyspaces, let dropped, let next, _):
+    case .install(let keyspaces, let dropped, let next, let access):
       let ids = keyspaces.map(\.id)
       guard next.rawValue < 1 << 31, dropped.ranges.last?.upperBound ?? 0 < next.rawValue,
         ids.allSatisfy({ $0 < next && !dropped.contains($0) }), Set(ids).count == ids.count
@@ -83,12 +83,40 @@ enum RestoreRoute {
         return "a keyspace name is repeated"
       }
       return keyspaces.compactMap { KeyspaceDescriptor.problem(withName: $0.name) }.first
+        ?? problem(with: access, keyspaces: Set(ids), target: map.access)
     case .activate(let activation):
       let matches =
         activation.dropped == map.dropped && activation.versionBase == map.restore?.versionBase
       return matches ? nil : "the version base or the dropped keyspaces differ from the cluster map"
     case .start, .resume, .cancel, .finish, .lock, .rows, .unlock: return nil
     }
+  }
+
+  /// Rejects a table that no series of `AccessCommand`s could have produced. Its decoder has
+  /// checked the limits of each user and role.
+  private static func problem(
+    with table: AccessTable, keyspaces: Set<KeyspaceID>, target: AccessTable
+  ) -> String? {
+    guard table.encodedSize <= 2 * AccessLimits.tableBytes else {
+      return "the users and roles exceed the size limit"
+    }
+    let names = table.users.map(\.name) + table.roles.map(\.name)
+    if let problem = names.lazy.compactMap(AccessTable.problem).first { return problem }
+    let roles = Set(table.roles.map(\.name) + [Role.admin, Role.monitor])
+    guard Set(names).count == names.count, roles.count == table.roles.count + 2 else {
+      return "the name of a user or role is repeated"
+    }
+    guard table.users.allSatisfy({ $0.roles.allSatisfy(roles.contains) }) else {
+      return "a user has a role that does not exist"
+    }
+    let grants = table.users.flatMap(\.grants) + table.roles.flatMap(\.grants)
+    guard grants.compactMap(\.keyspace).allSatisfy(keyspaces.contains) else {
+      return "a grant is for a keyspace that does not exist"
+    }
+    let tokens = (target.merged(with: table) ?? table).users.flatMap(\.tokens).map(\.id)
+    guard Set(tokens).count == tokens.count else { return "a token ID is repeated" }
+    let hasAdmin = table.users.contains(where: \.isAdmin)
+    return table.isEnabled && !hasAdmin ? AccessRefusal.lastAdmin.text : nil
   }
 }
 

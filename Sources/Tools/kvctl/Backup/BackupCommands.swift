@@ -16,7 +16,7 @@ enum BackupCommands {
   private static let attempts = 8
 
   static let create = Kvctl.command(
-    "backup create", "back up all keyspaces and sagas while the cluster runs",
+    "backup create", "back up all keyspaces, sagas and users while the cluster runs",
     examples: [
       ("kvctl backup create /backups/monday", "write a backup into a new directory"),
       ("kvctl backup create nightly --rate 10MiB", "reduce the impact on clients"),
@@ -45,11 +45,12 @@ enum BackupCommands {
       throw KVError(.rejected, .conditionFailed, BackupRequest.versionMessage)
     }
     try Files.makeDirectory(path)
-    let directory = try PosixDirectory(path)
+    let directory = try PosixDirectory(path, createsPrivateFiles: true)
     guard try directory.list().isEmpty else {
       throw KVError(
         .rejected, .alreadyExists, "directory is not empty: \(path); use a new one for each backup")
     }
+    directory.makePrivate()
     do {
       let manifest = try await copy(into: directory, rate: rate, context)
       try manifest.write(in: directory)

@@ -1,0 +1,202 @@
+import Foundation
+import KVBackup
+import KVCommand
+import KVFiles
+import Testing
+
+/// Runs the commands for users and roles against a real node, as a script would.
+@Suite(.serialized) final class AccessCommandTests {
+  private let folder = FileManager.default.temporaryDirectory.appending(path: "users-\(UUID())")
+
+  /// `start DIR [FLAG...]` replaces the running node. `exits CODE COMMAND...` checks an exit code,
+  /// and `has TEXT COMMAND...` checks the output of a successful command.
+  private static let prelude = #"""
+    set -euo pipefail
+    trap 'echo "failed: $BASH_COMMAND" >&2' ERR
+    stop() { if [ -n "${node:-}" ]; then kill $node; wait $node; node=; fi; }
+    trap stop EXIT
+    start() {
+      stop
+      kvnode --id 1 --listen $KVCTL_ENDPOINTS --partitions 1 --data-dir "$@" >log 2>&1 &
+      node=$!
+      until grep -qs 'listening on' log; do kill -0 $node; sleep 0.02; done
+      rm log
+    }
+    exits() {
+      local code=0
+      "${@:2}" >out 2>&1 || code=$?
+      [ $code = $1 ] || { echo "exit code $code instead of $1: ${*:2}"; cat out; exit 1; }
+    }
+    saw() { grep -qF -- "$1" out || { echo "missing: $1"; cat out; exit 1; }; }
+    has() { exits 0 "${@:2}"; saw "$1"; }
+    with() { KVCTL_TOKEN=$1 kvctl "${@:2}"; }
+
+    """#
+
+  init() throws {
+    try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
+  }
+
+  deinit { try? FileManager.default.removeItem(at: folder) }
+
+  private func freePort() throws -> UInt16 {
+    let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
+    defer { close(descriptor) }
+    var address = sockaddr_in()
+    address.sin_family = sa_family_t(AF_INET)
+    address.sin_addr.s_addr = in_addr_t(0x7f00_0001).bigEndian
+    var length = socklen_t(MemoryLayout<sockaddr_in>.size)
+    let status = unsafe withUnsafeMutablePointer(to: &address) {
+      unsafe $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
+        unsafe bind(descriptor, $0, length) | getsockname(descriptor, $0, &length)
+      }
+    }
+    try #require(status == 0)
+    return UInt16(bigEndian: address.sin_port)
+  }
+
+  private func run(_ script: String) throws {
+    let programs = URL(filePath: "/proc/self/exe").resolvingSymlinksInPath()
+      .deletingLastPathComponent()
+    let (process, pipe) = (Process(), Pipe())
+    process.executableURL = URL(filePath: "/bin/bash")
+    process.arguments = ["-c", Self.prelude + script]
+    process.currentDirectoryURL = folder
+    process.environment = [
+      "PATH": "\(programs.path):/usr/bin:/bin", "KVCTL_TIMEOUT": "30s",
+      "KVCTL_ENDPOINTS": "127.0.0.1:\(try freePort())",
+    ]
+    (process.standardOutput, process.standardError) = (pipe, pipe)
+    try process.run()
+    let output = String(decoding: pipe.fileHandleForReading.readDataToEndOfFile(), as: UTF8.self)
+    process.waitUntilExit()
+    #expect(process.terminationStatus == 0, "\(output)")
+  }
+
+  @Test func invalidArgumentsAreRefusedWithoutACluster() throws {
+    try run(
+      #"""
+      exits 2 kvctl user add 'a b'
+      exits 2 kvctl user add kvnode-1
+      exits 2 kvctl user add a --no-token --expires 1d
+      exits 2 kvctl user add a --role 'r!'
+      exits 2 kvctl user limit a fast
+      exits 2 kvctl user revoke-token a kvt_secret
+      if grep secret out; then exit 1; fi
+      exits 2 kvctl grant a all default
+      exits 2 kvctl grant a read default --prefix ''
+      exits 2 kvctl grant a read default --prefix "$(printf %5000s x)"
+      exits 2 kvctl user ls; saw "did you mean 'kvctl user list'"
+      """#)
+  }
+
+  @Test func usersRolesAndGrantsControlAccess() throws {
+    try run(
+      #"""
+      start data; kvctl upgrade finalize
+      has 'not authenticated' kvctl whoami
+      exits 7 kvctl auth enable
+      root=$(kvctl user add root --role admin); shop=$(kvctl user add shop --expires 1d)
+      [[ $shop =~ ^kvt_[0-9a-f]{64}$ ]]
+      exits 4 kvctl user add shop
+      if grep kvt_ out; then exit 1; fi
+      exits 3 kvctl user add a --role missing
+      exits 3 kvctl grant shop read missing
+      has 'no effect until' kvctl grant shop write default --prefix $'\xff\e'; saw 'also need'
+      has '"prefix":"/xs=","prefix_base64":true' kvctl user show shop -o json
+      kvctl role add readers; kvctl grant readers read '*' --prefix é; kvctl role assign readers shop
+      has '"é"' kvctl user show shop; saw 0xff1b
+      has 'users: shop' kvctl role show readers
+      has 'pose as a peer' with $root auth enable; saw 'Authentication is on'
+      exits 7 kvctl whoami
+      has 'user: shop' with $shop whoami; saw readers
+      with $shop put $'\xff\e1' v
+      exits 7 with $shop put other v
+      exits 7 with $shop user list
+      exits 3 with $root revoke shop write default
+      with $root revoke shop write default --prefix ff1b --hex
+      exits 7 with $shop put $'\xff\e1' v
+      with $root user limit shop 500
+      has '500/s' with $root user list
+      exits 4 with $root user remove root
+      exits 4 with $root role remove monitor
+
+      # Changes that end the caller's own access.
+      second=$(with $root user token root)
+      id=$(printf %s $root | sha256sum | cut -c 1-16)
+      has '{"done":true,"unconfirmed":[]}' with $root user revoke-token root $id -o json
+      exits 7 with $root whoami
+      with $second role assign admin shop
+      has '"unconfirmed":[]' with $second role unassign admin root -o json
+      with $shop role assign admin root
+      has '"unconfirmed":[]' with $shop user remove shop -o json
+      with $second auth disable
+      has '"authentication":false' kvctl auth status -o json
+      """#)
+  }
+
+  @Test func aRestoreKeepsTheTargetsUsersAndDisablesTokens() throws {
+    try run(
+      #"""
+      start source; kvctl upgrade finalize
+      old=$(kvctl user add admin --role admin); shop=$(kvctl user add shop)
+      kvctl keyspace create carts; kvctl put a tea -k carts
+      kvctl role add readers; kvctl grant readers read carts; kvctl role assign readers shop
+      with $old auth enable
+      mkdir -m 755 backup; with $old backup create backup
+      [ -z "$(find backup -perm /077)" ]
+
+      start open
+      has 'required authentication' kvctl backup restore backup --keep-tokens
+      saw 'Restored 2 users and 1 role'
+      has 'user: shop' with $shop whoami
+
+      kvctl certs init certs --nodes 1=127.0.0.1; export KVCTL_CERTS_DIR=certs
+      start secure --certs-dir certs
+      has '"users":["shop"],"roles":["readers"],"kept":["admin"],"disabled_tokens":1' \
+        kvctl backup restore backup -o json
+      has disabled kvctl user show shop
+      exits 7 with $shop whoami
+      has tea with "$(kvctl user token shop)" get a -k carts
+      """#)
+  }
+
+  @Test func aRestoreWhoseUsersAreRejectedLeavesTheClusterWritable() throws {
+    try run("start source; kvctl upgrade finalize; kvctl backup create backup")
+    do {
+      let directory = try PosixDirectory(folder.path + "/backup")
+      var manifest = try BackupManifest(in: directory)
+      manifest.map.access.users = [User(name: "kvnode-1")]
+      try manifest.write(in: directory)
+    }
+    try run("start new; exits 4 kvctl backup restore backup; saw 'for nodes'; kvctl put a 1")
+  }
+
+  @Test func recoveryKeepsAuthenticationAndRevivesNoRemovedAdmin() throws {
+    try run(
+      #"""
+      kvctl certs init certs --nodes 1=127.0.0.1; export KVCTL_CERTS_DIR=certs
+      start old --certs-dir certs
+      root=$(kvctl user add root --role admin); kvctl put a tea; with $root user remove admin
+      stop
+      recover() {
+        kvnode recover --from old --listen $KVCTL_ENDPOINTS --yes --backup $1.b --data-dir "$@"
+      }
+      exits 2 recover open; saw 'needs certificates'
+      [[ ! -e open/identity && ! -e open.b/manifest ]]
+
+      has 'Disabled 1 restored token' recover first --certs-dir certs
+      saw 'first --certs-dir certs'
+      [ -z "$(find first.b -perm /077)" ]
+      list=$(grep 'user list$' out)
+      start first --certs-dir certs
+      has '"state":"disabled"' $list -o json
+      [ $(wc -l <out) = 1 ]
+      stop
+
+      recover second --certs-dir certs --keep-tokens
+      start second --certs-dir certs
+      has tea with $root get a
+      """#)
+  }
+}
