@@ -3,7 +3,7 @@
 enum Layers {
   static let table: [(module: String, imports: [String])] = [
     ("CRocksDB", []), ("CLibUV", []), ("CXXHash", []), ("CMalloc", []), ("CStatx", []),
-    ("CEpoll", []), ("CCurl", []), ("CMicroHTTPD", []),
+    ("CEpoll", []), ("CCurl", []), ("CMicroHTTPD", []), ("COpenSSL", []),
     ("KVBase", ["CXXHash"]),
     ("KVText", []),
     ("KVMetrics", []),
@@ -27,7 +27,8 @@ enum Layers {
     ("KVNodeCore", ["KVHost", "KVCPEngine", "KVAPEngine"]),
     ("KVRocks", ["KVState", "CRocksDB"]),
     ("KVFiles", ["KVLog", "CStatx"]),
-    ("KVLoop", ["KVBase", "CLibUV"]),
+    ("KVTLS", ["KVBase", "COpenSSL"]),
+    ("KVLoop", ["KVBase", "KVTLS", "CLibUV"]),
     ("KVHTTP", ["KVLoop", "CMicroHTTPD"]),
     ("KVBackup", ["KVState", "KVLog"]),
     ("KVDriver", ["KVNodeCore", "KVMetrics"]),
@@ -44,9 +45,10 @@ enum Layers {
     ("KVClientFoundation", ["KVClient"]),
     ("KVCommandLine", ["KVClient", "KVMoves", "KVText"]),
     ("KVDashboard", ["KVCommandLine"]),
+    ("KVCertificates", ["KVCommand", "KVFiles", "KVTLS", "COpenSSL"]),
     ("KVRestore", ["KVCommandLine", "KVBackup", "KVFiles"]),
     ("kvnode", ["KVServer", "KVRecovery", "KVRestore", "KVCommandLine", "KVHTTP", "KVDashboard"]),
-    ("kvctl", ["KVClient", "KVCommandLine", "KVRestore"]),
+    ("kvctl", ["KVClient", "KVCommandLine", "KVRestore", "KVCertificates"]),
     ("kvbench", ["KVClient", "KVCommandLine"]),
     ("JepsenNetwork", ["KVBase", "CEpoll"]),
     ("FaultControl", []),
@@ -77,8 +79,8 @@ enum Layers {
     "KVBase", "KVRocks", "KVFiles", "KVLoop", "KVServer", "KVClient", "KVCommandLine", "KVHTTP",
     "JepsenSupport", "JepsenCheck", "JepsenSimulation", "JepsenCluster", "JepsenCrash", "JepsenRun",
     "JepsenHistory", "JepsenNetwork", "JepsenFaults", "JepsenReport",
-    "kvnode", "kvctl", "kvbench", "jepsen-lite", "KVRecovery",
-    "KVTracing",
+    "kvnode", "kvctl", "kvbench", "jepsen-lite", "KVRecovery", "KVCertificates",
+    "KVTracing", "KVTLS",
   ]
   private static let systemLibraries: Set<String> = ["Glibc", "Musl", "Darwin", "Dispatch"]
 
