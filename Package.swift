@@ -123,7 +123,8 @@ let package = Package(
     // Layer 4.
     library("KVClientCore", in: .client, ["KVLink", "KVPlacement"]),
     library("KVNodeContract", in: .node, ["KVWire", "KVLog", "KVState", "KVRaft"]),
-    library("KVHost", in: .node, ["KVNodeContract", "KVLink", "KVGossip", "KVMoves"]),
+    library("KVAccess", in: .node, ["KVNodeContract"]),
+    library("KVHost", in: .node, ["KVAccess", "KVLink", "KVGossip", "KVMoves"]),
     library("KVCPEngine", in: .node, ["KVNodeContract", "KVMoves"]),
     library("KVAPEngine", in: .node, ["KVNodeContract"]),
     library("KVNodeCore", in: .node, ["KVHost", "KVCPEngine", "KVAPEngine"]),

@@ -188,6 +188,7 @@ package final class NodeDriver<IO: NodeIO> {
     send(outputs, through: io, now: now.instant)
     // Log the events before any step that can fail, because they may explain the failure.
     for event in outputs.events { io.log(event, at: now) }
+    for record in outputs.audits { io.audit(record, at: now) }
     let isDone = try gate.runNow { () throws(StorageError) in try useState(&outputs) }
     if !isDone, let held = outputs.takeStateWork() {
       try gate.run { [unowned self] () throws(StorageError) in

@@ -17,6 +17,8 @@ package protocol NodeIO: NodeTransport, BackgroundExecutor, DriverObserver {
   /// event loop must pass `NodeInput.persisted` to the driver.
   func enqueue(_ work: LogWriter.Work)
   func log(_ event: NodeEvent, at now: Now)
+  /// Appends a record to the audit log.
+  func audit(_ record: AuditRecord, at now: Now)
   /// Ends the process. The driver calls this at most once and does no further work.
   func stop(_ reason: StopReason)
 }

@@ -1,3 +1,4 @@
+package import KVAccess
 package import KVBase
 package import KVCommand
 package import KVGossip
@@ -286,6 +287,10 @@ package struct Host: Sendable {
     links.peers.opened(connection, hello: membership.hello, now: now, &outputs)
   }
 
+  package mutating func secured(_ connection: ConnectionID, _ channel: ChannelSecurity) {
+    links.secured(connection, channel)
+  }
+
   package mutating func progressed(_ connection: ConnectionID, now: Instant) {
     links.progressed(connection, now: now)
   }
@@ -306,13 +311,13 @@ package struct Host: Sendable {
   }
 
   package mutating func validate(
-    _ hello: Hello, on connection: ConnectionID, mapAsOf: Instant?, now: Instant,
-    _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
+    _ hello: Hello, on connection: ConnectionID, _ gate: inout AccessGate, mapAsOf: Instant?,
+    now: Now, _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
   ) {
     let change = links.validate(
-      hello, on: connection, &membership, readiness.participation, mapAsOf: mapAsOf, now: now,
-      &outputs)
-    apply(change, now: now, &shardInputs, &outputs)
+      hello, on: connection, &gate, &membership, readiness.participation, mapAsOf: mapAsOf,
+      now: now, &outputs)
+    apply(change, now: now.instant, &shardInputs, &outputs)
   }
 
   package mutating func unreadable(
@@ -366,14 +371,14 @@ package struct Host: Sendable {
     if let reason { links.rollbacks.fence(because: reason, now: now) }
   }
 
-  /// Asks clients to disconnect if the node is about to exit. That is the case if the node is
-  /// fenced (banned from the cluster), or if it is shutting down and has either finished its work
-  /// or exceeded `drainTimeout`.
-  ///
-  /// - Parameter areReplicasDrained: The node is shutting down and its replicas have no work left.
+  /// Dismisses the clients that have lost permissions, and all clients if the node is about to
+  /// exit: it is fenced, or it is shutting down and has drained or exceeded `drainTimeout`.
   package mutating func dismissClientsIfDue(
-    areReplicasDrained: Bool, now: Instant, _ outputs: inout NodeOutputs
+    _ gate: inout AccessGate, areReplicasDrained: Bool, now: Instant, _ outputs: inout NodeOutputs
   ) {
+    while let (client, goaway) = gate.nextDismissal() {
+      links.inbound.dismiss(client, goaway, now: now, &outputs)
+    }
     let isOverdue = shutdownAt.map { now - $0 >= Self.drainTimeout } ?? false
     guard readiness.participation.isFenced || areReplicasDrained || isOverdue else { return }
     links.inbound.dismissClients(now: now, &outputs)

@@ -8,6 +8,9 @@ package enum HostLimits {
   /// When the connection limit is reached, the oldest connection that has not sent HELLO is closed
   /// to make room for a new one, provided that it has been open for at least this long.
   package static var helloTimeoutWhenFull: TimeAmount { .milliseconds(200) }
+  /// A client that has lost permissions is disconnected after this time, in which it can receive
+  /// the replies to its requests in flight.
+  package static var revocationDelay: TimeAmount { .milliseconds(250) }
   /// Maximum number of peer data directories that a node remembers for rollback detection. At the
   /// limit, the node forgets the directory whose last HELLO is oldest.
   package static var rememberedDirectories: Int { 2 * Limits.nodes }

@@ -30,6 +30,7 @@ struct InboundLinks: Sendable {
     /// The remote address, for log messages.
     let remote: String
     let since: Instant
+    var channel = ChannelSecurity()
     /// The newest cluster version that the other side's build supports.
     var newestVersion = ClusterVersion.newest
     /// The other side's feature bits. They are kept only for inbound links, because FEATURES frames
@@ -63,6 +64,8 @@ struct InboundLinks: Sendable {
   /// When the remaining clients will be disconnected by force, or `nil` if clients have not been
   /// asked to disconnect.
   private var dismissalEndsAt: Instant?
+  /// The clients that have lost permissions, in the order in which they must be disconnected.
+  private var revoked: [(client: ConnectionID, deadline: Instant)] = []
 
   init(node: NodeID, clientLimit: Int) {
     self.node = node
@@ -135,6 +138,14 @@ struct InboundLinks: Sendable {
   mutating func accepted(_ connection: ConnectionID, from remote: String, now: Instant) {
     links[connection] = Inbound(link: Link(acceptedAt: now), remote: remote, since: now)
     timedConnections.append(connection)
+  }
+
+  mutating func secured(_ connection: ConnectionID, _ channel: ChannelSecurity) {
+    links[connection]?.channel = channel
+  }
+
+  func origin(of connection: ConnectionID) -> (channel: ChannelSecurity, remote: String) {
+    (links[connection]?.channel ?? ChannelSecurity(), links[connection]?.remote ?? "")
   }
 
   mutating func progressed(_ connection: ConnectionID, now: Instant) {
@@ -228,6 +239,9 @@ struct InboundLinks: Sendable {
     if let dismissalEndsAt, now >= dismissalEndsAt {
       for client in clients { hangUp(client, now: now, &outputs) }
     }
+    while let next = revoked.first, now >= next.deadline {
+      hangUp(revoked.removeFirst().client, now: now, &outputs)
+    }
     // This iterates over a copy of `timedConnections`, from which closed connections are removed
     // along the way. Check that each link still exists.
     for connection in timedConnections {
@@ -271,6 +285,15 @@ struct InboundLinks: Sendable {
       let action = links[client]?.link.leave(goaway, now: now) ?? .none
       execute(action, client, now: now, &outputs)
     }
+  }
+
+  /// Asks a client that has lost permissions to disconnect, and soon closes its connection.
+  mutating func dismiss(
+    _ client: ConnectionID, _ goaway: Goaway, now: Instant, _ outputs: inout NodeOutputs
+  ) {
+    revoked.append((client, now + HostLimits.revocationDelay))
+    let action = links[client]?.link.leave(goaway, now: now) ?? .none
+    execute(action, client, now: now, &outputs)
   }
 
   private mutating func hangUp(

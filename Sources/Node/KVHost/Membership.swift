@@ -247,18 +247,7 @@ struct Membership: Sendable {
       ? map.member(hello.node) != nil
       : configuration.members.contains { $0.node == hello.node }
     guard isMember else { return notAMember(hello) }
-    // Compare the hashes of the bootstrap settings only until both nodes know their cluster ID.
-    // From then on the cluster ID decides.
-    guard
-      hello.clusterID != 0 && clusterID != 0
-        || hello.creationDigest == configuration.creationDigest
-    else {
-      return Goaway(
-        .creationDiffers,
-        "nodes \(hello.node.rawValue) and \(configuration.node.rawValue) were started with "
-          + "different --peers ids, --zones, --partitions, --replication or --mode: use the same "
-          + "values on all nodes")
-    }
+    if let problem = problem(withSettings: hello) { return problem }
     if isBanned(hello) {
       let isRemoved = map.removedDirectoryIDs.contains(hello.directoryID)
       return isRemoved ? Self.removed(hello.node) : Self.replaced(hello.node)
@@ -283,6 +272,21 @@ struct Membership: Sendable {
           + "\(hello.node.rawValue): \(DirectoryAdvice.lostDisk)")
     }
     return nil
+  }
+
+  /// Compares the hashes of the bootstrap settings until both nodes know their cluster ID. From
+  /// then on the cluster ID decides.
+  private func problem(withSettings hello: Hello) -> Goaway? {
+    let difference = hello.creationDigest ^ configuration.creationDigest
+    guard difference != 0, hello.clusterID == 0 || clusterID == 0 else { return nil }
+    // The lowest bit stands for the TLS mode, which may change once the cluster exists.
+    guard difference != 1 || hello.clusterID == 0 && clusterID == 0 else { return nil }
+    let flags =
+      difference == 1 ? "--tls-mode" : "--peers ids, --zones, --partitions, --replication or --mode"
+    return Goaway(
+      .creationDiffers,
+      "nodes \(hello.node.rawValue) and \(configuration.node.rawValue) were started with "
+        + "different \(flags): use the same values on all nodes")
   }
 
   static func replaced(_ node: NodeID) -> Goaway {

@@ -2,6 +2,7 @@ internal import KVBase
 internal import KVCommand
 internal import KVMoves
 internal import KVNodeContract
+internal import KVWire
 
 /// Generates the commands that the meta group's leader proposes on its own initiative, one at a
 /// time: the first version of the cluster map, the data directory ID and address of each contacted
@@ -37,6 +38,10 @@ struct MetaDuties: Sendable {
       var first = Bootstrap.map(own, clusterID: max(1, random.next())) { met($0).directoryID }
       // A new cluster has no release to roll back to, so it does not wait for absent founders.
       first.version = first.members.compactMap { allowed(by: $0.node) }.min() ?? .first
+      if own.security.mode == .require, !map.isBootstrapped {
+        // No build of the first version can join a cluster that requires TLS.
+        (first.version, first.access) = (max(first.version, .second), .secure)
+      }
       return .meta(.bootstrap(first))
     }
     for member in map.members {

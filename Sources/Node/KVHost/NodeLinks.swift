@@ -1,11 +1,12 @@
+internal import KVAccess
 internal import KVBase
 internal import KVCommand
 internal import KVNodeContract
 internal import KVWire
 
 /// The links of a node in both directions. Routes each connection event to the outbound or inbound
-/// link, and accepts a HELLO only if both `Membership` and the `RollbackDetector` do. A change in
-/// the state of an outbound link is returned for the host to act on.
+/// link, and accepts a HELLO only if access control, `Membership` and the `RollbackDetector` do. A
+/// change in the state of an outbound link is returned for the host to act on.
 struct NodeLinks: Sendable {
   typealias Change = PeerDirectory.Change
 
@@ -13,11 +14,13 @@ struct NodeLinks: Sendable {
   var inbound: InboundLinks
   var rollbacks: RollbackDetector
   private var positions = PositionReports()
+  private let tlsMode: TLSMode
 
   init(_ configuration: NodeConfiguration, random: SeededRandom) {
     peers = PeerDirectory(random: random)
     inbound = InboundLinks(node: configuration.node, clientLimit: configuration.clientLimit)
     rollbacks = RollbackDetector(configuration.history)
+    tlsMode = configuration.security.mode
   }
 
   mutating func tick(hello: Hello, now: Instant, _ outputs: inout NodeOutputs) -> [Change] {
@@ -28,6 +31,11 @@ struct NodeLinks: Sendable {
   }
 
   // MARK: Connection events
+
+  mutating func secured(_ connection: ConnectionID, _ channel: ChannelSecurity) {
+    peers.secured(connection, channel)
+    inbound.secured(connection, channel)
+  }
 
   mutating func progressed(_ connection: ConnectionID, now: Instant) {
     if !peers.progressed(connection, now: now) { inbound.progressed(connection, now: now) }
@@ -49,7 +57,15 @@ struct NodeLinks: Sendable {
     _ frame: Frame, outbound connection: ConnectionID, hello: Hello, now: Instant,
     _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
   ) -> Change {
-    if let node = peers.node(at: connection) { shardInputs.append(.peerContact(node)) }
+    guard let node = peers.node(at: connection) else { return .none }
+    if peers.channel(to: node).refusal(ofDialed: node, mode: tlsMode) == nil {
+      shardInputs.append(.peerContact(node))
+    } else if frame.type != .hello {
+      // A GOAWAY can stop this node, so the link must not see one from an impostor. A HELLO is
+      // rejected by `validate`.
+      let error = WireError.invalid("peer certificate: it is not that node's; check --peers")
+      return peers.unreadable(connection, error, hello: hello, now: now, &outputs)
+    }
     return peers.receive(frame, on: connection, hello: hello, now: now, &outputs)
   }
 
@@ -82,11 +98,18 @@ struct NodeLinks: Sendable {
   /// - Parameter mapAsOf: The local cluster map includes everything that was committed at this
   ///   time; `nil` if unknown.
   mutating func validate(
-    _ hello: Hello, on connection: ConnectionID, _ membership: inout Membership,
-    _ participation: borrowing Participation, mapAsOf: Instant?, now: Instant,
-    _ outputs: inout NodeOutputs
+    _ hello: Hello, on connection: ConnectionID, _ gate: inout AccessGate,
+    _ membership: inout Membership, _ participation: borrowing Participation, mapAsOf: Instant?,
+    now time: Now, _ outputs: inout NodeOutputs
   ) -> Change {
-    let own = membership.hello
+    let (own, now) = (membership.hello, time.instant)
+    // Authenticate first, because the other checks record the HELLO and describe the cluster.
+    let (channel, remote) = inbound.origin(of: connection)
+    if let refusal = gate.admit(hello, on: connection, channel, remote: remote, now: time, &outputs)
+    {
+      _ = inbound.decide(connection, hello, refusal, own: own, now: now, &outputs)
+      return .none
+    }
     var change = Change.none
     var problem =
       switch hello.role {
@@ -101,6 +124,7 @@ struct NodeLinks: Sendable {
       problem?.unconfirmedSender = own
     }
     let isAccepted = inbound.decide(connection, hello, problem, own: own, now: now, &outputs)
+    if !isAccepted { gate.remove(connection) }
     if isAccepted, hello.role == .node { peers.appeared(hello, hello: own, now: now, &outputs) }
     return change
   }
@@ -114,7 +138,8 @@ struct NodeLinks: Sendable {
     let own = membership.hello
     // The outbound link is not established yet, so the rollback check cannot change it.
     let problem =
-      membership.problem(withDialed: hello, expected: node)
+      peers.channel(to: node).refusal(ofDialed: node, mode: tlsMode)
+      ?? membership.problem(withDialed: hello, expected: node)
       ?? checkForRollback(hello, own: own, now: now, &outputs).problem
     let change = peers.decide(node, hello, problem, own: own, now: now, &outputs)
     if case .up = change { positions.linkOpened(peers, now: now, &outputs) }

@@ -64,11 +64,13 @@ struct NodeLog: Sendable {
   ///
   /// An address change is flushed immediately; otherwise the restarted node might know no member's
   /// current address. A finished replica move is flushed soon, because an ap replica refuses to
-  /// serve while the map is older than the replica set that it has already adopted.
+  /// serve while the map is older than the replica set that it has already adopted. A change
+  /// of the access table is flushed immediately, so that a crash does not undo a revocation.
   mutating func mapChanged(from old: ClusterMap, to new: ClusterMap, now: Instant) {
     if old.isBootstrapped, old.members.map(\.address) != new.members.map(\.address) {
       flushes.request()
     }
+    if old.access != new.access { flushes.request() }
     if new.hasHadAPKeyspace,
       zip(old.replicaSets, new.replicaSets).contains(where: { $0.epoch != $1.epoch })
     {

@@ -14,6 +14,7 @@ struct PeerDirectory: Sendable {
     var link: Link
     /// The link's connection, if one is open or being opened.
     var connection: ConnectionID?
+    var channel = ChannelSecurity()
     /// When the link was created, or last became ready or stopped being ready.
     var since: Instant
     /// When this node last acted on a sign that the peer is up. It dials only if the link is
@@ -75,6 +76,10 @@ struct PeerDirectory: Sendable {
   /// Discards the advertised data directory ID, so that only a new HELLO can get it registered.
   mutating func forgetDirectory(of node: NodeID) {
     for at in peers.indices where peers[at].node == node { peers[at].advertised.directoryID = 0 }
+  }
+
+  func channel(to node: NodeID) -> ChannelSecurity {
+    peers.first { $0.node == node }?.channel ?? ChannelSecurity()
   }
 
   func address(of node: NodeID) -> String { peers.first { $0.node == node }?.address ?? "" }
@@ -198,6 +203,10 @@ struct PeerDirectory: Sendable {
     _ = execute(action, at, hello: hello, now: now, &outputs)
   }
 
+  mutating func secured(_ connection: ConnectionID, _ channel: ChannelSecurity) {
+    if let at = find(connection) { peers[at].channel = channel }
+  }
+
   /// Records that part of a frame was transferred on `connection`, which shows that the peer is
   /// alive. Returns false if `connection` is not an outbound connection to a peer.
   mutating func progressed(_ connection: ConnectionID, now: Instant) -> Bool {
@@ -318,6 +327,7 @@ struct PeerDirectory: Sendable {
     let connection = ConnectionID(nextConnection)
     nextConnection += 1
     peers[at].connection = connection
+    peers[at].channel = ChannelSecurity()
     outputs.connections.append(.open(connection, address: peers[at].address))
   }
 

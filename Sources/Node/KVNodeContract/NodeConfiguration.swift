@@ -1,6 +1,7 @@
 package import KVBase
 package import KVCommand
 package import KVRaft
+internal import KVWire
 
 /// The startup configuration of a node. `members`, `partitions`, `replication` and `defaultMode`
 /// define a new cluster. Once it is bootstrapped, the cluster map is authoritative, and the
@@ -108,7 +109,8 @@ package struct NodeConfiguration: Sendable {
 
   /// A hash of the settings that define a new cluster: node IDs, zones, partitions, replication and
   /// mode, but not addresses. `recordedDigest` overrides it. Two nodes compare digests until both
-  /// know their cluster ID.
+  /// know their cluster ID. The lowest bit is inverted if the node requires TLS, because such a
+  /// node bootstraps a cluster that requires authentication.
   package var creationDigest: UInt64 {
     if let recordedDigest { return recordedDigest }
     var writer = ByteWriter()
@@ -120,6 +122,6 @@ package struct NodeConfiguration: Sendable {
       writer.append(member.node.rawValue)
       writer.append(short: member.zone)
     }
-    return XXH3.hash(writer.take())
+    return XXH3.hash(writer.take()) ^ (security.mode == .require ? 1 : 0)
   }
 }

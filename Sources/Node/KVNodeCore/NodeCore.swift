@@ -1,4 +1,5 @@
 internal import KVAPEngine
+package import KVAccess
 package import KVBase
 internal import KVCPEngine
 package import KVCommand
@@ -16,7 +17,7 @@ internal import KVWire
 /// log writes and maintenance. The `Shard` owns the per-worker state: the request router and the
 /// engines. The parts do not reference each other. This type routes each input to the right part,
 /// passes the host's decisions to the shard as `ShardInput`s, and passes the shard's status to the
-/// host.
+/// host. Every HELLO and every request first passes the `AccessGate`.
 ///
 /// The driver calls `step` with each input and the current time. At the end of every event loop
 /// iteration (a "turn") it calls `finishTurn`, executes the outputs, and clears them. It delivers
@@ -25,6 +26,7 @@ internal import KVWire
 package struct NodeCore: Sendable {
   private var host: Host
   private var shard: Shard
+  private var gate: AccessGate
   private let node: NodeID
   private let directoryID: UInt64
   private let software: String
@@ -48,6 +50,7 @@ package struct NodeCore: Sendable {
       configuration, recovery: recovery, map: map, random: random.fork(), now: now.instant)
     host = Host(
       configuration, recovery: recovery, map: map, random: random, now: now.instant)
+    gate = AccessGate(configuration, map: map, holdsPartitions: host.holdsPartitions)
     host.update(shard.cp.bootstrapState)
   }
 
@@ -63,13 +66,14 @@ package struct NodeCore: Sendable {
       // the applied map is. The host creates and removes replicas based on its own copy of the map,
       // so that copy must be equally recent.
       updateMap(now: now, &outputs)
+      gate.tick(now: now, &outputs)
       host.tick(gauges, meta: shard.metaStatus(now: now.instant), now: now, &shardInputs, &outputs)
       if PlantedFault.gossipDecidesOwnership.isPlanted { disownMembersDown(now: now.instant) }
       deliverShardInputs(now: now, &outputs)
       if host.isAdmitted { shard.tick(now: now, &outputs) }
     case .accepted(let connection, let remote):
       host.accepted(connection, from: remote, now: now.instant)
-    case .secured: break
+    case .secured(let connection, let channel): host.secured(connection, channel)
     case .opened(let connection): host.opened(connection, now: now.instant, &outputs)
     case .frame(let connection, let frame):
       receive(frame, on: connection, now: now, &outputs)
@@ -91,12 +95,13 @@ package struct NodeCore: Sendable {
     case .apRead(let number, let answer):
       shard.apReadDone(number, answer, now: now, &outputs)
     case .applied(let results): shard.applied(results, now: now, &outputs)
-    case .readDone(let number, let result): readDone(number, result, &outputs)
+    case .readDone(let number, let result): readDone(number, result, now: now, &outputs)
     case .logRead(let number, let entries): shard.logRead(number, entries, now: now, &outputs)
     case .snapshot(let transfer, let step):
       shard.snapshotStep(transfer, step, now: now, &outputs)
     case .digested(let group, let index, let step): shard.digested(group, index, step, &outputs)
     case .stateFlushed(let groups): host.stateFlushed(groups, &shardInputs)
+    case .datagram where !gate.acceptsDatagrams: break
     case .datagram(let payload): host.receive(datagram: payload, now: now, &shardInputs, &outputs)
     case .gossipNumberSaved(let number): host.gossipNumberSaved(number)
     case .historySaved: host.historySaved()
@@ -106,6 +111,7 @@ package struct NodeCore: Sendable {
     }
     while let client = host.nextEndedClient() {
       shard.clientDisconnected(client)
+      gate.remove(client)
       outputs.endedClients.append(client)
     }
     deliverShardInputs(now: now, &outputs)
@@ -122,7 +128,7 @@ package struct NodeCore: Sendable {
       // must be equally recent.
       updateMap(now: now, &outputs)
       let asOf = shard.metaStatus(now: now.instant).currentAsOf
-      host.validate(hello, on: connection, mapAsOf: asOf, now: now.instant, &shardInputs, &outputs)
+      host.validate(hello, on: connection, &gate, mapAsOf: asOf, now: now, &shardInputs, &outputs)
     case .request:
       let caller = Caller(connection: connection, stream: frame.stream)
       do throws(Failure) {
@@ -150,6 +156,21 @@ package struct NodeCore: Sendable {
   private mutating func serve(
     _ request: Request, from caller: Caller, now: Now, _ outputs: inout NodeOutputs
   ) {
+    guard gate.mustCheck(request) else { return route(request, from: caller, now: now, &outputs) }
+    var request = request
+    if let failure = gate.authorize(&request, from: caller, now: now, &outputs) {
+      outputs.arrivals.append(RequestArrival(request, from: caller, at: now.instant))
+      return outputs.fail(caller, failure)
+    }
+    let replies = outputs.replies.count
+    route(request, from: caller, now: now, &outputs)
+    let isAnswered = outputs.replies.count > replies && outputs.replies.last?.caller == caller
+    gate.started(request, from: caller, isAnswered: isAnswered, now: now, &outputs)
+  }
+
+  private mutating func route(
+    _ request: Request, from caller: Caller, now: Now, _ outputs: inout NodeOutputs
+  ) {
     switch shard.request(request, caller: caller, now: now, &outputs) {
     case nil: return
     case .map:
@@ -172,17 +193,24 @@ package struct NodeCore: Sendable {
       outputs.reply(caller, .upgrade(report))
     case .compact(let id):
       outputs.reply(caller, .compaction(compactions.request(id, host.gauges.compactions)))
+    case .access(let query):
+      outputs.reply(caller, .access(gate.report(query, for: caller.connection)))
     }
   }
 
   private mutating func readDone(
-    _ number: UInt64, _ found: AppliedRead?, _ outputs: inout NodeOutputs
+    _ number: UInt64, _ found: AppliedRead?, now: Now, _ outputs: inout NodeOutputs
   ) {
-    var found = found
-    if let client = shard.cp.sagaReader(number), host.newestVersion(of: client) == .first {
-      found?.result.replaceValues(with: SagaRecord.inFirstFormat)
+    guard let client = shard.cp.sagaReader(number), var found else {
+      return shard.readDone(number, found, &outputs)
+    }
+    let denial = gate.authorize(sagaRecords: found.result, for: client, now: now, &outputs)
+    if host.newestVersion(of: client) == .first {
+      found.result.replaceValues(with: SagaRecord.inFirstFormat)
     }
     shard.readDone(number, found, &outputs)
+    // The engine has appended exactly one reply, because the read was open.
+    if let denial { outputs.fail(outputs.replies.removeLast().caller, denial) }
   }
 
   private mutating func deliverShardInputs(now: Now, _ outputs: inout NodeOutputs) {
@@ -194,6 +222,7 @@ package struct NodeCore: Sendable {
   private mutating func updateMap(now: Now, _ outputs: inout NodeOutputs) {
     guard let map = shard.takeAppliedMap() else { return }
     host.mapApplied(map, now: now.instant, &shardInputs, &outputs)
+    gate.update(host.map, now: now, &outputs)
     deliverShardInputs(now: now, &outputs)
   }
 
@@ -205,7 +234,8 @@ package struct NodeCore: Sendable {
     while host.mayWrite, let batch = shard.takeLogBatch() {
       host.write(batch, now: now.instant, &outputs)
     }
-    host.dismissClientsIfDue(areReplicasDrained: shard.isDrained, now: now.instant, &outputs)
+    host.dismissClientsIfDue(&gate, areReplicasDrained: shard.isDrained, now: now.instant, &outputs)
+    gate.finishTurn(&outputs)
   }
 
   /// Called when the connection limit is reached and another connection arrives. Returns true if an
@@ -287,6 +317,14 @@ package struct NodeCore: Sendable {
 
   /// The node's current cluster map.
   package var map: ClusterMap { host.map }
+
+  /// The cluster map, or an empty one if the connection may not learn about the cluster.
+  package func map(visibleTo connection: ConnectionID) -> ClusterMap {
+    gate.isAdmitted(connection) ? host.map : .empty
+  }
+
+  /// For front ends that authenticate their own clients, such as the HTTP port.
+  package var accessPolicy: AccessPolicy { gate.policy }
 
   /// Returns the other members that gossip reports in the given state. For simulations.
   package func members(thatAre liveness: Liveness, now: Instant) -> [NodeID] {

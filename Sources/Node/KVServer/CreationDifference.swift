@@ -2,6 +2,7 @@ internal import KVBase
 internal import KVCommand
 internal import KVNodeContract
 internal import KVNodeCore
+internal import KVWire
 
 /// Finds which bootstrap flag has changed since the data directory was created, for an error
 /// message. The directory stores only a hash of the original flags, so this type varies one flag at
@@ -42,7 +43,12 @@ struct CreationDifference {
         return "--mode \(name), but this node now has --mode \(other)"
       }
     }
-    return differenceOfMembers(digest)
+    var tried = present
+    tried.security.mode = present.security.mode == .require ? .off : .require
+    guard tried.creationDigest == digest else { return differenceOfMembers(digest) }
+    return present.security.mode == .require
+      ? "a weaker TLS mode, but this node now has --tls-mode require"
+      : "--tls-mode require, but this node now has a weaker TLS mode"
   }
 
   private func differenceOfMembers(_ digest: UInt64) -> String? {

@@ -31,6 +31,7 @@ final class ServerIO: NodeIO {
     eventCounts.count(event)
     logger.log(event, at: now)
   }
+  func audit(_: AuditRecord, at _: Now) {}
   func stop(_ reason: StopReason) { worker?.assumeIsolated { $0.stop(for: reason) } }
 
   func submit(_ job: BackgroundJob) {

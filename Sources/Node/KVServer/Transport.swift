@@ -127,7 +127,7 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
       usesProtocol1 = true
       frame.payload = hello
     } else if frame.type == .request {
-      let map = driver.withCore { core, _ in core.map }
+      let map = driver.withCore { core, _ in core.map(visibleTo: id) }
       switch Protocol1Request.translate(frame.payload, map: map) {
       case .success(let request): frame.payload = request
       case .failure(let failure):

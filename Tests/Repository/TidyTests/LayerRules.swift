@@ -21,7 +21,8 @@ enum Layers {
     ("KVState", ["KVCommand", "KVLeaderless", "KVSaga"]),
     ("KVClientCore", ["KVLink", "KVPlacement"]),
     ("KVNodeContract", ["KVWire", "KVLog", "KVState", "KVRaft"]),
-    ("KVHost", ["KVNodeContract", "KVLink", "KVGossip", "KVMoves"]),
+    ("KVAccess", ["KVNodeContract"]),
+    ("KVHost", ["KVAccess", "KVLink", "KVGossip", "KVMoves"]),
     ("KVCPEngine", ["KVNodeContract", "KVMoves"]),
     ("KVAPEngine", ["KVNodeContract"]),
     ("KVNodeCore", ["KVHost", "KVCPEngine", "KVAPEngine"]),
@@ -65,7 +66,7 @@ enum Layers {
   /// lock or thread.
   static let cores: Set<String> = [
     "KVCommand", "KVRaft", "KVGossip", "KVPlacement", "KVLeaderless", "KVSaga", "KVLink",
-    "KVNodeContract", "KVHost", "KVCPEngine", "KVAPEngine",
+    "KVNodeContract", "KVAccess", "KVHost", "KVCPEngine", "KVAPEngine",
     "KVMoves", "KVClientCore", "KVNodeCore", "KVProtocol1",
   ]
 

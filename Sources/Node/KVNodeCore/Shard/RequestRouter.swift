@@ -17,6 +17,7 @@ struct RequestRouter: Sendable {
     case health
     case upgrade(UpgradeAction)
     case compact(id: UInt64)
+    case access(AccessQuery)
     case engine(GroupID, CPRequest)
     case partition(PartitionID, APRequest)
     case verify(GroupID)
@@ -72,10 +73,10 @@ struct RequestRouter: Sendable {
     case .status: return .status
     case .health: return .health
     case .compact(let id): return .compact(id: id)
-    case .access: return .notServing
     case _ where isFenced: return .refused(Refusals.shuttingDown(node))
     case .upgrade(let action): return .upgrade(action)
     case .map where map.isBootstrapped: return .map
+    case .access(let query) where map.isBootstrapped: return .access(query)
     case .read(let command) where map.isBootstrapped: return route(command, request, now: now)
     case .mutate(let command, let encoded) where map.isBootstrapped:
       return route(command, encoded, request, now: now)
@@ -85,7 +86,7 @@ struct RequestRouter: Sendable {
     case .backup(let backup) where map.isBootstrapped: return route(backup)
     case .restore(let step) where map.isBootstrapped:
       return RestoreRoute.route(step, of: request.group, map, behind: mapBehind)
-    case .map, .read, .mutate, .repair, .verify, .backup, .restore: return .notServing
+    case .map, .read, .mutate, .repair, .verify, .backup, .restore, .access: return .notServing
     }
   }
 
@@ -128,6 +129,10 @@ struct RequestRouter: Sendable {
       for member in known + [new] where !MemberRecord.isConnectable(member.address) {
         return .refused(Self.unreachable(member))
       }
+    case .meta(.access) where map.version < .second:
+      // A build of the first version could not decode the log entry.
+      return .refused(
+        Failure(.failedPrecondition, .none, notStarted: true, AccessRefusal.oldVersion.text))
     case .meta(let command) where !command.isInternal: break
     case .endSession:
       guard let group = request.group else {

@@ -57,7 +57,9 @@ struct Shard: Sendable {
   // MARK: Requests
 
   /// A request about the node as a whole, to which the caller of `request` must reply.
-  enum NodeQuery: Sendable { case map, status, health, upgrade(UpgradeAction), compact(id: UInt64) }
+  enum NodeQuery: Sendable {
+    case map, status, health, upgrade(UpgradeAction), compact(id: UInt64), access(AccessQuery)
+  }
 
   /// Returns a query if the request is about the node as a whole, and `nil` if it has been replied
   /// to or passed to an engine.
@@ -74,6 +76,7 @@ struct Shard: Sendable {
     case .health: return .health
     case .upgrade(let action): return .upgrade(action)
     case .compact(let id): return .compact(id: id)
+    case .access(let query): return .access(query)
     case .refused(let failure): outputs.fail(caller, failure)
     case .notServing: outputs.fail(caller, router.notServing)
     case .verify(let group):

@@ -38,6 +38,7 @@ final class SimulatedIO: NodeIO {
   }
   /// The checks have already seen the event, in `SimulatedNode.willExecute`.
   func log(_: NodeEvent, at _: Now) {}
+  func audit(_: AuditRecord, at _: Now) {}
 
   func stop(_ reason: StopReason) {
     switch reason {

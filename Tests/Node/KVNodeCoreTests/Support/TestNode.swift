@@ -71,6 +71,7 @@ final class TestNode {
   var warnings: [String] = []
   var errors: [String] = []
   var notes: [String] = []
+  var audits: [AuditRecord] = []
   var rounds: [(keys: Int, records: Int, bytes: Int)] = []
   /// The links to other nodes that came and went, as reported.
   var peerEvents: [(node: NodeID, isConnected: Bool)] = []
@@ -289,6 +290,8 @@ extension TestNode: NodeIO {
     default: break
     }
   }
+
+  func audit(_ record: AuditRecord, at _: Now) { audits.append(record) }
 
   func stop(_ reason: StopReason) {
     if case .storage(let error) = reason { failure = error }

@@ -1,0 +1,257 @@
+package import KVBase
+package import KVCommand
+package import KVNodeContract
+package import KVWire
+
+/// Authenticates a node's inbound connections and authorizes its requests. See
+/// docs/internals/access-control.md.
+///
+/// The node calls `admit` for each HELLO. For each request that `mustCheck` selects, it calls
+/// `authorize`, and then `started` once the request is routed. It passes every new cluster map to
+/// `update`, and closes the connections that `nextDismissal` returns.
+package struct AccessGate: Sendable {
+  private let settings: SecuritySettings
+  private var trust: MapTrust
+  private var map: ClusterMap
+  package private(set) var policy: AccessPolicy
+  /// Dictionary order is not deterministic, so sort the keys before iterating.
+  private var clients: [ConnectionID: ClientAccess] = [:]
+  /// Whether any client has presented credentials since the node started.
+  private var hasSeenCredentials = false
+  /// No token of an open connection expires before this wall-clock time.
+  private var nextExpiry = UInt64.max
+  private var dismissals: [(ConnectionID, Goaway)] = []
+  private var rates = RateLimiter()
+  private var audit = AuditTrail()
+
+  package init(_ configuration: NodeConfiguration, map: ClusterMap, holdsPartitions: Bool) {
+    settings = configuration.security
+    self.map = map
+    trust = MapTrust(configuration, holdsPartitions: holdsPartitions)
+    policy = AccessPolicy(map.access, trust.enforcement(of: map))
+  }
+
+  /// Anyone can forge a datagram, so a node with a certificate ignores them.
+  package var acceptsDatagrams: Bool { settings.mode == .off }
+
+  private var requiresAuthentication: Bool {
+    policy.enforcement == .on || policy.enforcement == .pending
+  }
+
+  // MARK: Connections
+
+  /// Checks the HELLO of an inbound connection. Returns the GOAWAY that rejects it, or `nil`. An
+  /// admitted client must later be passed to `remove`.
+  package mutating func admit(
+    _ hello: Hello, on connection: ConnectionID, _ channel: ChannelSecurity, remote: String,
+    now: Now, _ outputs: inout NodeOutputs
+  ) -> Goaway? {
+    if let refusal = channel.refusal(of: hello, mode: settings.mode) {
+      guard requiresAuthentication else { return refusal }
+      let record = AuditRecord(
+        user: "", remote: remote, action: hello.role == .node ? "connect_peer" : "connect",
+        target: channel.subject?.commonName ?? "", .unauthenticated, reason: refusal.message)
+      audit.refused(record, now: now.instant, &outputs)
+      return refusal
+    }
+    guard hello.role == .client else { return nil }
+    let client = ClientAccess(credential(hello, channel), remote: remote, policy, now: now)
+    if let failure = client.failure {
+      record(failure, "connect", remote: remote, now: now, &outputs)
+      return failure.goaway
+    }
+    clients[connection] = client
+    hasSeenCredentials = hasSeenCredentials || client.credential != nil
+    nextExpiry = min(nextExpiry, client.expiresMilliseconds)
+    return nil
+  }
+
+  private func credential(_ hello: Hello, _ channel: ChannelSecurity) -> Credential? {
+    // Without a hash function, the client's sessions could not be bound to its credential.
+    guard let sha256 = settings.sha256 else { return nil }
+    if let token = hello.token { return .token(hash: sha256(token.secret)) }
+    return channel.isEncrypted ? channel.subject.map(Credential.certificate) : nil
+  }
+
+  package mutating func remove(_ connection: ConnectionID) { clients[connection] = nil }
+
+  /// Whether the connection may learn about the cluster.
+  package func isAdmitted(_ connection: ConnectionID) -> Bool {
+    policy.enforcement == .off
+      || policy.enforcement != .provisional && clients[connection]?.permissions != nil
+  }
+
+  /// Removes and returns a client that has lost permissions, with the GOAWAY to send to it.
+  package mutating func nextDismissal() -> (ConnectionID, Goaway)? { dismissals.popLast() }
+
+  // MARK: Changes of the table
+
+  package mutating func update(_ map: ClusterMap, now: Now, _ outputs: inout NodeOutputs) {
+    self.map = map
+    let enforcement = trust.enforcement(of: map)
+    guard enforcement != policy.enforcement || map.access != policy.table else { return }
+    policy = AccessPolicy(map.access, enforcement)
+    rates = RateLimiter()
+    evaluateClients(now: now, &outputs)
+  }
+
+  package mutating func tick(now: Now, _ outputs: inout NodeOutputs) {
+    if now.wallMilliseconds >= nextExpiry { evaluateClients(now: now, &outputs) }
+    audit.tick(now: now.instant, &outputs)
+  }
+
+  /// A client that has only lost some permissions is dismissed too. Its waiting reads were
+  /// authorized earlier, and the client can make them wait for as long as it likes.
+  private mutating func evaluateClients(now: Now, _ outputs: inout NodeOutputs) {
+    nextExpiry = .max
+    for connection in clients.keys.sorted() {
+      guard var client = clients[connection], let before = client.permissions,
+        client.principal == nil || !PlantedFault.revocationIgnored.isPlanted
+      else { continue }
+      client.evaluate(policy, now: now)
+      clients[connection] = client
+      nextExpiry = min(nextExpiry, client.expiresMilliseconds)
+      if let failure = client.failure {
+        record(failure, "disconnect", remote: client.remote, now: now, &outputs)
+        dismissals.append((connection, failure.goaway))
+      } else if client.permissions?.includes(before) != true {
+        let message = "the permissions of the user '\(client.name)' have changed; reconnect"
+        dismissals.append((connection, Goaway(.unavailable, message)))
+      }
+    }
+  }
+
+  // MARK: Requests
+
+  /// False if the request needs neither `authorize` nor `started`. It is `mutating` only so that a
+  /// caller in another module does not copy the gate first.
+  package mutating func mustCheck(_ request: borrowing Request) -> Bool {
+    guard policy.enforcement == .off else { return true }
+    guard case .mutate(let command, _) = request.body else { return false }
+    if case .meta(.access) = command.body { return true }
+    return hasSeenCredentials
+  }
+
+  /// Returns the error for a request that must not be served. Otherwise binds the request's client
+  /// session to the caller's credential. A caller that has sent no HELLO has no credentials.
+  package mutating func authorize(
+    _ request: inout Request, from caller: Caller, now: Now,
+    _ outputs: inout NodeOutputs
+  ) -> Failure? {
+    guard policy.enforcement != .provisional else {
+      // Without a map, the router refuses the other requests itself and gives a better reason.
+      let isServed = !map.isBootstrapped || Self.concernsOnlyTheNode(request)
+      return isServed ? nil : AuthenticationFailure.tableUnknown.failure
+    }
+    if now.wallMilliseconds >= nextExpiry { evaluateClients(now: now, &outputs) }
+    guard let at = clients.index(forKey: caller.connection) else {
+      let anonymous = ClientAccess(nil, remote: "", policy, now: now)
+      return refusal(of: request, by: anonymous, now: now, &outputs)
+    }
+    if let failure = refusal(of: request, by: clients.values[at], now: now, &outputs) {
+      return failure
+    }
+    if let sha256 = settings.sha256 { clients.values[at].bindSession(of: &request, sha256: sha256) }
+    return nil
+  }
+
+  private static func concernsOnlyTheNode(_ request: Request) -> Bool {
+    [.status, .health, .upgrade, .compact].contains(request.method)
+  }
+
+  private mutating func refusal(
+    of request: Request, by client: ClientAccess, now: Now,
+    _ outputs: inout NodeOutputs
+  ) -> Failure? {
+    guard let permissions = client.permissions else {
+      let failure = client.failure ?? .noCredentials
+      let action = RequestSummary.of(request, map).action
+      record(failure, action, remote: client.remote, now: now, &outputs)
+      return failure.failure
+    }
+    if policy.enforcement == .off {
+      guard case .mutate(let command, _) = request.body,
+        case .meta(.access(.setEnabled(true))) = command.body,
+        client.principal?.permissions.isAdmin != true
+      else { return nil }
+      let message =
+        "permission denied: only an authenticated administrator can enable authentication; add a "
+        + "user with the role 'admin', and connect with that user's certificate or token"
+      return deny(.of(request, map), to: client, message, now: now, &outputs)
+    }
+    if case .success(let user) = client.identity,
+      let failure = rates.refusal(of: request, by: user, now: now.instant)
+    {
+      return failure
+    }
+    guard !permissions.permits(request) else { return nil }
+    return deny(.of(request, map), to: client, now: now, &outputs)
+  }
+
+  /// Returns the error that must replace the result of a read of saga records, if any.
+  package mutating func authorize(
+    sagaRecords result: ReadResult, for connection: ConnectionID, now: Now,
+    _ outputs: inout NodeOutputs
+  ) -> Failure? {
+    let client = clients[connection] ?? ClientAccess(nil, remote: "", policy, now: now)
+    if let failure = client.failure { return failure.failure }
+    guard client.permissions?.permits(sagaRecords: result) != true else { return nil }
+    return deny(.sagaRead, to: client, now: now, &outputs)
+  }
+
+  package func report(_ query: AccessQuery, for connection: ConnectionID) -> AccessReport {
+    let principal = clients[connection]?.principal
+    return AccessReport(
+      epoch: map.epoch, mode: settings.mode, caller: principal?.name ?? "",
+      table: query == .everyone ? policy.table : policy.table(of: principal))
+  }
+
+  // MARK: Audit records
+
+  /// Reports that an authorized request was routed. `isAnswered` means that the last reply in
+  /// `outputs` is its own.
+  package mutating func started(
+    _ request: Request, from caller: Caller, isAnswered: Bool, now: Now,
+    _ outputs: inout NodeOutputs
+  ) {
+    guard !RequestSummary.isOrdinary(request) else { return }
+    if !requiresAuthentication {
+      guard case .mutate(let command, _) = request.body, case .meta(.access) = command.body else {
+        return
+      }
+    }
+    let (summary, client) = (RequestSummary.of(request, map), clients[caller.connection])
+    guard summary.kind != .ordinary else { return }
+    audit.started(
+      AuditTrail.Action(summary: summary, user: client?.name ?? "", remote: client?.remote ?? ""),
+      by: caller, reply: isAnswered ? outputs.replies.last?.reply : nil, now: now.instant, &outputs)
+  }
+
+  /// Must be called after the last reply of an event loop iteration was added to `outputs`.
+  package mutating func finishTurn(_ outputs: inout NodeOutputs) { audit.finishTurn(&outputs) }
+
+  private mutating func deny(
+    _ summary: RequestSummary, to client: ClientAccess, _ message: String? = nil, now: Now,
+    _ outputs: inout NodeOutputs
+  ) -> Failure {
+    let subject = summary.action + (summary.target.isEmpty ? "" : " (\(summary.target))")
+    let message =
+      message
+      ?? "permission denied: the user '\(client.name)' lacks the permission for \(subject); "
+      + "'kvctl whoami' lists the user's roles and grants"
+    let action = AuditTrail.Action(summary: summary, user: client.name, remote: client.remote)
+    audit.refused(action.record(.denied, "permission denied"), now: now.instant, &outputs)
+    return Failure(.permissionDenied, .none, notStarted: true, message)
+  }
+
+  private mutating func record(
+    _ failure: AuthenticationFailure, _ action: String, remote: String, now: Now,
+    _ outputs: inout NodeOutputs
+  ) {
+    guard failure != .tableUnknown else { return }
+    let record = AuditRecord(
+      user: "", remote: remote, action: action, target: failure.claimedUser, .unauthenticated,
+      reason: failure.message)
+    audit.refused(record, now: now.instant, &outputs)
+  }
+}

@@ -1,0 +1,99 @@
+package import KVBase
+package import KVCommand
+
+/// The proof of identity that a client has presented. It may be invalid.
+package enum Credential: Hashable, Sendable {
+  /// The SHA-256 hash of the token's text.
+  case token(hash: Bytes)
+  case certificate(CertificateSubject)
+}
+
+/// An authenticated user or node.
+package struct Principal: Hashable, Sendable {
+  /// The user's name, or `kvnode-ID` for a node.
+  package let name: String
+  let permissions: Permissions
+  var requestsPerSecond: UInt32 = 0
+  /// The wall-clock time from which the credential is invalid.
+  var expiresMilliseconds = UInt64.max
+
+  /// Whether the principal has the role `monitor` or `admin`.
+  package var mayMonitor: Bool { permissions.mayMonitor }
+}
+
+/// A node's copy of the access table, indexed for authentication.
+package struct AccessPolicy: Sendable {
+  package enum Enforcement: Sendable {
+    /// Authentication is off, so every request is permitted.
+    case off
+    case on
+    /// The table is missing or may be arbitrarily old. Only the certificates of nodes are accepted.
+    case pending
+    /// As `pending`, but nothing suggests that the cluster is secured: the node has no certificate,
+    /// and its table does not require authentication. Anyone may ask about the node itself.
+    case provisional
+  }
+
+  package let enforcement: Enforcement
+  let table: AccessTable
+  /// Positions in `table.users`.
+  private var usersByName: [String: Int] = [:]
+  private var tokensByHash: [Bytes: (user: Int, record: TokenRecord)] = [:]
+
+  package init(_ table: AccessTable, _ enforcement: Enforcement) {
+    self.table = table
+    self.enforcement = enforcement
+    // A restore can add a token that an existing user has too. The existing user comes first.
+    for (at, user) in table.users.enumerated().reversed() {
+      usersByName[user.name] = at
+      for token in user.tokens { tokensByHash[token.hash] = (at, token) }
+    }
+  }
+
+  /// Identifies the owner of a credential. The result does not depend on whether authentication is
+  /// on.
+  package func authenticate(
+    _ credential: Credential?, wallMilliseconds: UInt64
+  ) -> Result<Principal, AuthenticationFailure> {
+    switch credential {
+    case .certificate(.node(let node)):
+      let name = CertificateSubject.node(node).commonName
+      return .success(Principal(name: name, permissions: .unrestricted))
+    case _ where enforcement == .pending || enforcement == .provisional:
+      return .failure(.tableUnknown)
+    case nil: return .failure(.noCredentials)
+    case .certificate(.user(let name)):
+      guard let at = usersByName[name] else { return .failure(.unknownUser(name)) }
+      return .success(principal(table.users[at]))
+    case .token(let hash):
+      guard let (at, token) = tokensByHash[hash] else { return .failure(.unknownToken) }
+      var principal = principal(table.users[at])
+      if token.expiresMilliseconds != 0 {
+        principal.expiresMilliseconds = token.expiresMilliseconds
+      }
+      guard !token.isDisabled else { return .failure(.disabledToken(of: principal.name)) }
+      guard wallMilliseconds < principal.expiresMilliseconds else {
+        return .failure(.expiredToken(of: principal.name))
+      }
+      return .success(principal)
+    }
+  }
+
+  private func principal(_ user: User) -> Principal {
+    let permissions = Permissions(
+      isAdmin: user.isAdmin, mayMonitor: user.isAdmin || user.roles.contains(Role.monitor),
+      grants: table.grants(of: user))
+    return Principal(
+      name: user.name, permissions: permissions, requestsPerSecond: user.requestsPerSecond)
+  }
+
+  /// The part of the table that describes a principal: its user and that user's roles.
+  func table(of principal: Principal?) -> AccessTable {
+    var part = AccessTable()
+    part.isEnabled = table.isEnabled
+    guard let principal, let at = usersByName[principal.name] else { return part }
+    part.users = [table.users[at]]
+    part.roles = table.users[at].roles.compactMap(table.role)
+    return part
+  }
+}

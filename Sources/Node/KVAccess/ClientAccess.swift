@@ -1,0 +1,79 @@
+internal import KVBase
+internal import KVCommand
+internal import KVWire
+
+/// The identity and the permissions of one client connection.
+struct ClientAccess: Sendable {
+  let credential: Credential?
+  /// The client's address, for audit records.
+  let remote: String
+  private(set) var identity: Result<Principal, AuthenticationFailure> = .failure(.noCredentials)
+  /// `nil` if the client may send no request. Unrestricted while authentication is off.
+  private(set) var permissions: Permissions?
+  /// The last client ID on this connection, and its replacement.
+  private var session = (sent: ClientID.none, bound: ClientID.none)
+
+  init(_ credential: Credential?, remote: String, _ policy: AccessPolicy, now: Now) {
+    self.credential = credential
+    self.remote = remote
+    evaluate(policy, now: now)
+  }
+
+  var principal: Principal? { try? identity.get() }
+  var name: String { principal?.name ?? "" }
+  var expiresMilliseconds: UInt64 { principal?.expiresMilliseconds ?? .max }
+
+  /// The reason why the connection must be closed, if any.
+  var failure: AuthenticationFailure? {
+    guard permissions == nil, case .failure(let failure) = identity else { return nil }
+    return failure
+  }
+
+  mutating func evaluate(_ policy: AccessPolicy, now: Now) {
+    identity = policy.authenticate(credential, wallMilliseconds: now.wallMilliseconds)
+    permissions =
+      switch policy.enforcement {
+      case .off: .unrestricted
+      case .on, .pending: principal?.permissions
+      case .provisional: Permissions(mayMonitor: true)
+      }
+  }
+
+  /// Replaces the client ID of a mutation by a one-way function of that ID and the credential. A
+  /// client can then neither read the cached results of another credential's session, nor end it.
+  ///
+  /// Every node must compute the same ID for a retry, so the access table is not consulted. The
+  /// creation time stays, because partitions compare it with their clocks.
+  mutating func bindSession(of request: inout Request, sha256: (Bytes) -> Bytes) {
+    guard let credential, case .mutate(var command, let encoded) = request.body,
+      command.session.client != .none, !PlantedFault.sessionSharedByUsers.isPlanted
+    else { return }
+    let sent = command.session.client
+    if sent != session.sent {
+      let random = sha256(Self.preimage(sent, credential)).load(UInt64.self, at: 0)
+      session = (sent, ClientID(createdMilliseconds: sent.createdMilliseconds, random: random))
+    }
+    command.session.client = session.bound
+    var writer = ByteWriter(capacity: encoded.count)
+    command.encode(into: &writer)
+    request.body = .mutate(command, encoded: writer.take())
+  }
+
+  /// Encoding: u64 creation time, u64 random part; then u8 1 and the token's hash, or u8 2 and the
+  /// certificate's common name. If a release changed it, a retry could be executed twice during
+  /// the upgrade.
+  private static func preimage(_ client: ClientID, _ credential: Credential) -> Bytes {
+    var writer = ByteWriter()
+    writer.append(client.createdMilliseconds)
+    writer.append(client.random)
+    switch credential {
+    case .token(let hash):
+      writer.append(UInt8(1))
+      writer.append(raw: hash)
+    case .certificate(let subject):
+      writer.append(UInt8(2))
+      writer.append(raw: Bytes(subject.commonName))
+    }
+    return writer.take()
+  }
+}

@@ -1,0 +1,146 @@
+internal import KVBase
+internal import KVCommand
+internal import KVSaga
+internal import KVWire
+
+/// The requests that a client may send. All authorization rules are here, and
+/// docs/internals/access-control.md explains them.
+///
+/// No switch has a `default`, so a new kind of request does not compile until it has a rule.
+struct Permissions: Hashable, Sendable {
+  var isAdmin = false
+  var mayMonitor = false
+  var grants: [Grant] = []
+
+  static var unrestricted: Permissions { Permissions(isAdmin: true, mayMonitor: true) }
+
+  /// Whether these permissions allow everything that `other` allows.
+  func includes(_ other: Permissions) -> Bool {
+    guard !isAdmin, self != other else { return true }
+    return !other.isAdmin && (mayMonitor || !other.mayMonitor)
+      && other.grants.allSatisfy { old in
+        grants.contains {
+          $0.permission == old.permission && ($0.keyspace == nil || $0.keyspace == old.keyspace)
+            && old.prefix.hasPrefix($0.prefix)
+        }
+      }
+  }
+
+  /// A read of saga records must also pass `permits(sagaRecords:)` when its result is known.
+  func permits(_ request: Request) -> Bool {
+    switch request.body {
+    case .read(let command): permits(command)
+    case .mutate(let command, _): permits(command.body)
+    case .map, .access(.caller): true
+    case .status, .health, .upgrade(.report): mayMonitor
+    case .upgrade(.hold), .upgrade(.release), .access(.everyone), .repair, .verify, .compact,
+      .backup, .restore:
+      isAdmin
+    }
+  }
+
+  // MARK: Reads
+
+  private func permits(_ command: ReadCommand) -> Bool {
+    switch command {
+    case .get(let keyspace, let key): keyspace == .sagas || has(.read, keyspace, key)
+    case .multiGet(let keyspace, let keys):
+      keyspace == .sagas || keys.allSatisfy { has(.read, keyspace, $0) }
+    case .scan(let scan):
+      isAdmin
+        || grants.contains {
+          $0.covers(.read, scan.keyspace, scan.from) && $0.extends(to: scan.to)
+        }
+    case .pending(let plain): permits(plain)
+    }
+  }
+
+  /// A saga's record contains the keys, values and results of all its steps.
+  func permits(sagaRecords result: ReadResult) -> Bool {
+    guard !isAdmin else { return true }
+    func isReadable(_ record: Record?) -> Bool {
+      guard let record else { return true }
+      guard let steps = try? SagaRecord(decoding: record.value).operations else { return false }
+      return !steps.isEmpty && steps.allSatisfy { has(.read, $0.keyspace, $0.key) }
+    }
+    return switch result {
+    case .record(let record): isReadable(record)
+    case .records(let records): records.allSatisfy(isReadable)
+    case .page: false
+    case .keyspaceDropped, .tooLarge: true
+    }
+  }
+
+  // MARK: Commands
+
+  private func permits(_ body: CommandBody) -> Bool {
+    switch body {
+    case .mutate(.sagas, _, let mutation): isAdmin || permits(saga: mutation)
+    case .mutate(let keyspace, let key, let mutation):
+      has(.write, keyspace, key) && (!Self.revealsValue(mutation) || has(.read, keyspace, key))
+    case .endSession: true
+    case .meta(let command): permits(command)
+    case .dropKeyspaceRecords, .expireSessions, .saga, .version, .digestState, .backupHold,
+      .backupRelease, .restore:
+      false
+    }
+  }
+
+  /// Whether the mutation's result depends on the key's current value or version.
+  private static func revealsValue(_ mutation: KeyMutation) -> Bool {
+    switch mutation {
+    case .put(let put): put.condition != .always
+    case .delete(let delete): delete.condition != .always
+    case .add, .append: true
+    }
+  }
+
+  private func permits(_ command: MetaCommand) -> Bool {
+    switch command {
+    case .createKeyspace, .dropKeyspace, .addMember, .removeMember, .replaceMember, .drainMember,
+      .undrainMember, .preferLeaders, .pauseMoves, .limitMoves, .abortMoves, .access:
+      isAdmin
+    case .registerMember, .abortMove, .move, .advanceMove, .completeMove, .deleteMember, .bootstrap:
+      false
+    }
+  }
+
+  private func permits(saga mutation: KeyMutation) -> Bool {
+    guard case .put(let put) = mutation, let request = try? SagaRequest(decoding: put.value) else {
+      return false
+    }
+    switch request {
+    case .start(let plan):
+      // A plan's keys are final. Templates only compute values, and a compensation changes the key
+      // of its own step.
+      let steps = plan.steps.prefix(PlantedFault.sagaStepsUnchecked.isPlanted ? 1 : .max)
+      return !steps.isEmpty
+        && steps.allSatisfy { has(.read, $0.keyspace, $0.key) && has(.write, $0.keyspace, $0.key) }
+    case .command: return isAdmin
+    }
+  }
+
+  private func has(_ permission: Grant.Permission, _ keyspace: KeyspaceID, _ key: Bytes) -> Bool {
+    isAdmin || grants.contains { $0.covers(permission, keyspace, key) }
+  }
+}
+
+extension Grant {
+  /// No grant covers an internal keyspace.
+  fileprivate func covers(_ wanted: Permission, _ id: KeyspaceID, _ key: Bytes) -> Bool {
+    permission == wanted && (keyspace ?? id) == id && id >= .default && id < .sagas
+      && key.hasPrefix(prefix)
+  }
+
+  /// Whether a range that starts within the prefix also ends within it. `end` is exclusive, and
+  /// `nil` stands for the end of the keyspace.
+  fileprivate func extends(to end: Bytes?) -> Bool {
+    // The first key after the prefix has the prefix's last byte below 0xFF incremented.
+    var last = prefix.count - 1
+    while last >= 0, prefix[last] == 0xFF { last -= 1 }
+    guard let end else { return last < 0 }
+    return end.hasPrefix(prefix)
+      || last >= 0 && end.count == last + 1 && end[last] == prefix[last] + 1
+        && end.hasPrefix(prefix[0..<last])
+  }
+}

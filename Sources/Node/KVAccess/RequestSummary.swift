@@ -1,0 +1,161 @@
+internal import KVBase
+internal import KVCommand
+internal import KVSaga
+internal import KVWire
+
+/// Describes a request for the audit log and for error messages, without keys or values.
+struct RequestSummary: Hashable, Sendable {
+  enum Kind: Sendable {
+    /// Only a denial is recorded.
+    case ordinary
+    /// An administrative action that consists of this request.
+    case action
+    /// One of the many requests of an administrative action, such as a backup.
+    case step
+  }
+
+  let action: String
+  let target: String
+  let kind: Kind
+
+  private init(_ action: String, _ target: String = "", _ kind: Kind = .action) {
+    self.action = action
+    self.target = target
+    self.kind = kind
+  }
+
+  /// Whether the summary is `ordinary`, as far as that can be told without allocating.
+  static func isOrdinary(_ request: Request) -> Bool {
+    if case .read = request.body { return true }
+    guard case .mutate(let command, _) = request.body, let target = command.target else {
+      return false
+    }
+    return target.keyspace != .sagas
+  }
+
+  static var sagaRead: Self { Self("saga_read", "", .ordinary) }
+
+  static func of(_ request: Request, _ map: ClusterMap) -> Self {
+    switch request.body {
+    case .read(let command): of(command, map)
+    case .mutate(let command, _): of(command.body, map)
+    case .map: Self("map", "", .ordinary)
+    case .status: Self("status", "", .ordinary)
+    case .health: Self("health", "", .ordinary)
+    case .access(.caller): Self("whoami", "", .ordinary)
+    case .access(.everyone): Self("user_list", "", .ordinary)
+    case .upgrade(.report): Self("upgrade_status", "", .ordinary)
+    case .upgrade(.hold): Self("upgrade_hold")
+    case .upgrade(.release): Self("upgrade_release")
+    case .repair(let command):
+      Self(command.isDryRun ? "repair_dry_run" : "repair", name(command.keyspace, map), .step)
+    case .verify: Self("verify", "", .step)
+    case .compact(let id): Self("compact", hexadecimal(id), .step)
+    case .backup(let backup): Self("backup", hexadecimal(backup.attempt), .step)
+    case .restore(.entry(let entry)): of(entry)
+    case .restore(.apRows(let attempt, _)), .restore(.apEnd(let attempt, _, _, _)):
+      Self("restore", "attempt \(attempt.rawValue)", .step)
+    }
+  }
+
+  private static func of(_ command: ReadCommand, _ map: ClusterMap) -> Self {
+    switch command {
+    case .get(let keyspace, _): Self("get", name(keyspace, map), .ordinary)
+    case .multiGet(let keyspace, _): Self("multi_get", name(keyspace, map), .ordinary)
+    case .scan(let scan) where scan.keyspace == .sagas: Self("saga_list", "", .ordinary)
+    case .scan(let scan): Self("scan", name(scan.keyspace, map), .ordinary)
+    case .pending(let plain): of(plain, map)
+    }
+  }
+
+  private static func of(_ body: CommandBody, _ map: ClusterMap) -> Self {
+    switch body {
+    case .mutate(.sagas, let id, let mutation):
+      guard case .put(let put) = mutation,
+        case .command(let command)? = try? SagaRequest(decoding: put.value)
+      else { return Self("saga_start", "", .ordinary) }
+      return Self(
+        "saga_\(command)", String(decoding: id.array.prefix(Limits.sagaIDBytes), as: UTF8.self))
+    case .mutate(let keyspace, _, let mutation):
+      return Self(mutation.name, name(keyspace, map), .ordinary)
+    case .endSession: return Self("end_session", "", .ordinary)
+    case .meta(let command): return of(command, map)
+    case .dropKeyspaceRecords, .expireSessions, .saga, .version, .digestState, .backupHold,
+      .backupRelease, .restore:
+      return Self("internal_command")
+    }
+  }
+
+  private static func of(_ entry: RestoreEntry) -> Self {
+    let action =
+      switch entry.step {
+      case .finish: "restore_finish"
+      case .cancel: "restore_cancel"
+      case .start, .install, .resume, .lock, .rows, .activate, .unlock: "restore"
+      }
+    return Self(action, "attempt \(entry.attempt.rawValue)", .step)
+  }
+
+  private static func of(_ command: MetaCommand, _ map: ClusterMap) -> Self {
+    switch command {
+    case .createKeyspace(let name, _, _): Self("keyspace_create", name)
+    case .dropKeyspace(let name): Self("keyspace_drop", name)
+    case .addMember(let member): Self("member_add", "node \(member.node.rawValue)")
+    case .removeMember(let node): Self("member_remove", "node \(node.rawValue)")
+    case .replaceMember(let node, _): Self("member_replace", "node \(node.rawValue)")
+    case .drainMember(let node): Self("member_drain", "node \(node.rawValue)")
+    case .undrainMember(let node): Self("member_undrain", "node \(node.rawValue)")
+    case .preferLeaders: Self("leaders_prefer")
+    case .pauseMoves(let isPaused): Self(isPaused ? "moves_pause" : "moves_resume")
+    case .limitMoves: Self("moves_limit")
+    case .abortMoves: Self("moves_abort")
+    case .access(let change): of(change, map)
+    case .registerMember, .abortMove, .move, .advanceMove, .completeMove, .deleteMember, .bootstrap:
+      Self("internal_command")
+    }
+  }
+
+  private static func of(_ command: AccessCommand, _ map: ClusterMap) -> Self {
+    switch command {
+    case .setEnabled(let isEnabled): Self(isEnabled ? "auth_enable" : "auth_disable")
+    case .addUser(let user):
+      Self(
+        "user_add",
+        target(
+          user.name,
+          user.roles.map { "role \($0)" } + user.tokens.map { "token \(hexadecimal($0.id))" }
+            + describe(user.grants, map)))
+    case .removeUser(let name): Self("user_remove", name)
+    case .addToken(let name, let token): Self("token_add", "\(name): \(hexadecimal(token.id))")
+    case .revokeToken(let name, let id): Self("token_revoke", "\(name): \(hexadecimal(id))")
+    case .addRole(let name): Self("role_add", name)
+    case .removeRole(let name): Self("role_remove", name)
+    case .assignRole(let name, let role): Self("role_assign", "\(name): \(role)")
+    case .unassignRole(let name, let role): Self("role_unassign", "\(name): \(role)")
+    case .grant(let name, let grants): Self("grant", target(name, describe(grants, map)))
+    case .revoke(let name, let grants): Self("revoke", target(name, describe(grants, map)))
+    case .limitRate(let name, let rate): Self("rate_limit", "\(name): \(rate)")
+    }
+  }
+
+  private static func target(_ name: String, _ details: [String]) -> String {
+    details.isEmpty ? name : "\(name): \(details.joined(separator: ", "))"
+  }
+
+  /// Leaves out the prefixes, because a prefix can be a whole key.
+  private static func describe(_ grants: [Grant], _ map: ClusterMap) -> [String] {
+    grants.map { grant in
+      "\(grant.permission) \(grant.keyspace.map { name($0, map) } ?? "*")"
+        + (grant.prefix.isEmpty ? "" : " (prefix)")
+    }
+  }
+
+  private static func name(_ id: KeyspaceID, _ map: ClusterMap) -> String {
+    map.keyspace(id)?.name ?? "keyspace \(id.rawValue)"
+  }
+
+  private static func hexadecimal(_ number: UInt64) -> String {
+    let digits = String(number, radix: 16)
+    return String(repeating: "0", count: 16 - digits.count) + digits
+  }
+}
