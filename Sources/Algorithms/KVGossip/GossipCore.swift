@@ -83,6 +83,10 @@ package struct GossipCore: Sendable {
     respond(to: message, at, by: transport, now: now, &outputs)
   }
 
+  /// Ends this node's pending probes of `node` without a suspicion. Call it if a probe or its
+  /// response may be queued behind a large transfer, and that transfer is making progress.
+  package mutating func transferProgressed(with node: NodeID) { prober.cancelDetection(of: node) }
+
   /// Runs timers. Call it at `nextDeadline`, or at short intervals.
   package mutating func tick(
     now: Now, load: UInt16 = 0, into outputs: inout GossipOutputs
@@ -118,22 +122,7 @@ package struct GossipCore: Sendable {
 
   // MARK: Member status
 
-  package struct MemberStatus: Sendable {
-    package var node: NodeID
-    package var address: String
-    package var liveness: Liveness
-    package var since: Instant
-    package var software: String
-    package var load: UInt16
-    /// How far the member's clock is ahead of the local one. `nil` until it has responded to a
-    /// direct probe.
-    package var clockAheadMilliseconds: Int64?
-    package var roundTrip: TimeAmount
-    /// Whether several consecutive probes were acknowledged only over TCP, which suggests UDP loss.
-    package var losesDatagrams: Bool
-  }
-
-  package var members: [MemberStatus] { table.members.map { status(of: $0) } }
+  package var members: [MemberStatus] { table.members.map(\.status) }
 
   /// Returns the address that the member advertises, or otherwise its address in the cluster map.
   /// Returns `nil` if `node` is not one of the other members.
@@ -142,15 +131,7 @@ package struct GossipCore: Sendable {
   }
 
   package func status(of node: NodeID) -> MemberStatus? {
-    table.position(of: node).map { status(of: table.members[$0]) }
-  }
-
-  private func status(of member: MemberTable.Member) -> MemberStatus {
-    MemberStatus(
-      node: member.node, address: member.address, liveness: member.liveness, since: member.since,
-      software: member.software, load: member.vitals.load,
-      clockAheadMilliseconds: member.clockAheadMilliseconds, roundTrip: member.roundTrip,
-      losesDatagrams: member.losesDatagrams)
+    table.position(of: node).map { table.members[$0].status }
   }
 
   // MARK: Updates

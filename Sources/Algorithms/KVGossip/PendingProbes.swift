@@ -57,6 +57,10 @@ struct PendingProbes: Sendable {
     return probes.remove(at: at)
   }
 
+  mutating func cancelDetection(of target: NodeID) {
+    probes.removeAll { if case .detection = $0.purpose { $0.target == target } else { false } }
+  }
+
   /// Records a `nack`: a member that was asked to probe the target could not reach it either. The
   /// `nack` shows that this node still receives messages, so it is probably not at fault.
   mutating func nack(_ sequence: UInt32) {

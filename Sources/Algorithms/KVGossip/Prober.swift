@@ -38,6 +38,7 @@ struct Prober: Sendable {
   }
 
   mutating func postpone(by amount: TimeAmount) { probes.postpone(by: amount) }
+  mutating func cancelDetection(of target: NodeID) { probes.cancelDetection(of: target) }
   mutating func suspectedByOthers() { health.note(.suspectedByOthers) }
 
   mutating func tick(

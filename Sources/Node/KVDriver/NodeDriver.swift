@@ -224,8 +224,9 @@ package final class NodeDriver<IO: NodeIO> {
   private func send(_ outputs: borrowing NodeOutputs, through io: IO, now: Instant) {
     for frame in outputs.frames {
       // The core sends PING when the peer has been silent. The peer may just be busy receiving a
-      // large backlog, so count any data that it has consumed as a sign that it is alive.
-      if frame.type == .ping, io.hasProgressed(frame.connection) {
+      // large backlog, so count any data that it has consumed as a sign that it is alive. A
+      // gossip probe waits behind such a backlog too.
+      if frame.type == .ping || frame.type == .gossip, io.hasProgressed(frame.connection) {
         runner.step(.progressed(frame.connection))
       }
       io.send(frame)

@@ -76,7 +76,7 @@ package struct Host: Sendable {
   package func peerReports(now: Instant) -> [NodeReport.Peer] {
     links.peers.reports(now: now, wiped: membership.wiped).map {
       var report = $0
-      report.member = members.report(of: $0.node, now: now)
+      report.member = members.report(of: $0.node, now: now, links.peers)
       return report
     }
   }
@@ -288,6 +288,8 @@ package struct Host: Sendable {
 
   package mutating func progressed(_ connection: ConnectionID, now: Instant) {
     links.progressed(connection, now: now)
+    guard let node = links.node(at: connection) else { return }
+    members.transferProgressed(with: node, links.peers)
   }
 
   /// Handles a received frame. Link-level frames are consumed. For other frames, the result is the

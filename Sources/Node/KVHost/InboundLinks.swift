@@ -137,6 +137,10 @@ struct InboundLinks: Sendable {
     timedConnections.append(connection)
   }
 
+  func node(at connection: ConnectionID) -> NodeID? {
+    if case .node(let node, _) = links[connection]?.party { node } else { nil }
+  }
+
   mutating func progressed(_ connection: ConnectionID, now: Instant) {
     links[connection]?.link.progressed(now: now)
   }

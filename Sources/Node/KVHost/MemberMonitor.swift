@@ -3,15 +3,27 @@ internal import KVGossip
 internal import KVNodeContract
 internal import KVWire
 
+extension Hello {
+  /// Feature bit: the sender has no UDP port, so all gossip with it must use the links.
+  static var lacksDatagrams: UInt32 { 1 << 11 }
+}
+
 /// Connects the gossip failure detector (`GossipCore`) to the node's transports: UDP datagrams and
 /// the links to other nodes.
+///
+/// A node with certificates has no UDP port, because datagrams are not authenticated. Datagrams to
+/// or from such a node are sent over the link instead, and are dropped while it is not ready.
 struct MemberMonitor: Sendable {
   private var core: GossipCore
   private var gossipOutputs = GossipOutputs()
   /// Nodes for which the warning about lost datagrams has already been logged.
   private var warnedNodes: [NodeID] = []
+  private let hasDatagrams: Bool
+  private var seeds: SeedAddresses
 
   init(_ configuration: NodeConfiguration, random: SeededRandom) {
+    hasDatagrams = configuration.security.mode == .off
+    seeds = hasDatagrams ? SeedAddresses() : SeedAddresses(configuration)
     core = GossipCore(
       node: configuration.node, directoryID: configuration.directoryID,
       address: configuration.address, software: configuration.software,
@@ -19,7 +31,7 @@ struct MemberMonitor: Sendable {
   }
 
   /// Returns the failure detector's view of `node`.
-  func report(of node: NodeID, now: Instant) -> MemberReport {
+  func report(of node: NodeID, now: Instant, _ peers: borrowing PeerDirectory) -> MemberReport {
     var report = MemberReport()
     guard let status = core.status(of: node) else { return report }
     report.liveness = status.liveness
@@ -27,8 +39,12 @@ struct MemberMonitor: Sendable {
     report.load = status.load
     report.clockAheadMilliseconds = status.clockAheadMilliseconds
     report.roundTripMicroseconds = UInt32(clamping: status.roundTrip.microseconds)
-    report.losesDatagrams = status.losesDatagrams
+    report.losesDatagrams = status.losesDatagrams && usesDatagrams(node, peers)
     return report
+  }
+
+  private func usesDatagrams(_ node: NodeID, _ peers: borrowing PeerDirectory) -> Bool {
+    hasDatagrams && !peers.lacksDatagrams(node)
   }
 
   func isSuspected(_ node: NodeID) -> Bool {
@@ -40,7 +56,7 @@ struct MemberMonitor: Sendable {
   func addressed(
     _ others: [(node: NodeID, address: String)]
   ) -> [(node: NodeID, address: String)] {
-    others.map { ($0.node, core.address(of: $0.node) ?? $0.address) }
+    others.map { ($0.node, seeds.address(of: $0.node) ?? core.address(of: $0.node) ?? $0.address) }
   }
 
   mutating func set(_ membership: Membership, now: Instant) {
@@ -49,10 +65,17 @@ struct MemberMonitor: Sendable {
 
   mutating func gossipNumberSaved(_ number: UInt64) { core.persisted(incarnation: number) }
 
+  /// Called when part of a large transfer to or from `node` has arrived. Probes that use the same
+  /// links wait behind that transfer, so their timeout would not indicate a failure.
+  mutating func transferProgressed(with node: NodeID, _ peers: borrowing PeerDirectory) {
+    if !usesDatagrams(node, peers) { core.transferProgressed(with: node) }
+  }
+
   mutating func tick(
     load: UInt16, now: Now, _ peers: borrowing PeerDirectory, _ outputs: inout NodeOutputs
   ) -> GossipChanges {
     core.tick(now: now, load: load, into: &gossipOutputs)
+    gossipOutputs.moved += seeds.tick(core, now: now.instant)
     return drainOutputs(peers, &outputs)
   }
 
@@ -74,17 +97,21 @@ struct MemberMonitor: Sendable {
   ) -> GossipChanges {
     for message in gossipOutputs.messages {
       switch message.transport {
-      case .datagram:
+      case .datagram where usesDatagrams(message.to, peers):
         outputs.datagrams.append(
           NodeOutputs.Datagram(
             to: message.to, address: message.address, payload: message.payload))
-      case .link:
+      case .datagram where message.address != core.address(of: message.to):
+        // This is the copy for the seed address. The link carries only the original.
+        continue
+      case .datagram, .link:
         guard let connection = peers.connection(to: message.to) else { continue }
         outputs.sendGossip(message.payload, on: connection)
       }
     }
     if let number = gossipOutputs.incarnation { outputs.incarnation = number }
     for node in gossipOutputs.losingDatagrams where !warnedNodes.contains(node) {
+      guard usesDatagrams(node, peers) else { continue }
       warnedNodes.append(node)
       outputs.events.append(
         .note(
@@ -92,9 +119,9 @@ struct MemberMonitor: Sendable {
           "UDP datagrams to or from node \(node.rawValue) are lost, so the node responds only over "
             + "TCP: allow UDP traffic to and from the address \(core.address(of: node) ?? "-")"))
     }
+    let appeared = gossipOutputs.changes.filter { $0.liveness == .up }.map(\.node)
     let news = GossipChanges(
-      appeared: gossipOutputs.changes.filter { $0.liveness == .up }.map(\.node),
-      moved: gossipOutputs.moved)
+      appeared: appeared, moved: gossipOutputs.moved + seeds.remove(appeared))
     gossipOutputs.removeAll()
     return news
   }

@@ -82,6 +82,7 @@ struct Membership: Sendable {
     hello.bootstrapState = bootstrapState
     if configuration.joining != nil { hello.features |= Hello.joins }
     if upgrade.isHeld { hello.features |= Hello.holdsUpgrade }
+    if configuration.security.mode != .off { hello.features |= Hello.lacksDatagrams }
     hello.starts = configuration.history.starts
     if hello.starts.count > 0 { hello.features |= Hello.comparesStarts }
     return hello

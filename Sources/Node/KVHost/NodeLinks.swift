@@ -29,6 +29,11 @@ struct NodeLinks: Sendable {
 
   // MARK: Connection events
 
+  /// The node on the other side of an outbound or an accepted inbound connection.
+  func node(at connection: ConnectionID) -> NodeID? {
+    peers.node(at: connection) ?? inbound.node(at: connection)
+  }
+
   mutating func progressed(_ connection: ConnectionID, now: Instant) {
     if !peers.progressed(connection, now: now) { inbound.progressed(connection, now: now) }
   }

@@ -25,6 +25,7 @@ struct PeerDirectory: Sendable {
     var advertised: MemberRecord
     var comparesStarts = false
     var acceptsFeatures = false
+    var lacksDatagrams = false
     /// This node's feature bits as last sent on the link.
     var sentFeatures: UInt32 = 0
 
@@ -32,6 +33,7 @@ struct PeerDirectory: Sendable {
       advertised.directoryID = hello.directoryID
       advertised.address = hello.address
       comparesStarts = hello.features & Hello.comparesStarts != 0
+      lacksDatagrams = hello.features & Hello.lacksDatagrams != 0
       acceptsFeatures = hello.newestVersion > .first
     }
   }
@@ -78,6 +80,9 @@ struct PeerDirectory: Sendable {
   }
 
   func address(of node: NodeID) -> String { peers.first { $0.node == node }?.address ?? "" }
+  func lacksDatagrams(_ node: NodeID) -> Bool {
+    peers.contains { $0.node == node && $0.lacksDatagrams }
+  }
   /// Returns the connection to `node` if its link is ready, otherwise `nil`.
   func connection(to node: NodeID) -> ConnectionID? {
     peers.first { $0.node == node && $0.link.isReady }?.connection
