@@ -210,7 +210,7 @@ let package = Package(
     tests("KVLoopTests", in: .network, ["KVLoop", "KVWire"]),
     tests("KVTracingTests", in: .node, ["KVTracing"]),
     tests("KVHTTPTests", in: .network, ["KVHTTP"]),
-    tests("KVServerTests", in: .node, ["KVServer"]),
+    tests("KVServerTests", in: .node, ["KVServer", "KVCertificates", "KVClient"]),
     tests("KVRecoveryTests", in: .node, ["KVRecovery"]),
     tests("KVNodeTests", in: .tools, ["kvnode"]),
     tests("AdviceTests", in: .node, ["KVServer", "JepsenFaults", "kvnode", "kvctl"]),

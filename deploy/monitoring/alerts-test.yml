@@ -303,3 +303,63 @@ tests:
       - expr: count(ALERTS{alertname="KVRestoreUnfinished",alertstate="firing"})
         eval_time: 60m
         exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_alarm{kind="certificate_expiry"}'
+        values: 0x9 1x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVCertificateExpiring",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_tls_certificate_expiry_time_seconds'
+        values: 260100x110
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVCertificateExpiryImminent",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_tls_reload_failures_total'
+        values: 0x9 1x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVCertificateReloadFailed",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_tls_handshake_failures_total{direction="inbound"}'
+        values: 0+1x9 70+60x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVTLSHandshakeFailures",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_access_denials_total{outcome="denied"}'
+        values: 0+1x9 70+60x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVAccessDenials",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_audit_records_dropped_total'
+        values: 0x9 1x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVAuditRecordsDropped",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]

@@ -225,3 +225,47 @@ groups:
         annotations:
           summary: "An unfinished restore blocks data requests."
           runbook: docs/operating/monitoring.md#kvrestoreunfinished
+
+      - alert: KVCertificateExpiring
+        expr: kv_alarm{kind="certificate_expiry"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires within 30 days."
+          runbook: docs/operating/monitoring.md#kvcertificateexpiring
+
+      - alert: KVCertificateExpiryImminent
+        expr: kv_tls_certificate_expiry_time_seconds - time() < 3 * 86400
+        labels: {severity: critical}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires within 3 days."
+          runbook: docs/operating/monitoring.md#kvcertificateexpiryimminent
+
+      - alert: KVCertificateReloadFailed
+        expr: increase(kv_tls_reload_failures_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} could not reload its certificates."
+          runbook: docs/operating/monitoring.md#kvcertificatereloadfailed
+
+      - alert: KVTLSHandshakeFailures
+        expr: rate(kv_tls_handshake_failures_total[5m]) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "TLS handshakes of {{ $labels.instance }} fail."
+          runbook: docs/operating/monitoring.md#kvtlshandshakefailures
+
+      - alert: KVAccessDenials
+        expr: rate(kv_access_denials_total[5m]) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} denies many requests."
+          runbook: docs/operating/monitoring.md#kvaccessdenials
+
+      - alert: KVAuditRecordsDropped
+        expr: increase(kv_audit_records_dropped_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has lost audit records."
+          runbook: docs/operating/monitoring.md#kvauditrecordsdropped

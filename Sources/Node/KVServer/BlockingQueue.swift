@@ -13,16 +13,17 @@ final class BlockingQueue<Element: Sendable>: Sendable {
   private let state = Locked(State())
   private let wakeUp = DispatchSemaphore(value: 0)
 
-  /// Appends an element, or drops it if `limit` elements are already queued. Without a limit, the
-  /// caller is responsible for bounding the queue.
-  func append(_ element: Element, limit: Int = .max) {
-    let mustWake = state.withLock { state in
-      guard state.elements.count < limit else { return false }
+  /// Appends an element, or drops it and returns false if `limit` elements are already queued.
+  /// Without a limit, the caller is responsible for bounding the queue.
+  @discardableResult func append(_ element: Element, limit: Int = .max) -> Bool {
+    let (isQueued, mustWake) = state.withLock { state in
+      guard state.elements.count < limit else { return (false, false) }
       state.elements.append(element)
       defer { state.isWaiting = false }
-      return state.isWaiting
+      return (true, state.isWaiting)
     }
     if mustWake { wakeUp.signal() }
+    return isQueued
   }
 
   func close() {

@@ -5,11 +5,12 @@ internal import KVNodeContract
 internal import KVNodeCore
 internal import KVText
 
-/// Writes the node's log lines and its events file, each on a thread of its own.
+/// Writes the node's log lines, its events file and its audit log, each on a thread of its own.
 struct NodeLogger {
   let lines: WriterThread<String>
   /// The element `nil` makes the thread reopen the file.
   let events: WriterThread<(event: NodeEvent, wallMilliseconds: UInt64)?>?
+  let audits: AuditLog
   private var refusals = RefusalReports()
 
   init(
@@ -17,6 +18,7 @@ struct NodeLogger {
   ) throws(StorageError) {
     let lines = WriterThread(name: "kv-report", limit: ServerLimits.waitingReports, write: write)
     self.lines = lines
+    audits = try AuditLog(configuration, write: write) { lines.append($0) }
     let node = configuration.node.node
     events = try configuration.eventsFile.map { (path) throws(StorageError) in
       // Only the writer thread uses the file.

@@ -1,13 +1,13 @@
 internal import Glibc
 internal import KVBase
-internal import KVCommand
+package import KVCommand
 internal import KVDriver
 internal import KVFiles
 internal import KVHost
 internal import KVLog
 internal import KVLoop
 internal import KVMigration
-internal import KVNodeContract
+package import KVNodeContract
 internal import KVNodeCore
 internal import KVRocks
 internal import KVState
@@ -19,6 +19,8 @@ package final class Server: Sendable {
   private let loopThread: NamedThread
   private let worker: Worker
   private let collector: MetricsCollector
+  /// Reads the certificate files, which may block. `nil` on a node without certificates.
+  private let reloader: WriterThread<Void>?
   /// The numeric address that the node listens on.
   package let address: String
 
@@ -39,6 +41,9 @@ package final class Server: Sendable {
   ) throws {
     ProcessMemory.configure()
     var configuration = configuration
+    guard (configuration.tls == nil) == (configuration.node.security.mode == .off) else {
+      throw StartError("the TLS mode does not match the loaded certificates")
+    }
     // Check the listen address before creating the data directory, so that a failure leaves nothing
     // behind.
     let listen = try ListenAddress.find(
@@ -61,6 +66,11 @@ package final class Server: Sendable {
     worker = try Worker(
       loop: loop, configuration: configuration, stores: opened, log: log, onStop: onStop)
     collector = MetricsCollector(worker, configuration.node, store: opened.machines.value.store)
+    reloader = configuration.tls.map { [certificates = worker.certificates, worker] _ in
+      WriterThread(name: "kv-reload", limit: 1) { [weak worker] _ in
+        for line in certificates.reload() { worker?.report(line) }
+      }
+    }
     loopThread = loop.start(name: "kv-loop")
     let started = Started()
     let worker = worker
@@ -81,7 +91,11 @@ package final class Server: Sendable {
     }
     for notice in notices.all { log(notice) }
     if let warning = StartNotices.loopbackWarning(configuration, bound: listen) { log(warning) }
+    let mode = configuration.node.security.mode
+    if let warning = SecurityWarnings.plaintext(mode: mode, bound: listen) { log(warning) }
   }
+
+  deinit { reloader?.stop() }
 
   /// Checks that a new node could use the listen address and the data directory, and can open
   /// enough files. Call it before adding the node to a cluster.
@@ -103,10 +117,22 @@ package final class Server: Sendable {
   /// The node's liveness and readiness. Does not wait for the event loop or the disk.
   package var health: NodeHealth { worker.healthMonitor.health() }
 
-  /// Reopens the events file, after a log rotation has renamed it.
+  /// The node's copy of the users and roles, or `nil` while that copy cannot be trusted. It is
+  /// refreshed ten times per second. Does not wait for the event loop.
+  package var accessTable: AccessTable? { worker.accessTable.withLock { $0 } }
+
+  /// Appends a record to the audit log. Can be called from any thread, and does not block.
+  package func audit(_ record: AuditRecord) {
+    worker.auditLog.append(record, wallMilliseconds: SystemClock.wallMilliseconds())
+  }
+
+  /// Handles SIGHUP: reloads the certificates, and reopens the events file and the audit log after
+  /// a log rotation has renamed them. Does not wait for any of that.
   package func reopenFiles() {
     let worker = worker
     _ = loop.post { worker.assumeIsolated { $0.io.logger.reopenFiles() } }
+    worker.auditLog.reopen()
+    reloader?.append(())
   }
 
   /// Returns the node's metrics in the Prometheus text format. It waits at most

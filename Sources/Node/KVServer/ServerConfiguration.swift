@@ -1,6 +1,8 @@
 internal import KVBase
 package import KVCommand
 package import KVNodeContract
+package import KVTLS
+internal import KVWire
 
 /// The settings of `kvnode`: the core's configuration plus the settings that only the server needs.
 package struct ServerConfiguration: Sendable {
@@ -18,6 +20,12 @@ package struct ServerConfiguration: Sendable {
   /// File descriptors that the process needs for other purposes, such as the HTTP port.
   package var reservedDescriptors = 0
   package var eventsFile: String?
+  /// The file of the audit log, or `nil` to write audit records to the node's log output.
+  package var auditFile: String?
+  /// The node's certificate files. They are set unless `node.security.mode` is `off`.
+  package var tlsFiles: TLSFiles?
+  /// The contents of `tlsFiles` after `loadCertificates`. SIGHUP updates them in place.
+  package var tls: TLSContext?
   package var tracing = TracingSettings()
   /// Size of the state store's block cache in bytes, or `nil` for the default.
   package var cacheBytes: Int?
@@ -37,5 +45,9 @@ package struct ServerConfiguration: Sendable {
     self.node = node
     self.dataDirectory = dataDirectory
     self.listen = listen
+    self.node.security.sha256 = { Crypto.sha256($0) }
   }
+
+  /// The context for connections to other nodes, or `nil` if they are in plaintext.
+  package var outboundTLS: TLSContext? { node.security.mode == .accept ? nil : tls }
 }

@@ -22,4 +22,11 @@ enum ServerLimits {
   static var waitingEvents: Int { 65_536 }
   /// Maximum number of lines queued for standard error. Further lines are dropped.
   static var waitingReports: Int { 1024 }
+  /// Maximum number of audit records queued. Further records are dropped. Denials may use only half
+  /// of the queue, so that a flood of them leaves room for administrative actions.
+  static var waitingAudits: Int { 8192 }
+  /// Maximum bytes of each text in an audit record. The rest is cut off.
+  static var auditTextBytes: Int { 512 }
+  /// Time before the expiry of a certificate at which the node raises an alarm.
+  static var expiryWarning: TimeAmount { .seconds(30 * 86_400) }
 }

@@ -60,13 +60,14 @@ struct StartNotices: Sendable {
     return address.isEmpty || address == listen || MemberRecord.isWildcard(listen) && isSamePort
   }
 
+  static func isLoopback(_ host: String) -> Bool {
+    host.hasPrefix("127.") || host == "::1" || host == "localhost"
+  }
+
   /// Returns a warning if the node's host name has resolved to the loopback address `bound`,
   /// although a peer is on another host. Debian's `/etc/hosts` maps the machine's own name to
   /// 127.0.1.1.
   static func loopbackWarning(_ configuration: ServerConfiguration, bound: HostPort) -> String? {
-    func isLoopback(_ host: String) -> Bool {
-      host.hasPrefix("127.") || host == "::1" || host == "localhost"
-    }
     let hosts = configuration.node.members.compactMap { HostPort(parsing: $0.address)?.host }
     guard let own = HostPort(parsing: configuration.listen)?.host, isLoopback(bound.host),
       !isLoopback(own), let remote = hosts.first(where: { $0 != own && !isLoopback($0) })

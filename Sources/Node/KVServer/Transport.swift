@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVCommand
 internal import KVDriver
 internal import KVLoop
 internal import KVNodeContract
@@ -19,6 +20,10 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
   let dialed: HostPort?
   /// Whether the other side sent a HELLO of protocol 1, so that all frames are translated.
   private var usesProtocol1 = false
+  /// Whether the core knows how the connection is protected.
+  private var isDescribed = false
+  /// The numeric address of the other side of an inbound connection.
+  let source: String?
 
   /// Wraps an inbound connection. Only small frames are allowed until HELLO has been exchanged.
   init(accepted connection: Connection, worker: Worker) {
@@ -26,6 +31,7 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
     self.connection = connection
     self.worker = worker
     dialed = nil
+    source = connection.remoteAddress
     decoder = FrameDecoder(limit: ServerLimits.helloFrameBytes)
   }
 
@@ -34,10 +40,12 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
     self.id = id
     self.worker = worker
     dialed = target
+    source = nil
     decoder = FrameDecoder(requiresChecksums: true)
     // This timeout is only a fallback; the core's connect timeout is shorter.
     let connection = Connection.connect(
-      loop: worker.loop, to: target, timeout: .seconds(10), handler: self)
+      loop: worker.loop, to: target, timeout: .seconds(10), tls: worker.configuration.outboundTLS,
+      handler: self)
     connection.outputLimit = ServerLimits.peerOutputBytes
     self.connection = connection
   }
@@ -101,7 +109,18 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
   // MARK: Connection events
 
   func connectionDidOpen(_ connection: Connection) {
-    worker.assumeIsolated { $0.driver.step(.opened(id)) }
+    worker.assumeIsolated { worker in
+      describe(connection, to: worker.driver)
+      worker.driver.step(.opened(id))
+    }
+  }
+
+  private func describe(_ connection: Connection, to driver: NodeDriver<ServerIO>) {
+    isDescribed = true
+    let security = ChannelSecurity(
+      isEncrypted: connection.isEncrypted, isLoopback: connection.isLoopback,
+      subject: connection.peerCommonName.map(CertificateSubject.init(commonName:)))
+    driver.step(.secured(id, security))
   }
 
   func connection(_ connection: Connection, didRead bytes: Bytes) {
@@ -109,6 +128,7 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
     // Enter the actor once for all frames of this read.
     worker.assumeIsolated { worker in
       let driver = worker.driver
+      if !isDescribed { describe(connection, to: driver) }
       decoder.feed(bytes)
       do throws(WireError) {
         guard let first = try decoder.next() else { return driver.step(.progressed(id)) }
@@ -149,12 +169,21 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
     var because: String?
     if case .failed(let error) = reason {
       isRefused = error.kind == .refused
-      if error.kind == .nameNotFound || error.kind == .unreachable { because = error.description }
+      if [.nameNotFound, .unreachable, .tls].contains(error.kind) { because = error.description }
+      if error.kind == .tls { report(tlsFailure: error) }
     }
     worker.assumeIsolated { worker in
       worker.io.transports[id] = nil
       worker.driver.step(.closed(id, isRefused: isRefused, because: because))
     }
+  }
+
+  private func report(tlsFailure error: LoopError) {
+    worker.certificates.connectionFailed(isInbound: dialed == nil)
+    var text = error.description
+    // Omit the source port, so that the rate limit recognizes the retries of one client.
+    if let source, let host = HostPort(parsing: source)?.host { text.replace(source, with: host) }
+    worker.assumeIsolated { [text] in $0.io.logger.logRefusal(text) }
   }
 }
 
@@ -169,8 +198,7 @@ final class Acceptor: ListenerHandler {
       let transport = Transport(accepted: connection, worker: worker)
       connection.handler = transport
       worker.io.transports[transport.id] = transport
-      worker.driver.step(
-        .accepted(transport.id, from: connection.remoteAddress ?? "a disconnected peer"))
+      worker.driver.step(.accepted(transport.id, from: transport.source ?? "a disconnected peer"))
     }
   }
 

@@ -8,6 +8,7 @@ internal import KVNodeContract
 internal import KVNodeCore
 internal import KVRocks
 internal import KVState
+internal import KVTLS
 internal import KVTracing
 
 /// The event loop of a server. It is an actor that runs on that loop, passes socket events and
@@ -21,7 +22,11 @@ actor Worker {
   nonisolated let metricsThread: ThreadPool
   let spans: SpanExporter?
   nonisolated let healthMonitor = HealthMonitor()
-  private let configuration: ServerConfiguration
+  nonisolated let certificates: CertificateMonitor
+  nonisolated let auditLog: AuditLog
+  /// The latest sample of the core's access table, for other threads.
+  nonisolated let accessTable = Locked<AccessTable?>(nil)
+  nonisolated let configuration: ServerConfiguration
   private let stores: OpenedStores
   private let reports: WriterThread<String>
   private let onStop: @Sendable (String?) -> Void
@@ -31,6 +36,7 @@ actor Worker {
   private var compactor: RocksCompactor
   private var volumeMeter: VolumeMeter
   private var loadMeter = LoadMeter()
+  private var warnings: SecurityWarnings
   private var ticksSinceGauges = 0
 
   private var listener: Listener?
@@ -53,6 +59,9 @@ actor Worker {
     volumeMeter = VolumeMeter(directory: stores.directory.path)
     let io = ServerIO(logger: try NodeLogger(configuration, write: write))
     reports = io.logger.lines
+    auditLog = io.logger.audits
+    certificates = CertificateMonitor(configuration)
+    warnings = SecurityWarnings(mode: configuration.node.security.mode)
     metricsThread = io.threads.metrics
     let reporter = RequestReporter(configuration, io: io)
     spans = reporter.exporter
@@ -79,8 +88,9 @@ actor Worker {
     listener = try Listener(
       loop: loop, on: listen,
       connectionLimit: configuration.node.clientLimit + ServerLimits.connectionsForNodes,
-      handler: Acceptor(worker: self))
-    receiveDatagrams(on: listen)
+      tls: configuration.tls, handler: Acceptor(worker: self))
+    // Datagrams are neither encrypted nor authenticated.
+    if configuration.tls == nil { receiveDatagrams(on: listen) }
     loop.onTurnEnd = { [weak self] in self?.assumeIsolated { $0.endTurn() } }
     let timer = LoopTimer(loop: loop) { [weak self] in self?.assumeIsolated { $0.tick() } }
     let interval = NodeConfiguration.tickInterval
@@ -88,6 +98,7 @@ actor Worker {
     self.timer = timer
     nextTurn = LoopTimer(loop: loop) {}
     driver.start()
+    checkExpiry()
     sampleHealth()
   }
 
@@ -129,15 +140,17 @@ actor Worker {
     if ticksSinceGauges >= 100 {
       ticksSinceGauges = 0
       measureState()
+      checkExpiry()
       loadMeter.measure(now: SystemClock.instant())
     }
     let log = stores.log.statistics
-    driver.tick(
-      NodeGauges(
-        logRetainedBytes: log.retainedBytes, logWrittenBytes: UInt64(log.bytesWritten),
-        disk: space.usage, volumes: volumeMeter.volumes,
-        isUnderPressure: stores.machines.value.store.isUnderPressure,
-        load: loadMeter.load, compactions: compactions.status))
+    var gauges = NodeGauges(
+      logRetainedBytes: log.retainedBytes, logWrittenBytes: UInt64(log.bytesWritten),
+      disk: space.usage, volumes: volumeMeter.volumes,
+      isUnderPressure: stores.machines.value.store.isUnderPressure,
+      load: loadMeter.load, compactions: compactions.status)
+    gauges.alarms = warnings.alarms
+    driver.tick(gauges)
     let ballast = driver.withCore { core, _ in core.ballastBytes }
     if let job = volumeMeter.tick(logBytes: log.bytesWritten, ballastBytes: ballast) {
       inBackground(io.threads.space, job) { $0.volumeMeter.finished($1) }
@@ -152,6 +165,14 @@ actor Worker {
         isRestoring: core.map.restore != nil)
     }
     healthMonitor.record(sample, now: SystemClock.instant())
+    let table = driver.withCore { core, _ in core.accessTable }
+    accessTable.withLock { $0 = table }
+    if let warning = warnings.update(table) { report(warning) }
+  }
+
+  private func checkExpiry() {
+    let alarms = certificates.alarms(wallMilliseconds: SystemClock.wallMilliseconds())
+    for warning in warnings.update(alarms: alarms) { report(warning) }
   }
 
   /// Called after the event loop has read all available input.
@@ -261,11 +282,12 @@ actor Worker {
     let history = driver.withCore { core, _ in core.history }
     // Use a separate thread, because joining threads blocks and the event loop must keep running to
     // close its connections.
-    _ = NamedThread(name: "kv-stop") { [loop, reports, spans, onStop] in
+    _ = NamedThread(name: "kv-stop") { [loop, reports, spans, auditLog, onStop] in
       machines.value.store.cancelCompactions()
       logThread?.stop()
       threads.stop()
       events?.stop()
+      auditLog.stop()
       if problem == nil || history.fencedBecause != nil {
         try? directory.save(history)
         _ = try? machines.value.flush()

@@ -26,6 +26,11 @@ final class WriterThread<Element: Sendable>: Sendable {
     queue.append(element, limit: isUrgent ? limit + 1 : limit)
   }
 
+  /// Appends an element unless the given lower limit is reached. Returns whether it was queued.
+  func offer(_ element: Element, limit lower: Int) -> Bool {
+    queue.append(element, limit: min(lower, limit))
+  }
+
   /// Writes the queued elements and ends the thread. Waits at most one second, so that a stalled
   /// reader cannot block shutdown.
   func stop() {

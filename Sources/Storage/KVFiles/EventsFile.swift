@@ -1,45 +1,27 @@
-internal import Glibc
 package import KVBase
 
 /// Writes the node's internal events to the `--events` file as JSON lines, for the test harness and
 /// for debugging. Each line has the fields `time_ms`, `node` and `event`, followed by the event's
 /// own fields.
 package final class EventsFile {
-  private var handle: FileHandle
-  /// `nil` if the file was given as a descriptor, so that it cannot be reopened.
-  private let path: String?
+  private var file: LineFile
   private let node: NodeID
-  private var line = ""
-  /// Whether the last line was only partially written.
-  private var isLastLinePartial = false
 
-  package convenience init(path: String, node: NodeID) throws(StorageError) {
-    self.init(try Self.open(path), path: path, node: node)
-  }
-
-  init(_ handle: consuming FileHandle, path: String? = nil, node: NodeID) {
-    self.handle = handle
-    self.path = path
+  package init(path: String, node: NodeID) throws(StorageError) {
+    file = try LineFile(path: path, mode: 0o644, name: "events file")
     self.node = node
   }
 
-  private static func open(_ path: String) throws(StorageError) -> FileHandle {
-    let opened = unsafe Glibc.open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0o644)
-    guard opened >= 0 else { throw systemError("cannot open events file \(path)") }
-    return FileHandle(opened)
+  init(_ handle: consuming FileHandle, node: NodeID) {
+    file = LineFile(handle)
+    self.node = node
   }
 
   /// Opens the path again, after a log rotation. Keeps the previous file if that fails.
-  package func reopen() throws(StorageError) {
-    guard let path else { return }
-    handle = try Self.open(path)
-    isLastLinePartial = false
-  }
+  package func reopen() throws(StorageError) { try file.reopen() }
 
   package func append(_ event: NodeEvent, wallMilliseconds: UInt64) {
-    // Terminate a partially written line, so that this event starts on a new line.
-    line = isLastLinePartial ? "\n" : ""
-    line += "{\"time_ms\":\(wallMilliseconds),\"node\":\(node.rawValue),"
+    var line = "{\"time_ms\":\(wallMilliseconds),\"node\":\(node.rawValue),"
     switch event {
     case .role(let group, let role, let term, let leader):
       let leaderText = leader.map { "\($0.node.rawValue)" } ?? "null"
@@ -69,12 +51,7 @@ package final class EventsFile {
     case .note(let severity, let text):
       line += "\"event\":\"note\",\"severity\":\"\(severity)\",\"text\":\(JSON.quoted(text))"
     }
-    line += "}\n"
     // A full disk must not stop the node, so a failed write only loses this line.
-    let count = line.utf8.count
-    let written = line.withUTF8 {
-      unsafe PosixCalls.write(UnsafeRawBufferPointer($0), to: handle.descriptor).done
-    }
-    if written > 0 { isLastLinePartial = written < count }
+    try? file.append(line + "}")
   }
 }

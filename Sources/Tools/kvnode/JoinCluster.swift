@@ -22,6 +22,8 @@ struct JoinCluster: Sendable {
   /// The `ID=HOST:PORT` entries of `--peer-address`, which override the addresses in the cluster
   /// map.
   let overrides: [String]
+  /// The token from `--token-file`, which takes precedence over the node's certificate.
+  let token: AccessToken?
 
   /// Joins the cluster and fills in the node's initial configuration. Blocks until the join has
   /// succeeded, failed or timed out.
@@ -29,8 +31,9 @@ struct JoinCluster: Sendable {
     let answer = Locked<Result<ClusterMap, Problem>?>(nil)
     let done = DispatchSemaphore(value: 0)
     let join = self
+    let security = Client.Security(tls: configuration.outboundTLS, token: token)
     Task.detached {
-      let found = await join.map()
+      let found = await join.map(as: security)
       answer.withLock { $0 = found }
       done.signal()
     }
@@ -60,14 +63,22 @@ struct JoinCluster: Sendable {
 
   /// Adds the node as a member and returns the cluster map once the map assigns the node a meta
   /// group replica.
-  private func map() async -> Result<ClusterMap, Problem> {
+  private func map(as security: Client.Security) async -> Result<ClusterMap, Problem> {
     let client: Client
-    do { client = try Client(endpoints: overrides + [contact]) } catch {
+    do { client = try Client(endpoints: overrides + [contact], security: security) } catch {
       return .failure(Problem(description: error.message))
     }
     let found = await map(client)
     await client.close()
     return found
+  }
+
+  private static func problem(_ error: KVError) -> Problem {
+    let lacksAccess = error.code == .unauthenticated || error.code == .permissionDenied
+    let remedy =
+      ". A joining node needs its certificate (--certs-dir) with --tls-mode prefer or require, or "
+      + "an admin's token (--token-file)"
+    return Problem(description: error.message + (lacksAccess ? remedy : ""))
   }
 
   private func map(_ client: Client) async -> Result<ClusterMap, Problem> {
@@ -79,7 +90,7 @@ struct JoinCluster: Sendable {
       // The existing member may be this node, if its first start was interrupted. Continuing is
       // safe because the other nodes check its data directory.
       break
-    default: return .failure(Problem(description: KVError(outcome).message))
+    default: return .failure(Self.problem(KVError(outcome)))
     }
     let end = ContinuousClock.now + Self.joinTimeout
     while ContinuousClock.now < end {

@@ -1,6 +1,7 @@
 import KVBase
 import KVCommandLine
 import KVLoop
+import KVServer
 import KVText
 
 /// Turns the node's messages into log lines, as `--log-format` and `--log-level` specify.
@@ -27,18 +28,27 @@ struct LogFormat: Sendable {
     Console.err(line)
   }
 
-  /// Returns `nil` if the message's level is not logged.
+  /// Returns `nil` if the message's level is not logged. Audit records are logged at every level.
   func line(_ message: String, wallMilliseconds: UInt64) -> String? {
     let (level, text) = Self.split(message.escaped)
-    guard level >= lowestLevel else { return nil }
-    let time = Console.time("%Y-%m-%dT%H:%M:%S", at: Int(wallMilliseconds / 1000))
-    guard isJSON else { return "\(time)Z kvnode \(node): \(level): \(text)" }
-    let fraction = String(1000 + wallMilliseconds % 1000).dropFirst()
+    let audit = level == .info ? Self.auditFields(text) : []
+    guard level >= lowestLevel || !audit.isEmpty else { return nil }
+    let time = UTCTime.text(wallMilliseconds, hasFraction: isJSON)
+    guard isJSON else { return "\(time) kvnode \(node): \(level): \(text)" }
     let members: [JSON.Member] = [
-      .init("time", .text("\(time).\(fraction)Z")), .init("level", .text("\(level)")),
+      .init("time", .text(time)), .init("level", .text("\(level)")),
       .init("node", .unsigned(UInt64(node))), .init("message", .text(text)),
     ]
-    return JSON.object(members + Self.slowRequestFields(text)).line
+    return JSON.object(members + Self.slowRequestFields(text) + audit).line
+  }
+
+  /// Returns the member `audit` with the record of an audit message.
+  private static func auditFields(_ text: String) -> [JSON.Member] {
+    let prefix = "audit: ".utf8
+    guard text.utf8.starts(with: prefix),
+      let record = try? JSON(parsing: text.utf8.dropFirst(prefix.count))
+    else { return [] }
+    return [.init("audit", record)]
   }
 
   /// Returns the member `request` with the `name=value` pairs of a slow-request message.

@@ -4,7 +4,7 @@ import KVCommandLine
 enum NodeFlags {
   static let environmentPrefix = "KVNODE_"
 
-  static let flags = general + TracingFlags.flags
+  static let flags = general + NodeSecurityFlags.flags + TracingFlags.flags
 
   private static let general: [Flag] = [
     Flag("id", value: "N", "this node's id, 1 to 65535"),
@@ -109,6 +109,7 @@ enum NodeFlags {
     notes: [
       "On SIGTERM the node transfers its leaderships, finishes work in progress and exits 0. A"
         + " second SIGTERM, more than 1 s after the first, stops it immediately.",
+      "On SIGHUP the node reloads its certificates, and reopens the events file and the audit log.",
       "Exit codes: 0 stopped on request, 1 stopped by an error, 2 usage error.",
     ])
 

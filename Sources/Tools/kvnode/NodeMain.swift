@@ -83,7 +83,10 @@ enum NodeMain {
     let join = try NodeSettings.join(settings, configuration)
     let service = ServiceNotifier(socketName: Console.environment["NOTIFY_SOCKET"], log: log)
     let http = HTTPPort()
-    do { try http.open(configuration, log: log) } catch {
+    do {
+      try configuration.loadCertificates(log: log)
+      try http.open(configuration, log: log)
+    } catch {
       log("error: can't start: \(error)")
       ExitCode.other.exit()
     }

@@ -69,6 +69,7 @@ enum NodeSettings {
       node: node, dataDirectory: settings.text("data-dir") ?? "./kvnode-\(id ?? 1)", listen: listen)
     _ = checked { try LogFormat.isJSON(settings) }
     _ = checked { try LogFormat.lowestLevel(settings) }
+    _ = checked { try NodeSecurityFlags.apply(settings, to: &configuration) }
     configuration.eventsFile = settings.text("events")
     configuration.tracing = checked { try TracingFlags.settings(settings) } ?? TracingSettings()
     configuration.http = checked { try http(settings, listen: listen) }
@@ -119,7 +120,8 @@ enum NodeSettings {
     return JoinCluster(
       contact: contact,
       member: member,
-      overrides: configuration.node.peerAddresses.map { "\($0.node.rawValue)=\($0.address)" })
+      overrides: configuration.node.peerAddresses.map { "\($0.node.rawValue)=\($0.address)" },
+      token: try SecurityFlags.token(settings, [:]))
   }
 
   /// Returns the listen address: `--listen` if given, otherwise the node's own entry in `--peers`,

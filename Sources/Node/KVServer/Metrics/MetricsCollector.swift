@@ -17,10 +17,14 @@ struct MetricsCollector: Sendable {
   private let rocks: SharedReading<RocksMetrics>
   private let process: ProcessMetrics
   private let spans: SpanExporter?
+  private let certificates: CertificateMonitor
+  private let auditLog: AuditLog
 
   init(_ worker: Worker, _ configuration: NodeConfiguration, store: RocksStore) {
     process = ProcessMetrics(configuration)
     spans = worker.spans
+    certificates = worker.certificates
+    auditLog = worker.auditLog
     loop = SharedReading(timeout: ServerLimits.metricsTimeout) { finish in
       worker.loop.post { finish(worker.assumeIsolated { NodeMetrics($0, configuration) }) }
     }
@@ -36,6 +40,8 @@ struct MetricsCollector: Sendable {
     var writer = MetricsWriter()
     process.write(to: &writer)
     spans?.writeMetrics(to: &writer)
+    certificates.writeMetrics(to: &writer)
+    auditLog.writeMetrics(to: &writer)
     writer.flag(
       "event_loop_responsive", "Whether the event loop answered this scrape in time.", node != nil)
     node?.write(to: &writer)

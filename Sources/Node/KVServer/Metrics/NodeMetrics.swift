@@ -15,7 +15,7 @@ internal import KVWire
 struct NodeMetrics: Sendable {
   /// These alarms are exported even while they are not raised.
   private static let alarmKinds: [Alarm.Kind] = [
-    .diskLow, .diskFull, .clockSkew, .clockStep, .divergence, .compactionFailed,
+    .diskLow, .diskFull, .clockSkew, .clockStep, .divergence, .compactionFailed, .certificateExpiry,
   ]
 
   private let core: NodeMeasurements

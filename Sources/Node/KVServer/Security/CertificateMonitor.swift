@@ -1,0 +1,69 @@
+internal import KVBase
+internal import KVMetrics
+internal import KVTLS
+
+/// Reloads the node's certificates, and reports their expiry and the failures of TLS. It has no
+/// effect on a node without certificates.
+final class CertificateMonitor: Sendable {
+  private struct Counts {
+    var failedReloads: UInt64 = 0
+    var failedInbound: UInt64 = 0
+    var failedOutbound: UInt64 = 0
+  }
+
+  private let loaded: (context: TLSContext, certificate: NodeCertificate)?
+  private let counts = Locked(Counts())
+
+  init(_ configuration: ServerConfiguration) {
+    loaded = configuration.tls.flatMap { context in
+      NodeCertificate(configuration).map { (context, $0) }
+    }
+  }
+
+  /// Reads the files again and returns the messages to log. Blocks while it reads.
+  func reload() -> [String] {
+    guard let (context, certificate) = loaded else { return [] }
+    do {
+      try context.reload(accepting: certificate.problem(withName:))
+    } catch {
+      counts.withLock { $0.failedReloads += 1 }
+      return ["error: can't reload the certificates, so the previous ones stay in use: \(error)"]
+    }
+    let expiry = UTCTime.text(context.certificateExpiry ?? 0, hasFraction: false)
+    return ["reloaded the certificates: \(certificate.path) is valid until \(expiry)"]
+      + certificate.warnings(context)
+  }
+
+  func connectionFailed(isInbound: Bool) {
+    counts.withLock { if isInbound { $0.failedInbound += 1 } else { $0.failedOutbound += 1 } }
+  }
+
+  func alarms(wallMilliseconds now: UInt64) -> [Alarm] {
+    guard let (context, certificate) = loaded else { return [] }
+    let expiries = [
+      ("the certificate \(certificate.path)", context.certificateExpiry ?? .max),
+      ("a CA of the node's certificate", context.authorityExpiry),
+    ]
+    let due = expiries.filter { $0.1 <= now + ServerLimits.expiryWarning.milliseconds }.map {
+      "\($0) \($1 <= now ? "expired" : "expires") at \(UTCTime.text($1, hasFraction: false))"
+    }
+    guard !due.isEmpty else { return [] }
+    let remedy = ": install new certificates, and send SIGHUP to the node"
+    return [Alarm(.certificateExpiry, due.joined(separator: ", and ") + remedy)]
+  }
+
+  func writeMetrics(to writer: inout MetricsWriter) {
+    writer.begin(
+      "tls_certificate_expiry_time_seconds", .gauge, "Unix time at which the certificate expires.")
+    if let expiry = loaded?.context.certificateExpiry { writer.sample(expiry / 1000) }
+    writer.begin("tls_ca_expiry_time_seconds", .gauge, "Unix time at which its CA expires.")
+    if let expiry = loaded?.context.authorityExpiry { writer.sample(expiry / 1000) }
+    let counts = counts.withLock { $0 }
+    writer.single(
+      "tls_reload_failures_total", .counter, "Reloads that kept the previous certificates.",
+      counts.failedReloads)
+    writer.begin("tls_handshake_failures_total", .counter, "Connections ended by a TLS error.")
+    writer.sample(counts.failedInbound, [("direction", "inbound")])
+    writer.sample(counts.failedOutbound, [("direction", "outbound")])
+  }
+}
