@@ -1,3 +1,4 @@
+internal import KVAccess
 internal import KVBase
 internal import KVCommand
 internal import KVDriver
@@ -165,7 +166,12 @@ actor Worker {
         isRestoring: core.map.restore != nil)
     }
     healthMonitor.record(sample, now: SystemClock.instant())
-    let table = driver.withCore { core, _ in core.accessTable }
+    let table: AccessTable? = driver.withCore { core, _ in
+      switch core.accessPolicy.enforcement {
+      case .off, .on: core.map.access
+      case .pending, .provisional: nil
+      }
+    }
     accessTable.withLock { $0 = table }
     if let warning = warnings.update(table) { report(warning) }
   }
