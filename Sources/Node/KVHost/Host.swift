@@ -77,7 +77,7 @@ package struct Host: Sendable {
   package func peerReports(now: Instant) -> [NodeReport.Peer] {
     links.peers.reports(now: now, wiped: membership.wiped).map {
       var report = $0
-      report.member = members.report(of: $0.node, now: now)
+      report.member = members.report(of: $0.node, now: now, links.peers)
       return report
     }
   }
@@ -293,6 +293,7 @@ package struct Host: Sendable {
 
   package mutating func progressed(_ connection: ConnectionID, now: Instant) {
     links.progressed(connection, now: now)
+    if let node = links.node(at: connection) { members.transferProgressed(with: node, links.peers) }
   }
 
   /// Handles a received frame. Link-level frames are consumed. For other frames, the result is the

@@ -32,6 +32,11 @@ struct NodeLinks: Sendable {
 
   // MARK: Connection events
 
+  /// The node on the other side of an outbound or an accepted inbound connection.
+  func node(at connection: ConnectionID) -> NodeID? {
+    peers.node(at: connection) ?? inbound.node(at: connection)
+  }
+
   mutating func secured(_ connection: ConnectionID, _ channel: ChannelSecurity) {
     peers.secured(connection, channel)
     inbound.secured(connection, channel)
