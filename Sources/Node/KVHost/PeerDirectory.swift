@@ -14,6 +14,7 @@ struct PeerDirectory: Sendable {
     var link: Link
     /// The link's connection, if one is open or being opened.
     var connection: ConnectionID?
+    var channel = ChannelSecurity()
     /// When the link was created, or last became ready or stopped being ready.
     var since: Instant
     /// When this node last acted on a sign that the peer is up. It dials only if the link is
@@ -25,6 +26,7 @@ struct PeerDirectory: Sendable {
     var advertised: MemberRecord
     var comparesStarts = false
     var acceptsFeatures = false
+    var lacksDatagrams = false
     /// This node's feature bits as last sent on the link.
     var sentFeatures: UInt32 = 0
 
@@ -32,6 +34,7 @@ struct PeerDirectory: Sendable {
       advertised.directoryID = hello.directoryID
       advertised.address = hello.address
       comparesStarts = hello.features & Hello.comparesStarts != 0
+      lacksDatagrams = hello.features & Hello.lacksDatagrams != 0
       acceptsFeatures = hello.newestVersion > .first
     }
   }
@@ -77,7 +80,14 @@ struct PeerDirectory: Sendable {
     for at in peers.indices where peers[at].node == node { peers[at].advertised.directoryID = 0 }
   }
 
+  func channel(to node: NodeID) -> ChannelSecurity {
+    peers.first { $0.node == node }?.channel ?? ChannelSecurity()
+  }
+
   func address(of node: NodeID) -> String { peers.first { $0.node == node }?.address ?? "" }
+  func lacksDatagrams(_ node: NodeID) -> Bool {
+    peers.contains { $0.node == node && $0.lacksDatagrams }
+  }
   /// Returns the connection to `node` if its link is ready, otherwise `nil`.
   func connection(to node: NodeID) -> ConnectionID? {
     peers.first { $0.node == node && $0.link.isReady }?.connection
@@ -196,6 +206,10 @@ struct PeerDirectory: Sendable {
     guard let at = find(connection) else { return }
     let action = peers[at].link.opened(now: now)
     _ = execute(action, at, hello: hello, now: now, &outputs)
+  }
+
+  mutating func secured(_ connection: ConnectionID, _ channel: ChannelSecurity) {
+    if let at = find(connection) { peers[at].channel = channel }
   }
 
   /// Records that part of a frame was transferred on `connection`, which shows that the peer is
@@ -318,6 +332,7 @@ struct PeerDirectory: Sendable {
     let connection = ConnectionID(nextConnection)
     nextConnection += 1
     peers[at].connection = connection
+    peers[at].channel = ChannelSecurity()
     outputs.connections.append(.open(connection, address: peers[at].address))
   }
 
