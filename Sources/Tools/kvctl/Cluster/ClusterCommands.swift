@@ -130,10 +130,7 @@ enum ClusterCommands {
     while true {
       let states = await states(context)
       let isReady = !states.isEmpty && states.allSatisfy(\.isReady)
-      if !states.contains(where: \.hasReport), let denial = states.compactMap(\.denial).first,
-        // A cluster that is still starting may not know the user yet.
-        denial.code == .permissionDenied || clock.now >= end
-      {
+      if !states.contains(where: \.hasReport), let denial = states.compactMap(\.denial).first {
         throw KVError(.rejected, denial)
       }
       if isReady || clock.now >= end {
