@@ -74,7 +74,7 @@ struct JoinCluster: Sendable {
   }
 
   private static func problem(_ error: KVError) -> Problem {
-    let lacksAccess = error.code == .unauthenticated || error.code == .permissionDenied
+    let lacksAccess = error.kind == .permissionDenied
     let remedy =
       ". A joining node needs its certificate (--certs-dir) with --tls-mode prefer or require, or "
       + "an admin's token (--token-file)"

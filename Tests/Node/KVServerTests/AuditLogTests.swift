@@ -50,7 +50,8 @@ import Testing
     #expect(found[0]["outcome"] == .text("denied") && found[0]["node"] == .integer(2))
     #expect(found[0]["time"] == .text("2023-11-14T22:13:20.007Z"))
     #expect(found[1]["user"] == .text(String(repeating: "é", count: 256) + "..."))
-    #expect(try FileManager.default.attributesOfItem(atPath: path)[.posixPermissions] as? Int == 0o600)
+    #expect(
+      try FileManager.default.attributesOfItem(atPath: path)[.posixPermissions] as? Int == 0o600)
     #expect(metrics(log).contains(#"kv_access_denials_total{outcome="denied"} 1"#))
   }
 
@@ -94,7 +95,8 @@ import Testing
     append("admin", .succeeded, to: log)
     #expect(metrics(log).contains("dropped_total \(ServerLimits.waitingAudits / 2)\n"))
     gate.signal()
-    #expect(try LiveNode.wait { last.withLock { $0.hasPrefix("audit: {") && $0.contains("admin") } })
+    #expect(
+      try LiveNode.wait { last.withLock { $0.hasPrefix("audit: {") && $0.contains("admin") } })
     log.stop()
   }
 

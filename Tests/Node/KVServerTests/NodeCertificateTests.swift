@@ -32,7 +32,8 @@ import Testing
     var configuration = DataDirectoryTests.configuration(temporary.path + "/n1", partitions: 1)
     configuration.node.security.mode = .require
     configuration.tlsFiles = TLSFiles(
-      authority: certs + "/ca.crt", certificate: "\(certs)/\(name).crt", key: "\(certs)/\(name).key")
+      authority: certs + "/ca.crt", certificate: "\(certs)/\(name).crt", key: "\(certs)/\(name).key"
+    )
     return configuration
   }
 
@@ -107,7 +108,8 @@ import Testing
     let sockets = try String(contentsOfFile: "/proc/self/net/udp", encoding: .utf8)
     #expect(!sockets.contains("0100007F:\(port) "))
 
-    let admin = try Client(endpoints: [server.address], security: .init(certificateDirectory: certs))
+    let admin = try Client(
+      endpoints: [server.address], security: .init(certificateDirectory: certs))
     #expect(try await admin.authenticatedUser() == "admin")
     await admin.close()
 

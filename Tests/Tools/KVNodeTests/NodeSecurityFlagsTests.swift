@@ -18,7 +18,8 @@ import Testing
     #expect(try server().node.security.mode == .off && server().node.security.sha256 != nil)
     let secure = try server("--certs-dir", "d", "--key-file", "k")
     #expect(secure.node.security.mode == .require)
-    #expect(secure.tlsFiles == TLSFiles(authority: "d/ca.crt", certificate: "d/node-2.crt", key: "k"))
+    #expect(
+      secure.tlsFiles == TLSFiles(authority: "d/ca.crt", certificate: "d/node-2.crt", key: "k"))
     #expect(try server("--certs-dir", "d", "--tls-mode", "accept").node.security.mode == .accept)
   }
 
