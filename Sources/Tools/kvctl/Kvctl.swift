@@ -39,8 +39,8 @@ enum Kvctl {
       Flag(
         "endpoints", value: "LIST", default: "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403",
         repeats: true,
-        "comma-separated node addresses (host:port). An entry of the form id=host:port overrides the"
-          + " address that the cluster advertises for that node"),
+        "comma-separated node addresses (host:port). An entry of the form id=host:port overrides"
+          + " the address that the cluster advertises for that node"),
       Flag(
         "timeout", value: "TIME", default: "5s",
         "timeout of each call, such as 500ms, 2s or 1m; a bare number is seconds"),

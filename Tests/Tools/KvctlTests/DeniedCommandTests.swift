@@ -44,7 +44,7 @@ import Testing
     defer { server.stop() }
     for line in [
       "get a", "put a 1", "del a", "del a --prefix", "incr a", "scan", "export -", "status",
-      "health", "health --wait 1m", "members", "ring", "leaders", "moves", "hints", "repair",
+      "health", "health --wait 1m", "members", "ring", "leader", "moves", "hints", "repair",
       "compact", "upgrade status", "upgrade hold", "upgrade finalize", "keyspace create k",
       "members drain 1", "saga ls", "saga get s", "saga abort s",
     ] {
@@ -58,9 +58,9 @@ import Testing
     defer { server.stop() }
     server.shared.withLock { $0.refusal = Goaway(Goaway.Reason.unauthenticated, "invalid token") }
     for line in ["get a", "status", "health", "import /dev/null"] {
-      #expect(await run("\(line) --timeout 100ms", server) == .notAuthorised, "\(line)")
+      #expect(await run(line, server) == .notAuthorised, "\(line)")
     }
-    #expect(await bench("--timeout 100ms", server) == .notAuthorised)
+    #expect(await bench("--op put", server) == .notAuthorised)
   }
 
   @Test func aDeniedImportExitsWith7() async throws {
