@@ -126,7 +126,8 @@ let package = Package(
     // Layer 4.
     library("KVClientCore", in: .client, ["KVLink", "KVPlacement"]),
     library("KVNodeContract", in: .node, ["KVWire", "KVLog", "KVState", "KVRaft"]),
-    library("KVHost", in: .node, ["KVNodeContract", "KVLink", "KVGossip", "KVMoves"]),
+    library("KVAccess", in: .node, ["KVNodeContract"]),
+    library("KVHost", in: .node, ["KVAccess", "KVLink", "KVGossip", "KVMoves"]),
     library("KVCPEngine", in: .node, ["KVNodeContract", "KVMoves"]),
     library("KVAPEngine", in: .node, ["KVNodeContract"]),
     library("KVNodeCore", in: .node, ["KVHost", "KVCPEngine", "KVAPEngine"]),
@@ -137,6 +138,7 @@ let package = Package(
     library("KVLoop", in: .network, ["KVBase", "KVTLS", "CLibUV"]),
     // Layer 5.
     library("KVHTTP", in: .network, ["KVLoop", "CMicroHTTPD"]),
+    library("KVCertificates", in: .tools, ["KVCommand", "KVFiles", "KVTLS", "COpenSSL"]),
     library("KVDriver", in: .node, ["KVNodeCore", "KVMetrics"]),
     library("KVTracing", in: .node, ["KVLoop", "KVMetrics", "CCurl"]),
     library("KVMigration", in: .storage, ["KVRocks", "KVFiles", "KVPlacement"]),
@@ -154,7 +156,7 @@ let package = Package(
     library("KVRestore", in: .tools, ["KVCommandLine", "KVBackup", "KVFiles"]),
     tool(
       "kvnode", ["KVServer", "KVRecovery", "KVRestore", "KVCommandLine", "KVHTTP", "KVDashboard"]),
-    tool("kvctl", ["KVClient", "KVCommandLine", "KVRestore"]),
+    tool("kvctl", ["KVClient", "KVCommandLine", "KVRestore", "KVCertificates"]),
     tool("kvbench", ["KVClient", "KVCommandLine"]),
     // The harness.
     .target(name: "FaultControl", path: "Jepsen-lite/FaultControl"),
@@ -205,12 +207,13 @@ let package = Package(
     tests("KVClientCoreTests", in: .client, ["KVClientCore"]),
     tests("KVClientTests", in: .client, ["KVClient", "KVClientFoundation", "Loopback"]),
     tests("KVCommandLineTests", in: .tools, ["KVCommandLine"]),
+    tests("KVCertificatesTests", in: .tools, ["KVCertificates"]),
     tests("KVDashboardTests", in: .tools, ["KVDashboard", "Loopback"]),
     tests("KVNodeCoreTests", in: .node, ["KVDriver", "GoldenBytes"], exclude: ["Transcripts"]),
     tests("KVLoopTests", in: .network, ["KVLoop", "KVWire"]),
     tests("KVTracingTests", in: .node, ["KVTracing"]),
     tests("KVHTTPTests", in: .network, ["KVHTTP"]),
-    tests("KVServerTests", in: .node, ["KVServer"]),
+    tests("KVServerTests", in: .node, ["KVServer", "KVCertificates", "KVClient"]),
     tests("KVRecoveryTests", in: .node, ["KVRecovery"]),
     tests("KVNodeTests", in: .tools, ["kvnode"]),
     tests("AdviceTests", in: .node, ["KVServer", "JepsenFaults", "kvnode", "kvctl"]),

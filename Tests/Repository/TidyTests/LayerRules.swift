@@ -21,7 +21,8 @@ enum Layers {
     ("KVState", ["KVCommand", "KVLeaderless", "KVSaga"]),
     ("KVClientCore", ["KVLink", "KVPlacement"]),
     ("KVNodeContract", ["KVWire", "KVLog", "KVState", "KVRaft"]),
-    ("KVHost", ["KVNodeContract", "KVLink", "KVGossip", "KVMoves"]),
+    ("KVAccess", ["KVNodeContract"]),
+    ("KVHost", ["KVAccess", "KVLink", "KVGossip", "KVMoves"]),
     ("KVCPEngine", ["KVNodeContract", "KVMoves"]),
     ("KVAPEngine", ["KVNodeContract"]),
     ("KVNodeCore", ["KVHost", "KVCPEngine", "KVAPEngine"]),
@@ -45,9 +46,10 @@ enum Layers {
     ("KVClientFoundation", ["KVClient"]),
     ("KVCommandLine", ["KVClient", "KVMoves", "KVText"]),
     ("KVDashboard", ["KVCommandLine"]),
+    ("KVCertificates", ["KVCommand", "KVFiles", "KVTLS", "COpenSSL"]),
     ("KVRestore", ["KVCommandLine", "KVBackup", "KVFiles"]),
     ("kvnode", ["KVServer", "KVRecovery", "KVRestore", "KVCommandLine", "KVHTTP", "KVDashboard"]),
-    ("kvctl", ["KVClient", "KVCommandLine", "KVRestore"]),
+    ("kvctl", ["KVClient", "KVCommandLine", "KVRestore", "KVCertificates"]),
     ("kvbench", ["KVClient", "KVCommandLine"]),
     ("JepsenNetwork", ["KVBase", "CEpoll"]),
     ("FaultControl", []),
@@ -66,7 +68,7 @@ enum Layers {
   /// lock or thread.
   static let cores: Set<String> = [
     "KVCommand", "KVRaft", "KVGossip", "KVPlacement", "KVLeaderless", "KVSaga", "KVLink",
-    "KVNodeContract", "KVHost", "KVCPEngine", "KVAPEngine",
+    "KVNodeContract", "KVAccess", "KVHost", "KVCPEngine", "KVAPEngine",
     "KVMoves", "KVClientCore", "KVNodeCore", "KVProtocol1",
   ]
 
@@ -78,7 +80,7 @@ enum Layers {
     "KVBase", "KVRocks", "KVFiles", "KVLoop", "KVServer", "KVClient", "KVCommandLine", "KVHTTP",
     "JepsenSupport", "JepsenCheck", "JepsenSimulation", "JepsenCluster", "JepsenCrash", "JepsenRun",
     "JepsenHistory", "JepsenNetwork", "JepsenFaults", "JepsenReport",
-    "kvnode", "kvctl", "kvbench", "jepsen-lite", "KVRecovery",
+    "kvnode", "kvctl", "kvbench", "jepsen-lite", "KVRecovery", "KVCertificates",
     "KVTracing", "KVTLS",
   ]
   private static let systemLibraries: Set<String> = ["Glibc", "Musl", "Darwin", "Dispatch"]
