@@ -178,6 +178,9 @@ extension ClientCore {
   /// Returns the advice for a mutation whose outcome is unknown. Retries are deduplicated only
   /// within one call, so repeating the call could apply the mutation twice.
   private static func adviceForUnknownOutcome(_ work: Work) -> String {
+    if case .meta(.access) = work {
+      return "before repeating the request, list the users or roles to see if it took effect"
+    }
     guard case .mutate = work else {
       return "before repeating the request, list the keyspaces or members to see if it took effect"
     }

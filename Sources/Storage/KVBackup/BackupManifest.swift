@@ -39,7 +39,7 @@ package struct BackupManifest: Hashable, Sendable {
 
   /// The wall time of the cut, in milliseconds since 1970.
   package var createdMilliseconds: UInt64
-  /// The source cluster's map. A restore takes only its keyspaces, users, roles and partition count.
+  /// The source cluster's map. A restore takes its keyspaces, users, roles and partition count.
   package var map: ClusterMap
   package var partitions: [Partition]
 

@@ -104,7 +104,8 @@ import Testing
       exits 3 kvctl grant shop read missing
       has 'no effect until' kvctl grant shop write default --prefix $'\xff\e'; saw 'also need'
       has '"prefix":"/xs=","prefix_base64":true' kvctl user show shop -o json
-      kvctl role add readers; kvctl grant readers read '*' --prefix é; kvctl role assign readers shop
+      kvctl role add readers; kvctl grant readers read '*' --prefix é
+      kvctl role assign readers shop
       has '"é"' kvctl user show shop; saw 0xff1b
       has 'users: shop' kvctl role show readers
       has 'pose as a peer' with $root auth enable; saw 'Authentication is on'
