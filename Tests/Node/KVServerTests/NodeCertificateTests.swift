@@ -96,6 +96,9 @@ import Testing
 
   @Test func aSecureNodeIdentifiesClientsAndOpensNoUDPPort() async throws {
     var configuration = configuration()
+    configuration.listen = "127.0.0.1:\(try StartTests.Occupant().port)"
+    configuration.node.address = configuration.listen
+    configuration.node.members[0].address = configuration.listen
     try configuration.loadCertificates { _ in }
     let lines = Locked<[String]>([])
     let (stopped, signal) = AsyncStream<Void>.makeStream()
