@@ -83,9 +83,9 @@ package struct GossipCore: Sendable {
     respond(to: message, at, by: transport, now: now, &outputs)
   }
 
-  /// Ends this node's pending probes of `node` without a suspicion. Call it if a probe or its
-  /// response may be queued behind a large transfer, and that transfer is making progress.
-  package mutating func transferProgressed(with node: NodeID) { prober.cancelDetection(of: node) }
+  /// Ends this node's pending probes of `node` without a suspicion. Call it if the transport is
+  /// known to have delayed or lost them.
+  package mutating func cancelProbes(of node: NodeID) { prober.cancelDetection(of: node) }
 
   /// Runs timers. Call it at `nextDeadline`, or at short intervals.
   package mutating func tick(

@@ -14,12 +14,18 @@ extension Hello {
 /// A node with certificates has no UDP port, because datagrams are not authenticated. Datagrams to
 /// or from such a node are sent over the link instead, and are dropped while it is not ready.
 struct MemberMonitor: Sendable {
+  /// A pause of this length can make links time out. They get `reconnectTime` to recover.
+  private static let longPause = TimeAmount.seconds(2)
+  private static let reconnectTime = TimeAmount.seconds(1)
+
   private var core: GossipCore
   private var gossipOutputs = GossipOutputs()
   /// Nodes for which the warning about lost datagrams has already been logged.
   private var warnedNodes: [NodeID] = []
   private let hasDatagrams: Bool
   private var seeds: SeedAddresses
+  private var lastTick: Instant?
+  private var reconnectingUntil = Instant.zero
 
   init(_ configuration: NodeConfiguration, random: SeededRandom) {
     hasDatagrams = configuration.security.mode == .off
@@ -68,12 +74,22 @@ struct MemberMonitor: Sendable {
   /// Called when part of a large transfer to or from `node` has arrived. Probes that use the same
   /// links wait behind that transfer, so their timeout would not indicate a failure.
   mutating func transferProgressed(with node: NodeID, _ peers: borrowing PeerDirectory) {
-    if !usesDatagrams(node, peers) { core.transferProgressed(with: node) }
+    if !usesDatagrams(node, peers) { core.cancelProbes(of: node) }
+  }
+
+  /// Ends the probes that may have been lost on a link that was reconnecting.
+  private mutating func cancelLostProbes(now: Instant, _ peers: borrowing PeerDirectory) {
+    let previous = lastTick ?? now
+    lastTick = now
+    if now - previous >= Self.longPause { reconnectingUntil = now + Self.reconnectTime }
+    let nodes = now < reconnectingUntil ? peers.nodes : peers.nodes(connectedSince: previous)
+    for node in nodes where !usesDatagrams(node, peers) { core.cancelProbes(of: node) }
   }
 
   mutating func tick(
     load: UInt16, now: Now, _ peers: borrowing PeerDirectory, _ outputs: inout NodeOutputs
   ) -> GossipChanges {
+    cancelLostProbes(now: now.instant, peers)
     core.tick(now: now, load: load, into: &gossipOutputs)
     gossipOutputs.moved += seeds.tick(core, now: now.instant)
     return drainOutputs(peers, &outputs)

@@ -27,10 +27,13 @@ struct PeerDirectory: Sendable {
     var comparesStarts = false
     var acceptsFeatures = false
     var lacksDatagrams = false
+    /// When a HELLO of the peer was last accepted, on a link in either direction.
+    var helloAt = Instant.zero
     /// This node's feature bits as last sent on the link.
     var sentFeatures: UInt32 = 0
 
-    mutating func record(_ hello: Hello) {
+    mutating func record(_ hello: Hello, now: Instant) {
+      helloAt = now
       advertised.directoryID = hello.directoryID
       advertised.address = hello.address
       comparesStarts = hello.features & Hello.comparesStarts != 0
@@ -87,6 +90,9 @@ struct PeerDirectory: Sendable {
   func address(of node: NodeID) -> String { peers.first { $0.node == node }?.address ?? "" }
   func lacksDatagrams(_ node: NodeID) -> Bool {
     peers.contains { $0.node == node && $0.lacksDatagrams }
+  }
+  func nodes(connectedSince time: Instant) -> [NodeID] {
+    peers.compactMap { $0.helloAt >= time ? $0.node : nil }
   }
   /// Returns the connection to `node` if its link is ready, otherwise `nil`.
   func connection(to node: NodeID) -> ConnectionID? {
@@ -167,7 +173,7 @@ struct PeerDirectory: Sendable {
     _ other: Hello, hello: Hello, now: Instant, _ outputs: inout NodeOutputs
   ) {
     guard let at = peers.firstIndex(where: { $0.node == other.node }) else { return }
-    peers[at].record(other)
+    peers[at].record(other, now: now)
     appeared(other.node, hello: hello, now: now, &outputs)
   }
 
@@ -263,7 +269,7 @@ struct PeerDirectory: Sendable {
     }
     _ = peers[at].link.accept(isMonitored: true, now: now)
     guard let connection = peers[at].connection, peers[at].link.isReady else { return .none }
-    peers[at].record(hello)
+    peers[at].record(hello, now: now)
     peers[at].since = now
     return .up(node, connection, hello.bootstrapState)
   }

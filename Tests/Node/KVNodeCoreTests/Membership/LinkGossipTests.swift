@@ -77,6 +77,25 @@ import Testing
     #expect(try cluster.time(within: 2000) { cluster.members(.down, at: 0) == [2] } != nil)
   }
 
+  @Test func aProbeLostOnAReconnectingLinkCausesNoSuspicion() throws {
+    let cluster = try cluster(nodes: 2)
+    cluster.loses = { _, _, frame in frame.type == .gossip }
+    try cluster.run(milliseconds: 320)
+    cluster.loses = { _, _, _ in false }
+    try cluster.cutDial(0, 1)
+    cluster.cut = []
+    #expect(try cluster.time(within: 1000) { !cluster.areAllUp } == nil)
+  }
+
+  @Test func aResumedNodeWaitsForItsLinks() throws {
+    let cluster = try cluster()
+    cluster.isDown[2] = true
+    cluster.loses = { from, to, _ in from == 2 || to == 2 }
+    try cluster.run(milliseconds: 4000)
+    cluster.isDown[2] = false
+    #expect(try cluster.time(within: 800) { cluster.members(.up, at: 2) != [1, 2] } == nil)
+  }
+
   @Test func aJoiningNodeIsDiscovered() throws {
     let cluster = try cluster()
     var joiner = TestCluster.configuration(4, of: 4, partitions: 1)
