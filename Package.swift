@@ -171,7 +171,7 @@ let package = Package(
       path: "Jepsen-lite/jepsen-lite"),
     // Tests.
     .executableTarget(
-      name: "wire-fuzz", dependencies: ["KVNodeCore", "KVProtocol1"], path: "Tests/Support/Fuzz",
+      name: "wire-fuzz", dependencies: ["KVDriver", "KVProtocol1"], path: "Tests/Support/Fuzz",
       swiftSettings: settings + fuzzing),
     // A program on which the tests inject disk and clock faults.
     .executableTarget(name: "fault-probe", path: "Tests/Support/FaultProbe"),

@@ -157,12 +157,15 @@ final class KVAPClient: SystemClient {
 extension Client {
   /// Creates a client that can reach only `node`. The other nodes are mapped to ports on which
   /// nothing is expected to listen.
-  package convenience init(reaching node: Int, of ports: [UInt16]) throws(KVError) {
-    try self.init(ports: ports.enumerated().map { $0 + 1 == node ? $1 : UInt16($0 + 1) })
+  package convenience init(reaching node: Int, of ports: [UInt16], _ security: Security)
+    throws(KVError)
+  {
+    try self.init(ports: ports.enumerated().map { $0 + 1 == node ? $1 : UInt16($0 + 1) }, security)
   }
 
   /// Creates a client that uses these ports instead of the addresses in the cluster map.
-  convenience init(ports: [UInt16]) throws(KVError) {
-    try self.init(endpoints: ports.enumerated().map { "\($0 + 1)=127.0.0.1:\($1)" })
+  convenience init(ports: [UInt16], _ security: Security) throws(KVError) {
+    try self.init(
+      endpoints: ports.enumerated().map { "\($0 + 1)=127.0.0.1:\($1)" }, security: security)
   }
 }

@@ -15,6 +15,7 @@ final class KVMembers: MemberControl {
     var joiners: Set<Int> = []
     var ports: [UInt16] = []
     var admin: Client?
+    var credentials: KVCredentials?
     var map: ClusterMap?
   }
 
@@ -28,13 +29,20 @@ final class KVMembers: MemberControl {
   /// Whether the node's current data directory was created by joining rather than by bootstrapping.
   func isJoiner(_ node: Int) -> Bool { state.withLock { $0.joiners.contains(node) } }
 
+  /// `nil` for a cluster without TLS.
+  var credentials: KVCredentials? {
+    get { state.withLock { $0.credentials } }
+    set { state.withLock { $0.credentials = newValue } }
+  }
+
   // MARK: Queries
 
   func listen(on ports: [UInt16]) { state.withLock { $0.ports = ports } }
 
   func admin() throws -> Client {
     try state.withLock { state in
-      let client = try state.admin ?? Client(ports: state.ports)
+      let client =
+        try state.admin ?? Client(ports: state.ports, state.credentials?.admin ?? .init())
       state.admin = client
       return client
     }
@@ -116,7 +124,7 @@ final class KVMembers: MemberControl {
     [ExpectedExit(code: 1, message: "can't join the cluster")]
   }
 
-  private func change(_ command: MetaCommand) async throws {
+  func change(_ command: MetaCommand) async throws {
     let outcome = try await admin().perform(.changeMembers(command), CallOptions())
     guard case .applied(.done, _) = outcome else { throw KVError(outcome) }
   }

@@ -1,7 +1,7 @@
 internal import Glibc
 package import JepsenSupport
 package import KVBase
-internal import KVClient
+package import KVClient
 internal import KVCommand
 package import KVWire
 
@@ -26,6 +26,8 @@ package final class KVSystem: SystemUnderTest {
     package var rotatesCoordinators = true
     /// The soft and hard limit on open files, for the nodes that should have a low one.
     package var fileLimits: [Int: Int] = [:]
+    /// Whether the nodes require TLS and authentication. See `KVCredentials`.
+    package var usesTLS = false
 
     package init() {}
   }
@@ -53,7 +55,10 @@ package final class KVSystem: SystemUnderTest {
   }
   package var memberControl: (any MemberControl)? { members }
   package var hasDirectedPorts: Bool { true }
-  package var hasFramedLinks: Bool { true }
+  package var hasFramedLinks: Bool { !usesTLS }
+  package var usesTLS: Bool { settings.usesTLS }
+  /// The credentials of the workload's clients.
+  package var clientSecurity: Client.Security { members.credentials?.workload ?? .init() }
   /// False if all keyspaces under test are ap keyspaces, which have no leaders.
   package var hasLeaders: Bool { settings.keyspaces.contains { $0.level == nil } }
   /// Only the write-ahead log counts as client data in a power loss. Unflushed state is rebuilt
@@ -84,6 +89,10 @@ package final class KVSystem: SystemUnderTest {
 
   // MARK: Startup
 
+  package func configure(_ layout: Layout) throws {
+    if usesTLS { members.credentials = try KVCredentials(layout) }
+  }
+
   package func launch(_ node: Int, _ layout: Layout) -> Launch {
     members.listen(on: layout.clientPorts)
     // Each directed link goes through its own proxy.
@@ -104,6 +113,7 @@ package final class KVSystem: SystemUnderTest {
       // replica of most keys.
       if nodes > 3 { command += ["--replication", "\(replicationFactor)"] }
     }
+    if usesTLS { command += ["--certs-dir", layout.certificates, "--tls-mode", "require"] }
     if let keep = settings.logKeep { command += ["--log-keep", keep] }
     if let limit = settings.fileLimits[node] {
       command = ["/bin/sh", "-c", "ulimit -n \(limit) && exec \"$@\"", "sh"] + command
@@ -116,6 +126,8 @@ package final class KVSystem: SystemUnderTest {
     for keyspace in settings.keyspaces where keyspace != .defaultKeyspace {
       try await members.admin().createKeyspace(keyspace.name, mode: keyspace.mode)
     }
+    let names = settings.keyspaces.map(\.name)
+    try await members.credentials?.addUser(of: names, on: nodes, by: members)
   }
 
   package func connect(client number: Int, _ layout: Layout) async throws -> any SystemClient {
@@ -129,13 +141,13 @@ package final class KVSystem: SystemUnderTest {
   ) throws -> any SystemClient {
     let ports = localNode.map { layout.localClientLinks[$0 - 1] } ?? layout.clientLinks
     guard keyspace.level != nil else {
-      return KVSystemClient(try Client(ports: ports), keyspace: keyspace.name)
+      return KVSystemClient(try Client(ports: ports, clientSecurity), keyspace: keyspace.name)
     }
     guard settings.rotatesCoordinators else {
-      return KVAPClient([try Client(ports: ports)], keyspace) { _ in nil }
+      return KVAPClient([try Client(ports: ports, clientSecurity)], keyspace) { _ in nil }
     }
     return KVAPClient(
-      try (1...ports.count).map { try Client(reaching: $0, of: ports) }, keyspace,
+      try (1...ports.count).map { try Client(reaching: $0, of: ports, clientSecurity) }, keyspace,
       startingAt: number, beside: localNode
     ) { [members] in members.holders(of: $0) }
   }
@@ -241,8 +253,12 @@ package final class KVSystem: SystemUnderTest {
     }
   }
 
-  /// Closes the connections for status requests. The next request opens new ones.
-  package func close() async { await members.close() }
+  /// Closes the connections for status requests. The next request opens new ones. Also deletes
+  /// the certificates, so that a stored run contains no key.
+  package func close() async {
+    await members.close()
+    if let directory = members.credentials?.directory { Scratch.remove(directory) }
+  }
 }
 
 /// An error that prevents a system from being tested, with a message for the user.

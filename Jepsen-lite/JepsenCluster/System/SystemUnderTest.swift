@@ -18,6 +18,8 @@ package protocol SystemUnderTest: Sendable {
   /// Whether traffic between nodes consists of frames with a big-endian 32-bit length prefix, so
   /// that the proxies can duplicate and reorder whole frames.
   var hasFramedLinks: Bool { get }
+  /// Whether all traffic uses TLS, which detects flipped bits but hides the frames.
+  var usesTLS: Bool { get }
 
   /// Whether the fault library can be preloaded into the nodes for disk and clock faults. It does
   /// not work for programs that make system calls without libc.
@@ -26,6 +28,9 @@ package protocol SystemUnderTest: Sendable {
   /// Whether a file holds data that the system must preserve across a power loss. `file` is
   /// relative to the node's data directory.
   func holdsData(_ file: String) -> Bool
+
+  /// Creates any files that the nodes need. Called once, before the first node starts.
+  func configure(_ layout: Layout) throws
 
   /// Returns the command that starts a node. The node must listen on loopback only and keep its
   /// files under `layout.directory(of: node)`.
@@ -62,7 +67,7 @@ package protocol SystemUnderTest: Sendable {
   /// `nil` if the system does not support membership changes.
   var memberControl: (any MemberControl)? { get }
 
-  /// Closes the implementation's own connections.
+  /// Closes the implementation's own connections, and deletes any keys that it created.
   func close() async
 }
 
@@ -81,6 +86,8 @@ extension SystemUnderTest {
   package var loadsLibraries: Bool { true }
   package var hasLeaders: Bool { true }
   package var memberControl: (any MemberControl)? { nil }
+  package var usesTLS: Bool { false }
+  package func configure(_ layout: Layout) throws {}
   package func prepare() async throws {}
   package func holdsData(_ file: String) -> Bool { true }
 }
@@ -147,6 +154,7 @@ package struct Layout: Sendable {
     self.clientLinks = clientLinks
   }
 
+  package var certificates: String { "\(folder)/certs" }
   package func directory(of node: Int) -> String { "\(folder)/node-\(node)" }
   package func log(of node: Int) -> String { "\(folder)/node-\(node).log" }
   package func events(of node: Int) -> String { "\(folder)/node-\(node).events" }

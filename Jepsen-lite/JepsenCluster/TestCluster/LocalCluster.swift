@@ -168,6 +168,7 @@ package final class LocalCluster: Sendable {
 
   /// Starts the processes of the initial nodes. The other nodes stay absent until they join.
   package func launchAll(_ system: any SystemUnderTest) async throws {
+    try system.configure(layout)
     runState.withLock { $0.system = system }
     for node in nodes { node.isPresent = node.number <= system.nodes }
     for node in nodes { try await launch(node) }

@@ -42,6 +42,7 @@ struct ComparisonArguments {
     for name in shared {
       if let value = settings.text(name) { run.append("--\(name)=\(value)") }
     }
+    if settings.isOn("tls") { run.append("--tls") }
     load = try RunArguments(run, readFile: readFile)
     if settings.has("schedule"), settings.isExplicit("seconds") {
       load.seconds = max(load.seconds, Double(faultMilliseconds) / 1000)
@@ -75,7 +76,8 @@ struct ComparisonArguments {
     load.nemeses = [NemesisCatalog.schedule]
     load.seconds = Double(faultMilliseconds) / 1000
     let abilities = ClusterCapabilities(
-      nodes: load.nodes, hasFramedLinks: true, usesFaultLibrary: true)
+      nodes: load.nodes, hasFramedLinks: !load.usesTLS, usesFaultLibrary: true,
+      usesTLS: load.usesTLS)
     let problem =
       NemesisCatalog.problem(requestedNemeses, abilities)
       ?? FaultSchedule.problem(requestedNemeses, seconds: load.seconds)
@@ -159,6 +161,7 @@ struct ComparisonArguments {
     words.append("--rate \(load.rate) --clients \(load.clients) --nodes \(load.nodes)")
     words.append("--seed \(load.seed)")
     if let timeout = load.timeoutFlag { words.append(timeout) }
+    if load.usesTLS { words.append("--tls") }
     if let bin = load.bin { words.append("--bin \(Settings.quoted(bin))") }
     return words.joined(separator: " ")
   }

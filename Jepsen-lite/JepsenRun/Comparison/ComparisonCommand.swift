@@ -37,6 +37,7 @@ package enum ComparisonCommand: HarnessCommand {
       Flag("nodes", value: "N", default: "3", "number of nodes, at most 7"),
       Flag(
         "timeout", value: "S", default: RunArguments.defaultTimeout, "timeout of each operation"),
+      RunCommand.tlsFlag,
       Flag("seed", value: "N", default: "1", "random seed"),
       Flag("out", value: "DIR", "output directory (default: comparison-TIME)"),
       Flag("force", "overwrite an earlier comparison in the output directory"),
@@ -54,6 +55,7 @@ package enum ComparisonCommand: HarnessCommand {
       arguments, now: Console.time("%Y%m%d-%H%M%S"), readFile: RunCommand.read)
     var settings = KVSystem.Settings()
     settings.bin = parsed.load.bin
+    settings.usesTLS = parsed.load.usesTLS
     settings.keyspaces = parsed.columns.map(\.keyspace)
     let system = try KVSystem(nodes: parsed.load.nodes, settings: settings)
     if let problem = RunPlan.problem(parsed.load, system) { throw UsageError(problem) }

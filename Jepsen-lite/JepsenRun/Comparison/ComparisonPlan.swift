@@ -34,7 +34,8 @@ struct ComparisonPlan {
   func execute() async throws -> ComparisonRecord {
     let load = arguments.load
     let cluster = try LocalCluster.prepare(
-      folder: folder.path, system: load.nodes, hasDirectedPorts: true, hasFramedLinks: true,
+      folder: folder.path, system: load.nodes, hasDirectedPorts: true,
+      hasFramedLinks: system.hasFramedLinks,
       hasSeparatePeerPorts: false, usesFaultLibrary: RunPlan.usesFaultLibrary(load, system),
       hasLocalClients: true)
     return try await cluster.shutDownAfter { try await execute(on: cluster) }

@@ -75,7 +75,8 @@ struct ConvergenceProbe {
     let deadline = start + UInt64(limit / .nanoseconds(1))
     var latest = start
     for node in 1...layout.nodes {
-      guard let client = try? Client(reaching: node, of: layout.clientPorts) else { continue }
+      guard let client = try? Client(reaching: node, of: layout.clientPorts, system.clientSecurity)
+      else { continue }
       var missing = keys[...]
       while !missing.isEmpty, clock.now < deadline {
         let asked = Array(missing.prefix(Self.batchSize))

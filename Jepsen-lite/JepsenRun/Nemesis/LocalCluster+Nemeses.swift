@@ -13,7 +13,8 @@ extension LocalCluster {
 
   var capabilities: ClusterCapabilities {
     ClusterCapabilities(
-      nodes: present.count, hasFramedLinks: hasFramedLinks, usesFaultLibrary: usesFaultLibrary)
+      nodes: present.count, hasFramedLinks: hasFramedLinks, usesFaultLibrary: usesFaultLibrary,
+      usesTLS: system?.usesTLS ?? false)
   }
 
   /// Injects the faults of a schedule, each at its own time and regardless of the earlier faults'

@@ -1,3 +1,4 @@
+internal import JepsenCluster
 internal import KVBase
 
 /// The capabilities of a test cluster. Faults that need more are rejected before the run starts.
@@ -6,6 +7,15 @@ struct ClusterCapabilities: Hashable, Sendable {
   var hasFramedLinks: Bool
   var usesFaultLibrary: Bool
   var changesMembers = false
+  var usesTLS = false
+
+  /// Explains why a fault that depends on frames is impossible, or returns `nil`. Flipped bits need
+  /// only a checksum, which TLS also has.
+  func problemWithFrames(flipsBits: Bool) -> String? {
+    if hasFramedLinks || usesTLS && flipsBits { return nil }
+    return "needs length-prefixed frames, which "
+      + (usesTLS ? "TLS hides from the proxies: omit --tls" : "the system under test does not use")
+  }
 }
 
 /// A kind of fault, selected by name on the command line.
@@ -36,6 +46,7 @@ enum NemesisCatalog {
 
   private static let membershipUnsupported =
     "membership changes are supported only by `jepsen-lite run --system kvnode`"
+  private static let flipBytes = "flip-bytes"
   /// Name of the nemesis whose sides are given by `--groups`.
   static let partition = "partition"
   /// The nemesis name of a run whose faults come from an explicit schedule.
@@ -94,8 +105,14 @@ enum NemesisCatalog {
       !(1...abilities.nodes).contains($0)
     }
     if let unknown { return "no node n\(unknown) in a cluster of \(abilities.nodes) nodes" }
-    if action.needsFrames, !abilities.hasFramedLinks {
-      return "this fault needs length-prefixed frames, which the system under test does not use"
+    let flipsBits = if case .traffic(.flip) = action { true } else { false }
+    if action.needsFrames, let problem = abilities.problemWithFrames(flipsBits: flipsBits) {
+      return "this fault \(problem)"
+    }
+    let limit = KVSystem.backdatingMilliseconds
+    if abilities.usesTLS, case .clock(_, let fault) = action, fault.milliseconds < -limit {
+      return "with --tls, a clock can be set back by at most \(limit) ms, because the "
+        + "certificates would not be valid yet"
     }
     if action.needsFaultLibrary, !abilities.usesFaultLibrary {
       return "this fault needs the fault library (LD_PRELOAD), which the tested system can't load"
@@ -130,9 +147,10 @@ enum NemesisCatalog {
       return "the nemesis \(nemesis.name) needs \(nemesis.nodes) nodes, but the cluster has "
         + "\(abilities.nodes): add --nodes \(nemesis.nodes)"
     }
-    if nemesis.needsFrames, !abilities.hasFramedLinks {
-      return "the nemesis \(nemesis.name) needs length-prefixed frames, which the system under "
-        + "test does not use"
+    if nemesis.needsFrames,
+      let problem = abilities.problemWithFrames(flipsBits: nemesis.name == flipBytes)
+    {
+      return "the nemesis \(nemesis.name) \(problem)"
     }
     if nemesis.needsFaultLibrary, !abilities.usesFaultLibrary {
       return "the nemesis \(nemesis.name) needs the fault library (LD_PRELOAD), which the "
@@ -211,7 +229,7 @@ enum NemesisCatalog {
       needsFrames: true,
       make: { _, random in .traffic(.reorder(perThousand: 50 + index(250, &random))) }),
     Nemesis(
-      name: "flip-bytes", text: "flip bits in network traffic",
+      name: flipBytes, text: "flip bits in network traffic",
       nodes: 2, needsFrames: true,
       make: { _, random in .traffic(.flip(perThousand: 5 + index(30, &random))) }),
     Nemesis(

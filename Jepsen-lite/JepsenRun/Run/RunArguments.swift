@@ -39,6 +39,7 @@ struct RunArguments: Hashable, Sendable {
   /// if the rate is unlimited.
   let minimumRate: Double?
   let plant: String?
+  let usesTLS: Bool
   let keepsData: Bool
   /// Whether to overwrite an earlier run in the output directory.
   var replacesRun: Bool
@@ -78,6 +79,7 @@ struct RunArguments: Hashable, Sendable {
     timeoutMilliseconds = Int((try settings.duration("timeout", 0.05...60) * 1000).rounded())
     minimumRate = settings.has("min-rate") ? try settings.number("min-rate", 0...1e6) : nil
     plant = settings.text("plant").map(PlantedFault.canonicalName)
+    usesTLS = settings.isOn("tls")
     keepsData = settings.isOn("keep-data")
     replacesRun = settings.isOn("force")
     do throws(FaultSchedule.Problem) {
@@ -96,7 +98,7 @@ struct RunArguments: Hashable, Sendable {
       guard bin != nil else {
         throw UsageError("--system etcd needs --bin, the directory of the etcd executable")
       }
-      for flag in ["reads", "log-keep", "plant", "mode", "level", "conflict"]
+      for flag in ["reads", "log-keep", "plant", "mode", "level", "conflict", "tls"]
       where given.contains(flag) {
         throw UsageError("--\(flag) applies only to kvnode, not to --system etcd")
       }
@@ -202,6 +204,7 @@ struct RunArguments: Hashable, Sendable {
     if let timeoutFlag { words.append(timeoutFlag) }
     if let minimumRate { words.append("--min-rate \(Self.short(minimumRate))") }
     if let plant { words.append("--plant \(Settings.quoted(plant))") }
+    if usesTLS { words.append("--tls") }
     if keepsData { words.append("--keep-data") }
     words.append("--out \(Settings.quoted(out))")
     return words.joined(separator: " ")

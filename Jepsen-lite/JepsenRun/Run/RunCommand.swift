@@ -6,6 +6,9 @@ package import KVCommandLine
 /// `jepsen-lite run`: runs a workload against real node processes under faults and prints the
 /// verdicts.
 package enum RunCommand: HarnessCommand {
+  static let tlsFlag = Flag(
+    "tls", "make the nodes require TLS and authentication, with temporary certificates")
+
   package static let spec = CommandSpec(
     "jepsen-lite run",
     "start local nodes, apply load through proxies, inject faults, and check the results that the "
@@ -47,6 +50,7 @@ package enum RunCommand: HarnessCommand {
       Flag("mode", value: "M", default: "cp", "mode of the keyspace under test: cp or ap"),
       Flag("level", value: "L", default: "quorum", "consistency level for ap: one, quorum or all"),
       Flag("conflict", value: "C", default: "lww", "conflict resolution for ap: lww or siblings"),
+      tlsFlag,
       Flag("log-keep", value: "B", "amount of Raft log that each kvnode retains, such as 1MiB"),
       Flag(
         "plant", value: "NAME",
@@ -118,6 +122,7 @@ package enum RunCommand: HarnessCommand {
       settings.bin = arguments.bin
       settings.reads = arguments.reads
       settings.logKeep = arguments.logKeep
+      settings.usesTLS = arguments.usesTLS
       settings.plant = arguments.plant
       settings.keyspaces = [arguments.keyspace]
       // If membership changes are the only faults, let the client library choose the coordinators.

@@ -8,7 +8,7 @@ struct RunFolder: Sendable {
   private static let markerFile = StoredRun.file
   private static let files = [
     "history.jsonl", "report.html", "report.txt", "summary.json", "junit.xml", "row.md",
-    "faults.jsonl", StoredRun.schedule, RunReports.lostFile,
+    "faults.jsonl", StoredRun.schedule, RunReports.lostFile, "certs",
   ]
 
   private static let prefixes = ["node-", "faults-", "before-flips-"]

@@ -27,7 +27,7 @@ struct RunPlan {
     var abilities = ClusterCapabilities(
       nodes: arguments.nodes, hasFramedLinks: system.hasFramedLinks,
       usesFaultLibrary: usesFaultLibrary(arguments, system),
-      changesMembers: !changes.all.isEmpty && system.memberControl != nil)
+      changesMembers: !changes.all.isEmpty && system.memberControl != nil, usesTLS: system.usesTLS)
     if let problem = arguments.unprintableValue ?? changes.problem { return problem }
     if arguments.workload == "transfers", arguments.keys == 1 {
       return "the workload transfers needs at least two accounts: increase --keys"
@@ -223,6 +223,7 @@ struct RunPlan {
     } else if arguments.system == .kvnode {
       all.append((name: "linearizable reads", value: arguments.reads))
     }
+    if system.usesTLS { all.append((name: "security", value: "TLS, clients with a token")) }
     if let keys = arguments.keys { all.append((name: "keys", value: "\(keys)")) }
     if let keep = arguments.logKeep { all.append((name: "log kept", value: keep)) }
     if let plant = arguments.plant { all.append((name: "planted fault", value: plant)) }

@@ -21,6 +21,8 @@ struct ClusterConsole {
   /// on that node's side of any network partition.
   func writeClientScripts(in folder: RunFolder, bin: String) throws {
     let kvctl = Settings.quoted("\(bin)/kvctl")
+    // The scripts may run from any directory.
+    let security = system.usesTLS ? #"KVCTL_CERTS_DIR="$(dirname "$0")/certs" "# : ""
     for node in 1...system.nodes {
       let endpoints = cluster.layout.localClientLinks[node - 1].enumerated().map {
         "\($0.offset + 1)=127.0.0.1:\($0.element)"
@@ -28,7 +30,7 @@ struct ClusterConsole {
       let text = """
         #!/bin/sh
         # kvctl as a client placed at n\(node)
-        KVCTL_ENDPOINTS=\(endpoints.joined(separator: ",")) exec \(kvctl) "$@"
+        \(security)KVCTL_ENDPOINTS=\(endpoints.joined(separator: ",")) exec \(kvctl) "$@"
 
         """
       let path = folder.file("n\(node)")

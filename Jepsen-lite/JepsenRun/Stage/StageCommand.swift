@@ -14,6 +14,7 @@ package enum StageCommand: HarnessCommand {
         "out", value: "DIR", default: "stage",
         "directory for data and logs; files from an earlier run of this command are overwritten"),
       Flag("bin", value: "DIR", "directory of kvnode and kvctl (default: that of jepsen-lite)"),
+      RunCommand.tlsFlag,
     ],
     notes: [
       "Reads commands from the prompt and from the named pipe DIR/orders. The script DIR/n1 runs "
@@ -31,6 +32,7 @@ package enum StageCommand: HarnessCommand {
     let out = flags.text("out") ?? ""
     var settings = KVSystem.Settings()
     settings.bin = flags.text("bin")
+    settings.usesTLS = flags.isOn("tls")
     let system = try KVSystem(nodes: try flags.number("nodes", 1...9), settings: settings)
     guard !CommandReader.hasReader(pipe: "\(out)/orders") else {
       throw UsageError(
@@ -51,7 +53,8 @@ package enum StageCommand: HarnessCommand {
     let cluster: LocalCluster
     do {
       cluster = try LocalCluster.prepare(
-        folder: folder.path, system: system.nodes, hasDirectedPorts: true, hasFramedLinks: true,
+        folder: folder.path, system: system.nodes, hasDirectedPorts: true,
+        hasFramedLinks: system.hasFramedLinks,
         hasSeparatePeerPorts: false, usesFaultLibrary: false, hasLocalClients: true)
     } catch {
       Terminal.printError(Terminal.wrapped("\(error)"))

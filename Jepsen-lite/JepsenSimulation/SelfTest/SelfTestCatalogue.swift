@@ -194,6 +194,9 @@ enum SelfTestCatalogue {
       "a backup's cut is accepted although writes were committed during its hold",
     .tooFewViewsAccepted:
       "a backup is accepted with the views of only a minority of the ap replicas",
+    .revocationIgnored: "an open connection keeps permissions that were revoked",
+    .sessionSharedByUsers: "a user can use and end another user's client session",
+    .sagaStepsUnchecked: "only the first step of a saga is authorized",
     .diskReadsUnbounded: "client reads from disk start at once, however many are running",
     .lookupsUnbounded: "lookups for entries that wait to be applied ignore their memory limit",
     .batchesUnbounded: "apply batches ignore their size limit",

@@ -14,6 +14,7 @@ struct SimulationSummary: Sendable {
   private var changesMembers = false
   private var abortsMoves = false
   private var takesBackups = false
+  private var controlsAccess = false
 
   init() {}
 
@@ -40,6 +41,7 @@ struct SimulationSummary: Sendable {
     abortsMoves = SimulationProfile.named(report.profile)?.interferesWithMoves ?? false
     changesMembers = SimulationProfile.named(report.profile)?.changesMembers ?? false
     takesBackups = SimulationProfile.named(report.profile)?.takesBackups ?? false
+    controlsAccess = SimulationProfile.named(report.profile)?.controlsAccess ?? false
     runs += 1
     if !report.violations.isEmpty { violated.append(report.seed) }
     if !report.undecided.isEmpty { undecided.append(report.seed) }
@@ -82,6 +84,10 @@ struct SimulationSummary: Sendable {
     if takesBackups, counts.acceptedCuts < UInt64(runs) {
       found.append("too few backup cuts were accepted: \(counts.acceptedCuts) in \(runs) runs")
     }
+    let access = counts.access
+    if controlsAccess, min(access.changes, access.denials, access.reusedClientIDs) < UInt64(runs) {
+      found.append("access control was hardly tested in \(runs) runs: \(accessText)")
+    }
     if kinds.contains(.saga), counts.sagas["completed", default: 0] == 0 {
       found.append("no saga was completed")
     }
@@ -113,6 +119,11 @@ struct SimulationSummary: Sendable {
     return found
   }
 
+  private var accessText: String {
+    "\(counts.access.changes) changes, \(counts.access.denials) denials, "
+      + "\(counts.access.reusedClientIDs) requests with another credential's client ID"
+  }
+
   func lines(realSeconds: Double) -> [String] {
     let simulated = Double(simulatedNanoseconds) / 1e9
     var lines = [
@@ -129,6 +140,7 @@ struct SimulationSummary: Sendable {
         "backup cuts: \(counts.acceptedCuts) accepted, \(counts.invalidCuts) invalid, "
           + "\(counts.abandonedCuts) abandoned")
     }
+    if controlsAccess { lines.append("access: \(accessText)") }
     // A profile without clients has no nodes either, so the remaining lines do not apply.
     guard !kinds.isEmpty else { return lines }
     lines += [

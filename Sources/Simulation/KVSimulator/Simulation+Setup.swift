@@ -58,6 +58,7 @@ extension Simulation {
     _ configuration: inout NodeConfiguration, for profile: SimulationProfile
   ) {
     configuration.holdsUpgrade = profile.upgrades
+    if profile.controlsAccess { configuration.security = SimulatedCredentials.settings }
     configuration.partitions = profile.partitions
     configuration.replication = min(3, profile.nodes)
     if let quorum = profile.apSettings {
@@ -126,6 +127,7 @@ extension Simulation {
       // Every second client has a short attempt timeout, so that it retries requests that were
       // already applied.
       if index % 2 == 1 { settings.attemptTimeout = .milliseconds(120) }
+      if profile.controlsAccess { settings.token = SimulatedCredentials.token(ofClient: index) }
       let client = SimulatedClient(
         index: index, endpoint: profile.nodes + index,
         pinnedNode: pinsClients ? index % profile.nodes : nil, lanes: profile.workload.lanes,

@@ -18,6 +18,7 @@ import KVWire
 /// | `MemberOperator`, `AddressOperator` | membership and address changes | `World`, nodes |
 /// | `UpgradeOperator` | releases upgrade holds | `World`, nodes |
 /// | `BackupOperator` | takes backups and checks them | `World` |
+/// | `AccessOperator`, `GuestClient` | change permissions and test them | `World`, nodes |
 /// | `Recovery` | conditions that must hold after healing | reads all |
 ///
 /// Nodes and clients communicate only through the simulated network.
@@ -34,6 +35,8 @@ package final class Simulation {
   private var members: MemberOperator
   private var addresses: AddressOperator?
   private var backups: BackupOperator?
+  private var access: AccessOperator?
+  private var guests: GuestClient?
   /// When a node last lost power during a log write. That can be long after the fault has ended,
   /// because the power loss waits for the node's next write.
   private var lastPowerLoss: UInt64 = 0
@@ -54,7 +57,8 @@ package final class Simulation {
     var faultRandom = random.fork()
     let muting = LeaderMuting(nodes: profile.nodes, random: faultRandom.fork())
     let transports = Transports(
-      nodes: profile.nodes, clients: profile.workload.clients + (profile.takesBackups ? 1 : 0),
+      nodes: profile.nodes,
+      clients: profile.workload.clients + (profile.takesBackups || profile.controlsAccess ? 1 : 0),
       latenessNanoseconds: profile.latenessNanoseconds, random: random.fork())
     world = World(options, transports: transports, muting: muting)
     nodes = try Self.makeNodes(world, &random)
@@ -64,6 +68,10 @@ package final class Simulation {
     if profile.changesAddresses { addresses = try AddressOperator(nodes, options) }
     if profile.takesBackups {
       backups = BackupOperator(Self.makeBackupClient(profile, &random), nodes: nodes)
+    }
+    if profile.controlsAccess {
+      access = AccessOperator(nodes: nodes, random: random.fork())
+      guests = GuestClient(index: profile.workload.clients, random: random.fork())
     }
     faults = FaultInjector(plan, nodes: nodes, random: faultRandom)
   }
@@ -83,6 +91,10 @@ package final class Simulation {
     if profile.changesAddresses { world.schedule(.addressOperatorStep, at: 1_000_000_000) }
     if profile.upgrades { world.schedule(.upgradeOperatorStep, at: UpgradeOperator.stepInterval) }
     if profile.takesBackups { world.schedule(.backupOperatorStep, at: 500_000_000) }
+    if profile.controlsAccess {
+      world.schedule(.accessOperatorStep, at: 0)
+      world.schedule(.guestStep, at: 0)
+    }
     if let (node, time) = world.options.powerLoss {
       runUntil(time)
       nodes[node].stop(losesPower: true)
@@ -182,6 +194,8 @@ package final class Simulation {
     case .addressOperatorStep: addresses?.act(world)
     case .upgradeOperatorStep: UpgradeOperator(nodes: nodes).act(world)
     case .backupOperatorStep: backups?.act(world)
+    case .accessOperatorStep: access?.act(world)
+    case .guestStep: guests?.act(world)
     case .datagram(let node, let payload): receive(.node(node, .datagram(payload)))
     case .flap(let index, let isBlocked): faults.flap(index, isBlocked: isBlocked, world)
     }
@@ -192,6 +206,8 @@ package final class Simulation {
     switch arrival {
     case .client(let index, let arrival) where index == backups?.client.index:
       backups?.receive(arrival, world)
+    case .client(let index, let arrival) where index == guests?.index:
+      guests?.receive(arrival, world)
     case .client(let index, let arrival): clients.receive(arrival, at: index, world)
     case .node(let index, .closed(let connection, let isRefused, _)):
       nodes[index].enqueue(.core(.closed(connection, isRefused: isRefused)))
@@ -239,6 +255,7 @@ package final class Simulation {
     counts.network = world.transports.network.counts
     counts.framesWithoutConnection = world.transports.framesWithoutConnection
     for node in nodes { counts.disk.add(node.machine.disk.counts) }
+    counts.access = observer.access.counts
     counts.elections = observer.raft.elections
     counts.entriesChecked = observer.raft.entriesChecked
     counts.readsChecked = observer.effects.readsChecked

@@ -25,6 +25,8 @@ enum SimulationEvent {
   case addressOperatorStep
   case upgradeOperatorStep
   case backupOperatorStep
+  case accessOperatorStep
+  case guestStep
   case datagram(to: Int, Bytes)
   case flap(fault: Int, isBlocked: Bool)
 }

@@ -5,7 +5,7 @@ extension SimulationProfile {
     "ap-clocks", "ap-periodic", "ap-sagas", "ap-members", "pressure", "succession", "disk-queue",
     "sagas", "restored", "ap-restored", "upgrade", "ap-upgrade", "full", "ap-full", "saga-full",
     "members", "replaced", "saga-members", "aborts", "ap-aborts", "addresses", "backup",
-    "ap-backup", SagaRulesRun.profile,
+    "ap-backup", "access", SagaRulesRun.profile,
   ]
 
   package static func named(_ name: String) -> SimulationProfile? {
@@ -24,6 +24,7 @@ extension SimulationProfile {
     case "ap-upgrade": ap.upgrading(as: name)
     case "backup": sagas.takingBackups(as: name)
     case "ap-backup": ap.takingBackups(as: name)
+    case "access": sagas.controllingAccess(as: name)
     case "full": cp.fillingDisks(as: name)
     case "ap-full": ap.fillingDisks(as: name)
     case "saga-full": sagas.fillingDisks(as: name)
@@ -67,6 +68,13 @@ extension SimulationProfile {
     return profile
   }
 
+  private func controllingAccess(as name: String) -> SimulationProfile {
+    var profile = self
+    (profile.name, profile.controlsAccess) = (name, true)
+    (profile.workload.clients, profile.workload.sagasOfTwenty) = (4, 2)
+    return profile
+  }
+
   /// Returns a one-line description of the named profile, for `jepsen-lite sim --profiles`.
   package static func text(of name: String) -> String {
     switch name {
@@ -84,6 +92,7 @@ extension SimulationProfile {
     case "ap-upgrade": "the cluster version rises under an ap keyspace, under all faults"
     case "backup": "backups are taken during saga transfers, under all faults"
     case "ap-backup": "backups of an ap keyspace are taken, under all faults"
+    case "access": "tokens and grants are added and revoked, under all faults"
     case "full": "disks fill up and get space again"
     case "ap-full": "an ap keyspace; disks fill up and get space again"
     case "saga-full": "sagas run while disks fill up and get space again"

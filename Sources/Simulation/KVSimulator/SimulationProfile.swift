@@ -21,6 +21,8 @@ package struct SimulationProfile: Sendable {
   var upgrades = false
   /// Whether backups are taken during the load (see `BackupOperator`).
   package var takesBackups = false
+  /// Whether the nodes require TLS and authentication (see `AccessOperator`).
+  package var controlsAccess = false
   package var partitions = 4
   package var workload = Workload()
   /// Settings of the clients' keyspace if it is an ap keyspace; `nil` for a cp keyspace.

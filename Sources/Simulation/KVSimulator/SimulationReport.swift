@@ -53,6 +53,7 @@ package struct SimulationCounts: Hashable, Sendable {
   package var boundsReached: Set<MemoryBound> = []
   package var network = NetworkCounts()
   package var disk = DiskCounts()
+  package var access = AccessCounts()
 
   package init() {}
 }
@@ -97,6 +98,7 @@ extension SimulationCounts {
     logReads += other.logReads
     memberChanges += other.memberChanges
     runsWithAborts += other.runsWithAborts
+    access.add(other.access)
     acceptedCuts += other.acceptedCuts
     invalidCuts += other.invalidCuts
     abandonedCuts += other.abandonedCuts

@@ -104,6 +104,9 @@ final class World {
   }
 
   func send(_ datagram: NodeOutputs.Datagram, of node: Int) {
+    if options.profile.controlsAccess {
+      return violate(.access, "n\(node + 1) sent a datagram although it requires TLS")
+    }
     guard let peer = transports.node(at: datagram.address) else {
       return violate(.peerProtocol, "n\(node + 1) sent to unknown address \(datagram.address)")
     }

@@ -1,6 +1,4 @@
 import KVBase
-import KVCommand
-import KVWire
 
 /// One decoder under test. It is run on any bytes; a trap is a finding, and so is a value that
 /// decodes and does not come back from its own encoding.
@@ -10,50 +8,6 @@ struct FuzzTarget: Sendable {
   let seeds: @Sendable () -> [[UInt8]]
   /// Whether the input was well-formed.
   let run: @Sendable (Bytes) -> Bool
-
-  /// Every decoder of bytes from outside. A new message is added here and nowhere else: its name,
-  /// some valid bytes, and how to decode and encode it.
-  static let all: [FuzzTarget] =
-    [
-      FuzzTarget(name: "frames", seeds: frameSeeds, run: runFrames),
-      value(
-        "command", samples: commandSamples,
-        decode: { (reader: inout ByteReader) throws(WireError) in try Command(from: &reader) },
-        encode: { $0.encode(into: &$1) }),
-      value(
-        "command result", samples: resultSamples,
-        decode: { (reader: inout ByteReader) throws(WireError) in try CommandResult(from: &reader)
-        },
-        encode: { $0.encode(into: &$1) }),
-      // A map of format 4 is encoded again in format 5.
-      lenient(
-        "meta state", samples: mapSamples,
-        decode: { bytes throws(WireError) in
-          var reader = ByteReader(bytes)
-          let map = try ClusterMap(from: &reader)
-          try reader.finish()
-          return map
-        },
-        encode: { $0.encode(into: &$1) }),
-      value(
-        "log entry", samples: entrySamples,
-        decode: { (reader: inout ByteReader) throws(WireError) in try LogEntry(from: &reader) },
-        encode: { $0.encode(into: &$1) }),
-      FuzzTarget(
-        name: "group configuration",
-        seeds: {
-          var writer = ByteWriter()
-          GroupConfiguration(
-            voters: [ReplicaID(rawValue: 1), ReplicaID(rawValue: 2)],
-            outgoing: [ReplicaID(rawValue: 2)], learners: [ReplicaID(rawValue: 9)]
-          ).encode(into: &writer)
-          return [writer.bytes]
-        },
-        run: { bytes in
-          var reader = ByteReader(bytes)
-          return (try? GroupConfiguration(from: &reader)) != nil
-        }),
-    ] + messages + stored + sagas + [gossip] + protocol1
 
   /// A target of a type that has more bytes than it keeps: what decodes must be the same when it
   /// is encoded and decoded once more.
@@ -76,7 +30,7 @@ struct FuzzTarget: Sendable {
       })
   }
 
-  private static func encoded<Value>(
+  static func encoded<Value>(
     _ value: Value, by encode: (Value, inout ByteWriter) -> Void
   ) -> [UInt8] {
     var writer = ByteWriter()

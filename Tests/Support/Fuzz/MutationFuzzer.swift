@@ -3,14 +3,15 @@
   import KVBase
 
   /// The same targets without coverage feedback, for a machine without libFuzzer and as a quick
-  /// check: `wire-fuzz [--seconds 10] [--seed 1] [--from 0]`. Every input is a function of seed and
-  /// number, so a run that trapped is repeated with `--seed` and `--from` as last printed.
+  /// check: `wire-fuzz [--seconds 10] [--seed 1] [--from 0] [--only PREFIX]`. Every input is a
+  /// function of these flags, so a trap is repeated with `--seed` and `--from` as last printed.
   @main
   struct MutationFuzzer {
     static func main() {
       var seconds = 10
       var seed: UInt64 = 1
       var number: UInt64 = 0
+      var targets = FuzzTarget.all
       var arguments = CommandLine.arguments.dropFirst()
       while let flag = arguments.popFirst() {
         let value = arguments.popFirst() ?? ""
@@ -18,16 +19,18 @@
         case ("--seconds", let n?): seconds = Int(n)
         case ("--seed", let n?): seed = n
         case ("--from", let n?): number = n
+        case ("--only", _) where targets.contains { $0.name.hasPrefix(value) }:
+          targets.removeAll { !$0.name.hasPrefix(value) }
         default:
-          print("usage: wire-fuzz [--seconds N] [--seed N] [--from N]")
+          print("usage: wire-fuzz [--seconds N] [--seed N] [--from N] [--only PREFIX]")
           exit(2)
         }
       }
-      run(seconds: seconds, seed: seed, from: number)
+      run(targets, seconds: seconds, seed: seed, from: number)
     }
 
-    static func run(seconds: Int, seed: UInt64, from first: UInt64) {
-      let seeds = FuzzTarget.all.map { $0.seeds() }
+    static func run(_ targets: [FuzzTarget], seconds: Int, seed: UInt64, from first: UInt64) {
+      let seeds = targets.map { $0.seeds() }
       var wellFormed = [UInt64](repeating: 0, count: seeds.count)
       let clock = ContinuousClock()
       let end = clock.now + .seconds(seconds)
@@ -40,12 +43,12 @@
           var random = SeededRandom(seed: seed &* 0x9E37_79B9 &+ number)
           let choice = Int(random.below(UInt64(seeds.count)))
           let input = mutated(seeds[choice], random: &random)
-          if FuzzTarget.all[choice].run(Bytes(input)) { wellFormed[choice] += 1 }
+          if targets[choice].run(Bytes(input)) { wellFormed[choice] += 1 }
           number += 1
         }
       } while clock.now < end
       print("\(number - first) inputs, well-formed of them:")
-      for (target, count) in zip(FuzzTarget.all, wellFormed) { print("  \(target.name): \(count)") }
+      for (target, count) in zip(targets, wellFormed) { print("  \(target.name): \(count)") }
     }
 
     /// A valid input with up to eight changes, or noise.

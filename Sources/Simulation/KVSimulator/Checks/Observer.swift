@@ -24,6 +24,7 @@ struct Observer {
   var elapsed: ElapsedTimeChecks
   var ap: APChecks
   var apLogs: APLogChecks
+  var access: AccessChecks
 
   init(_ options: SimulationOptions) {
     trace = Trace(keepsText: options.keepsTrace)
@@ -34,6 +35,7 @@ struct Observer {
       changesMembers: options.profile.changesMembers)
     apLogs = APLogChecks(
       nodes: options.profile.nodes, partitions: options.profile.partitions)
+    access = AccessChecks(nodes: options.profile.nodes)
     jointQuorums = JointQuorumChecks(nodes: options.profile.nodes)
     effects = EffectChecks(groups: options.profile.groups)
     elapsed = ElapsedTimeChecks(

@@ -101,6 +101,9 @@ package enum Check: String, Sendable, CaseIterable {
   /// An accepted cut shows all groups at one instant. Its cp views hold the state of that instant,
   /// and its merged ap views cover every write that was acknowledged at `quorum` before the holds.
   case backup
+  /// A node enforces each access table within a second of applying it, and denies nothing that the
+  /// table permits. Forbidden writes and sagas never run, and users share no client session.
+  case access
   /// Every message that a node sends is valid for its receiver.
   case peerProtocol = "peer protocol"
 }

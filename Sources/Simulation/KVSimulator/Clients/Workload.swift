@@ -288,7 +288,7 @@ package struct Workload: Sendable {
   }
 
   /// Backdates a saga's creation time by one second, because node clocks may be behind.
-  private static func sagaCreation(_ time: UInt64) -> UInt64 {
+  static func sagaCreation(_ time: UInt64) -> UInt64 {
     SimulatedClock.wallStart + time / 1_000_000 - 1000
   }
 

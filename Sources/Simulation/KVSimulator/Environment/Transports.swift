@@ -117,6 +117,12 @@ struct Transports {
     network.closeWhenSent(id, byOpener: isOpener, time: time)
   }
 
+  /// Returns the endpoint at the other side of a node's connection, or `nil` if it is unknown.
+  func otherSide(of connection: ConnectionID, at node: Int) -> Int? {
+    guard let (id, isOpener) = find(connection, of: node) else { return nil }
+    return isOpener ? network.connections[id].acceptor : network.connections[id].opener
+  }
+
   private func find(
     _ connection: ConnectionID, of node: Int
   ) -> (network: Int, isOpener: Bool)? {

@@ -123,6 +123,7 @@ package enum Planting {
     ([.upgradeHoldIgnored], "upgrade", [.upgrade]),
     ([.lateReleaseAccepted], "backup", [.backup]),
     ([.tooFewViewsAccepted], "ap-backup", [.backup]),
+    ([.revocationIgnored, .sessionSharedByUsers, .sagaStepsUnchecked], "access", [.access]),
     ([.clustersMerged], "addresses", [.admission]),
     ([.configurationAtApply, .removedReplicaVotes], "members", [.electionQuorum]),
     (

@@ -127,6 +127,7 @@ final class SimulatedIO: NodeIO {
 
   /// One reply in 512 congests its connection for up to 8 ms, as if the client read slowly.
   func send(_ reply: Reply, to caller: Caller) -> Bool {
+    AccessMonitor(node)?.willSend(reply, to: caller)
     let connection = caller.connection
     var writer = ByteWriter()
     reply.encode(into: &writer)

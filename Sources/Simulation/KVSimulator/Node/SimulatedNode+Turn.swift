@@ -119,6 +119,7 @@ extension SimulatedNode {
     world.drainNetwork()
     guard !driver.hasStopped else { return }
     process.turns.end(inputs)
+    AccessMonitor(self)?.observeTable()
     startLogWork()
     io.memory.turnEnded()
     if world.limits.checksMemory, let held = process.withCore({ $0.heldItems }) {
@@ -158,7 +159,9 @@ extension SimulatedNode {
         world.observer.apLogs.persisted(number, by: index)
         world.observer.moveSteps.persisted(number, by: index, at: world.time)
       }
+      let secured = AccessMonitor(self)?.willDeliver(input)
       driver.step(input)
+      if let secured { driver.step(secured) }
     }
   }
 
@@ -223,6 +226,7 @@ extension SimulatedNode {
         world.observer.effects.applied(
           request.entries[at], result.results[at], group: request.group)
       }
+      AccessMonitor(self)?.didApply(firstApplied.map { request.entries[$0] }, result)
       world.record(
         5, UInt64(index) << 32 | UInt64(request.group.rawValue), result.digest,
         "\(id) applies \(request.group) through \(result.index) (\(result.results))")
