@@ -168,7 +168,7 @@ let package = Package(
     harness("JepsenSupport", ["KVCommandLine", "JepsenHistory"]),
     harness("JepsenCheck", ["JepsenSupport"]),
     harness("JepsenSimulation", ["JepsenSupport", "KVSimulator"]),
-    harness("JepsenCluster", ["JepsenSupport", "KVClient", "JepsenNetwork", "JepsenFaults"]),
+    harness("JepsenCluster", ["JepsenSupport", "KVCertificates", "JepsenNetwork", "JepsenFaults"]),
     harness("JepsenCrash", ["JepsenCluster"]),
     harness("JepsenRun", ["JepsenCluster", "JepsenCheck", "JepsenReport"]),
     tool(

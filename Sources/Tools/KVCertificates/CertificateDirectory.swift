@@ -17,6 +17,8 @@ package struct CertificateDirectory {
   /// Some TLS clients refuse a server certificate that is valid for more than 825 days.
   package static let lifetime = Duration.seconds(730 * 86_400)
   package static let authorityLifetime = Duration.seconds(3650 * 86_400)
+  /// How long before its creation a certificate becomes valid.
+  package static var backdatingSeconds: Int { KeyPair.backdatingSeconds }
 
   private let files: StagedDirectory
   private var path: String { files.path }

@@ -10,7 +10,7 @@ struct KeyPair {
   let key: PrivateKey
 
   /// Certificates start this early, so that a machine with a slow clock accepts them at once.
-  private static let backdatingSeconds = 3600
+  static let backdatingSeconds = 3600
 
   /// Creates a self-signed CA. Its name is unique, so that the CAs of a rotation can be told apart.
   static func authority(validFor lifetime: Duration) throws(CertificateError) -> KeyPair {

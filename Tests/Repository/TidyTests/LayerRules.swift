@@ -57,7 +57,7 @@ enum Layers {
     ("JepsenSupport", ["KVCommandLine", "JepsenHistory"]),
     ("JepsenCheck", ["JepsenSupport"]),
     ("JepsenSimulation", ["JepsenSupport", "KVSimulator"]),
-    ("JepsenCluster", ["JepsenSupport", "KVClient", "JepsenNetwork", "JepsenFaults"]),
+    ("JepsenCluster", ["JepsenSupport", "KVCertificates", "JepsenNetwork", "JepsenFaults"]),
     ("JepsenCrash", ["JepsenCluster"]),
     ("JepsenRun", ["JepsenCluster", "JepsenCheck", "JepsenReport"]),
     ("jepsen-lite", ["JepsenRun", "JepsenCrash", "JepsenCheck", "JepsenSimulation"]),

@@ -140,7 +140,8 @@ private final class SecureNode: NodeIO {
     (configuration.security.mode, configuration.security.sha256) = (.require, Self.hash)
     configuration.recordedDigest = configuration.creationDigest
     let log = try MemoryLog.create(
-      node: NodeID(1), creationDigest: configuration.creationDigest, options: LogOptions(saltSeed: 1))
+      node: NodeID(1), creationDigest: configuration.creationDigest,
+      options: LogOptions(saltSeed: 1))
     let store = MemoryState()
     let stores = NodeStores(
       log: log, machines: StateMachines(store: store), apStates: APStates(store: store))
