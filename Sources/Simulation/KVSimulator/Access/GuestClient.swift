@@ -5,7 +5,7 @@ import KVSaga
 import KVWire
 
 /// Sends requests with the guests' credentials, whether or not they are permitted. It writes its
-/// own frames, so that it can reuse other users' client sessions. `AccessChecks` checks the replies.
+/// own frames, so that it can reuse other users' client IDs. `AccessChecks` checks the replies.
 struct GuestClient {
   private static let stepInterval: UInt64 = 25_000_000
   /// A connection that has been silent for this long may be half-open, and is replaced.
