@@ -185,6 +185,7 @@ private final class SecureNode: NodeIO {
   func submit(_ job: BackgroundJob) { jobs.append(job) }
   func stop(_ reason: StopReason) { preconditionFailure("the node stopped: \(reason)") }
   func log(_: NodeEvent, at _: Now) {}
+  func audit(_: AuditRecord, at _: Now) {}
   func send(_: NodeOutputs.LinkFrame) {}
   func send(_: ByteWriter, _: Range<Int>, on _: ConnectionID) -> Bool { false }
   func send(_: Reply, to _: Caller) -> Bool { false }
