@@ -126,7 +126,8 @@ let package = Package(
     // Layer 4.
     library("KVClientCore", in: .client, ["KVLink", "KVPlacement"]),
     library("KVNodeContract", in: .node, ["KVWire", "KVLog", "KVState", "KVRaft"]),
-    library("KVHost", in: .node, ["KVNodeContract", "KVLink", "KVGossip", "KVMoves"]),
+    library("KVAccess", in: .node, ["KVNodeContract"]),
+    library("KVHost", in: .node, ["KVAccess", "KVLink", "KVGossip", "KVMoves"]),
     library("KVCPEngine", in: .node, ["KVNodeContract", "KVMoves"]),
     library("KVAPEngine", in: .node, ["KVNodeContract"]),
     library("KVNodeCore", in: .node, ["KVHost", "KVCPEngine", "KVAPEngine"]),
@@ -212,7 +213,7 @@ let package = Package(
     tests("KVLoopTests", in: .network, ["KVLoop", "KVWire"]),
     tests("KVTracingTests", in: .node, ["KVTracing"]),
     tests("KVHTTPTests", in: .network, ["KVHTTP"]),
-    tests("KVServerTests", in: .node, ["KVServer"]),
+    tests("KVServerTests", in: .node, ["KVServer", "KVCertificates", "KVClient"]),
     tests("KVRecoveryTests", in: .node, ["KVRecovery"]),
     tests("KVNodeTests", in: .tools, ["kvnode"]),
     tests("AdviceTests", in: .node, ["KVServer", "JepsenFaults", "kvnode", "kvctl"]),

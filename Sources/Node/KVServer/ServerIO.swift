@@ -31,6 +31,9 @@ final class ServerIO: NodeIO {
     eventCounts.count(event)
     logger.log(event, at: now)
   }
+  func audit(_ record: AuditRecord, at now: Now) {
+    logger.audits.append(record, wallMilliseconds: now.wallMilliseconds)
+  }
   func stop(_ reason: StopReason) { worker?.assumeIsolated { $0.stop(for: reason) } }
 
   func submit(_ job: BackgroundJob) {

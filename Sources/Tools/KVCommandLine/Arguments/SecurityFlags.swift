@@ -2,7 +2,7 @@ package import KVBase
 package import KVClient
 package import KVTLS
 internal import KVText
-internal import KVWire
+package import KVWire
 
 /// The flags for certificates and tokens. No flag takes a token, because other users of the machine
 /// can read a command line.
@@ -99,7 +99,7 @@ package enum SecurityFlags {
 
   /// An empty token is an error, so that a failed `$(cat FILE)` does not select admin's
   /// certificate.
-  private static func token(_ settings: Settings, _ environment: [String: String])
+  package static func token(_ settings: Settings, _ environment: [String: String])
     throws(UsageError) -> AccessToken?
   {
     var (text, source) = (environment[tokenVariable], tokenVariable)
