@@ -24,14 +24,21 @@ RUN --mount=type=bind,from=build,source=/packages,target=/packages \
   && apt-get update \
   && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends \
     /packages/kvstore_*.deb ca-certificates curl \
+  && install -d -o kvstore -g kvstore -m 0700 /etc/kvstore/certs \
   && rm -rf /var/lib/apt/lists/*
+# The image contains no certificates. The node does not start until they are mounted.
 ENV KVNODE_DATA_DIR=/var/lib/kvstore/data \
+  KVNODE_CERTS_DIR=/etc/kvstore/certs \
   KVNODE_LISTEN=0.0.0.0:7401 \
   KVNODE_HTTP=0.0.0.0:8401 \
+  KVCTL_CERTS_DIR=/etc/kvstore/certs \
   KVCTL_ENDPOINTS=127.0.0.1:7401
 USER 10001:10001
 VOLUME /var/lib/kvstore
-EXPOSE 7401/tcp 7401/udp 8401/tcp
+EXPOSE 7401/tcp 8401/tcp
+# The check sends no secret and stays in the container. It does not verify the certificate, because
+# one from another PKI may not include 127.0.0.1.
 HEALTHCHECK --interval=5s --timeout=5s --start-period=10m \
-  CMD ["curl", "--fail", "--silent", "--noproxy", "*", "http://127.0.0.1:8401/readyz"]
+  CMD ["sh", "-c", \
+    "exec curl -fsk --noproxy '*' http${KVNODE_CERTS_DIR:+s}://127.0.0.1:8401/readyz"]
 ENTRYPOINT ["kvnode"]

@@ -1,5 +1,6 @@
-# A three-node cluster for Kubernetes 1.27 or later. Set the image before you apply this file.
-# docs/operating/installing.md describes how to add, remove and replace nodes.
+# A three-node cluster for Kubernetes 1.27 or later. Before you apply this file, set the image and
+# create the Secret kvstore-certs. docs/operating/installing.md has the commands, and describes how
+# to add, remove and replace nodes.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -29,7 +30,6 @@ spec:
     app.kubernetes.io/name: kvstore
   ports:
     - {name: kv, port: 7401, targetPort: kv}
-    - {name: gossip, port: 7401, targetPort: gossip, protocol: UDP}
 ---
 # The first contact of clients and joining nodes. It leads to any ready node.
 apiVersion: v1
@@ -127,22 +127,21 @@ spec:
             - configMapRef: {name: kvstore}
           ports:
             - {name: kv, containerPort: 7401}
-            - {name: gossip, containerPort: 7401, protocol: UDP}
             - {name: http, containerPort: 8401}
           # Passes as soon as the HTTP port is open, which is before a log replay or a migration.
           startupProbe:
-            httpGet: {path: /livez, port: http}
+            httpGet: {path: /livez, port: http, scheme: HTTPS}
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 720
           # /livez does not depend on a quorum, so an outage of other nodes restarts no pod.
           livenessProbe:
-            httpGet: {path: /livez, port: http}
+            httpGet: {path: /livez, port: http, scheme: HTTPS}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: {path: /readyz, port: http}
+            httpGet: {path: /readyz, port: http, scheme: HTTPS}
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 2
@@ -157,6 +156,14 @@ spec:
               drop: [ALL]
           volumeMounts:
             - {name: data, mountPath: /var/lib/kvstore}
+            - {name: certs, mountPath: /etc/kvstore/certs, readOnly: true}
+      volumes:
+        # Holds ca.crt and the certificates and keys of the nodes and the admin, but not ca.key.
+        - name: certs
+          secret:
+            secretName: kvstore-certs
+            # This is 0440. The files belong to root, and the node reads them through fsGroup.
+            defaultMode: 288
   volumeClaimTemplates:
     - metadata:
         name: data
