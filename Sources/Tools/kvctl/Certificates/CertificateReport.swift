@@ -38,7 +38,7 @@ struct CertificateReport {
     show(
       ["Copy these files from \(directory):"] + copies(certificates) + [
         "", "Create the user if the cluster does not have it yet, and try the certificate:",
-        "  kvctl user add \(name) --certs-dir \(directory)",
+        "  kvctl user add \(name) --no-token --certs-dir \(directory)",
         "  kvctl whoami --certs-dir \(directory) --user \(name)",
       ])
   }
