@@ -29,7 +29,7 @@ import Testing
   }
 
   @Test func faultsThatTLSRulesOutAreRefused() async throws {
-    try await withSystem { system, _ in
+    try await withSystem { system, _ throws in
       func problem(_ flags: [String], _ schedule: String = "") throws -> String? {
         RunPlan.problem(try arguments(flags, schedule: schedule), system)
       }
