@@ -169,7 +169,7 @@ let package = Package(
     harness("JepsenSupport", ["KVCommandLine", "JepsenHistory"]),
     harness("JepsenCheck", ["JepsenSupport"]),
     harness("JepsenSimulation", ["JepsenSupport", "KVSimulator"]),
-    harness("JepsenCluster", ["JepsenSupport", "KVClient", "JepsenNetwork", "JepsenFaults"]),
+    harness("JepsenCluster", ["JepsenSupport", "KVCertificates", "JepsenNetwork", "JepsenFaults"]),
     harness("JepsenCrash", ["JepsenCluster"]),
     harness("JepsenRun", ["JepsenCluster", "JepsenCheck", "JepsenReport"]),
     tool(
@@ -177,7 +177,7 @@ let package = Package(
       path: "Jepsen-lite/jepsen-lite"),
     // Tests.
     .executableTarget(
-      name: "wire-fuzz", dependencies: ["KVNodeCore", "KVProtocol1"], path: "Tests/Support/Fuzz",
+      name: "wire-fuzz", dependencies: ["KVDriver", "KVProtocol1"], path: "Tests/Support/Fuzz",
       swiftSettings: settings + fuzzing),
     // A program on which the tests inject disk and clock faults.
     .executableTarget(name: "fault-probe", path: "Tests/Support/FaultProbe"),
