@@ -4,7 +4,7 @@ internal import KVLoop
 internal import KVNodeContract
 internal import KVWire
 
-/// Produces the warnings about a node's protection. Each is returned when its condition begins.
+/// Produces the warnings about a node's protection. Each is returned when its condition starts.
 struct SecurityWarnings {
   private let mode: TLSMode
   private var isAuthenticationOff = false

@@ -23,7 +23,7 @@ import Testing
   @Test(arguments: [UInt32(0), 1])
   func aHealthyClusterHasNoSuspicionAndNoWarning(plaintext: UInt32) throws {
     let cluster = try cluster(plaintext: plaintext)
-    #expect(try cluster.time(within: 5000) { !cluster.areAllUp } == nil)
+    #expect(try cluster.staysUp(milliseconds: 5000))
     for node in cluster.nodes {
       #expect(!node.warnings.contains { $0.contains("UDP") })
       #expect(!node.core.report(now: cluster.now).peers.contains { $0.member.losesDatagrams })
@@ -58,7 +58,7 @@ import Testing
     let cluster = try cluster()
     try cluster.cutDial(0, 1)
     try cluster.cutDial(1, 0)
-    #expect(try cluster.time(within: 3000) { !cluster.areAllUp } == nil)
+    #expect(try cluster.staysUp(milliseconds: 3000))
   }
 
   @Test func aProbeBehindAProgressingTransferCausesNoSuspicion() throws {
@@ -84,7 +84,7 @@ import Testing
     cluster.loses = { _, _, _ in false }
     try cluster.cutDial(0, 1)
     cluster.cut = []
-    #expect(try cluster.time(within: 1000) { !cluster.areAllUp } == nil)
+    #expect(try cluster.staysUp(milliseconds: 1000))
   }
 
   @Test func aResumedNodeWaitsForItsLinks() throws {
@@ -146,6 +146,13 @@ extension TestCluster {
 
   fileprivate var areAllUp: Bool {
     nodes.indices.allSatisfy { members(.up, at: $0).count == nodes.count - 1 }
+  }
+
+  /// Also notices a suspicion that was refuted at once.
+  fileprivate func staysUp(milliseconds: UInt64) throws -> Bool {
+    try run(milliseconds: milliseconds)
+    let peers = nodes.flatMap { $0.core.report(now: now).peers }
+    return areAllUp && peers.allSatisfy { $0.member.sinceMilliseconds >= milliseconds }
   }
 
   /// Returns the milliseconds after which `condition` first held, or `nil` if it never did.
