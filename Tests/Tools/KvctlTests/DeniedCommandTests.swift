@@ -74,6 +74,17 @@ import Testing
     #expect(await run("import \(file.path)", server) == .notAuthorised)
   }
 
+  @Test func aDenialAfterASagaHasStartedLeavesTheOutcomeUnknown() async throws {
+    let server = try await start { if case .mutate = $0 { true } else { false } }
+    defer { server.stop() }
+    let file = FileManager.default.temporaryDirectory.appending(path: "denied-\(UUID()).json")
+    defer { try? FileManager.default.removeItem(at: file) }
+    let step = #"{"name":"a","add":{"keyspace":"default","key":"a","delta":1}}"#
+    try Data(#"{"name":"s","steps":[\#(step)]}"#.utf8).write(to: file)
+    #expect(await run("saga start \(file.path)", server) == .ok)
+    #expect(await run("saga run \(file.path)", server) == .unknown)
+  }
+
   @Test(arguments: ["put", "get", "saga", "put --rate 100"])
   func aDenialEndsABenchmark(_ operation: String) async throws {
     let server = try await start()

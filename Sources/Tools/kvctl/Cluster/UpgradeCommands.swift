@@ -66,11 +66,17 @@ enum UpgradeCommands {
     if let obstacle = try await listing(.report, context).obstacle {
       throw KVError(.rejected, .conditionFailed, "can't finalize the upgrade: \(obstacle)")
     }
-    // From here on, some holds may be released, so every failure except a denial has an unknown
-    // outcome.
+    // From here on, some holds may be released, so every failure has an unknown outcome, except a
+    // denial of the first release.
     var listing: UpgradeListing?
-    do { listing = try await poll(.release, context, for: wait) { $0.isFinal } } catch {
-      if (error as? KVError)?.kind == .permissionDenied { throw error }
+    var hasReleased = false
+    do {
+      listing = try await poll(.release, context, for: wait) {
+        hasReleased = true
+        return $0.isFinal
+      }
+    } catch {
+      if !hasReleased, (error as? KVError)?.kind == .permissionDenied { throw error }
     }
     guard let listing, listing.isFinal else {
       throw KVError(

@@ -43,7 +43,13 @@ enum SagaCommands {
   ) { context in
     let id = try await startSaga(context)
     if context.form != .json { Console.err("saga \(id.escaped)") }
-    return try await follow(id, context)
+    do {
+      return try await follow(id, context)
+    } catch let error as KVError where error.kind == .permissionDenied || error.retryAfter != nil {
+      // The error's own exit code would mean that nothing was changed.
+      throw KVError(
+        .unknown, error.kind, "saga '\(id)' started, but waiting for it failed: \(error.message)")
+    }
   }
 
   static let start = Kvctl.command(
