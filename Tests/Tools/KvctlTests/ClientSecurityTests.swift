@@ -70,6 +70,16 @@ import Testing
     #expect(try security(["--certs-dir", certs]).description == "TLS, certificate of alice")
   }
 
+  @Test func theUserFlagIsNotOverriddenByAnotherUsersCertificate() throws {
+    let files = [
+      "--certs-dir", certs, "--cert-file", certs + "/user-admin.crt", "--key-file",
+      certs + "/user-admin.key",
+    ]
+    let error = #expect(throws: UsageError.self) { try self.security(files + ["--user", "alice"]) }
+    #expect(error?.description.contains("certificate of 'admin'") == true)
+    #expect(try security(files + ["--user", "admin"]).description == "TLS, certificate of admin")
+  }
+
   @Test func aClientWithTLSSendsNothingToAPlaintextNode() async throws {
     let server = try await LoopbackServer.start()
     defer { server.stop() }

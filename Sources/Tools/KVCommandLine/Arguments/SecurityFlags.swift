@@ -68,9 +68,19 @@ package enum SecurityFlags {
     guard let files = try files(settings, in: directory?.files(ofUser: user)) else {
       return Client.Security(tls: nil, token: token)
     }
-    do throws(KVError) { return try Client.Security(files: files, token: token) } catch {
+    let security: Client.Security
+    do throws(KVError) { security = try Client.Security(files: files, token: token) } catch {
       throw UsageError(error.message)
     }
+    // A certificate from the environment or the config file must not replace the requested user.
+    if settings.setting("user").origin == .flag, settings.has("cert-file"), let user,
+      security.tls?.commonName != user
+    {
+      throw UsageError(
+        "--user \(user) conflicts with \(settings.setting("cert-file").source), which is the"
+          + " certificate of '\(security.tls?.commonName ?? "")': remove one of the two")
+    }
+    return security
   }
 
   private static func directory(_ settings: Settings) -> CertificateFiles? {
