@@ -48,7 +48,12 @@ final class LoadedContext: @unchecked Sendable {
     // `SSL_read` then returns after each control message, so that `TLSSession` can count them.
     unsafe SSL_CTX_ctrl(raw, SSL_CTRL_CLEAR_MODE, Int(SSL_MODE_AUTO_RETRY), nil)
     let suites = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
+    // The default list includes finite-field groups of up to 8192 bits. A client could choose one,
+    // and block the event loop with a single handshake step (CVE-2024-41996).
+    var groups = [NID_X25519, NID_X9_62_prime256v1, NID_secp384r1, NID_secp521r1]
+    let groupCount = groups.count
     guard unsafe SSL_CTX_ctrl(raw, SSL_CTRL_SET_MIN_PROTO_VERSION, Int(TLS1_2_VERSION), nil) == 1,
+      unsafe SSL_CTX_ctrl(raw, SSL_CTRL_SET_GROUPS, groupCount, &groups) == 1,
       unsafe SSL_CTX_set_num_tickets(raw, 0) == 1,
       unsafe SSL_CTX_set_ciphersuites(raw, suites) == 1,
       unsafe SSL_CTX_set_cipher_list(raw, "ECDHE+AESGCM+AES128:ECDHE+AESGCM:ECDHE+CHACHA20") == 1

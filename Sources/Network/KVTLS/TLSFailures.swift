@@ -78,8 +78,11 @@ extension OpenSSL.QueuedError {
       case TLS1_AD_PROTOCOL_VERSION, SSL3_AD_HANDSHAKE_FAILURE, TLS1_AD_INSUFFICIENT_SECURITY:
         noCommonProtocol
       default:
-        [SSL_R_UNSUPPORTED_PROTOCOL, SSL_R_NO_SHARED_CIPHER, SSL_R_VERSION_TOO_LOW]
-          .contains(protocolReason) ? noCommonProtocol : "TLS protocol error: \(text)"
+        [
+          SSL_R_UNSUPPORTED_PROTOCOL, SSL_R_NO_SHARED_CIPHER, SSL_R_VERSION_TOO_LOW,
+          SSL_R_NO_SUITABLE_KEY_SHARE,
+        ]
+        .contains(protocolReason) ? noCommonProtocol : "TLS protocol error: \(text)"
       }
     return TLSError(message)
   }

@@ -16,8 +16,8 @@ final class X509Certificate {
 
   deinit { unsafe X509_free(raw) }
 
-  /// The subject's common name. `nil` if it has none or several, or if the name is empty or
-  /// contains a control character such as NUL.
+  /// The subject's common name. `nil` if it has none or several, or if the name is empty or is not
+  /// printable ASCII. Swift's `==` treats some other characters as ASCII, such as U+212A as `K`.
   var commonName: String? {
     let name = unsafe X509_get_subject_name(raw)
     let index = unsafe X509_NAME_get_index_by_NID(name, NID_commonName, -1)
@@ -30,7 +30,7 @@ final class X509Certificate {
     defer { unsafe kv_openssl_free(text) }
     guard count > 0 else { return nil }
     let bytes = unsafe Array(UnsafeBufferPointer(start: text, count: Int(count)))
-    guard bytes.allSatisfy({ $0 >= 0x20 && $0 != 0x7F }) else { return nil }
+    guard bytes.allSatisfy({ (0x20..<0x7F).contains($0) }) else { return nil }
     return String(validating: bytes, as: UTF8.self)
   }
 

@@ -57,6 +57,7 @@ import Testing
     ("-cert foreign.crt -key foreign.key -tls1_2", "unknown CA", "unknown ca"),
     ("-tls1_1 -cipher ALL:@SECLEVEL=0", "no common TLS version", "protocol version"),
     ("-tls1_2 -cipher ECDHE-ECDSA-AES128-SHA256", "no common TLS version", "handshake failure"),
+    ("-tls1_3 -groups ffdhe2048", "no common TLS version", "handshake failure"),
   ])
   func aClientIsRejected(options: String, message: String, alert: String) async throws {
     try await withClient(options) { client, accepted in

@@ -109,7 +109,9 @@ import Testing
     #expect(result.contains(isAccepted ? "no error" : "host name"))
   }
 
-  @Test(arguments: [("user", "alice"), ("chain", "leaf"), ("twice", nil), ("nul", nil), (nil, nil)])
+  @Test(arguments: [
+    ("user", "alice"), ("chain", "leaf"), ("twice", nil), ("nul", nil), ("kelvin", nil), (nil, nil),
+  ])
   func identity(certificate: String?, expected: String?) throws {
     let pair = try TLSSession.pair(client: pki.context(certificate), server: pki.context("chain"))
     #expect(pair.server.peerCommonName == expected)

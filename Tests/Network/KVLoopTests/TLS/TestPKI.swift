@@ -38,6 +38,7 @@ final class TestPKI: Sendable {
     issue foreign other /CN=kvnode-2 "$ec" "$names"
     issue nameless ca /CN=localhost "$ec" extendedKeyUsage=serverAuth
     issue twice ca /CN=alice/CN=kvnode-1 "$ec" "$names"
+    issue kelvin ca "/CN=$(printf '\342\204\252')ate" "$ec -utf8" "$names"
     issue rsa ca /CN=rsa '-newkey rsa:2048' "$names"
     issue weak ca /CN=weak '-newkey rsa:1024' "$names"
     issue expired ca /CN=old "$ec" "$names" '-startdate 20010101000000Z -enddate 20020101000000Z'
