@@ -155,13 +155,22 @@ final class KVAPClient: SystemClient {
 }
 
 extension Client {
-  /// Creates a client that can reach only `node`. The other nodes are mapped to ports on which
-  /// nothing is expected to listen.
+  /// Creates a client that can reach only `node`. The other nodes are mapped to reserved ports,
+  /// which refuse connections.
   package convenience init(reaching node: Int, of ports: [UInt16], _ security: Security)
     throws(KVError)
   {
-    try self.init(ports: ports.enumerated().map { $0 + 1 == node ? $1 : UInt16($0 + 1) }, security)
+    let closed = Self.closedPorts.withLock { held in
+      while held.count < ports.count, let port = HeldPort() { held.append(port) }
+      return held.map(\.port)
+    }
+    guard closed.count >= ports.count else {
+      throw KVError(.rejected, .resourceExhausted, "cannot reserve a port on loopback")
+    }
+    try self.init(ports: ports.indices.map { $0 + 1 == node ? ports[$0] : closed[$0] }, security)
   }
+
+  private static let closedPorts = Locked<[HeldPort]>([])
 
   /// Creates a client that uses these ports instead of the addresses in the cluster map.
   convenience init(ports: [UInt16], _ security: Security) throws(KVError) {

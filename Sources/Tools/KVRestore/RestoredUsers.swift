@@ -26,7 +26,7 @@ package struct RestoredUsers: Hashable, Sendable {
       let installed = isInstalled ? ownUsers[user.name] : nil
       let isSame = installed.map { own in
         own.tokens.map(\.hash) == user.tokens.map(\.hash) && own.grants == user.grants
-          && own.roles == user.roles.filter { Role.isBuiltIn($0) || ownRoles[$0] != nil }
+          && own.roles == user.roles.filter { ownRoles[$0] == restored.role($0) }
       }
       guard !isTaken(user.name) || isSame == true else {
         kept.append(user.name)

@@ -91,6 +91,8 @@ struct RecoveryListing {
       if !report.meta.choice.isComplete {
         lines.append("Recent changes of users and grants, including revocations, may be lost.")
       }
+    } else if !report.meta.choice.isComplete {
+      lines.append("Authentication: off. If it was enabled recently, that change is lost.")
     }
     for keyspace in report.keyspaces.added {
       lines.append(

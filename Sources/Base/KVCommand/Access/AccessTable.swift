@@ -52,7 +52,8 @@ package struct AccessTable: Hashable, Sendable {
     var merged = self
     merged.roles += restored.roles.filter { !taken.contains($0.name) }
     for var user in restored.users where !taken.contains(user.name) {
-      user.roles.removeAll { !Role.isBuiltIn($0) && merged.role($0) == nil }
+      // An existing role of the same name may permit more than the backup's did.
+      user.roles.removeAll { merged.role($0) != restored.role($0) }
       merged.users.append(user)
     }
     return merged.encodedSize <= 2 * AccessLimits.tableBytes ? merged : nil
