@@ -20,6 +20,8 @@ final class Daemon {
         || header("Content-Length")?.contains { $0 != "0" } ?? false
     }
 
+    var authorization: String? { header("Authorization") }
+
     private func header(_ name: String) -> String? {
       unsafe MHD_lookup_connection_value(raw, kv_mhd_header, name).map {
         unsafe String(cString: $0)

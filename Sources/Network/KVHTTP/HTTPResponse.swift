@@ -1,6 +1,6 @@
 /// Produces the response of a route. It runs in a task of its own, which is cancelled if the
 /// connection closes first.
-package typealias HTTPHandler = @Sendable () async -> HTTPResponse
+package typealias HTTPHandler = @Sendable (HTTPRequest) async -> HTTPResponse
 
 /// A complete response. The server omits the body if the request's method is HEAD.
 package struct HTTPResponse: Sendable {

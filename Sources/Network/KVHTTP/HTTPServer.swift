@@ -1,6 +1,7 @@
 internal import Dispatch
 internal import KVBase
 package import KVLoop
+package import KVTLS
 
 /// An HTTP/1.1 server for GET and HEAD requests. It has an event loop and a thread of its own, so
 /// it neither delays the node's event loop nor depends on it.
@@ -17,15 +18,20 @@ package final class HTTPServer: Sendable {
 
   /// Listens on the numeric `address` and serves `routes`, whose keys are exact paths. Blocks until
   /// the server is listening. It then runs until `stop`, even if this object is released.
+  ///
+  /// With `tls`, the port also accepts HTTPS. It asks for no client certificate, because a browser
+  /// would prompt for one. With `requiresTLS`, a plaintext request gets status 400.
   package init(
-    on address: HostPort, routes: [String: HTTPHandler], limits: HTTPLimits = HTTPLimits()
+    on address: HostPort, routes: [String: HTTPHandler], tls: TLSContext? = nil,
+    requiresTLS: Bool = false, limits: HTTPLimits = HTTPLimits()
   ) throws {
     let loop = try EventLoop()
-    let acceptor = try Acceptor(Router(routes, limit: limits.handlersPerRoute), limits)
+    let router = Router(routes, limit: limits.handlersPerRoute, requiresTLS: requiresTLS)
+    let acceptor = try Acceptor(router, limits)
     let result = Locked(Result<UInt16, any Error>.success(0))
     let started = DispatchSemaphore(value: 0)
     _ = loop.post {
-      let port = Result { try acceptor.listen(on: address, loop: loop) }
+      let port = Result { try acceptor.listen(on: address, tls: tls, loop: loop) }
       result.withLock { $0 = port }
       started.signal()
     }
@@ -69,9 +75,10 @@ private final class Acceptor: ListenerHandler, @unchecked Sendable {
     self.daemon = daemon
   }
 
-  func listen(on address: HostPort, loop: EventLoop) throws(LoopError) -> UInt16 {
+  func listen(on address: HostPort, tls: TLSContext?, loop: EventLoop) throws(LoopError) -> UInt16 {
     let listener = try Listener(
-      loop: loop, on: address, connectionLimit: limits.connections, handler: self)
+      loop: loop, on: address, connectionLimit: limits.connections, tls: tls,
+      asksForCertificate: false, handler: self)
     self.listener = listener
     return listener.port
   }

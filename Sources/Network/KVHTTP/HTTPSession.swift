@@ -78,12 +78,17 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
     case .idle, .receivingHeaders:
       beginRequest()
       // After a response at this point, the library reads no body and closes the connection.
-      if let rejection = Router.rejection(of: request) { return respond(rejection, to: request) }
+      if let rejection = router.rejection(of: request, isEncrypted: connection.isEncrypted) {
+        return respond(rejection, to: request)
+      }
       state = .accepted
     case .accepted:
+      let properties = HTTPRequest(
+        authorization: request.authorization, isEncrypted: connection.isEncrypted,
+        isLoopback: connection.isLoopback, remote: connection.remoteAddress ?? "")
       request.suspend()
       let task = Task.detached { [router, path = request.path, loop = connection.loop] in
-        let response = await router.response(to: path)
+        let response = await router.response(to: properties, path: path)
         // The post fails only if the server has stopped.
         _ = loop.post { self.handlerReturned(response) }
       }

@@ -4,15 +4,21 @@ internal import KVBase
 final class Router: Sendable {
   private let routes: [String: HTTPHandler]
   private let limit: Int
+  private let requiresTLS: Bool
   private let running = Locked<[String: Int]>([:])
 
-  init(_ routes: [String: HTTPHandler], limit: Int) {
+  init(_ routes: [String: HTTPHandler], limit: Int, requiresTLS: Bool) {
     self.routes = routes
     self.limit = limit
+    self.requiresTLS = requiresTLS
   }
 
   /// Returns the response to a request that no route can serve, whatever its path is.
-  static func rejection(of request: Daemon.Request) -> HTTPResponse? {
+  func rejection(of request: Daemon.Request, isEncrypted: Bool) -> HTTPResponse? {
+    guard isEncrypted || !requiresTLS else {
+      return HTTPResponse(
+        status: 400, text: "plaintext request to a port that requires TLS: use https://")
+    }
     guard request.method == "GET" || request.method == "HEAD" else {
       return HTTPResponse(
         status: 405, headers: [("Allow", "GET, HEAD")], text: "method not allowed: use GET or HEAD")
@@ -21,7 +27,7 @@ final class Router: Sendable {
     return HTTPResponse(status: 413, text: "request bodies are not accepted")
   }
 
-  func response(to path: String) async -> HTTPResponse {
+  func response(to request: HTTPRequest, path: String) async -> HTTPResponse {
     guard let handler = routes[path] else {
       let known = routes.keys.sorted().joined(separator: ", ")
       return HTTPResponse(status: 404, text: "not found: the paths are \(known)")
@@ -35,6 +41,6 @@ final class Router: Sendable {
       return HTTPResponse(
         status: 503, text: "too many requests for \(path) are in progress (\(limit)); retry later")
     }
-    return await handler()
+    return await handler(request)
   }
 }

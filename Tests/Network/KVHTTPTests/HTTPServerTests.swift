@@ -19,14 +19,14 @@ private final class Fixture {
     change(&limits)
     let counts = counts
     let routes: [String: HTTPHandler] = [
-      "/a": { HTTPResponse(text: "<a>") },
-      "/b": { HTTPResponse(text: "<b>") },
-      "/large": {
+      "/a": { _ in HTTPResponse(text: "<a>") },
+      "/b": { _ in HTTPResponse(text: "<b>") },
+      "/large": { _ in
         counts.withLock { $0.large += 1 }
         return HTTPResponse(type: "text/plain", body: .init(repeating: 46, count: Self.largeBytes))
       },
       // Like a call to a stalled actor, this handler does not return when it is cancelled.
-      "/held": {
+      "/held": { _ in
         counts.withLock { $0.started += 1 }
         let wait = Task { try? await eventually { counts.withLock { $0.isReleased } } }
         await withTaskCancellationHandler {
