@@ -1,6 +1,7 @@
-"""A cluster with certificates, and minimal clients of its two ports, for deploy/check-security."""
+"""A cluster with certificates, and minimal clients for the two ports of its nodes."""
 
 import http.client
+import io
 import json
 import re
 import socket
@@ -76,6 +77,24 @@ class Link:
         require(frame[1:2] == bytes([kind]), f"expected a frame of type {kind}, found {frame!r}")
         return frame[8:]
 
+    def liveness(self, peer: int) -> str:
+        """Return the state of `peer` in the node report. kvctl would wait for a paused node."""
+        self.send(REQUEST, b"\x02\x02\x00")
+        response = self.expect(RESPONSE)
+        require(response[:3] == b"\x00\x00\x06", f"no node report: {response!r}")
+        report = io.BytesIO(response[3:])
+
+        def read(size: int, skip: int = 0) -> int:
+            return int.from_bytes(report.read(skip + size)[skip:], "big")
+
+        version = read(1)
+        report.read(read(2, skip=28) + 30)
+        for _ in range(read(4)):
+            report.read(57)
+            report.read(8 * read(4) if version == 6 else 0)
+        states = dict(struct.unpack(">I9xB24x", report.read(38)) for _ in range(read(4)))
+        return str(("unknown", "up", "suspect", "down", "stopped")[states[peer]])
+
     def close(self) -> None:
         self.frames.close()
         self.socket.close()
@@ -126,11 +145,8 @@ class SecureCluster(Cluster):
         return certificate
 
     def launch(self, node: int, *flags: object) -> None:
-        files = ["--audit-log", self.folder / f"audit-{node}"]
-        files += ["--events", self.folder / f"events-{node}"]
-        self.start_node(
-            node, self.programs, "--http", f"{HOST}:{self.http_port(node)}", *files, *flags
-        )
+        flags += ("--http", f"{HOST}:{self.http_port(node)}")
+        self.start_node(node, self.programs, "--audit-log", self.folder / f"audit-{node}", *flags)
 
     def launch_all(self, is_secure: bool = True) -> None:
         for node in self.ids:
@@ -156,7 +172,7 @@ class SecureCluster(Cluster):
         return Credentials(self.admin.authority, token_file=token)
 
     def revoke_token(self, name: str, user: Credentials) -> None:
-        self.manage("token", "revoke", name, sha256(user.token.encode()).hexdigest()[:16])
+        self.manage("user", "revoke-token", name, sha256(user.token.encode()).hexdigest()[:16])
 
     def http(self, node: int, user: Credentials) -> http.client.HTTPConnection:
         port = self.http_port(node)
@@ -175,9 +191,9 @@ class SecureCluster(Cluster):
             raise Failure(f"node {node} responded with status {status} and without {name}")
         return float(match[1])
 
-    def records(self, file: str) -> list[Any]:
-        """Return the complete lines of an audit log or an events file."""
-        return [json.loads(line) for line in (self.folder / file).read_text().split("\n")[:-1]]
+    def audit_records(self) -> list[Any]:
+        logs = [(self.folder / f"audit-{node}").read_text() for node in self.ids]
+        return [json.loads(line) for log in logs for line in log.split("\n")[:-1]]
 
     def udp_sockets(self) -> int:
         """Count the UDP sockets that the nodes have open."""

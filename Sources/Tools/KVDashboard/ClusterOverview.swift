@@ -1,5 +1,5 @@
 internal import KVBase
-internal import KVClient
+package import KVClient
 internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
@@ -8,6 +8,17 @@ internal import KVWire
 /// Produces the JSON of `/v1/status`. It queries the cluster as a client at the node would, and
 /// only when it is called.
 package actor ClusterOverview {
+  /// The result of one collection for each kind of caller.
+  private struct Pages: Sendable {
+    let admin: [UInt8]
+    let monitor: [UInt8]
+
+    init(admin: JSON, monitor: JSON? = nil) {
+      self.admin = Array((admin.line + "\n").utf8)
+      self.monitor = monitor.map { Array(($0.line + "\n").utf8) } ?? self.admin
+    }
+  }
+
   /// A collection fetches the map and then the reports, so it takes at most the sum of these times.
   private static let mapOptions = CallOptions(timeout: .milliseconds(400))
   private static let reportTime = Duration.milliseconds(600)
@@ -17,7 +28,7 @@ package actor ClusterOverview {
 
   private let endpoint: String
   private let overrides: [String]
-  private var client: Client?
+  private var connection: (client: Client, security: Client.Security)?
   private var isClosed = false
   /// The newest cluster map so far. It is also used when a fetch fails.
   private var view: ClusterView?
@@ -25,7 +36,7 @@ package actor ClusterOverview {
   private var sagas = SagaSurvey()
   private var isScanning = false
   /// The latest collection. It has no expiry while it is running.
-  private var collection: (task: Task<[UInt8], Never>, expiry: ContinuousClock.Instant?)?
+  private var collection: (task: Task<Pages, Never>, expiry: ContinuousClock.Instant?)?
 
   /// - Parameters:
   ///   - endpoint: The `host:port` at which this node accepts clients.
@@ -35,40 +46,52 @@ package actor ClusterOverview {
     self.overrides = overrides
   }
 
-  /// Returns one line of JSON. Failures are described in it.
-  package func json() async -> [UInt8] {
-    if let collection, collection.expiry.map({ .now < $0 }) ?? true {
-      return await collection.task.value
+  /// Returns one line of JSON. Failures are described in it. Callers share recent results, so each
+  /// of them must be authorized to monitor the cluster.
+  ///
+  /// - Parameters:
+  ///   - security: This node's certificate, or otherwise the caller's token if there is one.
+  ///   - isAdmin: Whether the caller may list sagas.
+  package func json(security: Client.Security, isAdmin: Bool) async -> [UInt8] {
+    let isCurrent = collection.map { $0.expiry.map { .now < $0 } ?? true } ?? false
+    if !isCurrent {
+      let task = Task {
+        let pages = await collect(security, scansSagas: isAdmin || security.tls != nil)
+        collection?.expiry = .now + Self.cacheTime
+        return pages
+      }
+      collection = (task, nil)
     }
-    let task = Task {
-      var bytes: [UInt8] = []
-      await collect().write(into: &bytes)
-      collection?.expiry = .now + Self.cacheTime
-      return bytes + [UInt8(ascii: "\n")]
-    }
-    collection = (task, nil)
-    return await task.value
+    let pages = await collection?.task.value
+    return (isAdmin ? pages?.admin : pages?.monitor) ?? []
   }
 
   /// Closes the connections, which ends a running collection at once.
   package func close() async {
     isClosed = true
-    await client?.close()
+    await connection?.client.close()
   }
 
-  private func collect() async -> JSON {
+  /// Replaces the client if the credentials differ, so that no caller uses another one's token.
+  private func client(_ security: Client.Security) async throws(KVError) -> Client {
+    let previous = connection
+    if let previous, previous.security.tls === security.tls,
+      previous.security.token == security.token
+    {
+      return previous.client
+    }
+    let client = try Client(endpoints: [endpoint] + overrides, security: security)
+    connection = (client, security)
+    await previous?.client.close()
+    return client
+  }
+
+  private func collect(_ security: Client.Security, scansSagas: Bool) async -> Pages {
     guard !isClosed else { return withoutMap(nil, problem: "the node is shutting down") }
     let client: Client
-    do throws(KVError) {
-      if let open = self.client {
-        client = open
-      } else {
-        client = try Client(endpoints: [endpoint] + overrides)
-      }
-    } catch {
+    do { client = try await self.client(security) } catch {
       return withoutMap(nil, problem: error.message)
     }
-    self.client = client
     var problem: String?
     do {
       let fetched = try await client.map(Self.mapOptions)
@@ -93,9 +116,14 @@ package actor ClusterOverview {
     }
     let status = await reports
     let found = await alarms
-    await advanceSagas(client, partitions: view.map.partitions, waitingUntil: deadline)
-    return Overview(node: ownID, status: status, alarms: found, sagas: sagas, problem: problem)
-      .json()
+    if scansSagas {
+      await advanceSagas(client, partitions: view.map.partitions, waitingUntil: deadline)
+    }
+    let overview = Overview(
+      node: ownID, status: status, alarms: found, sagas: sagas, problem: problem)
+    var restricted = overview
+    restricted.sagas = sagas.withoutList
+    return Pages(admin: overview.json(), monitor: restricted.json())
   }
 
   /// A page of the scan can take seconds. It then appears in a later collection.
@@ -111,9 +139,9 @@ package actor ClusterOverview {
     while isScanning, .now < deadline { try? await Task.sleep(for: .milliseconds(5)) }
   }
 
-  private func withoutMap(_ report: NodeReport?, problem: String) -> JSON {
-    Overview.json(
-      withoutMap: EndpointStatus.Row(address: endpoint, report: report, problem: problem))
+  private func withoutMap(_ report: NodeReport?, problem: String) -> Pages {
+    let row = EndpointStatus.Row(address: endpoint, report: report, problem: problem)
+    return Pages(admin: Overview.json(withoutMap: row))
   }
 
   /// A routine leadership transfer leaves a group without a leader for a moment. If that may be the

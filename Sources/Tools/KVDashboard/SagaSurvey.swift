@@ -39,6 +39,14 @@ struct SagaSurvey: Sendable {
   private var shown: Pass? { finished ?? current }
   var stuck: Int { shown?.counts[.stuck] ?? 0 }
 
+  /// The counts alone. Applications choose the IDs and names of sagas, which may contain keys.
+  var withoutList: SagaSurvey {
+    var survey = self
+    survey.current?.listed = []
+    survey.finished?.listed = []
+    return survey
+  }
+
   /// Reads the next page if it is due.
   func advanced(_ client: Client, partitions: Int) async -> SagaSurvey {
     var next = self

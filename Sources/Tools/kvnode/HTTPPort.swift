@@ -1,10 +1,14 @@
+import KVAccess
 import KVBase
+import KVClient
+import KVCommand
 import KVDashboard
 import KVHTTP
 import KVLoop
 import KVNodeContract
 import KVServer
 import KVText
+import KVWire
 
 /// The routes of `--http`. The port opens before the node starts, so that probes get a response
 /// during a long migration or log replay.
@@ -12,6 +16,51 @@ final class HTTPPort: Sendable {
   private struct Node {
     let server: Server
     let overview: ClusterOverview
+    let configuration: ServerConfiguration
+
+    /// In the mode `accept`, other nodes may have no certificate yet. The node's certificate is
+    /// then used only if the request needed a token, which must not be forwarded in plaintext.
+    func security(token: AccessToken?) -> Client.Security {
+      let tls = token == nil ? configuration.outboundTLS : configuration.tls
+      return Client.Security(tls: tls, token: tls == nil ? token : nil)
+    }
+  }
+
+  /// Who may use a route, together with the route's content.
+  private enum Rule {
+    /// Anyone gets the status. Only those who may monitor the node get the reasons.
+    case probe((NodeHealth) -> Probe)
+    /// The caller needs the role `monitor` or `admin`.
+    case monitor((Node, _ isAdmin: Bool, AccessToken?) async -> HTTPResponse)
+  }
+
+  private enum Route: String, CaseIterable {
+    case dashboard = "/"
+    case metrics = "/metrics"
+    case status = "/v1/status"
+    case liveness = "/livez"
+    case readiness = "/readyz"
+
+    /// The switch has no `default`, so a new route does not compile until it has a rule.
+    var rule: Rule {
+      switch self {
+      case .dashboard: .monitor { _, _, _ in HTTPPort.page }
+      case .metrics:
+        .monitor { node, _, _ in
+          HTTPResponse(type: HTTPPort.metricsType, body: Array(await node.server.metrics().utf8))
+        }
+      case .status:
+        .monitor { node, isAdmin, token in
+          let security = node.security(token: token)
+          return HTTPResponse(
+            type: "application/json",
+            body: await node.overview.json(security: security, isAdmin: isAdmin))
+        }
+      case .liveness: .probe { Probe(name: "live", failures: $0.notLive) }
+      case .readiness:
+        .probe { Probe(name: "ready", failures: $0.notReady, warnings: $0.warnings) }
+      }
+    }
   }
 
   /// The file descriptors of the HTTP server and of the overview's client, which has an event loop
@@ -25,44 +74,69 @@ final class HTTPPort: Sendable {
   private static let metricsType = "text/plain; version=0.0.4; charset=utf-8"
 
   private let node = Locked<Node?>(nil)
-
-  private var routes: [String: HTTPHandler] {
-    [
-      "/": { Self.page },
-      "/metrics": fromNode(Self.metricsType) { Array(await $0.server.metrics().utf8) },
-      "/v1/status": fromNode("application/json") { await $0.overview.json() },
-      "/livez": { Self.liveness(self.health) },
-      "/readyz": { Self.readiness(self.health) },
-    ]
-  }
+  private let audit = Locked(AuditTrail())
 
   /// Serves the routes until the process exits. Does nothing without `--http`.
   func open(_ configuration: ServerConfiguration, log: (String) -> Void) throws {
     guard let address = try configuration.resolveHTTPAddress(log: log) else { return }
-    let server = try HTTPServer(on: address, routes: routes)
-    log("serving HTTP on \(server.address)")
+    let mode = configuration.node.security.mode
+    var routes: [String: HTTPHandler] = [:]
+    for route in Route.allCases {
+      routes[route.rawValue] = { await self.response(to: $0, route, mode: mode) }
+    }
+    let server = try HTTPServer(
+      on: address, routes: routes, tls: configuration.tls, requiresTLS: mode == .require)
+    log("serving \(mode == .off ? "HTTP" : "HTTPS") on \(server.address)")
   }
 
   func nodeStarted(_ server: Server, _ configuration: ServerConfiguration) {
+    // A certificate is valid for the node's name, but not necessarily for its numeric address.
+    let named = [configuration.node.address, configuration.listen].first {
+      configuration.tls != nil && !$0.isEmpty && !MemberRecord.isWildcard($0)
+    }
     let overview = ClusterOverview(
-      endpoint: Self.connectable(server.address),
+      endpoint: named ?? Self.connectable(server.address),
       overrides: configuration.node.peerAddresses.map { "\($0.node.rawValue)=\($0.address)" })
-    node.withLock { $0 = Node(server: server, overview: overview) }
+    node.withLock { $0 = Node(server: server, overview: overview, configuration: configuration) }
   }
 
-  /// Returns a handler that responds with status 503 until the node has started.
-  private func fromNode(
-    _ type: String, _ body: @escaping @Sendable (Node) async -> [UInt8]
-  ) -> HTTPHandler {
-    {
-      guard let node = self.node.withLock({ $0 }) else {
+  private func response(to request: HTTPRequest, _ route: Route, mode: TLSMode) async
+    -> HTTPResponse
+  {
+    guard let node = node.withLock({ $0 }) else {
+      guard case .probe(let probe) = route.rule else {
         return HTTPResponse(status: 503, text: "the node is starting; retry later")
       }
-      return HTTPResponse(type: type, body: await body(node))
+      // The only possible reason is `starting`, which reveals nothing about the cluster.
+      return probe(.starting).response(hasReasons: mode == .off)
+    }
+    let access = HTTPAccess(
+      request, path: route.rawValue, node.server.accessPolicy,
+      wallMilliseconds: SystemClock.wallMilliseconds())
+    switch (route.rule, access) {
+    case (.monitor(let content), .granted(let isAdmin, let token)):
+      record(nil, node.server)
+      return await content(node, isAdmin, token)
+    case (.monitor, .refused(let response, let denial)):
+      record(denial, node.server)
+      return response
+    case (.probe(let probe), .granted): return probe(node.server.health).response(hasReasons: true)
+    case (.probe(let probe), .refused(_, let denial)):
+      record(request.authorization == nil ? nil : denial, node.server)
+      return probe(node.server.health).response(hasReasons: false)
     }
   }
 
-  private var health: NodeHealth { node.withLock { $0 }?.server.health ?? .starting }
+  /// Records denials at a limited rate, and then the number of those that were left out.
+  private func record(_ denial: AuditRecord?, _ server: Server) {
+    var outputs = NodeOutputs()
+    audit.withLock {
+      let now = SystemClock.instant()
+      $0.tick(now: now, &outputs)
+      if let denial { $0.refused(denial, now: now, &outputs) }
+    }
+    for record in outputs.audits { server.audit(record) }
+  }
 
   /// Replaces a wildcard host with the loopback address of its family.
   private static func connectable(_ address: String) -> String {
@@ -71,22 +145,19 @@ final class HTTPPort: Sendable {
     else { return address }
     return HostPort(host: host, port: bound.port).description
   }
+}
 
-  private static func liveness(_ health: NodeHealth) -> HTTPResponse {
-    probe("live", failures: health.notLive, warnings: [])
-  }
+/// The result of `/livez` or `/readyz`.
+private struct Probe {
+  let name: String
+  let failures: [NodeHealth.Finding]
+  var warnings: [NodeHealth.Finding] = []
 
-  private static func readiness(_ health: NodeHealth) -> HTTPResponse {
-    probe("ready", failures: health.notReady, warnings: health.warnings)
-  }
-
-  private static func probe(
-    _ name: String, failures: [NodeHealth.Finding], warnings: [NodeHealth.Finding]
-  ) -> HTTPResponse {
-    let lines =
-      [failures.isEmpty ? name : "not \(name)"]
-      + failures.map { "\($0.code): \($0.message.escaped)" }
+  func response(hasReasons: Bool) -> HTTPResponse {
+    let reasons =
+      failures.map { "\($0.code): \($0.message.escaped)" }
       + warnings.map { "warning: \($0.code): \($0.message.escaped)" }
+    let lines = [failures.isEmpty ? name : "not \(name)"] + (hasReasons ? reasons : [])
     return HTTPResponse(status: failures.isEmpty ? 200 : 503, text: lines.joined(separator: "\n"))
   }
 }

@@ -1,4 +1,5 @@
 import KVBase
+import KVClient
 import KVDashboard
 import Testing
 
@@ -39,4 +40,8 @@ import Testing
       try JSON(parsing: await overview.json())["problem"] == .text("the node is shutting down"))
     #expect(server.shared.withLock { $0.connections } == 0)
   }
+}
+
+extension ClusterOverview {
+  fileprivate func json() async -> [UInt8] { await json(security: Client.Security(), isAdmin: true) }
 }

@@ -29,6 +29,13 @@ import Testing
     #expect(!json.line.contains("secret"))
   }
 
+  @Test(arguments: [false, true]) func aMonitorSeesOnlyTheCounts(isLastPage: Bool) {
+    var survey = SagaSurvey()
+    survey.add([saga(1, .stuck)], isLastPage: isLastPage, now: now)
+    let json = survey.withoutList.json(now: now)
+    #expect(json["listed"] == .array([]) && json["counts"]?["stuck"] == .integer(1))
+  }
+
   @Test func aFinishedScanIsShownUntilTheNextOneFinishes() {
     var survey = SagaSurvey()
     survey.add([saga(1, .stuck)], isLastPage: true, now: now)
