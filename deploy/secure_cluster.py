@@ -130,7 +130,7 @@ class SecureCluster(Cluster):
         return self.folder / name
 
     def sign(self, name: str, subject: str, days: int, host: str = HOST) -> Path:
-        """Issue a certificate with openssl, as an existing PKI would. With 0 days, it has expired."""
+        """Issue a certificate as an existing PKI would. With 0 days, it has expired."""
         key, request, certificate = (self.folder / f"{name}.{end}" for end in ("key", "csr", "crt"))
         run(
             *("openssl", "req", "-new", "-newkey", "rsa:2048", "-nodes", "-keyout", key),
