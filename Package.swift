@@ -138,6 +138,7 @@ let package = Package(
     library("KVLoop", in: .network, ["KVBase", "KVTLS", "CLibUV"]),
     // Layer 5.
     library("KVHTTP", in: .network, ["KVLoop", "CMicroHTTPD"]),
+    library("KVCertificates", in: .tools, ["KVCommand", "KVFiles", "KVTLS", "COpenSSL"]),
     library("KVDriver", in: .node, ["KVNodeCore", "KVMetrics"]),
     library("KVTracing", in: .node, ["KVLoop", "KVMetrics", "CCurl"]),
     library("KVMigration", in: .storage, ["KVRocks", "KVFiles", "KVPlacement"]),
@@ -155,7 +156,7 @@ let package = Package(
     library("KVRestore", in: .tools, ["KVCommandLine", "KVBackup", "KVFiles"]),
     tool(
       "kvnode", ["KVServer", "KVRecovery", "KVRestore", "KVCommandLine", "KVHTTP", "KVDashboard"]),
-    tool("kvctl", ["KVClient", "KVCommandLine", "KVRestore"]),
+    tool("kvctl", ["KVClient", "KVCommandLine", "KVRestore", "KVCertificates"]),
     tool("kvbench", ["KVClient", "KVCommandLine"]),
     // The harness.
     .target(name: "FaultControl", path: "Jepsen-lite/FaultControl"),
@@ -206,12 +207,13 @@ let package = Package(
     tests("KVClientCoreTests", in: .client, ["KVClientCore"]),
     tests("KVClientTests", in: .client, ["KVClient", "KVClientFoundation", "Loopback"]),
     tests("KVCommandLineTests", in: .tools, ["KVCommandLine"]),
+    tests("KVCertificatesTests", in: .tools, ["KVCertificates"]),
     tests("KVDashboardTests", in: .tools, ["KVDashboard", "Loopback"]),
     tests("KVNodeCoreTests", in: .node, ["KVDriver", "GoldenBytes"], exclude: ["Transcripts"]),
     tests("KVLoopTests", in: .network, ["KVLoop", "KVWire"]),
     tests("KVTracingTests", in: .node, ["KVTracing"]),
     tests("KVHTTPTests", in: .network, ["KVHTTP"]),
-    tests("KVServerTests", in: .node, ["KVServer"]),
+    tests("KVServerTests", in: .node, ["KVServer", "KVCertificates", "KVClient"]),
     tests("KVRecoveryTests", in: .node, ["KVRecovery"]),
     tests("KVNodeTests", in: .tools, ["kvnode"]),
     tests("AdviceTests", in: .node, ["KVServer", "JepsenFaults", "kvnode", "kvctl"]),

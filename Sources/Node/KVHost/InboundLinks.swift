@@ -140,6 +140,10 @@ struct InboundLinks: Sendable {
     timedConnections.append(connection)
   }
 
+  func node(at connection: ConnectionID) -> NodeID? {
+    if case .node(let node, _) = links[connection]?.party { node } else { nil }
+  }
+
   mutating func secured(_ connection: ConnectionID, _ channel: ChannelSecurity) {
     links[connection]?.channel = channel
   }
