@@ -19,6 +19,7 @@ package struct Principal: Hashable, Sendable {
 
   /// Whether the principal has the role `monitor` or `admin`.
   package var mayMonitor: Bool { permissions.mayMonitor }
+  package var isAdmin: Bool { permissions.isAdmin }
 }
 
 /// A node's copy of the access table, indexed for authentication.

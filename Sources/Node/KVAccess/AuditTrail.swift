@@ -1,11 +1,11 @@
-internal import KVBase
+package import KVBase
 internal import KVCommand
-internal import KVNodeContract
+package import KVNodeContract
 internal import KVWire
 
 /// Produces the audit records. An administrative action is recorded when its reply is known.
 /// Refusals are recorded at once, but at a limited rate, because anyone can cause them.
-struct AuditTrail: Sendable {
+package struct AuditTrail: Sendable {
   struct Action: Hashable, Sendable {
     let summary: RequestSummary
     let user: String
@@ -51,7 +51,9 @@ struct AuditTrail: Sendable {
   private var denials = Window(outcome: .denied)
   private var failedAuthentications = Window(outcome: .unauthenticated)
 
-  mutating func refused(_ record: AuditRecord, now: Instant, _ outputs: inout NodeOutputs) {
+  package init() {}
+
+  package mutating func refused(_ record: AuditRecord, now: Instant, _ outputs: inout NodeOutputs) {
     let hasRoom =
       record.outcome == .denied
       ? denials.admit(now: now, &outputs) : failedAuthentications.admit(now: now, &outputs)
@@ -91,7 +93,7 @@ struct AuditTrail: Sendable {
     }
   }
 
-  mutating func tick(now: Instant, _ outputs: inout NodeOutputs) {
+  package mutating func tick(now: Instant, _ outputs: inout NodeOutputs) {
     denials.advance(now: now, &outputs)
     failedAuthentications.advance(now: now, &outputs)
     while let oldest = inFlight.first, now - oldest.since >= AuditLimits.replyTimeout {

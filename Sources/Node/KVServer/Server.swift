@@ -1,6 +1,7 @@
 internal import Glibc
+package import KVAccess
 internal import KVBase
-package import KVCommand
+internal import KVCommand
 internal import KVDriver
 internal import KVFiles
 internal import KVHost
@@ -117,9 +118,9 @@ package final class Server: Sendable {
   /// The node's liveness and readiness. Does not wait for the event loop or the disk.
   package var health: NodeHealth { worker.healthMonitor.health() }
 
-  /// The node's copy of the users and roles, or `nil` while that copy cannot be trusted. It is
-  /// refreshed ten times per second. Does not wait for the event loop.
-  package var accessTable: AccessTable? { worker.accessTable.withLock { $0 } }
+  /// The node's copy of the users and roles. It is refreshed ten times per second. Does not wait
+  /// for the event loop.
+  package var accessPolicy: AccessPolicy { worker.accessPolicy.withLock { $0 } }
 
   /// Appends a record to the audit log. Can be called from any thread, and does not block.
   package func audit(_ record: AuditRecord) {

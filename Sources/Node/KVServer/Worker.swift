@@ -25,8 +25,8 @@ actor Worker {
   nonisolated let healthMonitor = HealthMonitor()
   nonisolated let certificates: CertificateMonitor
   nonisolated let auditLog: AuditLog
-  /// The latest sample of the core's access table, for other threads.
-  nonisolated let accessTable = Locked<AccessTable?>(nil)
+  /// The latest sample of the core's access policy, for other threads.
+  nonisolated let accessPolicy = Locked(AccessPolicy(AccessTable(), .pending))
   nonisolated let configuration: ServerConfiguration
   private let stores: OpenedStores
   private let reports: WriterThread<String>
@@ -172,7 +172,8 @@ actor Worker {
       case .pending, .provisional: nil
       }
     }
-    accessTable.withLock { $0 = table }
+    let policy = driver.withCore { core, _ in core.accessPolicy }
+    accessPolicy.withLock { $0 = policy }
     if let warning = warnings.update(table) { report(warning) }
   }
 

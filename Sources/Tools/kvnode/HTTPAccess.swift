@@ -13,7 +13,8 @@ enum HTTPAccess {
   case refused(HTTPResponse, AuditRecord?)
 
   private static let challenges = [
-    ("WWW-Authenticate", #"Basic realm="kvstore""#), ("WWW-Authenticate", #"Bearer realm="kvstore""#),
+    ("WWW-Authenticate", #"Basic realm="kvstore""#),
+    ("WWW-Authenticate", #"Bearer realm="kvstore""#),
   ]
 
   init(_ request: HTTPRequest, path: String, _ policy: AccessPolicy, wallMilliseconds: UInt64) {

@@ -29,7 +29,7 @@ final class HTTPPort: Sendable {
   /// Who may use a route, together with the route's content.
   private enum Rule {
     /// Anyone gets the status. Only those who may monitor the node get the reasons.
-    case probe((NodeHealth) -> Probe)
+    case probe((KVServer.NodeHealth) -> Probe)
     /// The caller needs the role `monitor` or `admin`.
     case monitor((Node, _ isAdmin: Bool, AccessToken?) async -> HTTPResponse)
   }
@@ -150,8 +150,8 @@ final class HTTPPort: Sendable {
 /// The result of `/livez` or `/readyz`.
 private struct Probe {
   let name: String
-  let failures: [NodeHealth.Finding]
-  var warnings: [NodeHealth.Finding] = []
+  let failures: [KVServer.NodeHealth.Finding]
+  var warnings: [KVServer.NodeHealth.Finding] = []
 
   func response(hasReasons: Bool) -> HTTPResponse {
     let reasons =

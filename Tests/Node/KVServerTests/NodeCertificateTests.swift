@@ -1,4 +1,5 @@
 import Foundation
+import KVAccess
 import KVBase
 import KVCertificates
 import KVClient
@@ -103,7 +104,7 @@ import Testing
       configuration, log: { line in lines.withLock { $0.append(line) } },
       onStop: { _ in signal.finish() })
     func count(_ text: String) -> Int { lines.withLock { $0.count { $0.contains(text) } } }
-    #expect(try LiveNode.wait { server.accessTable?.isEnabled == true })
+    #expect(try LiveNode.wait { server.accessPolicy.enforcement == .on })
     let port = String(try #require(HostPort(parsing: server.address)).port, radix: 16).uppercased()
     let sockets = try String(contentsOfFile: "/proc/self/net/udp", encoding: .utf8)
     #expect(!sockets.contains("0100007F:\(port) "))

@@ -43,5 +43,7 @@ import Testing
 }
 
 extension ClusterOverview {
-  fileprivate func json() async -> [UInt8] { await json(security: Client.Security(), isAdmin: true) }
+  fileprivate func json() async -> [UInt8] {
+    await json(security: Client.Security(), isAdmin: true)
+  }
 }
