@@ -72,7 +72,8 @@ enum CertificateCommands {
     flags: [lifetimeFlag, replaceFlag],
     notes: [
       "The certificate is accepted only while the cluster has a user with this name: see 'kvctl"
-        + " user add'. Exits with 4 if the user already has a certificate, unless --replace is given."
+        + " user add'. Exits with 4 if the user already has a certificate, unless --replace is"
+        + " given."
     ]
   ) { context, report in
     let (name, lifetime) = (context.positional(1) ?? "", try lifetime(context, lifetimeFlag))
