@@ -59,6 +59,14 @@ import Testing
 }
 
 @Suite struct RestoredUsersTests {
+  @Test func aRestoredUserDoesNotGetAWiderRoleOfTheSameName() throws {
+    var (source, target) = (AccessTable(), AccessTable.secure)
+    source.users = [User(name: "shop", roles: ["staff", Role.monitor])]
+    source.roles = [Role(name: "staff", grants: [Grant(.read, .default)])]
+    target.roles = [Role(name: "staff", grants: [Grant(.write, nil)])]
+    #expect(try #require(target.merged(with: source)).user("shop")?.roles == [Role.monitor])
+  }
+
   /// The second run has `--keep-tokens`, which comes too late.
   @Test func aResumedRestoreReportsTheSameUsers() throws {
     func token(_ byte: UInt8) -> TokenRecord {
