@@ -101,7 +101,7 @@ package struct AccessGate: Sendable {
   }
 
   /// A client that has only lost some permissions is dismissed too. Its waiting reads were
-  /// authorized earlier, and the client can make them wait for as long as it likes.
+  /// authorized earlier, and the client can delay them by not consuming its replies.
   private mutating func evaluateClients(now: Now, _ outputs: inout NodeOutputs) {
     nextExpiry = .max
     for connection in clients.keys.sorted() {

@@ -103,6 +103,7 @@ import Testing
     ),
     ("mutate", Request(.mutate(put, encoded: bytes { put.encode(into: &$0) }))),
     ("map", Request(.map)), ("status", Request(.status)), ("health", Request(.health)),
+    ("access", Request(.access(.everyone))),
     ("compact", Request(.compact(id: 9))), ("upgrade", Request(.upgrade(.hold))),
     (
       "repair",
@@ -183,7 +184,7 @@ import Testing
     #expect(Consistency.allCases.map(\.rawValue) == [1, 2, 3, 4, 5, 6])
     #expect(Receipt.Served.allCases.map(\.rawValue) == [1, 2, 3, 4, 5])
     #expect(StatusCode.allCases.map(\.rawValue) == [UInt8](0...16))
-    #expect(Reason.allCases.map(\.rawValue) == [UInt8](0...16))
+    #expect(Reason.allCases.map(\.rawValue) == [UInt8](0...17))
   }
 
   // MARK: Replies
@@ -223,6 +224,12 @@ import Testing
     (
       "upgrade",
       .upgrade(UpgradeReport(clusterVersion: 2, appliedVersion: 1, newestVersion: 3, isHeld: true))
+    ),
+    (
+      "access",
+      .access(
+        AccessReport(
+          epoch: Epoch(4), mode: .require, caller: "alice", table: AccessGoldenBytesTests.table))
     ),
     ("verify-running", .verify(.running(after: LogIndex(77)))),
     ("verify-done", .verify(.done(comparison))),

@@ -41,6 +41,8 @@ import Testing
       + Self.samples("conflict", ConflictPolicy.allCases)
       + Self.samples("quorum-level", QuorumLevel.allCases)
       + Self.samples("mutation", KeyMutation.Kind.allCases)
+      + Self.samples("tls", TLSMode.allCases)
+      + Self.samples("access", AccessQuery.allCases)
     let problems = try GoldenBytes.problems(
       "numbers", version: 1, samples)
     #expect(problems.isEmpty, "\(problems.joined(separator: "\n"))")

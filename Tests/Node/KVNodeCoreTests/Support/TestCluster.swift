@@ -188,6 +188,14 @@ final class TestCluster {
     try deliver()
   }
 
+  /// The nodes that present a certificate other than their own, by position.
+  var certificates: [Int: CertificateSubject] = [:]
+
+  private func channel(to at: Int) -> ChannelSecurity {
+    ChannelSecurity(
+      isEncrypted: true, subject: certificates[at] ?? .node(nodes[at].configuration.node))
+  }
+
   private func carryOut(_ order: NodeOutputs.ConnectionAction, of from: Int) throws {
     switch order {
     case .open(let connection, let address):
@@ -204,6 +212,10 @@ final class TestCluster {
       }
       let acceptor = transports.open(from: .init(node: from, connection: connection), to: to)
       try nodes[to].give(.accepted(acceptor.connection, from: "n\(from + 1)"), now)
+      if [.prefer, .require].contains(nodes[from].configuration.security.mode) {
+        nodes[to].step(.secured(acceptor.connection, channel(to: from)), now)
+        nodes[from].step(.secured(connection, channel(to: to)), now)
+      }
       try nodes[from].give(.opened(connection), now)
     case .close(let connection), .closeWhenSent(let connection):
       // What was sent before has been delivered.

@@ -67,6 +67,8 @@ final class TestNode {
   var congested: [ConnectionID] = []
   /// Where it has sent GOAWAY.
   var sentAway: [ConnectionID] = []
+  var goaways: [ConnectionID: Goaway] = [:]
+  var closed: Set<ConnectionID> = []
   var fatal: String?
   var warnings: [String] = []
   var errors: [String] = []
@@ -250,7 +252,10 @@ extension TestNode: NodeIO {
   func submit(_ job: BackgroundJob) { jobs.append(job) }
 
   func send(_ frame: NodeOutputs.LinkFrame) {
-    if frame.type == .goaway { sentAway.append(frame.connection) }
+    if frame.type == .goaway {
+      sentAway.append(frame.connection)
+      goaways[frame.connection] = try? Goaway(decoding: frame.payload)
+    }
     frames.append(
       (frame.connection, Frame(type: frame.type, stream: frame.stream, payload: frame.payload)))
   }
@@ -263,6 +268,7 @@ extension TestNode: NodeIO {
 
   /// Records the reply as a client would decode it.
   func send(_ reply: Reply, to caller: Caller) -> Bool {
+    guard !closed.contains(caller.connection) else { return false }
     var writer = ByteWriter()
     reply.encode(into: &writer)
     do { replies.append((caller.stream, try Reply(decoding: writer.take()))) } catch {
@@ -275,6 +281,10 @@ extension TestNode: NodeIO {
 
   func execute(_ action: NodeOutputs.ConnectionAction) -> Bool {
     connections.append(action)
+    switch action {
+    case .open: break
+    case .close(let connection), .closeWhenSent(let connection): closed.insert(connection)
+    }
     return true
   }
 

@@ -1,0 +1,64 @@
+import GoldenBytes
+import KVBase
+import KVCommand
+import KVWire
+import Testing
+
+/// The bytes of tokens, access commands and the stored access table.
+@Suite struct AccessGoldenBytesTests {
+  private static let token = TokenRecord(hash: Bytes(Array(1...32)), expiresMilliseconds: 258)
+  private static let grants = [Grant(.read, KeyspaceID(2), prefix: "p"), Grant(.write, nil)]
+
+  private static var user: User {
+    var user = User(name: "alice", roles: ["app"], tokens: [token])
+    (user.grants, user.requestsPerSecond, user.tokens[0].isDisabled) = (grants, 100, true)
+    return user
+  }
+
+  static var table: AccessTable {
+    var table = AccessTable.secure
+    table.users.append(user)
+    table.roles = [Role(name: "app", grants: grants)]
+    return table
+  }
+
+  private static let commands: [(name: String, command: AccessCommand)] = [
+    ("set-enabled", .setEnabled(true)), ("add-user", .addUser(user)),
+    ("remove-user", .removeUser("alice")), ("add-token", .addToken(user: "alice", token)),
+    ("revoke-token", .revokeToken(user: "alice", id: token.id)), ("add-role", .addRole("app")),
+    ("remove-role", .removeRole("app")), ("assign-role", .assignRole(user: "alice", role: "app")),
+    ("unassign-role", .unassignRole(user: "alice", role: "app")), ("grant", .grant("app", grants)),
+    ("revoke", .revoke("app", grants)), ("limit-rate", .limitRate(user: "alice", 100)),
+  ]
+
+  @Test func theAdditionsHaveTheirGoldenBytes() throws {
+    var samples: [(name: String, bytes: String)] = []
+    func sample(_ name: String, _ write: (inout ByteWriter) -> Void) -> Bytes {
+      var writer = ByteWriter()
+      write(&writer)
+      let bytes = writer.take()
+      samples.append((name, bytes.hexadecimal))
+      return bytes
+    }
+    var hello = Hello(
+      role: .client, clusterID: 0, creationDigest: 0, node: NodeID(0), directoryID: 0,
+      isEmptyNode: false, software: "kvctl 1")
+    (hello.highestVersion, hello.token) = (8, AccessToken("kvt_00"))
+    #expect(try Hello(decoding: sample("hello-with-a-token", hello.encode)) == hello)
+    #expect(!"\(hello)".contains("kvt_"))
+    for (name, change) in Self.commands {
+      let command = Command(session: .none, body: .meta(.access(change)))
+      #expect(try Command(decoding: sample(name, command.encode)) == command)
+    }
+    var map = ClusterMap.empty
+    (map.version, map.access) = (.second, Self.table)
+    var reader = ByteReader(sample("map-with-a-table", map.encode))
+    #expect(try ClusterMap(from: &reader) == map)
+    for refusal in AccessRefusal.allCases {
+      reader = ByteReader(sample("refused.\(refusal)", CommandResult.accessRefused(refusal).encode))
+      #expect(try CommandResult(from: &reader) == .accessRefused(refusal))
+    }
+    let problems = try GoldenBytes.problems("access", version: 8, samples)
+    #expect(problems.isEmpty, "\(problems.joined(separator: "\n"))")
+  }
+}

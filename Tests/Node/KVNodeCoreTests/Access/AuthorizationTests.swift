@@ -1,0 +1,230 @@
+import KVBase
+import KVCommand
+import KVNodeContract
+import KVNodeCore
+import KVSaga
+import KVWire
+import Testing
+
+@testable import KVAccess
+
+/// Every method and every kind of command, sent by every kind of caller.
+@Suite struct AuthorizationTests {
+  /// What a request needs. All keys in the samples start with `a/`.
+  private enum Need { case user, read, write, readAndWrite, monitor, admin, leader }
+
+  private static func scan(
+    _ keyspace: KeyspaceID = .default, _ from: Bytes, _ to: Bytes?, descending: Bool = false
+  ) -> ReadCommand {
+    .scan(
+      ScanCommand(
+        keyspace: keyspace, from: from, to: to, descending: descending, keysOnly: false, limit: 9))
+  }
+
+  private static func mutate(_ body: CommandBody) -> Request {
+    var writer = ByteWriter()
+    let command = Command(session: .none, body: body)
+    command.encode(into: &writer)
+    return Request(.mutate(command, encoded: writer.take()), group: GroupID(1))
+  }
+
+  private static func saga(_ id: Bytes, _ keys: [Bytes]) -> CommandBody {
+    let steps = keys.map { SagaOperation(.default, $0, .put(value: "v"), role: .compensatable) }
+    let plan = SagaPlan(createdMilliseconds: 1_700_000_000_000, title: "", steps: steps)
+    return .mutate(keyspace: .sagas, key: id, .put(value: SagaRequest.start(plan).encoded))
+  }
+
+  private static var commands: [(Need, CommandBody)] {
+    let (absent, member) = (
+      NodeID(9), MemberRecord(node: NodeID(1), directoryID: 0, address: "a:1")
+    )
+    let mutations: [(Need, KeyMutation)] = [
+      (.write, .put(value: "1")), (.write, .delete()),
+      (.readAndWrite, .put(value: "1", condition: .ifValue("guess"))),
+      (.readAndWrite, .delete(condition: .ifPresent)), (.readAndWrite, .add(delta: 0)),
+      (.readAndWrite, .append(suffix: "")),
+    ]
+    let administrative: [MetaCommand] = [
+      .createKeyspace(name: "new", mode: .cp), .dropKeyspace(name: "new"), .addMember(member),
+      .removeMember(absent), .replaceMember(absent, directoryID: 1), .drainMember(absent),
+      .undrainMember(absent), .preferLeaders([]), .pauseMoves(false), .abortMoves,
+      .limitMoves(atOnce: 0, bytesPerSecond: 0), .access(.addRole("new")),
+    ]
+    let internalMeta: [MetaCommand] = [
+      .registerMember(member), .abortMove(.meta, number: 1), .deleteMember(absent),
+      .move(.meta, voters: [absent], learners: []), .advanceMove(.meta, number: 1, to: .joint),
+      .completeMove(.meta, number: 1), .bootstrap(.empty),
+    ]
+    let internalBodies: [CommandBody] = [
+      .dropKeyspaceRecords(.default), .expireSessions(createdThroughMilliseconds: 1), .saga("x"),
+      .version(.second), .digestState, .backupHold(attempt: 1), .backupRelease(attempt: 1),
+      .restore(RestoreEntry(Epoch(1), .lock)),
+    ]
+    let abort = SagaRequest.command(.abort).encoded
+    var all: [(Need, CommandBody)] = [
+      (.user, .endSession), (.readAndWrite, saga("s", ["a/1", "a/2"])),
+      (.admin, saga("t", ["a/1", "c/1"])),
+      (.admin, .mutate(keyspace: .sagas, key: "s", .put(value: abort))),
+      (.admin, .mutate(keyspace: .sagas, key: "s", .delete())),
+      (.admin, .mutate(keyspace: .sagaState, key: "a/1", .put(value: "1"))),
+    ]
+    all += mutations.map { ($0, .mutate(keyspace: .default, key: "a/k", $1)) }
+    all += administrative.map { (.admin, .meta($0)) }
+    all += (internalMeta.map(CommandBody.meta) + internalBodies).map { (.leader, $0) }
+    return all
+  }
+
+  private static var samples: [(need: Need, request: Request)] {
+    let reads: [(Need, ReadCommand)] = [
+      (.read, .get(keyspace: .default, key: "a/k")), (.admin, .get(keyspace: .default, key: "a")),
+      (.read, .multiGet(keyspace: .default, keys: ["a/1", "a/2"])),
+      (.admin, .multiGet(keyspace: .default, keys: ["a/1", "c/1"])),
+      (.read, scan(.default, "a/", "a0")), (.read, scan(.default, "a/", "a/m", descending: true)),
+      (.admin, scan(.default, "a/", nil)), (.admin, scan(.default, "", "a0", descending: true)),
+      (.user, .get(keyspace: .sagas, key: "absent")), (.admin, scan(.sagas, "a/", "a0")),
+      (.admin, .get(keyspace: .sagaState, key: "a/k")),
+      (.admin, .get(keyspace: .system, key: "a/k")),
+    ]
+    var bodies: [(Need, Request.Body)] = [
+      (.user, .map), (.user, .access(.caller)), (.admin, .access(.everyone)), (.monitor, .status),
+      (.monitor, .health), (.monitor, .upgrade(.report)), (.admin, .upgrade(.hold)),
+      (.admin, .upgrade(.release)), (.admin, .verify), (.admin, .compact(id: 1)),
+      (.admin, .repair(RepairCommand(keyspace: .default, after: nil, isDryRun: true))),
+      (.admin, .backup(BackupRequest(attempt: 1, .read(GroupID(1), .cp, from: nil)))),
+      (.admin, .restore(.entry(RestoreEntry(Epoch(1), .lock)))),
+    ]
+    for (need, read) in reads { bodies += [(need, .read(read)), (need, .read(.pending(read)))] }
+    return bodies.map { ($0, Request($1, group: GroupID(1))) } + commands.map { ($0, mutate($1)) }
+  }
+
+  @Test func theTableHasEveryMethodAndEveryKindOfCommand() {
+    #expect(Set(Self.samples.map(\.request.method)) == Set(KVWire.Method.allCases))
+    var sampled: Set<UInt8> = []
+    for case .mutate(_, let encoded) in Self.samples.map(\.request.body) {
+      sampled.insert(encoded[1])
+    }
+    for kind in UInt8.min...UInt8.max {
+      var isKnown = true
+      do throws(WireError) {
+        _ = try Command(decoding: Bytes([1, kind] + [UInt8](repeating: 0, count: 32)))
+      } catch {
+        isKnown = error != .unknownValue(what: "command kind", value: UInt64(kind))
+      }
+      #expect(isKnown == sampled.contains(kind), "kind \(kind)")
+    }
+  }
+
+  @Test func eachUserMaySendExactlyThePermittedRequests() throws {
+    let cluster = try TestCluster.secured()
+    let admin = try cluster.admin()
+    let (read, write) = (Grant(.read, .default, prefix: "a/"), Grant(.write, nil, prefix: "a/"))
+    try admin.addUser("reader", read)
+    try admin.addUser("writer", write)
+    try admin.change(.addRole("app"), .grant("app", [Grant(.read, nil, prefix: "a/"), write]))
+    try admin.addUser("both", roles: ["app"])
+    try admin.addUser("other", Grant(.read, nil, prefix: "b/"), Grant(.write, nil, prefix: "b/"))
+    try admin.addUser("watcher", roles: [Role.monitor])
+    let everything: Set<Need> = [.read, .write, .readAndWrite, .monitor, .admin]
+    let callers: [(token: String?, certificate: String?, allowed: Set<Need>)] = [
+      ("token-reader", nil, [.read]), (nil, "reader", [.read]), ("token-reader", "admin", [.read]),
+      ("token-writer", nil, [.write]), ("token-both", nil, [.read, .write, .readAndWrite]),
+      ("token-other", nil, []), ("token-watcher", nil, [.monitor]), (nil, "admin", everything),
+      (nil, "kvnode-7", everything),
+    ]
+    for (token, certificate, allowed) in callers {
+      let client = try TestConnection(cluster, token: token, certificate: certificate)
+      for (need, request) in Self.samples {
+        let failure = try #require(try client.ask(request), "\(request.body)").refusal
+        let isDenied = failure?.code == .permissionDenied && failure?.notStarted == true
+        #expect(
+          isDenied != (need == .user || allowed.contains(need)),
+          "\(token ?? certificate ?? ""): \(request.body)")
+      }
+    }
+  }
+
+  @Test func noRequestIsServedWithoutValidCredentials() throws {
+    let cluster = try TestCluster.secured()
+    var disabled = TestConnection.record("disabled")
+    disabled.isDisabled = true
+    let revoked = TestConnection.record("revoked")
+    let tokens = [revoked, disabled, TestConnection.record("expired", expires: 1)]
+    let admin = try cluster.admin()
+    try admin.change(.addUser(User(name: "root", roles: [Role.admin], tokens: tokens)))
+    let earlier = try TestConnection(cluster, token: "revoked")
+    try admin.change(.revokeToken(user: "root", id: revoked.id))
+    let credentials: [(token: String?, certificate: String?, message: String)] = [
+      (nil, nil, "authentication required"), ("revoked", nil, "revoked"),
+      ("revoked", "admin", "revoked"), ("expired", nil, "expired"), ("disabled", nil, "disabled"),
+      (nil, "stranger", "does not exist"), (nil, "kvnode-01", "does not exist"),
+    ]
+    for (token, certificate, message) in credentials {
+      let client = try TestConnection(cluster, token: token, certificate: certificate)
+      #expect(client.goaway?.reason == .unauthenticated && client.isClosed)
+      #expect(client.goaway?.message.contains(message) == true)
+      #expect(!cluster.nodes[0].frames.contains { $0.frame.type == .hello && $0.0 == client.id })
+      #expect(cluster.nodes[0].core.map(visibleTo: client.id) == .empty)
+      for (_, request) in Self.samples { #expect(try client.ask(request) == nil) }
+    }
+    for (stream, sample) in Self.samples.enumerated() {
+      #expect(try earlier.ask(sample.request)?.refusal?.code == .unauthenticated)
+      let caller = Caller(connection: ConnectionID(77), stream: UInt32(stream))
+      try cluster.nodes[0].give(.request(sample.request, from: caller), cluster.now)
+      #expect(cluster.nodes[0].replies.last?.reply.refusal?.code == .unauthenticated)
+    }
+  }
+
+  @Test func aScanIsPermittedExactlyIfAllItsKeysHaveThePrefix() {
+    let letters: [UInt8] = [0, 1, 2, 254, 255]
+    let short = [[]] + letters.map { [$0] } + letters.flatMap { a in letters.map { [a, $0] } }
+    let keys = (short + short.map { $0 + [0] } + short.map { $0 + [3] }).map { Bytes($0) }
+    for prefix in [[], [1], [255], [1, 255], [255, 255], [1, 1], [254]].map({ Bytes($0) }) {
+      let permissions = Permissions(grants: [Grant(.read, nil, prefix: prefix)])
+      for from in short.map({ Bytes($0) }) {
+        for to in short.map({ Bytes($0) }).filter({ $0 > from }) as [Bytes?] + [nil] {
+          let inRange = keys.lazy.filter { key in key >= from && to.map { key < $0 } ?? true }
+          #expect(
+            permissions.permits(Request(.read(Self.scan(.default, from, to))))
+              == inRange.allSatisfy { $0.hasPrefix(prefix) },
+            "\(prefix): \(from) to \(to ?? "the end")")
+        }
+      }
+    }
+  }
+
+  @Test func aSagaRecordNeedsReadPermissionOnAllItsKeys() throws {
+    let cluster = try TestCluster.secured()
+    let admin = try cluster.admin()
+    try admin.addUser("all", Grant(.read, nil))
+    try admin.addUser("part", Grant(.read, nil, prefix: "a/"), Grant(.write, nil, prefix: "a/"))
+    _ = try admin.ask(cluster.mutation(Self.saga("s", ["a/1", "c/1"])))
+    let (all, part) = (
+      try TestConnection(cluster, token: "token-all"),
+      try TestConnection(cluster, token: "token-part")
+    )
+    // Repeating the start under the same ID does not replace the saga.
+    let repeated = try part.result(cluster.mutation(Self.saga("s", ["a/1"])))
+    if case .sagaRefused? = repeated {} else { Issue.record("the saga's ID was taken over") }
+    let get = ReadCommand.get(keyspace: .sagas, key: "s")
+    for read in [get, .pending(get), .multiGet(keyspace: .sagas, keys: ["absent", "s"])] {
+      #expect(try #require(try all.ask(Request(.read(read)))).refusal == nil)
+      #expect(try part.ask(Request(.read(read)))?.refusal?.code == .permissionDenied)
+    }
+  }
+
+  @Test func onlyAnAdminLearnsOfOtherUsers() throws {
+    let cluster = try TestCluster.secured()
+    let admin = try cluster.admin()
+    try admin.change(.addRole("app"), .addRole("unused"))
+    try admin.addUser("alice", roles: ["app"])
+    let alice = try TestConnection(cluster, token: "token-alice")
+    guard case .access(let own)? = try alice.ask(Request(.access(.caller))),
+      case .access(let all)? = try admin.ask(Request(.access(.everyone))),
+      case .map(let view)? = try admin.ask(Request(.map))
+    else { throw Refusals.cancelled }
+    #expect(own.caller == "alice" && own.mode == .require && own.epoch == view.map.epoch)
+    #expect(own.table.users.map(\.name) == ["alice"] && own.table.roles.map(\.name) == ["app"])
+    #expect(all.table == cluster.nodes[0].core.map.access)
+    #expect(view.map.access.isEmpty)
+  }
+}
