@@ -10,7 +10,8 @@ enum Callers {
   /// Names that the language or its library calls: requirements of protocols that are not ours.
   private static let calledByTheLibrary: Set<Name> = Set(
     [
-      "description", "debugDescription", "errorDescription", "hash", "next", "makeIterator",
+      "description", "debugDescription", "errorDescription", "customMirror", "hash", "next",
+      "makeIterator",
       "startIndex", "endIndex", "index", "enqueue", "unownedExecutor", "checkIsolated",
       "isIsolatingCurrentContext", "rawValue", "allCases", "main", "callAsFunction", "Element",
       "Index", "distance", "id",

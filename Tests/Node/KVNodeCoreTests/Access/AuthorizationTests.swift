@@ -10,7 +10,7 @@ import Testing
 
 /// Every method and every kind of command, sent by every kind of caller.
 @Suite struct AuthorizationTests {
-  /// What a request needs. All keys in the samples start with `a/`.
+  /// The permission that a request needs. All keys in the samples start with `a/`.
   private enum Need { case user, read, write, readAndWrite, monitor, admin, leader }
 
   private static func scan(

@@ -1,3 +1,4 @@
+import KVAccess
 import KVBase
 import KVCommand
 import KVWire
@@ -87,8 +88,10 @@ import Testing
     links.inbound.accepted(connection, from: "test", now: .zero)
     let frame = Frame(type: .hello, stream: 0, payload: writer.take())
     _ = links.receive(frame, inbound: connection, now: .zero, &inputs, &outputs)
+    var gate = AccessGate(Self.own, map: before.map, holdsPartitions: true)
     _ = links.validate(
-      old, on: connection, &before, Participation(waitsForPeers: false), mapAsOf: nil, now: .zero,
+      old, on: connection, &gate, &before, Participation(waitsForPeers: false), mapAsOf: nil,
+      now: Now(instant: .zero, wallMilliseconds: 0),
       &outputs)
     #expect(links.inbound.directoryIDs(of: NodeID(3)) == [3000])
     _ = links.closeIfExcluded(

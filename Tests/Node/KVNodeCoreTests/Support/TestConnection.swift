@@ -11,7 +11,7 @@ struct TestConnection {
   let node: Int
   let id: ConnectionID
 
-  /// Stands in for SHA-256, which the core gets from its driver.
+  /// A fake for SHA-256, which the core gets from its driver.
   @Sendable static func hash(_ bytes: Bytes) -> Bytes {
     var writer = ByteWriter()
     writer.append(XXH3.hash(bytes))
