@@ -184,6 +184,9 @@ class SecureCluster(Cluster):
         with closing(self.http(node, user)) as connection:
             return get(connection, path, user.token)
 
+    def await_status(self, node: int, user: Credentials, status: int) -> None:
+        seconds_until(lambda: self.fetch(node, "/", user)[0] == status, f"status {status}")
+
     def metric(self, node: int, name: str, user: Credentials) -> float:
         status, page = self.fetch(node, "/metrics", user)
         match = re.search(f"^{name} (.+)", page, re.MULTILINE)
