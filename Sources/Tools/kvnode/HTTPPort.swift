@@ -26,7 +26,7 @@ final class HTTPPort: Sendable {
     }
   }
 
-  /// Who may use a route, together with the route's content.
+  /// The authorization that a route needs, together with its content.
   private enum Rule {
     /// Anyone gets the status. Only those who may monitor the node get the reasons.
     case probe((KVServer.NodeHealth) -> Probe)
