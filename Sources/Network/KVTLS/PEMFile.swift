@@ -3,7 +3,7 @@ internal import Glibc
 
 /// The blocks of a PEM file. Text around the blocks, indentation, any line ending, byte-order marks
 /// and UTF-16 are accepted.
-struct PEMFile {
+package struct PEMFile {
   private struct Block {
     let label: String
     var text: String
@@ -13,7 +13,7 @@ struct PEMFile {
   let name: String
   private var blocks: [Block] = []
 
-  init(role: String, path: String) throws(TLSError) {
+  package init(role: String, path: String) throws(TLSError) {
     name = "the \(role) file \(path)"
     // PEM is ASCII, so dropping other bytes removes byte-order marks and decodes UTF-16.
     let bytes = try Self.contents(of: path, name: name).filter { (1..<0x80).contains($0) }
@@ -71,7 +71,7 @@ struct PEMFile {
   }
 
   /// Returns all certificates in file order. There is at least one.
-  func certificates() throws(TLSError) -> [X509Certificate] {
+  package func certificates() throws(TLSError) -> [X509Certificate] {
     var found: [X509Certificate] = []
     for block in blocks where block.label.hasSuffix("CERTIFICATE") {
       let raw = try unsafe parse(block) { unsafe PEM_read_bio_X509_AUX($0, nil, Self.refuse, nil) }
@@ -82,7 +82,7 @@ struct PEMFile {
   }
 
   /// Returns the first private key, which the caller must free.
-  func privateKey() throws(TLSError) -> OpaquePointer {
+  package func privateKey() throws(TLSError) -> OpaquePointer {
     guard let block = blocks.first(where: { $0.label.hasSuffix("PRIVATE KEY") }) else {
       throw missing("private key", converter: "pkey")
     }

@@ -4,10 +4,10 @@ internal import Glibc
 /// A reference to a parsed certificate. Descriptions contain only printable ASCII, because a peer
 /// chooses their content.
 @safe
-final class X509Certificate {
-  let raw: OpaquePointer
+package final class X509Certificate {
+  package let raw: OpaquePointer
 
-  init(owning raw: OpaquePointer) { unsafe self.raw = raw }
+  package init(owning raw: OpaquePointer) { unsafe self.raw = raw }
 
   convenience init?(retaining raw: OpaquePointer?) {
     guard let raw = unsafe raw, unsafe X509_up_ref(raw) == 1 else { return nil }
@@ -18,8 +18,12 @@ final class X509Certificate {
 
   /// The subject's common name. `nil` if it has none or several, or if the name is empty or is not
   /// printable ASCII. Swift's `==` treats some other characters as ASCII, such as U+212A as `K`.
-  var commonName: String? {
-    let name = unsafe X509_get_subject_name(raw)
+  package var commonName: String? { unsafe Self.commonName(in: X509_get_subject_name(raw)) }
+
+  /// The issuer's common name, by the same rules.
+  package var issuerName: String? { unsafe Self.commonName(in: X509_get_issuer_name(raw)) }
+
+  private static func commonName(in name: OpaquePointer?) -> String? {
     let index = unsafe X509_NAME_get_index_by_NID(name, NID_commonName, -1)
     guard index >= 0, unsafe X509_NAME_get_index_by_NID(name, NID_commonName, index) < 0 else {
       return nil
@@ -35,14 +39,14 @@ final class X509Certificate {
   }
 
   /// The end of the validity period in wall-clock milliseconds, or 0 if it is malformed.
-  var expiry: UInt64 {
+  package var expiry: UInt64 {
     var time = unsafe tm()
     guard unsafe ASN1_TIME_to_tm(X509_get0_notAfter(raw), &time) == 1 else { return 0 }
     return UInt64(max(0, unsafe timegm(&time))) * 1000
   }
 
-  var subject: String { unsafe Self.describe(name: X509_get_subject_name(raw)) }
-  var issuer: String { unsafe Self.describe(name: X509_get_issuer_name(raw)) }
+  package var subject: String { unsafe Self.describe(name: X509_get_subject_name(raw)) }
+  package var issuer: String { unsafe Self.describe(name: X509_get_issuer_name(raw)) }
   var notBefore: String { unsafe Self.describe(time: X509_get0_notBefore(raw)) }
   var notAfter: String { unsafe Self.describe(time: X509_get0_notAfter(raw)) }
 

@@ -2,6 +2,7 @@ internal import Glibc
 package import KVBase
 internal import KVCommand
 internal import KVFiles
+internal import KVTLS
 
 /// A cluster's certificate authority, kept in a directory with the certificates that it issued.
 ///
@@ -25,7 +26,7 @@ package struct CertificateDirectory {
 
   /// Opens an existing directory.
   package init(_ path: String) throws(CertificateError) {
-    guard Files.exists(path) || errno != ENOENT else {
+    guard !Self.isMissing(path) else {
       throw CertificateError(
         .notFound, "no such directory: \(path); create a CA there with 'kvctl certs init'")
     }
@@ -184,39 +185,44 @@ package struct CertificateDirectory {
     let authorities = try authorities()
     let name = "\(path)/\(StagedDirectory.authorityKey)"
     let remedy = "replace the CA with 'kvctl certs rotate-ca'"
-    guard let text = try read(StagedDirectory.authorityKey) else {
+    guard !Self.isMissing(name) else {
       throw CertificateError(
         .notFound,
         "the CA key \(name) does not exist: use the directory that 'kvctl certs init' created. If"
           + " the key is lost, \(remedy)")
     }
-    guard let key = PrivateKey.decode(text) else {
-      throw CertificateError(
-        .failed, "\(name) is not an unencrypted PEM private key: restore the file, or \(remedy)")
+    let key: PrivateKey
+    do { key = try PrivateKey.read(name) } catch {
+      throw CertificateError(.failed, "\(error). If the key is lost, \(remedy)")
     }
     guard let certificate = authorities.first(where: { $0.matches(key) }) else {
       throw CertificateError(
         .failed, "key mismatch: \(name) belongs to no CA in ca.crt; restore the files, or \(remedy)"
       )
     }
-    guard certificate.expiry > time(nil) else {
-      throw CertificateError(.conflict, "the CA '\(certificate.commonName)' has expired: \(remedy)")
+    guard certificate.expirySeconds > time(nil) else {
+      throw CertificateError(.conflict, "the CA '\(certificate.subject)' has expired: \(remedy)")
     }
     return KeyPair(certificate: certificate, key: key)
   }
 
-  private func authorities() throws(CertificateError) -> [Certificate] {
+  private func authorities() throws(CertificateError) -> [X509Certificate] {
     try certificates(in: StagedDirectory.authority)
   }
 
   private func issued() throws(CertificateError)
-    -> [(subject: CertificateSubject, certificate: Certificate)]
+    -> [(subject: CertificateSubject, certificate: X509Certificate)]
   {
-    var found: [(subject: CertificateSubject, certificate: Certificate)] = []
+    var found: [(subject: CertificateSubject, certificate: X509Certificate)] = []
     for name in try names() where name.hasSuffix(".crt") {
       guard name.hasPrefix("node-") || name.hasPrefix("user-") else { continue }
       let certificate = try certificates(in: name)[0]
-      let subject = CertificateSubject(commonName: certificate.commonName)
+      guard let subject = certificate.commonName.map(CertificateSubject.init(commonName:)) else {
+        throw CertificateError(
+          .failed,
+          "\(path)/\(name) has no single common name, so no node accepts it: move it out of the"
+            + " directory")
+      }
       guard name == "\(subject.fileStem).crt" else {
         throw CertificateError(
           .failed,
@@ -229,25 +235,21 @@ package struct CertificateDirectory {
   }
 
   /// Returns at least one certificate.
-  private func certificates(in name: String) throws(CertificateError) -> [Certificate] {
-    guard let text = try read(name) else {
+  private func certificates(in name: String) throws(CertificateError) -> [X509Certificate] {
+    guard !Self.isMissing("\(path)/\(name)") else {
       throw CertificateError(
         .notFound, "\(path)/\(name) does not exist: use a directory from 'kvctl certs init'")
     }
-    guard let found = Certificate.decode(text) else {
-      throw CertificateError(
-        .failed, "\(path)/\(name) is not a valid PEM certificate: restore the file from a copy")
+    do { return try PEMFile(role: "certificate", path: "\(path)/\(name)").certificates() } catch {
+      throw CertificateError(.failed, error.description)
     }
-    return found
   }
 
   private func names() throws(CertificateError) -> [String] {
     try CertificateError.translating { () throws(StorageError) in try Files.names(in: path) }
   }
 
-  private func read(_ name: String) throws(CertificateError) -> [UInt8]? {
-    try CertificateError.translating { () throws(StorageError) in try files.read(name) }
-  }
+  private static func isMissing(_ path: String) -> Bool { !Files.exists(path) && errno == ENOENT }
 }
 
 extension CertificateSubject {

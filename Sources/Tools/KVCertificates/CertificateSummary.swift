@@ -1,4 +1,5 @@
 package import KVCommand
+internal import KVTLS
 
 /// The description of one certificate in a directory.
 package struct CertificateSummary: Sendable {
@@ -13,12 +14,12 @@ package struct CertificateSummary: Sendable {
   /// In seconds since 1970.
   package let expiry: Int
 
-  init(_ certificate: Certificate, of subject: CertificateSubject?) {
+  init(_ certificate: X509Certificate, of subject: CertificateSubject?) {
     name = subject?.fileStem ?? "ca"
     self.subject = subject
-    commonName = certificate.commonName
-    issuer = certificate.issuerName
+    commonName = certificate.commonName ?? certificate.subject
+    issuer = certificate.issuerName ?? certificate.issuer
     hosts = certificate.hosts
-    expiry = certificate.expiry
+    expiry = certificate.expirySeconds
   }
 }

@@ -6,7 +6,7 @@ internal import KVTLS
 
 /// A certificate with its private key. The extensions follow the profile of RFC 5280, section 4.2.
 struct KeyPair {
-  let certificate: Certificate
+  let certificate: X509Certificate
   let key: PrivateKey
 
   /// Certificates start this early, so that a machine with a slow clock accepts them at once.
@@ -41,7 +41,7 @@ struct KeyPair {
     case .user: extensions.append((NID_ext_key_usage, "clientAuth"))
     }
     return try Self.create(
-      subject.commonName, expiry: min(Self.expiry(after: lifetime), certificate.expiry),
+      subject.commonName, expiry: min(Self.expiry(after: lifetime), certificate.expirySeconds),
       issuer: self, extensions: extensions)
   }
 
@@ -55,7 +55,7 @@ struct KeyPair {
     let problem = "cannot create the certificate of '\(commonName)'"
     let key = try PrivateKey.generate()
     guard let handle = unsafe X509_new() else { throw .openSSL(problem) }
-    let pair = KeyPair(certificate: unsafe Certificate(owning: handle), key: key)
+    let pair = KeyPair(certificate: unsafe X509Certificate(owning: handle), key: key)
     let issuer = issuer ?? pair
     defer { withExtendedLifetime(issuer) {} }
     // The fixed high bits give every serial number the same length.
@@ -66,13 +66,13 @@ struct KeyPair {
       unsafe ASN1_STRING_set(X509_get_serialNumber(handle), serial, Int32(serial.count)) == 1,
       unsafe X509_NAME_add_entry_by_NID(
         X509_get_subject_name(handle), NID_commonName, MBSTRING_UTF8, commonName, -1, -1, 0) == 1,
-      unsafe X509_set_issuer_name(handle, X509_get_subject_name(issuer.certificate.handle)) == 1,
+      unsafe X509_set_issuer_name(handle, X509_get_subject_name(issuer.certificate.raw)) == 1,
       unsafe ASN1_TIME_set(X509_getm_notBefore(handle), start) != nil,
       unsafe ASN1_TIME_set(X509_getm_notAfter(handle), expiry) != nil,
       unsafe X509_set_pubkey(handle, key.handle) == 1
     else { throw .openSSL(problem) }
     var context = unsafe X509V3_CTX()
-    unsafe X509V3_set_ctx(&context, issuer.certificate.handle, handle, nil, nil, 0)
+    unsafe X509V3_set_ctx(&context, issuer.certificate.raw, handle, nil, nil, 0)
     let identifiers = [
       (NID_subject_key_identifier, "hash"), (NID_authority_key_identifier, "keyid:always"),
     ]

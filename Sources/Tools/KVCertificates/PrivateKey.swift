@@ -1,4 +1,5 @@
 internal import COpenSSL
+internal import KVTLS
 
 /// A private key with its public key.
 @safe final class PrivateKey {
@@ -15,14 +16,8 @@ internal import COpenSSL
     return unsafe PrivateKey(owning: handle)
   }
 
-  /// Returns `nil` unless `text` contains an unencrypted key.
-  static func decode(_ text: [UInt8]) -> PrivateKey? {
-    unsafe PEM.decode(text) { input, passPhrase in
-      guard let handle = unsafe PEM_read_bio_PrivateKey(input, nil, nil, passPhrase) else {
-        return nil
-      }
-      return unsafe PrivateKey(owning: handle)
-    }
+  static func read(_ path: String) throws(TLSError) -> PrivateKey {
+    try unsafe PrivateKey(owning: PEMFile(role: "key", path: path).privateKey())
   }
 
   /// Returns the key as unencrypted PKCS #8.

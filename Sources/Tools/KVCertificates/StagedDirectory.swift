@@ -9,8 +9,6 @@ internal import KVFiles
 /// the next user of the directory finishes it. The order of the moves ensures that a key never lies
 /// beside a certificate that does not match it.
 final class StagedDirectory {
-  /// A larger file is refused.
-  private static let maximumFileBytes = 1 << 20
   static let authority = "ca.crt"
   static let authorityKey = "ca.key"
 
@@ -37,15 +35,6 @@ final class StagedDirectory {
     close(lock)
   }
 
-  /// Returns `nil` if the file does not exist.
-  func read(_ name: String) throws(StorageError) -> [UInt8]? {
-    let bytes = try Files.read("\(path)/\(name)", limit: Self.maximumFileBytes + 1)
-    guard bytes?.count ?? 0 <= Self.maximumFileBytes else {
-      throw .io("\(path)/\(name) is too large: the limit is \(Self.maximumFileBytes) bytes")
-    }
-    return bytes
-  }
-
   /// Creates or replaces the files. Every key must come with its certificate.
   func commit(_ files: [(name: String, content: [UInt8])]) throws(StorageError) {
     do throws(StorageError) {
@@ -62,7 +51,7 @@ final class StagedDirectory {
   }
 
   /// A replacement keeps the owner and the permissions of the old file, so that a node can still
-  /// read it. If the owner cannot be kept, a key stays private.
+  /// read it. A key never keeps access for all users, and is private if its owner cannot be kept.
   private func stage(_ name: String, _ content: [UInt8]) throws(StorageError) {
     let problem = "cannot write \(path)/\(name)"
     let file = unsafe open("\(staging)/\(name)", O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0o600)
@@ -70,7 +59,8 @@ final class StagedDirectory {
     defer { close(file) }
     var old = stat()
     if unsafe stat("\(path)/\(name)", &old) == 0, fchown(file, old.st_uid, old.st_gid) == 0 {
-      try Self.check(fchmod(file, old.st_mode & 0o666) == 0, problem)
+      let mask: mode_t = name.hasSuffix(".key") ? 0o660 : 0o666
+      try Self.check(fchmod(file, old.st_mode & mask) == 0, problem)
     } else if name.hasSuffix(".crt") {
       try Self.check(fchmod(file, 0o644) == 0, problem)
     }

@@ -39,11 +39,15 @@ import Testing
   }
 
   private func verifies(_ stem: String, _ options: String...) throws -> Bool {
+    try openssl(
+      ["verify", "-x509_strict", "-auth_level", "3", "-CAfile", "\(path)/ca.crt"] + options
+        + ["\(path)/\(stem).crt"])
+  }
+
+  private func openssl(_ arguments: [String]) throws -> Bool {
     let process = Process()
     process.executableURL = URL(filePath: "/usr/bin/openssl")
-    process.arguments =
-      ["verify", "-x509_strict", "-auth_level", "3", "-CAfile", "\(path)/ca.crt"] + options
-      + ["\(path)/\(stem).crt"]
+    process.arguments = arguments
     (process.standardOutput, process.standardError) = (FileHandle.nullDevice, FileHandle.nullDevice)
     try process.run()
     process.waitUntilExit()
@@ -98,7 +102,7 @@ import Testing
   }
 
   @Test func aRenewalKeepsHostsAndPermissionsAndChangesTheKey() throws {
-    try manager.setAttributes([.posixPermissions: 0o640], ofItemAtPath: url("node-1.key").path)
+    try manager.setAttributes([.posixPermissions: 0o646], ofItemAtPath: url("node-1.key").path)
     let (directory, before) = try (CertificateDirectory(path), contents())
     try refuses(.notFound, "node-3") { try directory.renew(["node-1", "node-3"]) }
     let renewed = try #require(try directory.renew(["node-1"], validFor: .seconds(60)).first)
@@ -142,7 +146,7 @@ import Testing
     try Data(contentsOf: url("node-1.key")).write(to: url("ca.key"))
     try refuses(.failed, "key mismatch") { try directory.add(user: "a") }
     try Data().write(to: url("ca.key"))
-    try refuses(.failed, "not an unencrypted PEM") { try directory.add(user: "a") }
+    try refuses(.failed, "no PEM private key") { try directory.add(user: "a") }
     try manager.removeItem(at: url("ca.key"))
     try refuses(.notFound, "rotate-ca") { try directory.add(user: "a") }
     #expect(try directory.list().map(\.name) == ["ca", "node-1", "node-2", "user-admin"])
@@ -157,7 +161,37 @@ import Testing
     try refuses(.failed, "certificate of 'kvnode-1'") { try directory.renew() }
     let authority = try Data(contentsOf: url("ca.crt"))
     try (authority + authority.prefix(100)).write(to: url("ca.crt"))
-    try refuses(.failed, "ca.crt is not a valid PEM") { try directory.rotateAuthority() }
+    try refuses(.failed, "ca.crt is truncated") { try directory.rotateAuthority() }
+  }
+
+  @Test func filesThatANodeAcceptsCanBeRenewed() throws {
+    for name in ["ca.crt", "ca.key", "node-1.crt"] {
+      let text = try String(contentsOf: url(name), encoding: .utf8)
+      try text.replacing("\n", with: "\r\n  ").write(
+        to: url(name), atomically: false, encoding: .utf16)
+    }
+    #expect(try load("node-1") == "kvnode-1")
+    #expect(try CertificateDirectory(path).renew(["node-1"]).map(\.commonName) == ["kvnode-1"])
+  }
+
+  @Test func aCertificateWithSeveralCommonNamesIsNotRenewed() throws {
+    #expect(
+      try openssl([
+        "req", "-x509", "-key", "\(path)/node-1.key", "-subj", "/CN=kvnode-1/CN=x", "-out",
+        "\(path)/node-1.crt",
+      ]))
+    try refuses(.failed, "no single common name") { try CertificateDirectory(path).renew() }
+  }
+
+  @Test func aRotationKeepsTheTrustSettingsOfAnOldCA() throws {
+    let file = "\(path)/ca.crt"
+    #expect(
+      try openssl([
+        "x509", "-in", file, "-addreject", "clientAuth", "-addtrust", "serverAuth", "-out", file,
+      ]))
+    try CertificateDirectory(path).rotateAuthority()
+    #expect(try verifies("node-1", "-purpose", "sslserver"))
+    #expect(try !verifies("node-1", "-purpose", "sslclient"))
   }
 
   @Test func aSecondUserOfTheDirectoryIsRefused() throws {
