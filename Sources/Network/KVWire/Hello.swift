@@ -25,6 +25,8 @@ package struct Hello: Hashable, Sendable {
   package static let holdsUpgrade: UInt32 = 1 << 9
   /// Feature bit: a token follows. The encoder sets it if there is a `token`.
   static let hasToken: UInt32 = 1 << 10
+  /// Feature bit: the sender has no UDP port, so all gossip with it must use the links.
+  package static let lacksDatagrams: UInt32 = 1 << 11
 
   /// The protocol versions that this build speaks. A connection uses the highest version that both
   /// sides support. Each version only adds to the one before it.

@@ -3,11 +3,6 @@ internal import KVGossip
 internal import KVNodeContract
 internal import KVWire
 
-extension Hello {
-  /// Feature bit: the sender has no UDP port, so all gossip with it must use the links.
-  static var lacksDatagrams: UInt32 { 1 << 11 }
-}
-
 /// Connects the gossip failure detector (`GossipCore`) to the node's transports: UDP datagrams and
 /// the links to other nodes.
 ///
