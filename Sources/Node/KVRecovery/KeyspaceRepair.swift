@@ -36,9 +36,7 @@ package struct KeyspaceRepair: Sendable {
     }
     // A grant on a replaced descriptor would apply to the records of another keyspace.
     let gone = Set((added + removed).map(\.id))
-    func isGone(_ grant: Grant) -> Bool { grant.keyspace.map(gone.contains) == true }
-    for at in map.access.users.indices { map.access.users[at].grants.removeAll(where: isGone) }
-    for at in map.access.roles.indices { map.access.roles[at].grants.removeAll(where: isGone) }
+    map.access.removeGrants(on: gone.contains)
     if let highest = (holdings.map(\.keyspace) + dropped + mentioned).max() {
       map.nextKeyspace = max(map.nextKeyspace, KeyspaceID(highest.rawValue + 1))
     }

@@ -40,7 +40,7 @@ package struct AccessTable: Hashable, Sendable {
   }
 
   /// Removes the grants on keyspaces that the predicate selects.
-  mutating func removeGrants(on isGone: (KeyspaceID) -> Bool) {
+  package mutating func removeGrants(on isGone: (KeyspaceID) -> Bool) {
     for at in users.indices { users[at].grants.removeAll { $0.keyspace.map(isGone) == true } }
     for at in roles.indices { roles[at].grants.removeAll { $0.keyspace.map(isGone) == true } }
   }
