@@ -118,7 +118,7 @@ let package = Package(
     library("KVSaga", in: .algorithms, ["KVCommand"]),
     // Layer 3.
     library("KVMoves", in: .algorithms, ["KVCommand", "KVPlacement"]),
-    library("KVWire", in: .network, ["KVCommand", "KVLeaderless"]),
+    library("KVWire", in: .network, ["KVCommand", "KVLeaderless", "KVPlacement"]),
     library("KVLink", in: .network, ["KVWire"]),
     library("KVProtocol1", in: .network, ["KVWire"]),
     library("KVLog", in: .storage, ["KVBase"]),

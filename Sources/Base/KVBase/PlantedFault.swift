@@ -328,6 +328,31 @@
   /// A cut is accepted with the ap views of fewer than a majority of a partition's replicas.
   case tooFewViewsAccepted
 
+  // Transactions, expiry, leases and watches.
+
+  /// A transaction keeps its earlier writes although a later operation has failed.
+  case transactionTorn
+  /// A transaction runs its first branch without evaluating its comparisons.
+  case comparisonsIgnored
+  /// A transaction writes a key without telling the sagas, whose compensation then overwrites it.
+  case sagaNotToldOfWrite
+  /// Deadlines are measured in log time, which jumps with a leader's wall clock.
+  case expiryByLogTime
+  /// A leader hides an overdue record from a read without waiting for its expiry entry.
+  case overdueHiddenLocally
+  /// A record expires at a deadline that a later write has replaced.
+  case oldDeadlineObeyed
+  /// A lease can be renewed after its deadline, and a renewal is confirmed after its end.
+  case endedLeaseRenewed
+  /// A watch continues from the oldest change that a node has, although its cursor is older.
+  case watchSkipsGap
+  /// A watch delivers the changes at its cursor again.
+  case watchRepeatsChange
+  /// A waiter takes a lock without checking that its own key still exists.
+  case lockTakenWithoutKey
+  /// A fenced write does not compare its fencing token.
+  case fencingTokenIgnored
+
   // Access control.
 
   /// An open connection keeps the permissions that its user had when it was opened.

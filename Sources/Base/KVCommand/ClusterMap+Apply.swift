@@ -6,6 +6,7 @@ extension ClusterMap {
     if restore != nil, command.conflictsWithRestore { return .restoreRefused(.inProgress) }
     return switch command {
     case .createKeyspace(let name, let mode, let quorum): createKeyspace(name, mode, quorum)
+    case .createPinnedKeyspace(let name): createPinnedKeyspace(name)
     case .dropKeyspace(let name): dropKeyspace(name)
     case .registerMember(let member): register(member)
     case .addMember(let member): add(member)
@@ -38,16 +39,17 @@ extension ClusterMap {
   mutating func advanceEpoch() { epoch = Epoch(epoch.rawValue + 1) }
 
   private mutating func createKeyspace(
-    _ name: String, _ mode: KeyspaceMode, _ quorum: APSettings
+    _ name: String, _ mode: KeyspaceMode, _ quorum: APSettings, pinnedTo: PartitionID? = nil
   ) -> CommandResult {
     guard KeyspaceDescriptor.problem(withName: name) == nil else { return .invalidName }
     if let existing = keyspace(named: name) { return .keyspaceExists(existing) }
     if mode == .ap, !hasHadAPKeyspace, isChangingMembers { return .memberRefused(.moving) }
-    guard keyspaces.count < MapLimits.keyspaces, nextKeyspace.rawValue < .max else {
+    guard keyspaces.count < MapLimits.keyspaces, !nextKeyspace.isInternal else {
       return .tooManyKeyspaces
     }
-    let descriptor = KeyspaceDescriptor(
+    var descriptor = KeyspaceDescriptor(
       id: nextKeyspace, name: name, mode: mode, apSettings: quorum)
+    descriptor.pinnedPartition = pinnedTo
     // Keyspace IDs are never reused, so that an in-flight entry for a dropped keyspace cannot
     // modify a newer keyspace.
     nextKeyspace = KeyspaceID(nextKeyspace.rawValue + 1)
@@ -55,6 +57,16 @@ extension ClusterMap {
     if mode == .ap { hasHadAPKeyspace = true }
     advanceEpoch()
     return .keyspace(descriptor)
+  }
+
+  private mutating func createPinnedKeyspace(_ name: String) -> CommandResult {
+    guard version >= .second else { return .transactionRefused(.oldVersion) }
+    var counts = [Int](repeating: 0, count: partitions)
+    for partition in keyspaces.compactMap(\.pinnedPartition) {
+      counts[Int(partition.rawValue)] += 1
+    }
+    let emptiest = counts.indices.min { counts[$0] < counts[$1] } ?? 0
+    return createKeyspace(name, .cp, APSettings(), pinnedTo: PartitionID(UInt16(emptiest)))
   }
 
   /// Removes the keyspace from the map and returns its descriptor. Each group still has to delete

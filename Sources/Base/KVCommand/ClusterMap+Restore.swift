@@ -92,7 +92,9 @@ extension MetaCommand {
   /// Whether the command changes the keyspaces or the replicas, which a restore needs unchanged.
   package var conflictsWithRestore: Bool {
     switch self {
-    case .createKeyspace, .dropKeyspace, .addMember, .removeMember, .replaceMember, .move: true
+    case .createKeyspace, .dropKeyspace, .addMember, .removeMember, .replaceMember, .move,
+      .createPinnedKeyspace:
+      true
     case .registerMember, .drainMember, .undrainMember, .preferLeaders, .pauseMoves, .limitMoves,
       .abortMoves, .abortMove, .advanceMove, .completeMove, .deleteMember, .bootstrap, .access:
       false

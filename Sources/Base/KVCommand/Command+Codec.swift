@@ -18,6 +18,9 @@ extension Command {
     case backupHold = 22
     case backupRelease = 23
     case restore = 24
+    case transaction = 25
+    case expireDue = 26
+    case expire = 27
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -51,6 +54,15 @@ extension Command {
     case .restore(let entry):
       encodeHeader(Kind.restore.rawValue, into: &writer)
       entry.encode(into: &writer)
+    case .transaction(let transaction):
+      encodeHeader(Kind.transaction.rawValue, into: &writer)
+      transaction.encode(into: &writer)
+    case .expireDue: encodeHeader(Kind.expireDue.rawValue, into: &writer)
+    case .expire(let keyspace, let keys):
+      encodeHeader(Kind.expire.rawValue, into: &writer)
+      writer.append(keyspace.rawValue)
+      writer.append(UInt32(keys.count))
+      for key in keys { writer.append(short: key) }
     case .meta(let command):
       encodeHeader(command.kind.rawValue, into: &writer)
       command.encode(into: &writer)
@@ -111,6 +123,14 @@ extension Command {
       body = .saga(try reader.readSized(limit: Limits.sagaEntryBytes, what: "saga entry"))
     case .version: body = .version(try ClusterVersion(from: &reader))
     case .restore: body = .restore(try RestoreEntry(from: &reader))
+    case .transaction: body = .transaction(try Transaction(from: &reader))
+    case .expireDue: body = .expireDue
+    case .expire:
+      let keyspace = KeyspaceID(try reader.read(UInt32.self))
+      let count = try reader.readCount(limit: Limits.pageRecords, minimumSize: 3, what: "keys")
+      var keys: [Bytes] = []
+      for _ in 0..<count { keys.append(try reader.readKey()) }
+      body = .expire(keyspace, keys: keys)
     }
   }
 
@@ -149,8 +169,6 @@ extension Command {
     from reader: inout ByteReader
   ) throws(WireError) -> (KeyspaceID, Bytes) {
     let keyspace = KeyspaceID(try reader.read(UInt32.self))
-    let key = try reader.readShort(limit: Limits.keyBytes, what: "key")
-    guard !key.isEmpty else { throw .invalid("key: must not be empty") }
-    return (keyspace, key)
+    return (keyspace, try reader.readKey())
   }
 }

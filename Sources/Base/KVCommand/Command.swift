@@ -52,6 +52,13 @@ package enum CommandBody: Hashable, Sendable {
   case backupRelease(attempt: UInt64)
   /// A step of a restore, for the meta group or a partition.
   indirect case restore(RestoreEntry)
+  indirect case transaction(Transaction)
+  /// Expires a bounded number of the records and leases whose deadlines have passed. It also serves
+  /// as a tick of the group's elapsed time. Requires `ClusterVersion.second`.
+  case expireDue
+  /// Expires those of these records whose deadlines have passed, because a read waits for them.
+  /// Requires `ClusterVersion.second`.
+  indirect case expire(KeyspaceID, keys: [Bytes])
   /// Meta group only.
   case meta(MetaCommand)
 }

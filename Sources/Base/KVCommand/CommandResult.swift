@@ -62,6 +62,11 @@ package enum CommandResult: Hashable, Sendable {
   case restoreRefused(RestoreRefusal)
   /// A change of users or roles was rejected; nothing changed.
   case accessRefused(AccessRefusal)
+  indirect case transaction(TransactionResult)
+  /// A mutation of a transaction failed with this result, so the transaction changed nothing.
+  /// `operation` counts from 0 in the branch that `succeeded` selects.
+  indirect case transactionFailed(succeeded: Bool, operation: UInt8, CommandResult)
+  case transactionRefused(TransactionRefusal)
 }
 
 /// The reason why a membership change or a related cluster map change was rejected.
@@ -102,6 +107,7 @@ package enum SagaRefusal: UInt8, Sendable {
   case decided = 7
   case unclear = 8
   case stuck = 9
+  case leased = 10
 
   package var text: String {
     switch self {
@@ -124,6 +130,7 @@ package enum SagaRefusal: UInt8, Sendable {
     case .decided:
       "cannot abort: the saga's outcome is already decided (the saga is past its pivot step or is "
         + "already being compensated)"
+    case .leased: "a saga cannot change a key that has a lease"
     case .recordTooLarge:
       "record too large: a saga can only change records of up to \(Limits.sagaValueBytes >> 10) KiB"
     }
@@ -176,131 +183,14 @@ extension CommandResult {
     case .memberRefused(let refusal): .refused(refusal.text)
     case .restoreRefused(let refusal): .refused(refusal.text)
     case .accessRefused(let refusal): .refused(refusal.text)
+    case .transaction(let result): .effective(version: result.version)
+    case .transactionFailed(_, _, let result): result.conclusion
+    case .transactionRefused(let refusal): .refused(refusal.text)
     case .sagaAhead:
       .refused("the timestamp in the saga ID is ahead of the nodes' clocks")
     case .done, .keyspace, .keyspaceExists, .noSuchKeyspace, .tooManyKeyspaces, .invalidName,
       .directoryIDConflict:
       .other
-    }
-  }
-}
-
-extension CommandResult {
-  /// Encoding: u8 kind, then the fields of that kind.
-  package func encode(into writer: inout ByteWriter) {
-    switch self {
-    case .written(let version):
-      writer.append(UInt8(1))
-      writer.append(version.rawValue)
-    case .deleted(let existed, let version):
-      writer.append(UInt8(2))
-      writer.append(existed)
-      writer.append(version.rawValue)
-    case .added(let value, let version):
-      writer.append(UInt8(3))
-      writer.append(value)
-      writer.append(version.rawValue)
-    case .conditionFailed(let current):
-      writer.append(UInt8(4))
-      writer.append(current.rawValue)
-    case .outOfBounds(let current):
-      writer.append(UInt8(5))
-      writer.append(current)
-    case .notAnInteger: writer.append(UInt8(6))
-    case .keyspaceDropped: writer.append(UInt8(7))
-    case .sessionExpired(let renewAt):
-      writer.append(UInt8(8))
-      writer.append(renewAt)
-    case .sequenceTooLow: writer.append(UInt8(9))
-    case .tooManyUnacknowledged: writer.append(UInt8(10))
-    case .done: writer.append(UInt8(11))
-    case .keyspace(let descriptor):
-      writer.append(UInt8(12))
-      descriptor.encode(into: &writer)
-    case .keyspaceExists(let descriptor):
-      writer.append(UInt8(13))
-      descriptor.encode(into: &writer)
-    case .noSuchKeyspace: writer.append(UInt8(14))
-    case .tooManyKeyspaces: writer.append(UInt8(15))
-    case .invalidName: writer.append(UInt8(16))
-    case .directoryIDConflict(let recorded):
-      writer.append(UInt8(17))
-      writer.append(recorded)
-    case .appended(let length, let version):
-      writer.append(UInt8(18))
-      writer.append(length)
-      writer.append(version.rawValue)
-    case .valueTooLong(let current):
-      writer.append(UInt8(19))
-      writer.append(current)
-    case .createdAhead(let renewAt):
-      writer.append(UInt8(20))
-      writer.append(renewAt)
-    case .sequenceReused: writer.append(UInt8(21))
-    case .locked(let saga):
-      writer.append(UInt8(22))
-      writer.append(short: saga)
-    case .sagaRefused(let refusal):
-      writer.append(UInt8(23))
-      writer.append(refusal.rawValue)
-    case .memberRefused(let refusal):
-      writer.append(UInt8(25))
-      writer.append(refusal.rawValue)
-    case .sagaAhead(let milliseconds):
-      writer.append(UInt8(24))
-      writer.append(milliseconds)
-    case .restoreRefused(let refusal): writer.append(raw: [27, refusal.rawValue] as [UInt8])
-    case .accessRefused(let refusal): writer.append(raw: [28, refusal.rawValue] as [UInt8])
-    }
-  }
-
-  package init(from reader: inout ByteReader) throws(WireError) {
-    let kind = try reader.read(UInt8.self)
-    switch kind {
-    case 1: self = .written(version: LogIndex(try reader.read(UInt64.self)))
-    case 2:
-      let existed = try reader.readBool()
-      self = .deleted(existed: existed, version: LogIndex(try reader.read(UInt64.self)))
-    case 3:
-      let value = try reader.read(Int64.self)
-      self = .added(value: value, version: LogIndex(try reader.read(UInt64.self)))
-    case 4: self = .conditionFailed(current: LogIndex(try reader.read(UInt64.self)))
-    case 5: self = .outOfBounds(current: try reader.read(Int64.self))
-    case 6: self = .notAnInteger
-    case 7: self = .keyspaceDropped
-    case 8: self = .sessionExpired(renewAt: try reader.read(UInt64.self))
-    case 9: self = .sequenceTooLow
-    case 10: self = .tooManyUnacknowledged
-    case 11: self = .done
-    case 12: self = .keyspace(try KeyspaceDescriptor(from: &reader))
-    case 13: self = .keyspaceExists(try KeyspaceDescriptor(from: &reader))
-    case 14: self = .noSuchKeyspace
-    case 15: self = .tooManyKeyspaces
-    case 16: self = .invalidName
-    case 17: self = .directoryIDConflict(recorded: try reader.read(UInt64.self))
-    case 18:
-      let length = try reader.read(UInt32.self)
-      self = .appended(length: length, version: LogIndex(try reader.read(UInt64.self)))
-    case 19: self = .valueTooLong(current: try reader.read(UInt32.self))
-    case 20: self = .createdAhead(renewAt: try reader.read(UInt64.self))
-    case 21: self = .sequenceReused
-    case 22: self = .locked(saga: try reader.readShort(limit: Limits.sagaIDBytes, what: "saga"))
-    case 23:
-      let raw = try reader.read(UInt8.self)
-      guard let refusal = SagaRefusal(rawValue: raw) else {
-        throw .unknownValue(what: "saga rejection reason", value: UInt64(raw))
-      }
-      self = .sagaRefused(refusal)
-    case 25:
-      let raw = try reader.read(UInt8.self)
-      guard let refusal = MemberRefusal(rawValue: raw) else {
-        throw .unknownValue(what: "membership rejection reason", value: UInt64(raw))
-      }
-      self = .memberRefused(refusal)
-    case 24: self = .sagaAhead(milliseconds: try reader.read(UInt64.self))
-    case 27: self = .restoreRefused(try RestoreRefusal(from: &reader))
-    case 28: self = .accessRefused(try AccessRefusal(from: &reader))
-    default: throw .unknownValue(what: "result", value: UInt64(kind))
     }
   }
 }

@@ -23,6 +23,8 @@ package struct KeyspaceDescriptor: Hashable, Sendable {
   package var mode: KeyspaceMode
   /// The settings of an ap keyspace. A cp keyspace has the default values and ignores them.
   package var apSettings: APSettings
+  /// The partition that holds all keys of a pinned cp keyspace; `nil` for any other keyspace.
+  package var pinnedPartition: PartitionID?
 
   package init(
     id: KeyspaceID, name: String, mode: KeyspaceMode, apSettings: APSettings = APSettings()
@@ -41,19 +43,29 @@ package struct KeyspaceDescriptor: Hashable, Sendable {
   }
 
   /// Encoding: u32 id, name (u16 length, bytes), u8 mode; in mode `ap`, followed by `APSettings`.
+  /// A pinned keyspace has the mode 3, followed by its u16 partition.
   package func encode(into writer: inout ByteWriter) {
     writer.append(id.rawValue)
     writer.append(short: name)
-    writer.append(mode.rawValue)
+    writer.append(pinnedPartition == nil ? mode.rawValue : Self.pinnedMode)
+    if let pinnedPartition { writer.append(pinnedPartition.rawValue) }
     if mode == .ap { apSettings.encode(into: &writer) }
   }
 
   package init(from reader: inout ByteReader) throws(WireError) {
     id = KeyspaceID(try reader.read(UInt32.self))
     name = try reader.readText(limit: MapLimits.keyspaceNameBytes, what: "keyspace name")
-    mode = try KeyspaceMode(from: &reader)
+    var ahead = reader
+    if try ahead.read(UInt8.self) == Self.pinnedMode {
+      (mode, pinnedPartition) = (.cp, PartitionID(try ahead.read(UInt16.self)))
+      reader = ahead
+    } else {
+      mode = try KeyspaceMode(from: &reader)
+    }
     apSettings = mode == .ap ? try APSettings(from: &reader) : APSettings()
   }
+
+  private static var pinnedMode: UInt8 { 3 }
 
   /// Returns a message that explains why `name` is not a valid keyspace name, or `nil` if it is
   /// valid.

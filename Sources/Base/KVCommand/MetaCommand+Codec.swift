@@ -22,6 +22,7 @@ extension MetaCommand {
     case abortMoves = 49
     case abortMove = 50
     case access = 51
+    case createPinnedKeyspace = 52
   }
 
   var kind: Kind {
@@ -45,6 +46,7 @@ extension MetaCommand {
     case .abortMoves: .abortMoves
     case .abortMove: .abortMove
     case .access: .access
+    case .createPinnedKeyspace: .createPinnedKeyspace
     }
   }
 
@@ -54,7 +56,7 @@ extension MetaCommand {
       writer.append(short: name)
       writer.append(mode.rawValue)
       if mode == .ap { quorum.encode(into: &writer) }
-    case .dropKeyspace(let name): writer.append(short: name)
+    case .dropKeyspace(let name), .createPinnedKeyspace(let name): writer.append(short: name)
     case .registerMember(let member), .addMember(let member): member.encode(into: &writer)
     case .removeMember(let node), .deleteMember(let node), .drainMember(let node),
       .undrainMember(let node):
@@ -93,9 +95,9 @@ extension MetaCommand {
       let mode = try KeyspaceMode(from: &reader)
       let quorum = mode == .ap ? try APSettings(from: &reader) : APSettings()
       self = .createKeyspace(name: name, mode: mode, quorum: quorum)
-    case .dropKeyspace:
+    case .dropKeyspace, .createPinnedKeyspace:
       let name = try reader.readText(limit: MapLimits.keyspaceNameBytes, what: "keyspace name")
-      self = .dropKeyspace(name: name)
+      self = kind == .dropKeyspace ? .dropKeyspace(name: name) : .createPinnedKeyspace(name: name)
     case .registerMember:
       self = .registerMember(try MemberRecord(from: &reader))
     case .addMember: self = .addMember(try MemberRecord(from: &reader))

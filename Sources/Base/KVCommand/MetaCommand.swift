@@ -5,6 +5,9 @@ package enum MetaCommand: Hashable, Sendable {
   /// Creates a keyspace. The settings in `quorum` are used only if the mode is `ap`.
   case createKeyspace(
     name: String, mode: KeyspaceMode, quorum: APSettings = APSettings())
+  /// Creates a cp keyspace in the partition that has the fewest pinned keyspaces. Requires
+  /// `ClusterVersion.second`.
+  case createPinnedKeyspace(name: String)
   case dropKeyspace(name: String)
   /// Records a member's data directory ID and address, at first contact or after an address change.
   /// Rejected if the node is not a member, the ID was declared lost, or a different ID is recorded.
@@ -54,7 +57,8 @@ package enum MetaCommand: Hashable, Sendable {
   package var isInternal: Bool {
     switch self {
     case .createKeyspace, .dropKeyspace, .addMember, .removeMember, .replaceMember, .drainMember,
-      .undrainMember, .preferLeaders, .pauseMoves, .limitMoves, .abortMoves, .access:
+      .undrainMember, .preferLeaders, .pauseMoves, .limitMoves, .abortMoves, .access,
+      .createPinnedKeyspace:
       false
     case .registerMember, .abortMove, .move, .advanceMove, .completeMove, .deleteMember, .bootstrap:
       true

@@ -9,12 +9,15 @@ package enum ReadCommand: Hashable, Sendable {
   /// Performs the wrapped read, but also returns the uncommitted values that running sagas have
   /// written to keys that they have locked.
   indirect case pending(ReadCommand)
+  /// Runs a transaction that only reads, on one view of the state.
+  indirect case transaction(Transaction)
 
   package var keyspace: KeyspaceID {
     switch self {
     case .get(let keyspace, _), .multiGet(let keyspace, _): keyspace
     case .scan(let scan): scan.keyspace
     case .pending(let read): read.keyspace
+    case .transaction(let transaction): transaction.keyspace
     }
   }
 
@@ -39,6 +42,11 @@ package enum ReadCommand: Hashable, Sendable {
       scan.to = scan.to?.detached()
       return .scan(scan)
     case .pending(let read): return .pending(read.detached())
+    case .transaction(let transaction):
+      var writer = ByteWriter()
+      transaction.encode(into: &writer)
+      var reader = ByteReader(writer.take())
+      return .transaction((try? Transaction(from: &reader)) ?? transaction)
     }
   }
 }
@@ -72,6 +80,11 @@ package struct ScanCommand: Hashable, Sendable {
 package struct Record: Hashable, Sendable {
   package var version: LogIndex
   package var value: Bytes
+  /// The group's elapsed time at which the record expires, or 0. On the wire, only the results of
+  /// transactions have this field and the next.
+  package var deadline: UInt64 = 0
+  /// The number of the lease whose end deletes the record, or 0.
+  package var lease: UInt64 = 0
 
   package init(version: LogIndex, value: Bytes) {
     self.version = version
@@ -103,4 +116,6 @@ package enum ReadResult: Hashable, Sendable {
   case keyspaceDropped
   /// The values of a multi-get and their record headers exceed `Limits.multiGetBytes` in total.
   case tooLarge
+  /// The result of a read-only transaction, as that of a command.
+  indirect case transaction(CommandResult)
 }

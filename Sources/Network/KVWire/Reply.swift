@@ -26,6 +26,8 @@ package enum Reply: Sendable {
   case compaction(CompactionReport)
   case backup(BackupReply)
   indirect case access(AccessReport)
+  /// Has a part for each cursor of the request, in the same order.
+  case watch([WatchProgress])
   case failed(Failure)
 
   /// The size of the keys and values in the reply, plus an allowance for its other fields.
@@ -41,6 +43,10 @@ package enum Reply: Sendable {
     case .valuesOfKeys(let found, _): return found.reduce(header) { $0 + $1.encodedSize }
     case .keyPage(let keys, _, _):
       return keys.reduce(header) { $0 + $1.key.count + $1.found.encodedSize }
+    case .applied(.transaction(let result), _), .read(.transaction(.transaction(let result)), _):
+      return header + result.approximateSize
+    case .watch(let parts):
+      return parts.reduce(header) { $1.changes.reduce($0 + perRecord) { $0 + $1.encodedSize } }
     case .compaction: return header
     case .access(let report): return header + report.table.encodedSize
     case .backup(let reply): return header + reply.approximateSize
@@ -69,6 +75,7 @@ extension Reply {
     case compaction = 15
     case backup = 16
     case access = 17
+    case watch = 18
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -127,6 +134,9 @@ extension Reply {
     case .access(let report):
       Self.encodeHeader(.access, into: &writer)
       report.encode(into: &writer)
+    case .watch(let parts):
+      Self.encodeHeader(.watch, into: &writer)
+      WatchProgress.encode(parts, into: &writer)
     case .failed(let failure): failure.encode(into: &writer)
     }
   }
@@ -167,10 +177,8 @@ extension Reply {
           "the values of these keys are more than \(Limits.multiGetBytes >> 20) MiB: ask for fewer"
         )
       ).encode(into: &writer)
-    case .keyspaceDropped:
-      encodeHeader(.applied, into: &writer)
-      receipt.encode(into: &writer)
-      CommandResult.keyspaceDropped.encode(into: &writer)
+    case .keyspaceDropped: Reply.applied(.keyspaceDropped, receipt).encode(into: &writer)
+    case .transaction(let result): Reply.applied(result, receipt).encode(into: &writer)
     }
   }
 
@@ -242,6 +250,7 @@ extension Reply {
     case .compaction: self = .compaction(try CompactionReport(from: &reader))
     case .backup: self = .backup(try BackupReply(from: &reader))
     case .access: self = .access(try AccessReport(from: &reader))
+    case .watch: self = .watch(try WatchProgress.list(from: &reader))
     }
     try reader.finish()
   }

@@ -8,6 +8,8 @@ package enum Method: UInt16, Sendable, CaseIterable {
   case multiGet = 0x0102
   case scan = 0x0103
   case mutate = 0x0104
+  case readTransaction = 0x0105
+  case watch = 0x0106
   case map = 0x0201
   case status = 0x0202
   case health = 0x0203
@@ -40,6 +42,7 @@ package struct Request: Sendable {
     indirect case backup(BackupRequest)
     indirect case restore(RestoreRequest)
     case access(AccessQuery)
+    indirect case watch(WatchRequest)
   }
 
   package var body: Body
@@ -91,6 +94,7 @@ package struct Request: Sendable {
     case .backup: .backup
     case .restore: .restore
     case .access: .access
+    case .watch: .watch
     }
   }
 }
@@ -161,6 +165,7 @@ extension Request {
     case .map, .status, .health, .verify: break
     case .upgrade(let action): writer.append(action.rawValue)
     case .access(let query): writer.append(query.rawValue)
+    case .watch(let request): request.encode(into: &writer)
     }
   }
 
@@ -196,6 +201,11 @@ extension Request {
     case .backup: body = .backup(try BackupRequest(from: &reader))
     case .restore: body = .restore(try RestoreRequest(from: &reader))
     case .access: body = .access(try AccessQuery(from: &reader))
+    case .watch: body = .watch(try WatchRequest(from: &reader))
+    case .readTransaction:
+      let transaction = try Transaction(from: &reader)
+      guard transaction.isReadOnly else { throw .invalid("read transaction: it has a write") }
+      body = .read(.transaction(transaction))
     }
     try reader.finish()
   }
@@ -251,6 +261,7 @@ extension ReadCommand {
     case .multiGet: .multiGet
     case .scan: .scan
     case .pending(let read): read.method
+    case .transaction: .readTransaction
     }
   }
 
@@ -262,6 +273,7 @@ extension ReadCommand {
   func encode(into writer: inout ByteWriter) {
     switch self {
     case .pending(let read): read.encode(into: &writer)
+    case .transaction(let transaction): transaction.encode(into: &writer)
     case .get(let keyspace, let key):
       writer.append(keyspace.rawValue)
       writer.append(short: key)
@@ -282,18 +294,13 @@ extension ReadCommand {
 
   init(from reader: inout ByteReader, method: Method) throws(WireError) {
     let keyspace = KeyspaceID(try reader.read(UInt32.self))
-    func key(_ reader: inout ByteReader) throws(WireError) -> Bytes {
-      let key = try reader.readShort(limit: Limits.keyBytes, what: "key")
-      guard !key.isEmpty else { throw .invalid("key: must not be empty") }
-      return key
-    }
     switch method {
     case .get:
-      self = .get(keyspace: keyspace, key: try key(&reader))
+      self = .get(keyspace: keyspace, key: try reader.readKey())
     case .multiGet:
       let count = try reader.readCount(limit: Limits.multiGetKeys, minimumSize: 3, what: "keys")
       var keys: [Bytes] = []
-      for _ in 0..<count { keys.append(try key(&reader)) }
+      for _ in 0..<count { keys.append(try reader.readKey()) }
       self = .multiGet(keyspace: keyspace, keys: keys)
     default:
       let from = try reader.readShort(limit: Limits.keyBytes, what: "scan start")

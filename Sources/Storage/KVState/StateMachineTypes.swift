@@ -49,6 +49,11 @@ package struct ApplyResult: Sendable {
   /// The backup attempt at whose hold entry `applyInMemory` has stopped, for the same purpose.
   package var backupAttempt: UInt64?
 
+  /// The changes of records in user keyspaces that readers can see, in log order.
+  package var changes: [Change] = []
+  /// No record or lease of the group expires before this elapsed time. `nil` if none has a deadline.
+  package var nextDeadline: UInt64?
+
   /// Whether the remaining entries wait only until the caller has taken a view.
   package var awaitsView: Bool { endsAtDigestEntry || backupAttempt != nil }
 

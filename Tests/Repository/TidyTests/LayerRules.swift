@@ -14,7 +14,7 @@ enum Layers {
     ("KVLeaderless", ["KVBase"]),
     ("KVSaga", ["KVCommand"]),
     ("KVMoves", ["KVCommand", "KVPlacement"]),
-    ("KVWire", ["KVCommand", "KVLeaderless"]),
+    ("KVWire", ["KVCommand", "KVLeaderless", "KVPlacement"]),
     ("KVLink", ["KVWire"]),
     ("KVProtocol1", ["KVWire"]),
     ("KVLog", ["KVBase"]),

@@ -1,0 +1,59 @@
+package import KVBase
+
+/// A change of a record in a cp keyspace that readers can see. Watches deliver these.
+package struct Change: Hashable, Sendable {
+  package enum Kind: UInt8, Sendable, CaseIterable {
+    case put = 1
+    case delete = 2
+    /// The record's deadline has passed, or its lease has expired.
+    case expire = 3
+  }
+
+  /// The index of the log entry. An entry changes a key at most once.
+  package var index: LogIndex
+  /// The entry's record version, which is its index plus the group's version base.
+  package var version: LogIndex
+  package var kind: Kind
+  package var keyspace: KeyspaceID
+  package var key: Bytes
+  /// Empty unless the kind is `put`.
+  package var value: Bytes
+
+  package init(
+    _ kind: Kind, index: LogIndex, version: LogIndex, keyspace: KeyspaceID, key: Bytes, value: Bytes
+  ) {
+    self.kind = kind
+    self.index = index
+    self.version = version
+    self.keyspace = keyspace
+    self.key = key
+    self.value = value
+  }
+
+  package static var headerSize: Int { 27 }
+  package var encodedSize: Int { Self.headerSize + key.count + value.count }
+
+  /// Encoding: u8 kind, u64 index, u64 version, u32 keyspace, key (u16 length, bytes), value (u32
+  /// length, bytes).
+  package func encode(into writer: inout ByteWriter) {
+    writer.append(kind.rawValue)
+    writer.append(index.rawValue)
+    writer.append(version.rawValue)
+    writer.append(keyspace.rawValue)
+    writer.append(short: key)
+    writer.append(sized: value)
+  }
+
+  package init(from reader: inout ByteReader) throws(WireError) {
+    let raw = try reader.read(UInt8.self)
+    guard let kind = Kind(rawValue: raw) else {
+      throw .unknownValue(what: "kind of change", value: UInt64(raw))
+    }
+    self.kind = kind
+    index = LogIndex(try reader.read(UInt64.self))
+    version = LogIndex(try reader.read(UInt64.self))
+    keyspace = KeyspaceID(try reader.read(UInt32.self))
+    key = try reader.readKey()
+    value = try reader.readSized(limit: Limits.valueBytes, what: "value")
+  }
+}

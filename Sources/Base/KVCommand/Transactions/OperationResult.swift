@@ -1,0 +1,98 @@
+internal import KVBase
+
+/// The state of a lease.
+package struct LeaseState: Hashable, Sendable {
+  /// The time to live that the grant and each renewal give it.
+  package var milliseconds: UInt64
+  /// The group's elapsed time at which it ends.
+  package var deadline: UInt64
+
+  package init(milliseconds: UInt64, deadline: UInt64) {
+    self.milliseconds = milliseconds
+    self.deadline = deadline
+  }
+}
+
+/// The result of one `TransactionOperation`.
+package enum OperationResult: Hashable, Sendable {
+  /// For `get`. The record includes its deadline and its lease.
+  case record(Record?)
+  /// For `range`. `more` is true if the range has records beyond the limit.
+  case page([ScannedRecord], more: Bool)
+  /// For `mutate`.
+  case mutated(CommandResult)
+  /// The number of records that `deleteRange` deleted, or that `setLifetime` found.
+  case count(UInt32)
+  /// For the operations on leases. `nil` if the lease had ended before.
+  case lease(LeaseState?)
+
+  /// Encoding: u8 kind, from 1 in the order of the cases, and the associated values. A u8 precedes
+  /// each optional value. A record is u64 version, u64 deadline, u64 lease, value (u32 length,
+  /// bytes). A page is u8 more, u32 count, and each key (u16 length, bytes) with its record.
+  func encode(into writer: inout ByteWriter) {
+    switch self {
+    case .record(let record):
+      writer.append(UInt8(1))
+      writer.append(record != nil)
+      if let record { Self.encode(record, into: &writer) }
+    case .page(let records, let more):
+      writer.append(UInt8(2))
+      writer.append(more)
+      writer.append(UInt32(records.count))
+      for scanned in records {
+        writer.append(short: scanned.key)
+        Self.encode(scanned.record, into: &writer)
+      }
+    case .mutated(let result):
+      writer.append(UInt8(3))
+      result.encode(into: &writer)
+    case .count(let count):
+      writer.append(UInt8(4))
+      writer.append(count)
+    case .lease(let state):
+      writer.append(UInt8(5))
+      writer.append(state != nil)
+      guard let state else { return }
+      writer.append(state.milliseconds)
+      writer.append(state.deadline)
+    }
+  }
+
+  init(from reader: inout ByteReader) throws(WireError) {
+    switch try reader.read(UInt8.self) {
+    case 1: self = .record(try reader.readBool() ? try Self.record(from: &reader) : nil)
+    case 2:
+      let more = try reader.readBool()
+      let count = try reader.readCount(limit: Limits.pageRecords, minimumSize: 31, what: "records")
+      var records: [ScannedRecord] = []
+      for _ in 0..<count {
+        let key = try reader.readKey()
+        records.append(ScannedRecord(key: key, record: try Self.record(from: &reader)))
+      }
+      self = .page(records, more: more)
+    case 3: self = .mutated(try CommandResult(nestedIn: &reader))
+    case 4: self = .count(try reader.read(UInt32.self))
+    case 5:
+      var state: LeaseState?
+      if try reader.readBool() {
+        let milliseconds = try reader.read(UInt64.self)
+        state = LeaseState(milliseconds: milliseconds, deadline: try reader.read(UInt64.self))
+      }
+      self = .lease(state)
+    case let kind: throw .unknownValue(what: "operation result", value: UInt64(kind))
+    }
+  }
+
+  private static func encode(_ record: Record, into writer: inout ByteWriter) {
+    for number in [record.version.rawValue, record.deadline, record.lease] { writer.append(number) }
+    writer.append(sized: record.value)
+  }
+
+  private static func record(from reader: inout ByteReader) throws(WireError) -> Record {
+    var record = Record(version: LogIndex(try reader.read(UInt64.self)), value: Bytes())
+    record.deadline = try reader.read(UInt64.self)
+    record.lease = try reader.read(UInt64.self)
+    record.value = try reader.readSized(limit: Limits.valueBytes, what: "value")
+    return record
+  }
+}

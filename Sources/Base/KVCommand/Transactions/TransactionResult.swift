@@ -1,0 +1,91 @@
+package import KVBase
+
+/// The result of a transaction that has run one of its branches.
+package struct TransactionResult: Hashable, Sendable {
+  /// The version of the transaction's writes. A read-only transaction has the version of the state
+  /// that it has read.
+  package var version: LogIndex
+  /// Whether all comparisons held.
+  package var succeeded: Bool
+  /// The group's elapsed time, with which the deadlines in `results` can be compared.
+  package var elapsedMilliseconds: UInt64
+  /// One result for each operation of the branch. `nil` for a retry whose results were too large
+  /// for the client session.
+  package var results: [OperationResult]?
+
+  package init(
+    version: LogIndex, succeeded: Bool, elapsedMilliseconds: UInt64, results: [OperationResult]?
+  ) {
+    self.version = version
+    self.succeeded = succeeded
+    self.elapsedMilliseconds = elapsedMilliseconds
+    self.results = results
+  }
+
+  /// The size of the keys and values in the results, plus an allowance for their other fields.
+  package var approximateSize: Int {
+    let perRecord = 32
+    return (results ?? []).reduce(0) { size, result in
+      switch result {
+      case .record(let record): size + perRecord + (record?.value.count ?? 0)
+      case .page(let records, _):
+        records.reduce(size + perRecord) { $0 + perRecord + $1.key.count + $1.record.value.count }
+      case .mutated, .count, .lease: size + perRecord
+      }
+    }
+  }
+
+  /// Encoding: u64 version, u8 succeeded, u64 elapsed time, u8 whether the results follow, u32
+  /// count, results.
+  package func encode(into writer: inout ByteWriter) {
+    writer.append(version.rawValue)
+    writer.append(succeeded)
+    writer.append(elapsedMilliseconds)
+    writer.append(results != nil)
+    guard let results else { return }
+    writer.append(UInt32(results.count))
+    for result in results { result.encode(into: &writer) }
+  }
+
+  package init(from reader: inout ByteReader) throws(WireError) {
+    version = LogIndex(try reader.read(UInt64.self))
+    succeeded = try reader.readBool()
+    elapsedMilliseconds = try reader.read(UInt64.self)
+    guard try reader.readBool() else { return }
+    results = []
+    let count = try reader.readCount(
+      limit: TransactionLimits.operations, minimumSize: 2, what: "results")
+    for _ in 0..<count { results?.append(try OperationResult(from: &reader)) }
+  }
+}
+
+/// The reason why a transaction had no effect.
+package enum TransactionRefusal: UInt8, Error, Sendable, CaseIterable {
+  case tooLarge = 1
+  case noSuchLease, leaseFull, usedBySaga, oldVersion
+
+  package var text: String {
+    switch self {
+    case .tooLarge:
+      "transaction too large: it can visit \(TransactionLimits.visitedRecords) records or "
+        + "\(TransactionLimits.visitedBytes >> 20) MiB, and return and write "
+        + "\(TransactionLimits.returnedBytes >> 20) MiB each; split it"
+    case .noSuchLease: "the lease has expired or was revoked"
+    case .leaseFull:
+      "lease limit reached: a lease can have \(TransactionLimits.leaseKeys) keys of "
+        + "\(TransactionLimits.leaseKeyBytes >> 10) KiB in total"
+    case .usedBySaga: "a key cannot get a lease while a saga uses it: wait for the saga to end"
+    case .oldVersion:
+      "transactions, expiry, leases, watches and pinned keyspaces need cluster version 2: finish "
+        + "the upgrade, and see 'kvctl upgrade status'"
+    }
+  }
+
+  init(from reader: inout ByteReader) throws(WireError) {
+    let raw = try reader.read(UInt8.self)
+    guard let refusal = Self(rawValue: raw) else {
+      throw .unknownValue(what: "transaction rejection reason", value: UInt64(raw))
+    }
+    self = refusal
+  }
+}

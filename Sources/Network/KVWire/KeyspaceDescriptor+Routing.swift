@@ -1,0 +1,39 @@
+package import KVBase
+package import KVCommand
+internal import KVPlacement
+
+/// The rules by which clients and nodes find the partition of a request.
+extension KeyspaceDescriptor {
+  package func partition(of key: Bytes, partitions: Int) -> PartitionID {
+    pinnedPartition ?? Ring.partition(of: key, partitions: partitions)
+  }
+
+  /// Returns `nil` if the range can have keys in several partitions. That is so unless the keyspace
+  /// is pinned, the range is a single key, or all its keys start with the same hash tag.
+  package func partition(of range: KeyRange, partitions: Int) -> PartitionID? {
+    let first = partition(of: range.from, partitions: partitions)
+    if pinnedPartition != nil || partitions == 1 || range.onlyKey != nil { return first }
+    let tag = Ring.routingRange(of: range.from)
+    guard tag.count < range.from.count, let to = range.to,
+      let end = KeyOrder.end(ofPrefix: range.from[0..<tag.upperBound + 1]), to <= end
+    else { return nil }
+    return first
+  }
+
+  /// Returns `nil` if the transaction has no key, or can have keys in several partitions.
+  package func partition(of transaction: Transaction, partitions: Int) -> PartitionID? {
+    let (keys, ranges) = transaction.footprint
+    let all =
+      keys.map { partition(of: $0, partitions: partitions) }
+      + ranges.map { partition(of: $0, partitions: partitions) }
+    guard let first = all.first, all.allSatisfy({ $0 == first }) else { return nil }
+    return first
+  }
+}
+
+extension Transaction {
+  package static var severalPartitionsMessage: String {
+    "the keys of a transaction must be in one partition: give them the same hash tag, as in "
+      + "'{user1}/a' and '{user1}/b', use a keyspace created with --pinned, or use a saga"
+  }
+}

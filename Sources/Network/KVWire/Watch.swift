@@ -1,0 +1,123 @@
+package import KVBase
+package import KVCommand
+
+/// Asks one node for the changes of a range in some partitions. The node responds as soon as it has
+/// a change or a cursor cannot be served, and after `waitMilliseconds` at the latest. A watch is a
+/// series of these requests, so the client's next request is its flow control.
+package struct WatchRequest: Hashable, Sendable {
+  package struct Cursor: Hashable, Sendable {
+    package var partition: PartitionID
+    /// The client has all changes up to and including this log index.
+    package var after: LogIndex
+
+    package init(_ partition: PartitionID, after: LogIndex) {
+      self.partition = partition
+      self.after = after
+    }
+  }
+
+  package var keyspace: KeyspaceID
+  package var range: KeyRange
+  /// In ascending order of partition.
+  package var cursors: [Cursor]
+  package var waitMilliseconds: UInt32
+
+  package init(keyspace: KeyspaceID, range: KeyRange, cursors: [Cursor], waitMilliseconds: UInt32) {
+    self.keyspace = keyspace
+    self.range = range
+    self.cursors = cursors
+    self.waitMilliseconds = waitMilliseconds
+  }
+
+  /// Encoding: u32 keyspace, `KeyRange`, u32 wait, u32 count; then u16 partition and u64 index.
+  func encode(into writer: inout ByteWriter) {
+    writer.append(keyspace.rawValue)
+    range.encode(into: &writer)
+    writer.append(waitMilliseconds)
+    writer.append(UInt32(cursors.count))
+    for cursor in cursors {
+      writer.append(cursor.partition.rawValue)
+      writer.append(cursor.after.rawValue)
+    }
+  }
+
+  init(from reader: inout ByteReader) throws(WireError) {
+    keyspace = KeyspaceID(try reader.read(UInt32.self))
+    range = try KeyRange(from: &reader)
+    waitMilliseconds = try reader.read(UInt32.self)
+    cursors = []
+    let count = try reader.readCount(limit: Limits.partitions, minimumSize: 10, what: "cursors")
+    for _ in 0..<count {
+      let partition = PartitionID(try reader.read(UInt16.self))
+      guard cursors.last.map({ $0.partition < partition }) ?? true else {
+        throw .invalid("watch: the partitions must be in ascending order")
+      }
+      cursors.append(Cursor(partition, after: LogIndex(try reader.read(UInt64.self))))
+    }
+    guard count > 0 else { throw .invalid("watch: it has no cursor") }
+  }
+}
+
+/// One partition's part of the reply to a `WatchRequest`.
+package struct WatchProgress: Hashable, Sendable {
+  package enum Status: UInt8, Sendable, CaseIterable {
+    case ok = 0
+    /// The node has no replica, or one that has no leader. Another node may serve the cursor.
+    case unavailable = 1
+    /// The node no longer has the changes after the cursor. Another node may still have them.
+    case tooOld = 2
+  }
+
+  package var partition: PartitionID
+  package var status: Status
+  /// The new cursor. It is never below the requested one, and `changes` has all changes up to it.
+  package var through: LogIndex
+  /// The partition's leader as far as the node knows, which applies changes first.
+  package var leader: NodeID?
+  /// In log order. The changes of one log entry are never split between replies.
+  package var changes: [Change]
+
+  package init(
+    _ partition: PartitionID, _ status: Status, through: LogIndex, leader: NodeID? = nil,
+    changes: [Change] = []
+  ) {
+    self.partition = partition
+    self.status = status
+    self.through = through
+    self.leader = leader
+    self.changes = changes
+  }
+
+  /// Encoding: u32 count; then for each partition u16 partition, u8 status, u64 index, u32 leader
+  /// (0: unknown), u32 count, changes.
+  static func encode(_ parts: [WatchProgress], into writer: inout ByteWriter) {
+    writer.append(UInt32(parts.count))
+    for part in parts {
+      writer.append(part.partition.rawValue)
+      writer.append(part.status.rawValue)
+      writer.append(part.through.rawValue)
+      writer.append(part.leader?.rawValue ?? 0)
+      writer.append(UInt32(part.changes.count))
+      for change in part.changes { change.encode(into: &writer) }
+    }
+  }
+
+  static func list(from reader: inout ByteReader) throws(WireError) -> [WatchProgress] {
+    var parts: [WatchProgress] = []
+    for _ in 0..<(try reader.readCount(limit: Limits.partitions, minimumSize: 19, what: "parts")) {
+      let partition = PartitionID(try reader.read(UInt16.self))
+      let raw = try reader.read(UInt8.self)
+      guard let status = Status(rawValue: raw) else {
+        throw .unknownValue(what: "watch status", value: UInt64(raw))
+      }
+      var part = WatchProgress(partition, status, through: LogIndex(try reader.read(UInt64.self)))
+      let leader = try reader.read(UInt32.self)
+      part.leader = leader == 0 ? nil : NodeID(leader)
+      let count = try reader.readCount(
+        limit: Limits.frameBytes, minimumSize: Change.headerSize, what: "changes")
+      for _ in 0..<count { part.changes.append(try Change(from: &reader)) }
+      parts.append(part)
+    }
+    return parts
+  }
+}
