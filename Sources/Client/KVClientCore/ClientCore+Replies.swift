@@ -275,6 +275,10 @@ extension ClientCore {
   private mutating func denied(
     _ slot: Int32, _ failure: Failure, by peer: Int, _ now: Now, _ outputs: inout ClientOutputs
   ) {
+    // Only the node that reads a saga's record can deny it. The others would redirect to that node.
+    if case .get = calls[slot].work, calls[slot].keyspace == .sagas {
+      return fail(slot, failure, now, &outputs)
+    }
     markBlocked(slot, peer)
     calls[slot].round.denials += 1
     guard calls[slot].round.denials > 1, !mapFetch.isFetch(calls.ref(slot)) else {

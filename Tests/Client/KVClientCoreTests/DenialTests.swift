@@ -163,6 +163,14 @@ import Testing
     #expect(succeeded(cluster.run(put, options)))
   }
 
+  @Test func aSagaRecordThatTheLeaderDeniesFailsAtOnce() {
+    let (cluster, _) = connected(.cp)
+    let (leader, began) = (cluster.leader(of: "a"), cluster.now)
+    cluster.script = { node, _ in node == leader ? .reply(.failed(denied)) : nil }
+    let outcome = cluster.run(.get(key: "a"), CallOptions(keyspace: KeyspaceDescriptor.sagas.name))
+    #expect(outcome?.denial == denied && cluster.now - began < .seconds(1))
+  }
+
   @Test func aDeniedRetryLeavesTheWriteUnknown() {
     let (cluster, options) = connected(.cp)
     cluster.script = { [unowned cluster] _, _ in
