@@ -118,8 +118,7 @@ package final class Server: Sendable {
   /// The node's liveness and readiness. Does not wait for the event loop or the disk.
   package var health: NodeHealth { worker.healthMonitor.health() }
 
-  /// The node's copy of the users and roles. It is refreshed ten times per second. Does not wait
-  /// for the event loop.
+  /// The node's copy of the users and roles. Does not wait for the event loop.
   package var accessPolicy: AccessPolicy { worker.accessPolicy.withLock { $0 } }
 
   /// Appends a record to the audit log. Can be called from any thread, and does not block.

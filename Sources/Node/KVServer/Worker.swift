@@ -25,7 +25,7 @@ actor Worker {
   nonisolated let healthMonitor = HealthMonitor()
   nonisolated let certificates: CertificateMonitor
   nonisolated let auditLog: AuditLog
-  /// The latest sample of the core's access policy, for other threads.
+  /// A copy of the core's access policy, for other threads.
   nonisolated let accessPolicy = Locked(AccessPolicy(AccessTable(), .pending))
   nonisolated let configuration: ServerConfiguration
   private let stores: OpenedStores
@@ -39,6 +39,8 @@ actor Worker {
   private var loadMeter = LoadMeter()
   private var warnings: SecurityWarnings
   private var ticksSinceGauges = 0
+  /// The epoch of the cluster map from which `accessPolicy` was derived.
+  private var policyEpoch: Epoch?
 
   private var listener: Listener?
   private var timer: LoopTimer?
@@ -101,6 +103,7 @@ actor Worker {
     driver.start()
     checkExpiry()
     sampleHealth()
+    publishPolicy()
   }
 
   /// Writes a line to the node's log output. Can be called from any thread.
@@ -166,14 +169,20 @@ actor Worker {
         isRestoring: core.map.restore != nil)
     }
     healthMonitor.record(sample, now: SystemClock.instant())
-    let table: AccessTable? = driver.withCore { core, _ in
-      switch core.accessPolicy.enforcement {
-      case .off, .on: core.map.access
-      case .pending, .provisional: nil
-      }
-    }
+  }
+
+  /// The policy changes only with the cluster map. The event loop flushes replies after `endTurn`,
+  /// so the HTTP port enforces a change before this node acknowledges it.
+  private func publishPolicy() {
+    guard driver.map.epoch != policyEpoch, !hasStopped else { return }
+    policyEpoch = driver.map.epoch
     let policy = driver.withCore { core, _ in core.accessPolicy }
     accessPolicy.withLock { $0 = policy }
+    let table: AccessTable? =
+      switch policy.enforcement {
+      case .off, .on: map.access
+      case .pending, .provisional: nil
+      }
     if let warning = warnings.update(table) { report(warning) }
   }
 
@@ -185,6 +194,7 @@ actor Worker {
   /// Called after the event loop has read all available input.
   private func endTurn() {
     if !driver.endTurn() { nextTurn?.start(after: .zero) }
+    publishPolicy()
     // Check for shutdown last, after the final replies have been handed to their connections.
     guard let deadline = shutdownDeadline else { return }
     if driver.withCore({ core, _ in core.isDrained }) || SystemClock.instant() >= deadline {

@@ -3,6 +3,7 @@ import KVAccess
 import KVBase
 import KVCertificates
 import KVClient
+import KVClientCore
 import KVCommand
 import KVLoop
 import KVMetrics
@@ -115,6 +116,11 @@ import Testing
     let admin = try Client(
       endpoints: [server.address], security: .init(certificateDirectory: certs))
     #expect(try await admin.authenticatedUser() == "admin")
+    // The HTTP port's copy of the policy has each change by the time it is acknowledged.
+    for name in ["a", "b", "c"] {
+      _ = await admin.perform(.changeMembers(.access(.addUser(User(name: name)))), CallOptions())
+      _ = try server.accessPolicy.authenticate(.certificate(.user(name)), wallMilliseconds: 0).get()
+    }
     await admin.close()
 
     try Self.issue(in: certs + "2")
