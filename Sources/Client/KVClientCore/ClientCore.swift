@@ -276,6 +276,10 @@ package struct ClientCore: Sendable {
         "the node belongs to a different cluster; check that all endpoints are in one cluster"
       )
     }
+    // Such a node does not bind client sessions to the token, so a retry could be executed twice.
+    if settings.token != nil, hello.newestVersion == .first {
+      return (.version, "the node's release does not support tokens: upgrade it, or omit the token")
+    }
     return nil
   }
 
