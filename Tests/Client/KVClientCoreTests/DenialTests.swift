@@ -56,6 +56,7 @@ import Testing
     #expect(succeeded(outcome) == !hasToken)
     guard hasToken else { return }
     #expect(rejection(outcome)?.message.contains("does not support tokens") == true)
+    #expect(rejection(outcome)?.message.contains("check that the address") == false)
     #expect(cluster.received.isEmpty)
   }
 

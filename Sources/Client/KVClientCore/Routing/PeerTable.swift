@@ -240,7 +240,8 @@ struct PeerTable: Sendable {
     _ peer: Int, _ goaway: Goaway, _ problem: String, _ now: Instant,
     _ outputs: inout ClientOutputs
   ) {
-    execute(peers[peer].link.refuse(goaway, now: now), peer, now, &outputs, .address(problem))
+    let kind: PeerProblem.Kind = goaway.reason == .version ? .other(problem) : .address(problem)
+    execute(peers[peer].link.refuse(goaway, now: now), peer, now, &outputs, kind)
   }
 
   /// Handles a closed transport or a failed dial. `problem` is the cause, if it is known.
