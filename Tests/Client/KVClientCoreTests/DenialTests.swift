@@ -49,6 +49,17 @@ import Testing
     #expect(cluster.hellos.allSatisfy { $0.token == token })
   }
 
+  @Test(arguments: [true, false]) func anOldNodeServesOnlyClientsWithoutAToken(_ hasToken: Bool) {
+    let cluster = FakeCluster { $0.token = hasToken ? AccessToken("kvt_1") : nil }
+    cluster.versions = 7...7
+    let outcome = cluster.run(put)
+    #expect(succeeded(outcome) == !hasToken)
+    guard hasToken else { return }
+    #expect(rejection(outcome)?.message.contains("does not support tokens") == true)
+    #expect(rejection(outcome)?.message.contains("check that the address") == false)
+    #expect(cluster.received.isEmpty)
+  }
+
   @Test(
     arguments: [Goaway.Reason.unauthenticated, .tlsRequired], [100, 5000, 600_000] as [UInt64])
   func aRefusalFailsQuicklyWithItsCause(_ reason: Goaway.Reason, _ timeout: UInt64) throws {
@@ -161,6 +172,14 @@ import Testing
       node == lagging && cluster.now < until ? .reply(.failed(denied)) : nil
     }
     #expect(succeeded(cluster.run(put, options)))
+  }
+
+  @Test func aSagaRecordThatTheLeaderDeniesFailsAtOnce() {
+    let (cluster, _) = connected(.cp)
+    let (leader, began) = (cluster.leader(of: "a"), cluster.now)
+    cluster.script = { node, _ in node == leader ? .reply(.failed(denied)) : nil }
+    let outcome = cluster.run(.get(key: "a"), CallOptions(keyspace: KeyspaceDescriptor.sagas.name))
+    #expect(outcome?.denial == denied && cluster.now - began < .seconds(1))
   }
 
   @Test func aDeniedRetryLeavesTheWriteUnknown() {
