@@ -121,6 +121,12 @@ package struct Restorer: Sendable {
       _ = map.apply(next)
       if state.stage == .cancelling { throw cancellation }
     }
+    let table = isInstalled ? target.table : target.table.merged(with: access)
+    if let table, table.encodedSize > AccessLimits.tableBytes {
+      Console.err(
+        "warning: the users and roles now exceed their limit of \(AccessLimits.tableBytes >> 10)"
+          + " KiB. No user, role, token or grant can be added until you remove enough of them")
+    }
     return users
   }
 }

@@ -191,12 +191,21 @@ enum Kvctl {
       exitCode = try await command.run(context)
     } catch {
       await context.client.close()
-      throw error
+      guard var denial = error as? KVError, denial.kind == .permissionDenied,
+        needsReadAndWrite(command, settings)
+      else { throw error }
+      denial.message += ". Conditions, counters, appends and sagas need both read and write"
+      throw denial
     }
     // Closing the client releases the retry deduplication state that the partitions keep for it.
     // Otherwise every run of kvctl would leave such state behind.
     await context.client.close()
     return exitCode
+  }
+
+  private static func needsReadAndWrite(_ command: Subcommand, _ settings: Settings) -> Bool {
+    ["cas", "incr", "append", "saga run", "saga start"].contains(command.name)
+      || settings.all.contains { $0.name.hasPrefix("if-") && $0.origin == .flag }
   }
 
   /// Returns the arguments without the words that name the command. For a command such as `moves`,

@@ -1,5 +1,6 @@
 import Foundation
 import KVBackup
+import KVBase
 import KVCommand
 import KVFiles
 import Testing
@@ -133,6 +134,47 @@ import Testing
       has '"unconfirmed":[]' with $shop user remove shop -o json
       with $second auth disable
       has '"authentication":false' kvctl auth status -o json
+      """#)
+  }
+
+  @Test func messagesNameTheCauseAndTheRemedy() throws {
+    try run(
+      #"""
+      start data; kvctl upgrade finalize
+      root=$(kvctl user add admin --role admin); shop=$(kvctl user add shop)
+      has "clocks reach 20" kvctl user token shop --expires 1h
+      for _ in {3..16}; do exits 0 kvctl user token shop; done
+      exits 4 kvctl user token shop; saw 'user revoke-token'
+      exits 4 kvctl user add a --role=r{0..16}; saw 'fewer roles'
+      exits 4 kvctl user add monitor
+      has 'every permission' kvctl grant admin read default
+      has 'every permission' kvctl revoke admin read default
+      kvctl grant shop write default; with $root auth enable
+      for line in 'cas a 1 2' 'incr a' 'append a 1' 'put a 1 --if-absent' 'del a --prefix'; do
+        exits 7 with $shop $line; saw 'both read and write'
+        if grep again out; then exit 1; fi
+      done
+      exits 7 with $shop get a
+      if grep 'both read' out; then exit 1; fi
+      with $shop del a
+      """#)
+  }
+
+  @Test func aRestoreAboveTheSizeLimitWarns() throws {
+    try run("start source; kvctl upgrade finalize; kvctl backup create backup")
+    do {
+      let directory = try PosixDirectory(folder.path + "/backup")
+      var manifest = try BackupManifest(in: directory)
+      var user = User(name: "large")
+      let padding = String(repeating: "x", count: 4000)
+      user.grants = (0..<70).map { Grant(.read, nil, prefix: Bytes("\($0)\(padding)")) }
+      manifest.map.access.users = [user]
+      try manifest.write(in: directory)
+    }
+    try run(
+      #"""
+      start new; has 'exceed their limit' kvctl backup restore backup
+      exits 4 kvctl role add r; saw 'remove unused users'
       """#)
   }
 

@@ -32,12 +32,17 @@ struct AccessAdministration {
 
   /// Requests the caller's own entry from every member. Throws unless at least one responds.
   func survey() async throws -> (survey: AccessSurvey, node: NodeID, newest: AccessReport) {
-    let members = try await context.client.map(try context.options()).map.members.map(\.node)
+    let map = try await context.client.map(try context.options()).map
+    let members = map.members.map(\.node)
     var survey = await query(members, try ClusterCommands.statusOptions(context))
     if survey.newest == nil, survey.rows.contains(where: \.hasTimedOut) {
       survey = await query(members, try context.options())
     }
-    guard let (node, report) = survey.newest else { throw survey.failure }
+    guard let (node, report) = survey.newest else {
+      // Upgraded nodes answer at any cluster version. Older nodes reject the method as unknown.
+      let isUnknownMethod = map.version < .second && ExitCode(survey.failure) == .usage
+      throw isUnknownMethod ? Self.error(.oldVersion, about: nil) : survey.failure
+    }
     return (survey, node, report)
   }
 
@@ -97,13 +102,16 @@ struct AccessAdministration {
     -> AccessConfirmation
   {
     // The change can end the caller's access, so the members are fetched first.
-    let members = try await context.client.map(try context.options()).map.members.map(\.node)
+    let map = try await context.client.map(try context.options()).map
+    guard map.version >= .second else { throw Self.error(.oldVersion, about: nil) }
     let outcome = await context.client.perform(
       .changeMembers(.access(command)), try context.options())
     switch outcome {
     case .applied(.done, let receipt):
       mayHaveCommitted()
-      return try await confirm(on: members, leader: receipt.node)
+      return try await confirm(on: map.members.map(\.node), leader: receipt.node)
+    case .applied(.accessRefused(.tooLarge), _):
+      throw Self.limitError(for: command)
     case .applied(.accessRefused(let refusal), _):
       throw Self.error(refusal, about: Self.subject(of: refusal, in: command))
     default:
@@ -150,6 +158,22 @@ struct AccessAdministration {
       case .builtIn, .lastAdmin, .tooLarge, .oldVersion: .conditionFailed
       }
     return KVError(.rejected, kind, (name.map { "'\($0)': " } ?? "") + refusal.text)
+  }
+
+  /// Adds the command's remedy to the refusal, which does not tell which limit was reached.
+  static func limitError(for command: AccessCommand) -> KVError {
+    let remedy =
+      switch command {
+      case .addToken:
+        "Expired and disabled tokens count too: revoke them with 'kvctl user revoke-token', or"
+      case .assignRole: "Take a role from the user with 'kvctl role unassign', or"
+      case .grant: "Remove grants with 'kvctl revoke', use a shorter common prefix, or"
+      case .addUser(let user) where !user.roles.isEmpty: "Give the user fewer roles, or"
+      default: "To make room,"
+      }
+    var error = Self.error(.tooLarge, about: nil)
+    error.message += ". \(remedy) remove unused users and roles"
+    return error
   }
 
   /// Names the missing user or role, if the command has more than one name.

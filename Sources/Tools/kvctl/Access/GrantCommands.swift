@@ -76,6 +76,10 @@ enum GrantCommands {
     if keyspace != "*", let problem = KeyspaceDescriptor.problem(withName: keyspace) {
       throw UsageError("invalid keyspace '\(keyspace)': \(problem)")
     }
+    if name == Role.admin {
+      Console.err(
+        "note: a user with the role 'admin' already has every permission, regardless of grants")
+    }
     let id = keyspace == "*" ? nil : try await access.keyspace(named: keyspace)
     return (name, chosen.map { Grant($0, id, prefix: prefix) })
   }

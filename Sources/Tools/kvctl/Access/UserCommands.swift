@@ -37,11 +37,15 @@ enum UserCommands {
   ) { context in
     let access = AccessAdministration(context)
     var user = User(name: try access.name())
+    // Grants to this name would go to the user instead of being refused for the built-in role.
+    guard user.name != Role.monitor else {
+      throw AccessAdministration.error(.exists, about: user.name)
+    }
     for role in context.settings.texts("role") where !user.roles.contains(role) {
       user.roles.append(try AccessAdministration.validName(role))
     }
     guard user.roles.count <= AccessLimits.rolesPerUser else {
-      throw AccessAdministration.error(.tooLarge, about: nil)
+      throw AccessAdministration.limitError(for: .addUser(user))
     }
     guard context.settings.isOn("no-token") else {
       return try await issueToken(for: user.name, access) {
@@ -147,6 +151,10 @@ enum UserCommands {
       guard access.context.form == .json else {
         Console.out(secret + "\n")
         Console.err("This token of '\(user)' has the ID \(record.label). It is shown only once.")
+        if let expiry {
+          let time = Console.time("%Y-%m-%dT%H:%M:%SZ", at: Int(expiry / 1000))
+          Console.err("It expires when the nodes' clocks reach \(time).")
+        }
         return
       }
       let json = JSON.object([

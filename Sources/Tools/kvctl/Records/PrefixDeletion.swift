@@ -33,9 +33,13 @@ struct PrefixDeletion: Sendable {
     } catch var error as KVError {
       progress.clear()
       if context.form == .json { Console.out(json(deleted, isComplete: false)) }
+      let advice =
+        ExitCode(error) == .notAuthorised
+        ? "needs both read and write on the whole prefix"
+        : "is not atomic; run the command again to delete the remaining keys"
       error.message +=
-        "; stopped after \(Measure.counted(deleted, "confirmed delete")). Deleting by prefix is"
-        + " not atomic; run the command again to delete the remaining keys"
+        "; stopped after \(Measure.counted(deleted, "confirmed delete")). Deleting by prefix"
+        + " \(advice)"
       throw error
     }
     progress.clear()
