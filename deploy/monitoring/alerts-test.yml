@@ -326,6 +326,26 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'kv_alarm{kind="certificate_unusable"}'
+        values: 0x9 1x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVCertificateUnusable",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
+      - series: 'kv_alarm{kind="audit_dropping"}'
+        values: 0x9 1x100
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - expr: count(ALERTS{alertname="KVAuditRecordsDropped",alertstate="firing"})
+        eval_time: 60m
+        exp_samples: [{labels: "{}", value: 1}]
+
+  - interval: 1m
+    input_series:
       - series: 'kv_tls_reload_failures_total'
         values: 0x9 1x100
     promql_expr_test:

@@ -240,6 +240,13 @@ groups:
           summary: "The certificate of {{ $labels.instance }} expires within 3 days."
           runbook: docs/operating/monitoring.md#kvcertificateexpiryimminent
 
+      - alert: KVCertificateUnusable
+        expr: kv_alarm{kind="certificate_unusable"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Peers reject the certificate of {{ $labels.instance }}."
+          runbook: docs/operating/monitoring.md#kvcertificateunusable
+
       - alert: KVCertificateReloadFailed
         expr: increase(kv_tls_reload_failures_total[1h]) > 0
         labels: {severity: warning}
@@ -264,7 +271,9 @@ groups:
           runbook: docs/operating/monitoring.md#kvaccessdenials
 
       - alert: KVAuditRecordsDropped
-        expr: increase(kv_audit_records_dropped_total[1h]) > 0
+        expr: >-
+          increase(kv_audit_records_dropped_total[1h]) > 0
+          or ignoring (kind) kv_alarm{kind="audit_dropping"} == 1
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has lost audit records."

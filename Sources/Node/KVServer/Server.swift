@@ -98,13 +98,16 @@ package final class Server: Sendable {
 
   deinit { reloader?.stop() }
 
-  /// Checks that a new node could use the listen address and the data directory, and can open
-  /// enough files. Call it before adding the node to a cluster.
+  /// Checks that a new node could use the listen address, the data directory and the audit log,
+  /// and can open enough files. Call it before adding the node to a cluster.
   package static func checkStart(_ configuration: ServerConfiguration, log: (String) -> Void) throws
   {
     _ = try ListenAddress.find(
       configuration.listen, timeout: configuration.listenNameTimeout, log: log)
     _ = try DescriptorBudget(configuration)
+    if let path = configuration.auditFile {
+      try AuditFile.checkAccess(path, dataDirectory: configuration.dataDirectory)
+    }
     try DataDirectory.checkAccess(configuration.dataDirectory)
   }
 

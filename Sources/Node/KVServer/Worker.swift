@@ -101,7 +101,7 @@ actor Worker {
     self.timer = timer
     nextTurn = LoopTimer(loop: loop) {}
     driver.start()
-    checkExpiry()
+    checkAlarms()
     sampleHealth()
     publishPolicy()
   }
@@ -144,7 +144,7 @@ actor Worker {
     if ticksSinceGauges >= 100 {
       ticksSinceGauges = 0
       measureState()
-      checkExpiry()
+      checkAlarms()
       loadMeter.measure(now: SystemClock.instant())
     }
     let log = stores.log.statistics
@@ -186,9 +186,9 @@ actor Worker {
     if let warning = warnings.update(table) { report(warning) }
   }
 
-  private func checkExpiry() {
+  private func checkAlarms() {
     let alarms = certificates.alarms(wallMilliseconds: SystemClock.wallMilliseconds())
-    for warning in warnings.update(alarms: alarms) { report(warning) }
+    for warning in warnings.update(alarms: alarms + auditLog.alarms) { report(warning) }
   }
 
   /// Called after the event loop has read all available input.

@@ -72,12 +72,41 @@ import Testing
     let log = try open(path)
     try FileManager.default.removeItem(atPath: path)
     for _ in 0..<3 { append("lost", .succeeded, to: log) }
+    #expect(try LiveNode.wait { log.alarms.map(\.kind) == [.auditDropping] })
     log.reopen()
     for _ in 0..<2 { append("kept", .succeeded, to: log) }
     log.stop()
     #expect(try records(path).map { $0["dropped"] } == [.integer(3), nil])
+    #expect(log.alarms == [])
     #expect(metrics(log).contains("kv_audit_records_dropped_total 3\n"))
     #expect(reports.withLock { $0.map { $0.contains("No space left") } } == [true])
+  }
+
+  @Test func aPartialLineIsRemoved() throws {
+    let file = try AuditFile(path: path)
+    try file.append("[1]")
+    var results = [2, 0]
+    #expect(throws: StorageError.self) {
+      try file.append("[2]") { unsafe write($0, $1, results.removeFirst()) }
+    }
+    try file.append("[3]")
+    #expect(try String(contentsOfFile: path, encoding: .utf8) == "[1]\n[3]\n")
+  }
+
+  @Test func thePathIsCheckedBeforeAJoinWithoutCreatingTheFile() throws {
+    var configuration = DataDirectoryTests.configuration(temporary.path + "/data", node: 2)
+    for bad in [path + "/missing/audit", temporary.path] {
+      configuration.auditFile = bad
+      let error = #expect(throws: StorageError.self) {
+        try Server.checkStart(configuration) { _ in }
+      }
+      #expect(error?.description.contains("cannot open audit log") == true)
+    }
+    for good in [path, temporary.path + "/data/audit"] {
+      configuration.auditFile = good
+      try Server.checkStart(configuration) { _ in }
+      #expect(!FileManager.default.fileExists(atPath: good))
+    }
   }
 
   @Test func denialsCannotFillTheQueueOfABlockedReader() throws {

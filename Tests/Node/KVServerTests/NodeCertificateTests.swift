@@ -96,6 +96,36 @@ import Testing
     #expect(alarm(at: expiry) == nil)
   }
 
+  @Test func anUnusableCertificateNeverReplacesAUsableOneAndRaisesAnAlarm() throws {
+    func issue(_ host: String) throws {
+      try CertificateDirectory(certs)
+        .add(nodes: [(NodeID(1), [try CertificateHost(parsing: host)])], replaces: true)
+    }
+    func start(at address: String) throws -> CertificateMonitor {
+      var configuration = configuration()
+      (configuration.listen, configuration.node.address) = (address, "")
+      try configuration.loadCertificates { _ in }
+      return CertificateMonitor(configuration)
+    }
+    func alarms(_ monitor: CertificateMonitor) -> [Alarm.Kind] {
+      monitor.alarms(wallMilliseconds: 0).map(\.kind)
+    }
+    try issue("db0.example")
+    let (usable, unusable) = (try start(at: "db0.example:1"), try start(at: "db1.example:1"))
+    #expect(alarms(usable) == [] && alarms(unusable) == [.certificateUnusable])
+    for wildcard in ["0.0.0.0:1", "[::]:1"] { #expect(alarms(try start(at: wildcard)) == []) }
+
+    try issue("db2.example")
+    #expect(unusable.reload().first?.hasPrefix("reloaded") == true)
+    #expect(alarms(unusable) == [.certificateUnusable])
+    // The second refusal shows that the first one kept the usable certificate.
+    for _ in 0..<2 { #expect(usable.reload().first?.contains("previous ones stay") == true) }
+    #expect(alarms(usable) == [])
+
+    try issue("db1.example")
+    #expect(unusable.reload().count == 1 && alarms(unusable) == [])
+  }
+
   @Test func aSecureNodeIdentifiesClientsAndOpensNoUDPPort() async throws {
     var configuration = configuration()
     configuration.listen = "127.0.0.1:\(try StartTests.Occupant().port)"

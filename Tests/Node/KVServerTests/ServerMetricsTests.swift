@@ -96,7 +96,9 @@ import Testing
       #expect(alert.contains("runbook: docs/operating/monitoring.md#\(name.lowercased())\n"))
       #expect(manual.contains("\n### \(name)\n") && ruleTests.contains("\"\(name)\""), "\(name)")
     }
-    let source = try file("Sources/Base/KVBase/Diagnostics/Alarm.swift")
+    let source =
+      try file("Sources/Base/KVBase/Diagnostics/Alarm.swift")
+      + file("Sources/Node/KVServer/Security/SecurityWarnings.swift")
     let kinds = source.matches(of: /Kind\("(\w+)"\)/).map(\.1)
     #expect(kinds.sorted() == page.matches(of: /kv_alarm\{kind="(\w+)"/).map(\.1))
     for kind in kinds { #expect(rules.contains(kind), "no alert covers \(kind)") }

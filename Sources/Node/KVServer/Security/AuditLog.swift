@@ -1,5 +1,4 @@
 internal import KVBase
-internal import KVFiles
 internal import KVLoop
 internal import KVMetrics
 internal import KVNodeContract
@@ -28,7 +27,7 @@ final class AuditLog: Sendable {
     let file = Unchecked(try configuration.auditFile.map(AuditFile.init))
     thread = WriterThread(name: "kv-audit", limit: ServerLimits.waitingAudits) { work in
       guard case .write(let record, let time) = work else {
-        do throws(StorageError) { try file.value?.lines.reopen() } catch {
+        do throws(StorageError) { try file.value?.reopen() } catch {
           report("warning: audit records still go to the previous file: \(error)")
         }
         return
@@ -36,7 +35,7 @@ final class AuditLog: Sendable {
       let lost = counts.unrecordedDrops
       let line = Self.line(record, node: node, wallMilliseconds: time, dropped: lost)
       do throws(StorageError) {
-        if let file = file.value { try file.lines.append(line) } else { write("audit: " + line) }
+        if let file = file.value { try file.append(line) } else { write("audit: " + line) }
         counts.dropsRecorded(lost)
       } catch {
         counts.dropped(because: "\(error)")
@@ -49,6 +48,15 @@ final class AuditLog: Sendable {
     let limit = ServerLimits.waitingAudits / (isDenial ? 2 : 1)
     if thread.offer(.write(record, wallMilliseconds: wallMilliseconds), limit: limit) { return }
     counts.dropped(because: "the output is too slow or blocked")
+  }
+
+  /// Has an alarm from the time a record is dropped until a later record is written.
+  var alarms: [Alarm] {
+    guard counts.unrecordedDrops > 0 else { return [] }
+    let message =
+      "audit records are being dropped: check the free space for the audit log, or the program "
+      + "that reads the node's standard error"
+    return [Alarm(.auditDropping, message)]
   }
 
   func reopen() { thread.append(.reopen, isUrgent: true) }
@@ -72,14 +80,6 @@ final class AuditLog: Sendable {
     ]
     if dropped > 0 { members.append(.init("dropped", .unsigned(dropped))) }
     return JSON.object(members).line
-  }
-}
-
-private final class AuditFile {
-  var lines: LineFile
-
-  init(path: String) throws(StorageError) {
-    lines = try LineFile(path: path, mode: 0o600, name: "audit log")
   }
 }
 

@@ -13,22 +13,27 @@ final class CertificateMonitor: Sendable {
 
   private let loaded: (context: TLSContext, certificate: NodeCertificate)?
   private let counts = Locked(Counts())
+  /// Why peers reject the certificate in use, as of the start or the last successful reload.
+  private let handshakeProblem: Locked<String?>
 
   init(_ configuration: ServerConfiguration) {
     loaded = configuration.tls.flatMap { context in
       NodeCertificate(configuration).map { (context, $0) }
     }
+    handshakeProblem = Locked(loaded.flatMap { $0.certificate.handshakeProblem($0.context) })
   }
 
   /// Reads the files again and returns the messages to log. Blocks while it reads.
   func reload() -> [String] {
     guard let (context, certificate) = loaded else { return [] }
     do {
-      try context.reload(accepting: certificate.problem(withName:))
+      try certificate.reload(context)
     } catch {
       counts.withLock { $0.failedReloads += 1 }
       return ["error: can't reload the certificates, so the previous ones stay in use: \(error)"]
     }
+    let problem = certificate.handshakeProblem(context)
+    handshakeProblem.withLock { $0 = problem }
     let expiry = UTCTime.text(context.certificateExpiry ?? 0, hasFraction: false)
     return ["reloaded the certificates: \(certificate.path) is valid until \(expiry)"]
       + certificate.warnings(context)
@@ -47,9 +52,10 @@ final class CertificateMonitor: Sendable {
     let due = expiries.filter { $0.1 <= now + ServerLimits.expiryWarning.milliseconds }.map {
       "\($0) \($1 <= now ? "expired" : "expires") at \(UTCTime.text($1, hasFraction: false))"
     }
-    guard !due.isEmpty else { return [] }
+    let unusable = handshakeProblem.withLock { $0 }.map { [Alarm(.certificateUnusable, $0)] } ?? []
+    guard !due.isEmpty else { return unusable }
     let remedy = ": install new certificates, and send SIGHUP to the node"
-    return [Alarm(.certificateExpiry, due.joined(separator: ", and ") + remedy)]
+    return unusable + [Alarm(.certificateExpiry, due.joined(separator: ", and ") + remedy)]
   }
 
   func writeMetrics(to writer: inout MetricsWriter) {

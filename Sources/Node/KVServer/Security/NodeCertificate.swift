@@ -51,13 +51,28 @@ struct NodeCertificate: Sendable {
       warnings.append(
         "warning: the private key \(key) is readable by all users: run 'chmod 600' on it")
     }
-    guard let host else { return warnings }
-    do { try Self.handshakeWithItself(context, host: host) } catch {
-      warnings.append(
-        "warning: TLS connections to this node's host '\(host)' will fail with the certificate "
-          + "\(path). A peer would report: \(error)")
-    }
+    if let problem = handshakeProblem(context) { warnings.append("warning: \(problem)") }
     return warnings
+  }
+
+  /// Returns why peers would reject the certificate. `nil` if they would not, or if the node's host
+  /// is unknown.
+  func handshakeProblem(_ context: TLSContext) -> String? {
+    guard let host else { return nil }
+    do { try Self.handshakeWithItself(context, host: host) } catch {
+      return "TLS connections to this node's host '\(host)' will fail with the certificate "
+        + "\(path). A peer would report: \(error)"
+    }
+    return nil
+  }
+
+  /// Loads the files into `context`, unless that would replace a usable certificate with an
+  /// unusable one.
+  func reload(_ context: TLSContext) throws {
+    if let problem = handshakeProblem(try load()), handshakeProblem(context) == nil {
+      throw Server.StartError(problem)
+    }
+    try context.reload(accepting: problem(withName:))
   }
 
   /// Applies the checks of other nodes, such as the host name and the key usage, in memory.

@@ -4,6 +4,11 @@ internal import KVLoop
 internal import KVNodeContract
 internal import KVWire
 
+extension Alarm.Kind {
+  static var auditDropping: Self { Alarm.Kind("audit_dropping") }
+  static var certificateUnusable: Self { Alarm.Kind("certificate_unusable") }
+}
+
 /// Produces the warnings about a node's protection. Each is returned when its condition starts.
 struct SecurityWarnings {
   private let mode: TLSMode
