@@ -5,8 +5,8 @@ internal import COpenSSL
 @safe
 final class SessionIO {
   /// The received bytes that OpenSSL has not read yet. Empty between calls of the session.
-  var input = unsafe UnsafeRawBufferPointer(start: nil, count: 0)
-  var output: [UInt8] = []
+  @exclusivity(unchecked) var input = unsafe UnsafeRawBufferPointer(start: nil, count: 0)
+  @safe @exclusivity(unchecked) var output: [UInt8] = []
   var rejection: VerificationFailure?
 
   /// Returns a BIO that refers to this object without retaining it.

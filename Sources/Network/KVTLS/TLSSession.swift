@@ -28,9 +28,9 @@ package final class TLSSession {
   private let files: TLSFiles
   private var host = ""
   /// An upper bound of the bytes that OpenSSL holds of an incomplete record.
-  private var heldBytes = 0
+  @safe @exclusivity(unchecked) private var heldBytes = 0
   private let bytesPerKey: Int
-  private var bytesWithKey = 0
+  @safe @exclusivity(unchecked) private var bytesWithKey = 0
 
   package init(
     _ context: TLSContext, as role: Role, bytesPerKey: Int = TLSLimits.bytesPerKey
@@ -111,12 +111,15 @@ package final class TLSSession {
 
   // MARK: Records
 
+  /// `ERR_clear_error` resets every slot of the error queue, which costs much more than the check.
+  private func clearErrors() { if ERR_peek_error() != 0 { ERR_clear_error() } }
+
   /// Whether the received bytes end within a record.
   package var hasPartialRecord: Bool { heldBytes > 0 }
 
   /// Returns the plaintext of all records that `received` completes. None stays in the session.
   package func decrypt(_ received: UnsafeRawBufferPointer) -> (plaintext: Bytes, stream: Stream) {
-    ERR_clear_error()
+    clearErrors()
     unsafe io.input = received
     defer { unsafe io.input = UnsafeRawBufferPointer(start: nil, count: 0) }
     var stream = Stream.open
@@ -155,7 +158,7 @@ package final class TLSSession {
   /// Appends the records for `plaintext` to the output.
   package func encrypt(_ plaintext: [UInt8]) throws(TLSError) {
     guard !plaintext.isEmpty else { return }
-    ERR_clear_error()
+    clearErrors()
     if bytesWithKey >= bytesPerKey, unsafe SSL_version(ssl) == TLS1_3_VERSION {
       guard unsafe SSL_key_update(ssl, SSL_KEY_UPDATE_NOT_REQUESTED) == 1 else {
         throw takeFailure()

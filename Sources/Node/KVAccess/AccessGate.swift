@@ -148,7 +148,9 @@ package struct AccessGate: Sendable {
       let anonymous = ClientAccess(nil, remote: "", policy, now: now)
       return refusal(of: request, by: anonymous, now: now, &outputs)
     }
-    if let failure = refusal(of: request, by: clients.values[at], now: now, &outputs) {
+    if policy.enforcement != .on || !clients.values[at].permitsWithoutLimit(request),
+      let failure = refusal(of: request, by: clients.values[at], now: now, &outputs)
+    {
       return failure
     }
     if let sha256 = settings.sha256 { clients.values[at].bindSession(of: &request, sha256: sha256) }

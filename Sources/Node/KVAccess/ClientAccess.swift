@@ -10,6 +10,7 @@ struct ClientAccess: Sendable {
   private(set) var identity: Result<Principal, AuthenticationFailure> = .failure(.noCredentials)
   /// `nil` if the client may send no request. Unrestricted while authentication is off.
   private(set) var permissions: Permissions?
+  private var hasRateLimit = false
   /// The last client ID on this connection, and its replacement.
   private var session = (sent: ClientID.none, bound: ClientID.none)
 
@@ -29,8 +30,15 @@ struct ClientAccess: Sendable {
     return failure
   }
 
+  /// Whether the client's grants permit the request, and no rate limit applies. It is `mutating`
+  /// only so that the caller does not copy the client first.
+  mutating func permitsWithoutLimit(_ request: borrowing Request) -> Bool {
+    !hasRateLimit && permissions?.permits(request) == true
+  }
+
   mutating func evaluate(_ policy: AccessPolicy, now: Now) {
     identity = policy.authenticate(credential, wallMilliseconds: now.wallMilliseconds)
+    hasRateLimit = principal?.requestsPerSecond ?? 0 > 0
     permissions =
       switch policy.enforcement {
       case .off: .unrestricted
