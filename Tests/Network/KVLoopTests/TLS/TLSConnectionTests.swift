@@ -1,8 +1,9 @@
 import Glibc
 import KVBase
-import KVLoop
 import KVTLS
 import Testing
+
+@testable import KVLoop
 
 @Suite(.timeLimit(.minutes(1))) struct TLSConnectionTests {
   let pki: TestPKI
@@ -208,23 +209,24 @@ import Testing
       _ = try session.handshake("")
       let hello = session.takeOutput()
       let flood = (0..<150).map { _ in Endpoint() }
-      await loop.on {
+      let (began, cpuBefore) = await loop.on {
+        let clocks = (SystemClock.instant(), SystemClock.threadNanoseconds())
         for client in flood {
           Connection.connect(loop: loop, to: server.address, handler: client).write(hello)
         }
+        return clocks
       }
       // A plaintext client closes when the server's answer arrives.
       let answered = { @Sendable in flood.count { $0.events.closeReason != nil } }
       try #require(await eventually { answered() > 0 })
-      let other = try await withLoop { otherLoop in
-        let other = try await TestServer(otherLoop, tls: pki.context("node"))
-        try await established.with { $0.write("b") }
-        #expect(await established.receives("ab"))
-        return await Endpoint.connect(loop, other.address, tls: tls).receives("hello")
-      }
-      #expect(other)
-      #expect(answered() < flood.count)
+      try await established.with { $0.write("b") }
+      #expect(await established.receives("ab"))
       #expect(await eventually { answered() == flood.count })
+      // Without the budget, the loop would be busy all the time. A slow or loaded machine only
+      // lowers its share. The margin is for the loop's other work, such as the clients' sockets.
+      let cpu = await loop.on { SystemClock.threadNanoseconds() } - cpuBefore
+      let burst = UInt64(LoopLimits.handshakeBurstMilliseconds) * 1_000_000
+      #expect(cpu < burst + (SystemClock.instant() - began).nanoseconds * 3 / 4)
     }
   }
 }
