@@ -51,7 +51,8 @@ package struct ApplyResult: Sendable {
 
   /// The changes of records in user keyspaces that readers can see, in log order.
   package var changes: [Change] = []
-  /// No record or lease of the group expires before this elapsed time. `nil` if none has a deadline.
+  /// No record or lease of the group expires before this elapsed time. It is a lower bound, which
+  /// a `CommandBody.expireDue` entry raises. `nil` if nothing has a deadline.
   package var nextDeadline: UInt64?
 
   /// Whether the remaining entries wait only until the caller has taken a view.
@@ -95,6 +96,9 @@ package struct GroupStatus: Sendable, Hashable {
   package var meta: ClusterMap?
   /// See `GroupProgress.version`.
   package var version: ClusterVersion
+  /// See `ApplyResult.nextDeadline`. After a snapshot, only the activated state knows it
+  /// (`StateMachines.status`). The status from `sealInstall` has a lower bound.
+  package var nextDeadline: UInt64?
 
   package init(
     generation: Generation, appliedIndex: LogIndex, appliedTerm: Term,

@@ -5,6 +5,15 @@ package import KVCommand
 package struct AppliedRead: Sendable {
   package var result: ReadResult
   package var index: LogIndex
+  /// The records that the read has met and that can expire, each with its own deadline or that of
+  /// its lease. A record with a saga's write intent cannot expire.
+  package var deadlines: [(key: Bytes, deadline: UInt64)] = []
+
+  /// Returns the keys for the `CommandBody.expire` entry that a linearizable read must wait for,
+  /// before it reads again. `elapsedMilliseconds` must not exceed the time of that entry.
+  package func overdueKeys(at elapsedMilliseconds: UInt64) -> [Bytes] {
+    deadlines.filter { $0.deadline <= elapsedMilliseconds }.prefix(Limits.pageRecords).map(\.key)
+  }
 
   package init(_ result: ReadResult, at index: LogIndex) {
     self.result = result
@@ -67,6 +76,7 @@ package struct PinnedRead<View: StateView> {
     case .scan(let scan):
       return try page(scan, stateKey, try pending?.all(in: scan) ?? [])
     case .pending(let plain): return try read(plain, pending: pending)
+    case .transaction: return .transaction(.transactionRefused(.oldVersion))
     }
   }
 

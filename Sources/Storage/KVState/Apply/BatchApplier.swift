@@ -319,6 +319,7 @@ struct BatchApplier<Store: StateStore> {
     case .version(let version):
       state.raise(to: version)
       return .done
+    case .transaction, .expireDue, .expire: return .transactionRefused(.oldVersion)
     case .digestState, .backupHold, .backupRelease: return .done
     case .meta(let command):
       // Only the meta group has a cluster map. In any other group the command has nothing to act
