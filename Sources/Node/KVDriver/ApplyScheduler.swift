@@ -52,7 +52,7 @@ final class ApplyScheduler<IO: NodeIO> {
     }
   }
 
-  private func lookUp(_ keys: ArraySlice<Bytes>, for group: GroupID) {
+  private func lookUp(_ keys: ArraySlice<ApplyLookup>, for group: GroupID) {
     runner.inBackground(.applyLookup) { [machines] () throws(StorageError) in
       try machines.lookUp(keys)
     } then: { [self] (records) throws(StorageError) in

@@ -9,9 +9,14 @@ package struct KeyspaceRepair: Sendable {
     var keyspace: KeyspaceID
     /// The conflict policy of ap records, or `nil` for cp records.
     var policy: ConflictPolicy?
+    /// The partition that holds the cp records.
+    var partition: PartitionID?
+    /// Whether one of their keys hashes to another partition.
+    var isPinned = false
 
     fileprivate func fits(_ descriptor: KeyspaceDescriptor) -> Bool {
       policy == (descriptor.mode == .ap ? descriptor.apSettings.conflict : nil)
+        && descriptor.pinnedPartition.map { $0 == partition } ?? !isPinned
     }
   }
 
@@ -32,7 +37,7 @@ package struct KeyspaceRepair: Sendable {
       let held = holdings.filter { $0.keyspace == id }
       // The descriptor may come from an uncommitted entry that a later leader has replaced.
       if let known = map.keyspace(id), held.contains(where: { $0.fits(known) }) { continue }
-      add(id, policy: held.first?.policy)
+      add(id, policy: held.first?.policy, pinnedTo: held.first(where: \.isPinned)?.partition)
     }
     // A grant on a replaced descriptor would apply to the records of another keyspace.
     let gone = Set((added + removed).map(\.id))
@@ -42,12 +47,13 @@ package struct KeyspaceRepair: Sendable {
     }
   }
 
-  private mutating func add(_ id: KeyspaceID, policy: ConflictPolicy?) {
+  private mutating func add(_ id: KeyspaceID, policy: ConflictPolicy?, pinnedTo: PartitionID?) {
     var name = "recovered-\(id.rawValue)"
     while map.keyspace(named: name) != nil { name += "_" }
-    let descriptor = KeyspaceDescriptor(
+    var descriptor = KeyspaceDescriptor(
       id: id, name: name, mode: policy == nil ? .cp : .ap,
       apSettings: APSettings(conflict: policy ?? .lastWriteWins))
+    descriptor.pinnedPartition = pinnedTo
     map.keyspaces = (map.keyspaces.filter { $0.id != id } + [descriptor]).sorted { $0.id < $1.id }
     if policy != nil { map.hasHadAPKeyspace = true }
     added.append(descriptor)

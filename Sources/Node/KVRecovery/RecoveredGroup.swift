@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVCommand
 internal import KVLeaderless
+internal import KVPlacement
 internal import KVRocks
 internal import KVState
 
@@ -45,7 +46,7 @@ struct RecoveredGroup {
 
   /// Returns the user keyspaces that have records, with one seek for each.
   func keyspaces() throws(StorageError) -> [KeyspaceID] {
-    let (view, end) = (try store.makeView(), key.records(of: .sagas).from)
+    let (view, end) = (try store.makeView(), key.records(of: .deadlines).from)
     var found: [KeyspaceID] = []
     var from = key.start(of: .record)
     while from < end {
@@ -59,6 +60,19 @@ struct RecoveredGroup {
       }
     }
     return found
+  }
+
+  /// Whether the keyspace has a record whose key hashes to another partition, which shows that the
+  /// keyspace is pinned.
+  func hasForeignKey(in keyspace: KeyspaceID, partitions: Int) throws(StorageError) -> Bool {
+    let range = key.records(of: keyspace)
+    var isFound = false
+    try store.makeView().scan(from: range.from, to: range.to, descending: false) { row, _ in
+      let partition = Ring.partition(of: StateKey.userKey(in: row), partitions: partitions)
+      isFound = GroupID(partition: partition) != key.group
+      return !isFound
+    }
+    return isFound
   }
 
   func sagas() throws(StorageError) -> SagaInventory {
@@ -83,7 +97,7 @@ struct RecoveredGroup {
     for change in changes {
       let row = key.record(change.name.keyspace, change.name.key)
       if let record = change.record {
-        RecordFormat.appendHeader(version: record.version, to: &header)
+        RecordFormat.appendHeader(of: record, to: &header)
         batch.put(key: row, header: header.take(), value: record.value)
       } else {
         batch.delete(key: row)

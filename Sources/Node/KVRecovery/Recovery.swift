@@ -46,7 +46,9 @@ package final class Recovery {
     let inventories = try groups.map { group throws(StorageError) in
       try group?.sagas() ?? SagaInventory()
     }
-    let sagas = SagaRepair(inventories)
+    // The repair of the sagas needs the pinned keyspaces, and can itself add records to keyspaces.
+    let known = try Self.keyspaces(map, groups, survivors, sagas: []).map.keyspaces
+    let sagas = SagaRepair(inventories, keyspaces: known)
     for (group, changes) in zip(groups, sagas.changes) { try group?.write(changes) }
     let suspects = sagas.suspects
     report = RecoveryReport(
@@ -111,9 +113,19 @@ package final class Recovery {
   ) throws(StorageError) -> KeyspaceRepair {
     var holdings: [KeyspaceRepair.Holding] = []
     var dropped: Set<KeyspaceID> = []
-    for case let group? in groups {
-      holdings += try group.keyspaces().map { .init(keyspace: $0) }
+    for case (let at, let group?) in groups.enumerated() {
+      holdings += try group.keyspaces().map {
+        .init(keyspace: $0, partition: PartitionID(UInt16(at)))
+      }
       dropped.formUnion(group.status.droppedKeyspaces)
+    }
+    let holders = Dictionary(grouping: holdings, by: \.keyspace)
+    for (at, holding) in holdings.enumerated() where holders[holding.keyspace]?.count == 1 {
+      guard let partition = holding.partition, let group = groups[Int(partition.rawValue)] else {
+        continue
+      }
+      holdings[at].isPinned = try group.hasForeignKey(
+        in: holding.keyspace, partitions: groups.count)
     }
     let replicas = survivors.flatMap { survivor in survivor.apReplicas.values.map { (survivor, $0) }
     }
@@ -141,13 +153,17 @@ package final class Recovery {
     in directory: some SegmentDirectory, nowMilliseconds: UInt64, progress: (UInt64) -> Void
   ) throws(StorageError) {
     var manifest = BackupManifest(createdMilliseconds: nowMilliseconds, map: report.keyspaces.map)
-    let keyspaces = manifest.map.keyspaces
+    let (map, keyspaces) = (manifest.map, manifest.map.keyspaces)
+    // A restore rebuilds the deadline index from the records.
+    let internals = [KeyspaceID.leases, .sagas, .sagaState]
     var rows: UInt64 = 0
     for (at, group) in groups.enumerated() {
       let partition = PartitionID(UInt16(at))
       var cp = try BackupFileWriter(partition, .cp, in: directory)
-      for keyspace in keyspaces.filter({ $0.mode == .cp }).map(\.id) + [.sagas, .sagaState] {
-        try group?.scan(keyspace) { row throws(StorageError) in try cp.append(row) }
+      for keyspace in keyspaces.filter({ $0.mode == .cp }).map(\.id) + internals {
+        try group?.scan(keyspace) { row throws(StorageError) in
+          if row.keyspace != .leases || map.keyspace(row.owner) != nil { try cp.append(row) }
+        }
       }
       var ap = try BackupFileWriter(partition, .ap, in: directory)
       if let choice = report.partitions[at].ap {

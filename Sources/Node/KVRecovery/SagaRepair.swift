@@ -45,6 +45,7 @@ struct SagaRepair: Sendable {
   }
 
   private let partitions: [SagaInventory]
+  private let keyspaces: [KeyspaceDescriptor]
   private var records: [SagaID: SagaRecord] = [:]
   private var continuing: Set<SagaRun> = []
   private var findings: [SagaID: SuspectSaga] = [:]
@@ -53,7 +54,8 @@ struct SagaRepair: Sendable {
 
   var suspects: [SuspectSaga] { findings.values.sorted { $0.id < $1.id } }
 
-  init(_ partitions: [SagaInventory]) {
+  init(_ partitions: [SagaInventory], keyspaces: [KeyspaceDescriptor] = []) {
+    self.keyspaces = keyspaces
     self.partitions = partitions
     changes = partitions.map { _ in [] }
     let intents = partitions.flatMap(\.keys).flatMap(\.state.intents)
@@ -101,7 +103,9 @@ struct SagaRepair: Sendable {
   }
 
   private func participant(of operation: SagaOperation) -> SagaInventory {
-    partitions[Int(Ring.partition(of: operation.key, partitions: partitions.count).rawValue)]
+    let pinned = keyspaces.first { $0.id == operation.keyspace }?.pinnedPartition
+    let partition = pinned ?? Ring.partition(of: operation.key, partitions: partitions.count)
+    return partitions[Int(partition.rawValue)]
   }
 
   private func row(_ record: SagaRecord, _ number: Int) -> SagaRow? {

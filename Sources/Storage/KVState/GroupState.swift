@@ -29,11 +29,12 @@ struct GroupState {
   }
 
   var stagedSagaRows = StagedSagaRows()
+  var deadlines = DeadlineBounds()
 
   /// The metadata that the current batch changed, and that must be written to the store at its end.
   var changed: Rows = []
   /// Whether the current batch contains an entry of this group.
-  private var isTouched = false
+  private(set) var isTouched = false
   private var journal = SessionJournal()
 
   init(
@@ -71,13 +72,18 @@ struct GroupState {
     if meta != nil { changed.insert(.map) }
   }
 
+  /// See `ApplyResult.nextDeadline`. Nothing expires during a restore.
+  var nextDeadline: UInt64? { progress.isRestoring ? nil : deadlines.nextDeadline }
+
   var status: GroupStatus {
-    GroupStatus(
+    var status = GroupStatus(
       generation: generation, appliedIndex: progress.index, appliedTerm: progress.term,
       configuration: configuration, digest: progress.digest,
       logTimeMilliseconds: progress.logTimeMilliseconds,
       sessionFloorMilliseconds: sessions.floorMilliseconds, sessionCount: sessions.count,
       droppedKeyspaces: dropped, meta: meta, version: progress.version)
+    status.nextDeadline = nextDeadline
+    return status
   }
 
   /// Marks all of the group's metadata as changed, so that the next `writeRows` stores it.
@@ -170,6 +176,7 @@ extension GroupState {
     } catch {
       throw .damaged("state of \(group), generation \(generation): \(error)")
     }
+    if loaded.progress.version >= .second { loaded.deadlines = try DeadlineBounds(key, in: view) }
     let sagaRows = try SagaTable.rows(of: key, in: view)
     if loaded.progress.isRestoring {
       for row in sagaRows { loaded.stagedSagaRows.add(row) }

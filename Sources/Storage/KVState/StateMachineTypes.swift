@@ -10,6 +10,8 @@ package struct ApplyRequest: Sendable {
   /// The current records of the keys that the first entries depend on. Filled only if the request
   /// had to wait for them to be read from disk (`ParkedApply`).
   package var records = LookedUpRecords()
+  /// Whether the first entry has been parked before.
+  var wasParked = false
 
   package init(group: GroupID, generation: Generation, entries: [LogEntry]) {
     self.group = group
@@ -96,8 +98,7 @@ package struct GroupStatus: Sendable, Hashable {
   package var meta: ClusterMap?
   /// See `GroupProgress.version`.
   package var version: ClusterVersion
-  /// See `ApplyResult.nextDeadline`. After a snapshot, only the activated state knows it
-  /// (`StateMachines.status`). The status from `sealInstall` has a lower bound.
+  /// See `ApplyResult.nextDeadline`.
   package var nextDeadline: UInt64?
 
   package init(

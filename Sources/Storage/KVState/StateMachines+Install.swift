@@ -15,6 +15,7 @@ struct Installation<Loader: StateLoader> {
   var recordCount: UInt64 = 0
   var sessionCount: UInt32 = 0
   var lastSuffix = Bytes()
+  var deadlines = DeadlineBounds()
   /// Whether the last chunk has been accepted.
   var isComplete = false
 }
@@ -144,6 +145,7 @@ extension StateMachines {
       limits: limits)
     state.progress = head.progress
     state.dropped = head.dropped
+    state.deadlines = install.deadlines
     state.sessions.floorMilliseconds = head.progress.sessionFloorMilliseconds
     state.markAllChanged()
     var batch = Store.Batch()
@@ -257,7 +259,10 @@ extension Installation {
       sessionCount += 1
     } else {
       try StateKey.checkRecord(suffix: suffix)
-      _ = try RecordFormat.decode(value)
+      let keyspace = KeyspaceID(suffix.load(UInt32.self, at: 1))
+      let row = BackupPage.Row(keyspace: keyspace, key: suffix[5..<suffix.count], value: value)
+      _ = try row.checkedRecord()
+      if let scheduled = row.deadlineRow { deadlines.inserted(scheduled) }
     }
   }
 }

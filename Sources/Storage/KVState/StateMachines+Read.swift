@@ -23,14 +23,14 @@ package struct AppliedRead: Sendable {
 
 /// A read that is pinned to the group's state at the time the read started. Another thread may
 /// finish it while the state keeps changing.
-package struct PinnedRead<View: StateView> {
-  private let view: View
+package struct PinnedRead<Store: StateStore> {
+  private let view: Store.View
   private let group: GroupID
   private let command: ReadCommand
   private let state: PublishedGroup
 
   fileprivate init(
-    _ view: View, _ group: GroupID, _ command: ReadCommand, _ state: PublishedGroup
+    _ view: Store.View, _ group: GroupID, _ command: ReadCommand, _ state: PublishedGroup
   ) {
     self.view = view
     self.group = group
@@ -39,7 +39,14 @@ package struct PinnedRead<View: StateView> {
   }
 
   package func finish() throws(StorageError) -> AppliedRead {
-    AppliedRead(try read(), at: state.appliedIndex)
+    let source = RecordSource<Store>(StateKey(group, state.generation), .view(view))
+    var result: ReadResult?
+    if case .transaction = command {} else { result = try read() }
+    do throws(Interruption) {
+      return try state.complete(command, result, from: source)
+    } catch {
+      throw error.storageError
+    }
   }
 
   private func read() throws(StorageError) -> ReadResult {
@@ -52,13 +59,13 @@ package struct PinnedRead<View: StateView> {
   /// If `pending` is not `nil`, the read also sees the uncommitted values that sagas have written
   /// to keys that they have locked.
   private func read(
-    _ command: ReadCommand, pending: PendingRecords<View>?
+    _ command: ReadCommand, pending: PendingRecords<Store.View>?
   ) throws(StorageError) -> ReadResult {
     let stateKey = StateKey(group, state.generation)
     func record(_ keyspace: KeyspaceID, _ key: Bytes) throws(StorageError) -> Record? {
       if let pending, let record = try pending.record(keyspace, key) { return record }
-      guard let stored = try view.get(stateKey.record(keyspace, key)) else { return nil }
-      return try RecordFormat.record(stored, of: group, key)
+      let stored = try view.get(stateKey.record(keyspace, key))
+      return try RecordFormat.record(ifStored: stored, of: group, key)
     }
     switch command {
     case .get(let keyspace, let key): return .record(try record(keyspace, key))
@@ -76,7 +83,8 @@ package struct PinnedRead<View: StateView> {
     case .scan(let scan):
       return try page(scan, stateKey, try pending?.all(in: scan) ?? [])
     case .pending(let plain): return try read(plain, pending: pending)
-    case .transaction: return .transaction(.transactionRefused(.oldVersion))
+    // A transaction cannot read pending values, so it is never wrapped.
+    case .transaction: return .transaction(.noSuchKeyspace)
     }
   }
 
@@ -143,23 +151,36 @@ private struct RecordPage {
 }
 
 extension StateMachines {
-  /// Reads one record from the group's current state. Returns `nil` if that needs file I/O, if
-  /// `command` is not a `get`, or if the group is not open. Call on the apply thread.
+  /// Reads from the group's current state. Returns `nil` if that needs file I/O, if `command` is
+  /// neither a `get` nor a transaction, or if the group is not open. Call on the apply thread.
   package func readInMemory(
     _ group: GroupID, _ command: ReadCommand
   ) throws(StorageError) -> AppliedRead? {
-    guard case .get(let keyspace, let key) = command,
-      let state = published.withLock({ $0[group] })
-    else { return nil }
-    if state.dropped.contains(keyspace) {
-      return AppliedRead(.keyspaceDropped, at: state.appliedIndex)
+    guard let state = published.withLock({ $0[group] }) else { return nil }
+    let stateKey = StateKey(group, state.generation)
+    var result: ReadResult?
+    switch command {
+    case .get(let keyspace, let key):
+      if state.dropped.contains(keyspace) {
+        return AppliedRead(.keyspaceDropped, at: state.appliedIndex)
+      }
+      switch try store.get(stateKey.record(keyspace, key), tier: .memory) {
+      case .value(let stored):
+        let record = try RecordFormat.record(stored, of: group, key)
+        guard record.canExpire else { return AppliedRead(.record(record), at: state.appliedIndex) }
+        result = .record(record)
+      case .absent: return AppliedRead(.record(nil), at: state.appliedIndex)
+      case .incomplete: return nil
+      }
+    case .transaction: break
+    case .multiGet, .scan, .pending: return nil
     }
-    switch try store.get(StateKey(group, state.generation).record(keyspace, key), tier: .memory) {
-    case .value(let stored):
-      return AppliedRead(
-        .record(try RecordFormat.record(stored, of: group, key)), at: state.appliedIndex)
-    case .absent: return AppliedRead(.record(nil), at: state.appliedIndex)
-    case .incomplete: return nil
+    do throws(Interruption) {
+      let source = RecordSource(stateKey, .batch(LookedUpRecords(), store, .memory))
+      return try state.complete(command, result, from: source)
+    } catch {
+      if case .storage(let error) = error { throw error }
+      return nil
     }
   }
 
@@ -168,7 +189,7 @@ extension StateMachines {
   /// data that it returns may be a few entries newer than the index that it reports.
   package func beginRead(
     _ group: GroupID, _ command: ReadCommand
-  ) throws(StorageError) -> PinnedRead<Store.View>? {
+  ) throws(StorageError) -> PinnedRead<Store>? {
     // Installing a snapshot or dropping a keyspace updates `published` first and then deletes data.
     // If `published` changed while the view was being created, the view may lack data, so retry.
     while let state = published.withLock({ $0[group] }) {

@@ -4,9 +4,13 @@ package import KVCommand
 /// The part of a group's state that threads other than the apply thread may read.
 struct PublishedGroup: Sendable {
   var generation: Generation
-  /// Index of the last entry whose effects have been written to the store.
-  var appliedIndex: LogIndex
+  /// As of the last entry whose effects have been written to the store.
+  var progress: GroupProgress
   var dropped: KeyspaceIDSet
+  /// False only if no key has a saga's write intent.
+  var mayHaveIntents: Bool
+
+  var appliedIndex: LogIndex { progress.index }
 }
 
 /// The state machines of all Raft groups on a node, backed by one store. The server and the
@@ -104,7 +108,8 @@ package final class StateMachines<Store: StateStore> {
     published.withLock { published in
       for slot in applier.touched {
         guard let position = published.slot(of: groups.groups[slot]) else { continue }
-        published[slot: position].appliedIndex = groups[slot: slot].progress.index
+        published[slot: position].progress = groups[slot: slot].progress
+        published[slot: position].mayHaveIntents = !groups[slot: slot].sagas.intents.isEmpty
       }
     }
     applier.end()
@@ -203,7 +208,8 @@ package final class StateMachines<Store: StateStore> {
 
   func publish(_ state: GroupState) {
     let entry = PublishedGroup(
-      generation: state.generation, appliedIndex: state.progress.index, dropped: state.dropped)
+      generation: state.generation, progress: state.progress, dropped: state.dropped,
+      mayHaveIntents: !state.sagas.intents.isEmpty)
     published.withLock { $0.set(state.group, to: entry) }
   }
 

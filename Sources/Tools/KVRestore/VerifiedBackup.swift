@@ -61,9 +61,9 @@ struct VerifiedBackup: Sendable {
 
     mutating func next() throws(StorageError) -> BackupPage? {
       guard let page = try reader.next() else { return nil }
-      guard page.rows.contains(where: { dropped.contains($0.keyspace) }) else { return page }
+      guard page.rows.contains(where: { dropped.contains($0.owner) }) else { return page }
       var kept = BackupPage()
-      for row in page.rows where !dropped.contains(row.keyspace) { kept.append(row) }
+      for row in page.rows where !dropped.contains(row.owner) { kept.append(row) }
       return kept
     }
   }

@@ -58,7 +58,7 @@ import Testing
   @Test func aRequestGoesOnWhenAllItsPartsAreThere() throws {
     var lookups = ApplyLookups()
     let parked = try parked(1, records: 10)
-    #expect(parked.keys.count == 10)
+    #expect(parked.lookups.count == 10)
     lookups.append(parked)
     // Another one of the group, as after a snapshot, waits for its turn.
     lookups.append(try self.parked(1, records: 1))

@@ -37,11 +37,11 @@ import Testing
     #expect(outcome.results.map(\.index) == [LogIndex(2), LogIndex(1)])
     #expect(outcome.results.map(\.isComplete) == [false, true])
     let parked = try #require(outcome.parked.first)
-    #expect(outcome.parked.count == 1 && parked.keys.count == 1)
+    #expect(outcome.parked.count == 1 && parked.lookups.count == 1)
     #expect(parked.request.entries.map(\.index) == [LogIndex(3), LogIndex(4)])
     #expect(machines.publishedIndexes().map(\.index) == [LogIndex(2), LogIndex(1)])
     var request = parked.request
-    request.records = try machines.lookUp(parked.keys[...])
+    request.records = try machines.lookUp(parked.lookups[...])
     let rest = try machines.applyInMemory([request])
     #expect(rest.parked.isEmpty)
     #expect(rest.results.map(\.index) == [LogIndex(4)] && rest.results[0].isComplete)
@@ -90,9 +90,9 @@ import Testing
           digest = result.digest
         }
         guard let parked = outcome.parked.first else { continue }
-        let count = parked.keys.isEmpty ? 0 : 1 + Int(random.below(UInt64(parked.keys.count)))
+        let count = parked.lookups.isEmpty ? 0 : 1 + Int(random.below(UInt64(parked.lookups.count)))
         request = parked.request
-        request?.records = try machines.lookUp(parked.keys[..<count])
+        request?.records = try machines.lookUp(parked.lookups[..<count])
       }
       #expect(found == expected[0].results && digest == expected[0].digest)
       results += found

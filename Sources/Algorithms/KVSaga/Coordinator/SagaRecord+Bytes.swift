@@ -13,7 +13,7 @@ internal import KVCommand
 /// needs it, so a group writes it only from `ClusterVersion.second` on.
 extension SagaRecord {
   package func encode(into writer: inout ByteWriter) {
-    let isExtended = leftInPlace != 0
+    let isExtended = leftInPlace != 0 || withoutLeaseRefusal != nil
     writer.append(UInt8(isExtended ? 2 : 1))
     writer.append(outcome?.rawValue ?? 0)
     writer.append(endedMilliseconds)
@@ -45,6 +45,7 @@ extension SagaRecord {
     guard stored.hasPrefix(Bytes([2])), var record = try? SagaRecord(decoding: stored) else {
       return stored
     }
+    record = record.withoutLeaseRefusal ?? record
     record.leftInPlace = 0
     for at in record.events.indices where record.events[at].kind == .leftInPlace {
       record.events[at].kind = .undone
@@ -52,6 +53,22 @@ extension SagaRecord {
     var writer = ByteWriter()
     record.encode(into: &writer)
     return writer.take()
+  }
+
+  /// The record with a failed condition in place of `SagaRefusal.leased`, which a client of
+  /// `ClusterVersion.first` cannot decode. `nil` if the record has no such refusal.
+  private var withoutLeaseRefusal: SagaRecord? {
+    let substitute = CommandResult.conditionFailed(current: .zero)
+    var changed: SagaRecord?
+    if case .refused(let step, .sagaRefused(.leased))? = cause {
+      changed = self
+      changed?.cause = .refused(step: step, substitute)
+    }
+    if case .stuck(let running, .sagaRefused(.leased)) = state {
+      changed = changed ?? self
+      changed?.state = .stuck(running, substitute)
+    }
+    return changed
   }
 
   /// Decodes a record that occupies all of `bytes`.

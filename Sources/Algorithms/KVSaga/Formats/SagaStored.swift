@@ -7,7 +7,8 @@ internal import KVCommand
 /// - u32 count of write intents, then for each its `SagaRun`, saga ID and u8 flags (1: shared, 2:
 ///   lock)
 /// - u8 reservation (0: none, 1: the key, 2: one slot), and if there is one the saga's age and ID
-/// - u8 whether a value is pending under a lock, and if so the record
+/// - u8 flags, then the record that is pending under a lock (flag 1) and the u64 `lifetimeIndex`
+///   (flag 2, only from `ClusterVersion.second` on)
 extension SagaKey {
   package func encode(into writer: inout ByteWriter) {
     writer.append(origin.rawValue)
@@ -23,8 +24,9 @@ extension SagaKey {
       reservation.age.encode(into: &writer)
       reservation.saga.encode(into: &writer)
     }
-    writer.append(pending != nil)
+    writer.append(UInt8((pending == nil ? 0 : 1) | (lifetimeIndex == .zero ? 0 : 2)))
     if let pending { pending.encode(into: &writer) }
+    if lifetimeIndex != .zero { writer.append(lifetimeIndex.rawValue) }
   }
 
   /// Size in bytes of the value that a saga has written under its lock.
@@ -51,29 +53,36 @@ extension SagaKey {
       let age = try SagaAge(from: &reader)
       reservation = Reservation(age: age, saga: try SagaID(from: &reader), isShared: kind == 2)
     }
-    let pending: Record?? =
-      try reader.readBool() ? .some(try Record?(from: &reader)) : .none
+    let flags = try reader.read(UInt8.self)
+    guard flags < 4 else { throw .unknownValue(what: "saga key flags", value: UInt64(flags)) }
+    let pending: Record?? = flags & 1 != 0 ? .some(try Record?(from: &reader)) : .none
     self.init(intents, reservation, origin: origin, base: base, pending: pending)
+    if flags & 2 != 0 { lifetimeIndex = LogIndex(try reader.read(UInt64.self)) }
   }
 }
 
 extension Record? {
-  /// Encoding: u8 whether the record exists, and if so its u64 version and length-prefixed value.
+  /// Encoding: u8 0 for no record. Otherwise u8 1, its u64 version and its length-prefixed value, or
+  /// u8 2 with the u64 deadline after the value.
   fileprivate func encode(into writer: inout ByteWriter) {
-    writer.append(self != nil)
+    writer.append(UInt8(map { $0.deadline == 0 ? 1 : 2 } ?? 0))
     guard let self else { return }
     writer.append(self.version.rawValue)
     writer.append(sized: self.value)
+    if self.deadline != 0 { writer.append(self.deadline) }
   }
 
   fileprivate init(from reader: inout ByteReader) throws(WireError) {
-    guard try reader.readBool() else {
+    let kind = try reader.read(UInt8.self)
+    guard kind < 3 else { throw .unknownValue(what: "saved record kind", value: UInt64(kind)) }
+    guard kind > 0 else {
       self = nil
       return
     }
     let version = LogIndex(try reader.read(UInt64.self))
     let value = try reader.readSized(limit: Limits.valueBytes, what: "value")
     self = Record(version: version, value: value.detached())
+    if kind == 2 { self?.deadline = try reader.read(UInt64.self) }
   }
 }
 

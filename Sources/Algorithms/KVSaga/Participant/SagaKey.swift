@@ -49,6 +49,9 @@ package struct SagaKey: Hashable, Sendable {
   /// The record as written under a lock, which others do not see until the lock is released. `nil`
   /// if nothing is pending, and `.some(nil)` if the saga deleted the record.
   package internal(set) var pending: Record??
+  /// Index of the last entry by which a client changed only the record's deadline, or zero. The
+  /// compensation of an earlier step keeps that deadline.
+  package var lifetimeIndex = LogIndex.zero
 
   /// Creates the state for a key without write intents. `record` is the key's current record.
   package init(_ record: Record?) {

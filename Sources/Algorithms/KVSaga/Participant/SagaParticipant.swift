@@ -61,6 +61,7 @@ package struct SagaParticipant: Sendable {
     } else if !key.admits(step, limits, version) {
       return conflict(step)
     }
+    guard record?.lease ?? 0 == 0 else { return refuse(step, .sagaRefused(.leased)) }
     guard record?.value.count ?? 0 <= Limits.sagaValueBytes else {
       return refuse(step, .sagaRefused(.recordTooLarge))
     }
@@ -69,7 +70,8 @@ package struct SagaParticipant: Sendable {
     if isOverLimit, !fitsReserve(step, effect.change, used: retainedBytes) { return conflict(step) }
     var row = SagaRow(.applied(effect.result), attempt: step.attempt)
     if step.operation.role == .compensatable {
-      row.before = record.map { Record(version: $0.version, value: $0.value.detached()) }
+      row.before = record
+      if let record { row.before?.value = record.value.detached() }
     }
     row.originBefore = key.origin
     row.baseBefore = key.base
@@ -77,7 +79,7 @@ package struct SagaParticipant: Sendable {
     row.origin = key.origin
     row.base = key.base
     self.row = row
-    change(effect.change)
+    change(effect.change, by: step.operation.mutation)
     updateVisibility()
     return .applied(effect.result)
   }
@@ -128,10 +130,10 @@ package struct SagaParticipant: Sendable {
     }
   }
 
-  private mutating func change(_ change: MutationEffect.Change) {
+  private mutating func change(_ change: MutationEffect.Change, by mutation: KeyMutation) {
     switch change {
     case .none: break
-    case .put(let value): record = Record(version: index, value: value)
+    case .put(let value): record = mutation.record(value, replacing: record, at: index)
     case .delete: record = nil
     }
   }
@@ -170,7 +172,7 @@ package struct SagaParticipant: Sendable {
     if case .mutation(let mutation) = operation.compensation {
       let effect = mutation.effect(on: record, at: index)
       guard case .effective = effect.result.conclusion else { return effect.result }
-      change(effect.change)
+      change(effect.change, by: mutation)
       if version == .first || hasReversed(operation, row)
         || PlantedFault.compensationErased.isPlanted
       {
@@ -183,15 +185,16 @@ package struct SagaParticipant: Sendable {
     if key.origin == row.origin || PlantedFault.undoOverwrites.isPlanted {
       // Restore the old value under a new version, so that a reader that saw the step's write never
       // sees the version go backwards. If readers still see the old record, keep its version.
-      record =
-        row.before == visibleRecord
-        ? visibleRecord : row.before.map { Record(version: index, value: $0.value) }
+      var restored = row.before
+      if key.lifetimeIndex > row.origin, let record { restored?.deadline = record.deadline }
+      if restored != visibleRecord { restored?.version = index }
+      record = restored
       key.restored(row)
     } else if case .add(let add) = operation.mutation, key.base == row.base {
       // Others have only added to the value since, so subtract the step's delta.
       let effect = KeyMutation.add(delta: 0 &- add.delta).effect(on: record, at: index)
       guard case .effective = effect.result.conclusion else { return effect.result }
-      change(effect.change)
+      change(effect.change, by: operation.mutation)
       key.stepCompensated(row, isAddition: true, at: index)
     } else {
       // A later write may have built on the step's effect, and must not be overwritten.

@@ -271,7 +271,7 @@ struct APApplier<Store: StateStore> {
     let key = Bytes(scratch.key.bytes)
     switch try state.records.get(key, orFrom: store, tier: tier) {
     case .value(let stored):
-      batch.noteRead(stored)
+      batch.noteRead(bytes: stored.count)
       return try APRecord(stored: stored, name, policy)
     case .absent: return APRecord(policy)
     case .incomplete: return nil

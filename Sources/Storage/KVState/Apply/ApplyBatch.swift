@@ -12,10 +12,10 @@ protocol BatchRow {
 extension APRecord: BatchRow {}
 
 extension Record: BatchRow {
-  var encodedSize: Int { RecordFormat.headerSize + value.count }
+  var encodedSize: Int { RecordFormat.headerSize(of: self) + value.count }
 
   func encodeHeader(into writer: inout ByteWriter) -> Bytes {
-    RecordFormat.appendHeader(version: version, to: &writer)
+    RecordFormat.appendHeader(of: self, to: &writer)
     return value
   }
 }
@@ -49,8 +49,8 @@ struct ApplyBatch<Base: StateBatch, Row: BatchRow>: StateBatch {
       && !PlantedFault.batchesUnbounded.isPlanted
   }
 
-  /// Counts a stored record that an entry has read. The batch may keep its buffer alive.
-  mutating func noteRead(_ stored: Bytes) { readBytes += stored.count }
+  /// Counts stored records that an entry has read. The batch may keep their buffers alive.
+  mutating func noteRead(bytes: Int) { readBytes += bytes }
 
   /// Writes a record that is no larger than its log entry. This is cheaper than `rewrite`.
   mutating func put(key: Bytes, _ row: Row) {

@@ -1,4 +1,5 @@
 package import KVBase
+internal import KVCommand
 
 /// Schedules the disk reads that deferred log entries (`ParkedApply`) are waiting for. A few groups
 /// read at a time, and the others wait in a queue. A group has at most one parked apply, unless a
@@ -20,6 +21,8 @@ package struct ApplyLookups: Sendable {
   /// Approximately the most bytes that one `StateMachines.lookUp` call can return. The call stops
   /// after the record that reaches its limit, so it can exceed that limit by one record.
   package static let partBytes = StateLimits.applyLookupBytes + Limits.valueBytes
+  /// Approximately the most bytes that the effects of an `EntryJob` hold.
+  private static let jobBytes = TransactionLimits.returnedBytes + TransactionLimits.writtenBytes
 
   private var waiting: [ParkedApply] = []
   private var reading: [Reading] = []
@@ -35,20 +38,20 @@ package struct ApplyLookups: Sendable {
 
   /// Returns the next waiting request whose disk reads can start, or `nil` if there is none. Its
   /// keys are split into `parts` that can be read in parallel.
-  package mutating func next() -> (request: ApplyRequest, parts: [ArraySlice<Bytes>])? {
+  package mutating func next() -> (request: ApplyRequest, parts: [ArraySlice<ApplyLookup>])? {
     guard reading.count < StateLimits.applyLookupGroups,
       let at = waiting.firstIndex(where: { parked in
         !reading.contains { $0.request.group == parked.request.group }
       })
     else { return nil }
-    let keys = waiting[at].keys
+    let keys = waiting[at].lookups
     let size = max(1, (keys.count + StateLimits.readThreads - 1) / StateLimits.readThreads)
     // Without keys there is still one part, whose result resumes the entries.
     let parts = stride(from: 0, to: max(1, keys.count), by: size).map {
       keys[$0..<min($0 + size, keys.count)]
     }
-    let bytes = parts.count * Self.partBytes
-    let fits = reading.reduce(bytes) { $0 + $1.bytes } <= byteLimit
+    let bytes = keys.first?.job == nil ? parts.count * Self.partBytes : Self.jobBytes
+    let fits = reading.isEmpty || reading.reduce(bytes) { $0 + $1.bytes } <= byteLimit
     guard fits || PlantedFault.lookupsUnbounded.isPlanted else { return nil }
     let request = waiting.remove(at: at).request
     reading.append(Reading(request: request, parts: parts.count, bytes: bytes))

@@ -1,43 +1,33 @@
 internal import KVBase
 internal import KVCommand
+internal import KVLeaderless
 internal import KVSaga
 
 /// Executes one call of `StateMachines.apply`, turning log entries into changes to the in-memory
 /// group states and one batch for the store. Its buffers are reused across calls.
 ///
 /// For each entry, the group's progress advances and the command is decoded. The client session
-/// determines whether the command is executed or already has a result. A mutation that needs the
-/// current record looks first in this batch, then in the records read for a parked apply, and then
-/// in the store. The change goes into the batch and the result into the session. Finally, each
+/// determines whether the command is executed or already has a result. All reads precede this
+/// (`PreparedEntry`). The changes go into the batch and the result into the session. Finally, each
 /// group that had entries adds its own rows to the batch.
 struct BatchApplier<Store: StateStore> {
-  private var batch = ApplyBatch<Store.Batch, Record>()
+  private var records = BatchRecords<Store.Batch>()
   /// Indexes (in `GroupSlots`) of the groups that applied entries in this batch, without
   /// duplicates.
   private(set) var touched: [Int] = []
-  private var requests: [ApplyRequest] = []
-  private var writes = BatchWrites()
   private var scratch = RowScratch()
   private var digestScratch = ByteWriter(capacity: 1024)
   /// Where records may be read from. With `.memory`, an entry whose record is only on disk is
   /// deferred (`ParkedApply`).
   private var tier = ReadTier.all
-  /// The record that the current entry depends on, if `isReady` has read it in advance.
-  /// `.some(nil)` means that the record does not exist.
-  private var prefetchedRecord: Record??
-  /// A decoded command, with its decoded `SagaEntry` if it is a saga command.
-  private struct Decoded {
-    var command: Command
-    var saga: SagaEntry?
-    /// Whether the command comes from an `ImportedEntry`.
-    var isImported = false
-  }
+  /// The reads of the current entry, if it has any.
+  private var prepared: PreparedEntry?
 
   /// Planted fault: each group's last log index at startup. Empty unless `deleteLostOnRestart` is
   /// active.
   var replayedThrough: [GroupID: LogIndex] = [:]
 
-  init(_ limits: ReplicaLimits) { batch.byteLimit = limits.batchBytes }
+  init(_ limits: ReplicaLimits) { records.batch.byteLimit = limits.batchBytes }
 
   /// Fills the batch. The caller then calls `write` and `end`.
   mutating func apply(
@@ -45,7 +35,7 @@ struct BatchApplier<Store: StateStore> {
     tier: ReadTier
   ) throws(StorageError) -> ApplyOutcome {
     end()
-    self.requests = requests
+    records.reader.requests = requests
     self.tier = tier
     var outcome = ApplyOutcome()
     outcome.results.reserveCapacity(requests.count)
@@ -59,65 +49,66 @@ struct BatchApplier<Store: StateStore> {
             + "\(request.generation))")
       }
       let count = request.entries.count
-      let result = try apply(number, to: &groups[slot: slot], store)
+      let result = try apply(request.entries, of: number, to: &groups[slot: slot], store)
       let applied = result.results.count
       if applied > 0, groups[slot: slot].beginBatch() { touched.append(slot) }
       if applied > 0 || count == 0 { outcome.results.append(result) }
       if applied < count {
-        outcome.parked.append(try park(request, after: applied, groups[slot: slot]))
+        let key = groups[slot: slot].key
+        outcome.parked.append(try ParkedApply(request, after: applied, key, prepared?.obstacle))
       }
+      prepared = nil
     }
-    for slot in touched { groups[slot: slot].writeRows(into: &batch, scratch: &scratch) }
+    for slot in touched { groups[slot: slot].writeRows(into: &records.batch, scratch: &scratch) }
     return outcome
   }
 
-  mutating func write(to store: Store) throws(StorageError) { try batch.write(to: store) }
+  mutating func write(to store: Store) throws(StorageError) { try records.batch.write(to: store) }
 
   /// Clears the batch and releases the buffers that it references.
   mutating func end() {
-    batch.removeAll()
+    records.removeAll()
     touched.removeAll(keepingCapacity: true)
-    requests = []
-    writes.removeAll()
+    prepared = nil
   }
 
   // MARK: Entries
 
   private mutating func apply(
-    _ request: Int, to state: inout GroupState, _ store: Store
+    _ entries: [LogEntry], of request: Int, to state: inout GroupState, _ store: Store
   ) throws(StorageError) -> ApplyResult {
     let epochBefore = state.meta?.epoch
-    let count = requests[request].entries.count
+    let count = entries.count
     var results: [CommandResult] = []
     results.reserveCapacity(count)
     var endsAtDigestEntry = false
     var backupAttempt: UInt64?
     for position in 0..<count {
-      let entry = requests[request].entries[position]
+      let entry = entries[position]
       guard entry.index == state.progress.index.next, entry.term >= state.progress.term else {
         throw .misuse(
           "out-of-order log entry in \(state.group): cannot apply entry \(entry.index) of term "
             + "\(entry.term) after entry \(state.progress.index) of term \(state.progress.term)")
       }
       let at = BatchWrites.Position(request: request, entry: position)
-      let command = try decode(entry, of: state)
-      guard !batch.isFull, try isReady(command, at, state, store) else { break }
+      let command = try DecodedEntry.of(entry, in: state.group)
+      guard !records.batch.isFull, try prepare(command, at, state, store) else { break }
+      if state.progress.version >= .second { advanceTime(to: entry, command, of: &state) }
       state.progress.index = entry.index
       if entry.term != state.progress.term { state.sagas.termStarted() }
       state.progress.term = entry.term
       state.progress.logTimeMilliseconds = max(
         state.progress.logTimeMilliseconds, entry.logTimeMilliseconds)
-      if state.progress.version >= .second { advanceTime(to: entry, command, of: &state) }
       let digest = state.progress.digest
       if command?.isImported == true, let original = ImportedEntry.unwrapping(entry)?.original {
         state.progress.digest = EntryDigest.chain(digest, original, scratch: &digestScratch)
       } else {
         state.progress.digest = EntryDigest.chain(digest, entry, scratch: &digestScratch)
       }
-      results.append(try apply(entry, command, at: at, to: &state, store))
+      results.append(try apply(entry, command, at: at, to: &state))
       // Only the last digest entry matters, because its view would replace the earlier ones.
       if case .digestState? = command?.command.body, tier == .memory,
-        !requests[request].entries[(position + 1)...].contains(where: Command.digestsState)
+        !entries[(position + 1)...].contains(where: Command.digestsState)
       {
         endsAtDigestEntry = true
         break
@@ -137,14 +128,17 @@ struct BatchApplier<Store: StateStore> {
     result.elapsedMilliseconds = state.progress.elapsedMilliseconds
     result.sagas = state.sagas.takeUpdates()
     result.sagas?.versionBase = state.progress.versionBase
+    result.changes = records.takeChanges()
+    result.nextDeadline = state.nextDeadline
     result.endsAtDigestEntry = endsAtDigestEntry
     result.backupAttempt = backupAttempt
     return result
   }
 
   /// Advances the group's elapsed time, and passes the times of a saga entry to the saga table.
-  private func advanceTime(to entry: LogEntry, _ decoded: Decoded?, of state: inout GroupState) {
-    state.progress.elapsedMilliseconds += UInt64(entry.elapsedDelta)
+  private func advanceTime(to entry: LogEntry, _ decoded: DecodedEntry?, of state: inout GroupState)
+  {
+    state.progress.elapsedMilliseconds = state.progress.elapsedMilliseconds(at: entry)
     switch decoded?.command.body {
     case .saga?, .mutate(.sagas, _, _)?:
       state.sagas.advance(
@@ -155,77 +149,21 @@ struct BatchApplier<Store: StateStore> {
     }
   }
 
-  /// Returns `nil` if the entry is not a command.
-  private func decode(
-    _ entry: LogEntry, of state: GroupState
-  ) throws(StorageError) -> Decoded? {
-    guard entry.kind == .command else { return nil }
-    do throws(WireError) {
-      let command = try Command(decoding: entry.payload)
-      guard case .saga(let bytes) = command.body else { return Decoded(command: command) }
-      return Decoded(command: command, saga: try SagaEntry(decoding: bytes.detached()))
-    } catch {
-      if let imported = ImportedEntry.unwrapping(entry) {
-        return Decoded(command: imported.command, isImported: true)
-      }
-      throw .damaged("cannot decode entry \(entry.index) of \(state.group): \(error)")
-    }
-  }
-
-  /// With the `memory` tier, reads the record that a command depends on before the command changes
-  /// anything. Returns false if the record is not in memory, so that the command must wait for a
-  /// disk read. With any other tier, reads nothing and returns true.
-  private mutating func isReady(
-    _ command: Decoded?, _ position: BatchWrites.Position, _ state: GroupState, _ store: Store
+  /// Performs the reads of a command. Returns false if the entry must be parked.
+  private mutating func prepare(
+    _ command: DecodedEntry?, _ position: BatchWrites.Position, _ state: GroupState, _ store: Store
   ) throws(StorageError) -> Bool {
-    prefetchedRecord = .none
-    guard tier == .memory, let (keyspace, key) = Self.recordNeeded(by: command),
-      !state.isDropped(keyspace)
-    else { return true }
-    let records = requests[position.request].records
-    switch try lookUp(keyspace, key, of: state, records, store, tier: .memory) {
-    case .found(let record):
-      prefetchedRecord = .some(record)
-      return true
-    case .inFiles: return false
-    }
-  }
-
-  /// Returns the keyspace and key of the record that a command depends on, if any.
-  private static func recordNeeded(by decoded: Decoded?) -> (KeyspaceID, Bytes)? {
-    if case .message(let message, _)? = decoded?.saga {
-      return (message.operation.keyspace, message.operation.key)
-    }
-    guard case .mutate(let keyspace, let key, let mutation)? = decoded?.command.body,
-      mutation.needsRecord
-    else { return nil }
-    return (keyspace, key)
-  }
-
-  /// Defers the unapplied entries of a request. Collects the keys of the records that they depend
-  /// on, up to `StateLimits.applyLookups`, so that those can be read from disk.
-  private mutating func park(
-    _ request: ApplyRequest, after applied: Int, _ state: GroupState
-  ) throws(StorageError) -> ParkedApply {
-    var rest = request
-    rest.entries.removeFirst(applied)
-    rest.records = LookedUpRecords()
-    var keys: [Bytes] = []
-    for entry in rest.entries {
-      guard keys.count < StateLimits.applyLookups else { break }
-      guard let (keyspace, key) = Self.recordNeeded(by: try decode(entry, of: state)) else {
-        continue
-      }
-      scratch.key.removeAll()
-      state.key.appendRecord(keyspace, key, to: &scratch.key)
-      keys.append(Bytes(scratch.key.bytes).detached())
-    }
-    return ParkedApply(request: rest, keys: keys)
+    if prepared != nil { prepared = nil }
+    guard let command, !command.isBlindPut else { return true }
+    prepared = try .of(command, at: position, state, &records.reader, store, tier: tier)
+    records.batch.noteRead(bytes: records.reader.readBytes)
+    records.reader.readBytes = 0
+    return prepared?.obstacle == nil
   }
 
   private mutating func apply(
-    _ entry: LogEntry, _ command: Decoded?, at position: BatchWrites.Position,
-    to state: inout GroupState, _ store: Store
+    _ entry: LogEntry, _ command: DecodedEntry?, at position: BatchWrites.Position,
+    to state: inout GroupState
   ) throws(StorageError) -> CommandResult {
     guard let command else {
       guard entry.kind == .configuration else { return .done }
@@ -239,20 +177,20 @@ struct BatchApplier<Store: StateStore> {
       return .done
     }
     if PlantedFault.appliedTwice.isPlanted, entry.index.rawValue % 8 == 0 {
-      _ = try execute(command, position, on: &state, store)
+      _ = try execute(command, position, on: &state)
     }
-    return try applyOnce(command, of: entry, position, to: &state, store)
+    return try applyOnce(command, of: entry, position, to: &state)
   }
 
   /// Executes a command, unless its session shows that it was already executed or must be rejected.
   private mutating func applyOnce(
-    _ decoded: Decoded, of entry: LogEntry, _ position: BatchWrites.Position,
-    to state: inout GroupState, _ store: Store
+    _ decoded: DecodedEntry, of entry: LogEntry, _ position: BatchWrites.Position,
+    to state: inout GroupState
   ) throws(StorageError) -> CommandResult {
     let index = entry.index
     let command = decoded.command
     guard command.session.client != .none, !PlantedFault.sessionsIgnored.isPlanted else {
-      return try execute(decoded, position, on: &state, store)
+      return try execute(decoded, position, on: &state)
     }
     if case .endSession = command.body {
       state.sessions.end(command.session.client, at: index)
@@ -268,8 +206,8 @@ struct BatchApplier<Store: StateStore> {
     case .respond(let result):
       return result
     case .execute(let admitted):
-      let result = try execute(decoded, position, on: &state, store)
-      state.sessions.cache(result, of: use, admittedAt: admitted)
+      let result = try execute(decoded, position, on: &state)
+      state.sessions.cache(result.forSession, of: use, admittedAt: admitted)
       return result
     }
   }
@@ -277,38 +215,39 @@ struct BatchApplier<Store: StateStore> {
   // MARK: Commands
 
   private mutating func execute(
-    _ decoded: Decoded, _ position: BatchWrites.Position, on state: inout GroupState,
-    _ store: Store
+    _ decoded: DecodedEntry, _ position: BatchWrites.Position, on state: inout GroupState
   ) throws(StorageError) -> CommandResult {
     // Records and sagas know an entry only by this number, which includes the version base.
     let index = state.progress.recordVersion
     switch decoded.command.body {
     case .mutate where state.progress.isRestoring, .saga where state.progress.isRestoring:
       return .restoreRefused(.inProgress)
-    case .restore(let entry): return try restore(entry, at: index, on: &state)
+    case .restore(let entry): return try restore(entry, on: &state)
     case .mutate(.sagas, let name, let mutation):
       return try executeSagaRequest(name, mutation, at: index, on: &state)
     case .mutate(let keyspace, let key, let mutation):
       guard !state.isDropped(keyspace) else { return .keyspaceDropped }
       if let saga = state.sagas.lock(keyspace, key) { return .locked(saga: saga.name) }
-      if mutation.needsRecord {
-        return try execute(mutation, keyspace, key, at: index, on: &state, store)
-      }
+      if mutation.needsRecord { return execute(mutation, KeyName(keyspace, key), on: &state) }
       let effect = mutation.effect(on: nil, at: index)
-      if write(effect.change, keyspace, key, at: index, on: state, isBlind: true) {
-        writes.note(position, version: index)
-        noteWrite(mutation, keyspace, key, at: index, on: &state)
+      guard case .put(let value) = effect.change, !isLost(effect.change, state) else {
+        return effect.result
       }
+      // The old record is not read, so its row in the deadline index stays until it is due.
+      let record = Record(version: index, value: value)
+      records.store(record, keyspace, key, of: state.key, isBlind: true)
+      records.reader.writes.note(position, version: index)
+      records.publish(.put, keyspace, key, value: value, at: state.progress, isFirst: true)
+      noteWrite(mutation, keyspace, key, on: &state)
       return effect.result
     case .dropKeyspaceRecords(let keyspace):
       guard state.drop(keyspace) else { return .tooManyKeyspaces }
-      let range = state.key.records(of: keyspace)
-      batch.deleteRange(from: range.from, to: range.to)
+      records.drop(keyspace, of: &state)
       state.sagas.drop(keyspace)
-      writeSagas(of: &state, at: index)
+      records.writeSagas(of: &state)
       return .done
     case .saga:
-      if let saga = decoded.saga { try execute(saga, at: index, on: &state, store) }
+      if let saga = decoded.saga { execute(saga, at: index, on: &state) }
       return .done
     case .expireSessions(let time):
       state.sessions.expire(
@@ -319,7 +258,7 @@ struct BatchApplier<Store: StateStore> {
     case .version(let version):
       state.raise(to: version)
       return .done
-    case .transaction, .expireDue, .expire: return .transactionRefused(.oldVersion)
+    case .transaction, .expireDue, .expire: return commitEffects(to: &state)
     case .digestState, .backupHold, .backupRelease: return .done
     case .meta(let command):
       // Only the meta group has a cluster map. In any other group the command has nothing to act
@@ -331,36 +270,45 @@ struct BatchApplier<Store: StateStore> {
     }
   }
 
+  /// Commits the effects that the current entry has prepared, and returns their result.
+  @discardableResult
+  private mutating func commitEffects(to state: inout GroupState) -> CommandResult {
+    guard let effects = prepared?.effects else { return .done }
+    records.commit(effects, to: &state)
+    return effects.result
+  }
+
   /// Executes a mutation that depends on the current record.
   private mutating func execute(
-    _ mutation: KeyMutation, _ keyspace: KeyspaceID, _ key: Bytes, at index: LogIndex,
-    on state: inout GroupState, _ store: Store
-  ) throws(StorageError) -> CommandResult {
-    let current = try current(keyspace, key, of: state, store)
-    prefetchedRecord = .none
+    _ mutation: KeyMutation, _ name: KeyName, on state: inout GroupState
+  ) -> CommandResult {
+    commitEffects(to: &state)
+    let (current, index) = (prepared?.record, state.progress.recordVersion)
     let mutation = PlantedFault.conditionIgnored.isPlanted ? unconditional(mutation) : mutation
     let effect = mutation.effect(on: current, at: index)
-    if write(effect.change, keyspace, key, at: index, on: state) {
-      let record: Record? =
-        if case .put(let value) = effect.change { Record(version: index, value: value) } else {
-          nil
-        }
-      writes.note(state.group, keyspace, key, record)
-      noteWrite(mutation, keyspace, key, at: index, on: &state)
+    guard effect.change != .none, !isLost(effect.change, state) else { return effect.result }
+    var record: Record?
+    if case .put(let value) = effect.change {
+      record = mutation.record(value, replacing: current, at: index)
     }
+    records.replace(current, by: record, name, of: &state)
+    if PlantedFault.appliedTwice.isPlanted { prepared?.record = record }
+    noteWrite(mutation, name.keyspace, name.key, on: &state)
     return effect.result
   }
 
   private mutating func restore(
-    _ entry: RestoreEntry, at index: LogIndex, on state: inout GroupState
+    _ entry: RestoreEntry, on state: inout GroupState
   ) throws(StorageError) -> CommandResult {
     var restored: [GroupRestore.Write] = []
     let result = try GroupRestore.apply(entry, to: &state, writes: &restored)
     for (keyspace, key, record) in restored {
-      write(record, keyspace, key, of: state, isBlind: true)
-      writes.note(state.group, keyspace, key, record)
+      records.store(record, keyspace, key, of: state.key, isBlind: true)
+      records.reader.writes.note(state.group, keyspace, key, record)
+      // A recovered backup has no deadline index, so the records supply their own rows.
+      records.reschedule(KeyName(keyspace, key), from: 0, to: record.deadline, of: &state)
     }
-    writeSagas(of: &state, at: index)
+    records.writeSagas(of: &state)
     return result
   }
 
@@ -376,27 +324,28 @@ struct BatchApplier<Store: StateStore> {
     let result = state.sagas.request(
       name, request, at: index, milliseconds: state.progress.logTimeMilliseconds,
       version: state.progress.version)
-    writeSagas(of: &state, at: index)
+    records.writeSagas(of: &state)
     return result
   }
 
   private mutating func execute(
-    _ entry: SagaEntry, at index: LogIndex, on state: inout GroupState, _ store: Store
-  ) throws(StorageError) {
+    _ entry: SagaEntry, at index: LogIndex, on state: inout GroupState
+  ) {
     let milliseconds = state.progress.logTimeMilliseconds
     switch entry {
     case .message(let message, let watermark):
-      let (keyspace, key) = (message.operation.keyspace, message.operation.key)
-      let isDropped = state.isDropped(keyspace)
+      let name = KeyName(message.operation.keyspace, message.operation.key)
       if PlantedFault.sagaStepRepeated.isPlanted { state.sagas.forgetSteps() }
-      let before = isDropped ? nil : try current(keyspace, key, of: state, store)
-      prefetchedRecord = .none
+      commitEffects(to: &state)
+      let before = prepared?.record
       let after = state.sagas.execute(
-        message, watermark, record: before, isDropped: isDropped, at: index,
+        message, watermark, record: before, isDropped: state.isDropped(name.keyspace), at: index,
         version: state.progress.version)
-      if after != before {
-        write(after, keyspace, key, of: state)
-        writes.note(state.group, keyspace, key, after)
+      if after != before { records.replace(before, by: after, name, of: &state) }
+      if PlantedFault.appliedTwice.isPlanted { prepared?.record = after }
+      // The index drops a row that becomes due while its record has a write intent.
+      if case .end = message.body, let after, !state.sagas.intents.contains(name) {
+        records.reschedule(name, from: 0, to: after.deadline, of: &state)
       }
     case .answer(let answer): state.sagas.apply(answer, at: index, milliseconds: milliseconds)
     case .timedOut(let run, let saga, let number, let attempt):
@@ -405,97 +354,30 @@ struct BatchApplier<Store: StateStore> {
     case .reminder(let group): state.sagas.reminded(by: group)
     case .ended(let coordinator, let watermark): state.sagas.ended(watermark, of: coordinator)
     }
-    writeSagas(of: &state, at: index)
+    records.writeSagas(of: &state)
   }
 
   /// Tells the saga table that a write outside any saga changed a record.
   private mutating func noteWrite(
-    _ mutation: KeyMutation, _ keyspace: KeyspaceID, _ key: Bytes, at index: LogIndex,
-    on state: inout GroupState
+    _ mutation: KeyMutation, _ keyspace: KeyspaceID, _ key: Bytes, on state: inout GroupState
   ) {
+    let index = state.progress.recordVersion
     state.sagas.written(keyspace, key, isAddition: mutation.kind == .add, at: index)
-    writeSagas(of: &state, at: index)
+    records.writeSagas(of: &state)
   }
 
-  private mutating func writeSagas(of state: inout GroupState, at index: LogIndex) {
-    for change in state.sagas.takeChanges() {
-      let record = change.value.map { Record(version: index, value: $0) }
-      write(record, change.keyspace, change.key, of: state)
+  // MARK: Planted faults
+
+  /// Whether a planted fault discards the change of the current entry.
+  private func isLost(_ change: MutationEffect.Change, _ state: GroupState) -> Bool {
+    let index = state.progress.recordVersion
+    if PlantedFault.oneEffectLost.targets(index, of: state.group) { return true }
+    return switch change {
+    case .none: false
+    case .put: PlantedFault.entrySkippedOnOneReplica.isPlanted && index.rawValue % 8 == 5
+    case .delete:
+      PlantedFault.deleteLostOnRestart.isPlanted && index <= replayedThrough[state.group] ?? .zero
     }
-  }
-
-  private mutating func write(
-    _ record: Record?, _ keyspace: KeyspaceID, _ key: Bytes, of state: GroupState,
-    isBlind: Bool = false
-  ) {
-    scratch.key.removeAll()
-    state.key.appendRecord(keyspace, key, to: &scratch.key)
-    let row = Bytes(scratch.key.bytes)
-    guard let record else { return batch.delete(key: row) }
-    if isBlind { batch.put(key: row, record) } else { batch.rewrite(key: row, record) }
-  }
-
-  /// Returns the record as the current entry sees it.
-  private mutating func current(
-    _ keyspace: KeyspaceID, _ key: Bytes, of state: GroupState, _ store: Store
-  ) throws(StorageError) -> Record? {
-    if let prefetchedRecord { return prefetchedRecord }
-    switch try lookUp(keyspace, key, of: state, LookedUpRecords(), store, tier: .all) {
-    case .found(let record): return record
-    case .inFiles:
-      throw .io(
-        "state store read failed: the store returned 'not cached' instead of reading the disk")
-    }
-  }
-
-  private enum Lookup {
-    case found(Record?)
-    case inFiles
-  }
-
-  /// Looks up a record, taking into account the earlier writes of this batch.
-  private mutating func lookUp(
-    _ keyspace: KeyspaceID, _ key: Bytes, of state: GroupState, _ records: LookedUpRecords,
-    _ store: Store, tier: ReadTier
-  ) throws(StorageError) -> Lookup {
-    do throws(WireError) {
-      if let written = try writes.lookup(state.group, keyspace, key, in: requests) {
-        return .found(written)
-      }
-    } catch {
-      throw .damaged(
-        "cannot decode a log entry of \(state.group) that was valid earlier in the same batch: "
-          + "\(error)")
-    }
-    scratch.key.removeAll()
-    state.key.appendRecord(keyspace, key, to: &scratch.key)
-    switch try records.get(Bytes(scratch.key.bytes), orFrom: store, tier: tier) {
-    case .value(let stored):
-      batch.noteRead(stored)
-      return .found(try RecordFormat.record(stored, of: state.group, key))
-    case .absent: return .found(nil)
-    case .incomplete: return .inFiles
-    }
-  }
-
-  /// Adds a change to the batch. Returns false if there is nothing to write. A change `isBlind` if
-  /// it does not depend on the current record.
-  private mutating func write(
-    _ change: MutationEffect.Change, _ keyspace: KeyspaceID, _ key: Bytes, at index: LogIndex,
-    on state: GroupState, isBlind: Bool = false
-  ) -> Bool {
-    if PlantedFault.oneEffectLost.targets(index, of: state.group) { return false }
-    switch change {
-    case .none: return false
-    case .put where PlantedFault.entrySkippedOnOneReplica.isPlanted && index.rawValue % 8 == 5:
-      return false
-    case .delete where PlantedFault.deleteLostOnRestart.isPlanted && isReplayed(index, state):
-      return false
-    case .put(let value):
-      write(Record(version: index, value: value), keyspace, key, of: state, isBlind: isBlind)
-    case .delete: write(nil, keyspace, key, of: state)
-    }
-    return true
   }
 
   /// Planted fault: removes the condition of a put.
@@ -503,22 +385,5 @@ struct BatchApplier<Store: StateStore> {
     guard case .put(var put) = mutation else { return mutation }
     put.condition = .always
     return .put(put)
-  }
-
-  private func isReplayed(_ index: LogIndex, _ state: GroupState) -> Bool {
-    index <= replayedThrough[state.group] ?? .zero
-  }
-}
-
-extension RecordFormat {
-  /// Decodes a stored record, and throws `.damaged` if it is malformed.
-  static func record(
-    _ stored: Bytes, of group: GroupID, _ key: Bytes
-  ) throws(StorageError) -> Record {
-    do throws(WireError) {
-      return try decode(stored)
-    } catch {
-      throw .damaged("cannot decode the stored record \(key) of \(group): \(error)")
-    }
   }
 }

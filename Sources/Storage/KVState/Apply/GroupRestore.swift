@@ -47,6 +47,7 @@ enum GroupRestore {
       for (row, record) in zip(page.rows, records) {
         writes.append((row.keyspace, row.key, record))
         if row.isSagaRow { state.stagedSagaRows.add(row) }
+        if let scheduled = row.deadlineRow { state.deadlines.inserted(scheduled) }
       }
     case .activate(let activation) where entry.attempt == attempt:
       if isLocked { try activate(&state, activation) }
@@ -62,7 +63,7 @@ enum GroupRestore {
     state.progress.versionBase = max(state.progress.versionBase, activation.versionBase)
     state.progress.logTimeMilliseconds = max(
       state.progress.logTimeMilliseconds, activation.logTimeMilliseconds)
-    // The end times of the restored sagas are on the backup's scale.
+    // The restored deadlines and the end times of sagas are on the backup's scale.
     state.progress.elapsedMilliseconds = activation.elapsedMilliseconds
     try state.sagas.replace(by: state.stagedSagaRows.rows, dropped: activation.dropped)
     state.stagedSagaRows = StagedSagaRows()

@@ -1,12 +1,13 @@
 package import KVBase
 internal import KVCommand
+internal import KVLeaderless
 
 /// Entries whose application is deferred until the records that they need have been read from disk.
 ///
 /// A conditional write, an add or a delete depends on the current record, which may exist only in a
 /// file. The apply thread must not wait for file I/O. `applyInMemory` therefore applies each
 /// group's entries up to the first one whose record is not in memory, and returns the remaining
-/// entries as a `ParkedApply`. Its `keys` name the records that the earliest remaining entries
+/// entries as a `ParkedApply`. Its `lookups` name the records that the earliest remaining entries
 /// need. Any thread can read those records with `lookUp`. The remaining entries are then passed to
 /// `applyInMemory` again, along with the records that were read.
 ///
@@ -16,14 +17,47 @@ internal import KVCommand
 /// applying its entries in order, wherever the records came from. Other groups keep applying while
 /// one group is parked.
 ///
+/// A transaction or an expiry that scans a range, or that still lacks a record after one such
+/// round, is itself run by `lookUp` (`EntryJob`). The applier then only commits its effects.
+///
 /// Entries are also parked when the batch is full (`ApplyBatch`), even if they need no record. They
 /// continue in the same way, so the apply thread does other work between the batches.
 package struct ParkedApply: Sendable {
   /// The entries that have not been applied yet.
   package var request: ApplyRequest
-  /// The store keys of the records that the next entries need; at most `StateLimits.applyLookups`.
-  /// It can be empty after a full batch or a digest entry (`ApplyResult.endsAtDigestEntry`).
-  package let keys: [Bytes]
+  /// The reads that the next entries need. The list can be empty after a full batch or a digest
+  /// entry (`ApplyResult.endsAtDigestEntry`).
+  package private(set) var lookups: [ApplyLookup] = []
+
+  /// Defers the entries of a request after the first `applied`. Unless the next entry has a job,
+  /// the lookups are the records that the entries name, up to about `StateLimits.applyLookups`.
+  init(
+    _ whole: ApplyRequest, after applied: Int, _ key: StateKey, _ obstacle: PreparedEntry.Obstacle?
+  ) throws(StorageError) {
+    request = whole
+    request.entries.removeFirst(applied)
+    request.records = LookedUpRecords()
+    request.wasParked = true
+    for entry in request.entries where lookups.count < StateLimits.applyLookups {
+      let decoded = try DecodedEntry.of(entry, in: key.group)
+      if case .job(let job)? = obstacle {
+        let row = decoded?.recordNeeded.map { key.record($0.keyspace, $0.key) }
+        lookups = [ApplyLookup(row: row, job: job)]
+        return
+      }
+      for name in decoded?.recordsNamed ?? [] {
+        lookups.append(ApplyLookup(row: key.record(name.keyspace, name.key)))
+      }
+    }
+  }
+}
+
+/// One read for a `ParkedApply`.
+package struct ApplyLookup: Sendable {
+  /// The store key of a record.
+  var row: Bytes?
+  /// The job of the first parked entry.
+  var job: EntryJob?
 }
 
 /// The outcome of `applyInMemory`. `results` covers the entries that were applied, and `parked`
@@ -38,6 +72,8 @@ package struct ApplyOutcome: Sendable {
 package struct LookedUpRecords: Sendable {
   /// The stored bytes, or `nil` if the record is absent. Used only for lookups, never iterated.
   private var records: [Bytes: Bytes?] = [:]
+  /// The effects of the first waiting entry's job.
+  var effects: EntryEffects?
 
   package init() {}
 
@@ -55,10 +91,18 @@ package struct LookedUpRecords: Sendable {
 
   package mutating func merge(_ other: LookedUpRecords) {
     records.merge(other.records) { _, new in new }
+    effects = effects ?? other.effects
   }
 }
 
 extension StateMachines {
+  /// Performs the reads of a `ParkedApply`, or a part of them. May be called on any thread.
+  package func lookUp(_ lookups: ArraySlice<ApplyLookup>) throws(StorageError) -> LookedUpRecords {
+    var found = try lookUp(lookups.compactMap(\.row)[...])
+    found.effects = try lookups.first?.job?.run(in: store)
+    return found
+  }
+
   /// Reads from disk the records that waiting entries depend on. Stops at the memory limit, but
   /// reads at least one record; the remaining keys are requested again later. May be called on any
   /// thread.

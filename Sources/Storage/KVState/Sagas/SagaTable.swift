@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVCommand
+internal import KVLeaderless
 internal import KVSaga
 
 /// A group's saga state, both as a coordinator partition and as a participant.
@@ -14,11 +15,6 @@ internal import KVSaga
 /// - 4, the creation time up to which unknown saga IDs are rejected: no fields
 /// - 8, the elapsed time at which a saga ended: the saga ID
 struct SagaTable {
-  private struct Target: Hashable {
-    var keyspace: KeyspaceID
-    var key: Bytes
-  }
-
   /// A record to write, or to delete if `value` is `nil`.
   struct Change {
     var keyspace: KeyspaceID
@@ -29,7 +25,7 @@ struct SagaTable {
   private let limits: ReplicaLimits
   private var coordinator: SagaCoordinator
   /// The sagas' write intents, by key.
-  private var keys: [Target: SagaKey] = [:]
+  private var keys: [KeyName: SagaKey] = [:]
   /// The stored state of each step, by coordinator partition, saga run and step number.
   private var steps: [GroupID: [SagaRun: [Int: SagaRow]]] = [:]
   private var watermarks = SagaWatermarks()
@@ -59,19 +55,28 @@ struct SagaTable {
 
   // MARK: Writes outside sagas
 
+  var intents: SagaIntents { SagaIntents(keys: keys) }
+
   /// Returns the saga that has locked the key, if any.
   func lock(_ keyspace: KeyspaceID, _ key: Bytes) -> SagaID? {
     guard !keys.isEmpty else { return nil }
-    return keys[Target(keyspace: keyspace, key: key)]?.lock?.saga
+    return keys[KeyName(keyspace, key)]?.lock?.saga
   }
 
   mutating func written(
     _ keyspace: KeyspaceID, _ key: Bytes, isAddition: Bool, at index: LogIndex
   ) {
     guard !keys.isEmpty else { return }
-    let target = Target(keyspace: keyspace, key: key)
+    let target = KeyName(keyspace, key)
     guard var sagaKey = keys[target] else { return }
     sagaKey.written(at: index, isAddition: isAddition)
+    set(sagaKey, at: target)
+  }
+
+  /// Records that a client has set a key's deadline, which a compensation must then keep.
+  mutating func lifetimeSet(_ target: KeyName, at index: LogIndex) {
+    guard intents.contains(target), var sagaKey = keys[target] else { return }
+    sagaKey.lifetimeIndex = index
     set(sagaKey, at: target)
   }
 
@@ -80,7 +85,7 @@ struct SagaTable {
     for target in keys.keys where target.keyspace == keyspace { set(nil, at: target) }
   }
 
-  private mutating func set(_ key: SagaKey?, at target: Target) {
+  private mutating func set(_ key: SagaKey?, at target: KeyName) {
     let before = keys[target]
     guard before != key else { return }
     retainedValueBytes += (key?.pendingBytes ?? 0) - (before?.pendingBytes ?? 0)
@@ -105,7 +110,7 @@ struct SagaTable {
     at index: LogIndex, version: ClusterVersion
   ) -> Record? {
     advanceWatermark(watermark, of: message.run.coordinator)
-    let target = Target(keyspace: message.operation.keyspace, key: message.operation.key)
+    let target = KeyName(message.operation.keyspace, message.operation.key)
     let (run, number) = (message.run, message.number)
     let hasEnded = watermarks.hasEnded(run)
     var participant = SagaParticipant(
@@ -360,7 +365,7 @@ extension SagaTable {
       let keyspace = KeyspaceID(try name.read(UInt32.self))
       let key = name.readRest().detached()
       let sagaKey = try SagaKey(from: &reader)
-      keys[Target(keyspace: keyspace, key: key)] = sagaKey
+      keys[KeyName(keyspace, key)] = sagaKey
       retainedValueBytes += sagaKey.pendingBytes
     case .step:
       let run = try SagaRun(from: &name)

@@ -5,7 +5,7 @@ package import KVBase
 /// Encoding: until the end, a u32 keyspace, a key with a u16 length and a value with a u32 length.
 package struct BackupPage: Hashable, Sendable {
   /// A record as the state store has it. The value is in `RecordFormat` for a cp replica, whose
-  /// rows include the internal keyspaces of sagas. It is an encoded `APRecord` for an ap replica.
+  /// rows include the internal keyspaces. It is an encoded `APRecord` for an ap replica.
   package struct Row: Hashable, Sendable {
     package var keyspace: KeyspaceID
     package var key: Bytes
@@ -29,8 +29,8 @@ package struct BackupPage: Hashable, Sendable {
 
   /// A page ends before it exceeds this size, unless it has only one row.
   package static let targetBytes = 512 << 10
-  /// The key of a saga's write intents embeds a user's key.
-  package static let rowKeyBytes = Limits.keyBytes + 5
+  /// The longest key is that of a row of the deadline index, which embeds a user's key.
+  package static let rowKeyBytes = Limits.keyBytes + DeadlineRow.headerSize
   /// The largest row that fits in a frame. Only an ap record with many siblings can exceed it.
   package static let rowValueBytes = Limits.frameBytes - 64 << 10
   package static let maximumBytes = 10 + rowKeyBytes + rowValueBytes

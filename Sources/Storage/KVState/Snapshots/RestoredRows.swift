@@ -9,9 +9,10 @@ package enum RestoredRows {
   package static func cpRecords(in page: BackupPage) throws(WireError) -> [Record] {
     var records: [Record] = []
     for row in page.rows {
-      let limit = row.keyspace == .sagaState ? BackupPage.rowKeyBytes : Limits.keyBytes
+      let embedsKey = row.keyspace == .sagaState || row.keyspace == .deadlines
+      let limit = embedsKey ? BackupPage.rowKeyBytes : Limits.keyBytes
       guard (1...limit).contains(row.key.count) else { throw .invalid("length of a row's key") }
-      records.append(try RecordFormat.decode(row.value))
+      records.append(try row.checkedRecord())
     }
     // A group must be able to load its saga rows whenever it starts.
     let sagaRows = page.rows.filter(\.isSagaRow)
@@ -31,7 +32,7 @@ package enum RestoredRows {
       var isValid = saga.id.name == row.key && saga.runs < 1 << 31
       if case .running(let running) = saga.state, running.attempt >= 1 << 31 { isValid = false }
       for (at, step) in saga.operations.enumerated() {
-        if step.keyspace >= .sagas { isValid = false }
+        if step.keyspace.isInternal { isValid = false }
         if case .add(let add) = step.mutation, add.delta == .min { isValid = false }
         for case .answer(let earlier, _) in step.value?.pieces ?? [] where earlier >= at {
           isValid = false
@@ -60,4 +61,31 @@ package enum RestoredRows {
 
 extension BackupPage.Row {
   var isSagaRow: Bool { keyspace == .sagas || keyspace == .sagaState }
+
+  /// The keyspace with which the row is dropped. For a lease or a row of the deadline index, that
+  /// is the user keyspace in its key.
+  package var owner: KeyspaceID {
+    if keyspace == .leases, key.count == LeaseRow.keyBytes {
+      return LeaseRow.name(in: key).keyspace
+    }
+    return deadlineRow?.queue.keyspace ?? keyspace
+  }
+
+  /// Decodes the record of a cp row. Throws if the expiry rules could not process the row.
+  func checkedRecord() throws(WireError) -> Record {
+    let record = try RecordFormat.decode(value)
+    if keyspace == .leases {
+      guard !owner.isInternal, record.deadline != 0 else { throw .invalid("row of a lease") }
+      _ = try GroupState.decode(record.value, LeaseRow.init(from:))
+    } else if keyspace.isInternal {
+      guard !record.canExpire else { throw .invalid("internal row: it cannot expire") }
+      if keyspace == .deadlines { _ = try GroupState.decode(key, DeadlineRow.init(from:)) }
+    }
+    return record
+  }
+
+  /// The row of the deadline index that this row is, if any.
+  var deadlineRow: DeadlineRow? {
+    keyspace == .deadlines ? try? GroupState.decode(key, DeadlineRow.init(from:)) : nil
+  }
 }

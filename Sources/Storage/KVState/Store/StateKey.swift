@@ -27,9 +27,9 @@ internal import KVLeaderless
 package struct StateKey: Hashable, Sendable {
   /// Size in bytes of the key prefix, which identifies the replica and the copy of its state.
   package static let prefixSize = 9
-  /// Maximum size of a record's key without the prefix. The longest is the key of a saga's write
-  /// intents, which embeds a user key and that key's keyspace.
-  package static let longestSuffix = 10 + Limits.keyBytes
+  /// Maximum size of a record's key without the prefix. The longest is that of a row of the
+  /// deadline index, which embeds a user key.
+  package static let longestSuffix = 5 + BackupPage.rowKeyBytes
 
   package enum Kind: UInt8, Sendable {
     case meta = 1

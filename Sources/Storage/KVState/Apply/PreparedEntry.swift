@@ -1,0 +1,164 @@
+internal import KVBase
+internal import KVCommand
+internal import KVLeaderless
+internal import KVSaga
+
+/// A decoded command, with its decoded `SagaEntry` if it is a saga command.
+struct DecodedEntry {
+  var command: Command
+  var saga: SagaEntry?
+  /// Whether the command comes from an `ImportedEntry`.
+  var isImported = false
+
+  /// Returns `nil` if the entry is not a command.
+  static func of(_ entry: LogEntry, in group: GroupID) throws(StorageError) -> DecodedEntry? {
+    guard entry.kind == .command else { return nil }
+    do throws(WireError) {
+      let command = try Command(decoding: entry.payload)
+      guard case .saga(let bytes) = command.body else { return DecodedEntry(command: command) }
+      return DecodedEntry(command: command, saga: try SagaEntry(decoding: bytes.detached()))
+    } catch {
+      if let imported = ImportedEntry.unwrapping(entry) {
+        return DecodedEntry(command: imported.command, isImported: true)
+      }
+      throw .damaged("cannot decode entry \(entry.index) of \(group): \(error)")
+    }
+  }
+
+  /// Whether the command is a mutation that reads nothing, which is the most common command.
+  var isBlindPut: Bool {
+    if case .mutate(_, _, let mutation) = command.body { !mutation.needsRecord } else { false }
+  }
+
+  /// The record that a mutation or a saga message depends on.
+  var recordNeeded: KeyName? {
+    if case .message(let message, _)? = saga {
+      return KeyName(message.operation.keyspace, message.operation.key)
+    }
+    guard case .mutate(let keyspace, let key, let mutation) = command.body, mutation.needsRecord
+    else { return nil }
+    return KeyName(keyspace, key)
+  }
+
+  /// The records that the command names, which are worth reading in advance.
+  var recordsNamed: [KeyName] {
+    guard case .transaction(let transaction) = command.body else {
+      return recordNeeded.map { [$0] } ?? []
+    }
+    let keyspace = transaction.keyspace
+    var names = transaction.comparisons.map { KeyName(keyspace, $0.key) }
+    func add(_ key: Bytes, in keyspace: KeyspaceID) {
+      if !names.contains(KeyName(keyspace, key)) { names.append(KeyName(keyspace, key)) }
+    }
+    for operation in [transaction.then, transaction.otherwise].joined() {
+      switch operation {
+      case .get(let key): add(key, in: keyspace)
+      case .mutate(let key, _, let lifetime), .setLifetime(let key, let lifetime):
+        add(key, in: keyspace)
+        if case .lease(let id) = lifetime { add(LeaseRow.key(keyspace, id.number), in: .leases) }
+      case .renewLease(let id), .revokeLease(let id), .readLease(let id):
+        add(LeaseRow.key(keyspace, id.number), in: .leases)
+      case .range, .deleteRange, .grantLease: break
+      }
+    }
+    return names
+  }
+}
+
+/// Everything that an entry reads, obtained before the entry changes any state. An entry that
+/// cannot be prepared without blocking can therefore be parked.
+struct PreparedEntry {
+  enum Obstacle {
+    /// The entry waits for the next batch, and for the records that it names.
+    case records
+    case job(EntryJob)
+  }
+
+  /// The value of `DecodedEntry.recordNeeded`, after `effects`.
+  var record: Record?
+  /// The effects of a transaction or an expiry entry. For a mutation or a saga message, the expiry
+  /// of its overdue record.
+  var effects: EntryEffects?
+  var obstacle: Obstacle?
+
+  /// The reason why the group refuses a transaction or an expiry entry, if any.
+  private static func refusal(of keyspace: KeyspaceID?, by state: GroupState) -> CommandResult? {
+    if let refusal = state.progress.transactionRefusal { return refusal }
+    guard let keyspace else { return nil }
+    return keyspace.isInternal
+      ? .noSuchKeyspace : state.isDropped(keyspace) ? .keyspaceDropped : nil
+  }
+
+  /// Returns `nil` if the entry at `position` reads nothing.
+  static func of(
+    _ decoded: DecodedEntry, at position: BatchWrites.Position, _ state: GroupState,
+    _ reader: inout BatchReader, _ store: some StateStore, tier: ReadTier
+  ) throws(StorageError) -> PreparedEntry? {
+    let entry = reader.requests[position.request].entries[position.entry]
+    let now = state.progress.elapsedMilliseconds(at: entry)
+    var prepared = PreparedEntry()
+    let work: EntryJob.Work
+    let keyspace: KeyspaceID?
+    switch decoded.command.body {
+    case .transaction(let transaction):
+      (work, keyspace) = (.transaction(transaction), transaction.keyspace)
+    case .expire(let id, let keys): (work, keyspace) = (.expire(id, keys: keys), id)
+    case .expireDue: (work, keyspace) = (.expireDue(state.deadlines), nil)
+    default:
+      guard let name = decoded.recordNeeded, !state.isDropped(name.keyspace) else { return nil }
+      let records = reader.requests[position.request].records
+      guard
+        let found = try reader.record(
+          name.keyspace, name.key, of: state.key, records, store, tier: tier)
+      else { return PreparedEntry(obstacle: .records) }
+      prepared.record = found
+      // A record with a lease has the deadline 0, so its lease is always checked.
+      guard let found, found.canExpire, found.deadline <= now,
+        state.progress.transactionRefusal == nil
+      else { return prepared }
+      (work, keyspace) = (.expire(name.keyspace, keys: [name.key]), name.keyspace)
+    }
+    if let refusal = refusal(of: keyspace, by: state) {
+      prepared.effects = EntryEffects(result: refusal)
+      return prepared
+    }
+    let context = EntryContext(
+      version: GroupProgress.recordVersion(at: entry.index, base: state.progress.versionBase),
+      elapsedMilliseconds: now,
+      intents: state.sagas.intents)
+    let job = EntryJob(stateKey: state.key, context: context, work: work)
+    let isStoreCurrent = position.entry == 0 && !state.isTouched
+    try prepared.run(job, position, &reader, store, tier: tier, isStoreCurrent: isStoreCurrent)
+    if prepared.effects?.writes.isEmpty == false { prepared.record = nil }
+    return prepared
+  }
+
+  private mutating func run(
+    _ job: EntryJob, _ position: BatchWrites.Position, _ reader: inout BatchReader,
+    _ store: some StateStore, tier: ReadTier, isStoreCurrent: Bool
+  ) throws(StorageError) {
+    let records = reader.requests[position.request].records
+    if position.entry == 0, let finished = records.effects {
+      effects = finished
+      return
+    }
+    // An entry waits for prefetched records only once, so that it cannot be parked forever.
+    let mayPrefetch = position.entry > 0 || !reader.requests[position.request].wasParked
+    var overlay = RecordOverlay(
+      RecordSource(job.stateKey, .batch(records, store, tier)), job.context)
+    swap(&overlay.source.reader, &reader)
+    defer { swap(&overlay.source.reader, &reader) }
+    do throws(Interruption) {
+      effects = try job.run(on: &overlay)
+    } catch {
+      if case .storage(let error) = error { throw error }
+      if tier != .memory {
+        if isStoreCurrent { effects = try job.run(in: store) } else { obstacle = .records }
+      } else if case .needsRow = error, case .transaction = job.work, mayPrefetch {
+        obstacle = .records
+      } else {
+        obstacle = .job(job)
+      }
+    }
+  }
+}

@@ -1,0 +1,127 @@
+internal import KVBase
+internal import KVCommand
+internal import KVLeaderless
+
+/// A row of the keyspace `deadlines`, which schedules the expiry of a record or a lease.
+///
+/// The row's key is u8 kind (0: lease, 1: record), u32 user keyspace, u64 deadline, and the key of
+/// the record or of the lease's record. Its value is empty. The kind and the keyspace form a
+/// *queue*. Leases thus never wait for a mass expiry of records, and a dropped keyspace's rows are
+/// two key ranges.
+struct DeadlineRow {
+  struct Queue: Comparable, Sendable {
+    var isOfLeases: Bool
+    var keyspace: KeyspaceID
+
+    private var rank: UInt64 { (isOfLeases ? 0 : 1 << 32) + UInt64(keyspace.rawValue) }
+    static func < (a: Self, b: Self) -> Bool { a.rank < b.rank }
+
+    /// A key that sorts after all rows of the queue.
+    var end: Bytes {
+      let next = Queue(isOfLeases: isOfLeases, keyspace: KeyspaceID(keyspace.rawValue + 1))
+      return DeadlineRow(queue: next, deadline: 0).encoded
+    }
+  }
+
+  static var headerSize: Int { 13 }
+  static var record: Record { Record(version: .zero, value: Bytes()) }
+
+  var queue: Queue
+  var deadline: UInt64
+  var key = Bytes()
+
+  /// The record that the row refers to.
+  var target: KeyName { KeyName(queue.isOfLeases ? .leases : queue.keyspace, key) }
+
+  var encoded: Bytes {
+    var writer = ByteWriter(capacity: Self.headerSize + key.count)
+    writer.append(!queue.isOfLeases)
+    writer.append(queue.keyspace.rawValue)
+    writer.append(deadline)
+    writer.append(raw: key)
+    return writer.take()
+  }
+}
+
+extension DeadlineRow {
+  init(_ target: KeyName, deadline: UInt64) {
+    let isLease = target.keyspace == .leases
+    let keyspace = isLease ? LeaseRow.name(in: target.key).keyspace : target.keyspace
+    self.init(
+      queue: Queue(isOfLeases: isLease, keyspace: keyspace), deadline: deadline, key: target.key)
+  }
+
+  init(from reader: inout ByteReader) throws(WireError) {
+    let isOfLeases = try !reader.readBool()
+    queue = Queue(isOfLeases: isOfLeases, keyspace: KeyspaceID(try reader.read(UInt32.self)))
+    deadline = try reader.read(UInt64.self)
+    key = reader.readRest()
+    let lengths = isOfLeases ? LeaseRow.keyBytes...LeaseRow.keyBytes : 1...Limits.keyBytes
+    guard !queue.keyspace.isInternal, deadline > 0, lengths.contains(key.count) else {
+      throw .invalid("row of the deadline index")
+    }
+  }
+}
+
+/// A lower bound for each queue of the deadline index that may have rows.
+///
+/// Scans start at the bounds, so they skip the tombstones of earlier expiries. The bounds are not
+/// replicated, and the effect of an entry never depends on how tight they are.
+struct DeadlineBounds: Sendable {
+  struct Bound {
+    /// No row of the queue sorts before this one.
+    var first: DeadlineRow
+    /// Whether the first row may have been deleted. The next `expireDue` entry then scans the
+    /// queue, so that the leader stops ticking once nothing has a deadline.
+    var isLoose = false
+  }
+
+  /// In the order of the queues.
+  private(set) var bounds: [Bound] = []
+
+  var nextDeadline: UInt64? { bounds.isEmpty ? nil : bounds.lazy.map(\.first.deadline).min() }
+
+  private func position(of queue: DeadlineRow.Queue) -> Int? {
+    bounds.firstIndex { $0.first.queue == queue }
+  }
+
+  mutating func inserted(_ row: DeadlineRow) {
+    let first = DeadlineRow(queue: row.queue, deadline: row.deadline)
+    guard let at = position(of: row.queue) else {
+      return bounds.insert(Bound(first: first), at: bounds.count { $0.first.queue < row.queue })
+    }
+    if row.deadline <= bounds[at].first.deadline { bounds[at] = Bound(first: first) }
+  }
+
+  mutating func deleted(_ row: DeadlineRow) {
+    guard let at = position(of: row.queue), row.deadline <= bounds[at].first.deadline else {
+      return
+    }
+    bounds[at].isLoose = true
+  }
+
+  /// Records the first row that a scan has left in a queue. Returns false if the queue was already
+  /// known to be empty.
+  @discardableResult
+  mutating func advance(_ queue: DeadlineRow.Queue, to first: DeadlineRow?) -> Bool {
+    guard let at = position(of: queue) else { return false }
+    if let first { bounds[at] = Bound(first: first) } else { bounds.remove(at: at) }
+    return true
+  }
+}
+
+extension DeadlineBounds {
+  /// Reads the first row of each queue.
+  init(_ key: StateKey, in view: some StateView) throws(StorageError) {
+    var (from, to) = key.records(of: .deadlines)
+    while let found = try view.firstRow(from: from, to: to) {
+      do throws(WireError) {
+        let row = try GroupState.decode(StateKey.userKey(in: found), DeadlineRow.init(from:))
+        bounds.append(Bound(first: row))
+        from = key.record(.deadlines, row.queue.end)
+      } catch {
+        throw .damaged("cannot decode the deadline index of \(key.group): \(error)")
+      }
+    }
+  }
+}

@@ -1,0 +1,141 @@
+internal import KVBase
+internal import KVCommand
+internal import KVLeaderless
+
+/// The state outside the store on which a transaction or an expiry depends.
+struct EntryContext: Sendable {
+  /// The version of the entry's writes, or of the state that a read sees.
+  var version: LogIndex
+  var elapsedMilliseconds: UInt64
+  var intents = SagaIntents()
+  /// A read expires nothing. It reports the deadlines instead (`AppliedRead.deadlines`).
+  var isRead = false
+
+  func deadline(after milliseconds: UInt64) -> UInt64 {
+    let (sum, overflow) = elapsedMilliseconds.addingReportingOverflow(milliseconds)
+    return overflow ? .max : sum
+  }
+}
+
+/// The effects of an `EntryJob`, which the applier commits.
+struct EntryEffects: Sendable {
+  var result = CommandResult.done
+  var writes: [OverlaySlot] = []
+  /// Due rows of the deadline index that expired nothing.
+  var staleRows: [DeadlineRow] = []
+  /// The first remaining row of each queue that was scanned.
+  var scannedQueues: [(queue: DeadlineRow.Queue, first: DeadlineRow?)] = []
+}
+
+/// The part of a log entry that can depend on many records: a transaction or an expiry.
+///
+/// A job changes nothing, and its effects are a function of the group's state before the entry. It
+/// first runs on the event loop. If that would block, the entry is parked and the job runs again
+/// on another thread, while the group's state cannot change.
+struct EntryJob: Sendable {
+  enum Work {
+    case transaction(Transaction)
+    case expire(KeyspaceID, keys: [Bytes])
+    case expireDue(DeadlineBounds)
+  }
+
+  /// An `expireDue` entry starts no further row once it has visited this number of records,
+  /// deleted this size of keys, or read `TransactionLimits.visitedBytes`. All replicas must agree.
+  private static var dueRecords: Int { 1024 }
+  private static var dueKeyBytes: Int { 1 << 20 }
+
+  let stateKey: StateKey
+  let context: EntryContext
+  let work: Work
+
+  /// Throws any `Interruption` other than `failed`.
+  func run<Store>(on overlay: inout RecordOverlay<Store>) throws(Interruption) -> EntryEffects {
+    var effects = EntryEffects()
+    var hasFailed = false
+    do throws(Interruption) {
+      switch work {
+      case .transaction(let transaction):
+        var executor = TransactionExecutor<Store>(transaction, context)
+        effects.result = try executor.run(on: &overlay)
+      case .expire(let keyspace, let keys):
+        for key in keys { _ = try overlay.load(KeyName(keyspace, key)) }
+      case .expireDue(let index):
+        for bound in index.bounds
+        where bound.isLoose || bound.first.deadline <= context.elapsedMilliseconds {
+          guard !isExhausted(overlay) else { break }
+          let first = try expire(from: bound.first, &overlay, staleRows: &effects.staleRows)
+          effects.scannedQueues.append((bound.first.queue, first))
+        }
+      }
+    } catch {
+      guard case .failed(let result) = error else { throw error }
+      hasFailed = true
+      if case .transaction = work { effects.result = result }
+    }
+    effects.writes = overlay.takeWrites(hasFailed: hasFailed)
+    return effects
+  }
+
+  /// Runs the job on the store, which must contain all earlier entries of the group. Blocks.
+  func run<Store: StateStore>(in store: Store) throws(StorageError) -> EntryEffects {
+    var overlay = RecordOverlay<Store>(RecordSource(stateKey, .view(try store.makeView())), context)
+    do throws(Interruption) {
+      return try run(on: &overlay)
+    } catch {
+      throw error.storageError
+    }
+  }
+
+  private func isExhausted<Store>(_ overlay: borrowing RecordOverlay<Store>) -> Bool {
+    overlay.visitedRecords >= Self.dueRecords || overlay.writtenBytes >= Self.dueKeyBytes
+      || overlay.source.valueBytes >= TransactionLimits.visitedBytes
+  }
+
+  /// Consumes the due rows of a queue, and returns its first remaining row.
+  private func expire<Store>(
+    from first: DeadlineRow, _ overlay: inout RecordOverlay<Store>, staleRows: inout [DeadlineRow]
+  ) throws(Interruption) -> DeadlineRow? {
+    var (rest, chunk) = (KeyRange(from: first.encoded, to: first.queue.end), 4)
+    while true {
+      let (rows, isComplete) = try overlay.source.records(
+        .deadlines, in: rest, descending: false, limit: chunk)
+      for scanned in rows {
+        let row = try overlay.source.decode(scanned.key, DeadlineRow.init(from:))
+        guard row.deadline <= context.elapsedMilliseconds, !isExhausted(overlay) else { return row }
+        let hasExpired = try overlay.remove(row.target, isExpiry: true) {
+          $0.deadline == row.deadline || PlantedFault.oldDeadlineObeyed.isPlanted
+        }
+        // The row of a record with a write intent is written again when the last intent ends.
+        if !hasExpired || PlantedFault.oldDeadlineObeyed.isPlanted { staleRows.append(row) }
+      }
+      guard !isComplete, let last = rows.last else { return nil }
+      rest.advance(past: last.key, descending: false)
+      chunk = min(4 * chunk, Self.dueRecords / 2)
+    }
+  }
+}
+
+extension Interruption {
+  /// The error for work on a view, which only a storage failure can interrupt.
+  var storageError: StorageError {
+    if case .storage(let error) = self { error } else { .misuse("read of a view stopped: \(self)") }
+  }
+}
+
+extension GroupProgress {
+  /// The reason why the group cannot run transactions and expiries, if any.
+  var transactionRefusal: CommandResult? {
+    if version < .second { return .transactionRefused(.oldVersion) }
+    return isRestoring ? .restoreRefused(.inProgress) : nil
+  }
+
+  /// The group's elapsed time once `entry`, its next entry, is applied.
+  func elapsedMilliseconds(at entry: LogEntry) -> UInt64 {
+    guard version >= .second else { return elapsedMilliseconds }
+    guard PlantedFault.expiryByLogTime.isPlanted else {
+      return elapsedMilliseconds + UInt64(entry.elapsedDelta)
+    }
+    return elapsedMilliseconds + max(entry.logTimeMilliseconds, logTimeMilliseconds)
+      - logTimeMilliseconds
+  }
+}

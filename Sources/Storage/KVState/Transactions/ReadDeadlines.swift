@@ -1,0 +1,60 @@
+internal import KVBase
+internal import KVCommand
+internal import KVLeaderless
+
+extension PublishedGroup {
+  /// Adds the deadlines to the `result` of a plain read. If `command` is a transaction, it has no
+  /// result yet and runs here.
+  func complete<Store>(
+    _ command: ReadCommand, _ result: ReadResult?, from source: RecordSource<Store>
+  ) throws(Interruption) -> AppliedRead {
+    var source = source
+    var read = AppliedRead(result ?? .keyspaceDropped, at: appliedIndex)
+    var met = result?.expiringRecords(of: command) ?? []
+    if case .transaction(let transaction) = command, !dropped.contains(transaction.keyspace) {
+      read.result = .transaction(try run(transaction, on: source, met: &met))
+    }
+    read.deadlines = try source.deadlines(
+      of: met, in: command.keyspace, mayHaveIntents: mayHaveIntents)
+    return read
+  }
+
+  private func run<Store>(
+    _ transaction: Transaction, on source: RecordSource<Store>, met: inout [ScannedRecord]
+  ) throws(Interruption) -> CommandResult {
+    if let refusal = progress.transactionRefusal { return refusal }
+    let context = EntryContext(
+      version: progress.recordVersion, elapsedMilliseconds: progress.elapsedMilliseconds,
+      isRead: true)
+    var overlay = RecordOverlay(source, context)
+    var executor = TransactionExecutor<Store>(transaction, context)
+    let result: CommandResult
+    do throws(Interruption) {
+      result = try executor.run(on: &overlay)
+    } catch {
+      guard case .failed(let failure) = error else { throw error }
+      result = failure
+    }
+    for slot in overlay.slots where slot.name.keyspace == transaction.keyspace {
+      guard let record = slot.record, record.canExpire else { continue }
+      met.append(ScannedRecord(key: slot.name.key, record: record))
+    }
+    return result
+  }
+}
+
+extension ReadResult {
+  fileprivate func expiringRecords(of command: ReadCommand) -> [ScannedRecord] {
+    switch (command, self) {
+    case (.pending(let plain), _): expiringRecords(of: plain)
+    case (.get(_, let key), .record(let record?)) where record.canExpire:
+      [ScannedRecord(key: key, record: record)]
+    case (.multiGet(_, let keys), .records(let records)):
+      zip(keys, records).compactMap { key, record in
+        record.flatMap { $0.canExpire ? ScannedRecord(key: key, record: $0) : nil }
+      }
+    case (_, .page(let records, _)): records.filter(\.record.canExpire)
+    default: []
+    }
+  }
+}
