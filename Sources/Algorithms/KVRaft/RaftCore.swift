@@ -207,16 +207,17 @@ package struct RaftCore: Sendable {
   // MARK: - Proposals
 
   /// Appends an entry for the next `flush` to replicate. Configurations use `proposeConfiguration`.
+  /// The entry may exceed the limit on uncommitted bytes by `reservedBytes`.
   package mutating func propose(
     _ kind: EntryKind, payload: Bytes, wallMilliseconds: UInt64, now: Instant,
-    into outputs: inout RaftOutputs
+    reservedBytes: Int = 0, into outputs: inout RaftOutputs
   ) throws(ProposeRefusal) -> LogIndex {
     precondition(kind != .configuration, "configurations must go through proposeConfiguration")
     guard roleState.isLeader else { throw .notLeader }
     guard !leadership.isTransferring else { throw .transferring }
     guard replication.majorityAcceptsEntries else { throw .followersAreFull }
     let bytes = LogEntry.headerSize + persistent.clock.largestFieldBytes + payload.count
-    guard leadership.admits(bytes: bytes, limit: settings.uncommittedBytes) else {
+    guard leadership.admits(bytes: bytes, limit: settings.uncommittedBytes + reservedBytes) else {
       throw .tooMuchUncommitted
     }
     let entry = persistent.appendAsLeader(

@@ -31,6 +31,7 @@ struct Permissions: Hashable, Sendable {
     switch request.body {
     case .read(let command): permits(command)
     case .mutate(let command, _): permits(command.body)
+    case .watch(let watch): has(.read, watch.keyspace, watch.range)
     case .map, .access(.caller): true
     case .status, .health, .upgrade(.report): mayMonitor
     case .upgrade(.hold), .upgrade(.release), .access(.everyone), .repair, .verify, .compact,
@@ -46,11 +47,8 @@ struct Permissions: Hashable, Sendable {
     case .get(let keyspace, let key): keyspace == .sagas || has(.read, keyspace, key)
     case .multiGet(let keyspace, let keys):
       keyspace == .sagas || keys.allSatisfy { has(.read, keyspace, $0) }
-    case .scan(let scan):
-      isAdmin
-        || grants.contains {
-          $0.covers(.read, scan.keyspace, scan.from) && $0.extends(to: scan.to)
-        }
+    case .scan(let scan): has(.read, scan.keyspace, KeyRange(from: scan.from, to: scan.to))
+    case .transaction(let transaction): permits(transaction)
     case .pending(let plain): permits(plain)
     }
   }
@@ -66,7 +64,7 @@ struct Permissions: Hashable, Sendable {
     return switch result {
     case .record(let record): isReadable(record)
     case .records(let records): records.allSatisfy(isReadable)
-    case .page: false
+    case .page, .transaction: false
     case .keyspaceDropped, .tooLarge: true
     }
   }
@@ -76,14 +74,18 @@ struct Permissions: Hashable, Sendable {
   private func permits(_ body: CommandBody) -> Bool {
     switch body {
     case .mutate(.sagas, _, let mutation): isAdmin || permits(saga: mutation)
-    case .mutate(let keyspace, let key, let mutation):
-      has(.write, keyspace, key) && (!Self.revealsValue(mutation) || has(.read, keyspace, key))
+    case .mutate(let keyspace, let key, let mutation): permits(mutation, keyspace, key)
+    case .transaction(let transaction): permits(transaction)
     case .endSession: true
     case .meta(let command): permits(command)
     case .dropKeyspaceRecords, .expireSessions, .saga, .version, .digestState, .backupHold,
-      .backupRelease, .restore:
+      .backupRelease, .restore, .expireDue, .expire:
       false
     }
+  }
+
+  private func permits(_ mutation: KeyMutation, _ keyspace: KeyspaceID, _ key: Bytes) -> Bool {
+    has(.write, keyspace, key) && (!Self.revealsValue(mutation) || has(.read, keyspace, key))
   }
 
   /// Whether the mutation's result depends on the key's current value or version.
@@ -98,7 +100,8 @@ struct Permissions: Hashable, Sendable {
   private func permits(_ command: MetaCommand) -> Bool {
     switch command {
     case .createKeyspace, .dropKeyspace, .addMember, .removeMember, .replaceMember, .drainMember,
-      .undrainMember, .preferLeaders, .pauseMoves, .limitMoves, .abortMoves, .access:
+      .undrainMember, .preferLeaders, .pauseMoves, .limitMoves, .abortMoves, .access,
+      .createPinnedKeyspace:
       isAdmin
     case .registerMember, .abortMove, .move, .advanceMove, .completeMove, .deleteMember, .bootstrap:
       false
@@ -120,6 +123,52 @@ struct Permissions: Hashable, Sendable {
     }
   }
 
+  // MARK: Transactions
+
+  /// Both branches are checked, because the branch that runs is not known before the proposal.
+  private func permits(_ transaction: Transaction) -> Bool {
+    let keyspace = transaction.keyspace
+    return transaction.comparisons.allSatisfy { has(.read, keyspace, $0.key) }
+      && transaction.then.allSatisfy { permits($0, keyspace) }
+      && transaction.otherwise.allSatisfy { permits($0, keyspace) }
+  }
+
+  private func permits(_ operation: TransactionOperation, _ keyspace: KeyspaceID) -> Bool {
+    switch operation {
+    case .get(let key): has(.read, keyspace, key)
+    case .range(let range, _, _, _): has(.read, keyspace, range)
+    case .mutate(let key, let mutation, let lifetime):
+      permits(mutation, keyspace, key) && permits(lifetime, keyspace)
+    // The results of these two operations count the records that exist.
+    case .deleteRange(let range): has(.write, keyspace, range) && has(.read, keyspace, range)
+    case .setLifetime(let key, let lifetime):
+      has(.write, keyspace, key) && has(.read, keyspace, key) && permits(lifetime, keyspace)
+    // A grant that covers the anchor also covers the member's key, which starts with it.
+    case .grantLease(let anchor, _, _): has(.write, keyspace, anchor)
+    case .renewLease(let lease), .revokeLease(let lease): has(.write, keyspace, lease.anchor)
+    case .readLease(let lease): has(.read, keyspace, lease.anchor)
+    }
+  }
+
+  private func permits(_ lifetime: Lifetime, _ keyspace: KeyspaceID) -> Bool {
+    switch lifetime {
+    case .lease(let lease): has(.write, keyspace, lease.anchor)
+    case .standard, .keep, .permanent, .timeToLive, .timeToLiveIfNone: true
+    }
+  }
+
+  // MARK: Grants
+
+  /// One grant must cover the whole range.
+  private func has(_ permission: Grant.Permission, _ keyspace: KeyspaceID, _ range: KeyRange)
+    -> Bool
+  {
+    isAdmin
+      || grants.contains {
+        $0.covers(permission, keyspace, range.from) && $0.extends(to: range.to)
+      }
+  }
+
   private func has(_ permission: Grant.Permission, _ keyspace: KeyspaceID, _ key: Bytes) -> Bool {
     isAdmin || grants.contains { $0.covers(permission, keyspace, key) }
   }
@@ -128,7 +177,7 @@ struct Permissions: Hashable, Sendable {
 extension Grant {
   /// No grant covers an internal keyspace.
   fileprivate func covers(_ wanted: Permission, _ id: KeyspaceID, _ key: Bytes) -> Bool {
-    permission == wanted && (keyspace ?? id) == id && id >= .default && id < .sagas
+    permission == wanted && (keyspace ?? id) == id && id >= .default && !id.isInternal
       && key.hasPrefix(prefix)
   }
 

@@ -26,11 +26,14 @@ struct RequestSummary: Hashable, Sendable {
 
   /// Whether the summary is `ordinary`, as far as that can be told without allocating.
   static func isOrdinary(_ request: Request) -> Bool {
-    if case .read = request.body { return true }
-    guard case .mutate(let command, _) = request.body, let target = command.target else {
-      return false
+    switch request.body {
+    case .read, .watch: return true
+    case .mutate(let command, _):
+      if let target = command.target { return target.keyspace != .sagas }
+      guard case .transaction = command.body else { return false }
+      return true
+    default: return false
     }
-    return target.keyspace != .sagas
   }
 
   static var sagaRead: Self { Self("saga_read", "", .ordinary) }
@@ -39,6 +42,7 @@ struct RequestSummary: Hashable, Sendable {
     switch request.body {
     case .read(let command): of(command, map)
     case .mutate(let command, _): of(command.body, map)
+    case .watch(let watch): Self("watch", name(watch.keyspace, map), .ordinary)
     case .map: Self("map", "", .ordinary)
     case .status: Self("status", "", .ordinary)
     case .health: Self("health", "", .ordinary)
@@ -65,6 +69,7 @@ struct RequestSummary: Hashable, Sendable {
     case .scan(let scan) where scan.keyspace == .sagas: Self("saga_list", "", .ordinary)
     case .scan(let scan): Self("scan", name(scan.keyspace, map), .ordinary)
     case .pending(let plain): of(plain, map)
+    case .transaction(let transaction): of(.transaction(transaction) as CommandBody, map)
     }
   }
 
@@ -78,10 +83,12 @@ struct RequestSummary: Hashable, Sendable {
         "saga_\(command)", String(decoding: id.array.prefix(Limits.sagaIDBytes), as: UTF8.self))
     case .mutate(let keyspace, _, let mutation):
       return Self(mutation.name, name(keyspace, map), .ordinary)
+    case .transaction(let transaction):
+      return Self("transaction", name(transaction.keyspace, map), .ordinary)
     case .endSession: return Self("end_session", "", .ordinary)
     case .meta(let command): return of(command, map)
     case .dropKeyspaceRecords, .expireSessions, .saga, .version, .digestState, .backupHold,
-      .backupRelease, .restore:
+      .backupRelease, .restore, .expireDue, .expire:
       return Self("internal_command")
     }
   }
@@ -98,7 +105,8 @@ struct RequestSummary: Hashable, Sendable {
 
   private static func of(_ command: MetaCommand, _ map: ClusterMap) -> Self {
     switch command {
-    case .createKeyspace(let name, _, _): Self("keyspace_create", name)
+    case .createKeyspace(let name, _, _), .createPinnedKeyspace(let name):
+      Self("keyspace_create", name)
     case .dropKeyspace(let name): Self("keyspace_drop", name)
     case .addMember(let member): Self("member_add", "node \(member.node.rawValue)")
     case .removeMember(let node): Self("member_remove", "node \(node.rawValue)")

@@ -349,6 +349,9 @@ package struct CPEngine: Sendable {
   package func version(of group: GroupID) -> ClusterVersion {
     table.slot(of: group).map { table[$0].version } ?? .first
   }
+  package func hasDropped(_ keyspace: KeyspaceID, in group: GroupID) -> Bool {
+    table.slot(of: group).map { table[$0].duties.hasDropped(keyspace) } ?? false
+  }
   package func leads(_ group: GroupID) -> Bool {
     table.slot(of: group).map { table[$0].isLeader } ?? false
   }

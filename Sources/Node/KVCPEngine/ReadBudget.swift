@@ -11,6 +11,8 @@ internal import KVNodeContract
 struct ReadBudget: Sendable {
   /// Bytes charged per read in addition to its keys, for its queue slots and its caller.
   private static let overhead = 256
+  /// Bytes charged for each comparison and operation of a transaction, in addition to its keys.
+  private static let operationOverhead = 128
 
   private let limits: MemoryLimits
   private var bytes = 0
@@ -26,7 +28,18 @@ struct ReadBudget: Sendable {
     case .multiGet(_, let keys): keys.reduce(overhead) { $0 + $1.count + 32 }
     case .scan(let scan): overhead + scan.from.count + (scan.to?.count ?? 0)
     case .pending(let read): cost(of: read)
+    case .transaction(let transaction): cost(of: transaction)
     }
+  }
+
+  private static func cost(of transaction: Transaction) -> Int {
+    let (keys, ranges) = transaction.footprint
+    var bytes = keys.reduce(overhead) { $0 + $1.count + operationOverhead }
+    for range in ranges { bytes += range.from.count + (range.to?.count ?? 0) + operationOverhead }
+    for comparison in transaction.comparisons {
+      if case .value(let value) = comparison.operand { bytes += value.count }
+    }
+    return bytes
   }
 
   /// Charges a read. Returns false if that would exceed the node's or the connection's limit. The

@@ -6,7 +6,7 @@ package struct SagaOutboxEntry: Sendable {
   package enum Destination: Sendable {
     case group(GroupID)
     /// The group that owns the key.
-    case key(Bytes)
+    case key(KeyspaceID, Bytes)
   }
 
   package var destination: Destination

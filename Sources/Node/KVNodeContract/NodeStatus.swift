@@ -18,6 +18,8 @@ package struct NodeStatus: Sendable {
   package var isDiskStalled = false
   package var disk = DiskStatus()
   package var isShuttingDown = false
+  /// Whether the cluster map has an unfinished restore.
+  package var isRestoring = false
   /// Whether the log records that are waiting to become durable have reached their memory limit.
   package var isLogFull = false
   /// The receive budget as of its last refill, which determines the tickets that are due.

@@ -23,6 +23,13 @@ package enum Refusals {
     Failure(.invalidArgument, .malformed, notStarted: true, text)
   }
 
+  /// Returns the error for a group that has yet to follow the cluster map to version 2.
+  package static func versionNotApplied(in group: GroupID) -> Failure {
+    Failure(
+      .unavailable, .starting, notStarted: true,
+      "\(name(of: group)) has not applied cluster version 2 yet; retry")
+  }
+
   package static let cancelled = Failure(
     .cancelled, .none, notStarted: true, "the read was cancelled by the client")
 }

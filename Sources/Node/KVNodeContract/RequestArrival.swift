@@ -6,6 +6,7 @@ package import KVWire
 package struct RequestArrival: Sendable {
   package enum Operation: UInt8, Sendable, CaseIterable {
     case get, multiGet, scan, put, delete, add, append
+    case transaction, watch
     /// A write and a read of the keyspace that stores sagas.
     case saga, sagaRead
     case endSession, map, status, health
@@ -13,13 +14,6 @@ package struct RequestArrival: Sendable {
     case admin
     /// A request that could not be decoded or translated.
     case unknown
-
-    package var isWrite: Bool {
-      switch self {
-      case .put, .delete, .add, .append, .saga, .endSession: true
-      case .get, .multiGet, .scan, .sagaRead, .map, .status, .health, .admin, .unknown: false
-      }
-    }
   }
 
   package var time: Instant
@@ -29,6 +23,8 @@ package struct RequestArrival: Sendable {
   package var group: GroupID?
   package var mode: KeyspaceMode?
   package var operation = Operation.unknown
+  /// Whether the request is a write other than an administrative one.
+  package var isWrite = false
   /// The requested level. Routing replaces `nil` with the keyspace's default.
   package var level: Consistency?
   package var traceparent: TraceParent?
@@ -51,6 +47,7 @@ package struct RequestArrival: Sendable {
     switch request.body {
     case .mutate(let command, _): classify(command.body)
     case .read(let command): classify(command)
+    case .watch(let watch): (operation, keyspace) = (.watch, watch.keyspace)
     case .map: operation = .map
     case .status: operation = .status
     case .health: operation = .health
@@ -59,8 +56,14 @@ package struct RequestArrival: Sendable {
   }
 
   private mutating func classify(_ body: CommandBody) {
+    isWrite = true
     guard case .mutate(let keyspace, _, let mutation) = body else {
-      operation = if case .endSession = body { .endSession } else { .admin }
+      switch body {
+      case .transaction(let transaction):
+        (operation, self.keyspace) = (.transaction, transaction.keyspace)
+      case .endSession: operation = .endSession
+      default: (operation, isWrite) = (.admin, false)
+      }
       return
     }
     self.keyspace = keyspace
@@ -78,6 +81,7 @@ package struct RequestArrival: Sendable {
     case .multiGet(let keyspace, _): (operation, self.keyspace) = (.multiGet, keyspace)
     case .scan(let scan): (operation, keyspace) = (.scan, scan.keyspace)
     case .pending(let plain): classify(plain)
+    case .transaction(let transaction): (operation, keyspace) = (.transaction, transaction.keyspace)
     }
     if keyspace == .sagas { operation = .sagaRead }
   }

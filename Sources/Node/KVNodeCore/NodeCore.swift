@@ -94,7 +94,7 @@ package struct NodeCore: Sendable {
     case .apApplied(let results): shard.apApplied(results, now: now, &outputs)
     case .apRead(let number, let answer):
       shard.apReadDone(number, answer, now: now, &outputs)
-    case .applied(let results): shard.applied(results, now: now, &outputs)
+    case .applied(let results): applied(results, now: now, &outputs)
     case .readDone(let number, let result): readDone(number, result, now: now, &outputs)
     case .logRead(let number, let entries): shard.logRead(number, entries, now: now, &outputs)
     case .snapshot(let transfer, let step):
@@ -171,12 +171,20 @@ package struct NodeCore: Sendable {
   private mutating func route(
     _ request: Request, from caller: Caller, now: Now, _ outputs: inout NodeOutputs
   ) {
+    if shard.hasPinnedKeyspaces, host.newestVersion(of: caller.connection) == .first,
+      let failure = FirstVersionClients.refusal(of: request, host.map)
+    {
+      outputs.arrivals.append(RequestArrival(request, from: caller, at: now.instant))
+      return outputs.fail(caller, failure)
+    }
     switch shard.request(request, caller: caller, now: now, &outputs) {
     case nil: return
     case .map:
       // A client gets no format that is newer than its own build.
       var view = clusterView
-      view.map.version = min(view.map.version, host.newestVersion(of: caller.connection))
+      if host.newestVersion(of: caller.connection) == .first {
+        FirstVersionClients.adapt(&view.map)
+      }
       outputs.reply(caller, .map(view))
     case .status:
       var report = report(now: now)
@@ -195,6 +203,16 @@ package struct NodeCore: Sendable {
       outputs.reply(caller, .compaction(compactions.request(id, host.gauges.compactions)))
     case .access(let query):
       outputs.reply(caller, .access(gate.report(query, for: caller.connection)))
+    }
+  }
+
+  private mutating func applied(_ results: [ApplyResult], now: Now, _ outputs: inout NodeOutputs) {
+    let earlier = outputs.replies.count
+    shard.applied(results, now: now, &outputs)
+    guard results.contains(where: { $0.group == .meta }) else { return }
+    for at in earlier..<outputs.replies.count
+    where host.newestVersion(of: outputs.replies[at].caller.connection) == .first {
+      FirstVersionClients.adapt(&outputs.replies[at].reply)
     }
   }
 

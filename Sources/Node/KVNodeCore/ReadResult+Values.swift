@@ -13,7 +13,7 @@ extension ReadResult {
     case .page(let records, let more):
       let records = records.map { ScannedRecord(key: $0.key, record: converted($0.record)) }
       self = .page(records, more: more)
-    case .keyspaceDropped, .tooLarge: break
+    case .keyspaceDropped, .tooLarge, .transaction: break
     }
   }
 }

@@ -137,11 +137,25 @@ enum LeaderSpace {
   }
 }
 
+extension TransactionOperation {
+  /// A renewal only replaces a lease's deadline. Refusing it would take every lock from its holder.
+  fileprivate var addsData: Bool {
+    switch self {
+    case .get, .range, .readLease, .mutate(_, .delete, _), .deleteRange, .renewLease, .revokeLease:
+      false
+    case .mutate, .setLifetime, .grantLease: true
+    }
+  }
+}
+
 extension Command {
   /// Whether this is a client's write that can add data. An operator's command to a saga is sent as
   /// a put, but only helps the saga to end.
   fileprivate var addsData: Bool {
     if case .restore(let entry) = body, case .rows = entry.step { return true }
+    if case .transaction(let transaction) = body {
+      return [transaction.then, transaction.otherwise].joined().contains(where: \.addsData)
+    }
     guard case .mutate(let keyspace, _, let mutation) = body else { return false }
     switch mutation {
     case .delete: return false

@@ -26,6 +26,8 @@ struct LeaderDuties: Sendable {
   /// The number of keyspaces that the replica's state has dropped.
   var dropped: Int { drops.dropped.count }
 
+  func hasDropped(_ keyspace: KeyspaceID) -> Bool { drops.dropped.contains(keyspace) }
+
   mutating func setPreferredLeader(_ node: NodeID?) {
     if node != preferredLeader { balance.preferenceChanged() }
     preferredLeader = node

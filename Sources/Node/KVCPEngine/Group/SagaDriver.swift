@@ -156,7 +156,8 @@ struct SagaDriver: Sendable {
     for message in record.messages where !live.inFlight.contains(message) {
       outbox.append(
         SagaOutboxEntry(
-          destination: .key(message.operation.key), entry: .message(message, watermark)))
+          destination: .key(message.operation.keyspace, message.operation.key),
+          entry: .message(message, watermark)))
     }
     live.inFlight = []
     guard case .running(let running) = record.state, !running.isCancelling,

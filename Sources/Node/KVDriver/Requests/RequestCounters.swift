@@ -27,7 +27,7 @@ struct RequestCounters {
   private var positions = [Int16](
     repeating: -1, count: RequestArrival.Operation.allCases.count * levels)
 
-  /// `duration` is `nil` for a request that was not tracked.
+  /// `duration` is `nil` for a watch and for a request that was not tracked.
   mutating func count(_ request: RequestArrival, _ result: RequestResult, _ duration: TimeAmount?) {
     let key = Int(request.operation.rawValue) * Self.levels + Int(request.level?.rawValue ?? 0)
     if positions[key] < 0 { addSeries(for: request, key: key) }

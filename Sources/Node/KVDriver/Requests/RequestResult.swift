@@ -29,6 +29,7 @@ package struct RequestResult: Sendable {
     case .applied(let result, _):
       self.init(result)
       wasApplied = true
+    case .read(.transaction(let result), _): self.init(result)
     case .read(.record(nil), _): self.init(.notFound)
     case .read(.keyspaceDropped, _): self.init(error: .notFound)
     case .read(.tooLarge, _): self.init(error: .resourceExhausted)

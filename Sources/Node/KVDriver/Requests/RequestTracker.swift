@@ -79,6 +79,10 @@ struct RequestTracker {
   }
 
   private mutating func finish(_ finished: FinishedRequest) {
+    // A watch waits for changes by design, so its duration is not a latency.
+    if case .watch = finished.request.arrival.operation {
+      return counters.count(finished.request.arrival, finished.result, nil)
+    }
     counters.count(finished.request.arrival, finished.result, finished.duration)
     if finished.duration >= slowThreshold || sampleRatio != nil { reportIfSelected(finished) }
   }

@@ -71,7 +71,7 @@ package struct StageClock: Sendable {
       finished.result.wasStarted || end > request.admitted
     else { return unattributed }
     if mode == .ap { return [queued, (.replicas, end)] }
-    if request.arrival.operation.isWrite || finished.result.wasApplied {
+    if request.arrival.isWrite || finished.result.wasApplied {
       // The leader's entry is in the first log write after the request's arrival.
       guard request.firstWrite < submitted else { return [(.queued, end)] }
       guard request.firstWrite >= submitted - Self.history else { return unattributed }

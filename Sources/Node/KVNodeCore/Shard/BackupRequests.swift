@@ -13,13 +13,6 @@ struct BackupRequests: Sendable {
 
   private var waiting: [(request: BackupRequest, caller: Caller, asOf: [APBackupStatus?])] = []
 
-  /// The error for a hold or a release in a group whose version entry is still in flight.
-  static func versionNotApplied(in group: GroupID) -> Failure {
-    Failure(
-      .unavailable, .starting, notStarted: true,
-      "\(Refusals.name(of: group)) has not applied cluster version 2 yet; retry")
-  }
-
   mutating func serve(
     _ request: BackupRequest, caller: Caller, _ ap: APEngine, _ host: NodeStatus,
     _ outputs: inout NodeOutputs

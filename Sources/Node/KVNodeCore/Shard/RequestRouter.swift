@@ -4,7 +4,6 @@ internal import KVCPEngine
 internal import KVCommand
 internal import KVNodeContract
 internal import KVPlacement
-internal import KVSaga
 internal import KVWire
 
 /// Validates a decoded client request against the cluster map and routes it to the engine of its
@@ -23,6 +22,8 @@ struct RequestRouter: Sendable {
     case verify(GroupID)
     case backup(BackupRequest)
     indirect case restore(GroupID, RoutedRestore)
+    /// A watch on a cp keyspace that exists.
+    case watch(WatchRequest)
     case refused(Failure)
     /// There is no cluster map yet; the reply is `notServing`.
     case notServing
@@ -36,6 +37,7 @@ struct RequestRouter: Sendable {
   /// every request needs them.
   private var epochs: [Epoch] = []
   private var partitions = 0
+  private(set) var hasPinnedKeyspaces = false
   /// Whether the node has been admitted to participate in the cluster.
   private(set) var isAdmitted = false
   private var isFenced = false
@@ -52,6 +54,7 @@ struct RequestRouter: Sendable {
     self.map = map
     epochs = map.replicaSets.map(\.epoch)
     partitions = map.partitions
+    hasPinnedKeyspaces = map.keyspaces.contains { $0.pinnedPartition != nil }
   }
   mutating func admitted() { isAdmitted = true }
   mutating func fenced() { isFenced = true }
@@ -61,7 +64,10 @@ struct RequestRouter: Sendable {
     Ring.partition(of: key, partitions: partitions)
   }
 
-  func group(of key: Bytes) -> GroupID { GroupID(partition: partition(of: key)) }
+  private func group(of key: Bytes, in keyspace: KeyspaceID) -> GroupID {
+    let pinned = hasPinnedKeyspaces ? map.keyspace(keyspace)?.pinnedPartition : nil
+    return GroupID(partition: pinned ?? partition(of: key))
+  }
 
   private var apRoute: APRoute { APRoute(readTimeout: readTimeout) }
 
@@ -86,7 +92,10 @@ struct RequestRouter: Sendable {
     case .backup(let backup) where map.isBootstrapped: return route(backup)
     case .restore(let step) where map.isBootstrapped:
       return RestoreRoute.route(step, of: request.group, map, behind: mapBehind)
-    case .map, .read, .mutate, .repair, .verify, .backup, .restore, .access: return .notServing
+    case .watch(let watch) where map.isBootstrapped:
+      return problem(using: "watches", in: watch.keyspace).map(Route.refused) ?? .watch(watch)
+    case .map, .read, .mutate, .repair, .verify, .backup, .restore, .access, .watch:
+      return .notServing
     }
   }
 
@@ -102,7 +111,7 @@ struct RequestRouter: Sendable {
         keyspace, key, mutation, request, partition: partition(of: key), now: now)
     }
     if case .mutate(.sagas, let id, let mutation) = command.body,
-      let failure = problem(withSaga: id, mutation)
+      let failure = SagaValidation.problem(with: id, mutation, map, problem(withKeyspace:))
     {
       return .refused(failure)
     }
@@ -111,14 +120,25 @@ struct RequestRouter: Sendable {
     if let target = command.target, let failure = problem(withKeyspace: target.keyspace) {
       return .refused(failure)
     }
+    if case .transaction(let transaction) = command.body,
+      let failure = problem(using: "transactions", in: transaction.keyspace)
+    {
+      return .refused(failure)
+    }
     let level = request.consistency ?? .linearizable
     if let problem = level.problem(in: .cp, isWrite: true) {
       return .refused(Refusals.wrongMode(problem))
     }
     if let target = command.target {
-      return .engine(group(of: target.key), .mutate(encoded))
+      return .engine(group(of: target.key, in: target.keyspace), .mutate(encoded))
     }
     switch command.body {
+    case .transaction(let transaction): return route(transaction, as: .mutate(encoded))
+    case .meta(.createPinnedKeyspace(let name)):
+      guard map.version >= .second else { return .refused(Self.oldVersion) }
+      if let problem = KeyspaceDescriptor.problem(withName: name) {
+        return .refused(Refusals.malformed(problem))
+      }
     case .meta(.createKeyspace(let name, _, let quorum)):
       if let problem = KeyspaceDescriptor.problem(withName: name) ?? quorum.problem {
         return .refused(Refusals.malformed(problem))
@@ -148,42 +168,6 @@ struct RequestRouter: Sendable {
     return .engine(.meta, .mutate(encoded))
   }
 
-  /// Validates a saga request, which is a put into the sagas keyspace with the saga's ID as the
-  /// key.
-  private func problem(withSaga id: Bytes, _ mutation: KeyMutation) -> Failure? {
-    guard id.count <= Limits.sagaIDBytes else {
-      return Refusals.malformed("saga ID is too long: the limit is \(Limits.sagaIDBytes) bytes")
-    }
-    guard case .put(let put) = mutation, put.condition == .always else {
-      return Refusals.malformed("invalid saga request: it must be sent as an unconditional put")
-    }
-    let request: SagaRequest
-    do throws(WireError) {
-      request = try SagaRequest(decoding: put.value)
-    } catch {
-      return Refusals.malformed("cannot decode the saga request: \(error)")
-    }
-    guard case .start(let plan) = request else { return nil }
-    for step in plan.steps {
-      // A step in the sagas keyspace could overwrite saga records, which a node must be able to
-      // decode when it starts.
-      guard step.keyspace != .sagas else {
-        return Refusals.malformed("saga steps cannot use the internal keyspace that stores sagas")
-      }
-      if let failure = problem(withKeyspace: step.keyspace) { return failure }
-      let keyspace = map.keyspace(step.keyspace)
-      guard (keyspace?.mode == .ap) == step.isAP else {
-        return Refusals.wrongMode(
-          "keyspace mode mismatch: a saga step is marked as cp but uses an ap keyspace, or "
-            + "vice versa")
-      }
-      if keyspace?.mode == .ap, keyspace?.apSettings.conflict == .siblings {
-        return Refusals.wrongMode("saga steps cannot use a keyspace that keeps siblings")
-      }
-    }
-    return plan.problem.map { Refusals.malformed("step \($0.step + 1) \($0.text)") }
-  }
-
   private func problem(withKeyspace id: KeyspaceID) -> Failure? {
     if id == .sagas { return nil }
     guard map.keyspace(id) != nil else {
@@ -192,12 +176,37 @@ struct RequestRouter: Sendable {
           .notFound, .unknownKeyspace, notStarted: true, "keyspace \(id.rawValue) was dropped")
       }
       // Keyspace IDs increase, so an ID that is not assigned yet comes from a newer cluster map.
-      if id >= map.nextKeyspace { return mapBehind }
+      if id >= map.nextKeyspace, !id.isInternal { return mapBehind }
       return Failure(
         .notFound, .unknownKeyspace, notStarted: true,
         "no keyspace has ID \(id.rawValue); fetch the cluster map again")
     }
     return nil
+  }
+
+  // MARK: Transactions and watches
+
+  /// Checks the keyspace and the cluster version for a feature that only cp keyspaces have.
+  private func problem(using feature: String, in id: KeyspaceID) -> Failure? {
+    if let failure = problem(withKeyspace: id) { return failure }
+    guard let keyspace = map.keyspace(id) else {
+      return Refusals.malformed("\(feature) cannot use an internal keyspace")
+    }
+    guard keyspace.mode == .cp else { return Self.needsCP(feature, keyspace) }
+    return map.version < .second ? Self.oldVersion : nil
+  }
+
+  private func route(_ transaction: Transaction, as request: CPRequest) -> Route {
+    let keyspace = map.keyspace(transaction.keyspace)
+    if let partition = keyspace?.partition(of: transaction, partitions: partitions) {
+      return .engine(GroupID(partition: partition), request)
+    }
+    let (keys, ranges) = transaction.footprint
+    return .refused(
+      Refusals.malformed(
+        keys.isEmpty && ranges.isEmpty
+          ? "a transaction needs a comparison or an operation"
+          : Transaction.severalPartitionsMessage))
   }
 
   // MARK: Reads
@@ -208,13 +217,13 @@ struct RequestRouter: Sendable {
     }
     let group: GroupID
     switch command {
-    case .get(_, let key): group = self.group(of: key)
-    case .multiGet(_, let keys):
+    case .get(let keyspace, let key): group = self.group(of: key, in: keyspace)
+    case .multiGet(let keyspace, let keys):
       guard let first = keys.first else {
         return .refused(Refusals.malformed("no keys were given"))
       }
-      group = self.group(of: first)
-      guard keys.allSatisfy({ self.group(of: $0) == group }) else {
+      group = self.group(of: first, in: keyspace)
+      guard keys.allSatisfy({ self.group(of: $0, in: keyspace) == group }) else {
         return .refused(Refusals.malformed("all keys of a request must be in the same partition"))
       }
     case .scan:
@@ -222,6 +231,11 @@ struct RequestRouter: Sendable {
         return .refused(Refusals.malformed("a scan must specify its group"))
       }
       group = named
+    case .transaction(let transaction):
+      return problem(using: "transactions", in: transaction.keyspace).map(Route.refused)
+        ?? route(transaction, as: .read(command, constraints(of: request, now: now)))
+    case .pending(.transaction):
+      return .refused(Refusals.malformed("a transaction cannot read the pending values of sagas"))
     case .pending(let plain):
       let route = route(plain, request, now: now)
       // Only cp keyspaces have values that are pending under a saga's lock. In an ap keyspace,
@@ -235,11 +249,14 @@ struct RequestRouter: Sendable {
       }
       return apRoute.read(keyspace, command, request, partition: partition, now: now)
     }
-    let constraints = ReadConstraints(
+    return .engine(group, .read(command, constraints(of: request, now: now)))
+  }
+
+  private func constraints(of request: Request, now: Instant) -> ReadConstraints {
+    ReadConstraints(
       level: request.consistency ?? .linearizable,
       deadline: now + (request.deadline ?? readTimeout), after: request.after,
       maximumAge: request.maximumAge)
-    return .engine(group, .read(command, constraints))
   }
 
   private func route(_ command: RepairCommand, _ request: Request, now: Instant) -> Route {
@@ -307,6 +324,14 @@ struct RequestRouter: Sendable {
       .unavailable, .starting, notStarted: true,
       "node \(node.rawValue) is not serving yet: \(waitReason)",
       retryAfter: isAdmitted ? .milliseconds(20) : .milliseconds(100))
+  }
+
+  static func needsCP(_ feature: String, _ keyspace: KeyspaceDescriptor) -> Failure {
+    Refusals.wrongMode("\(feature) need a cp keyspace, but '\(keyspace.name)' is an ap keyspace")
+  }
+
+  private static var oldVersion: Failure {
+    Failure(.failedPrecondition, .none, notStarted: true, TransactionRefusal.oldVersion.text)
   }
 
   private static func unreachable(_ member: MemberRecord) -> Failure {

@@ -17,10 +17,10 @@ enum RestoreRoute {
         stage == .checking || stage == .cancelling
           || stage == .resuming && command.keyspace == .sagas
       case .mutate(let command, _):
-        if case .meta(let change) = command.body {
-          !change.conflictsWithRestore
-        } else {
-          command.target == nil
+        switch command.body {
+        case .meta(let change): !change.conflictsWithRestore
+        case .mutate, .transaction: false
+        default: true
         }
       case .map, .status, .health, .upgrade, .compact, .verify, .restore, .access: true
       default: false
@@ -82,6 +82,8 @@ enum RestoreRoute {
       guard Set(keyspaces.map(\.name)).count == ids.count else {
         return "a keyspace name is repeated"
       }
+      guard keyspaces.compactMap(\.pinnedPartition).allSatisfy({ $0.rawValue < map.partitions })
+      else { return "a keyspace is pinned to a partition that does not exist" }
       return keyspaces.compactMap { KeyspaceDescriptor.problem(withName: $0.name) }.first
         ?? problem(with: access, keyspaces: Set(ids), target: map.access)
     case .activate(let activation):

@@ -3,7 +3,9 @@ internal import KVBase
 internal import KVCPEngine
 internal import KVCommand
 internal import KVNodeContract
+internal import KVPlacement
 internal import KVSaga
+internal import KVWire
 
 /// Routes a saga entry to the log of a group that this node leads, to a local ap replica, or to
 /// another node.
@@ -47,15 +49,37 @@ struct SagaRouter: Sendable {
     let items = outbox
     outbox = []
     for item in items {
-      let group =
+      let group: GroupID? =
         switch item.destination {
         case .group(let group): group
-        case .key(let key): router.group(of: key)
+        case .key(let keyspace, let key): Self.group(of: key, in: keyspace, router.map)
         }
+      guard let group else { continue }
       let post = SagaEnvelope(
         from: host.node, to: host.node, group: group, hops: 0, entry: item.entry.encoded)
       deliver(post, item.entry, router.map, now: now, host, &cp, &ap, &outputs)
     }
+  }
+
+  /// Returns `nil` if the map is too old to have the keyspace, which may be pinned. The coordinator
+  /// then sends its message again. A dropped keyspace is routed as if it had not been pinned.
+  private static func group(of key: Bytes, in id: KeyspaceID, _ map: ClusterMap) -> GroupID? {
+    if let keyspace = map.keyspace(id) {
+      return GroupID(partition: keyspace.partition(of: key, partitions: map.partitions))
+    }
+    guard map.dropped.contains(id) else { return nil }
+    return GroupID(partition: Ring.partition(of: key, partitions: map.partitions))
+  }
+
+  /// Whether a step can be proposed to the group. The map no longer shows whether a dropped
+  /// keyspace was pinned, so its steps wait until the group has dropped it too and refuses them.
+  private static func belongs(
+    _ operation: SagaOperation, to group: GroupID, _ map: ClusterMap, _ cp: borrowing CPEngine
+  ) -> Bool {
+    guard map.keyspace(operation.keyspace) != nil else {
+      return cp.hasDropped(operation.keyspace, in: group)
+    }
+    return Self.group(of: operation.key, in: operation.keyspace, map) == group
   }
 
   /// Delivers a saga entry on this node or forwards it to another. The entry is dropped if neither
@@ -83,6 +107,11 @@ struct SagaRouter: Sendable {
     } else {
       // The sender's group may have raised its version first. The coordinator then asks again.
       guard cp.version(of: post.group) >= entry.requiredVersion else { return }
+      if case .message(let message, _) = entry,
+        !Self.belongs(message.operation, to: post.group, map, cp)
+      {
+        return
+      }
       if !Self.propose(post.entry, to: post.group, now: now, host, &cp) {
         deferred.append(post.entry, for: post.group)
       }

@@ -78,6 +78,7 @@ struct Shard: Sendable {
     case .compact(let id): return .compact(id: id)
     case .access(let query): return .access(query)
     case .refused(let failure): outputs.fail(caller, failure)
+    case .watch: outputs.fail(caller, router.notServing)
     case .notServing: outputs.fail(caller, router.notServing)
     case .verify(let group):
       let failure = router.refusal(
@@ -112,14 +113,18 @@ struct Shard: Sendable {
         of: group, request, successor: successor, isShuttingDown: status.isShuttingDown)
       {
         outputs.fail(caller, failure)
-      } else if case .backup = request.body, cp.leads(group), cp.version(of: group) < .second {
-        outputs.fail(caller, BackupRequests.versionNotApplied(in: group))
+      } else if arrival.operation == .transaction || request.method == .backup, cp.leads(group),
+        cp.version(of: group) < .second
+      {
+        outputs.fail(caller, Refusals.versionNotApplied(in: group))
       } else if !cp.request(cpRequest, of: group, caller: caller, now: now, status, &outputs) {
         outputs.fail(caller, router.notReplica(of: group))
       }
     }
     return nil
   }
+
+  var hasPinnedKeyspaces: Bool { router.hasPinnedKeyspaces }
 
   mutating func cancel(_ caller: Caller) { cancelled.insert(caller) }
 
@@ -288,6 +293,7 @@ struct Shard: Sendable {
     router.update(map)
     status.peers.members = map.members
     status.clusterVersion = map.version
+    status.isRestoring = map.restore != nil
     status.disk.droppedKeyspaces = map.dropped.count
     cp.setPreferredLeaders(map, status)
     // A node with a replaced disk replays old cluster maps. Ignore their ap placements until the

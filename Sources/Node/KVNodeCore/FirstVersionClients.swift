@@ -1,0 +1,49 @@
+internal import KVBase
+internal import KVCommand
+internal import KVSaga
+internal import KVWire
+
+/// Adapts pinned keyspaces to the clients of protocols 1 and 7, which can neither decode their
+/// descriptors nor route to them. Such a client sees a plain cp keyspace and cannot use it.
+enum FirstVersionClients {
+  /// Returns the error for a request that reads or writes a pinned keyspace.
+  static func refusal(of request: Request, _ map: ClusterMap) -> Failure? {
+    let used = keyspaces(of: request).compactMap { map.keyspace($0) }
+    guard let pinned = used.first(where: { $0.pinnedPartition != nil }) else { return nil }
+    return Failure(
+      .unimplemented, .wrongMode, notStarted: true,
+      "this client is too old for the pinned keyspace '\(pinned.name)': upgrade the client")
+  }
+
+  private static func keyspaces(of request: Request) -> [KeyspaceID] {
+    if case .read(let read) = request.body { return [read.keyspace] }
+    guard case .mutate(let command, _) = request.body,
+      case .mutate(let keyspace, _, let mutation) = command.body
+    else { return [] }
+    guard keyspace == .sagas, case .put(let put) = mutation,
+      case .start(let plan)? = try? SagaRequest(decoding: put.value)
+    else { return [keyspace] }
+    return plan.steps.map(\.keyspace)
+  }
+
+  static func adapt(_ map: inout ClusterMap) {
+    map.version = .first
+    map.keyspaces = map.keyspaces.map(unpinned)
+  }
+
+  static func adapt(_ reply: inout Reply) {
+    switch reply {
+    case .applied(.keyspace(let keyspace), let receipt):
+      reply = .applied(.keyspace(unpinned(keyspace)), receipt)
+    case .applied(.keyspaceExists(let keyspace), let receipt):
+      reply = .applied(.keyspaceExists(unpinned(keyspace)), receipt)
+    default: break
+    }
+  }
+
+  private static func unpinned(_ keyspace: KeyspaceDescriptor) -> KeyspaceDescriptor {
+    var keyspace = keyspace
+    keyspace.pinnedPartition = nil
+    return keyspace
+  }
+}

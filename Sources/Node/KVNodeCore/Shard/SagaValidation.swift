@@ -1,0 +1,45 @@
+internal import KVBase
+internal import KVCommand
+internal import KVNodeContract
+internal import KVSaga
+internal import KVWire
+
+/// Validates a saga request, which is a put into the sagas keyspace with the saga's ID as the key.
+enum SagaValidation {
+  static func problem(
+    with id: Bytes, _ mutation: KeyMutation, _ map: ClusterMap,
+    _ keyspaceProblem: (KeyspaceID) -> Failure?
+  ) -> Failure? {
+    guard id.count <= Limits.sagaIDBytes else {
+      return Refusals.malformed("saga ID is too long: the limit is \(Limits.sagaIDBytes) bytes")
+    }
+    guard case .put(let put) = mutation, put.condition == .always else {
+      return Refusals.malformed("invalid saga request: it must be sent as an unconditional put")
+    }
+    let request: SagaRequest
+    do throws(WireError) {
+      request = try SagaRequest(decoding: put.value)
+    } catch {
+      return Refusals.malformed("cannot decode the saga request: \(error)")
+    }
+    guard case .start(let plan) = request else { return nil }
+    for step in plan.steps {
+      // A step in the sagas keyspace could overwrite saga records, which a node must be able to
+      // decode when it starts.
+      guard step.keyspace != .sagas else {
+        return Refusals.malformed("saga steps cannot use the internal keyspace that stores sagas")
+      }
+      if let failure = keyspaceProblem(step.keyspace) { return failure }
+      let keyspace = map.keyspace(step.keyspace)
+      guard (keyspace?.mode == .ap) == step.isAP else {
+        return Refusals.wrongMode(
+          "keyspace mode mismatch: a saga step is marked as cp but uses an ap keyspace, or "
+            + "vice versa")
+      }
+      if keyspace?.mode == .ap, keyspace?.apSettings.conflict == .siblings {
+        return Refusals.wrongMode("saga steps cannot use a keyspace that keeps siblings")
+      }
+    }
+    return plan.problem.map { Refusals.malformed("step \($0.step + 1) \($0.text)") }
+  }
+}
