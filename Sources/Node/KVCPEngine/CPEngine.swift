@@ -148,20 +148,18 @@ package struct CPEngine: Sendable {
   }
 
   package mutating func readDone(
-    _ number: UInt64, _ found: AppliedRead?, own: NodeID, _ outputs: inout NodeOutputs
+    _ number: UInt64, _ found: AppliedRead?, now: Now, _ host: NodeStatus,
+    _ outputs: inout NodeOutputs
   ) {
     guard let read = shared.reads.finish(number) else { return }
-    shared.readBudget.release(read.bytes, of: read.caller.connection)
     // If the replica was removed during the read, the result may be empty or come from the state of
     // a newer replica of the group. Fail the read in that case.
-    guard let found, table.slot(of: read.replica) != nil else {
-      return outputs.fail(read.caller, Refusals.removed(read.receipt.group, own))
+    guard let found, let slot = table.slot(of: read.replica) else {
+      let failure = Refusals.removed(read.receipt.group, host.node)
+      return read.fail(failure, &shared.readBudget, &outputs)
     }
-    // Report the index that was actually read, which may have advanced since the read was issued. A
-    // session that has seen those entries must not later read older state on another replica.
-    var receipt = read.receipt
-    receipt.index = found.index
-    outputs.reply(read.caller, .read(found.result, receipt))
+    if read.repeatable != nil { markDirty(slot) }
+    table[slot].readDone(read, found, now: now, host, &shared, &outputs)
   }
 
   package mutating func logRead(

@@ -4,6 +4,10 @@ package enum CPLimits {
   package static var dropsInFlight: Int { 64 }
   /// Maximum number of proposals with waiting callers per group. More get RESOURCE_EXHAUSTED.
   package static var pendingProposals: Int { 65_536 }
+  /// The proposals and uncommitted bytes by which lease renewals, revocations and expiry may exceed
+  /// the limits of a group and of the node. Otherwise overload would end every lease.
+  package static var reservedProposals: Int { 4096 }
+  package static var reservedBytes: Int { 1 << 20 }
   /// Maximum number of messages per replica that wait for a log write. Further ones are dropped.
   package static var heldMessages: Int { 16_384 }
   /// Maximum number of snapshots that a node sends concurrently. Further transfers wait.

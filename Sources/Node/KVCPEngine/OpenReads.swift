@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVNodeContract
+internal import KVState
 internal import KVWire
 
 /// The table of state store reads in progress. Each read is identified by a number that combines
@@ -13,6 +14,22 @@ struct OpenReads: Sendable {
     /// Bytes charged to the read budget until the read completes.
     var bytes: Int
     var keyspace: KeyspaceID
+    /// The request, if it may have to run again because of an overdue record.
+    var repeatable: PendingRead?
+
+    func reply(_ found: AppliedRead, _ budget: inout ReadBudget, _ outputs: inout NodeOutputs) {
+      budget.release(bytes, of: caller.connection)
+      // Report the index that was actually read, which may have advanced since the read was issued.
+      // A session that has seen those entries must not later read older state on another replica.
+      var receipt = receipt
+      receipt.index = found.index
+      outputs.reply(caller, .read(found.result, receipt))
+    }
+
+    func fail(_ failure: Failure, _ budget: inout ReadBudget, _ outputs: inout NodeOutputs) {
+      budget.release(bytes, of: caller.connection)
+      outputs.fail(caller, failure)
+    }
   }
 
   private struct Slot: Sendable {

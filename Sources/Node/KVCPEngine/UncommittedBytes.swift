@@ -8,6 +8,7 @@ struct UncommittedBytes: Sendable {
   init(limit: Int) { self.limit = limit }
 
   var isFull: Bool { bytes >= limit }
+  var isReserveFull: Bool { bytes - CPLimits.reservedBytes >= limit }
 
   /// One group's contribution to the total.
   struct Share: Sendable {

@@ -220,14 +220,14 @@ package struct NodeCore: Sendable {
     _ number: UInt64, _ found: AppliedRead?, now: Now, _ outputs: inout NodeOutputs
   ) {
     guard let client = shard.cp.sagaReader(number), var found else {
-      return shard.readDone(number, found, &outputs)
+      return shard.readDone(number, found, now: now, &outputs)
     }
     let denial = gate.authorize(sagaRecords: found.result, for: client, now: now, &outputs)
     if host.newestVersion(of: client) == .first {
       found.result.replaceValues(with: SagaRecord.inFirstFormat)
     }
-    shard.readDone(number, found, &outputs)
-    // The engine has appended exactly one reply, because the read was open.
+    shard.readDone(number, found, now: now, &outputs)
+    // The engine has appended exactly one reply, because saga records have no deadlines.
     if let denial { outputs.fail(outputs.replies.removeLast().caller, denial) }
   }
 

@@ -35,6 +35,18 @@ struct ApplyProgress: Sendable {
     version = status.version
   }
 
+  /// The latest time at which the state is known to have had all committed entries.
+  func currentAsOf(_ raft: borrowing RaftCore, now: Instant) -> Instant? {
+    guard index > .zero, index >= raft.commitIndex else { return nil }
+    return raft.age(now: now).map { now.earlier(by: $0) }
+  }
+
+  func checkInvariants(of group: GroupID, _ raft: borrowing RaftCore) {
+    let commit = raft.commitIndex
+    precondition(
+      index <= commit, "\(group): applied index \(index) exceeds commit index \(commit)")
+  }
+
   mutating func ticked() { mayApply = true }
 
   /// Starts the next batch, or the log read that fetches it, if a batch may start now. `isUrgent`

@@ -18,7 +18,7 @@ internal import KVWire
 ///   incomplete. Otherwise existing records would be reported as missing.
 ///
 /// Every read counts against the node's read budget until it completes. This type releases the
-/// budget if the read fails; `CPEngine` releases it after the driver has read the state.
+/// budget if the read fails; `OpenReads` releases it after the driver has read the state.
 struct GroupReads: Sendable {
   private var waiting = WaitingReads()
   private let unconfirmedTail: UnconfirmedTail?
@@ -32,8 +32,8 @@ struct GroupReads: Sendable {
 
   mutating func request(
     _ command: ReadCommand, _ constraints: ReadConstraints, caller: Caller, _ own: LocalReplica,
-    _ raft: inout RaftCore, applied: LogIndex, now: Instant, _ host: NodeStatus,
-    _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
+    _ raft: inout RaftCore, applied: LogIndex, mayMeetOverdue: Bool = false, now: Instant,
+    _ host: NodeStatus, _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
   ) {
     let bytes = ReadBudget.cost(of: command)
     guard shared.readBudget.reserve(bytes, for: caller.connection) else {
@@ -44,6 +44,7 @@ struct GroupReads: Sendable {
       bytes: bytes)
     switch constraints.level {
     case .linearizable, .quorum:
+      read.checksExpiry = mayMeetOverdue
       if constraints.level == .linearizable, shared.linearizableReads == .lease,
         let index = raft.leaseRead(now: now)
       {
@@ -142,7 +143,7 @@ struct GroupReads: Sendable {
 
   /// Executes the read as soon as the state machine has applied `index`, which may be immediately.
   /// Fails it if a queue is full, or if it would have to wait on a removed replica.
-  private mutating func serve(
+  mutating func serve(
     _ read: PendingRead, _ own: LocalReplica, _ raft: borrowing RaftCore, at index: LogIndex,
     applied: LogIndex, _ host: NodeStatus, _ shared: inout CPSharedState,
     _ outputs: inout NodeOutputs
@@ -162,10 +163,15 @@ struct GroupReads: Sendable {
     let receipt = Receipt(
       served: read.served, node: host.node, group: own.group, term: raft.term,
       index: applied, replicas: read.served == .readIndex ? raft.majority : 1)
+    var repeatable: PendingRead?
+    if read.checksExpiry {
+      repeatable = read
+      repeatable?.command = read.command.detached()
+    }
     let number = shared.reads.begin(
       .init(
         replica: own.handle, caller: read.caller, receipt: receipt, bytes: read.bytes,
-        keyspace: read.command.keyspace))
+        keyspace: read.command.keyspace, repeatable: repeatable))
     outputs.reads.append(
       NodeOutputs.Read(number: number, group: own.group, command: read.command, caller: read.caller)
     )

@@ -2,9 +2,10 @@ internal import KVBase
 internal import KVCommand
 internal import KVNodeContract
 internal import KVRaft
+internal import KVState
 
 /// The tasks of a group's leader other than replication: leadership transfers, progress monitoring,
-/// cleanup of dropped keyspaces, sagas and replica moves.
+/// cleanup of dropped keyspaces, sagas, expiry and replica moves.
 struct LeaderDuties: Sendable {
   /// Interval between leadership transfer attempts by a leader whose state store cannot keep up.
   private static let transferRetryInterval = TimeAmount.seconds(1)
@@ -20,11 +21,14 @@ struct LeaderDuties: Sendable {
   private var proposedVersion = ClusterVersion.first
   var sagas = SagaDriver()
   var moves = MoveDriver()
+  var expiry = ExpiryDriver()
 
   init(dropped: KeyspaceIDSet) { drops = DropProposals(dropped: dropped) }
 
   /// The number of keyspaces that the replica's state has dropped.
   var dropped: Int { drops.dropped.count }
+
+  var nextDeadline: Instant { min(sagas.nextDeadline, expiry.nextDeadline) }
 
   func hasDropped(_ keyspace: KeyspaceID) -> Bool { drops.dropped.contains(keyspace) }
 
@@ -34,6 +38,7 @@ struct LeaderDuties: Sendable {
   }
 
   mutating func roleChanged(isLeader: Bool, leader: NodeID?, now: Instant) {
+    expiry = ExpiryDriver()
     if isLeader {
       progress.leadershipBegan(now: now)
     } else {
@@ -99,6 +104,18 @@ struct LeaderDuties: Sendable {
 
   mutating func applied(through index: LogIndex, dropped: KeyspaceIDSet?) {
     drops.applied(through: index, dropped: dropped)
+  }
+
+  mutating func applied(
+    _ result: ApplyResult, _ raft: borrowing RaftCore, now: Instant, _ host: NodeStatus,
+    _ outbox: inout [SagaOutboxEntry]
+  ) {
+    applied(through: result.index, dropped: result.droppedKeyspaces)
+    guard raft.role == .leader else { return }
+    if let updates = result.sagas {
+      sagas.applied(updates, of: result.group, through: result.index, now: now, &outbox)
+    }
+    if result.term == raft.term { expiry.applied(result, now: now, host) }
   }
 
   /// Proposes a version entry, once in each leadership. Call it while the group's applied version

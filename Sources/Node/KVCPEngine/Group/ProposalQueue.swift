@@ -17,7 +17,8 @@ struct ProposalQueue: Sendable {
     var caller: Caller?
   }
 
-  private var pending = RingQueue<Pending>(limit: CPLimits.pendingProposals)
+  private var pending = RingQueue<Pending>(
+    limit: CPLimits.pendingProposals + CPLimits.reservedProposals)
   private var uncommitted = UncommittedBytes.Share()
   private var hold = BackupHold()
 
@@ -25,6 +26,8 @@ struct ProposalQueue: Sendable {
   var isHeld: Bool { hold.isActive }
   var nextDeadline: Instant { hold.deadline }
   var count: Int { pending.count }
+  /// Whether only the reserved part of the queue is left.
+  private var isFull: Bool { pending.count >= CPLimits.pendingProposals }
 
   /// Proposes a client's command, keeps it until a hold ends, or replies with a failure.
   mutating func submit(
@@ -39,14 +42,33 @@ struct ProposalQueue: Sendable {
       }
       return countUncommitted(raft.unappliedBytes, &shared)
     }
-    let failure = propose(
+    var failure = propose(
       command, caller: caller, own, &raft, now: now, &raftOutputs, host, &shared, &outputs)
+    // The command is decoded only after a refusal, which keeps that work off the usual path.
+    if failure?.reason == .overloaded, Self.onlyMaintainsLeases(command) {
+      failure = propose(
+        command, usesReserve: true, caller: caller, own, &raft, now: now, &raftOutputs, host,
+        &shared, &outputs)
+    }
     if let failure { outputs.fail(caller, failure) }
     guard let step else { return }
     if step.isHold {
       if failure == nil { hold.begin(step.attempt, now: now.instant) }
     } else if hold.attempt == step.attempt {
       endHold(own, &raft, now: now, &raftOutputs, host, &shared, &outputs)
+    }
+  }
+
+  private static func onlyMaintainsLeases(_ encoded: Bytes) -> Bool {
+    guard encoded.count <= CPLimits.reservedBytes / 16,
+      case .transaction(let transaction)? = (try? Command(decoding: encoded))?.body,
+      !transaction.isReadOnly
+    else { return false }
+    return [transaction.then, transaction.otherwise].joined().allSatisfy {
+      switch $0 {
+      case .renewLease, .revokeLease, .readLease: true
+      case .get, .range, .mutate, .deleteRange, .setLifetime, .grantLease: false
+      }
     }
   }
 
@@ -64,7 +86,8 @@ struct ProposalQueue: Sendable {
 
   /// Returns the failure if the command is rejected.
   private mutating func propose(
-    _ command: Bytes, caller: Caller, _ own: LocalReplica, _ raft: inout RaftCore, now: Now,
+    _ command: Bytes, usesReserve: Bool = false, caller: Caller, _ own: LocalReplica,
+    _ raft: inout RaftCore, now: Now,
     _ raftOutputs: inout RaftOutputs, _ host: NodeStatus, _ shared: inout CPSharedState,
     _ outputs: inout NodeOutputs
   ) -> Failure? {
@@ -77,12 +100,18 @@ struct ProposalQueue: Sendable {
     {
       return failure
     }
-    guard !host.isUnderPressure, !pending.isFull else { return host.overloaded("state store") }
-    guard !shared.uncommitted.isFull else { return host.overloaded("Raft log") }
+    if usesReserve {
+      guard !pending.isFull, !shared.uncommitted.isReserveFull else {
+        return host.overloaded("lease renewals")
+      }
+    } else {
+      guard !host.isUnderPressure, !isFull else { return host.overloaded("state store") }
+      guard !shared.uncommitted.isFull else { return host.overloaded("Raft log") }
+    }
     do {
       let index = try raft.propose(
         .command, payload: command, wallMilliseconds: now.wallMilliseconds, now: now.instant,
-        into: &raftOutputs)
+        reservedBytes: usesReserve ? CPLimits.reservedBytes : 0, into: &raftOutputs)
       countUncommitted(raft.unappliedBytes, &shared)
       if PlantedFault.acknowledgeBeforeCommit.isPlanted,
         acknowledgesEarly(command, caller, own, term: raft.term, index: index, &outputs)
@@ -103,9 +132,12 @@ struct ProposalQueue: Sendable {
 
   /// Proposes an internal command. Returns its index, or `nil` if it cannot be proposed now.
   mutating func proposeInternal(
-    _ body: CommandBody, _ raft: inout RaftCore, now: Now, _ raftOutputs: inout RaftOutputs
+    _ body: CommandBody, usesReserve: Bool = false, _ raft: inout RaftCore, now: Now,
+    _ raftOutputs: inout RaftOutputs
   ) -> LogIndex? {
-    guard raft.role == .leader, !pending.isFull, !hold.isActive else { return nil }
+    guard raft.role == .leader, usesReserve ? !pending.isFull : !isFull, !hold.isActive else {
+      return nil
+    }
     var writer = ByteWriter()
     Command(session: .none, body: body).encode(into: &writer)
     let payload = writer.take()
@@ -114,7 +146,7 @@ struct ProposalQueue: Sendable {
     precondition((try? Command(decoding: payload)) != nil, "proposal cannot be decoded: \(body)")
     let index = try? raft.propose(
       .command, payload: payload, wallMilliseconds: now.wallMilliseconds, now: now.instant,
-      into: &raftOutputs)
+      reservedBytes: usesReserve ? CPLimits.reservedBytes : 0, into: &raftOutputs)
     if let index { pending.append(Pending(index: index, caller: nil)) }
     return index
   }

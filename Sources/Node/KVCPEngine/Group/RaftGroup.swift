@@ -61,17 +61,15 @@ struct RaftGroup: Sendable {
   /// Returns the status of the meta group's replica. This runs on each tick and is `mutating` only
   /// for speed: a non-mutating call would copy the replica out of its table.
   mutating func status(now: Instant) -> MetaStatus {
-    let isApplied = applying.index > .zero && applying.index >= raft.commitIndex
-    return MetaStatus(
-      leads: isEstablishedLeader, isIdle: !hasOpenProposals,
-      currentAsOf: isApplied ? raft.age(now: now).map { now.earlier(by: $0) } : nil)
+    let asOf = applying.currentAsOf(raft, now: now)
+    return MetaStatus(leads: isEstablishedLeader, isIdle: !hasOpenProposals, currentAsOf: asOf)
   }
 
   /// Whether this replica is the leader and has committed everything that earlier leaders did.
   private var isEstablishedLeader: Bool { isLeader && raft.hasCommittedInOwnTerm }
 
   var nextDeadline: Instant {
-    let others = min(reads.nextDeadline, transfers.nextDeadline, duties.sagas.nextDeadline)
+    let others = min(reads.nextDeadline, transfers.nextDeadline, duties.nextDeadline)
     return min(raft.nextDeadline, proposals.nextDeadline, others)
   }
 
@@ -88,9 +86,7 @@ struct RaftGroup: Sendable {
 
   mutating func checkInvariants() {
     raft.checkInvariants()
-    precondition(
-      applying.index <= raft.commitIndex || transfers.isResetting,
-      "\(group): applied index \(applying.index) exceeds commit index \(raft.commitIndex)")
+    if !transfers.isResetting { applying.checkInvariants(of: group, raft) }
     precondition(
       isLeader || proposals.isEmpty && reads.waitingForRound == 0,
       "\(group): \(raft.role) with \(proposals.count) proposals, \(reads.waitingForRound) reads")
@@ -108,8 +104,25 @@ struct RaftGroup: Sendable {
         command, caller: caller, own, &raft, now: now, &raftOutputs, host, &shared, &outputs)
     case .read(let command, let limits):
       reads.request(
-        command, limits, caller: caller, own, &raft, applied: applying.index, now: now.instant,
-        host, &shared, &outputs)
+        command, limits, caller: caller, own, &raft, applied: applying.index,
+        mayMeetOverdue: duties.expiry.mayHaveOverdue(at: now.instant), now: now.instant, host,
+        &shared, &outputs)
+    }
+  }
+
+  mutating func readDone(
+    _ read: OpenReads.Read, _ found: AppliedRead, now: Now, _ host: NodeStatus,
+    _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
+  ) {
+    var found = found
+    switch OverdueReads.decide(
+      &found, of: read.repeatable, &duties.expiry, &proposals, &raft, now: now, &raftOutputs, host,
+      isLogFull: shared.uncommitted.isFull)
+    {
+    case .reply: read.reply(found, &shared.readBudget, &outputs)
+    case .refuse: read.fail(Refusals.notExpired(in: group), &shared.readBudget, &outputs)
+    case .readAgain(let read, let index):
+      reads.serve(read, own, raft, at: index, applied: applying.index, host, &shared, &outputs)
     }
   }
 
@@ -210,11 +223,7 @@ struct RaftGroup: Sendable {
   /// Adds the core's writes to the log batch. The core requests writes only when it is flushed.
   private mutating func flush(now: Now, _ log: inout LogBatch) {
     raft.flush(now: now.instant, into: &raftOutputs)
-    for persist in raftOutputs.persists {
-      if let hardState = persist.hardState { log.append(.hardState(group, hardState)) }
-      if !persist.entries.isEmpty { log.append(.entries(group, persist.entries)) }
-      log.append(LogBatch.Completion(replica: handle, kind: .raft(persist.token)))
-    }
+    own.appendWrites(of: raftOutputs, to: &log)
   }
 
   private mutating func execute(
@@ -253,18 +262,11 @@ struct RaftGroup: Sendable {
     }
     if requested.roleChanged {
       duties.roleChanged(isLeader: isLeader, leader: leader, now: now.instant)
-      outputs.events.append(
-        .role(group: group, role: raft.role, term: raft.term, leader: raft.leader))
     }
-    if requested.commitAdvanced {
-      outputs.events.append(.committed(group: group, index: raft.commitIndex))
-    }
+    own.reportEvents(of: requested, raft, &outputs)
     let mayHaveLeft = requested.commitAdvanced || requested.configurationChanged
     if mayHaveLeft, reads.waitsForIndex, raft.isRemoved {
       reads.leftGroup(own, raft, host, &shared, &outputs)
-    }
-    if requested.configurationChanged {
-      outputs.events.append(.configuration(group: group, index: raft.lastIndex, raft.configuration))
     }
   }
 
@@ -279,13 +281,8 @@ struct RaftGroup: Sendable {
     raft.applied(through: result.index)
     raft.noteLogTime(result.logTimeMilliseconds, version: result.version)
     _ = backlog.condition(raft, host, &shared)
-    duties.applied(through: result.index, dropped: result.droppedKeyspaces)
-    if isLeader, let sagas = result.sagas {
-      duties.sagas.applied(sagas, of: group, through: result.index, now: now.instant, &outbox)
-    }
-    let receipt = Receipt(
-      served: .commit, node: host.node, group: group, term: raft.term, index: result.index,
-      replicas: raft.majority)
+    duties.applied(result, raft, now: now.instant, host, &outbox)
+    let receipt = own.receipt(forCommitOf: result.index, raft)
     proposals.replyToApplied(result, from: first, receipt: receipt, into: &outputs)
     reads.applied(own, raft, through: applying.index, host, &shared, &outputs)
     return result.meta
@@ -323,6 +320,9 @@ struct RaftGroup: Sendable {
   ) -> Instant {
     if version < host.clusterVersion {
       duties.raiseVersion(to: host.clusterVersion, &proposals, &raft, now: now, &raftOutputs)
+    }
+    if now.instant >= duties.expiry.nextDeadline {
+      duties.expiry.proposeBatch(&proposals, &raft, now: now, &raftOutputs, host)
     }
     if !transfers.isResetting { flush(now: now, &log) }
     execute(now: now, host, &shared, &outputs)

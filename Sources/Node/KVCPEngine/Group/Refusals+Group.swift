@@ -129,6 +129,13 @@ extension Refusals {
         + "has applied only through entry \(applied)")
   }
 
+  static func notExpired(in group: GroupID) -> Failure {
+    Failure(
+      .resourceExhausted, .overloaded, notStarted: true,
+      "\(name(of: group)) cannot expire an overdue record of this read now; retry later",
+      retryAfter: .milliseconds(50))
+  }
+
   static func beyondLog(
     _ group: GroupID, last: LogIndex, required: LogIndex, _ node: NodeID
   ) -> Failure {

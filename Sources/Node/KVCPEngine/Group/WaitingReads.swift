@@ -15,6 +15,10 @@ struct PendingRead: Sendable {
   var required = LogIndex.zero
   /// Bytes charged to the read budget until the read completes.
   var bytes = 0
+  /// Whether the result must be checked for overdue records (`OverdueReads`).
+  var checksExpiry = false
+  /// The elapsed time at which the read first met an overdue record.
+  var overdueAt: UInt64?
 }
 
 /// The reads of one group that cannot be served yet. A linearizable read without a lease first

@@ -234,8 +234,6 @@ struct RequestRouter: Sendable {
     case .transaction(let transaction):
       return problem(using: "transactions", in: transaction.keyspace).map(Route.refused)
         ?? route(transaction, as: .read(command, constraints(of: request, now: now)))
-    case .pending(.transaction):
-      return .refused(Refusals.malformed("a transaction cannot read the pending values of sagas"))
     case .pending(let plain):
       let route = route(plain, request, now: now)
       // Only cp keyspaces have values that are pending under a saga's lock. In an ap keyspace,

@@ -204,8 +204,10 @@ struct Shard: Sendable {
     ap.queryCompleted(number, answer, now: now, status, &outputs)
   }
 
-  mutating func readDone(_ number: UInt64, _ found: AppliedRead?, _ outputs: inout NodeOutputs) {
-    cp.readDone(number, found, own: status.node, &outputs)
+  mutating func readDone(
+    _ number: UInt64, _ found: AppliedRead?, now: Now, _ outputs: inout NodeOutputs
+  ) {
+    cp.readDone(number, found, now: now, status, &outputs)
   }
 
   mutating func logRead(
