@@ -101,7 +101,7 @@ package struct RaftCore: Sendable {
   package var term: Term { persistent.term }
   package var leader: ReplicaID? { roleState.isLeader ? id : roleState.knownLeader }
   package var commitIndex: LogIndex { volatile.commitIndex }
-  var appliedIndex: LogIndex { volatile.appliedIndex }
+  package var appliedIndex: LogIndex { volatile.appliedIndex }
   package var lastIndex: LogIndex { persistent.log.lastIndex }
   package var lastTerm: Term { persistent.log.lastTerm }
   /// Index of the last entry that is durable on this replica.

@@ -95,6 +95,13 @@ package struct CPEngine: Sendable {
     for slot in table.live { table[slot].reads.cancel(callers, &shared, &outputs) }
   }
 
+  /// Returns a replica's status for watches, and briefly makes it apply entries without delay.
+  package mutating func watch(_ group: GroupID, now: Instant) -> WatchedReplica? {
+    guard let slot = table.slot(of: group) else { return nil }
+    table[slot].reads.watched(now: now)
+    return table[slot].reads.watchStatus(table[slot].raft, now: now)
+  }
+
   /// Discards the waiting reads of a closed client connection.
   package mutating func clientDisconnected(_ connection: ConnectionID) {
     guard shared.readBudget.isHeld(by: connection) else { return }

@@ -3,6 +3,7 @@ package import KVCommand
 package import KVNodeContract
 package import KVNodeCore
 internal import KVState
+internal import KVWatch
 internal import KVWire
 
 /// Runs a `NodeCore`: passes inputs to it and executes its outputs, in the order that `NodeOutputs`
@@ -129,8 +130,14 @@ package final class NodeDriver<IO: NodeIO> {
 
   /// Reports that a connection is no longer congested.
   package func drained(_ connection: ConnectionID) {
-    reads.queue.release(connection)
+    endCongestion(of: connection)
     orStop(resumeReads)
+  }
+
+  private func endCongestion(of connection: ConnectionID) {
+    reads.queue.release(connection)
+    runner.core.watches.setCongested(connection, false)
+    if runner.core.watches.hasReadyPolls { runner.needsTurn = true }
   }
 
   /// During an ingestion the reads stay deferred, and a later tick retries them.
@@ -167,8 +174,8 @@ package final class NodeDriver<IO: NodeIO> {
       let now = runner.io.now
       if let began, now.instant - began >= turnLength { return false }
       began = began ?? now.instant
-      runner.needsTurn = false
       runner.core.finishTurn(now: now, into: &runner.outputs)
+      runner.needsTurn = runner.core.watches.hasReadyPolls
       // Switch buffers, because the core appends new outputs while these are executed.
       swap(&executing, &runner.outputs)
       requests.observe(&executing, now: now.instant)
@@ -238,6 +245,7 @@ package final class NodeDriver<IO: NodeIO> {
     }
     for (caller, reply) in outputs.replies where io.send(reply, to: caller) {
       reads.queue.congested(caller.connection, now: now)
+      runner.core.watches.setCongested(caller.connection, true)
     }
     for action in outputs.connections { execute(action) }
     for datagram in outputs.datagrams { io.send(datagram) }
@@ -248,7 +256,7 @@ package final class NodeDriver<IO: NodeIO> {
     switch action {
     case .open(let connection, _):
       if !isValid { runner.step(.closed(connection, isRefused: false)) }
-    case .close(let connection), .closeWhenSent(let connection): reads.queue.release(connection)
+    case .close(let connection), .closeWhenSent(let connection): endCongestion(of: connection)
     }
   }
 

@@ -85,6 +85,8 @@ package struct NodeConfiguration: Sendable {
   /// Maximum bytes of hints stored for an unreachable node. Above this, repair is left to
   /// anti-entropy.
   package var hintKeepBytes: Int = NodeLimits.hintBytes
+  /// Maximum bytes of recent changes that are kept in memory for watches.
+  package var watchHistoryBytes: Int = 64 << 20
   /// How long expired values are kept after a step of the wall clock or a restart.
   package var purgeHold = TimeAmount.seconds(600)
   /// The free space below which the node refuses writes that add data. If it is `nil`, it depends

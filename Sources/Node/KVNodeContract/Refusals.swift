@@ -19,6 +19,11 @@ package enum Refusals {
     Failure(.invalidArgument, .wrongMode, notStarted: true, problem)
   }
 
+  package static func dropped(_ keyspace: KeyspaceID) -> Failure {
+    Failure(
+      .notFound, .unknownKeyspace, notStarted: true, "keyspace \(keyspace.rawValue) was dropped")
+  }
+
   package static func malformed(_ text: String) -> Failure {
     Failure(.invalidArgument, .malformed, notStarted: true, text)
   }

@@ -8,6 +8,7 @@ internal import KVHost
 package import KVNodeContract
 internal import KVSaga
 internal import KVState
+package import KVWatch
 internal import KVWire
 
 /// A whole node as a pure state machine that turns inputs into outputs. The server and the
@@ -78,7 +79,7 @@ package struct NodeCore: Sendable {
     case .frame(let connection, let frame):
       receive(frame, on: connection, now: now, &outputs)
     case .request(let request, let caller): serve(request, from: caller, now: now, &outputs)
-    case .cancel(let caller): shard.cancel(caller)
+    case .cancel(let caller): shard.cancel(caller, &outputs)
     case .progressed(let connection): host.progressed(connection, now: now.instant)
     case .unreadable(let connection, let error):
       host.unreadable(connection, error, now: now.instant, &shardInputs, &outputs)
@@ -136,7 +137,7 @@ package struct NodeCore: Sendable {
       } catch {
         outputs.reject(caller, error, now: now.instant)
       }
-    case .cancel: shard.cancel(Caller(connection: connection, stream: frame.stream))
+    case .cancel: shard.cancel(Caller(connection: connection, stream: frame.stream), &outputs)
     case .gossip:
       do throws(WireError) {
         try host.receive(gossip: frame.payload, by: .link, now: now, &shardInputs, &outputs)
@@ -253,6 +254,7 @@ package struct NodeCore: Sendable {
       host.write(batch, now: now.instant, &outputs)
     }
     host.dismissClientsIfDue(&gate, areReplicasDrained: shard.isDrained, now: now.instant, &outputs)
+    shard.watchRouter.endPollsOfDismissedClients(&outputs)
     gate.finishTurn(&outputs)
   }
 
@@ -326,12 +328,19 @@ package struct NodeCore: Sendable {
   package func measurements(now: Now) -> NodeMeasurements {
     NodeMeasurements(
       report: report(now: now), health: health, gauges: host.gauges, map: host.map,
-      cp: shard.cp.statistics, isDiskStalled: shard.status.isDiskStalled)
+      cp: shard.cp.statistics, isDiskStalled: shard.status.isDiskStalled,
+      watchPolls: watches.pollCount, watchHistoryBytes: watches.feedBytes)
   }
 
   /// Bytes of values that ap reads hold while they wait for other replicas. At
   /// `DriverLimits.apReadBytes`, the driver defers the reads that have `ReadingClient.isHeld` set.
   package var heldReadBytes: Int { shard.ap.heldReadBytes }
+
+  /// The driver reports congested connections to the watches, and saves and loads their feed.
+  package var watches: Watches {
+    _read { yield shard.watchRouter.watches }
+    _modify { yield &shard.watchRouter.watches }
+  }
 
   /// The node's current cluster map.
   package var map: ClusterMap { host.map }

@@ -11,4 +11,6 @@ package struct NodeMeasurements: Sendable {
   package let map: ClusterMap
   package let cp: CPStatistics
   package let isDiskStalled: Bool
+  package let watchPolls: Int
+  package let watchHistoryBytes: Int
 }

@@ -11,6 +11,7 @@ internal import KVRocks
 internal import KVState
 internal import KVTLS
 internal import KVTracing
+internal import KVWatch
 
 /// The event loop of a server. It is an actor that runs on that loop, passes socket events and
 /// ticks to the `NodeDriver`, measures the disk, and stops the process.
@@ -76,6 +77,10 @@ actor Worker {
       files: stores.directory, io: io, random: SeededRandom(seed: seed.next()),
       reporting: reporter.reporting)
     self.io = io
+    let file = FeedFile(stores.directory.path, configuration.node)
+    if let notice = driver.withCore({ core, _ in file.load(into: &core) }) {
+      reports.append(notice)
+    }
   }
 
   func start(_ listen: HostPort) throws(LoopError) {
@@ -297,6 +302,8 @@ actor Worker {
     let (logThread, threads, events) = (io.logThread, io.threads, io.logger.events)
     let (machines, directory) = (stores.machines, stores.directory)
     let history = driver.withCore { core, _ in core.history }
+    let feedFile = FeedFile(directory.path, configuration.node)
+    let feed = problem == nil ? driver.withCore { core, _ in feedFile.contents(core) } : nil
     // Use a separate thread, because joining threads blocks and the event loop must keep running to
     // close its connections.
     _ = NamedThread(name: "kv-stop") { [loop, reports, spans, auditLog, onStop] in
@@ -309,6 +316,7 @@ actor Worker {
         try? directory.save(history)
         _ = try? machines.value.flush()
       }
+      if let feed, let notice = feedFile.save(feed) { reports.append(notice) }
       threads.compactions.stop()
       loop.stop()
       directory.release()

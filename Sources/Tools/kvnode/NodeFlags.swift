@@ -70,6 +70,10 @@ enum NodeFlags {
       "maximum size of the hints stored for an unreachable node; 0 disables hinted handoff and"
         + " leaves repair to anti-entropy"),
     Flag(
+      "watch-history", value: "BYTES", default: "64MiB",
+      "memory for recent changes, at most 2GiB; a watch can resume only while a replica still has"
+        + " the changes that it missed"),
+    Flag(
       "purge-hold", value: "TIME", default: "10m",
       "time after a restart or a step of the wall clock in which expired ap values are not purged,"
         + " so that a wrong clock can be corrected without losing them"),

@@ -25,7 +25,8 @@ enum Layers {
     ("KVHost", ["KVAccess", "KVLink", "KVGossip", "KVMoves"]),
     ("KVCPEngine", ["KVNodeContract", "KVMoves"]),
     ("KVAPEngine", ["KVNodeContract"]),
-    ("KVNodeCore", ["KVHost", "KVCPEngine", "KVAPEngine"]),
+    ("KVWatch", ["KVNodeContract"]),
+    ("KVNodeCore", ["KVHost", "KVCPEngine", "KVAPEngine", "KVWatch"]),
     ("KVRocks", ["KVState", "CRocksDB"]),
     ("KVFiles", ["KVLog", "CStatx"]),
     ("KVTLS", ["KVBase", "COpenSSL"]),
@@ -68,7 +69,7 @@ enum Layers {
   /// lock or thread.
   static let cores: Set<String> = [
     "KVCommand", "KVRaft", "KVGossip", "KVPlacement", "KVLeaderless", "KVSaga", "KVLink",
-    "KVNodeContract", "KVAccess", "KVHost", "KVCPEngine", "KVAPEngine",
+    "KVNodeContract", "KVAccess", "KVHost", "KVCPEngine", "KVAPEngine", "KVWatch",
     "KVMoves", "KVClientCore", "KVNodeCore", "KVProtocol1",
   ]
 

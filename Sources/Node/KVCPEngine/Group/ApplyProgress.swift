@@ -9,7 +9,7 @@ internal import KVState
 ///
 /// A follower waits for the next tick before it applies new entries, because normally no client
 /// waits for it. Larger batches are cheaper, and followers do two thirds of a node's apply work. If
-/// a session read is waiting for an index, the follower applies without waiting for the tick.
+/// a session read or a watch is waiting, the follower applies without waiting for the tick.
 struct ApplyProgress: Sendable {
   private(set) var index: LogIndex
   /// Identifies the copy of the group's state in use. Installing a snapshot creates a new copy.

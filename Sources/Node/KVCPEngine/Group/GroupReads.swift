@@ -22,10 +22,14 @@ internal import KVWire
 struct GroupReads: Sendable {
   private var waiting = WaitingReads()
   private let unconfirmedTail: UnconfirmedTail?
+  /// Until this time, a watch may be waiting for the group's changes.
+  private var watchedUntil = Instant.zero
 
   init(unconfirmedTail: UnconfirmedTail?) { self.unconfirmedTail = unconfirmedTail }
 
   var waitsForIndex: Bool { waiting.waitsForIndex }
+  /// Whether a read or a watch waits for entries to be applied.
+  func isUrgent(_ now: Instant) -> Bool { waitsForIndex || now < watchedUntil }
   var all: [PendingRead] { waiting.all }
   var waitingForRound: Int { waiting.ticketCount }
   var nextDeadline: Instant { waiting.nextDeadline }
@@ -86,6 +90,21 @@ struct GroupReads: Sendable {
     if applied == .zero, raft.role == .learner { return true }
     guard let unconfirmedTail else { return false }
     return !unconfirmedTail.isReplayed(byIndex: applied, term: raft.term(at: applied) ?? .zero)
+  }
+
+  /// Called for each poll, and on each tick while the group has polls.
+  mutating func watched(now: Instant) { watchedUntil = now + NodeConfiguration.tickInterval * 4 }
+
+  /// A follower that needs a snapshot or installs one is unavailable because of its state's age.
+  func watchStatus(_ raft: borrowing RaftCore, now: Instant) -> WatchedReplica {
+    let limit = raft.settings.electionTimeout * 2
+    let isCurrent = raft.role == .leader || raft.age(now: now).map { $0 <= limit } == true
+    let hasQuorum = raft.timeWithoutQuorum(now: now) <= limit
+    let (applied, isRemoved) = (raft.appliedIndex, raft.isRemoved)
+    let isComplete = !isIncomplete(raft, applied: applied)
+    return WatchedReplica(
+      applied: applied, leader: raft.leader?.node,
+      isAvailable: isCurrent && hasQuorum && isComplete && !isRemoved)
   }
 
   private mutating func waitForRound(

@@ -328,7 +328,7 @@ struct RaftGroup: Sendable {
     execute(now: now, host, &shared, &outputs)
     // A write to a state store that is under pressure would block the whole node.
     if !host.isUnderPressure, !transfers.isResetting {
-      applying.applyNext(own, &raft, isUrgent: reads.waitsForIndex, &shared, &outputs)
+      applying.applyNext(own, &raft, isUrgent: reads.isUrgent(now.instant), &shared, &outputs)
     }
     proposals.countUncommitted(raft.unappliedBytes, &shared)
     return nextDeadline

@@ -171,10 +171,7 @@ struct RequestRouter: Sendable {
   private func problem(withKeyspace id: KeyspaceID) -> Failure? {
     if id == .sagas { return nil }
     guard map.keyspace(id) != nil else {
-      if map.dropped.contains(id) {
-        return Failure(
-          .notFound, .unknownKeyspace, notStarted: true, "keyspace \(id.rawValue) was dropped")
-      }
+      if map.dropped.contains(id) { return Refusals.dropped(id) }
       // Keyspace IDs increase, so an ID that is not assigned yet comes from a newer cluster map.
       if id >= map.nextKeyspace, !id.isInternal { return mapBehind }
       return Failure(

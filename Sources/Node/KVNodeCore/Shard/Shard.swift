@@ -8,11 +8,12 @@ internal import KVNodeContract
 internal import KVRaft
 internal import KVSaga
 internal import KVState
+internal import KVWatch
 internal import KVWire
 
 /// The part of a node that one worker runs: the two engines, and the parts that connect them to
-/// clients (`RequestRouter`), to sagas (`SagaRouter`), to replica moves (`MoveCoordinator`) and to
-/// comparisons of cp replicas (`Verifier`).
+/// clients (`RequestRouter`), to sagas (`SagaRouter`), to watches (`WatchRouter`), to replica moves
+/// (`MoveCoordinator`) and to comparisons of cp replicas (`Verifier`).
 ///
 /// The engines do not know each other. They read the node's status and append to one log batch,
 /// both of which the shard owns.
@@ -21,6 +22,7 @@ struct Shard: Sendable {
   private(set) var ap: APEngine
   private var router: RequestRouter
   private var sagas = SagaRouter()
+  var watchRouter: WatchRouter
   private var moves = MoveCoordinator()
   private(set) var verifier: Verifier
   private var backups = BackupRequests()
@@ -43,6 +45,7 @@ struct Shard: Sendable {
     var random = random
     let firstTransfer = random.next() >> 1
     status = NodeStatus(configuration)
+    watchRouter = WatchRouter(configuration, recovery: recovery)
     verifier = Verifier(interval: configuration.verifyInterval)
     ap = APEngine(recovery.partitions, configuration, random: random.fork())
     cp = CPEngine(
@@ -78,7 +81,10 @@ struct Shard: Sendable {
     case .compact(let id): return .compact(id: id)
     case .access(let query): return .access(query)
     case .refused(let failure): outputs.fail(caller, failure)
-    case .watch: outputs.fail(caller, router.notServing)
+    case .watch(let watch):
+      let failure = watchRouter.poll(
+        watch, deadline: request.deadline, caller: caller, router, now: now.instant, status, &cp)
+      if let failure { outputs.fail(caller, failure) }
     case .notServing: outputs.fail(caller, router.notServing)
     case .verify(let group):
       let failure = router.refusal(
@@ -126,9 +132,15 @@ struct Shard: Sendable {
 
   var hasPinnedKeyspaces: Bool { router.hasPinnedKeyspaces }
 
-  mutating func cancel(_ caller: Caller) { cancelled.insert(caller) }
+  mutating func cancel(_ caller: Caller, _ outputs: inout NodeOutputs) {
+    cancelled.insert(caller)
+    watchRouter.watches.cancel(caller, &outputs)
+  }
 
-  mutating func clientDisconnected(_ client: ConnectionID) { cp.clientDisconnected(client) }
+  mutating func clientDisconnected(_ client: ConnectionID) {
+    cp.clientDisconnected(client)
+    watchRouter.watches.clientDisconnected(client)
+  }
 
   // MARK: Inputs from the driver
 
@@ -188,6 +200,7 @@ struct Shard: Sendable {
       if result.endsAtDigestEntry {
         verifier.viewTaken(of: result.group, at: result.index, now: now.instant)
       }
+      watchRouter.watches.applied(result)
       if let map = cp.applied(result, now: now, status, &sagas.outbox, &outputs) {
         appliedMap = map
       }
@@ -279,7 +292,9 @@ struct Shard: Sendable {
       cp.dropRecords(of: router.map.dropped, now: now)
     case .propose(let command): cp.propose(command, to: .meta, now: now)
     case .flushed(let groups): cp.compact(groups, now: now.instant, status, &outputs)
-    case .shutdown: status.isShuttingDown = true
+    case .shutdown:
+      status.isShuttingDown = true
+      watchRouter.tick(now: now.instant, status, &cp)
     }
     logChanged()
   }
@@ -310,6 +325,7 @@ struct Shard: Sendable {
     diskNotifier.tick(now: now.instant, status, &outputs)
     cp.tick(now: now, status, &sagas.outbox, &outputs)
     ap.tick(now: now, status, &outputs)
+    watchRouter.tick(now: now.instant, status, &cp)
     verifier.tick(router.map, now: now, status, &cp, &outputs)
   }
 
@@ -327,6 +343,7 @@ struct Shard: Sendable {
     // sagas' coordinators may be on this node.
     if ap.hasFinishedSagaSteps { finishGroups(now: now, &outputs) }
     backups.finishTurn(ap, &outputs)
+    watchRouter.finishTurn(router, now: now.instant, &outputs)
     cp.turnEnded()
   }
 

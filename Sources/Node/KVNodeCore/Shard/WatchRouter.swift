@@ -1,0 +1,65 @@
+internal import KVBase
+internal import KVCPEngine
+internal import KVCommand
+internal import KVNodeContract
+internal import KVWatch
+internal import KVWire
+
+/// Connects `Watches` to the cp engine and the cluster map.
+struct WatchRouter: Sendable {
+  var watches: Watches
+  /// The number of dropped keyspaces whose polls have been failed.
+  private var droppedCount = 0
+
+  init(_ configuration: NodeConfiguration, recovery: NodeRecovery) {
+    watches = Watches(historyBytes: configuration.watchHistoryBytes, recovery: recovery)
+  }
+
+  /// Admits a poll, or returns the error for it.
+  mutating func poll(
+    _ watch: WatchRequest, deadline: TimeAmount?, caller: Caller, _ router: borrowing RequestRouter,
+    now: Instant, _ host: NodeStatus, _ cp: inout CPEngine
+  ) -> Failure? {
+    guard router.isAdmitted else { return router.notServing }
+    let partitions = router.map.partitions
+    if let unknown = watch.cursors.first(where: { $0.partition.rawValue >= partitions }) {
+      return Refusals.malformed(
+        "there is no partition \(unknown.partition.rawValue): the cluster has \(partitions)")
+    }
+    for cursor in watch.cursors { refresh(cursor.partition, now: now, host, &cp) }
+    return watches.poll(watch, deadline: deadline, caller: caller, now: now, host)
+  }
+
+  mutating func tick(now: Instant, _ host: NodeStatus, _ cp: inout CPEngine) {
+    guard watches.pollCount > 0 else { return }
+    for partition in watches.watchedPartitions { refresh(partition, now: now, host, &cp) }
+    watches.tick(now: now)
+  }
+
+  private mutating func refresh(
+    _ partition: PartitionID, now: Instant, _ host: NodeStatus, _ cp: inout CPEngine
+  ) {
+    var replica = cp.watch(GroupID(partition: partition), now: now)
+    if host.isShuttingDown { replica?.isAvailable = false }
+    watches.update(partition, replica)
+  }
+
+  mutating func finishTurn(
+    _ router: borrowing RequestRouter, now: Instant, _ outputs: inout NodeOutputs
+  ) {
+    if watches.pollCount > 0, router.map.dropped.count != droppedCount {
+      droppedCount = router.map.dropped.count
+      watches.failPolls(of: router.map.dropped, &outputs)
+    }
+    watches.finishTurn(now: now, &outputs)
+  }
+
+  /// Ends the polls of the clients that are being sent a GOAWAY. Such a client may have lost the
+  /// permission to read later changes.
+  mutating func endPollsOfDismissedClients(_ outputs: inout NodeOutputs) {
+    for at in outputs.frames.indices where outputs.frames[at].type == .goaway {
+      let connection = outputs.frames[at].connection
+      watches.endPolls(of: connection, &outputs)
+    }
+  }
+}

@@ -1,0 +1,99 @@
+internal import KVBase
+internal import KVCommand
+
+/// Consecutive whole entries of one partition. Keys and values are copied into one buffer, because
+/// a `Change` can keep a much larger frame or log batch alive.
+struct FeedChunk: Sendable {
+  struct Header: Sendable {
+    let index: LogIndex
+    let version: LogIndex
+    let keyspace: KeyspaceID
+    let offset: UInt32
+    let valueCount: UInt32
+    let keyCount: UInt16
+    let kind: Change.Kind
+
+    func key(in data: Bytes) -> Bytes { data[Int(offset)..<Int(offset) + Int(keyCount)] }
+
+    func change(in data: Bytes) -> Change {
+      let start = Int(offset) + Int(keyCount)
+      return Change(
+        kind, index: index, version: version, keyspace: keyspace, key: key(in: data),
+        value: data[start..<start + Int(valueCount)])
+    }
+  }
+
+  /// The memory of a chunk apart from its changes: two allocations and its places in queues.
+  static var overhead: Int { 160 }
+
+  /// The number of the feed's segment to which the chunk belongs.
+  var segment: UInt64 = 0
+  private(set) var headers: [Header] = []
+  private var buffer = ByteWriter()
+
+  var data: Bytes { Bytes(buffer.bytes) }
+  var lastIndex: LogIndex { headers.last?.index ?? .zero }
+  /// Excludes spare capacity, which only the chunks of the open segment have.
+  var bytes: Int {
+    headers.isEmpty ? 0 : Self.overhead + headers.count * MemoryLayout<Header>.stride + buffer.count
+  }
+
+  /// Returns the growth of `bytes`, apart from `overhead`.
+  mutating func append(_ change: borrowing Change) -> Int {
+    let offset = buffer.count
+    headers.append(
+      Header(
+        index: change.index, version: change.version, keyspace: change.keyspace,
+        offset: UInt32(offset), valueCount: UInt32(change.value.count),
+        keyCount: UInt16(change.key.count), kind: change.kind))
+    buffer.append(raw: change.key)
+    buffer.append(raw: change.value)
+    return MemoryLayout<Header>.stride + buffer.count - offset
+  }
+
+  /// Returns a copy without spare capacity.
+  func compacted() -> FeedChunk {
+    var copy = FeedChunk()
+    copy.segment = segment
+    copy.headers.reserveCapacity(headers.count)
+    copy.headers.append(contentsOf: headers)
+    copy.buffer = ByteWriter(capacity: buffer.count)
+    copy.buffer.append(raw: buffer.bytes)
+    return copy
+  }
+
+  /// Returns the position of the first change after `index`.
+  func position(after index: LogIndex) -> Int {
+    firstPosition(below: headers.count) { headers[$0].index > index }
+  }
+}
+
+/// The recent changes of one partition: all those after `floor`, up to and including `applied`.
+struct PartitionFeed: Sendable {
+  var floor = LogIndex.zero
+  var applied = LogIndex.zero
+  /// The term of the entry at `applied`. It is meaningful only if `floor < applied`, or at startup.
+  var term = Term.zero
+  /// The chunks of sealed segments, oldest first. The feed's byte budget bounds the queue.
+  var sealed = RingQueue<FeedChunk>(limit: .max)
+  var open = FeedChunk()
+
+  var chunkCount: Int { sealed.count + (open.headers.isEmpty ? 0 : 1) }
+
+  func chunk(_ position: Int) -> FeedChunk { position < sealed.count ? sealed[position] : open }
+
+  /// Returns the position of the first chunk with a change after `index`, or `chunkCount`.
+  func chunkPosition(after index: LogIndex) -> Int {
+    firstPosition(below: chunkCount) { chunk($0).lastIndex > index }
+  }
+}
+
+/// Returns the first position at which a monotonic condition holds, or `count`.
+private func firstPosition(below count: Int, where holds: (Int) -> Bool) -> Int {
+  var (low, high) = (0, count)
+  while low < high {
+    let middle = (low + high) / 2
+    if holds(middle) { high = middle } else { low = middle + 1 }
+  }
+  return low
+}

@@ -1,0 +1,108 @@
+internal import KVBase
+internal import KVCommand
+internal import KVNodeContract
+internal import KVWire
+
+/// Reads the feed for one poll, within the limits of one reply.
+///
+/// The partitions with unread changes divide the limits among them. The partition with the oldest
+/// unread change is first, because only the first entry of a reply may exceed the size limit, and
+/// because its changes are the next to be evicted.
+struct ReplyBuilder {
+  private let request: WatchRequest
+  private let limits: WatchLimits
+  private(set) var parts: [WatchProgress] = []
+  private(set) var work = WatchWork()
+  /// Whether every cursor can be served and has reached the applied index without a change.
+  private(set) var isIdle = true
+
+  init(
+    _ request: WatchRequest, _ feed: ChangeFeed, _ replicas: [WatchedReplica?],
+    _ limits: WatchLimits
+  ) {
+    self.request = request
+    self.limits = limits
+    var unread: [(segment: UInt64, part: Int, after: LogIndex)] = []
+    parts.reserveCapacity(request.cursors.count)
+    for cursor in request.cursors {
+      let at = Int(cursor.partition.rawValue)
+      var part = WatchProgress(
+        cursor.partition, .ok, through: cursor.after, leader: replicas[at]?.leader)
+      if replicas[at]?.isAvailable != true {
+        part.status = .unavailable
+      } else if cursor.after < feed.partitions[at].floor, !PlantedFault.watchSkipsGap.isPlanted {
+        part.status = .tooOld
+      } else {
+        let after = PlantedFault.watchRepeatsChange.isPlanted ? cursor.after.previous : cursor.after
+        if let segment = Self.firstSegment(after: after, in: feed.partitions[at]) {
+          unread.append((segment, parts.count, after))
+        } else {
+          part.through = max(part.through, feed.partitions[at].applied)
+        }
+      }
+      if part.status != .ok { isIdle = false }
+      parts.append(part)
+    }
+    unread.sort { ($0.segment, $0.part) < ($1.segment, $1.part) }
+    for (position, next) in unread.enumerated() {
+      let sharers = unread.count - position
+      let share = WatchWork(
+        bytes: work.bytes + max(1, (limits.reply.bytes - work.bytes) / sharers),
+        visits: work.visits + max(1, (limits.reply.visits - work.visits) / sharers))
+      let partition = feed.partitions[Int(parts[next.part].partition.rawValue)]
+      if work.isBelow(limits.reply), read(partition, after: next.after, into: next.part, share) {
+        parts[next.part].through = max(parts[next.part].through, partition.applied)
+      } else {
+        isIdle = false
+      }
+    }
+  }
+
+  private static func firstSegment(after index: LogIndex, in feed: PartitionFeed) -> UInt64? {
+    guard index < feed.applied else { return nil }
+    let position = feed.chunkPosition(after: index)
+    return position < feed.chunkCount ? feed.chunk(position).segment : nil
+  }
+
+  /// Adds whole entries to a part while `work` is below `share`. Returns true if none is left.
+  private mutating func read(
+    _ feed: PartitionFeed, after: LogIndex, into part: Int, _ share: WatchWork
+  ) -> Bool {
+    var entry: [Change] = []
+    for position in feed.chunkPosition(after: after)..<feed.chunkCount {
+      let chunk = feed.chunk(position)
+      let (headers, data) = (chunk.headers, chunk.data)
+      var at = chunk.position(after: after)
+      while at < headers.count {
+        guard work.isBelow(share) else { return false }
+        let index = headers[at].index
+        while at < headers.count, headers[at].index == index {
+          let header = headers[at]
+          if header.keyspace == request.keyspace, request.range.contains(header.key(in: data)) {
+            entry.append(header.change(in: data))
+          }
+          at += 1
+          work.visits += 1
+        }
+        guard entry.isEmpty || add(entry, to: part) else { return false }
+        entry.removeAll(keepingCapacity: true)
+        parts[part].through = max(parts[part].through, index)
+      }
+    }
+    return true
+  }
+
+  /// Returns false if the entry's changes do not fit in the reply.
+  private mutating func add(_ entry: [Change], to part: Int) -> Bool {
+    let bytes = entry.reduce(0) { $0 + $1.encodedSize }
+    guard work.bytes == 0 || work.bytes + bytes <= limits.reply.bytes else { return false }
+    guard bytes <= limits.entryBytes else {
+      parts[part].status = .tooOld
+      return false
+    }
+    parts[part].changes += entry
+    work.bytes += bytes
+    isIdle = false
+    return true
+  }
+}

@@ -1,0 +1,99 @@
+internal import KVBase
+internal import KVCommand
+
+/// A copy of the change feed, which a node saves at a clean shutdown.
+///
+/// Encoding:
+/// - u32 format (1), u64 cluster ID, u64 data directory ID.
+/// - u32 count; then for each partition, starting at 0, u64 floor, u64 applied index, u64 term.
+/// - u32 count; then for each chunk, oldest first, u16 partition, u32 count, changes.
+/// - u64 XXH3-64 of the preceding bytes.
+package struct SavedFeed: Sendable {
+  /// Identifies the data directory to which a saved feed belongs.
+  package struct Owner: Sendable {
+    let cluster: UInt64
+    let directory: UInt64
+
+    package init(cluster: UInt64, directory: UInt64) {
+      self.cluster = cluster
+      self.directory = directory
+    }
+  }
+
+  private static let format: UInt32 = 1
+  /// An upper bound on the amount by which the encoding can exceed the feed's budget.
+  package static var overhead: Int { 64 + 24 * Limits.partitions }
+
+  let feed: ChangeFeed
+  let owner: Owner
+
+  /// Copies the whole feed, so it must not run on the event loop.
+  package func encoded() -> [UInt8] {
+    var writer = ByteWriter(capacity: feed.bytes + Self.overhead)
+    writer.append(Self.format)
+    writer.append(owner.cluster)
+    writer.append(owner.directory)
+    writer.append(UInt32(feed.partitions.count))
+    var chunks: [(partition: Int, chunk: FeedChunk)] = []
+    for (number, partition) in feed.partitions.enumerated() {
+      writer.append(partition.floor.rawValue)
+      writer.append(partition.applied.rawValue)
+      writer.append(partition.term.rawValue)
+      chunks += (0..<partition.chunkCount).map { (number, partition.chunk($0)) }
+    }
+    chunks.sort { ($0.chunk.segment, $0.partition) < ($1.chunk.segment, $1.partition) }
+    writer.append(UInt32(chunks.count))
+    for (partition, chunk) in chunks {
+      writer.append(UInt16(partition))
+      writer.append(UInt32(chunk.headers.count))
+      let data = chunk.data
+      for header in chunk.headers { header.change(in: data).encode(into: &writer) }
+    }
+    writer.append(writer.checksum(from: 0))
+    return writer.bytes
+  }
+
+  /// Returns `empty` with the saved changes of each partition that has the same applied index and
+  /// term in both feeds.
+  static func load(_ file: Bytes, of owner: Owner, into empty: ChangeFeed) throws(WireError)
+    -> ChangeFeed
+  {
+    let end = file.count - 8
+    guard end >= 0, file.load(UInt64.self, at: end) == XXH3.hash(file[0..<end]) else {
+      throw .invalid("saved feed: the checksum does not match")
+    }
+    var reader = ByteReader(file[0..<end])
+    guard try reader.read(UInt32.self) == format, try reader.read(UInt64.self) == owner.cluster,
+      try reader.read(UInt64.self) == owner.directory
+    else { throw .invalid("saved feed: it has another format or belongs to another directory") }
+    var feed = empty
+    let count = try reader.readCount(limit: Limits.partitions, minimumSize: 24, what: "partitions")
+    var matches: [Bool] = []
+    for at in 0..<count {
+      let floor = LogIndex(try reader.read(UInt64.self))
+      let applied = LogIndex(try reader.read(UInt64.self))
+      let term = Term(try reader.read(UInt64.self))
+      matches.append(
+        at < empty.partitions.count && floor < applied && empty.partitions[at].applied == applied
+          && empty.partitions[at].term == term)
+      if matches[at] { feed.restart(at, at: floor) }
+    }
+    for _ in 0..<(try reader.readCount(limit: file.count, minimumSize: 6, what: "chunks")) {
+      let at = Int(try reader.read(UInt16.self))
+      var changes: [Change] = []
+      let size = Change.headerSize
+      for _ in 0..<(try reader.readCount(limit: file.count, minimumSize: size, what: "changes")) {
+        changes.append(try Change(from: &reader))
+      }
+      guard at < count, matches[at], let last = changes.last else { continue }
+      feed.append(changes, to: at, through: last.index, term: empty.partitions[at].term)
+    }
+    try reader.finish()
+    for at in matches.indices where matches[at] {
+      feed.append(
+        [], to: at, through: empty.partitions[at].applied, term: empty.partitions[at].term)
+    }
+    feed.evict()
+    return feed
+  }
+}
