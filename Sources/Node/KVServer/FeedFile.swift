@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVCommand
 internal import KVFiles
+internal import KVHost
 internal import KVNodeContract
 internal import KVNodeCore
 internal import KVWatch
