@@ -58,6 +58,13 @@ enum Samples {
       .meta(.createKeyspace(name: "cart", mode: .ap)),
       head("20") + "0004" + "63617274" + "02" + "010200"
     ),
+    (
+      .transaction(Transaction(then: [.get("k")])),
+      head("19") + "00000001" + "00000000" + "00000001" + "01" + "0001" + "6b" + "00000000"
+    ),
+    (.expireDue, head("1a")),
+    (.expire(KeyspaceID(2), keys: ["k"]), head("1b") + "00000002" + "00000001" + "0001" + "6b"),
+    (.meta(.createPinnedKeyspace(name: "cart")), head("34") + "0004" + "63617274"),
     (.meta(.dropKeyspace(name: "cart")), head("21") + "0004" + "63617274"),
     (
       .meta(

@@ -176,7 +176,7 @@ import Testing
   }
 
   static var requests: [(name: String, request: Request)] {
-    ordinaryRequests + RestoreSamples.requests
+    ordinaryRequests + RestoreSamples.requests + TransactionSamples.requests
   }
 
   /// Of a level, the number stands on the wire.
@@ -329,7 +329,7 @@ import Testing
   }
 
   @Test func everyReplyHasItsGoldenBytes() throws {
-    let samples = Self.replies.map { sample in
+    let samples = (Self.replies + TransactionSamples.replies).map { sample in
       (name: sample.name, bytes: Self.bytes { sample.reply.encode(into: &$0) })
     }
     try Self.expectGolden("replies", samples)
@@ -343,7 +343,7 @@ import Testing
   @Test func everyKindOfReplyHasASample() {
     // An OK reply: status, flags, kind.
     let sampled = Set(
-      Self.replies.compactMap { sample -> UInt8? in
+      (Self.replies + TransactionSamples.replies).compactMap { sample -> UInt8? in
         let bytes = Self.bytes { sample.reply.encode(into: &$0) }.array
         return bytes[0] == 0 ? bytes[2] : nil
       })

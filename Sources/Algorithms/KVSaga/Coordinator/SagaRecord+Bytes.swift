@@ -42,9 +42,8 @@ extension SagaRecord {
   /// Converts a stored record to format version 1, for a client of `ClusterVersion.first`. Any
   /// other value, such as the empty value in a scan of keys, is returned unchanged.
   package static func inFirstFormat(_ stored: Bytes) -> Bytes {
-    guard stored.hasPrefix(Bytes([2])), var record = try? SagaRecord(decoding: stored) else {
-      return stored
-    }
+    guard var record = try? SagaRecord(decoding: stored) else { return stored }
+    record.replace(.sagaRefused(.leased), with: .locked(saga: "(a lease)"))
     record.leftInPlace = 0
     for at in record.events.indices where record.events[at].kind == .leftInPlace {
       record.events[at].kind = .undone
@@ -52,6 +51,15 @@ extension SagaRecord {
     var writer = ByteWriter()
     record.encode(into: &writer)
     return writer.take()
+  }
+
+  /// Replaces a refusal that a client of `ClusterVersion.first` cannot decode.
+  private mutating func replace(_ refusal: CommandResult, with known: CommandResult) {
+    if case .refused(let step, refusal)? = cause { cause = .refused(step: step, known) }
+    if case .stuck(let running, refusal) = state { state = .stuck(running, known) }
+    guard case .compensating(var compensating) = state else { return }
+    compensating.steps = compensating.steps.map { $0 == .stuck(refusal) ? .stuck(known) : $0 }
+    state = .compensating(compensating)
   }
 
   /// Decodes a record that occupies all of `bytes`.

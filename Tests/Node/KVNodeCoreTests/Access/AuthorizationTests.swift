@@ -34,6 +34,44 @@ import Testing
     return .mutate(keyspace: .sagas, key: id, .put(value: SagaRequest.start(plan).encoded))
   }
 
+  private static var operations: [(Need, TransactionOperation)] {
+    let (own, other) = (LeaseID(anchor: "a/l", number: 1), LeaseID(anchor: "c/l", number: 1))
+    let (inside, beyond) = (KeyRange(prefix: "a/"), KeyRange(from: "a/", to: nil))
+    return [
+      (.read, .get("a/k")), (.admin, .get("c/k")), (.read, .readLease(own)),
+      (.read, .range(inside, limit: 1, descending: false, keysOnly: true)),
+      (.admin, .range(beyond, limit: 1, descending: false, keysOnly: true)),
+      (.readAndWrite, .deleteRange(inside)), (.admin, .deleteRange(beyond)),
+      (.readAndWrite, .setLifetime("a/k", .lease(own))),
+      (.admin, .setLifetime("a/k", .lease(other))), (.admin, .setLifetime("c/k", .permanent)),
+      (.write, .mutate("a/k", .put(value: "1"), .lease(own))),
+      (.admin, .mutate("a/k", .put(value: "1"), .lease(other))),
+      (.write, .grantLease(anchor: "a/l", milliseconds: 1, member: "")),
+      (.admin, .grantLease(anchor: "a", milliseconds: 1, member: "")), (.write, .renewLease(own)),
+      (.write, .revokeLease(own)), (.admin, .renewLease(other)), (.admin, .revokeLease(other)),
+      (.admin, .readLease(other)),
+    ]
+  }
+
+  private static func branches(_ need: Need, _ operation: TransactionOperation)
+    -> [(Need, CommandBody)]
+  {
+    [Transaction(then: [operation]), Transaction(then: [], otherwise: [operation])].map {
+      (need, .transaction($0))
+    }
+  }
+
+  private static func compare(_ key: Bytes) -> ReadCommand {
+    .transaction(Transaction(comparisons: [Comparison(key, .equal, .number(1))], then: []))
+  }
+
+  /// The node has no such partition, so it replies at once.
+  private static func watch(_ keyspace: KeyspaceID, _ range: KeyRange) -> Request.Body {
+    let cursors = [WatchRequest.Cursor(PartitionID(9), after: .zero)]
+    return .watch(
+      WatchRequest(keyspace: keyspace, range: range, cursors: cursors, waitMilliseconds: 0))
+  }
+
   private static var commands: [(Need, CommandBody)] {
     let (absent, member) = (
       NodeID(9), MemberRecord(node: NodeID(1), directoryID: 0, address: "a:1")
@@ -49,6 +87,7 @@ import Testing
       .removeMember(absent), .replaceMember(absent, directoryID: 1), .drainMember(absent),
       .undrainMember(absent), .preferLeaders([]), .pauseMoves(false), .abortMoves,
       .limitMoves(atOnce: 0, bytesPerSecond: 0), .access(.addRole("new")),
+      .createPinnedKeyspace(name: "pinned"),
     ]
     let internalMeta: [MetaCommand] = [
       .registerMember(member), .abortMove(.meta, number: 1), .deleteMember(absent),
@@ -58,7 +97,7 @@ import Testing
     let internalBodies: [CommandBody] = [
       .dropKeyspaceRecords(.default), .expireSessions(createdThroughMilliseconds: 1), .saga("x"),
       .version(.second), .digestState, .backupHold(attempt: 1), .backupRelease(attempt: 1),
-      .restore(RestoreEntry(Epoch(1), .lock)),
+      .restore(RestoreEntry(Epoch(1), .lock)), .expireDue, .expire(.default, keys: ["a/k"]),
     ]
     let abort = SagaRequest.command(.abort).encoded
     var all: [(Need, CommandBody)] = [
@@ -69,6 +108,8 @@ import Testing
       (.admin, .mutate(keyspace: .sagaState, key: "a/1", .put(value: "1"))),
     ]
     all += mutations.map { ($0, .mutate(keyspace: .default, key: "a/k", $1)) }
+    all += mutations.flatMap { need, mutation in branches(need, .mutate("a/k", mutation, .keep)) }
+    all += operations.flatMap(branches)
     all += administrative.map { (.admin, .meta($0)) }
     all += (internalMeta.map(CommandBody.meta) + internalBodies).map { (.leader, $0) }
     return all
@@ -83,6 +124,8 @@ import Testing
       (.admin, scan(.default, "a/", nil)), (.admin, scan(.default, "", "a0", descending: true)),
       (.user, .get(keyspace: .sagas, key: "absent")), (.admin, scan(.sagas, "a/", "a0")),
       (.admin, .get(keyspace: .sagaState, key: "a/k")),
+      (.admin, .get(keyspace: .leases, key: "a/k")), (.admin, scan(.deadlines, "a/", "a0")),
+      (.read, compare("a/k")), (.admin, compare("c/k")),
       (.admin, .get(keyspace: .system, key: "a/k")),
     ]
     var bodies: [(Need, Request.Body)] = [
@@ -92,6 +135,8 @@ import Testing
       (.admin, .repair(RepairCommand(keyspace: .default, after: nil, isDryRun: true))),
       (.admin, .backup(BackupRequest(attempt: 1, .read(GroupID(1), .cp, from: nil)))),
       (.admin, .restore(.entry(RestoreEntry(Epoch(1), .lock)))),
+      (.read, watch(.default, KeyRange(prefix: "a/"))), (.read, watch(.default, .init(key: "a/k"))),
+      (.admin, watch(.default, KeyRange(prefix: "a"))), (.admin, watch(.leases, .init(key: "a/k"))),
     ]
     for (need, read) in reads { bodies += [(need, .read(read)), (need, .read(.pending(read)))] }
     return bodies.map { ($0, Request($1, group: GroupID(1))) } + commands.map { ($0, mutate($1)) }

@@ -1,0 +1,181 @@
+import KVBase
+import KVCommand
+import KVSaga
+import KVWire
+import Testing
+
+@testable import KVNodeCore
+
+/// The entries that a leader proposes for deadlines, and the reads that wait for them.
+@Suite struct GroupExpiryTests {
+  private let cluster: TestCluster
+  private let group = GroupID(1)
+  private let leader: Int
+
+  init() throws {
+    cluster = try TestCluster(partitions: 1)
+    try cluster.run(milliseconds: 2000)
+    leader = try #require(cluster.leader(of: group))
+  }
+
+  @discardableResult
+  private func apply(_ operation: TransactionOperation) throws -> TransactionResult {
+    try #require(try cluster.askLeader(cluster.write(operation))?.transactionResult)
+  }
+
+  private func put(_ key: Bytes, for milliseconds: UInt64) throws {
+    try apply(.mutate(key, .put(value: "1"), .timeToLive(milliseconds: milliseconds)))
+  }
+
+  private func grant(for milliseconds: UInt64) throws -> LeaseID {
+    let result = try apply(.grantLease(anchor: "l/", milliseconds: milliseconds, member: "m"))
+    return LeaseID(anchor: "l/", number: result.version.rawValue)
+  }
+
+  private func count(_ request: Request) throws -> Int? {
+    try cluster.askLeader(request)?.recordCount
+  }
+
+  private func entries() throws -> Int {
+    try cluster.nodes[leader].commands(of: group).count { $0.body == .expireDue }
+  }
+
+  /// Makes a batch take about 100 ms, so that the leader pauses for that long.
+  private func delayBatches() throws {
+    try put("other", for: 10)
+    cluster.loses = { _, _, _ in true }
+    try cluster.run(milliseconds: 100)
+    cluster.loses = { _, _, _ in false }
+    for _ in 0..<50 where try count(cluster.get("other", .stale)) == 1 {
+      try cluster.run(milliseconds: 10)
+    }
+  }
+
+  /// Sends a read after the deadline of the key `k`, and before the leader's next batch.
+  private func askWhileOverdue(_ request: Request) throws -> Reply? {
+    try delayBatches()
+    try put("k", for: 5)
+    try cluster.run(milliseconds: 20)
+    #expect(try count(cluster.get("k", .stale)) == 1)
+    defer { #expect(throws: Never.self) { try cluster.run(milliseconds: 200) } }
+    return try cluster.ask(leader, request)
+  }
+
+  private func isExpiryOfKey(_ command: Command) -> Bool {
+    command.body == .expire(.default, keys: ["k"])
+  }
+
+  @Test func anIdleLeaderTicksOnlyWhileDeadlinesExist() throws {
+    #expect(try entries() == 0)
+    try put("k", for: 3500)
+    try cluster.run(milliseconds: 3490)
+    #expect(try count(cluster.get("k", .stale)) == 1)
+    #expect(try entries() == 3)
+    try cluster.run(milliseconds: 10)
+    #expect(try count(cluster.get("k", .stale)) == 0)
+    try cluster.run(milliseconds: 2500)
+    #expect(try entries() == 4)
+  }
+
+  @Test func aNewLeaderExpiresAtMostOneTickLate() throws {
+    try put("k", for: 4000)
+    try cluster.run(milliseconds: 2900)
+    try cluster.setDown(leader)
+    try cluster.run(milliseconds: 1090)
+    #expect(try count(cluster.get("k")) == 1)
+    try cluster.run(milliseconds: 2000)
+    #expect(try count(cluster.get("k", .stale)) == 0)
+  }
+
+  @Test func oneBatchIsInFlight() throws {
+    try put("k", for: 20)
+    cluster.nodes[leader].holdsApplies = true
+    try cluster.run(milliseconds: 200)
+    #expect(try entries() == 1)
+  }
+
+  @Test func linearizableReadsWaitForTheExpiryEntry() throws {
+    let get = ReadCommand.get(keyspace: .default, key: "k")
+    let scan = ScanCommand(
+      keyspace: .default, from: "", to: nil, descending: false, keysOnly: true, limit: 9)
+    for read in [get, .pending(get), .multiGet(keyspace: .default, keys: ["j", "k"]), .scan(scan)] {
+      #expect(try askWhileOverdue(Request(.read(read), group: group))?.recordCount == 0)
+    }
+    #expect(try cluster.nodes[leader].commands(of: group).count(where: isExpiryOfKey) == 4)
+    #expect(cluster.nodes[leader].core.heldItems.reads.isEmpty)
+  }
+
+  @Test func readTransactionsSeeNoOverdueRecordOrLease() throws {
+    let exists = Transaction(comparisons: [Comparison("k", .greater, .version(.zero))], then: [])
+    let compared = try askWhileOverdue(Request(.read(.transaction(exists))))
+    #expect(compared?.transactionResult?.succeeded == false)
+    try delayBatches()
+    let leases = [try grant(for: 5), try grant(for: 5)]
+    try cluster.run(milliseconds: 20)
+    #expect(try count(cluster.get(leases[0].memberKey, .stale)) == 1)
+    #expect(try count(cluster.get(leases[0].memberKey)) == 0)
+    let read = try cluster.ask(leader, cluster.read(.readLease(leases[1])))
+    #expect(read?.transactionResult?.results == [.lease(nil)])
+  }
+
+  @Test func aReadTransactionHasTheLeadersTime() throws {
+    let written = try apply(.mutate("k", .put(value: "1"), .standard)).elapsedMilliseconds
+    try cluster.run(milliseconds: 300)
+    let read = try cluster.askLeader(cluster.read(.get("k")))?.transactionResult
+    #expect(read?.elapsedMilliseconds == written + 300)
+  }
+
+  @Test func aRecordThatASagaKeepsAliveIsRead() throws {
+    try put("k", for: 500)
+    _ = try cluster.askLeader(cluster.put("text", "x"))
+    let steps = [
+      SagaOperation(.default, "k", .add(delta: 1), role: .compensatable),
+      SagaOperation(.default, "pivot", .put(value: "v"), role: .pivot),
+      SagaOperation(.default, "text", .add(delta: 1), role: .retriable),
+    ]
+    let start = SagaRequest.start(SagaPlan(createdMilliseconds: 1, title: "", steps: steps))
+    _ = try cluster.askLeader(
+      cluster.mutation(.mutate(keyspace: .sagas, key: "s", .put(value: start.encoded))))
+    try cluster.run(milliseconds: 1500)
+    #expect(try count(cluster.get("k")) == 1)
+    #expect(try entries() <= 3)
+  }
+
+  @Test func aBackupsHoldDelaysExpiryAndTheReadsThatNeedIt() throws {
+    try put("k", for: 20)
+    _ = try cluster.askLeader(Request(.backup(BackupRequest(attempt: 1, .hold(group)))))
+    try cluster.run(milliseconds: 50)
+    #expect(try cluster.askLeader(cluster.get("k"))?.refusal?.reason == .overloaded)
+    #expect(try count(cluster.get("k", .stale)) == 1)
+    _ = try cluster.askLeader(Request(.backup(BackupRequest(attempt: 1, .release(group)))))
+    try cluster.run(milliseconds: 100)
+    #expect(try count(cluster.get("k", .stale)) == 0)
+  }
+
+  @Test func aFullDiskAllowsExpiryDeletesAndRenewals() throws {
+    let lease = try grant(for: 60_000)
+    try put("k", for: 1500)
+    try cluster.fill([0, 1, 2], to: .full)
+    let put = cluster.write(.get("j"), .mutate("j", .put(value: "v"), .standard))
+    #expect(try cluster.askLeader(put)?.diskFullReason != nil)
+    try apply(.renewLease(lease))
+    try apply(.mutate("j", .delete(), .standard))
+    try apply(.deleteRange(KeyRange(prefix: "j")))
+    try cluster.run(milliseconds: 600)
+    #expect(try count(cluster.get("k", .stale)) == 0)
+  }
+
+  @Test func anOverloadedLeaderAcceptsRenewals() throws {
+    let lease = try grant(for: 200)
+    cluster.nodes[leader].isUnderPressure = true
+    try cluster.run(milliseconds: 100)
+    let mixed = cluster.write(.renewLease(lease), .mutate("j", .put(value: "v"), .standard))
+    #expect(try cluster.ask(leader, mixed)?.refusal?.reason == .overloaded)
+    let renewal = cluster.write(.renewLease(lease))
+    #expect(try cluster.ask(leader, renewal) == nil)
+    try cluster.run(milliseconds: 120)
+    cluster.nodes[leader].isUnderPressure = false
+    try cluster.run(milliseconds: 20)
+    #expect(try count(cluster.get(lease.memberKey)) == 1)
+  }
+}
