@@ -211,6 +211,7 @@ let package = Package(
     tests("KVCertificatesTests", in: .tools, ["KVCertificates"]),
     tests("KVDashboardTests", in: .tools, ["KVDashboard", "Loopback"]),
     tests("KVNodeCoreTests", in: .node, ["KVDriver", "GoldenBytes"], exclude: ["Transcripts"]),
+    tests("KVWatchTests", in: .node, ["KVWatch"]),
     tests("KVLoopTests", in: .network, ["KVLoop", "KVWire"]),
     tests("KVTracingTests", in: .node, ["KVTracing"]),
     tests("KVHTTPTests", in: .network, ["KVHTTP"]),
