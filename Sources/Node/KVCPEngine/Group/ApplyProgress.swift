@@ -9,7 +9,7 @@ internal import KVState
 ///
 /// A follower waits for the next tick before it applies new entries, because normally no client
 /// waits for it. Larger batches are cheaper, and followers do two thirds of a node's apply work. If
-/// a session read is waiting for an index, the follower applies without waiting for the tick.
+/// a session read or a watch is waiting, the follower applies without waiting for the tick.
 struct ApplyProgress: Sendable {
   private(set) var index: LogIndex
   /// Identifies the copy of the group's state in use. Installing a snapshot creates a new copy.
@@ -33,6 +33,18 @@ struct ApplyProgress: Sendable {
     self.generation = generation
     digest = status.digest
     version = status.version
+  }
+
+  /// The latest time at which the state is known to have had all committed entries.
+  func currentAsOf(_ raft: borrowing RaftCore, now: Instant) -> Instant? {
+    guard index > .zero, index >= raft.commitIndex else { return nil }
+    return raft.age(now: now).map { now.earlier(by: $0) }
+  }
+
+  func checkInvariants(of group: GroupID, _ raft: borrowing RaftCore) {
+    let commit = raft.commitIndex
+    precondition(
+      index <= commit, "\(group): applied index \(index) exceeds commit index \(commit)")
   }
 
   mutating func ticked() { mayApply = true }
