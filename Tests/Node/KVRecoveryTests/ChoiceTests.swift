@@ -95,6 +95,16 @@ private func replicas(_ nodes: [UInt32]) -> [ReplicaID] {
     #expect(repair.map.nextKeyspace == KeyspaceID(6))
   }
 
+  @Test func keysThatHashElsewhereMakeAKeyspacePinned() {
+    let partition = PartitionID(3)
+    let holdings = [KeyspaceID.default, KeyspaceID(2)].map {
+      KeyspaceRepair.Holding(keyspace: $0, partition: partition, isPinned: $0 != .default)
+    }
+    let repair = KeyspaceRepair(map, holdings: holdings, dropped: [], mentioned: [])
+    #expect(repair.map.keyspaces.map(\.pinnedPartition) == [nil, partition])
+    #expect(KeyspaceRepair(repair.map, holdings: holdings, dropped: [], mentioned: []).added == [])
+  }
+
   @Test func aDropInOnePartitionAppliesToAll() {
     let ids = [KeyspaceID.default, KeyspaceID(2)]
     let repair = KeyspaceRepair(

@@ -94,7 +94,7 @@ import Testing
     let parked = try #require(try machines.applyInMemory([log.request(after: .zero)]).parked.first)
     var lookups = ApplyLookups()
     lookups.append(parked)
-    #expect(lookups.next()?.parts == [[]])
+    #expect(lookups.next()?.parts.map(\.count) == [0])
     #expect(lookups.received(LookedUpRecords(), for: group)?.entries.count == 2)
   }
 }
