@@ -10,6 +10,8 @@ package struct ApplyRequest: Sendable {
   /// The current records of the keys that the first entries depend on. Filled only if the request
   /// had to wait for them to be read from disk (`ParkedApply`).
   package var records = LookedUpRecords()
+  /// Whether the first entry has been parked before.
+  var wasParked = false
 
   package init(group: GroupID, generation: Generation, entries: [LogEntry]) {
     self.group = group
@@ -51,7 +53,8 @@ package struct ApplyResult: Sendable {
 
   /// The changes of records in user keyspaces that readers can see, in log order.
   package var changes: [Change] = []
-  /// No record or lease of the group expires before this elapsed time. `nil` if none has a deadline.
+  /// No record or lease of the group expires before this elapsed time. It is a lower bound, which
+  /// a `CommandBody.expireDue` entry raises. `nil` if nothing has a deadline.
   package var nextDeadline: UInt64?
 
   /// Whether the remaining entries wait only until the caller has taken a view.
@@ -95,6 +98,8 @@ package struct GroupStatus: Sendable, Hashable {
   package var meta: ClusterMap?
   /// See `GroupProgress.version`.
   package var version: ClusterVersion
+  /// See `ApplyResult.nextDeadline`.
+  package var nextDeadline: UInt64?
 
   package init(
     generation: Generation, appliedIndex: LogIndex, appliedTerm: Term,
