@@ -56,7 +56,7 @@ func encoded(_ frames: [Frame]) -> [UInt8] {
   }
 
   @Test func goawayReasonsKeepTheirNumbers() {
-    #expect(Goaway.Reason.allCases.map(\.rawValue) == Array(0...12))
+    #expect(Goaway.Reason.allCases.map(\.rawValue) == Array(0...14))
     #expect(Goaway.Reason.shuttingDown.rawValue == 1 && Goaway.Reason.wrongNode.rawValue == 11)
   }
 
