@@ -133,7 +133,7 @@ import Testing
         if draw(4) > 0 { continue }
       }
       for (caller, parts) in bench.turn(after: step < 80 ? UInt64(draw(400)) : 0) {
-        let at = try #require(owners.removeValue(forKey: caller))
+        let at = try #require(owners[caller])
         for partition in 0..<2 { received[at][partition] += parts[partition].changes }
         owners[try bench.poll(ranges[at], after: parts.map(\.through.rawValue))] = at
       }
