@@ -99,7 +99,8 @@ struct GroupReads: Sendable {
   /// A follower that needs a snapshot or installs one is unavailable because of its state's age.
   func watchStatus(_ raft: borrowing RaftCore, now: Instant) -> WatchedReplica {
     let limit = raft.settings.electionTimeout * 2
-    let isCurrent = raft.role == .leader || raft.age(now: now).map { $0 <= limit } == true
+    let age = raft.age(now: now)
+    let isCurrent = raft.role == .leader || age.map { $0 <= limit } == true
     let hasQuorum = raft.timeWithoutQuorum(now: now) <= limit
     let (applied, isRemoved) = (raft.appliedIndex, raft.isRemoved)
     let isComplete = !isIncomplete(raft, applied: applied)
