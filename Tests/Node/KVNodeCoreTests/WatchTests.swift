@@ -77,7 +77,7 @@ import Testing
 
   @Test func aSnapshotLeavesAGap() throws {
     try cluster.setDown(follower)
-    for _ in 0..<12 { try put("k", Bytes(Array(repeating: 1, count: 200 << 10))) }
+    for _ in 0..<40 { try put("k", Bytes(Array(repeating: 1, count: 200 << 10))) }
     try cluster.run(milliseconds: 500)
     try cluster.setUp(follower)
     try cluster.run(milliseconds: 1_500)
