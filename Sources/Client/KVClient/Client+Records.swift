@@ -348,7 +348,7 @@ extension KVError {
     case .unknown(let failure): self.init(.unknown, failure)
     case .applied(let result, _): self.init(result)
     case .record, .records, .page, .stored, .values, .valuesOfKeys, .keyPage, .sessionsEnded, .map,
-      .status, .health, .upgrade, .compaction, .repair, .verify, .backup, .access:
+      .status, .health, .upgrade, .compaction, .repair, .verify, .backup, .access, .watch:
       self.init(.unknown, .internal, "the response type does not match the request")
     }
   }

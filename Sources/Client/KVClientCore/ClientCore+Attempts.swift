@@ -3,7 +3,7 @@ internal import KVCommand
 internal import KVLink
 internal import KVWire
 
-/// Sending calls: resolving the route, choosing a node, and scheduling retry rounds.
+/// Sending calls: choosing a node and scheduling retry rounds.
 extension ClientCore {
   /// Advances a call until it has to wait or finishes.
   mutating func advance(_ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs) {
@@ -48,128 +48,6 @@ extension ClientCore {
       .waitingForComparison:
       break
     }
-  }
-
-  // MARK: Resolving
-
-  /// Looks up the call's keyspace and determines which nodes can serve the call. Returns `false` if
-  /// the call cannot be sent now, because it is waiting for the cluster map, has finished, or was
-  /// split into sub-calls.
-  private mutating func resolve(
-    _ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs
-  ) -> Bool {
-    switch calls[slot].work {
-    case .map, .access(nil, _):
-      calls[slot].route = .anyone
-      return true
-    case .status(let node), .health(let node), .upgrade(let node, _), .compact(let node, _):
-      return resolve(slot, to: node, now, &outputs)
-    case .statusAt(let endpoint):
-      if let peer = peers.index(ofEndpoint: endpoint) {
-        calls[slot].route = .peer(peer)
-        return true
-      }
-      finish(
-        slot,
-        .rejected(
-          Failure(
-            .invalidArgument, .none, notStarted: true,
-            "'\(endpoint)' is not one of the client's endpoints")),
-        now, &outputs)
-      return false
-    case .meta:
-      guard routes.view != nil else { return waitForMap(slot, now) }
-      calls[slot].route = .group(0)
-      return true
-    case .restore(_, _, let node?), .access(let node?, _):
-      return resolve(slot, to: node, now, &outputs)
-    case .verify(let group, _), .restore(_, let group, nil):
-      guard routes.view != nil else { return waitForMap(slot, now) }
-      calls[slot].route = .group(Int(group.rawValue))
-      return true
-    case .backup(let node?, _): return resolve(slot, to: node, now, &outputs)
-    case .backup(nil, let request):
-      guard routes.view != nil else { return waitForMap(slot, now) }
-      calls[slot].route = .group(Int((request.entry?.group ?? .meta).rawValue))
-      return true
-    case .mutate(let key, _), .get(let key):
-      guard resolveKeyspace(slot, now, &outputs) else { return false }
-      calls[slot].route = .group(routes.group(of: key))
-      return true
-    case .multiGet(let keys):
-      guard resolveKeyspace(slot, now, &outputs) else { return false }
-      beginMultiGet(slot, keys, now, &outputs)
-      return false
-    case .scan(let query):
-      guard resolveKeyspace(slot, now, &outputs) else { return false }
-      beginScan(slot, query, now, &outputs)
-      return false
-    case .endSessions:
-      beginEndSessions(slot, now, &outputs)
-      return false
-    case .endSession(_, let group):
-      calls[slot].route = .group(group)
-      return true
-    case .gets(let keys, _):
-      guard resolveKeyspace(slot, now, &outputs) else { return false }
-      calls[slot].route = .group(routes.group(of: keys[0]))
-      return true
-    case .page(_, let partition):
-      guard resolveKeyspace(slot, now, &outputs) else { return false }
-      calls[slot].route = .group(partition + 1)
-      return true
-    case .repair(let partition, _, _):
-      guard resolveKeyspace(slot, now, &outputs) else { return false }
-      calls[slot].route = .group(Int(GroupID(partition: partition).rawValue))
-      return true
-    }
-  }
-
-  private mutating func resolve(
-    _ slot: Int32, to node: NodeID, _ now: Now, _ outputs: inout ClientOutputs
-  ) -> Bool {
-    if let peer = peers.index(of: node) {
-      calls[slot].route = .peer(peer)
-      return true
-    }
-    guard routes.view != nil else { return waitForMap(slot, now) }
-    finish(
-      slot,
-      .rejected(
-        Failure(.notFound, .none, notStarted: true, "node \(node) is not in the cluster map")),
-      now, &outputs)
-    return false
-  }
-
-  private mutating func resolveKeyspace(
-    _ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs
-  ) -> Bool {
-    guard routes.view != nil else { return waitForMap(slot, now) }
-    if let keyspace = routes.keyspace(named: calls[slot].options.keyspace) {
-      calls[slot].keyspace = keyspace.id
-      calls[slot].mode = keyspace.mode
-      guard var problem = calls[slot].problemWithMode else { return true }
-      // The caller may have forgotten to name a keyspace, so explain how to select one.
-      if keyspace.name == "default" {
-        problem +=
-          "; 'default' is \(keyspace.mode == .cp ? "a cp" : "an ap") keyspace (in kvctl, select"
-        problem += " another with -k NAME)"
-        // A restore may have changed its mode since the map was fetched.
-        if keyspace.mode == .cp, routes.view?.map.hasHadAPKeyspace == false { fetchMap(now) }
-      }
-      fail(
-        slot, Failure(.invalidArgument, .wrongMode, notStarted: true, problem), now, &outputs)
-      return false
-    }
-    calls[slot].keyspaceMisses += 1
-    if calls[slot].keyspaceMisses <= ClientSettings.mapRefetches { return waitForMap(slot, now) }
-    let name = calls[slot].options.keyspace
-    let failure = Failure(
-      .notFound, .unknownKeyspace, notStarted: true,
-      "keyspace '\(name)' does not exist; list keyspaces with 'kvctl keyspace ls' or create it with"
-        + " 'kvctl keyspace create'")
-    fail(slot, failure, now, &outputs)
-    return false
   }
 
   /// Assigns a sequence number to a mutation, so that its retries can be deduplicated. Returns
@@ -263,7 +141,9 @@ extension ClientCore {
   ) {
     let base =
       calls[slot].work.isLong ? settings.longAttemptTimeout : settings.attemptTimeout
-    let answerBy = now.instant + base * (1 << UInt64(min(calls[slot].attempts.count, 3)))
+    var answerBy = now.instant + base * (1 << UInt64(min(calls[slot].attempts.count, 3)))
+    // A node holds a watch until it has a change, so a late response does not mean a slow node.
+    if calls[slot].work.isWatch { answerBy = calls[slot].deadline }
     // An earlier attempt to this peer timed out but is still pending. Keep waiting for its
     // response, because a second copy of the mutation would only lengthen the Raft log.
     if let stream = calls[slot].attempts.overdue[peer] {

@@ -10,6 +10,7 @@ extension ClientCore {
     part.parent = calls.ref(slot)
     part.work = work
     part.options = calls[slot].options
+    part.keyspace = calls[slot].keyspace
     part.began = calls[slot].began
     part.deadline = calls[slot].deadline
     composites.add(calls.insert(part), to: calls[slot].composite)
@@ -38,7 +39,8 @@ extension ClientCore {
   // MARK: Multi-get
 
   mutating func beginMultiGet(
-    _ slot: Int32, _ keys: [Bytes], _ now: Now, _ outputs: inout ClientOutputs
+    _ slot: Int32, _ keys: [Bytes], in keyspace: KeyspaceDescriptor, _ now: Now,
+    _ outputs: inout ClientOutputs
   ) {
     let mode = calls[slot].mode
     calls[slot].composite = composites.beginMultiGet(keys: keys.count, mode: mode)
@@ -53,7 +55,7 @@ extension ClientCore {
     let limit = isByKey ? 1 : Limits.multiGetKeys
     var byGroup: [[Int32]] = Array(repeating: [], count: routes.partitions + 1)
     for (position, key) in keys.enumerated() {
-      byGroup[routes.group(of: key)].append(Int32(position))
+      byGroup[routes.group(of: key, in: keyspace)].append(Int32(position))
     }
     for positions in byGroup where !positions.isEmpty {
       var start = 0
@@ -85,15 +87,15 @@ extension ClientCore {
   // MARK: Scan
 
   mutating func beginScan(
-    _ slot: Int32, _ query: ScanQuery, _ now: Now, _ outputs: inout ClientOutputs
+    _ slot: Int32, _ query: ScanQuery, in keyspace: KeyspaceDescriptor, _ now: Now,
+    _ outputs: inout ClientOutputs
   ) {
-    let keyspace = calls[slot].keyspace
     var after: Bytes?
     if let token = query.token {
       var problem: String?
       do {
         let decoded = try PageToken(decoding: token)
-        problem = decoded.problem(keyspace: keyspace, query: query)
+        problem = decoded.problem(keyspace: keyspace.id, query: query)
         after = decoded.lastKey
       } catch {
         problem = "\(error)"
@@ -108,8 +110,8 @@ extension ClientCore {
     }
     calls.waitForParts(slot)
     calls[slot].composite = composites.beginScan(
-      keyspace: keyspace, mode: calls[slot].mode, query, partitions: routes.partitions, after: after
-    )
+      keyspace: keyspace.id, mode: keyspace.mode, query,
+      partitions: routes.partitions(of: keyspace), after: after)
     continueScan(slot, now, &outputs)
   }
 

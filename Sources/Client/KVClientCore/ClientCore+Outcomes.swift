@@ -28,7 +28,7 @@ extension ClientCore {
 
   /// Removes a finished mutation from its Raft group's window of in-flight mutations. Mutations
   /// that were queued for the same group can then proceed.
-  private mutating func release(_ ticket: SessionTicket) {
+  mutating func release(_ ticket: SessionTicket) {
     sessions.release(ticket)
     while let call = sessions.nextWaiting(for: ticket.group) {
       guard calls.isLive(call), calls[call.slot].state == .waitingForSession,
@@ -180,6 +180,9 @@ extension ClientCore {
   private static func adviceForUnknownOutcome(_ work: Work) -> String {
     if case .meta(.access) = work {
       return "before repeating the request, list the users or roles to see if it took effect"
+    }
+    if case .transaction = work {
+      return "read its keys before repeating the transaction, or it may be applied twice"
     }
     guard case .mutate = work else {
       return "before repeating the request, list the keyspaces or members to see if it took effect"

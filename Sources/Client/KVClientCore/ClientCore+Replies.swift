@@ -42,9 +42,15 @@ extension ClientCore {
   ) {
     if calls[slot].mode == .ap { return handleAPReply(slot, reply, by: peer, now, &outputs) }
     switch (calls[slot].work, reply) {
-    case (.mutate, .applied(let result, let receipt)), (.meta, .applied(let result, let receipt)):
+    case (.mutate, .applied(let result, let receipt)), (.meta, .applied(let result, let receipt)),
+      (.transaction, .applied(let result, let receipt)),
+      (.readTransaction, .applied(let result, let receipt)):
       learnLeader(slot, from: receipt, peer)
+      let result = calls[slot].unwrapped(result)
       handleResult(slot, result, receipt, isCurrent: isCurrent, now, &outputs)
+    case (.watch(_, let request), .watch(let parts))
+    where parts.map(\.partition) == request.cursors.map(\.partition):
+      finish(slot, .watch(parts), now, &outputs)
     case (.endSession, .applied(.done, let receipt)), (.backup, .applied(.done, let receipt)):
       learnLeader(slot, from: receipt, peer)
       finish(slot, .applied(.done, receipt), now, &outputs)
@@ -63,7 +69,8 @@ extension ClientCore {
       pageArrived(slot, partition, .records(records), more: more, by: peer, now, &outputs)
     case (.get, .read(.keyspaceDropped, _)), (.gets, .read(.keyspaceDropped, _)),
       (.page, .read(.keyspaceDropped, _)), (.get, .applied(.keyspaceDropped, _)),
-      (.gets, .applied(.keyspaceDropped, _)), (.page, .applied(.keyspaceDropped, _)):
+      (.gets, .applied(.keyspaceDropped, _)), (.page, .applied(.keyspaceDropped, _)),
+      (.watch, .applied(.keyspaceDropped, _)):
       keyspaceDropped(slot, now, &outputs)
     // A restore has made `default` an ap keyspace. Resending a write would store it again.
     case (.mutate, .stored) where calls[slot].keyspace == .default,
@@ -233,7 +240,8 @@ extension ClientCore {
     guard isCurrent else { return }
     // A denial explains more than the redirects that follow it.
     if calls[slot].round.denials == 0 || failure.isDenial { calls[slot].lastFailure = failure }
-    if !isDefinite, !calls[slot].mayResend {
+    if calls[slot].work.isWatch, failure.reason == .unknownKeyspace { fetchMap(now) }
+    if !isDefinite || calls[slot].work.isWatch, !calls[slot].mayResend {
       fail(slot, failure, now, &outputs)
       return
     }

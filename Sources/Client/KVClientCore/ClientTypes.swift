@@ -41,9 +41,17 @@ package enum ClientOperation: Sendable {
   case multiGet(keys: [Bytes])
   /// Reads one page of a scan across all partitions, in key order.
   case scan(ScanQuery)
+  /// Runs a transaction in a cp keyspace. The outcome is `applied`. A transaction without a write
+  /// in either branch is sent as a read, so the options of reads apply to it.
+  indirect case transaction(Transaction)
+  /// Makes one attempt at the node, which may hold the request until the call's timeout. The
+  /// request's keyspace is replaced by that of the call.
+  indirect case watch(NodeID, WatchRequest)
   /// Creates a keyspace. `quorum` holds the settings that apply only to an ap keyspace.
   case createKeyspace(
     name: String, mode: KeyspaceMode, quorum: APSettings = APSettings())
+  /// Creates a cp keyspace whose keys are all in one partition.
+  case createPinnedKeyspace(name: String)
   case dropKeyspace(name: String)
   /// Sends a command to the meta group, such as adding a node or a user.
   case changeMembers(MetaCommand)
@@ -101,7 +109,8 @@ package struct CallOptions: Sendable {
   package var session: SessionMemory?
   /// For puts and deletes in ap keyspaces, the read context of the values to supersede.
   package var context: Bytes?
-  /// For puts in ap keyspaces, the time until the value expires.
+  /// For a put, the time until the value expires. An add in a cp keyspace sets it only if the
+  /// record does not expire yet.
   package var timeToLive: TimeAmount?
   /// Whether to retry a mutation after an attempt whose outcome is unknown. In a cp keyspace this
   /// is safe, because the Raft group deduplicates retries. If `false`, the call ends as `unknown`
@@ -126,7 +135,7 @@ package struct CallOptions: Sendable {
 /// The result of a call.
 package enum Outcome: Sendable {
   /// The state machine processed the mutation. The mutation may have taken effect or been refused,
-  /// for example because its condition did not hold.
+  /// for example because its condition did not hold. This is also the outcome of a transaction.
   case applied(CommandResult, Receipt)
   case record(Record?, Receipt)
   /// The records in the order of the requested keys, with the receipts of the groups that
@@ -152,6 +161,8 @@ package enum Outcome: Sendable {
   case verify(VerificationStep)
   case backup(BackupReply)
   indirect case access(AccessReport)
+  /// Has a part for each cursor of the request, in the same order.
+  case watch([WatchProgress])
   /// The call had no effect and never will. A failed read or `repair` may still have repaired
   /// replicas.
   case rejected(Failure)

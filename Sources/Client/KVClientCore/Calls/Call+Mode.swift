@@ -11,11 +11,27 @@ extension Call {
     {
       return problem
     }
+    if let problem = problemWithTransaction { return problem }
     if let problem = options.consistency?.problem(in: mode, isWrite: work.isMutation) {
       return problem
     }
     if mode == .cp, case .repair = work { return RepairCommand.cpKeyspaceMessage }
     return mode == .ap ? problemWithAPOptions : problemWithCPOptions
+  }
+
+  private var problemWithTransaction: String? {
+    switch work {
+    case .watch where mode == .ap:
+      "an ap keyspace does not support watches, because its writes have no single order; use a cp"
+        + " keyspace"
+    case .transaction where mode == .ap, .readTransaction where mode == .ap:
+      "an ap keyspace does not support transactions, leases, or changing a time to live without a"
+        + " put; use a cp keyspace"
+    case .transaction where keyspace.isInternal, .readTransaction where keyspace.isInternal,
+      .watch where keyspace.isInternal:
+      "the keyspace '\(options.keyspace)' is internal and does not support a \(work.name)"
+    default: nil
+    }
   }
 
   private var problemWithAPOptions: String? {
@@ -47,10 +63,12 @@ extension Call {
       return "a cp keyspace does not support causal contexts; make the write conditional on the"
         + " version of the record instead"
     }
-    if options.timeToLive != nil {
-      return "a cp keyspace does not support a time to live; delete the record yourself or use an"
-        + " ap keyspace"
+    guard options.timeToLive != nil else { return nil }
+    switch work {
+    case .mutate(_, .put), .mutate(_, .add): return lifetime?.problem
+    case .transaction, .readTransaction:
+      return "a transaction does not accept a time to live; set one on its operations instead"
+    default: return "only puts and adds accept a time to live"
     }
-    return nil
   }
 }

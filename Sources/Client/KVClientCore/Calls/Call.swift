@@ -15,6 +15,10 @@ struct CallRef: Hashable, Sendable {
 enum Work: Sendable {
   case mutate(key: Bytes, KeyMutation)
   case meta(MetaCommand)
+  /// A transaction that can write.
+  indirect case transaction(Transaction)
+  indirect case readTransaction(Transaction)
+  indirect case watch(NodeID, WatchRequest)
   case get(key: Bytes)
   /// The keys of a multi-get that are sent in one request. `positions` holds the index of each key
   /// in the caller's key list.
@@ -41,12 +45,15 @@ enum Work: Sendable {
 
   var isMutation: Bool {
     switch self {
-    case .mutate, .meta: true
+    case .mutate, .meta, .transaction: true
     case .get, .gets, .page, .multiGet, .scan, .endSessions, .endSession, .map, .status, .statusAt,
-      .health, .upgrade, .compact, .repair, .verify, .backup, .restore, .access:
+      .health, .upgrade, .compact, .repair, .verify, .backup, .restore, .access, .readTransaction,
+      .watch:
       false
     }
   }
+
+  var isWatch: Bool { if case .watch = self { true } else { false } }
 
   /// Whether the request can be slow even on a healthy node, and so gets a longer attempt timeout.
   var isLong: Bool {
@@ -60,7 +67,9 @@ enum Work: Sendable {
   var name: String {
     switch self {
     case .mutate(_, let mutation): mutation.name
-    case .meta(.createKeyspace): "create keyspace"
+    case .transaction, .readTransaction: "transaction"
+    case .watch: "watch"
+    case .meta(.createKeyspace), .meta(.createPinnedKeyspace): "create keyspace"
     case .meta(.dropKeyspace): "drop keyspace"
     case .meta(.access): "change of users and roles"
     case .meta: "membership change"
@@ -208,7 +217,8 @@ struct Call: Sendable {
   var keyspace: KeyspaceID = .system
   /// The mode of the call's keyspace; `.cp` if the keyspace is unresolved or the call has none.
   var mode = KeyspaceMode.cp
-  var keyspaceMisses: UInt8 = 0
+  /// The number of cluster maps that lacked the keyspace or the cluster version that the call needs.
+  var mapMisses: UInt8 = 0
   var route: Route = .unresolved
   var round = RetryRound()
   var attempts = Attempts()
@@ -242,5 +252,38 @@ struct Call: Sendable {
   /// Whether the call may be resent if the effect of an earlier attempt is not known. An ap
   /// keyspace does not deduplicate retries, so a resent write would be a separate write with a
   /// later version.
-  var mayResend: Bool { !work.isMutation || mode == .cp && options.retriesUnknown }
+  var mayResend: Bool {
+    work.isMutation ? mode == .cp && options.retriesUnknown : !work.isWatch
+  }
+
+  /// The lifetime that `options.timeToLive` gives to a mutation in a cp keyspace. Such a mutation is
+  /// sent as a transaction with one operation.
+  var lifetime: Lifetime? {
+    guard let time = options.timeToLive, mode == .cp, case .mutate(_, let mutation) = work else {
+      return nil
+    }
+    let milliseconds = time.nanoseconds / 1_000_000 + min(time.nanoseconds % 1_000_000, 1)
+    if case .put = mutation { return .timeToLive(milliseconds: milliseconds) }
+    return .timeToLiveIfNone(milliseconds: milliseconds)
+  }
+
+  var needsSecondVersion: Bool {
+    switch work {
+    case .transaction, .readTransaction, .watch, .meta(.createPinnedKeyspace): true
+    default: lifetime != nil
+    }
+  }
+
+  /// Returns the result that the caller expects. For a mutation that was sent as a transaction,
+  /// that is the result of its only operation.
+  func unwrapped(_ result: CommandResult) -> CommandResult {
+    guard case .mutate = work else { return result }
+    switch result {
+    case .transactionFailed(_, _, let cause): return cause
+    case .transaction(let whole):
+      guard case .mutated(let only)? = whole.results?.first else { return result }
+      return only
+    default: return result
+    }
+  }
 }

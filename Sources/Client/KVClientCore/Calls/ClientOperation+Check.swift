@@ -11,6 +11,10 @@ extension ClientOperation {
     case .scan(let query): .scan(query)
     case .createKeyspace(let name, let mode, let quorum):
       .meta(.createKeyspace(name: name, mode: mode, quorum: quorum))
+    case .transaction(let transaction):
+      transaction.isReadOnly ? .readTransaction(transaction) : .transaction(transaction)
+    case .watch(let node, let request): .watch(node, request)
+    case .createPinnedKeyspace(let name): .meta(.createPinnedKeyspace(name: name))
     case .dropKeyspace(let name): .meta(.dropKeyspace(name: name))
     case .changeMembers(let command): .meta(command)
     case .endSessions: .endSessions
@@ -48,7 +52,12 @@ extension ClientOperation {
     case .scan(let query): return Self.problem(query: query)
     case .createKeyspace(let name, _, let quorum):
       return KeyspaceDescriptor.problem(withName: name) ?? quorum.problem
-    case .dropKeyspace(let name): return KeyspaceDescriptor.problem(withName: name)
+    case .dropKeyspace(let name), .createPinnedKeyspace(let name):
+      return KeyspaceDescriptor.problem(withName: name)
+    case .transaction(let transaction):
+      if options.includesPending { return "a transaction cannot read the pending values of sagas" }
+      return transaction.problem
+    case .watch(_, let request): return request.range.problem
     case .compact, .backup, .restore, .access: return nil
     case .changeMembers, .endSessions, .map, .status, .statusAt, .health, .upgrade, .repair,
       .verify:
@@ -56,7 +65,7 @@ extension ClientOperation {
     }
   }
 
-  private static func problem(key: Bytes) -> String? {
+  static func problem(key: Bytes) -> String? {
     if key.isEmpty { return "the key is empty; a key must have 1 to \(Limits.keyBytes) bytes" }
     guard key.count > Limits.keyBytes else { return nil }
     return "key too long: \(key.count) bytes (limit \(Limits.keyBytes))"

@@ -55,7 +55,8 @@ struct Composites: Sendable {
 
   /// Starts merging one page of a scan. `after` is the last key of the previous page.
   mutating func beginScan(
-    keyspace: KeyspaceID, mode: KeyspaceMode, _ query: ScanQuery, partitions: Int, after: Bytes?
+    keyspace: KeyspaceID, mode: KeyspaceMode, _ query: ScanQuery, partitions: Range<Int>,
+    after: Bytes?
   ) -> Int32 {
     switch (query.readAhead, mode) {
     case (.records(let merge), _): begin(.scan(merge.resumed(limit: query.limit)))

@@ -19,9 +19,17 @@ extension Call {
     if mode == .ap { request.apOptions = apRequestOptions(clock: clock) }
     switch work {
     case .mutate(let key, let change):
-      encode(
-        .mutate(keyspace: keyspace, key: key, change), mode == .ap ? SessionStamp.none : stamp,
-        &request, into: &writer)
+      encode(command(key, change), mode == .ap ? SessionStamp.none : stamp, &request, into: &writer)
+    case .transaction(var transaction):
+      transaction.keyspace = keyspace
+      encode(CommandBody.transaction(transaction), stamp, &request, into: &writer)
+    case .readTransaction(var transaction):
+      transaction.keyspace = keyspace
+      encode(ReadCommand.transaction(transaction), &request, into: &writer)
+    case .watch(_, var watch):
+      watch.keyspace = keyspace
+      request.body = .watch(watch)
+      request.encode(into: &writer)
     case .meta(let change):
       encode(.meta(change), stamp, &request, into: &writer)
     case .get(let key):
@@ -72,6 +80,11 @@ extension Call {
         "cannot encode '\(work.name)' as one request: it must first be split "
           + "into per-group requests")
     }
+  }
+
+  private func command(_ key: Bytes, _ change: KeyMutation) -> CommandBody {
+    guard let lifetime else { return .mutate(keyspace: keyspace, key: key, change) }
+    return .transaction(Transaction(keyspace: keyspace, then: [.mutate(key, change, lifetime)]))
   }
 
   private func apRequestOptions(clock: HybridTime) -> APRequestOptions {

@@ -1,6 +1,5 @@
 internal import KVBase
 internal import KVCommand
-internal import KVPlacement
 internal import KVWire
 
 /// Which replica of its group a call tries first.
@@ -50,8 +49,13 @@ struct RouteTable: Sendable {
 
   var partitions: Int { groups.count - 1 }
 
-  func group(of key: Bytes) -> Int {
-    Int(Ring.partition(of: key, partitions: partitions).rawValue) + 1
+  func group(of key: Bytes, in keyspace: KeyspaceDescriptor) -> Int {
+    Int(keyspace.partition(of: key, partitions: partitions).rawValue) + 1
+  }
+
+  /// The partitions that can hold keys of the keyspace.
+  func partitions(of keyspace: KeyspaceDescriptor) -> Range<Int> {
+    keyspace.pinnedPartition.map { Int($0.rawValue)..<Int($0.rawValue) + 1 } ?? 0..<partitions
   }
 
   func keyspace(named name: String) -> KeyspaceDescriptor? {

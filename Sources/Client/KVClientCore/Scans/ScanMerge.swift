@@ -56,7 +56,10 @@ struct ScanMerge<Element: ScanElement>: Sendable {
   private var isFirstPage = true
   private(set) var records: [Element] = []
   private var bytes = 0
+  /// One cursor for each partition of the keyspace. Within this type, a partition is identified by
+  /// its index here.
   private var cursors: [Cursor]
+  private let firstPartition: Int
   /// The partitions that have buffered records, as a heap ordered by their next key.
   private var heap: [Int] = []
   /// A stack of the partitions for which a request must be sent.
@@ -68,12 +71,13 @@ struct ScanMerge<Element: ScanElement>: Sendable {
   private let to: Bytes?
 
   /// `after` is the last key of the previous page, or `nil` for the first page.
-  init(keyspace: KeyspaceID, query: ScanQuery, partitions: Int, after: Bytes?) {
+  init(keyspace: KeyspaceID, query: ScanQuery, partitions: Range<Int>, after: Bytes?) {
     self.keyspace = keyspace
     self.query = query
-    cursors = Array(repeating: Cursor(), count: partitions)
-    needingRequest = Array((0..<partitions).reversed())
-    drainedCount = partitions
+    cursors = Array(repeating: Cursor(), count: partitions.count)
+    firstPartition = partitions.lowerBound
+    needingRequest = Array(cursors.indices.reversed())
+    drainedCount = partitions.count
     var from = query.from
     var to = query.to
     var isPast = false
@@ -122,15 +126,16 @@ struct ScanMerge<Element: ScanElement>: Sendable {
       keyspace: keyspace, from: query.descending ? from : bound ?? from,
       to: query.descending ? bound ?? to : to, descending: query.descending,
       keysOnly: query.keysOnly, limit: limit)
-    return (partition, command)
+    return (firstPartition + partition, command)
   }
 
   /// Merges a partition's response. Returns `false` if the node sent an invalid page, such as keys
   /// that are out of order or out of bounds.
-  mutating func receive(partition: Int, _ page: [Element], more: Bool) -> Bool {
+  mutating func receive(partition number: Int, _ page: [Element], more: Bool) -> Bool {
+    let partition = number - firstPartition
     precondition(
       cursors[partition].isInFlight,
-      "unexpected scan response: no request to partition \(partition) is in flight")
+      "unexpected scan response: no request to partition \(number) is in flight")
     cursors[partition].isInFlight = false
     guard isInOrder(page, of: partition), !(page.isEmpty && more) else { return false }
     cursors[partition].buffer = page
