@@ -28,6 +28,24 @@ extension Client {
     return Keyspace(descriptor)
   }
 
+  /// Creates a cp keyspace whose keys are all in one partition. Its writes have a single order, and
+  /// a transaction can use any of its keys. One Raft group limits its size and throughput.
+  ///
+  /// - Parameters:
+  ///   - name: The name of the keyspace: 1 to 64 ASCII letters, digits, `-`, `_` or `.`.
+  ///   - options: Options for the call. Only the timeout is used.
+  /// - Returns: The new keyspace.
+  /// - Throws: `KVError`: `unimplemented` below cluster version 2, or an error of
+  ///   `createKeyspace(_:mode:options:)`.
+  @discardableResult
+  public func createPinnedKeyspace(
+    _ name: String, options: Options = Options()
+  ) async throws(KVError) -> Keyspace {
+    let outcome = await perform(.createPinnedKeyspace(name: name), options.core())
+    guard case .applied(.keyspace(let descriptor), _) = outcome else { throw KVError(outcome) }
+    return Keyspace(descriptor)
+  }
+
   /// Drops a keyspace and deletes all its records.
   ///
   /// - Parameters:

@@ -1,5 +1,5 @@
 internal import KVBase
-package import KVClientCore
+internal import KVClientCore
 internal import KVCommand
 internal import KVWire
 
@@ -181,8 +181,8 @@ extension Client {
   ///   - condition: The condition under which the write takes effect. For cp keyspaces only.
   ///   - context: The context of the read whose siblings this write supersedes. Without a context,
   ///     a keyspace that keeps siblings adds the value as another sibling. For ap keyspaces only.
-  ///   - timeToLive: The time until the value expires, measured by the replicas' clocks, or `nil`
-  ///     for no expiry. For ap keyspaces only.
+  ///   - timeToLive: The time until the value expires. With `nil`, the value is permanent, even if
+  ///     the previous one was not. A cp keyspace needs cluster version 2 for a time to live.
   ///   - consistency: How many replicas must acknowledge the write; `nil` for the keyspace's
   ///     default.
   ///   - options: The keyspace, timeout and other options.
@@ -289,11 +289,15 @@ extension Client {
     _ key: some KeyConvertible, _ delta: Int64 = 1,
     within bounds: ClosedRange<Int64> = Int64.min...Int64.max, options: Options = Options()
   ) async throws(KVError) -> Added {
+    try await add(Bytes(key.keyBytes), delta, bounds, options.core())
+  }
+
+  func add(
+    _ key: Bytes, _ delta: Int64, _ bounds: ClosedRange<Int64>, _ options: CallOptions
+  ) async throws(KVError) -> Added {
     let outcome = await perform(
-      .mutate(
-        key: Bytes(key.keyBytes),
-        .add(delta: delta, minimum: bounds.lowerBound, maximum: bounds.upperBound)),
-      options.core())
+      .mutate(key: key, .add(delta: delta, minimum: bounds.lowerBound, maximum: bounds.upperBound)),
+      options)
     guard case .applied(.added(let value, let version), let receipt) = outcome else {
       throw KVError(outcome)
     }
@@ -338,50 +342,4 @@ extension String: KeyConvertible {
 extension [UInt8]: KeyConvertible {
   /// The array itself.
   public var keyBytes: [UInt8] { self }
-}
-
-extension KVError {
-  /// Creates the error for a call that did not end with the result that the caller expected.
-  package init(_ outcome: KVClientCore.Outcome) {
-    switch outcome {
-    case .rejected(let failure): self.init(.rejected, failure)
-    case .unknown(let failure): self.init(.unknown, failure)
-    case .applied(let result, _): self.init(result)
-    case .record, .records, .page, .stored, .values, .valuesOfKeys, .keyPage, .sessionsEnded, .map,
-      .status, .health, .upgrade, .compaction, .repair, .verify, .backup, .access, .watch:
-      self.init(.unknown, .internal, "the response type does not match the request")
-    }
-  }
-
-  private init(_ result: CommandResult) {
-    switch result.conclusion {
-    case .conditionFailed(let current):
-      let found =
-        current.rawValue == 0 ? "the record does not exist" : "the record's version is \(current)"
-      self.init(
-        .rejected, .conditionFailed, "condition failed: \(found)",
-        currentVersion: current.rawValue)
-    case .outOfRange(let reason): self.init(.rejected, .outOfRange, reason)
-    case .keyspaceDropped: self.init(.rejected, .notFound, "the keyspace was dropped")
-    case .refused(let reason): self.init(.rejected, .aborted, reason)
-    case .effective, .sessionRefused, .misuse, .other: self.init(ofMap: result)
-    }
-  }
-
-  private init(ofMap result: CommandResult) {
-    switch result {
-    case .keyspaceExists(let descriptor):
-      self.init(.rejected, .alreadyExists, "keyspace '\(descriptor.name)' already exists")
-    case .noSuchKeyspace: self.init(.rejected, .notFound, "the keyspace does not exist")
-    case .tooManyKeyspaces:
-      self.init(
-        .rejected, .resourceExhausted,
-        "keyspace limit reached: the cluster already has \(MapLimits.keyspaces) keyspaces, or too"
-          + " many keyspaces have been created and dropped over its lifetime")
-    case .invalidName:
-      self.init(.rejected, .invalidArgument, "invalid keyspace name")
-    default:
-      self.init(.unknown, .internal, "the response '\(result)' does not match the request")
-    }
-  }
 }

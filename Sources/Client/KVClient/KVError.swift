@@ -19,7 +19,7 @@ public struct KVError: Error, Hashable, Sendable, CustomStringConvertible {
     /// The request is invalid, for example because of its key, value, name, consistency level or
     /// address. No node would accept it.
     case invalidArgument
-    /// The keyspace, node or saga does not exist.
+    /// The keyspace, node, saga or lease does not exist.
     case notFound
     /// A keyspace with this name already exists.
     case alreadyExists

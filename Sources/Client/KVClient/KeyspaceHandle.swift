@@ -88,6 +88,55 @@ public struct KeyspaceHandle: Sendable {
   ) async throws(KVError) -> Client.Appended {
     try await client.append(key, suffix, options: options)
   }
+
+  /// Atomically adds to a counter, and sets its time to live if it does not expire yet. For cp
+  /// keyspaces only.
+  @discardableResult
+  public func add(
+    _ key: some KeyConvertible, _ delta: Int64 = 1,
+    within bounds: ClosedRange<Int64> = Int64.min...Int64.max, timeToLive: Duration
+  ) async throws(KVError) -> Client.Added {
+    try await client.add(key, delta, within: bounds, timeToLive: timeToLive, options: options)
+  }
+
+  /// Runs a transaction. For cp keyspaces only.
+  @discardableResult
+  public func transaction(
+    _ transaction: KVTransaction, consistency: Consistency? = nil
+  ) async throws(KVError) -> KVTransaction.Response {
+    try await client.transaction(transaction, consistency: consistency, options: options)
+  }
+
+  /// Runs `then` if all comparisons hold, and the other operations if not. For cp keyspaces only.
+  @discardableResult
+  public func transaction(
+    if comparisons: [KVTransaction.Comparison] = [], then: [KVTransaction.Operation],
+    else otherwise: [KVTransaction.Operation] = [], consistency: Consistency? = nil
+  ) async throws(KVError) -> KVTransaction.Response {
+    try await client.transaction(
+      if: comparisons, then: then, else: otherwise, consistency: consistency, options: options)
+  }
+
+  /// Returns when a record expires, or `nil` if the key does not exist.
+  public func timeToLive(
+    of key: some KeyConvertible, consistency: Consistency? = nil
+  ) async throws(KVError) -> Client.TimeToLive? {
+    try await client.timeToLive(of: key, consistency: consistency, options: options)
+  }
+
+  /// Sets a record's time to live, and returns whether the key exists. For cp keyspaces only.
+  @discardableResult
+  public func expire(
+    _ key: some KeyConvertible, after duration: Duration
+  ) async throws(KVError) -> Bool {
+    try await client.expire(key, after: duration, options: options)
+  }
+
+  /// Makes a record permanent, and returns whether the key exists. For cp keyspaces only.
+  @discardableResult
+  public func persist(_ key: some KeyConvertible) async throws(KVError) -> Bool {
+    try await client.persist(key, options: options)
+  }
 }
 
 extension Client {

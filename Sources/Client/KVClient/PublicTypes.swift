@@ -76,6 +76,8 @@ public struct Keyspace: Hashable, Sendable {
   public var name: String
   /// The consistency mode, which was fixed when the keyspace was created.
   public var mode: KeyspaceMode
+  /// Whether all keys are in one partition. See `Client.createPinnedKeyspace`.
+  public var isPinned = false
 
   /// Creates a description of a keyspace, for example in a test double.
   public init(id: UInt32, name: String, mode: KeyspaceMode = .cp) {
@@ -88,6 +90,7 @@ public struct Keyspace: Hashable, Sendable {
     id = descriptor.id.rawValue
     name = descriptor.name
     mode = KeyspaceMode(descriptor)
+    isPinned = descriptor.pinnedPartition != nil
   }
 }
 

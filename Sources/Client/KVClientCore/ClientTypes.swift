@@ -183,3 +183,10 @@ package struct ScanPage<Element: Sendable>: Sendable {
     self.next = next
   }
 }
+
+extension TimeAmount {
+  /// A time to live is rounded up, so that nothing expires early.
+  package var millisecondsRoundedUp: UInt64 {
+    nanoseconds / 1_000_000 + min(nanoseconds % 1_000_000, 1)
+  }
+}

@@ -262,7 +262,7 @@ struct Call: Sendable {
     guard let time = options.timeToLive, mode == .cp, case .mutate(_, let mutation) = work else {
       return nil
     }
-    let milliseconds = time.nanoseconds / 1_000_000 + min(time.nanoseconds % 1_000_000, 1)
+    let milliseconds = time.millisecondsRoundedUp
     if case .put = mutation { return .timeToLive(milliseconds: milliseconds) }
     return .timeToLiveIfNone(milliseconds: milliseconds)
   }
