@@ -95,6 +95,13 @@ package struct CPEngine: Sendable {
     for slot in table.live { table[slot].reads.cancel(callers, &shared, &outputs) }
   }
 
+  /// Returns a replica's status for watches, and briefly makes it apply entries without delay.
+  package mutating func watch(_ group: GroupID, now: Instant) -> WatchedReplica? {
+    guard let slot = table.slot(of: group) else { return nil }
+    table[slot].reads.watched(now: now)
+    return table[slot].reads.watchStatus(table[slot].raft, now: now)
+  }
+
   /// Discards the waiting reads of a closed client connection.
   package mutating func clientDisconnected(_ connection: ConnectionID) {
     guard shared.readBudget.isHeld(by: connection) else { return }
@@ -148,20 +155,18 @@ package struct CPEngine: Sendable {
   }
 
   package mutating func readDone(
-    _ number: UInt64, _ found: AppliedRead?, own: NodeID, _ outputs: inout NodeOutputs
+    _ number: UInt64, _ found: AppliedRead?, now: Now, _ host: NodeStatus,
+    _ outputs: inout NodeOutputs
   ) {
     guard let read = shared.reads.finish(number) else { return }
-    shared.readBudget.release(read.bytes, of: read.caller.connection)
     // If the replica was removed during the read, the result may be empty or come from the state of
     // a newer replica of the group. Fail the read in that case.
-    guard let found, table.slot(of: read.replica) != nil else {
-      return outputs.fail(read.caller, Refusals.removed(read.receipt.group, own))
+    guard let found, let slot = table.slot(of: read.replica) else {
+      let failure = Refusals.removed(read.receipt.group, host.node)
+      return read.fail(failure, &shared.readBudget, &outputs)
     }
-    // Report the index that was actually read, which may have advanced since the read was issued. A
-    // session that has seen those entries must not later read older state on another replica.
-    var receipt = read.receipt
-    receipt.index = found.index
-    outputs.reply(read.caller, .read(found.result, receipt))
+    if read.repeatable != nil { markDirty(slot) }
+    table[slot].readDone(read, found, now: now, host, &shared, &outputs)
   }
 
   package mutating func logRead(
@@ -348,6 +353,9 @@ package struct CPEngine: Sendable {
   }
   package func version(of group: GroupID) -> ClusterVersion {
     table.slot(of: group).map { table[$0].version } ?? .first
+  }
+  package func hasDropped(_ keyspace: KeyspaceID, in group: GroupID) -> Bool {
+    table.slot(of: group).map { table[$0].duties.hasDropped(keyspace) } ?? false
   }
   package func leads(_ group: GroupID) -> Bool {
     table.slot(of: group).map { table[$0].isLeader } ?? false
