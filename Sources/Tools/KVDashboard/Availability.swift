@@ -5,7 +5,7 @@ internal import KVWire
 
 /// For each mode and level, the number of partitions in which a client can read and write if it
 /// reaches exactly the nodes that responded. All keyspaces share the partitions, so keyspaces of
-/// one mode are equally available.
+/// one mode are equally available unless they are pinned.
 ///
 /// A request needs a responding coordinator, which is the leader in a cp keyspace. The other
 /// replicas count if that coordinator reaches them, even if they did not respond here.
@@ -25,12 +25,16 @@ struct Availability: Sendable {
   private let cp: Levels
   private let ap: Levels
 
-  /// - Parameter fullNodes: The nodes that store no new data because their disk is full.
-  init(_ status: ClusterStatus, fullNodes: [NodeID]) {
+  /// - Parameters:
+  ///   - fullNodes: The nodes that store no new data because their disk is full.
+  ///   - pinned: The only partition to count, or `nil` for all.
+  init(_ status: ClusterStatus, fullNodes: [NodeID], pinned: PartitionID? = nil) {
     let map = status.view.map
     let reach = Reach(status, fullNodes: fullNodes)
     let leaders = status.leaders
-    let groups = map.replicaSets.indices.dropFirst()
+    let groups = map.replicaSets.indices.dropFirst().filter {
+      pinned == nil || GroupID(UInt32($0)).partition == pinned
+    }
     // A restore blocks all writes, and also reads once it has replaced the keyspaces.
     let blocksReads = map.restore?.stage == .loading || map.restore?.stage == .resuming
     func level(_ name: String, isWrite: Bool, _ works: (Int, ReplicaSet) -> Bool) -> Level {
@@ -51,7 +55,7 @@ struct Availability: Sendable {
         }
       }
     }
-    partitions = map.partitions
+    partitions = pinned == nil ? map.partitions : 1
     cp = Levels(
       reads: leaderLevels(isWrite: false) + [level("stale", isWrite: false, reach.hasReplica)],
       writes: leaderLevels(isWrite: true))

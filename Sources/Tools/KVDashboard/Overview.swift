@@ -22,11 +22,15 @@ struct Overview: Sendable {
   func json() -> JSON {
     let map = status.view.map
     let summary = status.json()
-    let availability = Availability(
-      status, fullNodes: alarms.filter { $0.alarm.kind == .diskFull }.map(\.node))
+    let fullNodes = alarms.filter { $0.alarm.kind == .diskFull }.map(\.node)
+    let availability = Availability(status, fullNodes: fullNodes)
     let moves = MovesListing(status)
-    let keyspaces = map.keyspaces.map {
-      JSON.object($0.jsonMembers + [.init("availability", availability.json(of: $0.mode))])
+    let keyspaces = map.keyspaces.map { keyspace in
+      let own = keyspace.pinnedPartition.map {
+        Availability(status, fullNodes: fullNodes, pinned: $0)
+      }
+      let shares = (own ?? availability).json(of: keyspace.mode)
+      return JSON.object(keyspace.jsonMembers + [.init("availability", shares)])
     }
     let metaLeader: NodeID? = status.leaders[0]
     let hints: [JSON] = HintList(status.rows).hints.map { $0.hints.json(keptBy: $0.keeper) }

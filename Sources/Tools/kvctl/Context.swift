@@ -59,15 +59,15 @@ struct Context: Sendable {
   }
 
   /// Builds the call options from the flags that the command declares, including the consistency
-  /// level.
-  func options() throws(UsageError) -> CallOptions {
+  /// level. `isWrite` is for a command that has the flags of reads but writes.
+  func options(isWrite: Bool = false) throws(UsageError) -> CallOptions {
     var options = baseOptions.core()
     if has("keyspace"), let name = settings.text("keyspace") { options.keyspace = name }
     options.session = try sessionFile?.read()
     options.includesPending = has("pending") && settings.isOn("pending")
     guard has("consistency") else { return options }
     // Only read commands have `--after` and `--max-age`. Write commands have just the level.
-    guard has("after") else {
+    guard has("after"), !isWrite else {
       options.consistency = try writeLevel()
       return options
     }

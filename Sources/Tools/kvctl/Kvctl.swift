@@ -19,6 +19,7 @@ enum Kvctl {
   /// The commands, grouped as the overview lists them.
   static let topics: [(title: String, commands: [Subcommand])] = [
     ("Records", ReadCommands.all + [ScanCommandLine.scan] + RecordCommands.all),
+    ("Transactions and expiry", [TransactionCommand.command] + LifetimeCommands.all),
     ("Keyspaces", KeyspaceCommands.all + TransferCommands.all),
     ("Siblings and repair (ap keyspaces)", SiblingCommands.all + RepairCommands.all),
     ("Sagas", SagaCommands.all),
@@ -127,8 +128,10 @@ enum Kvctl {
       return .usage
     } catch let error as KVError {
       // A read changes nothing, so omit the "outcome unknown" prefix for `get`, `scan` and
-      // `export`. They are recognized by their `--after` flag.
-      let isRead = find(split(arguments).words)?.spec.flags.contains { $0.name == "after" } ?? false
+      // `export`. They are recognized by their `--after` flag, which `txn` has too.
+      let command = find(split(arguments).words)
+      let hasAfter = command?.spec.flags.contains { $0.name == "after" } ?? false
+      let isRead = hasAfter && command?.name != TransactionCommand.command.name
       let prefix = error.outcome == .unknown && !isRead ? "outcome unknown: " : ""
       Console.reportError("kvctl", "\(prefix)\(error.message.escaped)")
       return ExitCode(error)

@@ -40,7 +40,7 @@ extension FakeCluster {
       return .health(
         HealthReport(node: node, groupsWithLeader: 3, groups: 3, isShuttingDown: false))
     case .compact(let id): return .compaction(CompactionReport(id: id))
-    case .repair, .verify, .upgrade, .backup, .restore, .access:
+    case .repair, .verify, .upgrade, .backup, .restore, .access, .watch:
       return Self.failure(.wrongMode, code: .invalidArgument)
     case .mutate(let command, _):
       let group = command.target.map { self.group(of: $0.key) } ?? request.group ?? .meta
@@ -78,7 +78,7 @@ extension FakeCluster {
     switch read {
     case .get(_, let key): key
     case .multiGet(_, let keys): keys.first
-    case .scan: nil
+    case .scan, .transaction: nil
     case .pending(let plain): firstKey(of: plain)
     }
   }
@@ -129,6 +129,7 @@ extension FakeCluster {
             record: scan.keysOnly ? Record(version: record.version, value: Bytes()) : record)
         }, more: found.count > limit)
     case .pending(let plain): return perform(plain, group)
+    case .transaction: return .transaction(.done)
     }
   }
 }

@@ -28,7 +28,8 @@ extension FakeCluster {
     switch request.body {
     case .mutate(let command, _): id = command.target?.keyspace
     case .read(let read): id = read.keyspace
-    case .map, .status, .health, .compact, .repair, .verify, .upgrade, .backup, .restore, .access:
+    case .map, .status, .health, .compact, .repair, .verify, .upgrade, .backup, .restore, .access,
+      .watch:
       id = nil
     }
     guard let id, let keyspace = view.map.keyspace(id), keyspace.mode == .ap else { return nil }
@@ -56,7 +57,8 @@ extension FakeCluster {
       var request = request
       request.body = .read(plain)
       return quorumAnswer(node, request)
-    case .map, .status, .health, .compact, .repair, .verify, .upgrade, .backup, .restore, .access:
+    case .map, .status, .health, .compact, .repair, .verify, .upgrade, .backup, .restore, .access,
+      .watch, .read(.transaction):
       return nil
     }
   }

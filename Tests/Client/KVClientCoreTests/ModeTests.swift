@@ -76,8 +76,8 @@ import Testing
       keyspace: "default", operation: put, change: { $0.context = "c" },
       advice: "conditional on the version"),
     Case(
-      keyspace: "default", operation: put, change: { $0.timeToLive = .seconds(1) },
-      advice: "use an ap keyspace"),
+      keyspace: "default", operation: .mutate(key: "k", .delete()),
+      change: { $0.timeToLive = .seconds(1) }, advice: "only puts and adds accept a time to live"),
   ]
 
   @Test(arguments: refused) func whatAModeDoesNotHaveIsNotSent(_ sample: Case) {

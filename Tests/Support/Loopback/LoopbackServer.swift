@@ -39,6 +39,9 @@ final class LoopbackServer: ListenerHandler, @unchecked Sendable {
     var refusal: Goaway?
     /// Returns the error with which to answer a request, if any.
     var failure: @Sendable (Request) -> Failure? = { _ in nil }
+    var clusterVersion = ClusterVersion.first
+    /// Returns the result of a transaction.
+    var transaction: @Sendable (Transaction) -> CommandResult = { _ in .done }
   }
 
   let loop: EventLoop
@@ -192,6 +195,7 @@ extension LoopbackServer {
         forming: shared.withLock { $0.clusterID }, members: [node], replicaSets: [set, set],
         defaultMode: .cp)
       map.keyspaces.append(LoopbackQuorum.keyspace)
+      map.version = shared.withLock { $0.clusterVersion }
       shared.withLock { $0.maps += 1 }
       if shared.withLock({ $0.maps > $0.staleMaps }) {
         map.keyspaces.append(KeyspaceDescriptor(id: KeyspaceID(3), name: "new", mode: .cp))
@@ -219,14 +223,15 @@ extension LoopbackServer {
       var plain = request
       plain.body = .read(read)
       return reply(to: plain)
+    case .read(.transaction(let transaction)):
+      return .applied(shared.withLock { $0.transaction }(transaction), receipt)
     case .health:
       return .health(
         HealthReport(node: NodeID(1), groupsWithLeader: 2, groups: 2, isShuttingDown: false))
     case .access:
       let caller = shared.withLock { $0.credentials.last ?? "" }
       return .access(AccessReport(epoch: Epoch(1), mode: .off, caller: caller, table: .init()))
-    case .status, .compact, .repair, .verify, .upgrade, .backup, .restore, .watch,
-      .read(.transaction):
+    case .status, .compact, .repair, .verify, .upgrade, .backup, .restore, .watch:
       return .failed(Failure(.unimplemented, .none, notStarted: true, "not here"))
     }
   }
@@ -274,6 +279,7 @@ extension LoopbackServer {
     case .meta(.dropKeyspace(let name)):
       shared.withLock { $0.dropped.append(name) }
       result = .done
+    case .transaction(let transaction): result = shared.withLock { $0.transaction }(transaction)
     default: result = .done
     }
     results[command.session.sequence] = result

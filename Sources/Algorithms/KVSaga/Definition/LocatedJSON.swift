@@ -1,7 +1,7 @@
 internal import KVBase
 
 /// A JSON value with its line number, so that errors can point to the right line.
-struct LocatedJSON {
+package struct LocatedJSON {
   enum Value {
     case null
     case bool(Bool)
@@ -26,7 +26,7 @@ struct LocatedJSON {
   /// Maximum nesting depth of arrays and objects.
   private static let maximumDepth = 16
 
-  init(parsing bytes: [UInt8]) throws(SagaProblem) {
+  package init(parsing bytes: [UInt8]) throws(SagaProblem) {
     var cursor = JSONCursor(bytes, from: 0, to: bytes.count, maximumDepth: Self.maximumDepth)
     do throws(JSONError) {
       self = try Self.read(&cursor)

@@ -1,6 +1,6 @@
 /// Reads the fields of a JSON object. Each field is consumed once, and any field left over is an
-/// error.
-struct SagaFields {
+/// error. Saga definitions and the transaction files of `kvctl txn` use it.
+package struct SagaFields {
   /// Some of the field names that are valid in a definition. They are never reported as a
   /// misspelling of a missing field.
   private static let known = [
@@ -16,7 +16,7 @@ struct SagaFields {
   private var lines: [String: Int] = [:]
   private var requestedNames: [String] = []
 
-  init(_ json: LocatedJSON, _ path: String, _ what: String) throws(SagaProblem) {
+  package init(_ json: LocatedJSON, _ path: String, _ what: String) throws(SagaProblem) {
     guard case .object(let members) = json.value else {
       throw SagaProblem(
         line: json.line, path: path, text: "\(what) must be an object, found \(json.kind)")
@@ -34,12 +34,18 @@ struct SagaFields {
     }
   }
 
-  func problem(_ name: String, _ text: String) -> SagaProblem {
+  package func problem(_ name: String, _ text: String) -> SagaProblem {
     let place = [path, name].filter { !$0.isEmpty }.joined(separator: ".")
     return SagaProblem(line: lines[name] ?? line, path: place, text: text)
   }
 
-  func has(_ name: String) -> Bool { lines[name] != nil }
+  package func has(_ name: String) -> Bool { lines[name] != nil }
+
+  /// Like `has`, and also lists the name as a valid one in the error about an unknown field.
+  package mutating func offers(_ name: String) -> Bool {
+    if !has(name) { requestedNames.append(name) }
+    return has(name)
+  }
 
   private mutating func take(_ name: String) -> LocatedJSON? {
     requestedNames.append(name)
@@ -58,7 +64,7 @@ struct SagaFields {
     throw problem("", "\(what) is missing the field '\(name)'\(hint)")
   }
 
-  mutating func text(_ name: String) throws(SagaProblem) -> String {
+  package mutating func text(_ name: String) throws(SagaProblem) -> String {
     let json = try require(name)
     guard case .text(let text) = json.value, !text.isEmpty else {
       throw problem(name, "expected a non-empty string, found \(json.kind)")
@@ -67,7 +73,7 @@ struct SagaFields {
   }
 
   /// Reads a string field, and also accepts an unquoted integer.
-  mutating func textOrNumber(_ name: String) throws(SagaProblem) -> String {
+  package mutating func textOrNumber(_ name: String) throws(SagaProblem) -> String {
     let json = try require(name)
     switch json.value {
     case .text(let text): return text
@@ -76,7 +82,7 @@ struct SagaFields {
     }
   }
 
-  mutating func integer(_ name: String) throws(SagaProblem) -> Int64? {
+  package mutating func integer(_ name: String) throws(SagaProblem) -> Int64? {
     guard let json = take(name) else { return nil }
     guard case .integer(let number) = json.value else {
       throw problem(name, "expected an integer, found \(json.kind)")
@@ -84,7 +90,7 @@ struct SagaFields {
     return number
   }
 
-  mutating func flag(_ name: String) throws(SagaProblem) -> Bool {
+  package mutating func flag(_ name: String) throws(SagaProblem) -> Bool {
     guard let json = take(name) else { return false }
     guard case .bool(let flag) = json.value else {
       throw problem(name, "expected true or false, found \(json.kind)")
@@ -92,7 +98,7 @@ struct SagaFields {
     return flag
   }
 
-  mutating func list(_ name: String) throws(SagaProblem) -> [LocatedJSON] {
+  package mutating func list(_ name: String) throws(SagaProblem) -> [LocatedJSON] {
     let json = try require(name)
     guard case .array(let list) = json.value else {
       throw problem(name, "expected an array, found \(json.kind)")
@@ -101,7 +107,7 @@ struct SagaFields {
   }
 
   /// Reads the optional fields `minimum` and `maximum`.
-  mutating func bounds() throws(SagaProblem) -> ClosedRange<Int64> {
+  package mutating func bounds() throws(SagaProblem) -> ClosedRange<Int64> {
     let minimum = try integer("minimum") ?? .min
     let maximum = try integer("maximum") ?? .max
     guard minimum <= maximum else {
@@ -110,13 +116,13 @@ struct SagaFields {
     return minimum...maximum
   }
 
-  mutating func object(_ name: String, _ what: String) throws(SagaProblem) -> SagaFields {
+  package mutating func object(_ name: String, _ what: String) throws(SagaProblem) -> SagaFields {
     try SagaFields(
       try require(name), [path, name].filter { !$0.isEmpty }.joined(separator: "."), what)
   }
 
   /// Throws if the object has a field that was not consumed.
-  func finish() throws(SagaProblem) {
+  package func finish() throws(SagaProblem) {
     guard let unknown = members.first else { return }
     throw problem(
       unknown.name,

@@ -21,10 +21,13 @@ extension KeyspaceDescriptor {
   }
 
   package var jsonMembers: [JSON.Member] {
-    [
+    let pinned: [JSON.Member]? = pinnedPartition.map {
+      [.init("pinned", .bool(true)), .init("partition", .unsigned(UInt64($0.rawValue)))]
+    }
+    return [
       .init("name", .text(name)), .init("mode", .text(mode == .cp ? "cp" : "ap")),
       .init("id", .unsigned(UInt64(id.rawValue))),
-    ] + settings.map { .init($0.name, .text($0.value)) }
+    ] + settings.map { .init($0.name, .text($0.value)) } + (pinned ?? [])
   }
 }
 

@@ -33,7 +33,7 @@ enum TablesScript {
         ].filter(Boolean).join('; ')));
     }
 
-    // Keyspaces of one mode are equally available, so they share their rows.
+    // Keyspaces with the same mode and partitions are equally available, so they share their rows.
     function showKeyspaces(status) {
       const total = status.partitions.length;
       const share = value => html('td', {},
@@ -41,9 +41,11 @@ enum TablesScript {
           : value === 0 ? marked('bad', 'no')
           : marked('warn', `${Math.round(value * total)} of ${total}`));
       const name = keyspace => html('div', {}, html('b', {}, keyspace.name), ' ', html('small', {},
-        keyspace.mode === 'cp' ? 'cp' : `ap, ${keyspace.conflict}, default ${keyspace.level}`));
-      const rows = ['cp', 'ap'].flatMap(mode => {
-        const keyspaces = status.keyspaces.filter(keyspace => keyspace.mode === mode);
+        keyspace.pinned ? `cp, pinned to partition ${keyspace.partition}`
+          : keyspace.mode === 'cp' ? 'cp' : `ap, ${keyspace.conflict}, default ${keyspace.level}`));
+      const kind = keyspace => keyspace.pinned ? keyspace.partition : keyspace.mode;
+      const rows = [...new Set(['cp', 'ap', ...status.keyspaces.map(kind)])].flatMap(shared => {
+        const keyspaces = status.keyspaces.filter(keyspace => kind(keyspace) === shared);
         if (!keyspaces.length) return [];
         const {read, write} = keyspaces[0].availability;
         return Object.keys(read).map((level, at, levels) => html('tr', {},

@@ -13,6 +13,7 @@ enum KeyspaceCommands {
     "keyspace create", "create a keyspace",
     examples: [
       ("kvctl keyspace create accounts", "create a linearizable (cp) keyspace"),
+      ("kvctl keyspace create config --pinned", "keep all keys in one partition"),
       (
         "kvctl keyspace create carts --mode ap --conflict siblings",
         "create a leaderless (ap) keyspace that keeps concurrent writes"
@@ -25,6 +26,10 @@ enum KeyspaceCommands {
         "cp (linearizable; needs a majority of the replicas) or ap (leaderless; needs only as many"
           + " replicas as the request's consistency level, and the others catch up later)"
       ).offering(["cp", "ap"]),
+      Flag(
+        "pinned", isSetting: false,
+        "keep all keys of a cp keyspace in one partition, so that its writes have one order and a"
+          + " transaction can use any of its keys"),
       Flag(
         "conflict", value: "POLICY", isSetting: false,
         "with --mode ap, how to handle concurrent writes: lww (last write wins, the default) or"
@@ -50,9 +55,12 @@ enum KeyspaceCommands {
     if mode == .cp, let extra = ["conflict", "level", "durability"].first(where: settings.has) {
       throw UsageError("--\(extra) requires --mode ap")
     }
-    let outcome = await context.client.perform(
-      .createKeyspace(name: name, mode: mode, quorum: try APFlags.settings(settings)),
-      try context.options())
+    if mode == .ap, settings.isOn("pinned") { throw UsageError("--pinned requires --mode cp") }
+    let operation: ClientOperation =
+      settings.isOn("pinned")
+      ? .createPinnedKeyspace(name: name)
+      : .createKeyspace(name: name, mode: mode, quorum: try APFlags.settings(settings))
+    let outcome = await context.client.perform(operation, try context.options())
     guard case .applied(.keyspace(let created), _) = outcome else { throw KVError(outcome) }
     Console.out(context.form == .json ? JSON.object(created.jsonMembers).line + "\n" : "OK\n")
     return .ok
@@ -98,7 +106,9 @@ enum KeyspaceCommands {
     case .simple, .table:
       var table = Table([.elastic("NAME"), .left("MODE"), .right("ID"), .left("SETTINGS")])
       for keyspace in view.map.keyspaces {
-        let settings = keyspace.settings.map(\.value).joined(separator: ", ")
+        let settings =
+          keyspace.pinnedPartition.map { "pinned to partition \($0.rawValue)" }
+          ?? keyspace.settings.map(\.value).joined(separator: ", ")
         table.add([
           keyspace.name, keyspace.mode == .cp ? "cp" : "ap", "\(keyspace.id.rawValue)", settings,
         ])

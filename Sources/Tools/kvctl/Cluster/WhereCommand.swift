@@ -14,8 +14,8 @@ enum WhereCommand {
     examples: [("kvctl where greeting", "show partition, replicas and leader")],
     positionals: [Positional("KEY", "key to locate")], flags: [Kvctl.keyspaceFlag, Kvctl.hexFlag],
     notes: [
-      "A key maps to the same nodes in every keyspace. The 'cp' and 'ap' lines show which nodes"
-        + " serve it in each mode. They differ only while its partition is moving."
+      "A key maps to the same nodes in every keyspace that is not pinned. The 'cp' and 'ap' lines"
+        + " show which nodes serve it in each mode. They differ only while its partition is moving."
     ]
   ) { context in
     let key = try context.bytes(context.positional(0) ?? "", "the key")
@@ -27,7 +27,8 @@ enum WhereCommand {
     if mode == nil, context.settings.isExplicit("keyspace") {
       throw KVError(.rejected, .notFound, "keyspace '\(name)' does not exist")
     }
-    let partition = Ring.partition(of: key, partitions: map.partitions)
+    let pinned = map.keyspace(named: name)?.pinnedPartition
+    let partition = pinned ?? Ring.partition(of: key, partitions: map.partitions)
     let group = Int(GroupID(partition: partition).rawValue)
     let set = map.replicaSets[group]
     let leader = mode != .ap ? leaders[group] : nil
@@ -40,13 +41,18 @@ enum WhereCommand {
         "replicas": set.nodes.json, "leader": leader?.json ?? .null,
         "moving_to": set.move?.voters.map(\.node).json ?? .null,
         "stage": MovesListing.stage(of: set).map { .text($0) } ?? .null,
+        "pinned": .bool(pinned != nil),
       ])
       Console.out(json.line + "\n")
       return .ok
     }
     var lines = ["partition \(partition.rawValue)", "replicas  \(set.nodes.listed)"]
     if mode != .ap { lines.append("leader    \(leader.map { "\($0)" } ?? "unknown")") }
-    lines += ["cp        \(cp(set))", "ap        \(ap(set))", "token     \(token)"]
+    lines.append("cp        \(cp(set))")
+    lines +=
+      pinned == nil
+      ? ["ap        \(ap(set))", "token     \(token)"]
+      : ["pinned    all keys of '\(name)' are in this partition"]
     Console.out(lines.joined(separator: "\n") + "\n")
     return .ok
   }

@@ -3,7 +3,7 @@ internal import KVBase
 internal import KVCommandLine
 internal import KVLeaderless
 
-/// The time at which a value in an ap keyspace expires.
+/// The wall time at which a value expires.
 struct Expiry: Hashable, Sendable {
   /// Milliseconds since 1970.
   let milliseconds: UInt64

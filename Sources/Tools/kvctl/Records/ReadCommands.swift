@@ -35,8 +35,8 @@ enum ReadCommands {
       "Exits with 3 if a key does not exist.",
       "On a terminal, control characters and invalid UTF-8 are escaped, such as \\x1b.",
       "In an ap keyspace, concurrent writes can leave a key with several values (siblings). Each"
-        + " sibling is printed with its version. If a value has a time to live, --meta prints"
-        + " its expiry time.",
+        + " sibling is printed with its version.",
+      "If a value has a time to live, --meta prints its expiry time.",
     ]
   ) { context in
     var keys: [Bytes] = []
@@ -45,6 +45,15 @@ enum ReadCommands {
     guard keys.count == 1 else { return try await getSeveral(keys, context) }
     let key = keys[0]
     let options = try context.options()
+    if !context.settings.isOn("context"),
+      let found = try await readWithLifetimes(keys, options, context),
+      let receipt = found.receipts.first
+    {
+      let record = found.records[0]
+      context.printReceipt(receipt, version: record?.logVersion)
+      record?.printExpiry(context)
+      return show(record, key, context.members(receipt), context)
+    }
     let outcome = await context.client.perform(.get(key: key), options)
     switch outcome {
     case .record(let record, let receipt):
@@ -82,6 +91,18 @@ enum ReadCommands {
       return show(records.first, key, members, context)
     default: throw KVError(outcome)
     }
+  }
+
+  /// Returns `nil` unless `--meta` is set and the keyspace is a cp keyspace whose records can expire.
+  private static func readWithLifetimes(
+    _ keys: [Bytes], _ options: CallOptions, _ context: Context
+  ) async throws -> LifetimeReader.Found? {
+    guard context.showsMeta, let reader = try await LifetimeReader(context.client, options) else {
+      return nil
+    }
+    let found = try await reader.read(keys)
+    for receipt in found.receipts { try context.remember(receipt) }
+    return found
   }
 
   private static func show(
@@ -130,21 +151,28 @@ enum ReadCommands {
     return .ok
   }
 
-  private static func getSeveral(_ keys: [Bytes], _ context: Context) async throws -> ExitCode {
-    if context.settings.isOn("context") { throw UsageError("--context requires a single key") }
+  /// Returns the values of each key.
+  private static func read(_ keys: [Bytes], _ context: Context) async throws -> [[ShownRecord]] {
     let options = try context.options()
+    if let found = try await readWithLifetimes(keys, options, context) {
+      return found.records.map { $0.map { [$0] } ?? [] }
+    }
     let outcome = await context.client.perform(.multiGet(keys: keys), options)
-    let found: [[ShownRecord]]
     switch outcome {
     case .records(let records, let receipts):
       for receipt in receipts { try context.remember(receipt) }
-      found = zip(keys, records).map { key, record in record.map { [ShownRecord(key, $0)] } ?? [] }
+      return zip(keys, records).map { key, record in record.map { [ShownRecord(key, $0)] } ?? [] }
     case .valuesOfKeys(let values, _):
       let all = Array(zip(keys, values))
       try context.remember(all, options)
-      found = all.map { ShownRecord.all($0.0, $0.1) }
+      return all.map { ShownRecord.all($0.0, $0.1) }
     default: throw KVError(outcome)
     }
+  }
+
+  private static func getSeveral(_ keys: [Bytes], _ context: Context) async throws -> ExitCode {
+    if context.settings.isOn("context") { throw UsageError("--context requires a single key") }
+    let found = try await read(keys, context)
     var missing: [String] = []
     for (key, records) in zip(keys, found) {
       if context.form != .table { for record in records { Console.out(record.line(context)) } }

@@ -14,7 +14,7 @@ enum RecordCommands {
     Flag("if-version", value: "N", isSetting: false, "write only if the record has version N"),
   ]
   private static let writeFlags = flags(Kvctl.writeLevelFlag)
-  private static let cpWriteFlags = flags(Kvctl.cpWriteLevelFlag)
+  static let cpWriteFlags = flags(Kvctl.cpWriteLevelFlag)
   private static func flags(_ level: Flag) -> [Flag] {
     [Kvctl.keyspaceFlag, level, Kvctl.sessionFlag, Kvctl.hexFlag, Kvctl.metaFlag]
   }
@@ -29,7 +29,7 @@ enum RecordCommands {
       ("kvctl put greeting hello", "set a key"),
       ("kvctl put picture < cat.png", "read the value from standard input"),
       ("kvctl put lock me --if-absent", "write only if the key does not exist"),
-      ("kvctl put code 1234 --ttl 10m -k codes", "expire after 10 minutes (ap only)"),
+      ("kvctl put code 1234 --ttl 10m", "expire after 10 minutes"),
     ],
     positionals: [
       Positional("KEY", "key, 1 to 4,096 bytes"),
@@ -40,15 +40,14 @@ enum RecordCommands {
       contextFlag,
       Flag(
         "ttl", value: "TIME", isSetting: false,
-        "in an ap keyspace, the value's time to live, such as 30s, 10m or 1h"),
+        "the value's time to live, such as 30s, 10m or 1h. Without it, the value is permanent"),
     ] + writeFlags
   ) { context in
     let key = try context.bytes(context.positional(0) ?? "", "the key")
     let value = try value(context)
     var options = try context.options()
     options.context = try versionContext(context)
-    let timeToLive = try context.settings.duration("ttl", atLeast: .milliseconds(1))
-    options.timeToLive = timeToLive.map { TimeAmount($0) }
+    options.timeToLive = try timeToLive(context)
     return try await write(
       .mutate(key: key, .put(value: value, condition: try condition(context) ?? .always)), key,
       options, context)
@@ -155,6 +154,7 @@ enum RecordCommands {
     examples: [
       ("kvctl incr visits", "add 1"),
       ("kvctl incr stock -3 --min 0", "subtract 3, but not below 0"),
+      ("kvctl incr calls --max 100 --ttl 1m", "allow 100 calls in the next minute"),
     ],
     positionals: [
       Positional("KEY", "key of the counter, which is stored as decimal text and starts at 0"),
@@ -163,6 +163,9 @@ enum RecordCommands {
     flags: [
       Flag("min", value: "N", isSetting: false, "fail if the result would be less than N"),
       Flag("max", value: "N", isSetting: false, "fail if the result would be greater than N"),
+      Flag(
+        "ttl", value: "TIME", isSetting: false,
+        "the counter's time to live, such as 30s or 1m; set only if it does not expire yet"),
     ] + cpWriteFlags,
     notes: [
       "If the result would be out of bounds, nothing is changed and the exit code is 4.",
@@ -176,12 +179,15 @@ enum RecordCommands {
           + " \(Int64.max)")
     }
     let everything = Int64.min...Int64.max
+    var options = try context.options()
+    options.timeToLive = try timeToLive(context)
     return try await write(
       .mutate(
         key: key,
         .add(
           delta: delta, minimum: try context.settings.integer("min", in: everything) ?? .min,
-          maximum: try context.settings.integer("max", in: everything) ?? .max)), key, context)
+          maximum: try context.settings.integer("max", in: everything) ?? .max)), key, options,
+      context)
   }
 
   static let append = Kvctl.command(
@@ -225,6 +231,10 @@ enum RecordCommands {
       let limit = Measure.grouped(Limits.valueBytes)
       throw UsageError("value too large: standard input exceeds the limit of \(limit) bytes")
     }
+  }
+
+  private static func timeToLive(_ context: Context) throws(UsageError) -> TimeAmount? {
+    try context.settings.duration("ttl", atLeast: .milliseconds(1)).map { TimeAmount($0) }
   }
 
   /// Decodes `--context`, which identifies the values that a write to an ap keyspace supersedes.
@@ -294,7 +304,7 @@ enum RecordCommands {
   }
 
   /// Updates the session file. An error states that the write must not be repeated.
-  private static func afterWrite(_ update: () throws -> Void) throws {
+  static func afterWrite(_ update: () throws -> Void) throws {
     let prefix = "the write took effect, but the session file was not updated: "
     do {
       try update()

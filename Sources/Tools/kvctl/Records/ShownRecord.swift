@@ -14,6 +14,17 @@ struct ShownRecord: Sendable {
   var version: JSON
   /// The expiry time, or `nil` if the value has no time to live.
   var expiry: Expiry?
+  var isLeased = false
+
+  /// For a record that a transaction has read. Its deadline is converted with this machine's clock.
+  init(_ key: Bytes, _ record: KVCommand.Record, elapsedMilliseconds: UInt64) {
+    self.init(key, record)
+    isLeased = record.lease != 0
+    guard !isLeased, record.deadline != 0 else { return }
+    let remaining = record.deadline - min(record.deadline, elapsedMilliseconds)
+    let (time, overflow) = SystemClock.wallMilliseconds().addingReportingOverflow(remaining)
+    expiry = Expiry(milliseconds: overflow ? .max : time)
+  }
 
   init(_ key: Bytes, _ record: KVCommand.Record) {
     self.key = key
@@ -47,20 +58,26 @@ struct ShownRecord: Sendable {
     Array("\(versionText)\t".utf8) + context.shown(value) + [10]
   }
 
+  /// The version of a record in a cp keyspace.
+  var logVersion: LogIndex? { if case .unsigned(let index) = version { LogIndex(index) } else { nil } }
+
   private var versionText: String {
     if case .text(let text) = version { text } else { version.line }
   }
 
-  /// The JSON fields for the version and, with `--meta`, for the expiry time if there is one.
+  /// The JSON fields for the version and, with `--meta`, for the expiry time or the lease.
   func versionMembers(_ context: Context) -> [JSON.Member] {
+    if context.showsMeta, isLeased {
+      return [.init("version", version), .init("leased", .bool(true))]
+    }
     guard context.showsMeta, let expiry else { return [.init("version", version)] }
     return [.init("version", version), .init("expires_at_ms", .unsigned(expiry.milliseconds))]
   }
 
   /// If `--meta` is set and the output is not JSON, prints the expiry time to standard error.
   func printExpiry(_ context: Context) {
-    guard context.showsMeta, context.form != .json, let expiry else { return }
-    let time = expiry.text(at: SystemClock.wallMilliseconds())
+    guard context.showsMeta, context.form != .json, expiry != nil || isLeased else { return }
+    let time = expiry?.text(at: SystemClock.wallMilliseconds()) ?? "ends with its lease"
     Console.err("key '\(context.cell(key))', version \(versionText), \(time)")
   }
 

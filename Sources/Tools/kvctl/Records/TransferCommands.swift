@@ -39,7 +39,7 @@ enum TransferCommands {
     ],
     notes: [
       "A record in JSON is {\"key\":\"…\",\"value\":\"…\"}. Add \"key_base64\":true if the key"
-        + " is base64-encoded, and \"value_base64\":true if the value is. For an ap keyspace,"
+        + " is base64-encoded, and \"value_base64\":true if the value is. The field"
         + " \"expires_at_ms\" sets the expiry time in milliseconds since 1970. Values that have"
         + " already expired are skipped and counted.",
       "The last record for a key wins. In a keyspace that keeps siblings, every record becomes a"
@@ -118,7 +118,7 @@ enum TransferCommands {
       "If a key in an ap keyspace has siblings, each is exported as a separate line. To preserve"
         + " them, import the file into a keyspace that keeps siblings; other keyspaces keep one"
         + " value per key. A value with a time to live has the field \"expires_at_ms\", its expiry"
-        + " time in milliseconds since 1970.",
+        + " time in milliseconds since 1970. Keys that have a lease are skipped and counted.",
     ]
   ) { context in
     let path = context.positional(0) ?? "-"
@@ -126,26 +126,23 @@ enum TransferCommands {
     var output = try FileWriter(path: path)
     var progress = Progress("export")
     let prefix = try context.bytes(context.settings.text("prefix") ?? "", "the prefix")
-    var query = ScanQuery(prefix: prefix, limit: 1024)
+    var pages = try await ExportPages(prefix: prefix, context.client, options)
     var done = 0
     var line: [UInt8] = []
-    repeat {
-      let outcome = await context.client.perform(.scan(query), options)
-      guard let page = ShownRecord.page(outcome) else {
-        progress.clear()
-        throw KVError(outcome)
+    do {
+      defer { progress.clear() }
+      while let records = try await pages.next() {
+        for record in records {
+          line.removeAll(keepingCapacity: true)
+          TransferLine(record).json(context).write(into: &line)
+          try output.write(line: line)
+        }
+        done += records.count
+        progress.update(count: done, share: nil)
       }
-      for record in page.records {
-        line.removeAll(keepingCapacity: true)
-        TransferLine(record).json(context).write(into: &line)
-        try output.write(line: line)
-      }
-      done += page.records.count
-      progress.update(count: done, share: nil)
-      query.advance(past: outcome)
-    } while query.token != nil
+    }
     try output.commit()
-    progress.clear()
+    if let warning = pages.warning { Console.err(warning) }
     Console.err("\(Measure.records(done)) exported in \(Measure.decimal(progress.seconds)) s")
     do throws(KVError) {
       let all = try await context.client.keyspaces(options: context.baseOptions)

@@ -2,7 +2,6 @@ internal import KVBase
 internal import KVClient
 internal import KVCommand
 internal import KVCommandLine
-internal import KVPlacement
 internal import KVSaga
 internal import KVText
 internal import KVWire
@@ -180,10 +179,11 @@ enum SagaCommands {
       .left("LOCK"), .left("COMPENSATION"),
     ])
     for step in plan.steps {
+      let keyspace = map.keyspaces.first { $0.id == step.keyspace }
+      let partition = keyspace?.partition(of: step.key, partitions: map.partitions)
       table.add([
-        step.name, step.mutation.name,
-        map.keyspaces.first { $0.id == step.keyspace }?.name ?? "", context.cell(step.key),
-        "\(Ring.partition(of: step.key, partitions: map.partitions).rawValue)",
+        step.name, step.mutation.name, keyspace?.name ?? "", context.cell(step.key),
+        partition.map { "\($0.rawValue)" } ?? "",
         step.takesLock ? "yes" : "no", compensationText(step),
       ])
     }

@@ -1,0 +1,42 @@
+internal import KVBase
+internal import KVClient
+internal import KVClientCore
+internal import KVCommandLine
+
+/// Reads the records of an export page by page, with their expiry times.
+struct ExportPages {
+  private var query: ScanQuery
+  private let client: Client
+  private let options: CallOptions
+  /// A scan returns no deadlines, so each page is read again. The scan still fetches the values,
+  /// because that bounds the size of a page.
+  private let lifetimes: LifetimeReader?
+  private var isAtEnd = false
+  /// An import could not restore the lease of such a record, and would make it permanent.
+  private var skippedLeased = 0
+
+  init(prefix: Bytes, _ client: Client, _ options: CallOptions) async throws {
+    (self.client, self.options) = (client, options)
+    lifetimes = try await LifetimeReader(client, options)
+    query = ScanQuery(prefix: prefix, limit: Limits.pageRecords)
+  }
+
+  /// Returns the next page, which may be empty, or `nil` after the last one.
+  mutating func next() async throws -> [ShownRecord]? {
+    guard !isAtEnd else { return nil }
+    let outcome = await client.perform(.scan(query), options)
+    guard let page = ShownRecord.page(outcome) else { throw KVError(outcome) }
+    query.advance(past: outcome)
+    isAtEnd = query.token == nil
+    guard let lifetimes else { return page.records }
+    let records = try await lifetimes.read(page.records.map(\.key)).records.compactMap { $0 }
+    skippedLeased += records.count(where: \.isLeased)
+    return records.filter { !$0.isLeased }
+  }
+
+  var warning: String? {
+    guard skippedLeased > 0 else { return nil }
+    return "kvctl: warning: skipped \(Measure.counted(skippedLeased, "leased key")), because an"
+      + " import cannot restore leases; 'kvctl backup create' includes them"
+  }
+}

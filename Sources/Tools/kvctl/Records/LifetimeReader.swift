@@ -1,0 +1,81 @@
+internal import KVBase
+internal import KVClient
+internal import KVClientCore
+internal import KVCommand
+internal import KVWire
+
+/// Reads cp records together with their deadlines and leases, which only transactions return.
+struct LifetimeReader: Sendable {
+  /// The records in the order of their keys, and the receipts of the requests.
+  struct Found: Sendable {
+    var records: [ShownRecord?] = []
+    var receipts: [KVWire.Receipt] = []
+  }
+
+  /// Bounds the size of the responses in flight.
+  private static let parallelRequests = 32
+
+  private let client: Client
+  private let options: CallOptions
+  private let keyspace: KeyspaceDescriptor
+  private let partitions: Int
+
+  /// Returns `nil` if the caller should use plain reads: in an ap keyspace, below cluster version
+  /// 2, and for the pending values of sagas.
+  init?(_ client: Client, _ options: CallOptions) async throws(KVError) {
+    guard !options.includesPending, options.keyspace != KeyspaceDescriptor.sagas.name else {
+      return nil
+    }
+    let map = try await client.map(options).map
+    // This map may lag behind a new keyspace. Keys that are grouped by their hash are in one
+    // partition in a pinned keyspace too.
+    keyspace =
+      map.keyspace(named: options.keyspace)
+      ?? KeyspaceDescriptor(id: .default, name: options.keyspace, mode: .cp)
+    guard keyspace.mode == .cp, map.version >= .second else { return nil }
+    (self.client, self.options, partitions) = (client, options, map.partitions)
+  }
+
+  func read(_ keys: [Bytes]) async throws -> Found {
+    let byPartition = Dictionary(grouping: keys.indices) {
+      keyspace.partition(of: keys[$0], partitions: partitions)
+    }
+    var batches = byPartition.values.flatMap { positions in
+      stride(from: 0, to: positions.count, by: TransactionLimits.operations).map {
+        Array(positions[$0...].prefix(TransactionLimits.operations))
+      }
+    }
+    return try await withThrowingTaskGroup(of: ([Int], Found).self) { group in
+      var all = Found(records: Array(repeating: nil, count: keys.count))
+      var inFlight = 0
+      while true {
+        while inFlight < Self.parallelRequests, let batch = batches.popLast() {
+          group.addTask { (batch, try await read(inOnePartition: batch.map { keys[$0] })) }
+          inFlight += 1
+        }
+        guard let (positions, found) = try await group.next() else { return all }
+        inFlight -= 1
+        for (position, record) in zip(positions, found.records) { all.records[position] = record }
+        all.receipts += found.receipts
+      }
+    }
+  }
+
+  private func read(inOnePartition keys: [Bytes]) async throws(KVError) -> Found {
+    let transaction = Transaction(then: keys.map { .get($0) })
+    switch await client.perform(.transaction(transaction), options) {
+    case .applied(.transaction(let result), let receipt) where result.results?.count == keys.count:
+      let records = zip(keys, result.results ?? []).map { key, found -> ShownRecord? in
+        guard case .record(let record?) = found else { return nil }
+        return ShownRecord(key, record, elapsedMilliseconds: result.elapsedMilliseconds)
+      }
+      return Found(records: records, receipts: [receipt])
+    case .applied(.transactionRefused(.tooLarge), _) where keys.count > 1:
+      let first = try await read(inOnePartition: Array(keys[..<(keys.count / 2)]))
+      let second = try await read(inOnePartition: Array(keys[(keys.count / 2)...]))
+      return Found(
+        records: first.records + second.records, receipts: first.receipts + second.receipts)
+    case let outcome: throw KVError(outcome)
+    }
+  }
+}

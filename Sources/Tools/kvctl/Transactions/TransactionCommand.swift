@@ -1,0 +1,82 @@
+internal import KVBase
+internal import KVClient
+internal import KVClientCore
+internal import KVCommand
+internal import KVCommandLine
+internal import KVSaga
+internal import KVWire
+
+/// The `kvctl txn` command.
+enum TransactionCommand {
+  static let command = Kvctl.command(
+    "txn", "compare, read and write several keys atomically",
+    examples: [
+      ("kvctl txn transfer.json", "run the transaction in a file"),
+      ("kvctl txn -k config -o json < update.json", "read standard input and print JSON"),
+    ],
+    positionals: [
+      Positional("FILE", optional: true, "transaction in JSON, or - for standard input (default)")
+    ],
+    flags: [Kvctl.keyspaceFlag] + Kvctl.readFlags
+      + [Kvctl.sessionFlag, Kvctl.hexFlag, Kvctl.metaFlag],
+    notes: [
+      "A transaction is a JSON object with the lists \"compare\", \"then\" and \"else\". A"
+        + " comparison is {\"key\": K, \"op\": \">=\", \"number\": 30}, or has \"value\","
+        + " \"version\" or \"exists\" instead of \"number\". An operation is {\"put\": {\"key\": K,"
+        + " \"value\": V}}, or get, range, delete, delete_range, add, append, expire or persist.",
+      "The keys must be in one partition of a cp keyspace. Give them the same hash tag, as in"
+        + " {user1}/a and {user1}/b, or use a keyspace created with --pinned.",
+      "If a comparison does not hold, the else operations run, their results are printed, and the"
+        + " exit code is 4. If an operation fails, nothing is changed or printed, and the exit code"
+        + " is also 4. Only a transaction without writes can use the levels session and stale.",
+      Kvctl.unknownNote,
+    ]
+  ) { context in
+    let transaction = try read(context)
+    let outcome = await context.client.perform(
+      .transaction(transaction), try options(context, isWrite: !transaction.isReadOnly))
+    guard case .applied(.transaction(let result), let receipt) = outcome else {
+      throw KVError(outcome)
+    }
+    context.printReceipt(receipt, version: result.version)
+    let listing = TransactionListing(transaction, result, context)
+    if context.form == .json {
+      let members = listing.members + (context.showsMeta ? context.members(receipt) : [])
+      Console.out(JSON.object(members).line + "\n")
+    } else {
+      Console.out(listing.text)
+    }
+    if result.results == nil {
+      Console.err(
+        "kvctl: the transaction took effect, but its results are no longer available: the first"
+          + " response was lost, and they were too large to keep for the retry")
+    }
+    if transaction.isReadOnly {
+      try context.remember(receipt)
+    } else {
+      try RecordCommands.afterWrite { try context.remember(receipt) }
+    }
+    return result.succeeded ? .ok : .conflict
+  }
+
+  private static func read(_ context: Context) throws(UsageError) -> Transaction {
+    let path = context.positional(0) ?? "-"
+    if path == "-", Console.isInputTerminal {
+      Console.err("type the transaction in JSON, then press Ctrl-D")
+    }
+    let text = try Console.readText(path)
+    do {
+      return try TransactionFile(isHexadecimal: context.isHexadecimal).parse(text)
+    } catch {
+      throw UsageError("\(path == "-" ? "standard input" : path): \(error)")
+    }
+  }
+
+  private static func options(_ context: Context, isWrite: Bool) throws(UsageError) -> CallOptions {
+    let flag = ["after", "max-age"].first { context.settings.setting($0).origin == .flag }
+    if isWrite, let flag {
+      throw UsageError("--\(flag) applies only to a transaction without writes")
+    }
+    return try context.options(isWrite: isWrite)
+  }
+}

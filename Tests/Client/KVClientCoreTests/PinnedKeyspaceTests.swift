@@ -1,0 +1,80 @@
+import KVBase
+import KVClientCore
+import KVCommand
+import KVWire
+import Testing
+
+@Suite struct PinnedKeyspaceTests {
+  private let cluster = FakeCluster.withPinnedKeyspace()
+  private let options = CallOptions(keyspace: "config")
+  private let keys = (10..<30).map { Bytes("k\($0)") }
+
+  @Test func everyKeyGoesToThePinnedPartition() {
+    cluster.answerAll { [unowned cluster] _ in cluster.applied(.done) }
+    for key in keys { _ = cluster.run(.mutate(key: key, .delete()), options) }
+    #expect(Set(cluster.sentRequests.map(\.node)) == [cluster.leaders[6]])
+    cluster.received = []
+    cluster.answerAll { [unowned cluster, keys] _ in
+      let receipt = cluster.receipt(NodeID(1), GroupID(6), .readIndex)
+      return .reply(.read(.records(keys.map { _ in nil }), receipt))
+    }
+    guard case .records = cluster.run(.multiGet(keys: keys), options) else {
+      return #expect(Bool(false))
+    }
+    #expect(cluster.sentRequests.map(\.node) == [cluster.leaders[6]])
+  }
+
+  @Test(arguments: [true, false]) func aScanAsksOnlyThePinnedPartition(readsAhead: Bool) {
+    let all = (100..<300).map { Bytes("k\($0)") }.filter { cluster.group(of: $0) == GroupID(6) }
+    for key in all { cluster.data[key] = Record(version: LogIndex(1), value: "v") }
+    var query = ScanQuery(limit: 4)
+    var found: [Bytes] = []
+    repeat {
+      guard case .page(let page)? = cluster.run(.scan(query), options) else { break }
+      found += page.records.map(\.key)
+      if readsAhead { query.advance(past: .page(page)) } else { query.token = page.next }
+    } while query.token != nil
+    #expect(found == all && all.count > 8)
+    #expect(Set(cluster.sentRequests.map(\.request.group)) == [GroupID(6)])
+  }
+
+  /// Refuses requests for the keyspace that the client knows, which has been replaced.
+  private func replaceKeyspace(pinnedTo partition: UInt16?, first: FakeCluster.Scripted? = nil) {
+    _ = cluster.run(.map)
+    cluster.recreateConfig(id: 8, pinnedTo: partition)
+    cluster.answerAll { [unowned cluster] request in
+      if let first, cluster.sentRequests.count == 1 { return first }
+      guard case .mutate(let command, _) = request.body, command.target?.keyspace == KeyspaceID(8)
+      else { return .reply(FakeCluster.failure(.unknownKeyspace, code: .notFound)) }
+      return cluster.applied(.done)
+    }
+  }
+
+  /// A sequence number of the old partition could repeat one that the new partition has seen.
+  @Test func aWriteFollowsItsKeyspaceWithANewSequenceNumber() {
+    let other = keys.first { cluster.group(of: $0) == GroupID(2) } ?? ""
+    for _ in 0..<3 { _ = cluster.run(.mutate(key: other, .delete())) }
+    let last = cluster.sentRequests.last?.command?.session.sequence ?? 0
+    replaceKeyspace(pinnedTo: 1)
+    guard case .applied = cluster.run(.mutate(key: "k", .delete()), options) else {
+      return #expect(Bool(false))
+    }
+    #expect(cluster.sentRequests.last?.node == cluster.leaders[2])
+    #expect(cluster.sentRequests.last?.command?.session.sequence == last + 1)
+  }
+
+  @Test func aWriteInDoubtIsNotRepeatedInTheNewKeyspace() {
+    replaceKeyspace(pinnedTo: 1, first: .disconnect)
+    guard case .unknown = cluster.run(.mutate(key: "k", .add(delta: 1)), options) else {
+      return #expect(Bool(false))
+    }
+    #expect(cluster.sentRequests.allSatisfy { $0.command?.target?.keyspace == KeyspaceID(7) })
+  }
+
+  @Test(arguments: [true, false]) func partsDoNotFollowTheirKeyspace(isScan: Bool) {
+    replaceKeyspace(pinnedTo: nil)
+    let failure = cluster.rejection(isScan ? .scan(ScanQuery()) : .multiGet(keys: keys), options)
+    #expect(failure?.message == "keyspace 'config' was dropped")
+    #expect(cluster.core.callsInProgress == 0)
+  }
+}
