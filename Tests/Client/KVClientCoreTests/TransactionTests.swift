@@ -91,8 +91,10 @@ extension FakeCluster {
       (Transaction(then: [Self.put], otherwise: [.get("")]), "operation 1 of the else branch"),
       (Transaction(comparisons: [.init("", .equal, .number(1))], then: []), "comparison 1"),
       (Transaction(then: [.setLifetime("k", .timeToLive(milliseconds: 0))]), "greater than 0"),
-      (Transaction(then: [.range(.init(key: "k"), limit: 0, descending: false, keysOnly: false)]),
-        "invalid limit"),
+      (
+        Transaction(then: [.range(.init(key: "k"), limit: 0, descending: false, keysOnly: false)]),
+        "invalid limit"
+      ),
       (Transaction(then: [big, big]), "transaction too large"),
       (Transaction(then: [grant, grant]), "only one"),
       (Transaction(then: (0..<20).map { .get(Bytes("k\($0)")) }), "same hash tag"),
@@ -100,7 +102,8 @@ extension FakeCluster {
     ]
     for (transaction, text) in cases {
       let failure = cluster.rejection(.transaction(transaction))
-      #expect(failure?.code == .invalidArgument && failure?.message.contains(text) == true, "\(text)")
+      #expect(
+        failure?.code == .invalidArgument && failure?.message.contains(text) == true, "\(text)")
     }
     #expect(cluster.sentRequests.isEmpty)
   }
@@ -135,8 +138,11 @@ extension FakeCluster {
     let failed = CommandResult.conditionFailed(current: LogIndex(3))
     let added = CommandResult.added(value: 1, version: LogIndex(9))
     let cases: [(KeyMutation, Lifetime, reply: CommandResult, expected: CommandResult)] = [
-      (put, .timeToLive(milliseconds: 2), .transactionFailed(succeeded: true, operation: 0, failed),
-        failed),
+      (
+        put, .timeToLive(milliseconds: 2),
+        .transactionFailed(succeeded: true, operation: 0, failed),
+        failed
+      ),
       (.add(delta: 1), .timeToLiveIfNone(milliseconds: 2), Self.result([.mutated(added)]), added),
     ]
     for (mutation, lifetime, reply, expected) in cases {

@@ -28,7 +28,8 @@ import Testing
     record.deadline = 1000
     let results: [OperationResult] = [.record(record), .mutated(.added(value: 5, version: .zero))]
     try await withHandle(returning: result(results)) { handle in
-      let response = try await handle.transaction(if: [.present("a")], then: [.get("a"), .add("b")])
+      let response = try await handle.transaction(
+        if: [.present("a")], then: [.get("a"), .add("b")])
       #expect(response.succeeded && response.version == 9)
       #expect(response.results?.map(\.value?.text) == ["v", nil])
       #expect(response.results?.map(\.sum) == [nil, 5])

@@ -61,7 +61,8 @@ import Testing
 @Suite(.timeLimit(.minutes(1))) struct TransactionCommandTests {
   private let file = FileManager.default.temporaryDirectory.appending(path: UUID().uuidString)
 
-  private static func result(_ results: [OperationResult], succeeded: Bool = true) -> CommandResult {
+  private static func result(_ results: [OperationResult], succeeded: Bool = true) -> CommandResult
+  {
     .transaction(
       TransactionResult(
         version: LogIndex(9), succeeded: succeeded, elapsedMilliseconds: 0, results: results))
@@ -82,7 +83,8 @@ import Testing
   @Test(arguments: [true, false]) func theExitCodeShowsTheBranch(succeeded: Bool) async throws {
     let server = try await start { _ in Self.result([], succeeded: succeeded) }
     defer { server.stop() }
-    try #"{"else": [{"delete": {"key": "a"}}]}"#.write(to: file, atomically: false, encoding: .utf16)
+    try #"{"else": [{"delete": {"key": "a"}}]}"#.write(
+      to: file, atomically: false, encoding: .utf16)
     defer { try? FileManager.default.removeItem(at: file) }
     #expect(await run(["txn", file.path], server) == (succeeded ? .ok : .conflict))
     #expect(await run(["txn", file.path, "--max-age", "1s"], server) == .usage)
@@ -92,7 +94,9 @@ import Testing
   @Test func aMissingKeyExitsWithThree() async throws {
     let server = try await start { Self.result([$0.isReadOnly ? .record(nil) : .count(0)]) }
     defer { server.stop() }
-    for words in [["ttl", "a"], ["expire", "a", "1s"], ["persist", "a"], ["get", "a", "--meta"]] {
+    for words in [
+      ["ttl", "a"], ["expire", "a", "1s"], ["persist", "a"], ["get", "a", "--meta"],
+    ] {
       #expect(await run(words, server) == .notFound, "\(words)")
     }
     #expect(await run(["ttl", "a", "-k", "carts"], server) == .notFound)

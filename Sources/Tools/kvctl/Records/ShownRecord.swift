@@ -59,7 +59,9 @@ struct ShownRecord: Sendable {
   }
 
   /// The version of a record in a cp keyspace.
-  var logVersion: LogIndex? { if case .unsigned(let index) = version { LogIndex(index) } else { nil } }
+  var logVersion: LogIndex? {
+    if case .unsigned(let index) = version { LogIndex(index) } else { nil }
+  }
 
   private var versionText: String {
     if case .text(let text) = version { text } else { version.line }
