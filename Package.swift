@@ -137,6 +137,7 @@ let package = Package(
     library("KVTLS", in: .network, ["KVBase", "COpenSSL"]),
     library("KVLoop", in: .network, ["KVBase", "KVTLS", "CLibUV"]),
     // Layer 5.
+    library("KVCoordination", in: .client, ["KVClientCore"]),
     library("KVHTTP", in: .network, ["KVLoop", "CMicroHTTPD"]),
     library("KVCertificates", in: .tools, ["KVCommand", "KVFiles", "KVTLS", "COpenSSL"]),
     library("KVDriver", in: .node, ["KVNodeCore", "KVMetrics"]),
@@ -148,7 +149,7 @@ let package = Package(
     library("KVRecovery", in: .node, ["KVDriver", "KVRocks", "KVFiles", "KVBackup"]),
     library(
       "KVSimulator", in: .simulation, ["KVDriver", "KVClientCore", "KVBackup", "JepsenHistory"]),
-    library("KVClient", in: .client, ["KVClientCore", "KVLoop", "KVSaga"]),
+    library("KVClient", in: .client, ["KVCoordination", "KVLoop", "KVSaga"]),
     // Layer 6.
     library("KVClientFoundation", in: .client, ["KVClient"]),
     library("KVCommandLine", in: .tools, ["KVClient", "KVMoves", "KVText"]),
@@ -205,6 +206,7 @@ let package = Package(
     tests("KVBackupTests", in: .storage, ["KVBackup", "GoldenBytes"]),
     tests("KVMigrationTests", in: .storage, ["KVMigration"]),
     tests("KVClientCoreTests", in: .client, ["KVClientCore"]),
+    tests("KVCoordinationTests", in: .client, ["KVCoordination"]),
     tests("KVClientTests", in: .client, ["KVClient", "KVClientFoundation", "Loopback"]),
     tests("KVCommandLineTests", in: .tools, ["KVCommandLine"]),
     tests("KVCertificatesTests", in: .tools, ["KVCertificates"]),

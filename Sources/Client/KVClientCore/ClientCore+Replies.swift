@@ -66,7 +66,12 @@ extension ClientCore {
       finish(slot, .records(records, [receipt]), now, &outputs)
     case (.page(_, let partition), .read(.page(let records, let more), let receipt)):
       learnLeader(slot, from: receipt, peer)
-      pageArrived(slot, partition, .records(records), more: more, by: peer, now, &outputs)
+      guard calls[slot].id != nil else {
+        return pageArrived(slot, partition, .records(records), more: more, by: peer, now, &outputs)
+      }
+      var page = ScanPage(records: records, next: more ? records.last?.key : nil)
+      page.receipt = receipt
+      finish(slot, .page(page), now, &outputs)
     case (.get, .read(.keyspaceDropped, _)), (.gets, .read(.keyspaceDropped, _)),
       (.page, .read(.keyspaceDropped, _)), (.get, .applied(.keyspaceDropped, _)),
       (.gets, .applied(.keyspaceDropped, _)), (.page, .applied(.keyspaceDropped, _)),

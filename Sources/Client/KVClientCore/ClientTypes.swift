@@ -45,8 +45,11 @@ package enum ClientOperation: Sendable {
   /// in either branch is sent as a read, so the options of reads apply to it.
   indirect case transaction(Transaction)
   /// Makes one attempt at the node, which may hold the request until the call's timeout. The
-  /// request's keyspace is replaced by that of the call.
+  /// request keeps its keyspace ID, so that it never reaches a newer keyspace of the same name.
   indirect case watch(NodeID, WatchRequest)
+  /// Reads one page from one partition of a cp keyspace. The outcome is a `page` with a receipt,
+  /// whose `next` is its last key if more records follow.
+  indirect case partitionPage(PartitionID, ScanCommand)
   /// Creates a keyspace. `quorum` holds the settings that apply only to an ap keyspace.
   case createKeyspace(
     name: String, mode: KeyspaceMode, quorum: APSettings = APSettings())
@@ -176,6 +179,8 @@ package struct ScanPage<Element: Sendable>: Sendable {
   package var records: [Element]
   /// The token for the next page, or `nil` if this is the last page.
   package var next: Bytes?
+  /// Set only for a page from one partition.
+  package var receipt: Receipt?
   var readAhead: ScanReadAhead?
 
   package init(records: [Element], next: Bytes?) {

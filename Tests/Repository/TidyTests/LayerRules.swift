@@ -20,6 +20,7 @@ enum Layers {
     ("KVLog", ["KVBase"]),
     ("KVState", ["KVCommand", "KVLeaderless", "KVSaga"]),
     ("KVClientCore", ["KVLink", "KVPlacement"]),
+    ("KVCoordination", ["KVClientCore"]),
     ("KVNodeContract", ["KVWire", "KVLog", "KVState", "KVRaft"]),
     ("KVAccess", ["KVNodeContract"]),
     ("KVHost", ["KVAccess", "KVLink", "KVGossip", "KVMoves"]),
@@ -42,7 +43,7 @@ enum Layers {
     ("KVRecovery", ["KVDriver", "KVRocks", "KVFiles", "KVBackup"]),
     ("JepsenHistory", ["KVBase", "KVText"]),
     ("KVSimulator", ["KVDriver", "KVClientCore", "KVBackup", "JepsenHistory"]),
-    ("KVClient", ["KVClientCore", "KVLoop", "KVSaga"]),
+    ("KVClient", ["KVCoordination", "KVLoop", "KVSaga"]),
     ("KVClientFoundation", ["KVClient"]),
     ("KVCommandLine", ["KVClient", "KVMoves", "KVText"]),
     ("KVDashboard", ["KVCommandLine"]),
@@ -69,7 +70,7 @@ enum Layers {
   static let cores: Set<String> = [
     "KVCommand", "KVRaft", "KVGossip", "KVPlacement", "KVLeaderless", "KVSaga", "KVLink",
     "KVNodeContract", "KVAccess", "KVHost", "KVCPEngine", "KVAPEngine",
-    "KVMoves", "KVClientCore", "KVNodeCore", "KVProtocol1",
+    "KVMoves", "KVClientCore", "KVCoordination", "KVNodeCore", "KVProtocol1",
   ]
 
   /// Modules that run in simulation beside the cores: no Foundation or C library either, but locks.

@@ -14,6 +14,7 @@ extension ClientOperation {
     case .transaction(let transaction):
       transaction.isReadOnly ? .readTransaction(transaction) : .transaction(transaction)
     case .watch(let node, let request): .watch(node, request)
+    case .partitionPage(let partition, let scan): .page(scan, partition: Int(partition.rawValue))
     case .createPinnedKeyspace(let name): .meta(.createPinnedKeyspace(name: name))
     case .dropKeyspace(let name): .meta(.dropKeyspace(name: name))
     case .changeMembers(let command): .meta(command)
@@ -58,6 +59,7 @@ extension ClientOperation {
       if options.includesPending { return "a transaction cannot read the pending values of sagas" }
       return transaction.problem
     case .watch(_, let request): return request.range.problem
+    case .partitionPage(_, let scan): return KeyRange(from: scan.from, to: scan.to).problem
     case .compact, .backup, .restore, .access: return nil
     case .changeMembers, .endSessions, .map, .status, .statusAt, .health, .upgrade, .repair,
       .verify:

@@ -26,8 +26,7 @@ extension Call {
     case .readTransaction(var transaction):
       transaction.keyspace = keyspace
       encode(ReadCommand.transaction(transaction), &request, into: &writer)
-    case .watch(_, var watch):
-      watch.keyspace = keyspace
+    case .watch(_, let watch):
       request.body = .watch(watch)
       request.encode(into: &writer)
     case .meta(let change):
