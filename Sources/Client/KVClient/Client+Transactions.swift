@@ -25,13 +25,7 @@ extension Client {
     _ transaction: KVTransaction, consistency: Consistency? = nil, options: Options = Options()
   ) async throws(KVError) -> KVTransaction.Response {
     let outcome = await perform(.transaction(transaction.core), options.core(consistency))
-    guard case .applied(.transaction(let result), let receipt) = outcome else {
-      throw KVError(outcome)
-    }
-    return KVTransaction.Response(
-      succeeded: result.succeeded, version: result.version.rawValue,
-      results: result.results?.map { .init($0, elapsedMilliseconds: result.elapsedMilliseconds) },
-      receipt: Receipt(receipt))
+    return try KVTransaction.Response(outcome)
   }
 
   /// Runs the transaction that `KVTransaction(if:then:else:)` creates. See
@@ -140,5 +134,17 @@ extension Client {
       throw KVError(.unknown, .internal, "the response lacks the result of the operation")
     }
     return result.count > 0
+  }
+}
+
+extension KVTransaction.Response {
+  init(_ outcome: Outcome) throws(KVError) {
+    guard case .applied(.transaction(let result), let receipt) = outcome else {
+      throw KVError(outcome)
+    }
+    self.init(
+      succeeded: result.succeeded, version: result.version.rawValue,
+      results: result.results?.map { .init($0, elapsedMilliseconds: result.elapsedMilliseconds) },
+      receipt: Receipt(receipt))
   }
 }

@@ -4,7 +4,7 @@ internal import KVLoop
 internal import KVWire
 internal import Synchronization
 
-/// Bridges Swift tasks to the `ClientDriver` on the event loop by storing the continuation of each
+/// Bridges Swift tasks to the `ClientDriver` on the event loop by storing the callback of each
 /// call. All methods except `init` and `nextID` must be called on the event loop's thread.
 final class ClientFront: @unchecked Sendable {
   private let lastID = Atomic<UInt64>(0)
@@ -14,7 +14,7 @@ final class ClientFront: @unchecked Sendable {
   private let seed: UInt64
   private var driver: ClientDriver?
   private var isClosed = false
-  private var waiting: [UInt64: CheckedContinuation<Outcome, Never>] = [:]
+  private var waiting: [UInt64: (Outcome) -> Void] = [:]
 
   init(loop: EventLoop, settings: ClientSettings, security: Client.Security, seed: UInt64) {
     self.loop = loop
@@ -27,13 +27,10 @@ final class ClientFront: @unchecked Sendable {
 
   func begin(
     _ id: UInt64, _ operation: ClientOperation, _ options: CallOptions,
-    _ continuation: CheckedContinuation<Outcome, Never>
+    _ done: @escaping (Outcome) -> Void
   ) {
-    guard !isClosed else {
-      continuation.resume(returning: Self.refusal("the client was closed"))
-      return
-    }
-    waiting[id] = continuation
+    guard !isClosed else { return done(Self.refusal("the client was closed")) }
+    waiting[id] = done
     let driver = self.driver ?? makeDriver()
     driver.call(CallID(id), operation, options: options)
   }
@@ -41,7 +38,7 @@ final class ClientFront: @unchecked Sendable {
   private func makeDriver() -> ClientDriver {
     let made = ClientDriver(loop: loop, settings: settings, security: security, seed: seed) {
       [weak self] id, outcome in
-      self?.waiting.removeValue(forKey: id.rawValue)?.resume(returning: outcome)
+      self?.waiting.removeValue(forKey: id.rawValue)?(outcome)
     }
     driver = made
     return made

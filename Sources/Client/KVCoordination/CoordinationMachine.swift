@@ -1,7 +1,7 @@
 package import KVBase
 package import KVClientCore
 package import KVCommand
-package import KVWire
+internal import KVWire
 
 /// A pure state machine that works through client calls. The real client and the simulator drive
 /// the same machines.
@@ -60,7 +60,7 @@ package enum CoordinationError: Error, Sendable {
 }
 
 /// The limits and intervals of watches, leases and locks.
-package enum CoordinationLimits {
+enum CoordinationLimits {
   /// How long a node holds the poll of an idle watch.
   static var pollWait: TimeAmount { .seconds(10) }
   /// The delay before a failed call is repeated.
@@ -76,7 +76,7 @@ package enum CoordinationLimits {
   /// The number of records that a watch requests for each page of its initial listing.
   static var pageRecords: Int { 1024 }
   static var lockNameBytes: Int { 1024 }
-  package static var shortestLock: TimeAmount { .milliseconds(100) }
+  static var shortestLock: TimeAmount { .milliseconds(100) }
 }
 
 extension Outcome {
@@ -107,7 +107,7 @@ extension Outcome {
 
 extension CallOptions {
   /// These options with only the keyspace, the timeout and the trace. Reads are linearizable.
-  var plain: CallOptions {
+  package var plain: CallOptions {
     var options = CallOptions(keyspace: keyspace, timeout: timeout)
     options.traceparent = traceparent
     return options

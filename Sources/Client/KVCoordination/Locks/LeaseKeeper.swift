@@ -1,6 +1,7 @@
 package import KVBase
 package import KVClientCore
 package import KVCommand
+internal import KVWire
 
 /// Renews a lease, and tracks the time until which it certainly exists.
 ///

@@ -10,9 +10,6 @@ package struct LockPlan: Sendable {
   let timeToLive: TimeAmount
   let wait: TimeAmount?
   let options: CallOptions
-  /// How long before the end of its lease the holder gives up, so that it has time to stop its
-  /// work. At most a quarter of the time to live.
-  package var stopTime = TimeAmount.zero
 
   /// - Parameter wait: How long to wait for other holders, or `nil` for no limit.
   package init(
@@ -96,7 +93,7 @@ package struct LockContender: CoordinationMachine {
     case .mustGrant(let time), .mustCheck(let time): earliest(time, renewal, deadline)
     case .checking, .first: earliest(renewal, deadline)
     case .watching(let watcher): earliest(watcher.nextDeadline, renewal, deadline)
-    case .held: earliest(renewal, keeper?.validUntil?.earlier(by: plan.stopTime))
+    case .held: earliest(renewal, keeper?.validUntil)
     case .granting, .revoking, .ended: nil
     }
   }
@@ -142,7 +139,7 @@ package struct LockContender: CoordinationMachine {
     guard !isReleasing, let keeper, let until = keeper.validUntil else { return }
     switch (phase, keeper.error) {
     case (.held, let problem?): end(problem)
-    case (.held, nil): if now + plan.stopTime >= until { end(.leaseLost) }
+    case (.held, nil): if now >= until { end(.leaseLost) }
     case (_, .leaseLost?): queueAgain()
     case (_, let problem?): end(problem)
     case (.first, nil):

@@ -2,6 +2,7 @@ package import KVBase
 package import KVClientCore
 package import KVCommand
 internal import KVPlacement
+internal import KVWire
 
 /// The name of a lock or an election, and the keys that belong to it.
 package struct LockName: Hashable, Sendable {

@@ -1,4 +1,4 @@
-package import KVBase
+internal import KVBase
 internal import KVCommand
 
 /// The position of a watch in one partition.

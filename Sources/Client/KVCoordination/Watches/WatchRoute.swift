@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVCommand
 internal import KVWire
 
 /// Chooses the replica that a watch polls for one partition.
