@@ -8,6 +8,7 @@ internal import KVHost
 package import KVNodeContract
 internal import KVSaga
 internal import KVState
+package import KVWatch
 internal import KVWire
 
 /// A whole node as a pure state machine that turns inputs into outputs. The server and the
@@ -78,7 +79,7 @@ package struct NodeCore: Sendable {
     case .frame(let connection, let frame):
       receive(frame, on: connection, now: now, &outputs)
     case .request(let request, let caller): serve(request, from: caller, now: now, &outputs)
-    case .cancel(let caller): shard.cancel(caller)
+    case .cancel(let caller): shard.cancel(caller, &outputs)
     case .progressed(let connection): host.progressed(connection, now: now.instant)
     case .unreadable(let connection, let error):
       host.unreadable(connection, error, now: now.instant, &shardInputs, &outputs)
@@ -94,7 +95,7 @@ package struct NodeCore: Sendable {
     case .apApplied(let results): shard.apApplied(results, now: now, &outputs)
     case .apRead(let number, let answer):
       shard.apReadDone(number, answer, now: now, &outputs)
-    case .applied(let results): shard.applied(results, now: now, &outputs)
+    case .applied(let results): applied(results, now: now, &outputs)
     case .readDone(let number, let result): readDone(number, result, now: now, &outputs)
     case .logRead(let number, let entries): shard.logRead(number, entries, now: now, &outputs)
     case .snapshot(let transfer, let step):
@@ -136,7 +137,7 @@ package struct NodeCore: Sendable {
       } catch {
         outputs.reject(caller, error, now: now.instant)
       }
-    case .cancel: shard.cancel(Caller(connection: connection, stream: frame.stream))
+    case .cancel: shard.cancel(Caller(connection: connection, stream: frame.stream), &outputs)
     case .gossip:
       do throws(WireError) {
         try host.receive(gossip: frame.payload, by: .link, now: now, &shardInputs, &outputs)
@@ -171,12 +172,20 @@ package struct NodeCore: Sendable {
   private mutating func route(
     _ request: Request, from caller: Caller, now: Now, _ outputs: inout NodeOutputs
   ) {
+    if shard.hasPinnedKeyspaces, host.newestVersion(of: caller.connection) == .first,
+      let failure = FirstVersionClients.refusal(of: request, host.map)
+    {
+      outputs.arrivals.append(RequestArrival(request, from: caller, at: now.instant))
+      return outputs.fail(caller, failure)
+    }
     switch shard.request(request, caller: caller, now: now, &outputs) {
     case nil: return
     case .map:
       // A client gets no format that is newer than its own build.
       var view = clusterView
-      view.map.version = min(view.map.version, host.newestVersion(of: caller.connection))
+      if host.newestVersion(of: caller.connection) == .first {
+        FirstVersionClients.adapt(&view.map)
+      }
       outputs.reply(caller, .map(view))
     case .status:
       var report = report(now: now)
@@ -198,18 +207,28 @@ package struct NodeCore: Sendable {
     }
   }
 
+  private mutating func applied(_ results: [ApplyResult], now: Now, _ outputs: inout NodeOutputs) {
+    let earlier = outputs.replies.count
+    shard.applied(results, now: now, &outputs)
+    guard results.contains(where: { $0.group == .meta }) else { return }
+    for at in earlier..<outputs.replies.count
+    where host.newestVersion(of: outputs.replies[at].caller.connection) == .first {
+      FirstVersionClients.adapt(&outputs.replies[at].reply)
+    }
+  }
+
   private mutating func readDone(
     _ number: UInt64, _ found: AppliedRead?, now: Now, _ outputs: inout NodeOutputs
   ) {
     guard let client = shard.cp.sagaReader(number), var found else {
-      return shard.readDone(number, found, &outputs)
+      return shard.readDone(number, found, now: now, &outputs)
     }
     let denial = gate.authorize(sagaRecords: found.result, for: client, now: now, &outputs)
     if host.newestVersion(of: client) == .first {
       found.result.replaceValues(with: SagaRecord.inFirstFormat)
     }
-    shard.readDone(number, found, &outputs)
-    // The engine has appended exactly one reply, because the read was open.
+    shard.readDone(number, found, now: now, &outputs)
+    // The engine has appended exactly one reply, because saga records have no deadlines.
     if let denial { outputs.fail(outputs.replies.removeLast().caller, denial) }
   }
 
@@ -235,6 +254,7 @@ package struct NodeCore: Sendable {
       host.write(batch, now: now.instant, &outputs)
     }
     host.dismissClientsIfDue(&gate, areReplicasDrained: shard.isDrained, now: now.instant, &outputs)
+    shard.watchRouter.endPollsOfDismissedClients(&outputs)
     gate.finishTurn(&outputs)
   }
 
@@ -308,12 +328,19 @@ package struct NodeCore: Sendable {
   package func measurements(now: Now) -> NodeMeasurements {
     NodeMeasurements(
       report: report(now: now), health: health, gauges: host.gauges, map: host.map,
-      cp: shard.cp.statistics, isDiskStalled: shard.status.isDiskStalled)
+      cp: shard.cp.statistics, isDiskStalled: shard.status.isDiskStalled,
+      watchPolls: watches.pollCount, watchHistoryBytes: watches.feedBytes)
   }
 
   /// Bytes of values that ap reads hold while they wait for other replicas. At
   /// `DriverLimits.apReadBytes`, the driver defers the reads that have `ReadingClient.isHeld` set.
   package var heldReadBytes: Int { shard.ap.heldReadBytes }
+
+  /// The driver reports congested connections to the watches, and saves and loads their feed.
+  package var watches: Watches {
+    _read { yield shard.watchRouter.watches }
+    _modify { yield &shard.watchRouter.watches }
+  }
 
   /// The node's current cluster map.
   package var map: ClusterMap { host.map }
