@@ -50,17 +50,18 @@ import Testing
     }
   }
 
-  /// A sequence number of the old partition could repeat one that the new partition has seen.
-  @Test func aWriteFollowsItsKeyspaceWithANewSequenceNumber() {
-    let other = keys.first { cluster.group(of: $0) == GroupID(2) } ?? ""
-    for _ in 0..<3 { _ = cluster.run(.mutate(key: other, .delete())) }
-    let last = cluster.sentRequests.last?.command?.session.sequence ?? 0
-    replaceKeyspace(pinnedTo: 1)
+  /// With the old partition's session header, the write would acknowledge a write that is still in
+  /// flight to the new partition.
+  @Test func aWriteFollowsItsKeyspaceUnderTheSessionOfTheNewPartition() throws {
+    replaceKeyspace(pinnedTo: 1, first: .silence)
+    let other = try #require(keys.first { cluster.group(of: $0) == GroupID(2) })
+    cluster.call(.mutate(key: other, .delete()))
     guard case .applied = cluster.run(.mutate(key: "k", .delete()), options) else {
       return #expect(Bool(false))
     }
-    #expect(cluster.sentRequests.last?.node == cluster.leaders[2])
-    #expect(cluster.sentRequests.last?.command?.session.sequence == last + 1)
+    let (first, last) = (cluster.sentRequests.first, cluster.sentRequests.last)
+    #expect(last?.node == cluster.leaders[2])
+    #expect(last?.command?.session.lowestUnacknowledged == first?.command?.session.sequence)
   }
 
   @Test func aWriteInDoubtIsNotRepeatedInTheNewKeyspace() {
