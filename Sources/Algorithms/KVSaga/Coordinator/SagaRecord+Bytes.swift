@@ -13,7 +13,7 @@ internal import KVCommand
 /// needs it, so a group writes it only from `ClusterVersion.second` on.
 extension SagaRecord {
   package func encode(into writer: inout ByteWriter) {
-    let isExtended = leftInPlace != 0
+    let isExtended = leftInPlace != 0 || withoutLeaseRefusal != nil
     writer.append(UInt8(isExtended ? 2 : 1))
     writer.append(outcome?.rawValue ?? 0)
     writer.append(endedMilliseconds)
@@ -42,8 +42,10 @@ extension SagaRecord {
   /// Converts a stored record to format version 1, for a client of `ClusterVersion.first`. Any
   /// other value, such as the empty value in a scan of keys, is returned unchanged.
   package static func inFirstFormat(_ stored: Bytes) -> Bytes {
-    guard var record = try? SagaRecord(decoding: stored) else { return stored }
-    record.replace(.sagaRefused(.leased), with: .locked(saga: "(a lease)"))
+    guard stored.hasPrefix(Bytes([2])), var record = try? SagaRecord(decoding: stored) else {
+      return stored
+    }
+    record = record.withoutLeaseRefusal ?? record
     record.leftInPlace = 0
     for at in record.events.indices where record.events[at].kind == .leftInPlace {
       record.events[at].kind = .undone
@@ -53,13 +55,20 @@ extension SagaRecord {
     return writer.take()
   }
 
-  /// Replaces a refusal that a client of `ClusterVersion.first` cannot decode.
-  private mutating func replace(_ refusal: CommandResult, with known: CommandResult) {
-    if case .refused(let step, refusal)? = cause { cause = .refused(step: step, known) }
-    if case .stuck(let running, refusal) = state { state = .stuck(running, known) }
-    guard case .compensating(var compensating) = state else { return }
-    compensating.steps = compensating.steps.map { $0 == .stuck(refusal) ? .stuck(known) : $0 }
-    state = .compensating(compensating)
+  /// The record with a failed condition in place of `SagaRefusal.leased`, which a client of
+  /// `ClusterVersion.first` cannot decode. `nil` if the record has no such refusal.
+  private var withoutLeaseRefusal: SagaRecord? {
+    let substitute = CommandResult.conditionFailed(current: .zero)
+    var changed: SagaRecord?
+    if case .refused(let step, .sagaRefused(.leased))? = cause {
+      changed = self
+      changed?.cause = .refused(step: step, substitute)
+    }
+    if case .stuck(let running, .sagaRefused(.leased)) = state {
+      changed = changed ?? self
+      changed?.state = .stuck(running, substitute)
+    }
+    return changed
   }
 
   /// Decodes a record that occupies all of `bytes`.
