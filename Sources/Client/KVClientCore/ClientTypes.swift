@@ -41,9 +41,20 @@ package enum ClientOperation: Sendable {
   case multiGet(keys: [Bytes])
   /// Reads one page of a scan across all partitions, in key order.
   case scan(ScanQuery)
+  /// Runs a transaction in a cp keyspace. The outcome is `applied`. A transaction without a write
+  /// in either branch is sent as a read, so the options of reads apply to it.
+  indirect case transaction(Transaction)
+  /// Makes one attempt at the node, which may hold the request until the call's timeout. The
+  /// request keeps its keyspace ID, so that it never reaches a newer keyspace of the same name.
+  indirect case watch(NodeID, WatchRequest)
+  /// Reads one page from one partition of a cp keyspace. The outcome is a `page` with a receipt,
+  /// whose `next` is its last key if more records follow.
+  indirect case partitionPage(PartitionID, ScanCommand)
   /// Creates a keyspace. `quorum` holds the settings that apply only to an ap keyspace.
   case createKeyspace(
     name: String, mode: KeyspaceMode, quorum: APSettings = APSettings())
+  /// Creates a cp keyspace whose keys are all in one partition.
+  case createPinnedKeyspace(name: String)
   case dropKeyspace(name: String)
   /// Sends a command to the meta group, such as adding a node or a user.
   case changeMembers(MetaCommand)
@@ -101,7 +112,8 @@ package struct CallOptions: Sendable {
   package var session: SessionMemory?
   /// For puts and deletes in ap keyspaces, the read context of the values to supersede.
   package var context: Bytes?
-  /// For puts in ap keyspaces, the time until the value expires.
+  /// For a put, the time until the value expires. An add in a cp keyspace sets it only if the
+  /// record does not expire yet.
   package var timeToLive: TimeAmount?
   /// Whether to retry a mutation after an attempt whose outcome is unknown. In a cp keyspace this
   /// is safe, because the Raft group deduplicates retries. If `false`, the call ends as `unknown`
@@ -126,7 +138,7 @@ package struct CallOptions: Sendable {
 /// The result of a call.
 package enum Outcome: Sendable {
   /// The state machine processed the mutation. The mutation may have taken effect or been refused,
-  /// for example because its condition did not hold.
+  /// for example because its condition did not hold. This is also the outcome of a transaction.
   case applied(CommandResult, Receipt)
   case record(Record?, Receipt)
   /// The records in the order of the requested keys, with the receipts of the groups that
@@ -152,6 +164,8 @@ package enum Outcome: Sendable {
   case verify(VerificationStep)
   case backup(BackupReply)
   indirect case access(AccessReport)
+  /// Has a part for each cursor of the request, in the same order.
+  case watch([WatchProgress])
   /// The call had no effect and never will. A failed read or `repair` may still have repaired
   /// replicas.
   case rejected(Failure)
@@ -165,10 +179,19 @@ package struct ScanPage<Element: Sendable>: Sendable {
   package var records: [Element]
   /// The token for the next page, or `nil` if this is the last page.
   package var next: Bytes?
+  /// Set only for a page from one partition.
+  package var receipt: Receipt?
   var readAhead: ScanReadAhead?
 
   package init(records: [Element], next: Bytes?) {
     self.records = records
     self.next = next
+  }
+}
+
+extension TimeAmount {
+  /// A time to live is rounded up, so that nothing expires early.
+  package var millisecondsRoundedUp: UInt64 {
+    nanoseconds / 1_000_000 + min(nanoseconds % 1_000_000, 1)
   }
 }
