@@ -207,7 +207,7 @@ enum Kvctl {
   }
 
   private static func needsReadAndWrite(_ command: Subcommand, _ settings: Settings) -> Bool {
-    ["cas", "incr", "append", "saga run", "saga start"].contains(command.name)
+    ["cas", "incr", "append", "txn", "saga run", "saga start"].contains(command.name)
       || settings.all.contains { $0.name.hasPrefix("if-") && $0.origin == .flag }
   }
 

@@ -117,9 +117,11 @@ import Testing
       return Self.result([.record(key == "gone" ? nil : record)])
     }
     defer { server.stop() }
-    for key in ["expiring", "gone", "leased", "plain"] { _ = await run(["put", key, "v"], server) }
-    #expect(await run(["export", file.path], server) == .ok)
+    let input = ["expiring", "gone", "leased", "plain"].map { #"{"key":"\#($0)","value":"v"}"# }
+    try input.joined(separator: "\n").write(to: file, atomically: false, encoding: .utf8)
     defer { try? FileManager.default.removeItem(at: file) }
+    #expect(await run(["import", file.path], server) == .ok)
+    #expect(await run(["export", file.path], server) == .ok)
     let lines = try String(contentsOf: file, encoding: .utf8).split(separator: "\n")
     #expect(lines.count == 2 && lines.last == #"{"key":"plain","value":"v"}"#)
     #expect(lines.first?.hasPrefix(#"{"key":"expiring","value":"v","expires_at_ms":"#) == true)

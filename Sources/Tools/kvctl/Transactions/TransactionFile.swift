@@ -73,8 +73,8 @@ struct TransactionFile {
     let operand: Comparison.Operand
     switch try one(of: ["value", "number", "version", "exists"], &fields) {
     case "value": operand = .value(try bytes("value", &fields))
-    case "number": operand = .number(try fields.integer("number") ?? 0)
-    case "version": operand = .version(try version("version", &fields))
+    case "number": operand = .number(try integer("number", &fields))
+    case "version": operand = .version(try version(&fields))
     default: (relation, operand) = (try fields.flag("exists") ? .notEqual : .equal, .version(.zero))
     }
     try fields.finish()
@@ -121,11 +121,7 @@ struct TransactionFile {
       return .put(value: value, condition: try fields.flag("if_absent") ? .ifAbsent : .always)
     case "append": return .append(suffix: try bytes("value", &fields))
     default:
-      // A saga definition quotes the delta.
-      let text = try fields.textOrNumber("delta")
-      guard let delta = Int64(text) else {
-        throw fields.problem("delta", "'\(text)' is not a 64-bit integer")
-      }
+      let delta = try integer("delta", &fields)
       let bounds = try fields.bounds()
       return .add(delta: delta, minimum: bounds.lowerBound, maximum: bounds.upperBound)
     }
@@ -161,9 +157,18 @@ struct TransactionFile {
     return range
   }
 
-  private func version(_ name: String, _ fields: inout SagaFields) throws(SagaProblem) -> LogIndex {
-    guard let version = UInt64(exactly: try fields.integer(name) ?? 0) else {
-      throw fields.problem(name, "a version cannot be negative")
+  /// Also accepts a quoted integer, which is how `get` returns a counter.
+  private func integer(_ name: String, _ fields: inout SagaFields) throws(SagaProblem) -> Int64 {
+    let text = try fields.textOrNumber(name)
+    guard let number = Int64(text) else {
+      throw fields.problem(name, "'\(text)' is not a 64-bit integer")
+    }
+    return number
+  }
+
+  private func version(_ fields: inout SagaFields) throws(SagaProblem) -> LogIndex {
+    guard let version = UInt64(exactly: try integer("version", &fields)) else {
+      throw fields.problem("version", "a version cannot be negative")
     }
     return LogIndex(version)
   }
