@@ -124,7 +124,7 @@ let package = Package(
     library("KVLog", in: .storage, ["KVBase"]),
     library("KVState", in: .storage, ["KVCommand", "KVLeaderless", "KVSaga"]),
     // Layer 4.
-    library("KVClientCore", in: .client, ["KVLink", "KVPlacement"]),
+    library("KVClientCore", in: .client, ["KVLink"]),
     library("KVNodeContract", in: .node, ["KVWire", "KVLog", "KVState", "KVRaft"]),
     library("KVAccess", in: .node, ["KVNodeContract"]),
     library("KVHost", in: .node, ["KVAccess", "KVLink", "KVGossip", "KVMoves"]),

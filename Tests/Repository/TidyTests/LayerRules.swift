@@ -19,7 +19,7 @@ enum Layers {
     ("KVProtocol1", ["KVWire"]),
     ("KVLog", ["KVBase"]),
     ("KVState", ["KVCommand", "KVLeaderless", "KVSaga"]),
-    ("KVClientCore", ["KVLink", "KVPlacement"]),
+    ("KVClientCore", ["KVLink"]),
     ("KVCoordination", ["KVClientCore"]),
     ("KVNodeContract", ["KVWire", "KVLog", "KVState", "KVRaft"]),
     ("KVAccess", ["KVNodeContract"]),

@@ -217,7 +217,7 @@ struct Call: Sendable {
   var keyspace: KeyspaceID = .system
   /// The mode of the call's keyspace; `.cp` if the keyspace is unresolved or the call has none.
   var mode = KeyspaceMode.cp
-  /// The number of cluster maps that lacked the keyspace or the cluster version that the call needs.
+  /// The number of cluster maps that lacked the call's keyspace or cluster version.
   var mapMisses: UInt8 = 0
   var route: Route = .unresolved
   var round = RetryRound()
@@ -256,8 +256,8 @@ struct Call: Sendable {
     work.isMutation ? mode == .cp && options.retriesUnknown : !work.isWatch
   }
 
-  /// The lifetime that `options.timeToLive` gives to a mutation in a cp keyspace. Such a mutation is
-  /// sent as a transaction with one operation.
+  /// The lifetime that `options.timeToLive` gives to a mutation in a cp keyspace. Such a mutation
+  /// is sent as a transaction with one operation.
   var lifetime: Lifetime? {
     guard let time = options.timeToLive, mode == .cp, case .mutate(_, let mutation) = work else {
       return nil

@@ -20,12 +20,10 @@ extension Call {
     switch work {
     case .mutate(let key, let change):
       encode(command(key, change), mode == .ap ? SessionStamp.none : stamp, &request, into: &writer)
-    case .transaction(var transaction):
-      transaction.keyspace = keyspace
-      encode(CommandBody.transaction(transaction), stamp, &request, into: &writer)
-    case .readTransaction(var transaction):
-      transaction.keyspace = keyspace
-      encode(ReadCommand.transaction(transaction), &request, into: &writer)
+    case .transaction(let transaction):
+      encode(.transaction(inKeyspace(transaction)), stamp, &request, into: &writer)
+    case .readTransaction(let transaction):
+      encode(.transaction(inKeyspace(transaction)), &request, into: &writer)
     case .watch(_, let watch):
       request.body = .watch(watch)
       request.encode(into: &writer)
@@ -79,6 +77,12 @@ extension Call {
         "cannot encode '\(work.name)' as one request: it must first be split "
           + "into per-group requests")
     }
+  }
+
+  private func inKeyspace(_ transaction: Transaction) -> Transaction {
+    var transaction = transaction
+    transaction.keyspace = keyspace
+    return transaction
   }
 
   private func command(_ key: Bytes, _ change: KeyMutation) -> CommandBody {

@@ -93,7 +93,7 @@ enum ReadCommands {
     }
   }
 
-  /// Returns `nil` unless `--meta` is set and the keyspace is a cp keyspace whose records can expire.
+  /// Returns `nil` unless `--meta` is set and the records are in a cp keyspace and can expire.
   private static func readWithLifetimes(
     _ keys: [Bytes], _ options: CallOptions, _ context: Context
   ) async throws -> LifetimeReader.Found? {
