@@ -122,7 +122,9 @@ public final class Client: Sendable {
     return await withTaskCancellationHandler {
       await withCheckedContinuation { continuation in
         let front = self.front
-        let posted = loop.post { front.begin(id, operation, options) { continuation.resume(returning: $0) } }
+        let posted = loop.post {
+          front.begin(id, operation, options) { continuation.resume(returning: $0) }
+        }
         if !posted {
           continuation.resume(returning: ClientFront.overloaded)
         } else if Task.isCancelled {

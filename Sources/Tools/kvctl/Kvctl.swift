@@ -21,6 +21,7 @@ enum Kvctl {
     ("Records", ReadCommands.all + [ScanCommandLine.scan] + RecordCommands.all),
     ("Keyspaces", KeyspaceCommands.all + TransferCommands.all),
     ("Siblings and repair (ap keyspaces)", SiblingCommands.all + RepairCommands.all),
+    ("Watches, leases and locks", [WatchCommand.watch] + LeaseCommands.all + LockCommands.all),
     ("Sagas", SagaCommands.all),
     ("Cluster state", [ClusterCommands.status, ClusterCommands.health, WhereCommand.command]),
     ("Membership", MembersCommand.all + PlanCommands.all),

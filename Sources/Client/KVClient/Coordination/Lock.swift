@@ -55,7 +55,8 @@ public struct Leaders: AsyncSequence, AsyncIteratorProtocol, Sendable {
   }
 
   /// Waits for the next change of the leader, like `next()`.
-  public mutating func next(isolation actor: isolated (any Actor)?) async throws(KVError) -> Leader??
+  public mutating func next(isolation actor: isolated (any Actor)?) async throws(KVError)
+    -> Leader??
   {
     try await next()
   }

@@ -64,7 +64,9 @@ struct WatchQueue: Sendable {
       let isRepeat = change.index == started && count <= delivered
       if offset + 1 == ordered.count || ordered[offset + 1].index != change.index { count = 0 }
       if isRepeat { continue }
-      (position.after, position.partial) = (count == 0 ? change.index : change.index.previous, count)
+      (position.after, position.partial) = (
+        count == 0 ? change.index : change.index.previous, count
+      )
       let kind: WatchItem.Kind =
         switch change.kind {
         case .put: .put

@@ -111,8 +111,9 @@ package struct Watcher: CoordinationMachine {
     }
   }
 
-  private mutating func poll(_ keyspace: KeyspaceID, _ now: Instant, _ calls: inout CoordinationCalls)
-  {
+  private mutating func poll(
+    _ keyspace: KeyspaceID, _ now: Instant, _ calls: inout CoordinationCalls
+  ) {
     let (positions, page) = (queue.positions, page)
     // A partition that is being listed is polled only to catch up with a page.
     let due = polls.due(mayWait: !queue.cursor.isListing, now: now) {
@@ -178,7 +179,8 @@ package struct Watcher: CoordinationMachine {
     let partitions =
       descriptor.partition(of: plan.range, partitions: map.partitions).map { [$0] }
       ?? (0..<map.partitions).map { PartitionID(UInt16($0)) }
-    let scope = WatchCursor.scope(cluster: map.clusterID, keyspace: descriptor.id, range: plan.range)
+    let scope = WatchCursor.scope(
+      cluster: map.clusterID, keyspace: descriptor.id, range: plan.range)
     queue = WatchQueue(try plan.cursor(scope: scope, partitions: partitions.count))
     keyspace = descriptor.id
     polls.routes = partitions.map { WatchRoute($0) }

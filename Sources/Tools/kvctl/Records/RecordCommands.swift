@@ -37,7 +37,7 @@ enum RecordCommands {
         "VALUE", optional: true, "value, up to 1 MiB; read from standard input if omitted"),
     ],
     flags: conditionFlags + [
-      contextFlag,
+      contextFlag, GuardedWrite.leaseFlag, GuardedWrite.fenceFlag,
       Flag(
         "ttl", value: "TIME", isSetting: false,
         "in an ap keyspace, the value's time to live, such as 30s, 10m or 1h"),
@@ -260,7 +260,7 @@ enum RecordCommands {
   static func write(
     _ operation: ClientOperation, _ key: Bytes, _ options: CallOptions, _ context: Context
   ) async throws -> ExitCode {
-    let outcome = await context.client.perform(operation, options)
+    let outcome = try await GuardedWrite.perform(operation, options, context)
     if case .stored(let receipt) = outcome {
       return try reportAPWrite(receipt, key, options, context)
     }

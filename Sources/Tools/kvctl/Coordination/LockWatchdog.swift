@@ -1,0 +1,41 @@
+internal import Glibc
+internal import KVBase
+internal import KVLoop
+
+/// A second `kvctl` process that stops the command of `kvctl lock`, even if the first process has
+/// died or is paused.
+///
+/// It leads the command's process group and starts with all signals blocked. Its standard input
+/// carries the times at which the lease may end. It sends SIGTERM to the group when the input ends,
+/// or a grace period before the latest time. It sends SIGKILL after that period, and never after
+/// that time.
+enum LockWatchdog {
+  /// The first argument. The others are the grace period and the first time, in nanoseconds.
+  static let marker = "--lock-watchdog"
+
+  /// Does not return if the arguments are those of a watchdog.
+  static func runIfRequested(_ arguments: [String]) {
+    guard arguments.count == 3, arguments[0] == marker, getpgrp() == getpid(),
+      let period = UInt64(arguments[1]), var end = UInt64(arguments[2])
+    else { return }
+    let grace = TimeAmount(nanoseconds: period)
+    while let timeout = milliseconds(until: Instant(nanoseconds: end).earlier(by: grace)) {
+      var input = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
+      guard unsafe poll(&input, 1, timeout) > 0 else { continue }
+      guard unsafe read(STDIN_FILENO, &end, 8) == 8 else { break }
+    }
+    kill(0, SIGTERM)
+    kill(0, SIGCONT)
+    let last = min(Instant(nanoseconds: end), SystemClock.instant() + grace)
+    while let timeout = milliseconds(until: last) { poll(nil, 0, timeout) }
+    kill(0, SIGKILL)
+  }
+
+  /// Returns `nil` if less than 1 ms remains. The result is short, because the timeout of `poll`
+  /// does not count the time for which the machine was suspended.
+  private static func milliseconds(until time: Instant) -> Int32? {
+    let now = SystemClock.instant()
+    let remaining = (max(time, now) - now).milliseconds
+    return remaining == 0 ? nil : Int32(min(remaining, 50))
+  }
+}

@@ -1,0 +1,162 @@
+internal import Glibc
+internal import KVBase
+internal import KVClient
+internal import KVCommandLine
+internal import KVCoordination
+internal import KVLoop
+
+/// The command of `kvctl lock`, in a process group with its `LockWatchdog`.
+struct LockedCommand {
+  /// The time between SIGTERM and SIGKILL.
+  private let grace: TimeAmount
+  /// The watchdog's process ID, which is also the ID of the process group.
+  private let group: pid_t
+  private let watchdogInput: Int32
+  /// The end of the lease as the watchdog knows it.
+  private var end: Instant
+  /// Set when the watchdog has been told to stop the group.
+  private var killTime: Instant?
+
+  /// Returns the command's exit status as a shell reports it. No process of the group is left.
+  static func run(_ words: [String], _ lock: Lock, _ timeToLive: TimeAmount) async throws -> Int32 {
+    let grace = min(TimeAmount(nanoseconds: timeToLive.nanoseconds / 4), .seconds(5))
+    var command = try LockedCommand(grace: grace, end: lock.validUntil)
+    // Only the foreground process group can read the terminal. In a pipeline, others may need it.
+    let takesTerminal = Console.isOutputTerminal && tcgetpgrp(STDIN_FILENO) == getpgrp()
+    if takesTerminal { tcsetpgrp(STDIN_FILENO, command.group) }
+    defer {
+      kill(-command.group, SIGKILL)
+      if takesTerminal {
+        signal(SIGTTOU, SIG_IGN)
+        tcsetpgrp(STDIN_FILENO, getpgrp())
+      }
+    }
+    var environment = Console.environment
+    environment["KV_FENCING_TOKEN"] = "\(lock.token)"
+    let (child, problem) = spawn(words, environment, group: command.group)
+    guard problem == 0 else {
+      let cause = unsafe String(cString: strerror(problem))
+      Console.reportError("kvctl", "cannot run '\(words[0])': \(cause)")
+      return problem == ENOENT ? 127 : 126
+    }
+    let status = await command.supervise(child, lock, resumes: takesTerminal)
+    let isLost = command.killTime != nil
+    while command.hasOtherProcesses, !command.stop() { await Signals.pause() }
+    if isLost { throw KVError(CoordinationError.leaseLost) }
+    return status
+  }
+
+  private init(grace: TimeAmount, end: Instant) throws(KVError) {
+    var ends: [Int32] = [-1, -1]
+    let type = Int32(SOCK_SEQPACKET.rawValue | SOCK_CLOEXEC.rawValue)
+    var problem = unsafe socketpair(AF_UNIX, type, 0, &ends) == 0 ? 0 : errno
+    var watchdog: pid_t = 0
+    if problem == 0 {
+      let numbers = ["\(grace.nanoseconds)", "\(end.nanoseconds)"]
+      (watchdog, problem) = Self.spawn(
+        ["/proc/self/exe", LockWatchdog.marker] + numbers, Console.environment, group: 0,
+        watchdogInput: ends[0])
+      close(ends[0])
+    }
+    guard problem == 0 else {
+      let cause = unsafe String(cString: strerror(problem))
+      throw KVError(.rejected, .internal, "cannot start the watchdog of the command: \(cause)")
+    }
+    (self.grace, self.end, group, watchdogInput) = (grace, end, watchdog, ends[1])
+  }
+
+  /// Waits for the command, while it forwards signals and passes renewals to the watchdog.
+  ///
+  /// - Parameter resumes: Whether to undo Ctrl-Z, which would leave the terminal unusable.
+  private mutating func supervise(_ child: pid_t, _ lock: Lock, resumes: Bool) async -> Int32 {
+    var delay = Duration.microseconds(500)
+    while true {
+      var status: Int32 = 0
+      let found = unsafe waitpid(child, &status, WNOHANG | (resumes ? WUNTRACED : 0))
+      if killTime != nil || !lock.isHeld || SystemClock.instant() + grace + .milliseconds(1) >= end
+      {
+        stop()
+      } else if lock.validUntil > end {
+        end = max(end, lock.validUntil)
+        var nanoseconds = end.nanoseconds
+        _ = unsafe send(watchdogInput, &nanoseconds, 8, Int32(MSG_DONTWAIT | MSG_NOSIGNAL))
+      }
+      if found < 0, errno == ECHILD { return ExitCode.other.rawValue }
+      if found == child {
+        guard status & 0xFF == 0x7F else {
+          return status & 0x7F == 0 ? (status >> 8) & 0xFF : 128 + (status & 0x7F)
+        }
+        kill(-group, SIGCONT)
+      }
+      for number in Signals.take() { kill(-group, number) }
+      await Signals.pause(delay)
+      delay = min(delay * 2, .milliseconds(10))
+    }
+  }
+
+  /// Makes the watchdog stop the group. Returns `true` once the grace period is over.
+  @discardableResult
+  private mutating func stop() -> Bool {
+    let now = SystemClock.instant()
+    if killTime == nil { close(watchdogInput) }
+    let time = killTime ?? min(end, now + grace)
+    killTime = time
+    // This is needed only if the watchdog has been killed or stopped.
+    if now >= time { kill(-group, SIGKILL) }
+    return now >= time
+  }
+
+  private var hasOtherProcesses: Bool {
+    guard let directory = unsafe opendir("/proc") else { return true }
+    defer { unsafe closedir(directory) }
+    while let entry = unsafe readdir(directory) {
+      let name = unsafe withUnsafeBytes(of: &entry.pointee.d_name) {
+        unsafe String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self)
+      }
+      if let process = pid_t(name), process != group, getpgid(process) == group { return true }
+    }
+    return false
+  }
+
+  /// Starts a process in a process group, or in a new one if `group` is 0.
+  private static func spawn(
+    _ words: [String], _ environment: [String: String], group: pid_t, watchdogInput: Int32? = nil
+  ) -> (process: pid_t, error: Int32) {
+    var attributes = posix_spawnattr_t()
+    var actions = unsafe posix_spawn_file_actions_t()
+    unsafe posix_spawnattr_init(&attributes)
+    unsafe posix_spawn_file_actions_init(&actions)
+    var (blocked, restored) = (sigset_t(), sigset_t())
+    // The event loop ignores SIGPIPE. If SIGCHLD were ignored, the exit status would be lost.
+    unsafe sigaddset(&restored, SIGPIPE)
+    signal(SIGCHLD, SIG_DFL)
+    if let watchdogInput {
+      unsafe sigfillset(&blocked)
+      unsafe posix_spawn_file_actions_adddup2(&actions, watchdogInput, STDIN_FILENO)
+      for output in [STDOUT_FILENO, STDERR_FILENO] {
+        unsafe posix_spawn_file_actions_addopen(&actions, output, "/dev/null", O_WRONLY, 0)
+      }
+    }
+    unsafe posix_spawnattr_setsigmask(&attributes, &blocked)
+    unsafe posix_spawnattr_setsigdefault(&attributes, &restored)
+    unsafe posix_spawnattr_setpgroup(&attributes, group)
+    let flags = POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETPGROUP
+    unsafe posix_spawnattr_setflags(&attributes, Int16(flags))
+    let arguments = unsafe strings(words)
+    let variables = unsafe strings(environment.map { "\($0.key)=\($0.value)" })
+    var process: pid_t = 0
+    let error = unsafe posix_spawnp(&process, words[0], &actions, &attributes, arguments, variables)
+    unsafe (arguments + variables).forEach { unsafe free($0) }
+    unsafe posix_spawn_file_actions_destroy(&actions)
+    unsafe posix_spawnattr_destroy(&attributes)
+    return (process, error)
+  }
+
+  /// Returns a null-terminated list of C strings, which the caller must free.
+  private static func strings(_ texts: [String]) -> [UnsafeMutablePointer<CChar>?] {
+    unsafe texts.map {
+      unsafe strdup(RawText.bytes($0).map { CChar(truncatingIfNeeded: $0) } + [0])
+    }
+      + [nil]
+  }
+}
