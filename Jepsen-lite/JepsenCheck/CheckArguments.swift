@@ -6,7 +6,7 @@ internal import KVCommandLine
 struct CheckArguments: Sendable {
   let file: String
   /// If `nil`, the model is inferred from the operations.
-  let model: LinearizabilityChecker.Model?
+  let model: CheckModel?
   let initial: String?
   private(set) var readingOptions = ReadingOptions()
   let seconds: Double
@@ -52,7 +52,7 @@ struct CheckArguments: Sendable {
 
   /// Returns the shell command that checks a witness file in the same way. It names the model,
   /// because the witness may lack the operations from which the model was inferred.
-  func command(checking witness: String, as model: LinearizabilityChecker.Model) -> String {
+  func command(checking witness: String, as model: CheckModel) -> String {
     let path = witness.hasPrefix("-") ? "./" + witness : witness
     let omitted: Set = ["witness", "model", "format", "independent", "failed-cas"]
     return settings.command(again: [path], omitting: omitted) + " --model=\(model.rawValue)"

@@ -1,6 +1,7 @@
 internal import Glibc
 internal import JepsenHistory
 package import JepsenSupport
+internal import JepsenTransactions
 package import KVCommandLine
 internal import KVText
 
@@ -14,8 +15,8 @@ package enum CheckCommand: HarnessCommand {
     flags: [
       Flag(
         "model", value: "MODEL",
-        "register, list, set, counter, bank, scan, ids or locks (default: inferred from the "
-          + "operations)"
+        "register, list, set, counter, bank, scan, ids, locks or list-append (default: inferred "
+          + "from the operations)"
       ),
       Flag(
         "initial", value: "VALUE",
@@ -58,8 +59,11 @@ package enum CheckCommand: HarnessCommand {
     Terminal.show(arguments.isJSON ? report.json : report.text)
     for warning in report.warnings { Terminal.printError("jepsen-lite check: warning: \(warning)") }
     if let file = arguments.witnessFile, let witness = report.verdict.witness {
+      let operations =
+        report.model == .listAppend
+        ? ListAppendChecker.standalone(witness, in: report.recorded.operations) : witness.operations
       do throws(UsageError) {
-        try CheckInput.write(witness.operations.map { $0.jsonLine + "\n" }.joined(), to: file)
+        try CheckInput.write(operations.map { $0.jsonLine + "\n" }.joined(), to: file)
         let command = arguments.command(checking: file, as: report.model)
         Terminal.printError(
           "wrote the witness to \(file); to check it again, run: \(command)".escaped)
@@ -92,7 +96,7 @@ package enum CheckCommand: HarnessCommand {
     let clock = RunClock()
     let recorded = try CheckInput.read(arguments.file, arguments.readingOptions)
     let read = clock.now
-    let model = arguments.model ?? LinearizabilityChecker.Model.inferred(in: recorded.operations)
+    let model = arguments.model ?? CheckModel.inferred(in: recorded.operations)
     let initial = try initial(arguments, recorded.operations, model)
     let started = clock.now
     // A search's tables briefly need twice their size when they grow. Half of the remaining memory
@@ -112,7 +116,7 @@ package enum CheckCommand: HarnessCommand {
 
   private static func initial(
     _ arguments: CheckArguments, _ history: [HistoryOperation],
-    _ model: LinearizabilityChecker.Model
+    _ model: CheckModel
   ) throws(UsageError) -> HistoryValue? {
     guard let text = arguments.initial else { return nil }
     let value: HistoryValue?
@@ -131,7 +135,7 @@ package enum CheckCommand: HarnessCommand {
       throw UsageError(
         "--initial must be a map of balances for a bank, such as {\"a\":10,\"b\":10},"
           + " not \(text)")
-    case (.list, _), (.set, _), (.scan, _), (.ids, _), (.locks, _):
+    case (.list, _), (.set, _), (.scan, _), (.ids, _), (.locks, _), (.listAppend, _):
       throw UsageError(
         "--initial applies only to registers, counters and banks; the \(model.rawValue)"
           + " model starts empty, so record any initial contents as operations")

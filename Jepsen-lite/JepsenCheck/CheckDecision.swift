@@ -1,4 +1,5 @@
 internal import JepsenHistory
+internal import JepsenTransactions
 
 /// Computes the verdict of `jepsen-lite check` for a parsed history.
 enum CheckDecision {
@@ -7,9 +8,12 @@ enum CheckDecision {
   static let definiteShare = 0.1
 
   static func decide(
-    _ history: [HistoryOperation], _ model: LinearizabilityChecker.Model, initial: HistoryValue?,
+    _ history: [HistoryOperation], _ model: CheckModel, initial: HistoryValue?,
     searchBytes: Int?, _ arguments: CheckArguments
   ) -> Verdict {
+    guard let model = LinearizabilityChecker.Model(rawValue: model.rawValue) else {
+      return ListAppendChecker.check(history)
+    }
     // The checker keeps its default `failedCas`, because the reader has already applied
     // `--failed-cas`.
     var bounds = LinearizabilityChecker.Bounds(seconds: arguments.seconds)
@@ -23,7 +27,7 @@ enum CheckDecision {
   /// Replaces `verdict` with `invalid` if the history has too few observations to prove anything. A
   /// violation is always kept.
   static func invalidatingIfVacuous(
-    _ verdict: Verdict, _ history: [HistoryOperation], _ model: LinearizabilityChecker.Model
+    _ verdict: Verdict, _ history: [HistoryOperation], _ model: CheckModel
   ) -> Verdict {
     guard verdict.status != .violated, let doubt = vacuityReason(history, model) else {
       return verdict
@@ -32,7 +36,7 @@ enum CheckDecision {
   }
 
   private static func vacuityReason(
-    _ history: [HistoryOperation], _ model: LinearizabilityChecker.Model
+    _ history: [HistoryOperation], _ model: CheckModel
   ) -> String? {
     guard !history.isEmpty else { return "The history is empty, so nothing was checked." }
     var minimums = OutcomeMinimums()
@@ -51,11 +55,11 @@ enum CheckDecision {
     return nil
   }
 
-  private static func observations(of model: LinearizabilityChecker.Model) -> String {
+  private static func observations(of model: CheckModel) -> String {
     switch model {
     case .register: "one completed read or cas"
     case .counter: "one completed read, or one add that returned the new counter value"
-    case .list, .set, .bank: "one completed read"
+    case .list, .set, .bank, .listAppend: "one completed read"
     case .scan: "one completed scan"
     case .ids: "one generated ID"
     case .locks: "one successful acquire"
@@ -65,13 +69,15 @@ enum CheckDecision {
 
 extension HistoryOperation {
   /// Returns whether the operation has a result that could contradict `model`.
-  fileprivate func isObserved(by model: LinearizabilityChecker.Model) -> Bool {
+  fileprivate func isObserved(by model: CheckModel) -> Bool {
     if outcome == .mismatch { return kind == .cas && model == .register }
     guard outcome == .ok else { return false }
     return switch model {
     case .register: kind == .read || kind == .cas
     case .counter: kind == .read || kind == .add && result != nil
     case .list, .set, .bank: kind == .read
+    case .listAppend:
+      microOperations?.contains { if case .read = $0 { true } else { false } } ?? true
     case .scan: kind == .scan
     case .ids: kind == .generate && value != nil
     case .locks: kind == .acquire || kind == .write && result != nil

@@ -8,7 +8,7 @@ struct CheckReport {
   var file: String
   var recorded: RecordedHistory
   var readNanoseconds: UInt64
-  var model: LinearizabilityChecker.Model
+  var model: CheckModel
   var isModelGiven: Bool
   var verdict: Verdict
   var warnings: [String]
@@ -17,7 +17,17 @@ struct CheckReport {
   private static let columns = 80
 
   private var counts: OutcomeCounts { OutcomeCounts(recorded.operations) }
-  private var keys: Int { Set(recorded.operations.map(\.key)).count }
+  private var keys: Int {
+    var keys: Set<String> = []
+    for operation in recorded.operations {
+      if operation.kind == .txn {
+        keys.formUnion((operation.microOperations ?? []).map(\.key))
+      } else {
+        keys.insert(operation.key)
+      }
+    }
+    return keys.count
+  }
   private var processes: Int { Set(recorded.operations.map(\.process)).count }
 
   var text: String {
@@ -63,9 +73,13 @@ struct CheckReport {
   private func lines(of witness: Witness) -> [String] {
     let key = witness.key.isEmpty ? "\"\"" : witness.key.displayed
     let count = witness.operations.count
+    let subject =
+      model == .listAppend
+      ? (count == 1 ? "transaction, T1" : "transactions, T1 to T\(count)")
+      : "\(count == 1 ? "operation" : "operations") on key \(key)"
     // Continuation lines are indented, so that a key cannot imitate the line of a verdict.
     var title = WitnessPicture.wrapped(
-      "Witness: \(count) \(count == 1 ? "operation" : "operations") on key \(key)",
+      "Witness: \(count) \(subject)",
       columns: Self.columns, indent: "  ")
     title[0].removeFirst(2)
     let names = Set(witness.operations.map(\.process)).sorted().compactMap { process in
@@ -137,8 +151,9 @@ struct CheckReport {
   private static func json(_ witness: Witness) -> String {
     let operations = witness.operations.map(\.jsonLine).joined(separator: ",")
     let sentences = witness.explanation.map(JSON.quoted).joined(separator: ",")
+    let labels = witness.cycle.map(JSON.quoted).joined(separator: ",")
     return "{\"key\":\(JSON.quoted(witness.key)),\"operations\":[\(operations)],"
-      + "\"explanation\":[\(sentences)]}"
+      + "\"explanation\":[\(sentences)]" + (labels.isEmpty ? "}" : ",\"cycle\":[\(labels)]}")
   }
 
   /// Formats nanoseconds as seconds with three decimal places.

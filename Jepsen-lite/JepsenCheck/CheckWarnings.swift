@@ -4,7 +4,7 @@ internal import KVText
 /// Finds signs that a verdict covers less than the user expects, or rests on a wrong convention.
 enum CheckWarnings {
   static func all(
-    _ recorded: RecordedHistory, _ model: LinearizabilityChecker.Model, _ verdict: Verdict,
+    _ recorded: RecordedHistory, _ model: CheckModel, _ verdict: Verdict,
     _ arguments: CheckArguments
   ) -> [String] {
     let history = recorded.operations

@@ -32,6 +32,8 @@ package struct HistoryOperation: Hashable, Sendable {
     /// The process acquires the lock `key`. `result` is the fencing token.
     case acquire
     case release
+    /// A transaction on lists. `value` holds its `microOperations`, and `key` is unused.
+    case txn
   }
 
   package enum Outcome: Hashable, Sendable {

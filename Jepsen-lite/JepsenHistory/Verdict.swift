@@ -43,10 +43,17 @@ package struct Verdict: Hashable, Sendable {
 /// A set of operations, usually small, that is sufficient to demonstrate a violation.
 package struct Witness: Hashable, Sendable {
   package var key: String
-  /// Sorted by start time, except that `FencingCheck` lists them in version order.
+  /// Sorted by start time, except that `FencingCheck` lists them in version order, and
+  /// `ListAppendChecker` in the order of its explanation.
   package var operations: [HistoryOperation]
   /// Sentences that explain, step by step, why the operations are a violation.
   package var explanation: [String]
+  /// The labels of a dependency cycle among the first operations, or empty. Dependency `i` leads
+  /// from operation `i` to the next, and the last one leads back to the first operation.
+  package var cycle: [String] = []
+
+  /// Whether the operations may involve other keys than `key`.
+  package var spansKeys: Bool { !cycle.isEmpty || operations.contains { $0.kind == .txn } }
 
   package init(key: String, operations: [HistoryOperation], explanation: [String]) {
     self.key = key

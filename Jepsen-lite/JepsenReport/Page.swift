@@ -99,12 +99,14 @@ struct Page {
     let name = Markup.escaped(heading + verdict.name)
     let isKept = verdict.status == .passed || !verdict.isGuaranteed
     var text = "<h2>\(isKept ? name : "Why \(name) is \(verdict.status.rawValue)")</h2>\n"
+    let subject =
+      witness.spansKeys
+      ? "transactions" : "operations on key <code>\(Markup.escaped(witness.key))</code>"
     text +=
-      "<p>The following \(witness.operations.count) operations on key "
-      + "<code>\(Markup.escaped(witness.key))</code> are enough to demonstrate this verdict:"
+      "<p>The following \(witness.operations.count) \(subject) are enough to demonstrate this verdict:"
       + "</p>\n<ol>\n"
     for sentence in witness.explanation { text += "<li>\(Markup.escaped(sentence))</li>\n" }
-    text += "</ol>\n"
+    text += "</ol>\n" + CycleDiagram.svg(witness)
     text += Self.legend([
       ("operation reading", "reads"), ("operation writing", "writes"),
       ("operation unknown", "unknown: may take effect later"),
@@ -114,9 +116,10 @@ struct Page {
     text +=
       "<div class=\"scroll\"><table class=\"long\"><tr><th>process</th><th>operation</th>"
       + "<th class=\"n\">start</th><th class=\"n\">end</th><th>node</th></tr>\n"
-    for operation in witness.operations {
+    for (row, operation) in witness.operations.enumerated() {
+      let name = witness.spansKeys ? "T\(row + 1): " : ""
       text +=
-        "<tr><td>\(operation.process)</td><td>\(Markup.escaped(operation.summary))</td>"
+        "<tr><td>\(operation.process)</td><td>\(name)\(Markup.escaped(operation.summary))</td>"
         + "<td class=\"n\">\(Numbers.seconds(operation.startNanoseconds, 6))</td><td class=\"n\">"
         + (operation.endNanoseconds.map { Numbers.seconds($0, 6) } ?? "no response")
         + "</td><td>\(operation.node.map { "n\($0)" } ?? "")</td></tr>\n"

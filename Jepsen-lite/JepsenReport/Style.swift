@@ -91,6 +91,7 @@ enum Style {
     .operation.writing { fill: #3fae6a66; stroke: #1f8a4c; }
     .operation.unknown { fill: #e0a10055; stroke: #e0a100; stroke-dasharray: 4 3; }
     .operation.refused { fill: #c9483c33; stroke: #c9483c; }
+    .dependency { fill: none; stroke: var(--ink); stroke-width: 1.4; }
     .key { font-size: 13px; color: var(--soft); margin: 2px 0 6px; }
     .key span { display: inline-block; margin-right: 14px; }
     .key svg { display: inline-block; width: 20px; margin-right: 5px; vertical-align: -2px; }

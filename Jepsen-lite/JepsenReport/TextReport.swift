@@ -27,7 +27,13 @@ struct TextReport {
       out += "\n\(heading.escaped)\n"
       out += Self.wrapped(verdict.text, by: 2)
       guard let witness = verdict.witness else { continue }
-      out += "  Witness for key \(witness.key.escaped):\n"
+      out += witness.spansKeys ? "  Witness:\n" : "  Witness for key \(witness.key.escaped):\n"
+      for line in CyclePicture.lines(witness, columns: 77) { out += "   \(line)\n" }
+      if witness.spansKeys {
+        for (row, operation) in witness.operations.enumerated().dropFirst(witness.cycle.count) {
+          out += Self.wrapped("T\(row + 1): p\(operation.process) \(operation.summary)", by: 4)
+        }
+      }
       for (number, sentence) in witness.explanation.enumerated() {
         out += Self.wrapped("\(number + 1). \(sentence)", by: 4)
       }

@@ -53,26 +53,29 @@ struct WitnessTimeline {
         "process \(process)", axis.left - 8, 8 + Double(row) * lane + 15, kind: "note",
         anchor: "end")
     }
-    for operation in others { draw(operation, isWitness: false, in: &drawing, lane) }
-    for operation in witness.operations { draw(operation, isWitness: true, in: &drawing, lane) }
+    for operation in others { draw(operation, label: nil, in: &drawing, lane) }
+    for (row, operation) in witness.operations.enumerated() {
+      draw(
+        operation, label: witness.spansKeys ? "T\(row + 1)" : operation.summary, in: &drawing, lane)
+    }
     return drawing.svg
   }
 
+  /// - Parameter label: `nil` for an operation in the background.
   private func draw(
-    _ operation: HistoryOperation, isWitness: Bool, in drawing: inout Drawing, _ lane: Double
+    _ operation: HistoryOperation, label: String?, in drawing: inout Drawing, _ lane: Double
   ) {
     guard let row = lanes.firstIndex(of: operation.process) else { return }
     let from = axis.x(operation.startNanoseconds)
     let to = axis.x(operation.end ?? end)
     let y = 8 + Double(row) * lane
-    let kind = isWitness ? "operation \(operation.cssClass)" : "operation other"
+    let kind = label != nil ? "operation \(operation.cssClass)" : "operation other"
     drawing.rectangle(
       from, y, max(3, to - from), lane - 7, kind: kind,
       title: "process \(operation.process): \(operation.summary)\n"
         + "\(Numbers.seconds(operation.startNanoseconds, 6)) – "
         + (operation.end.map { Numbers.seconds($0, 6) } ?? "no response"))
-    guard isWitness else { return }
-    let text = operation.summary
+    guard let text = label else { return }
     let width = Double(text.count) * 6.2
     if from + width + 6 < Drawing.width {
       drawing.text(text, from + 4, y + 13, kind: "operation-name")
@@ -86,7 +89,7 @@ extension HistoryOperation {
   /// The end time, or `nil` if the outcome is unknown and the operation may still take effect.
   fileprivate var end: UInt64? { outcome == .unknown ? nil : endNanoseconds }
 
-  fileprivate var cssClass: String {
+  var cssClass: String {
     switch outcome {
     case .unknown: "unknown"
     case .refused: "refused"

@@ -78,7 +78,7 @@ extension ModelOutcome {
 
 extension HistoryOperation {
   /// Whether the operation took effect or may have taken effect.
-  var mayHaveHappened: Bool {
+  package var mayHaveHappened: Bool {
     switch outcome {
     case .ok, .unknown: true
     case .mismatch, .refused: false

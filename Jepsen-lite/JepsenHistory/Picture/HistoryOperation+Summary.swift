@@ -17,6 +17,7 @@ extension HistoryOperation {
     case .add, .append: words = "\(kind.rawValue) \(Self.short(value))"
     case .transfer: words = Self.transfer(value)
     case .acquire: words = "acquire"
+    case .txn: words = transaction
     }
     if answered, let result { words += " -> \(Self.short(result))" }
     switch outcome {
@@ -34,7 +35,20 @@ extension HistoryOperation {
     "process \(process)'s \(summary) (started at \(TimeText.text(startNanoseconds)))"
   }
 
-  private static func short(_ value: HistoryValue?) -> String {
+  private var transaction: String {
+    guard let steps = microOperations, !steps.isEmpty else { return "txn \(Self.short(value))" }
+    let shown = steps.prefix(12).map { step in
+      let key = Self.truncated(step.key)
+      return switch step {
+      case .append(_, let element): "append \(key) \(element.summary)"
+      case .read(_, let elements):
+        outcome == .ok ? "r \(key) -> \(Self.short(.list(elements ?? [])))" : "r \(key)"
+      }
+    }
+    return shown.joined(separator: ", ") + (steps.count > 12 ? ", \(steps.count - 12) more" : "")
+  }
+
+  fileprivate static func short(_ value: HistoryValue?) -> String {
     guard let value else { return "absent" }
     switch value {
     case .text(let text): return truncated(text)
@@ -63,6 +77,11 @@ extension HistoryOperation {
     let shown = quoted.utf8.count == text.utf8.count + 2 ? text.displayed : quoted.escaped
     return shown.count > 24 ? String(shown.prefix(23)) + "…" : shown
   }
+}
+
+extension HistoryValue {
+  /// The value on one short line, for a report.
+  package var summary: String { HistoryOperation.short(self) }
 }
 
 extension String {

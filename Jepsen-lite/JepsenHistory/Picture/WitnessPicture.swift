@@ -23,6 +23,8 @@ package enum WitnessPicture {
     lines.append(" (in time order, not to scale; > marks an operation with no known end)")
     lines.append("")
     lines += table(witness, columns: columns)
+    let cycle = CyclePicture.lines(witness, columns: max(columns, minimumColumns))
+    if !cycle.isEmpty { lines += [""] + cycle }
     if !witness.explanation.isEmpty {
       lines.append("")
       for sentence in witness.explanation {

@@ -50,6 +50,12 @@ struct EDNEvent {
     }
   }
 
+  /// Whether the event is a transaction. Elle's histories may omit `:f`.
+  var isTransaction: Bool {
+    if let function { return function == "txn" }
+    return value.elements?.allSatisfy { $0.elements?.first?.name != nil } ?? false
+  }
+
   var isFromNemesis: Bool { process.name?.lowercased() == "nemesis" }
 
   /// Returns whether the event is a read of the form `[k nil]` although `options.isIndependent` is

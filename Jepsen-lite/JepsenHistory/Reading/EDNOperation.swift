@@ -1,6 +1,7 @@
 /// The operation that the `:f`, `:key` and `:value` fields of a Jepsen event describe.
 struct EDNOperation {
   typealias Problem = EDNPairing.Problem
+  private typealias Step = (kind: HistoryOperation.Kind, key: String, value: EDNForm)
 
   /// The key given to all operations if the history has no keys, because it tests a single object.
   static let onlyKey = "x"
@@ -28,11 +29,16 @@ struct EDNOperation {
       throw Problem(text: "expected a key and a value, [k v], found \(form.text)")
     }
     if function == "txn" {
-      let part = try Self.transaction(form)
-      if let key, key != part.key {
+      let steps = try Self.steps(form)
+      if let key, steps.contains(where: { $0.key != key }) {
         warnings.append("ignored the independent key of a :txn, which names its own key")
       }
-      (kind, key, form) = (part.kind, part.key, part.value)
+      if steps.count == 1 {
+        // A single step is a plain operation, so that the models for single keys apply too.
+        (kind, key, form) = (steps[0].kind, steps[0].key, steps[0].value)
+      } else {
+        (kind, key, value) = (.txn, "", try Self.transaction(steps))
+      }
     } else {
       kind = try Self.supportedKind(function)
     }
@@ -49,8 +55,7 @@ struct EDNOperation {
     guard let known = kind(function) else {
       throw Problem(
         text: "unsupported operation :\(function) in field :f; expected :read, :write, :cas,"
-          + " :delete, :add, :append, :transfer, :generate, :acquire, :release, or a :txn with one"
-          + " operation")
+          + " :delete, :add, :append, :transfer, :generate, :acquire, :release, or :txn")
     }
     return known
   }
@@ -71,6 +76,7 @@ struct EDNOperation {
       }
     case .delete, .acquire, .release:
       if !form.isNone { warnings.append("ignored the :value of an invoked :\(kind.rawValue)") }
+    case .txn: break
     default: value = try Self.value(form)
     }
   }
@@ -100,23 +106,34 @@ struct EDNOperation {
     return try value(form).map { $0.text ?? $0.json } ?? "nil"
   }
 
-  /// Parses a single-operation transaction, such as `[[:r k nil]]`, `[[:w k 1]]` or `[[:append k
-  /// 1]]`, as a plain operation.
-  private static func transaction(
-    _ form: EDNForm
-  ) throws(Problem) -> (kind: HistoryOperation.Kind, key: String, value: EDNForm) {
+  /// Parses the steps of a transaction, such as `[[:r k nil] [:append k 1]]`. A read may omit its
+  /// value. A write is supported only as the single step.
+  private static func steps(_ form: EDNForm) throws(Problem) -> [Step] {
     guard let parts = form.elements else {
       throw Problem(text: "expected the operations of a :txn, found \(form.text)")
     }
-    guard parts.count == 1, let part = parts.first?.elements, part.count == 3,
-      let function = part[0].name, let kind = kind(function),
-      kind == .read || kind == .write || kind == .append
-    else {
-      throw Problem(
-        text: "unsupported :txn \(form.text): a transaction must be a single :r, :w or :append,"
-          + " as in [[:append 5 1]]")
+    var steps: [Step] = []
+    for part in parts {
+      guard let words = part.elements, let kind = words.first?.name.flatMap(kind),
+        words.count == 3 || words.count == 2 && kind == .read,
+        kind == .read || kind == .append || kind == .write && parts.count == 1
+      else {
+        throw Problem(
+          text: "unsupported :txn \(form.text): a transaction must consist of :r and :append"
+            + " operations, as in [[:r 5 nil] [:append 5 1]], or of a single :w")
+      }
+      steps.append((kind, try identifier(words[1]), words.count == 3 ? words[2] : .none))
     }
-    return (kind, try identifier(part[1]), part[2])
+    return steps
+  }
+
+  private static func transaction(_ steps: [Step]) throws(Problem) -> HistoryValue {
+    var parts: [HistoryValue] = []
+    for step in steps {
+      let name: HistoryValue = step.kind == .read ? "r" : "append"
+      parts.append(.list([name, .text(step.key)] + (try value(step.value).map { [$0] } ?? [])))
+    }
+    return .list(parts)
   }
 
   private static func transfer(_ form: EDNForm) throws(Problem) -> HistoryValue {

@@ -23,6 +23,7 @@ struct EDNPairing {
   private var keyed = 0
   private var firstLineWithoutKey: Int?
   private var firstLineReadingSet: Int?
+  private var hasInvocations = false
 
   /// Number of client events seen so far.
   var events: Int { clock.events }
@@ -36,8 +37,14 @@ struct EDNPairing {
     for name in event.otherFields { history.ignore(field: name, line: line) }
     let time = try clock.time(of: event, line: line, &history)
     if type == "invoke" {
+      hasInvocations = true
       try begin(event, process, time, line)
     } else if let completion = Completion(rawValue: type) {
+      if !hasInvocations, event.isTransaction {
+        // The earliest possible start imposes no real-time order.
+        history.warn("a transaction has no invocation, so its start time is unknown", line: line)
+        try begin(event, process, 0, line)
+      }
       try complete(event, process, time, completion, line)
     } else {
       throw Problem(text: "unknown :type :\(type); expected :invoke, :ok, :fail or :info")
@@ -82,7 +89,7 @@ struct EDNPairing {
     }
     let name = try EDNOperation.identifier(event.process)
     let isPending = history.knownProcess(named: name).map { open[$0] != nil } ?? false
-    if event.type == "info", !isPending {
+    if event.type == "info", !isPending, hasInvocations || !event.isTransaction {
       // The event completes no operation. Monitors and additional nemeses log such events.
       history.warn("skipped an :info event of process \(event.process.text)", line: line)
       return nil
@@ -102,13 +109,15 @@ struct EDNPairing {
     guard history.operations.count < options.limits.operations else {
       throw Problem(text: "too many operations: the limit is \(options.limits.operations)")
     }
-    guard let function = event.function else { throw Problem(text: "field :f is missing") }
+    guard let function = event.isTransaction ? "txn" : event.function else {
+      throw Problem(text: "field :f is missing")
+    }
     if event.readsTuple(options) {
       throw Problem(
         text: "a read is invoked with \(event.value.text), which looks like a [key value] pair;"
           + " pass --independent if all values in this history are such pairs")
     }
-    let meaning = try EDNOperation(event, options)
+    let meaning = try EDNOperation(event, options, function: function)
     for warning in meaning.warnings { history.warn(warning, line: line) }
     if meaning.key != nil {
       keyed += 1
@@ -184,6 +193,16 @@ struct EDNPairing {
       operation.value = meaning.value
       if meaning.isSet, firstLineReadingSet == nil { firstLineReadingSet = line }
       return meaning.key
+    case .txn:
+      let invoked = operation
+      let meaning = try EDNOperation(event, options, function: begun.function)
+      operation.value = meaning.value
+      guard meaning.kind == .txn, operation.requestedSteps == invoked.requestedSteps else {
+        throw Problem(
+          text: "the completed :txn \(event.value.text) has other operations than its invocation"
+            + " on line \(begun.line)")
+      }
+      return nil
     case .acquire:
       if let token = event.value.integer { operation.result = .integer(token) }
     default: break
@@ -204,6 +223,16 @@ struct EDNPairing {
         line: line)
     }
     return nil
+  }
+}
+
+extension HistoryOperation {
+  /// The steps of a transaction without the results of its reads.
+  fileprivate var requestedSteps: [[HistoryValue]] {
+    (elements ?? []).map { step in
+      guard case .list(let words) = step else { return [] }
+      return words.first == "r" ? Array(words.prefix(2)) : words
+    }
   }
 }
 

@@ -72,7 +72,7 @@ struct JSONOperation {
   private var unusedField: Field? {
     if expected != nil, kind != .cas { return .expected }
     switch kind {
-    case .read, .cas, .delete, .append, .scan, .generate: return result == nil ? nil : .result
+    case .read, .cas, .delete, .append, .scan, .generate, .txn: return result == nil ? nil : .result
     default: return nil
     }
   }
@@ -190,7 +190,9 @@ struct JSONOperation {
   private func operation(_ failedCas: FailedCas) throws(Missing) -> HistoryOperation {
     guard let process else { throw Missing(text: "field \"process\" is missing") }
     guard let kind else { throw Missing(text: "field \"op\" is missing") }
-    guard let key else { throw Missing(text: "field \"key\" is missing") }
+    guard let key = key ?? (kind == .txn ? "" : nil) else {
+      throw Missing(text: "field \"key\" is missing")
+    }
     guard let start else { throw Missing(text: "field \"start_ns\" is missing") }
     guard let ok else { throw Missing(text: "field \"ok\" is missing") }
     try requireValues(of: kind, ok)
@@ -225,6 +227,7 @@ struct JSONOperation {
       switch kind {
       case .read, .scan, .generate: ok == .yes
       case .write, .cas, .add, .append, .transfer: ok != .no || kind == .cas && error == nil
+      case .txn: true
       case .delete, .acquire, .release: false
       }
     guard needsValue else { return }

@@ -82,7 +82,7 @@ import Testing
     (
       ["a", "--model", "tree"],
       "invalid value 'tree' for --model: expected one of register, counter, list, set, bank, "
-        + "scan, ids, locks"
+        + "scan, ids, locks, list-append"
     ),
     (
       ["a", "--failed-cas", "maybe"],
@@ -134,7 +134,7 @@ import Testing
   }
 
   @Test func modelsAreSeenFromTheOperations() throws {
-    func model(_ history: String) throws -> LinearizabilityChecker.Model {
+    func model(_ history: String) throws -> CheckModel {
       try judge(history).model
     }
     #expect(try model(line(0, "append", "1", 0, 1)) == .list)

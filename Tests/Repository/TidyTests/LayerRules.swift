@@ -54,9 +54,10 @@ enum Layers {
     ("JepsenNetwork", ["KVBase", "CEpoll"]),
     ("FaultControl", []),
     ("JepsenFaults", ["KVBase", "FaultControl"]),
+    ("JepsenTransactions", ["JepsenHistory"]),
     ("JepsenReport", ["JepsenHistory"]),
     ("JepsenSupport", ["KVCommandLine", "JepsenHistory"]),
-    ("JepsenCheck", ["JepsenSupport"]),
+    ("JepsenCheck", ["JepsenSupport", "JepsenTransactions"]),
     ("JepsenSimulation", ["JepsenSupport", "KVSimulator"]),
     ("JepsenCluster", ["JepsenSupport", "KVCertificates", "JepsenNetwork", "JepsenFaults"]),
     ("JepsenCrash", ["JepsenCluster"]),
@@ -79,7 +80,7 @@ enum Layers {
   static let system: Set<String> = [
     "KVBase", "KVRocks", "KVFiles", "KVLoop", "KVServer", "KVClient", "KVCommandLine", "KVHTTP",
     "JepsenSupport", "JepsenCheck", "JepsenSimulation", "JepsenCluster", "JepsenCrash", "JepsenRun",
-    "JepsenHistory", "JepsenNetwork", "JepsenFaults", "JepsenReport",
+    "JepsenHistory", "JepsenNetwork", "JepsenFaults", "JepsenReport", "JepsenTransactions",
     "kvnode", "kvctl", "kvbench", "jepsen-lite", "KVRecovery", "KVCertificates",
     "KVTracing", "KVTLS",
   ]

@@ -137,8 +137,7 @@ import Testing
     (
       "{:type :invoke, :f :enqueue, :value 1, :process 0}",
       "line 1, column 1: unsupported operation :enqueue in field :f; expected :read, :write,"
-        + " :cas, :delete, :add, :append, :transfer, :generate, :acquire, :release, or a :txn"
-        + " with one operation"
+        + " :cas, :delete, :add, :append, :transfer, :generate, :acquire, :release, or :txn"
     ),
     (
       "\n {:type :invoke, :f :cas, :value 1, :process 0}",
@@ -146,9 +145,9 @@ import Testing
     ),
     ("{:type :invoke, :f :read}", "line 1, column 1: field :process is missing"),
     (
-      "{:type :invoke, :f :txn, :process 0, :value [[:r 1 nil] [:r 2 nil]]}",
-      "line 1, column 1: unsupported :txn [[:r 1 nil] [:r 2 nil]]: a transaction must be a single"
-        + " :r, :w or :append, as in [[:append 5 1]]"
+      "{:type :invoke, :f :txn, :process 0, :value [[:r 1 nil] [:w 2 3]]}",
+      "line 1, column 1: unsupported :txn [[:r 1 nil] [:w 2 3]]: a transaction must consist of"
+        + " :r and :append operations, as in [[:r 5 nil] [:append 5 1]], or of a single :w"
     ),
     (
       "{:type :invoke, :f :read, :process 0, :time 5} {:type :ok, :f :read, :process 0, :time 4}",

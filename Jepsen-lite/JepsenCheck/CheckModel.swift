@@ -1,9 +1,14 @@
 internal import JepsenHistory
 
-extension LinearizabilityChecker.Model {
+/// The models of `jepsen-lite check`.
+enum CheckModel: String, Sendable, CaseIterable {
+  case register, counter, list, set, bank, scan, ids, locks
+  case listAppend = "list-append"
+
   /// Infers the model from the first operation whose kind identifies one. Other histories
   /// are registers, unless they read balances.
   static func inferred(in history: [HistoryOperation]) -> Self {
+    if history.contains(where: { $0.kind == .txn }) { return .listAppend }
     for operation in history {
       switch operation.kind {
       case .append: return .list
@@ -12,7 +17,7 @@ extension LinearizabilityChecker.Model {
       case .generate: return .ids
       case .acquire, .release: return .locks
       case .add: return isSet(history) ? .set : .counter
-      case .write, .cas, .delete, .read: continue
+      case .write, .cas, .delete, .read, .txn: continue
       }
     }
     return isBank(history) ? .bank : .register
