@@ -14,6 +14,9 @@ struct CycleSearch {
   private let first: Kinds
   private let rest: Kinds
   private let components: [Int]
+  /// The components without the `first` edges. A node with a lower number than the start of a search
+  /// has no path back to it.
+  private let returnRanks: [Int]
   /// For each node, the start of the last search that reached it, and the edge that it used.
   private var arrivals: [(start: Int, edge: Int)]
   private var steps = 0
@@ -41,15 +44,16 @@ struct CycleSearch {
     return (cycles, isExhaustive)
   }
 
-  private init(_ graph: DependencyGraph, first: Kinds, rest: Kinds) {
+  init(_ graph: DependencyGraph, first: Kinds, rest: Kinds) {
     self.graph = graph
     self.first = first.union(.continuation)
     self.rest = rest.union(.continuation)
     components = graph.components(self.rest.union(first))
+    returnRanks = rest.contains(first) ? components : graph.components(self.rest)
     arrivals = Array(repeating: (-1, -1), count: graph.nodeCount)
   }
 
-  private mutating func shortest(_ isExhaustive: inout Bool) -> [Edge]? {
+  mutating func shortest(_ isExhaustive: inout Bool) -> [Edge]? {
     var best: [Edge]?
     for start in 0..<graph.transactionCount where best?.count != 2 {
       guard steps < Self.maximumSteps else {
@@ -70,7 +74,8 @@ struct CycleSearch {
         for index in graph.edgeIndexes(from: node) {
           let edge = graph.edges[index]
           guard (length == 1 ? first : rest).contains(edge.kind),
-            components[edge.target] == components[start]
+            components[edge.target] == components[start],
+            returnRanks[edge.target] >= returnRanks[start]
           else { continue }
           steps += 1
           guard arrivals[edge.target].start != start else { continue }

@@ -173,14 +173,15 @@ struct DependencyGraph {
   }
 
   /// Numbers the strongly connected components of the subgraph with edges of the given kinds. This
-  /// is Tarjan's algorithm with an explicit stack, because a path can span the whole history.
+  /// is Tarjan's algorithm with an explicit stack, because a path can span the whole history. No
+  /// path leads to a component with a higher number.
   func components(_ kinds: Kinds) -> [Int] {
     var component = Array(repeating: -1, count: nodeCount)
     var rank = component
     var low = component
     var open: [Int] = []
     var path: [(node: Int, edge: Int)] = []
-    var visited = 0
+    var (visited, finished) = (0, 0)
     for root in 0..<nodeCount where rank[root] < 0 {
       path.append((root, firstEdges[root]))
       while let (node, index) = path.last {
@@ -203,8 +204,9 @@ struct DependencyGraph {
         path.removeLast()
         if let parent = path.last?.node { low[parent] = min(low[parent], low[node]) }
         while low[node] == rank[node], component[node] < 0, let member = open.popLast() {
-          component[member] = node
+          component[member] = finished
         }
+        finished += 1
       }
     }
     return component

@@ -32,7 +32,7 @@ package enum ListAppendChecker {
           + " \(graph.isCommitted.count { $0 }) committed: no anomaly found.")
     }
     var witness = Witness(
-      key: shown.key, operations: shown.transactions.map { history[$0] },
+      key: shown.key, operations: shown.transactions.map { transaction(history[$0]) },
       explanation: shown.explanation)
     witness.cycle = shown.cycle
     return Verdict(
@@ -63,6 +63,15 @@ package enum ListAppendChecker {
     return operations
   }
 
+  /// Converts a plain append or read to a transaction, whose summary names its key.
+  private static func transaction(_ operation: HistoryOperation) -> HistoryOperation {
+    guard operation.kind != .txn else { return operation }
+    return HistoryOperation(
+      process: operation.process, transaction: operation.microOperations ?? [],
+      startNanoseconds: operation.startNanoseconds, endNanoseconds: operation.endNanoseconds,
+      outcome: operation.outcome)
+  }
+
   private static func text(_ shown: Anomaly, _ found: [Anomaly], isExhaustive: Bool) -> String {
     var text = "\(shown.name): \(shown.kind.meaning)."
     var others: [String] = []
@@ -71,7 +80,9 @@ package enum ListAppendChecker {
     }
     if !others.isEmpty { text += " Also found: \(others.joined(separator: ", "))." }
     if shown.needsRealTime { text += " The history is serializable, but not in real-time order." }
-    if !isExhaustive { text += " The search reached its limit, so shorter cycles may exist." }
+    if !isExhaustive, shown.cycle.count > 2 {
+      text += " The search reached its limit, so shorter cycles may exist."
+    }
     return text
   }
 }

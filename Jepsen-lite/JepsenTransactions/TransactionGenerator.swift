@@ -14,11 +14,11 @@ struct TransactionGenerator {
 
   init(seed: UInt64) { random = SeededRandom(seed: seed) }
 
-  /// Returns up to seven transactions. Two thirds of the histories are corrupted, which may or may
+  /// Returns up to seven transactions. Three quarters of the histories are corrupted, which may or may
   /// not make them invalid.
   mutating func smallHistory() -> [HistoryOperation] {
     var history = history(count: 2 + below(6), keys: 1 + below(3), clients: 1 + below(16))
-    for _ in 0..<below(3) { corrupt(&history) }
+    for _ in 0..<below(4) { corrupt(&history) }
     return history
   }
 
@@ -53,7 +53,8 @@ struct TransactionGenerator {
   /// elements in all reads.
   mutating func corrupt(_ history: inout [HistoryOperation]) {
     let index = below(history.count)
-    let (one, other) = (randomElement(), randomElement())
+    let list = below(lists.count)
+    let (one, other) = (element(of: list), element(of: list))
     switch below(10) {
     case 0: history[index].outcome = [.ok, .unknown, .refused("aborted")][below(3)]
     case 1, 2:
@@ -99,8 +100,13 @@ struct TransactionGenerator {
     return .append(key: lists[index].key, element: .integer(lastElement))
   }
 
-  private mutating func randomElement() -> HistoryValue {
-    .integer(Int64(1 + below(Int(lastElement) + 1)))
+  /// Usually returns an element of the list, and sometimes an aborted or a foreign one.
+  private mutating func element(of list: Int) -> HistoryValue {
+    let elements = lists[list].elements
+    guard !elements.isEmpty, below(8) > 0 else {
+      return .integer(Int64(1 + below(Int(lastElement) + 1)))
+    }
+    return elements[below(elements.count)]
   }
 
   private mutating func below(_ limit: Int) -> Int { Int(random.below(UInt64(limit))) }

@@ -31,6 +31,14 @@ private func name(_ history: [HistoryOperation]) -> String {
     ? String(verdict.text.prefix { $0 != ":" }) : verdict.status.rawValue
 }
 
+private func graph(_ history: [HistoryOperation]) throws -> DependencyGraph {
+  var anomalies = Anomalies()
+  let orders = try AccessCollector(history).lists.compactMap {
+    VersionOrder($0, history, &anomalies)
+  }
+  return DependencyGraph(history, orders, &anomalies)
+}
+
 @Suite struct ListAppendTests {
   private static let cases: [(String, [String])] = [
     (
@@ -81,7 +89,7 @@ private func name(_ history: [HistoryOperation]) -> String {
     let result = ListAppendBench.agreement(histories: 4000)
     #expect(result.passed, "\(result.lines)")
     let names = Anomaly.Kind.allCases.map(\.rawValue) + ["passed", "G-single-realtime"]
-    for name in names where name != "G0" {
+    for name in names {
       #expect(result.lines.contains { $0.hasPrefix("  \(name):") }, "no history has \(name)")
     }
   }
@@ -106,10 +114,21 @@ private func name(_ history: [HistoryOperation]) -> String {
     let readers = (0..<300).map { _ in timed([.read(key: "x", elements: [])], 0, 1) }
     let writers = (0..<300).map { timed([.append(key: "x", element: .integer($0))], 2, 3) }
     let history = readers + writers
-    var anomalies = Anomalies()
-    let lists = try AccessCollector(history).lists
-    let orders = lists.compactMap { VersionOrder($0, history, &anomalies) }
-    #expect(DependencyGraph(history, orders, &anomalies).edges.count <= 4 * history.count)
+    #expect(try graph(history).edges.count <= 4 * history.count)
+  }
+
+  /// One stale read joins the whole history into one strongly connected component.
+  @Test func findsAShortCycleInALargeComponent() throws {
+    var history = (0..<5000).map { (step: UInt64) in
+      timed(
+        [.append(key: "k\(step)", element: 1), .read(key: "k\(step + 1)", elements: [])], 2 * step,
+        2 * step + 1)
+    }
+    history.append(timed([.read(key: "k0", elements: [])], 20_000, 20_001))
+    let graph = try graph(history)
+    var isExhaustive = true
+    var search = CycleSearch(graph, first: .readWrite, rest: [.writeWrite, .writeRead, .realTime])
+    #expect(search.shortest(&isExhaustive)?.count == 2 && isExhaustive)
   }
 
   @Test func drawsTheShortestCycle() throws {
