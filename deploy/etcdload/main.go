@@ -24,7 +24,7 @@ var (
 	clients   = flag.Int("clients", 64, "number of clients")
 	seconds   = flag.Float64("seconds", 10, "measurement time")
 	warmup    = flag.Float64("warmup", 2, "seconds of load before the measurement")
-	op        = flag.String("op", "put", "put, or get for linearizable reads")
+	op        = flag.String("op", "put", "put, get (linearizable), txn, watch or lock")
 	keys      = flag.Int("keys", 100000, "number of distinct keys")
 	valueSize = flag.Int("value-size", 256, "size of each value in bytes")
 )
@@ -82,20 +82,31 @@ func connect(rotation int) *clientv3.Client {
 
 func main() {
 	flag.Parse()
-	if (*op != "put" && *op != "get") || *conns < 1 || *clients < 1 || *keys < 1 ||
-		*seconds <= 0 || *valueSize < 0 {
+	isCoordination := coordination[*op] != nil
+	if (*op != "put" && *op != "get" && !isCoordination) || *conns < 1 || *clients < 1 ||
+		*keys < 1 || *seconds <= 0 || *valueSize < 0 {
 		flag.Usage()
 		os.Exit(2)
 	}
 	connections := make([]*clientv3.Client, *conns)
+	peers := make([]*clientv3.Client, *conns)
 	for i := range connections {
 		connections[i] = connect(i)
+		if *op == "watch" || *op == "lock" {
+			peers[i] = connect(i)
+		}
 	}
 	from := time.Now().Add(time.Duration(*warmup * float64(time.Second)))
 	until := from.Add(time.Duration(*seconds * float64(time.Second)))
 	results := make(chan result)
 	for i := 0; i < *clients; i++ {
-		go func(i int) { results <- runClient(connections[i%*conns], int64(i+1), from, until) }(i)
+		go func(i int) {
+			if isCoordination {
+				results <- runCoordination(connections[i%*conns], peers[i%*conns], i, from, until)
+			} else {
+				results <- runClient(connections[i%*conns], int64(i+1), from, until)
+			}
+		}(i)
 	}
 	var latencies []int64
 	failed := 0

@@ -22,8 +22,11 @@ enum Bench {
       Flag(
         "op", value: "OP", default: "put",
         "workload: put, get, mixed (half puts, half gets), scan, saga (increment several counters"
-          + " in a saga), steps (increment them one by one, without a saga) or transfer (sagas that"
-          + " move 1 between two accounts, half of the clients in each direction)"),
+          + " in a saga), steps (increment them one by one, without a saga), transfer (sagas that"
+          + " move 1 between two accounts, half of the clients in each direction), txn (compare a"
+          + " version, then put two keys), watch (the time from the start of a put to its event at"
+          + " another client) or lock (the time from the start of a release to the next acquisition)"
+      ),
       Flag(
         "steps", value: "N", default: "2",
         "with --op saga or --op steps, the number of counters that each operation increments"),
@@ -77,6 +80,8 @@ enum Bench {
       "With --op transfer, the field transfers covers every saga, including those outside the"
         + " measurement time: completed_per_s, compensated, unfinished (stuck, or failed with an"
         + " error) and net (the amount moved from account-0 to account-1).",
+      "With --op txn, watch or lock, each client has its own keys and stops at its first failure."
+        + " watch and lock open a second set of connections, for the watchers and the contenders.",
       "kvbench stops and exits with 7 if a node denies a call. It needs the admin role only to"
         + " create a missing ap keyspace.",
       "kvbench leaves its records (key-000000000000 and so on) in the keyspace. For easy cleanup,"
@@ -117,8 +122,8 @@ enum Bench {
   }
 
   private static func run(_ plan: Plan) throws -> ExitCode {
-    if plan.op.hasSteps {
-      let result = try SagaLoad(plan).run()
+    if plan.op.usesTasks {
+      let result = try plan.op.hasSteps ? SagaLoad(plan).run() : CoordinationLoad(plan).run()
       if let denial = result.denial { throw denial }
       if let problem = result.firstProblem { Console.err("first failure: \(problem)") }
       Console.out(result.line(plan) + "\n")

@@ -172,8 +172,8 @@ final class LoadThread: @unchecked Sendable {
     case .put: call(client, .mutate(key: key, .put(value: value)))
     case .get: call(client, .get(key: key))
     case .scan: call(client, .scan(ScanQuery(from: key, limit: 100)))
-    // `SagaLoad` runs these operations.
-    case .saga, .steps, .transfer: end()
+    // `SagaLoad` and `CoordinationLoad` run these operations.
+    case .saga, .steps, .transfer, .txn, .watch, .lock: end()
     case .mixed:
       isPut[client] = random.next() & 1 == 0
       call(

@@ -9,9 +9,12 @@ internal import KVWire
 /// The workload, as configured by the command-line flags.
 struct Plan: Sendable {
   enum Operation: String, Sendable, CaseIterable {
-    case put, get, mixed, scan, saga, steps, transfer
+    case put, get, mixed, scan, saga, steps, transfer, txn, watch, lock
     /// Whether each operation changes several records.
     var hasSteps: Bool { self == .saga || self == .steps || self == .transfer }
+    var isCoordination: Bool { self == .txn || self == .watch || self == .lock }
+    /// Whether the workload uses the public client API, with one task for each client.
+    var usesTasks: Bool { hasSteps || isCoordination }
     var name: String { rawValue }
   }
 
@@ -51,7 +54,7 @@ struct Plan: Sendable {
     op = try settings.choice("op", operations) ?? .put
     clients = try settings.integer("clients", in: 1...100_000) ?? 64
     rate = try settings.integer("rate", in: 1...10_000_000)
-    if rate != nil, op.hasSteps { throw UsageError("--rate cannot be used with --op \(op.name)") }
+    if rate != nil, op.usesTasks { throw UsageError("--rate cannot be used with --op \(op.name)") }
     conns = min(try settings.integer("conns", in: 1...1000) ?? 8, clients)
     threads = min(try settings.integer("threads", in: 1...64) ?? 1, conns)
     seconds = try settings.duration("seconds").map { $0 / .seconds(1) } ?? 10
@@ -62,14 +65,15 @@ struct Plan: Sendable {
       try settings.choice("distribution", [("uniform", .uniform), ("zipfian", .zipfian)])
       ?? .uniform
     seed = try settings.integer("seed", in: 0...UInt64.max) ?? 1
-    loads = op != .put && !op.hasSteps && !settings.isOn("no-load")
+    loads = op != .put && !op.usesTasks && !settings.isOn("no-load")
     steps = try settings.integer("steps", in: 1...SagaLimits.steps) ?? 2
     locks = settings.isOn("lock")
     endpoints = settings.texts("endpoints")
     let isAP = try settings.choice("mode", [("cp", false), ("ap", true)]) ?? false
-    if isAP, op.hasSteps { throw UsageError("--op \(op.name) requires --mode cp") }
+    if isAP, op.usesTasks { throw UsageError("--op \(op.name) requires --mode cp") }
     if locks, op != .saga { throw UsageError("--lock requires --op saga") }
     if op == .transfer { keys = Transfers.accounts.count }
+    if op.isCoordination { keys = op == .txn ? 2 * clients : clients }
     apSettings = isAP ? try APFlags.settings(settings) : nil
     if !isAP, let extra = ["level", "durability"].first(where: settings.has) {
       throw UsageError("--\(extra) requires --mode ap")
@@ -79,6 +83,9 @@ struct Plan: Sendable {
     timeout = try settings.duration("timeout") ?? .seconds(10)
     options.timeout = TimeAmount(timeout)
     options.consistency = try settings.choice("consistency", Levels.reads)
+    if op.isCoordination, options.consistency != nil {
+      throw UsageError("--consistency cannot be used with --op \(op.name)")
+    }
     writeOptions = options
     if !isAP, let level = options.consistency, level != .linearizable, level != .quorum {
       guard level.isReadOnly || op.hasSteps else {

@@ -16,6 +16,14 @@ import Testing
     return try Plan(settings)
   }
 
+  @Test(arguments: ["txn", "watch", "lock"])
+  func coordinationRefusesFlagsThatItWouldIgnore(_ op: String) throws {
+    #expect(try !plan(["--op", op]).loads)
+    for flags in [["--rate", "10"], ["--mode", "ap"], ["--consistency", "stale"]] {
+      #expect(throws: UsageError.self) { try plan(["--op", op] + flags) }
+    }
+  }
+
   @Test func aLevelOfApKeyspacesIsRefusedWithTheFlagsThatHaveIt() throws {
     let error = #expect(throws: UsageError.self) {
       try plan(["-k", "carts", "--consistency", "one"])
