@@ -14,8 +14,8 @@ struct CycleSearch {
   private let first: Kinds
   private let rest: Kinds
   private let components: [Int]
-  /// The components without the `first` edges. A node with a lower number than the start of a search
-  /// has no path back to it.
+  /// The components without the `first` edges. A node with a lower number than the start of a
+  /// search has no path back to it.
   private let returnRanks: [Int]
   /// For each node, the start of the last search that reached it, and the edge that it used.
   private var arrivals: [(start: Int, edge: Int)]

@@ -1,6 +1,6 @@
 internal import JepsenHistory
 
-/// The list-append benchmarks of `jepsen-lite bench`. Each returns its report and whether it passed.
+/// The list-append benchmarks of `jepsen-lite bench`.
 package enum ListAppendBench {
   package typealias Result = (lines: [String], passed: Bool)
 
@@ -21,7 +21,8 @@ package enum ListAppendBench {
       counts[String(name), default: 0] += 1
     }
     var lines = [
-      "agreement: \(histories) small histories, \(disagreements.count) disagreements with brute force"
+      "agreement: \(histories) small histories, \(disagreements.count) disagreements with"
+        + " brute force"
     ]
     lines += counts.sorted { $0.key < $1.key }.map { "  \($0.key): \($0.value)" }
     if !disagreements.isEmpty { lines.append("  first seeds: \(Array(disagreements.prefix(10)))") }

@@ -14,8 +14,8 @@ struct TransactionGenerator {
 
   init(seed: UInt64) { random = SeededRandom(seed: seed) }
 
-  /// Returns up to seven transactions. Three quarters of the histories are corrupted, which may or may
-  /// not make them invalid.
+  /// Returns up to seven transactions. Three quarters of the histories are corrupted, which does
+  /// not always make them invalid.
   mutating func smallHistory() -> [HistoryOperation] {
     var history = history(count: 2 + below(6), keys: 1 + below(3), clients: 1 + below(16))
     for _ in 0..<below(4) { corrupt(&history) }
