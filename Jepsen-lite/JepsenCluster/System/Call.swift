@@ -74,6 +74,8 @@ package struct CallResult: Hashable, Sendable {
   package var version: UInt64 = 0
   /// For `add`: the new value of the counter.
   package var sum: Int64?
+  /// For `delete`: whether there was a record, if the system reports that.
+  package var existed: Bool?
   /// For `scan`: the records found.
   package var entries: [Entry] = []
   /// The node that served the call, if the response identifies it.

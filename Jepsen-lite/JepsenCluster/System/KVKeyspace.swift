@@ -10,6 +10,8 @@ package struct KVKeyspace: Hashable, Sendable {
   package var level: KVBase.QuorumLevel?
   /// Whether concurrent writes are kept as siblings. Otherwise the last write wins.
   package var keepsSiblings: Bool
+  /// Whether all keys are in one partition.
+  package private(set) var isPinned = false
 
   package init(_ name: String, level: KVBase.QuorumLevel? = nil, keepsSiblings: Bool = false) {
     self.name = name
@@ -19,6 +21,12 @@ package struct KVKeyspace: Hashable, Sendable {
 
   /// The default keyspace, which exists in every cluster and is linearizable.
   package static let defaultKeyspace = KVKeyspace("default")
+
+  package static var pinned: KVKeyspace {
+    var keyspace = KVKeyspace("pinned")
+    keyspace.isPinned = true
+    return keyspace
+  }
 
   var mode: KeyspaceMode {
     level == nil ? .cp : .ap(conflict: keepsSiblings ? .siblings : .lastWriteWins)

@@ -20,8 +20,13 @@ final class KVMembers: MemberControl {
   }
 
   private let state: Locked<State>
+  /// The keyspace of the keys that `group(of:)` locates.
+  private let keyspace: String
 
-  init(founders: Int) { state = Locked(State(numbers: Set(1...founders))) }
+  init(founders: Int, keyspace: String = KVKeyspace.defaultKeyspace.name) {
+    state = Locked(State(numbers: Set(1...founders)))
+    self.keyspace = keyspace
+  }
 
   /// The numbers of the current members, in ascending order.
   var numbers: [Int] { state.withLock { $0.numbers.sorted() } }
@@ -67,11 +72,12 @@ final class KVMembers: MemberControl {
     }
   }
 
-  /// Returns the group that stores a key, or `nil` if no cluster map has been fetched yet.
+  /// Returns the group that stores a key, or `nil` until a cluster map has the keyspace.
   func group(of key: String) -> GroupID? {
-    state.withLock { $0.map?.partitions }.map {
-      GroupID(partition: Ring.partition(of: Bytes(key), partitions: $0))
-    }
+    guard let map = state.withLock({ $0.map }),
+      let keyspace = map.keyspaces.first(where: { $0.name == keyspace })
+    else { return nil }
+    return GroupID(partition: keyspace.partition(of: Bytes(key), partitions: map.partitions))
   }
 
   // MARK: MemberControl

@@ -42,7 +42,7 @@ package final class KVSystem: SystemUnderTest {
   package init(nodes: Int, settings: Settings = Settings()) throws(SystemProblem) {
     self.nodes = nodes
     self.settings = settings
-    members = KVMembers(founders: nodes)
+    members = KVMembers(founders: nodes, keyspace: settings.keyspaces[0].name)
     program = (settings.bin ?? Scratch.executableDirectory) + "/kvnode"
     guard unsafe access(program, X_OK) == 0 else {
       throw SystemProblem("executable \(program) not found: specify its directory with --bin")
@@ -124,7 +124,11 @@ package final class KVSystem: SystemUnderTest {
 
   package func prepare() async throws {
     for keyspace in settings.keyspaces where keyspace != .defaultKeyspace {
-      try await members.admin().createKeyspace(keyspace.name, mode: keyspace.mode)
+      if keyspace.isPinned {
+        try await members.admin().createPinnedKeyspace(keyspace.name)
+      } else {
+        try await members.admin().createKeyspace(keyspace.name, mode: keyspace.mode)
+      }
     }
     let names = settings.keyspaces.map(\.name)
     try await members.credentials?.addUser(of: names, on: nodes, by: members)
@@ -141,7 +145,10 @@ package final class KVSystem: SystemUnderTest {
   ) throws -> any SystemClient {
     let ports = localNode.map { layout.localClientLinks[$0 - 1] } ?? layout.clientLinks
     guard keyspace.level != nil else {
-      return KVSystemClient(try Client(ports: ports, clientSecurity), keyspace: keyspace.name)
+      let library = try LibraryClient(keyspace: keyspace.name) { [clientSecurity] in
+        try Client(ports: ports, clientSecurity)
+      }
+      return KVSystemClient(library)
     }
     guard settings.rotatesCoordinators else {
       return KVAPClient([try Client(ports: ports, clientSecurity)], keyspace) { _ in nil }

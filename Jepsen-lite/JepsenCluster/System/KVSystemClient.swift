@@ -17,14 +17,16 @@ final class KVSystemClient: SystemClient {
   /// Polling interval for a workflow's state.
   private static let workflowPause = Duration.milliseconds(10)
 
+  let library: LibraryClient?
   private let client: Client
   private let session = Locked(Session())
 
   private let keyspace: String
 
-  init(_ client: Client, keyspace: String) {
-    self.client = client
-    self.keyspace = keyspace
+  init(_ library: LibraryClient) {
+    self.library = library
+    client = library.client
+    keyspace = library.keyspace
   }
 
   func close() async { await client.close() }
@@ -72,6 +74,7 @@ final class KVSystemClient: SystemClient {
     case .effective(let version):
       answer = CallResult(.done)
       if case .added(let sum, _) = result { answer.sum = sum }
+      if case .deleted(let existed, _) = result { answer.existed = existed }
       answer.version = version.rawValue
     case .conditionFailed(let current):
       answer = CallResult(.mismatch)

@@ -164,5 +164,11 @@ package struct Layout: Sendable {
 /// history.
 package protocol SystemClient: Sendable {
   func perform(_ call: Call, timeout: Duration) async -> CallResult
+  /// `nil` unless this is a client for a cp keyspace of `kvnode`.
+  var library: LibraryClient? { get }
   func close() async
+}
+
+extension SystemClient {
+  package var library: LibraryClient? { nil }
 }

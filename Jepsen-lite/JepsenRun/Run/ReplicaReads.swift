@@ -36,8 +36,7 @@ struct ReplicaReads {
   typealias Found = [String: CallResult?]
 
   func verdict(_ history: [HistoryOperation]) async -> Verdict {
-    let all = Set(history.lazy.filter { $0.kind != .scan && $0.kind != .transfer }.map(\.key))
-      .sorted()
+    let all = Set(history.lazy.flatMap(Self.recordKeys)).sorted()
     let keys = Array(all.prefix(Self.maximumKeys))
     let began = ContinuousClock.now
     while true {
@@ -51,6 +50,14 @@ struct ReplicaReads {
         return found
       }
       try? await Task.sleep(for: Self.pause)
+    }
+  }
+
+  private static func recordKeys(of operation: HistoryOperation) -> [String] {
+    switch operation.kind {
+    case .scan, .transfer: []
+    case .txn: operation.microOperations?.map(\.key) ?? []
+    default: [operation.key]
     }
   }
 

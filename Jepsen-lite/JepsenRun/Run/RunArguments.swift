@@ -95,6 +95,10 @@ struct RunArguments: Hashable, Sendable {
   private func validate(given: [String]) throws(UsageError) {
     guard !out.isEmpty else { throw UsageError("--out is missing: specify an output directory") }
     if system == .etcd {
+      guard WorkloadCatalog.named(workload)?.usesLibrary != true else {
+        throw UsageError(
+          "the workload \(workload) uses kvstore's client library: it can't run with --system etcd")
+      }
       guard bin != nil else {
         throw UsageError("--system etcd needs --bin, the directory of the etcd executable")
       }
@@ -174,7 +178,8 @@ struct RunArguments: Hashable, Sendable {
 
   /// The keyspace that clients use.
   var keyspace: KVKeyspace {
-    mode == .ap ? KVKeyspace("ap", level: level, keepsSiblings: keepsSiblings) : .defaultKeyspace
+    guard mode == .ap else { return WorkloadCatalog.named(workload)?.keyspace ?? .defaultKeyspace }
+    return KVKeyspace("ap", level: level, keepsSiblings: keepsSiblings)
   }
 
   /// Describes a value that `command` could not print on one line, if there is one.

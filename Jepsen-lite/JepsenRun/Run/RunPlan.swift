@@ -99,6 +99,7 @@ struct RunPlan {
     record.finalNanoseconds = finalFrom
     var copies: [Verdict] = []
     if healed.status == .passed {
+      await workload.quiesce(caller)
       // Compare the replicas first, because read repair during quorum reads would hide differences.
       log("comparing the replicas on all nodes")
       copies = await checkReplicas(cluster, recorder.history())

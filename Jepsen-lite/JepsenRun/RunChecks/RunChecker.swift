@@ -1,4 +1,5 @@
 internal import JepsenHistory
+internal import JepsenTransactions
 internal import KVBase
 
 /// Runs a workload's checks on the history of a run.
@@ -23,6 +24,12 @@ struct RunChecker {
     case .scans: [ScanCheck.verdict(history, checker)]
     case .workflows: [workflows]
     case .fencing(let lease): locks(lease)
+    case .leasedLocks: [LeasedLockCheck.verdict(history)]
+    case .listAppend: [ListAppendChecker.check(history)]
+    case .watches: [WatchCheck.verdict(history)]
+    case .expiry: [ExpiryCheck.verdict(history, finalFrom: finalFrom)]
+    case .versionOrder(let total):
+      [VersionOrderCheck.verdict(history, total: total, finalFrom: finalFrom)]
     case .noLostWrites: [guarantees.noLostWrites(finalFrom: finalFrom)]
     case .of(let part, let check):
       RunChecker(history.filter(part.has), finalFrom: finalFrom).verdicts(of: check)

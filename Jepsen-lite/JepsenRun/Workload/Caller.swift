@@ -1,6 +1,7 @@
 internal import JepsenCluster
 internal import JepsenHistory
 internal import KVBase
+internal import KVClient
 
 /// One client of a workload. It issues calls and records their results in the history.
 ///
@@ -29,6 +30,12 @@ final class Caller {
     self.random = random
     process = number
   }
+
+  /// The time by the run's clock, in nanoseconds.
+  var now: UInt64 { recorder.clock.now }
+  var library: LibraryClient? { client.library }
+  /// The run's keyspace and timeout, for calls of the client library.
+  var options: Options { Options(keyspace: library?.keyspace ?? "", timeout: timeout) }
 
   /// Returns a value that is unique across all clients.
   func uniqueText() -> String {
@@ -60,6 +67,16 @@ final class Caller {
     return answer
   }
 
+  /// Calls kvstore's client library, and converts an error to a result.
+  func call(_ body: (Client, Options) async throws -> CallResult) async -> CallResult {
+    guard let library else { return CallResult(.unsupported) }
+    do {
+      return try await body(library.client, options)
+    } catch {
+      return CallResult(error)
+    }
+  }
+
   /// Completes an operation with the result of its last call, and records it. After an unknown
   /// outcome, the client continues under a new process number, as in Jepsen, because the old
   /// operation may still be in flight.
@@ -88,6 +105,16 @@ final class Caller {
   }
 
   // MARK: Helpers shared by workloads
+
+  /// Writes a unique value and records the write.
+  @discardableResult
+  func writeUnique(_ key: String) async -> CallResult {
+    let value = uniqueText()
+    let operation = begin(.write, key, value: .text(value))
+    let answer = await perform(.write(key: key, value: value))
+    end(operation, answer)
+    return answer
+  }
 
   /// Reads a key and records its value as text.
   @discardableResult

@@ -25,7 +25,7 @@ struct SessionWorkload: Workload {
 
   func step(_ caller: Caller) async {
     let key = "session-\(caller.random.below(UInt64(keys)))"
-    if caller.random.chance(2, in: 5) { await UniqueWrite.write(caller, key) }
+    if caller.random.chance(2, in: 5) { await caller.writeUnique(key) }
     await caller.read(key, .session)
   }
 
@@ -52,7 +52,7 @@ struct StaleWorkload: Workload {
   func step(_ caller: Caller) async {
     let key = "stale-\(caller.random.below(UInt64(keys)))"
     if caller.random.chance(2, in: 5) {
-      await UniqueWrite.write(caller, key)
+      await caller.writeUnique(key)
     } else {
       await caller.read(key, .stale)
     }
@@ -80,7 +80,7 @@ struct MaximumAgeWorkload: Workload {
   func step(_ caller: Caller) async {
     let key = "age-\(caller.random.below(UInt64(keys)))"
     if caller.random.chance(2, in: 5) {
-      await UniqueWrite.write(caller, key)
+      await caller.writeUnique(key)
     } else {
       await caller.read(key, .staleWithin(Self.limit))
     }
@@ -88,13 +88,5 @@ struct MaximumAgeWorkload: Workload {
 
   func finish(_ caller: Caller, _ history: [HistoryOperation]) async {
     for number in 0..<keys { await caller.retryRead { await caller.read("age-\(number)") } }
-  }
-}
-
-private enum UniqueWrite {
-  static func write(_ caller: Caller, _ key: String) async {
-    let value = caller.uniqueText()
-    let operation = caller.begin(.write, key, value: .text(value))
-    caller.end(operation, await caller.perform(.write(key: key, value: value)))
   }
 }

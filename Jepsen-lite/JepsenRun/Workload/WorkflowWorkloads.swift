@@ -176,7 +176,7 @@ extension Workflow.Change {
 }
 
 extension Caller {
-  fileprivate func open(_ key: String, with balance: Int64) async {
+  func open(_ key: String, with balance: Int64) async {
     let operation = begin(.write, key, value: .integer(balance))
     end(operation, await perform(.write(key: key, value: "\(balance)")))
   }

@@ -13,6 +13,9 @@ protocol Workload: Sendable {
   /// Runs one step of one client, consisting of one or a few operations.
   func step(_ caller: Caller) async
 
+  /// Waits, after the cluster has healed, until the records no longer change by themselves.
+  func quiesce(_ caller: Caller) async
+
   /// Does the final reads after the cluster has healed, so that the checks can detect lost writes.
   func finish(_ caller: Caller, _ history: [HistoryOperation]) async
 
@@ -26,6 +29,7 @@ protocol Workload: Sendable {
 
 extension Workload {
   func prepare(_ caller: Caller) async {}
+  func quiesce(_ caller: Caller) async {}
 }
 
 /// A check that can be run on a history.
@@ -40,6 +44,14 @@ enum Check: Hashable, Sendable {
   /// lower than that of an earlier write. Other clients may break a lock once `lease` has passed
   /// since the lock was requested.
   case fencing(lease: Duration)
+  /// Checks the locks of the client library, whose holders renew their leases.
+  case leasedLocks
+  /// Checks that transactions on lists are strictly serializable.
+  case listAppend
+  case watches
+  case expiry
+  /// Checks transactions beside sagas against a watch. The balances must add up to `total`.
+  case versionOrder(total: Int64)
   case noLostWrites
   /// Checks linearizability although it is not guaranteed. A violation does not fail the run.
   case ifLinearizable(LinearizabilityChecker.Model)
@@ -70,6 +82,10 @@ struct WorkloadEntry: Sendable {
   /// Creates the workload for an ap keyspace. `nil` if the workload or its checks rely on
   /// consensus.
   var makeForAP: (@Sendable (_ keys: Int?, KVKeyspace) -> any Workload)?
+  /// The cp keyspace that the workload uses.
+  var keyspace = KVKeyspace.defaultKeyspace
+  /// Whether the workload calls kvstore's client library, so that other systems cannot run it.
+  var usesLibrary = false
 }
 
 enum WorkloadCatalog {
@@ -119,6 +135,21 @@ enum WorkloadCatalog {
     WorkloadEntry(name: "max-age", text: "reads that may be at most one second stale") {
       MaximumAgeWorkload(keys: $0 ?? 8)
     },
+    WorkloadEntry(
+      name: "transactions", text: "transactions that read and append to several lists",
+      make: { TransactionWorkload(keys: $0 ?? 6) }, keyspace: .pinned, usesLibrary: true),
+    WorkloadEntry(
+      name: "txn-sagas", text: "transactions and sagas that transfer money between accounts",
+      make: { TransactionSagaWorkload(accounts: $0 ?? 6) }, keyspace: .pinned, usesLibrary: true),
+    WorkloadEntry(
+      name: "watch", text: "watch a prefix while its keys are written and deleted",
+      make: { WatchWorkload(tags: $0 ?? 24) }, usesLibrary: true),
+    WorkloadEntry(
+      name: "expiry", text: "read and renew keys and leases that have a time to live",
+      make: { ExpiryWorkload(keys: $0 ?? 20) }, usesLibrary: true),
+    WorkloadEntry(
+      name: "fencing", text: "fenced writes by lock holders that sometimes pause",
+      make: { FencingWorkload(locks: $0 ?? 4) }, usesLibrary: true),
   ]
 
   static func named(_ name: String) -> WorkloadEntry? { all.first { $0.name == name } }

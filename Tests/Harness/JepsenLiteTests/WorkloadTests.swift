@@ -46,7 +46,7 @@ import Testing
       history: history)
   }
 
-  @Test(arguments: WorkloadCatalog.all.map(\.name))
+  @Test(arguments: WorkloadCatalog.all.filter { !$0.usesLibrary }.map(\.name))
   func soundStoresPass(workload: String) async throws {
     let result = try await judge(workload, FakeStore())
     #expect(!result.verdicts.isEmpty)
@@ -54,7 +54,7 @@ import Testing
     #expect(result.history.allSatisfy { $0.outcome != .unknown })
   }
 
-  @Test(arguments: WorkloadCatalog.all.map(\.name))
+  @Test(arguments: WorkloadCatalog.all.filter { !$0.usesLibrary }.map(\.name))
   func unknownOutcomesAreNoViolation(workload: String) async throws {
     let store = FakeStore(unknownPerThousand: 30)
     let result = try await judge(workload, store)
