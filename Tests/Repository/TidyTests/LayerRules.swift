@@ -20,6 +20,7 @@ enum Layers {
     ("KVLog", ["KVBase"]),
     ("KVState", ["KVCommand", "KVLeaderless", "KVSaga"]),
     ("KVClientCore", ["KVLink", "KVPlacement"]),
+    ("KVCoordination", ["KVClientCore"]),
     ("KVNodeContract", ["KVWire", "KVLog", "KVState", "KVRaft"]),
     ("KVAccess", ["KVNodeContract"]),
     ("KVHost", ["KVAccess", "KVLink", "KVGossip", "KVMoves"]),
@@ -42,7 +43,7 @@ enum Layers {
     ("KVRecovery", ["KVDriver", "KVRocks", "KVFiles", "KVBackup"]),
     ("JepsenHistory", ["KVBase", "KVText"]),
     ("KVSimulator", ["KVDriver", "KVClientCore", "KVBackup", "JepsenHistory"]),
-    ("KVClient", ["KVClientCore", "KVLoop", "KVSaga"]),
+    ("KVClient", ["KVCoordination", "KVLoop", "KVSaga"]),
     ("KVClientFoundation", ["KVClient"]),
     ("KVCommandLine", ["KVClient", "KVMoves", "KVText"]),
     ("KVDashboard", ["KVCommandLine"]),
@@ -54,9 +55,10 @@ enum Layers {
     ("JepsenNetwork", ["KVBase", "CEpoll"]),
     ("FaultControl", []),
     ("JepsenFaults", ["KVBase", "FaultControl"]),
+    ("JepsenTransactions", ["JepsenHistory"]),
     ("JepsenReport", ["JepsenHistory"]),
     ("JepsenSupport", ["KVCommandLine", "JepsenHistory"]),
-    ("JepsenCheck", ["JepsenSupport"]),
+    ("JepsenCheck", ["JepsenSupport", "JepsenTransactions"]),
     ("JepsenSimulation", ["JepsenSupport", "KVSimulator"]),
     ("JepsenCluster", ["JepsenSupport", "KVCertificates", "JepsenNetwork", "JepsenFaults"]),
     ("JepsenCrash", ["JepsenCluster"]),
@@ -69,7 +71,7 @@ enum Layers {
   static let cores: Set<String> = [
     "KVCommand", "KVRaft", "KVGossip", "KVPlacement", "KVLeaderless", "KVSaga", "KVLink",
     "KVNodeContract", "KVAccess", "KVHost", "KVCPEngine", "KVAPEngine",
-    "KVMoves", "KVClientCore", "KVNodeCore", "KVProtocol1",
+    "KVMoves", "KVClientCore", "KVCoordination", "KVNodeCore", "KVProtocol1",
   ]
 
   /// Modules that run in simulation beside the cores: no Foundation or C library either, but locks.
@@ -79,7 +81,7 @@ enum Layers {
   static let system: Set<String> = [
     "KVBase", "KVRocks", "KVFiles", "KVLoop", "KVServer", "KVClient", "KVCommandLine", "KVHTTP",
     "JepsenSupport", "JepsenCheck", "JepsenSimulation", "JepsenCluster", "JepsenCrash", "JepsenRun",
-    "JepsenHistory", "JepsenNetwork", "JepsenFaults", "JepsenReport",
+    "JepsenHistory", "JepsenNetwork", "JepsenFaults", "JepsenReport", "JepsenTransactions",
     "kvnode", "kvctl", "kvbench", "jepsen-lite", "KVRecovery", "KVCertificates",
     "KVTracing", "KVTLS",
   ]
