@@ -19,8 +19,20 @@ package enum Refusals {
     Failure(.invalidArgument, .wrongMode, notStarted: true, problem)
   }
 
+  package static func dropped(_ keyspace: KeyspaceID) -> Failure {
+    Failure(
+      .notFound, .unknownKeyspace, notStarted: true, "keyspace \(keyspace.rawValue) was dropped")
+  }
+
   package static func malformed(_ text: String) -> Failure {
     Failure(.invalidArgument, .malformed, notStarted: true, text)
+  }
+
+  /// Returns the error for a group that has yet to follow the cluster map to version 2.
+  package static func versionNotApplied(in group: GroupID) -> Failure {
+    Failure(
+      .unavailable, .starting, notStarted: true,
+      "\(name(of: group)) has not applied cluster version 2 yet; retry")
   }
 
   package static let cancelled = Failure(

@@ -18,22 +18,26 @@ internal import KVWire
 ///   incomplete. Otherwise existing records would be reported as missing.
 ///
 /// Every read counts against the node's read budget until it completes. This type releases the
-/// budget if the read fails; `CPEngine` releases it after the driver has read the state.
+/// budget if the read fails; `OpenReads` releases it after the driver has read the state.
 struct GroupReads: Sendable {
   private var waiting = WaitingReads()
   private let unconfirmedTail: UnconfirmedTail?
+  /// Until this time, a watch may be waiting for the group's changes.
+  private var watchedUntil = Instant.zero
 
   init(unconfirmedTail: UnconfirmedTail?) { self.unconfirmedTail = unconfirmedTail }
 
   var waitsForIndex: Bool { waiting.waitsForIndex }
+  /// Whether a read or a watch waits for entries to be applied.
+  func isUrgent(_ now: Instant) -> Bool { waitsForIndex || now < watchedUntil }
   var all: [PendingRead] { waiting.all }
   var waitingForRound: Int { waiting.ticketCount }
   var nextDeadline: Instant { waiting.nextDeadline }
 
   mutating func request(
     _ command: ReadCommand, _ constraints: ReadConstraints, caller: Caller, _ own: LocalReplica,
-    _ raft: inout RaftCore, applied: LogIndex, now: Instant, _ host: NodeStatus,
-    _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
+    _ raft: inout RaftCore, applied: LogIndex, mayMeetOverdue: Bool = false, now: Instant,
+    _ host: NodeStatus, _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
   ) {
     let bytes = ReadBudget.cost(of: command)
     guard shared.readBudget.reserve(bytes, for: caller.connection) else {
@@ -44,6 +48,7 @@ struct GroupReads: Sendable {
       bytes: bytes)
     switch constraints.level {
     case .linearizable, .quorum:
+      read.checksExpiry = mayMeetOverdue
       if constraints.level == .linearizable, shared.linearizableReads == .lease,
         let index = raft.leaseRead(now: now)
       {
@@ -86,6 +91,21 @@ struct GroupReads: Sendable {
     if applied == .zero, raft.role == .learner { return true }
     guard let unconfirmedTail else { return false }
     return !unconfirmedTail.isReplayed(byIndex: applied, term: raft.term(at: applied) ?? .zero)
+  }
+
+  /// Called for each poll, and on each tick while the group has polls.
+  mutating func watched(now: Instant) { watchedUntil = now + NodeConfiguration.tickInterval * 4 }
+
+  /// A follower that needs a snapshot or installs one is unavailable because of its state's age.
+  func watchStatus(_ raft: borrowing RaftCore, now: Instant) -> WatchedReplica {
+    let limit = raft.settings.electionTimeout * 2
+    let isCurrent = raft.role == .leader || raft.age(now: now).map { $0 <= limit } == true
+    let hasQuorum = raft.timeWithoutQuorum(now: now) <= limit
+    let (applied, isRemoved) = (raft.appliedIndex, raft.isRemoved)
+    let isComplete = !isIncomplete(raft, applied: applied)
+    return WatchedReplica(
+      applied: applied, leader: raft.leader?.node,
+      isAvailable: isCurrent && hasQuorum && isComplete && !isRemoved)
   }
 
   private mutating func waitForRound(
@@ -142,7 +162,7 @@ struct GroupReads: Sendable {
 
   /// Executes the read as soon as the state machine has applied `index`, which may be immediately.
   /// Fails it if a queue is full, or if it would have to wait on a removed replica.
-  private mutating func serve(
+  mutating func serve(
     _ read: PendingRead, _ own: LocalReplica, _ raft: borrowing RaftCore, at index: LogIndex,
     applied: LogIndex, _ host: NodeStatus, _ shared: inout CPSharedState,
     _ outputs: inout NodeOutputs
@@ -162,10 +182,15 @@ struct GroupReads: Sendable {
     let receipt = Receipt(
       served: read.served, node: host.node, group: own.group, term: raft.term,
       index: applied, replicas: read.served == .readIndex ? raft.majority : 1)
+    var repeatable: PendingRead?
+    if read.checksExpiry {
+      repeatable = read
+      repeatable?.command = read.command.detached()
+    }
     let number = shared.reads.begin(
       .init(
         replica: own.handle, caller: read.caller, receipt: receipt, bytes: read.bytes,
-        keyspace: read.command.keyspace))
+        keyspace: read.command.keyspace, repeatable: repeatable))
     outputs.reads.append(
       NodeOutputs.Read(number: number, group: own.group, command: read.command, caller: read.caller)
     )
