@@ -53,7 +53,7 @@ struct ExpiryWorkload: Workload {
     let kept = permanent.withLock { $0 }
     while ContinuousClock.now < deadline {
       let answer = await caller.call { client, options in
-        let scan = client.scan(.prefix(Self.prefix), consistency: .stale, options: options)
+        let scan = client.scan(.prefix(Self.prefix), consistency: .stale(), options: options)
         for try await entry in scan
         where !kept.contains(String(decoding: entry.key, as: UTF8.self)) {
           return CallResult(.mismatch)
