@@ -201,5 +201,16 @@ enum SelfTestCatalogue {
     .lookupsUnbounded: "lookups for entries that wait to be applied ignore their memory limit",
     .batchesUnbounded: "apply batches ignore their size limit",
     .heldReadsUnbounded: "a connection's unanswered cp reads ignore their memory limit",
+    .transactionTorn: "a failed transaction keeps the writes of its earlier operations",
+    .comparisonsIgnored: "a transaction runs its first branch without evaluating its comparisons",
+    .sagaNotToldOfWrite: "a saga's compensation overwrites a transaction's write",
+    .expiryByLogTime: "records expire early when a leader's wall clock jumps ahead",
+    .overdueHiddenLocally: "a read hides an overdue record before its expiry is committed",
+    .oldDeadlineObeyed: "a record expires at a deadline that a later write has replaced",
+    .endedLeaseRenewed: "a lease is renewed after it has ended",
+    .watchSkipsGap: "a watch skips the changes that a node no longer has",
+    .watchRepeatsChange: "a watch delivers the changes at its cursor again",
+    .lockTakenWithoutKey: "a waiter takes a lock although its own key has expired",
+    .fencingTokenIgnored: "a fenced write does not compare its fencing token",
   ]
 }

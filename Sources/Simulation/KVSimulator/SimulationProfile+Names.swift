@@ -5,7 +5,7 @@ extension SimulationProfile {
     "ap-clocks", "ap-periodic", "ap-sagas", "ap-members", "pressure", "succession", "disk-queue",
     "sagas", "restored", "ap-restored", "upgrade", "ap-upgrade", "full", "ap-full", "saga-full",
     "members", "replaced", "saga-members", "aborts", "ap-aborts", "addresses", "backup",
-    "ap-backup", "access", SagaRulesRun.profile,
+    "ap-backup", "access", "transactions", "transactions-members", SagaRulesRun.profile,
   ]
 
   package static func named(_ name: String) -> SimulationProfile? {
@@ -25,6 +25,8 @@ extension SimulationProfile {
     case "backup": sagas.takingBackups(as: name)
     case "ap-backup": ap.takingBackups(as: name)
     case "access": sagas.controllingAccess(as: name)
+    case "transactions": sagas.runningTransactions(as: name)
+    case "transactions-members": sagaMembers.runningTransactions(as: name)
     case "full": cp.fillingDisks(as: name)
     case "ap-full": ap.fillingDisks(as: name)
     case "saga-full": sagas.fillingDisks(as: name)
@@ -75,6 +77,13 @@ extension SimulationProfile {
     return profile
   }
 
+  private func runningTransactions(as name: String) -> SimulationProfile {
+    var profile = self
+    (profile.name, profile.workload.hasTransactions) = (name, true)
+    (profile.workload.clients, profile.workload.sagasOfTwenty) = (2, 2)
+    return profile
+  }
+
   /// Returns a one-line description of the named profile, for `jepsen-lite sim --profiles`.
   package static func text(of name: String) -> String {
     switch name {
@@ -93,6 +102,8 @@ extension SimulationProfile {
     case "backup": "backups are taken during saga transfers, under all faults"
     case "ap-backup": "backups of an ap keyspace are taken, under all faults"
     case "access": "tokens and grants are added and revoked, under all faults"
+    case "transactions": "transactions, expiry, watches and locks beside sagas, under all faults"
+    case "transactions-members": "transactions, watches and locks while nodes join and leave"
     case "full": "disks fill up and get space again"
     case "ap-full": "an ap keyspace; disks fill up and get space again"
     case "saga-full": "sagas run while disks fill up and get space again"

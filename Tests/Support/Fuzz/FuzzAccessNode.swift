@@ -41,6 +41,14 @@ extension FuzzTarget {
     func isGranted(_ keyspace: KeyspaceID, _ key: Bytes) -> Bool {
       keyspace == .default && key.hasPrefix("k")
     }
+    func isGranted(_ keyspace: KeyspaceID, range: KeyRange) -> Bool {
+      isGranted(keyspace, range.from) && range.to ?? "m" <= "l"
+    }
+    func isWithinGrant(_ transaction: Transaction) -> Bool {
+      let (keys, ranges) = transaction.footprint
+      return keys.allSatisfy { isGranted(transaction.keyspace, $0) }
+        && ranges.allSatisfy { isGranted(transaction.keyspace, range: $0) }
+    }
     func mayRead(_ read: ReadCommand) -> Bool {
       // A saga's record must be read before its keys can be checked.
       if read.keyspace == .sagas, case .get = read { return true }
@@ -52,13 +60,21 @@ extension FuzzTarget {
         return keys.allSatisfy { user == "reader" && isGranted(keyspace, $0) }
       case .scan(let scan):
         return user == "reader" && isGranted(scan.keyspace, scan.from) && scan.to ?? "m" <= "l"
+      case .transaction(let transaction): return user == "reader" && isWithinGrant(transaction)
       }
     }
     switch (user, request.body) {
     case ("unknown", _): return false
     case ("root", _), (_, .map), (_, .access(.caller)): return true
     case (_, .read(let read)): return mayRead(read)
+    case ("reader", .watch(let watch)): return isGranted(watch.keyspace, range: watch.range)
     case (_, .mutate(let command, _)):
+      if case .transaction(let transaction) = command.body {
+        let operations = transaction.then + transaction.otherwise
+        let reads = !transaction.comparisons.isEmpty || operations.contains(where: \.isRead)
+        return isWithinGrant(transaction)
+          && (user == "reader" ? transaction.isReadOnly : user == "writer" && !reads)
+      }
       guard case .mutate(let keyspace, let key, let mutation) = command.body else {
         return command.body == .endSession
       }

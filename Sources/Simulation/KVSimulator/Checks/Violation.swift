@@ -96,6 +96,15 @@ package enum Check: String, Sendable, CaseIterable {
   /// Every saga ends completed or compensated. Each of its effects occurs once, and none of its
   /// write intents remain.
   case sagas
+  /// A transaction has the results and the writes of a reference execution at its version, which
+  /// lies between its invocation and its response. No compensation overwrites its writes.
+  case transactions
+  /// Nothing expires before its time to live has passed, and everything expires after healing.
+  case expiry
+  /// A watch delivers every change once and in order, or ends with an error.
+  case watches
+  /// A lock has one holder at a time, its fencing tokens rise, and an outdated token is refused.
+  case locks
   /// The cluster version does not rise while a member holds the upgrade, and rises afterward.
   case upgrade
   /// An accepted cut shows all groups at one instant. Its cp views hold the state of that instant,

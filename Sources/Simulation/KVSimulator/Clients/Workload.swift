@@ -102,6 +102,8 @@ package struct Workload: Sendable {
   package var deletesOfTwenty: UInt64 = 3
   /// How many out of every twenty operations are saga operations (`PlannedOperation.isSaga`).
   package var sagasOfTwenty: UInt64 = 0
+  /// Whether further clients use transactions, expiry, watches and locks (`TransactionRunner`).
+  package var hasTransactions = false
   /// The timeout of most saga steps.
   var longStepMilliseconds: UInt32 = 5_000
   /// Sagas to run in order instead of the random workload. Each is retried until it has started.
