@@ -15,6 +15,7 @@ struct SimulationSummary: Sendable {
   private var abortsMoves = false
   private var takesBackups = false
   private var controlsAccess = false
+  private var hasTransactions = false
 
   init() {}
 
@@ -42,6 +43,7 @@ struct SimulationSummary: Sendable {
     changesMembers = SimulationProfile.named(report.profile)?.changesMembers ?? false
     takesBackups = SimulationProfile.named(report.profile)?.takesBackups ?? false
     controlsAccess = SimulationProfile.named(report.profile)?.controlsAccess ?? false
+    hasTransactions = SimulationProfile.named(report.profile)?.workload.hasTransactions ?? false
     runs += 1
     if !report.violations.isEmpty { violated.append(report.seed) }
     if !report.undecided.isEmpty { undecided.append(report.seed) }
@@ -88,6 +90,7 @@ struct SimulationSummary: Sendable {
     if controlsAccess, min(access.changes, access.denials, access.reusedClientIDs) < UInt64(runs) {
       found.append("access control was hardly tested in \(runs) runs: \(accessText)")
     }
+    found += untestedFeatures
     if kinds.contains(.saga), counts.sagas["completed", default: 0] == 0 {
       found.append("no saga was completed")
     }
@@ -119,6 +122,11 @@ struct SimulationSummary: Sendable {
     return found
   }
 
+  private var untestedFeatures: [String] {
+    TransactionFeature.allCases.filter { hasTransactions && counts.transactions[$0] ?? 0 == 0 }
+      .map { "\($0.rawValue) are untested: none occurred in \(runs) runs" }
+  }
+
   private var accessText: String {
     "\(counts.access.changes) changes, \(counts.access.denials) denials, "
       + "\(counts.access.reusedClientIDs) requests with another credential's client ID"
@@ -141,6 +149,12 @@ struct SimulationSummary: Sendable {
           + "\(counts.abandonedCuts) abandoned")
     }
     if controlsAccess { lines.append("access: \(accessText)") }
+    if hasTransactions {
+      let features = TransactionFeature.allCases.map {
+        "\($0.rawValue) \(counts.transactions[$0] ?? 0)"
+      }
+      lines.append("transactions: " + features.joined(separator: ", "))
+    }
     // A profile without clients has no nodes either, so the remaining lines do not apply.
     guard !kinds.isEmpty else { return lines }
     lines += [

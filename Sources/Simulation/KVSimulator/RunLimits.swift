@@ -13,6 +13,7 @@ struct RunLimits {
   private(set) var raft = RaftSettings()
   private(set) var hintKeepBytes: Int
   private(set) var backlogBytes: Int
+  private(set) var watchHistoryBytes = 1 << 20
   private(set) var draws: LimitDraws
   /// Whether the run checks the memory bounds after every event loop iteration.
   private(set) var checksMemory = false
@@ -32,6 +33,9 @@ struct RunLimits {
     drawDriverLimits()
     drawMemoryBounds()
     if profile.workload.hasSagas { drawSagaLimits() }
+    if profile.workload.hasTransactions {
+      draws.lower("watchHistoryBytes", &watchHistoryBytes, to: 1024...16384)
+    }
     if profile.apSettings != nil { drawAPLimits() }
   }
 

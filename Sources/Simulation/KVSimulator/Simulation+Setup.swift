@@ -80,6 +80,7 @@ extension Simulation {
     configuration.memory = limits.memory
     configuration.raft = limits.raft
     configuration.hintKeepBytes = limits.hintKeepBytes
+    configuration.watchHistoryBytes = limits.watchHistoryBytes
     configuration.backlogBytes = limits.backlogBytes
   }
 
@@ -103,14 +104,17 @@ extension Simulation {
     return settings
   }
 
-  /// Returns the client of the `BackupOperator`. Its index follows those of the workload's clients.
-  static func makeBackupClient(
-    _ profile: SimulationProfile, _ random: inout SeededRandom
+  /// Returns a client of the `BackupOperator` or the `TransactionRunner`. Its index follows those
+  /// of the workload's clients.
+  static func makeExtraClient(
+    _ number: Int, _ profile: SimulationProfile, _ random: inout SeededRandom
   ) -> SimulatedClient {
-    let index = profile.workload.clients
+    let index = profile.workload.clients + number
+    var settings = clientSettings(profile)
+    if number == 1 { settings.attemptTimeout = .milliseconds(120) }
     return SimulatedClient(
       index: index, endpoint: profile.nodes + index, pinnedNode: nil, lanes: profile.workload.lanes,
-      groups: profile.groups, settings: clientSettings(profile), clockAhead: 0,
+      groups: profile.groups, settings: settings, clockAhead: 0,
       random: random.fork())
   }
 

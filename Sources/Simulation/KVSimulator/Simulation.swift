@@ -14,6 +14,7 @@ import KVWire
 /// | `World` | time, event queue, network, checks and their violations | – |
 /// | `SimulatedNode` | a node's core, event loop, log, state, crashes and restarts | `World` |
 /// | `ClientRunner` | runs the clients and checks their responses | `World` |
+/// | `TransactionRunner` | runs the clients of transactions, watches and locks | `World`, nodes |
 /// | `FaultInjector` | executes the fault plan | `World`, nodes |
 /// | `MemberOperator`, `AddressOperator` | membership and address changes | `World`, nodes |
 /// | `UpgradeOperator` | releases upgrade holds | `World`, nodes |
@@ -37,6 +38,7 @@ package final class Simulation {
   private var backups: BackupOperator?
   private var access: AccessOperator?
   private var guests: GuestClient?
+  private var transactions: TransactionRunner?
   /// When a node last lost power during a log write. That can be long after the fault has ended,
   /// because the power loss waits for the node's next write.
   private var lastPowerLoss: UInt64 = 0
@@ -58,7 +60,8 @@ package final class Simulation {
     let muting = LeaderMuting(nodes: profile.nodes, random: faultRandom.fork())
     let transports = Transports(
       nodes: profile.nodes,
-      clients: profile.workload.clients + (profile.takesBackups || profile.controlsAccess ? 1 : 0),
+      clients: profile.workload.clients + (profile.takesBackups || profile.controlsAccess ? 1 : 0)
+        + (profile.workload.hasTransactions ? TransactionRunner.clients : 0),
       latenessNanoseconds: profile.latenessNanoseconds, random: random.fork())
     world = World(options, transports: transports, muting: muting)
     nodes = try Self.makeNodes(world, &random)
@@ -67,11 +70,15 @@ package final class Simulation {
       nodes, options)
     if profile.changesAddresses { addresses = try AddressOperator(nodes, options) }
     if profile.takesBackups {
-      backups = BackupOperator(Self.makeBackupClient(profile, &random), nodes: nodes)
+      backups = BackupOperator(Self.makeExtraClient(0, profile, &random), nodes: nodes)
     }
     if profile.controlsAccess {
       access = AccessOperator(nodes: nodes, random: random.fork())
       guests = GuestClient(index: profile.workload.clients, random: random.fork())
+    }
+    if profile.workload.hasTransactions {
+      let clients = (0..<TransactionRunner.clients).map { Self.makeExtraClient($0, profile, &random) }
+      transactions = TransactionRunner(clients, nodes: nodes)
     }
     faults = FaultInjector(plan, nodes: nodes, random: faultRandom)
   }
@@ -95,6 +102,7 @@ package final class Simulation {
       world.schedule(.accessOperatorStep, at: 0)
       world.schedule(.guestStep, at: 0)
     }
+    if transactions != nil { world.schedule(.transactionSetup, at: 0) }
     if let (node, time) = world.options.powerLoss {
       runUntil(time)
       nodes[node].stop(losesPower: true)
@@ -132,6 +140,7 @@ package final class Simulation {
     var deadline = limit
     while !world.isOver, world.time < deadline,
       !recovery.isComplete(clients, world) || !isMembershipStable || !isUpgraded
+        || transactions?.unfinished(world).isEmpty == false
     {
       let before = world.time
       clients.retryUnclearSaga(world)
@@ -155,6 +164,7 @@ package final class Simulation {
         "replica moves or joins are still incomplete after all faults were healed: "
           + members.pendingChanges)
     }
+    for (check, what) in transactions?.unfinished(world) ?? [] { world.violate(check, what) }
     if !isUpgraded { world.violate(.upgrade, "the cluster version did not rise on every node") }
     return world.time
   }
@@ -183,6 +193,8 @@ package final class Simulation {
     case .drainCheck(let life, let giveUpAt):
       running(life)?.stopWhenDrained(giveUpAt: giveUpAt)
     case .clientWake(let index) where index == backups?.client.index: backups?.wake(world)
+    case .clientWake(let index) where transactions?.owns(index) == true:
+      transactions?.wake(client: index, world)
     case .clientWake(let index): clients.wake(index, world)
     case .clientNextOperation(let index, let lane):
       clients.startNextOperation(index, lane: lane, world)
@@ -196,6 +208,8 @@ package final class Simulation {
     case .backupOperatorStep: backups?.act(world)
     case .accessOperatorStep: access?.act(world)
     case .guestStep: guests?.act(world)
+    case .transactionSetup: transactions?.setUp(world)
+    case .threadWake(let thread): transactions?.wake(thread: thread, world)
     case .datagram(let node, let payload): receive(.node(node, .datagram(payload)))
     case .flap(let index, let isBlocked): faults.flap(index, isBlocked: isBlocked, world)
     }
@@ -208,6 +222,8 @@ package final class Simulation {
       backups?.receive(arrival, world)
     case .client(let index, let arrival) where index == guests?.index:
       guests?.receive(arrival, world)
+    case .client(let index, let arrival) where transactions?.owns(index) == true:
+      transactions?.receive(arrival, at: index, world)
     case .client(let index, let arrival): clients.receive(arrival, at: index, world)
     case .node(let index, .closed(let connection, let isRefused, _)):
       nodes[index].enqueue(.core(.closed(connection, isRefused: isRefused)))
@@ -256,6 +272,7 @@ package final class Simulation {
     counts.framesWithoutConnection = world.transports.framesWithoutConnection
     for node in nodes { counts.disk.add(node.machine.disk.counts) }
     counts.access = observer.access.counts
+    counts.transactions = observer.transactions.counts
     counts.elections = observer.raft.elections
     counts.entriesChecked = observer.raft.entriesChecked
     counts.readsChecked = observer.effects.readsChecked

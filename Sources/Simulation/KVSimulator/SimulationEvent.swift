@@ -27,6 +27,8 @@ enum SimulationEvent {
   case backupOperatorStep
   case accessOperatorStep
   case guestStep
+  case transactionSetup
+  case threadWake(Int)
   case datagram(to: Int, Bytes)
   case flap(fault: Int, isBlocked: Bool)
 }

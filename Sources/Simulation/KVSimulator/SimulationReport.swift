@@ -54,6 +54,7 @@ package struct SimulationCounts: Hashable, Sendable {
   package var network = NetworkCounts()
   package var disk = DiskCounts()
   package var access = AccessCounts()
+  package var transactions: [TransactionFeature: Int] = [:]
 
   package init() {}
 }
@@ -116,6 +117,7 @@ extension SimulationCounts {
       kinds[kind].succeeded += other.kinds[kind].succeeded
     }
     sagas.merge(other.sagas) { $0 + $1 }
+    transactions.merge(other.transactions) { $0 + $1 }
     boundsReached.formUnion(other.boundsReached)
     network.add(other.network)
     disk.add(other.disk)

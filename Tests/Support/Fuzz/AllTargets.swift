@@ -45,5 +45,5 @@ extension FuzzTarget {
           var reader = ByteReader(bytes)
           return (try? GroupConfiguration(from: &reader)) != nil
         }),
-    ] + messages + stored + sagas + [gossip] + protocol1 + access + [accessNode]
+    ] + messages + stored + sagas + [gossip] + protocol1 + access + [accessNode, appliedTransaction]
 }

@@ -107,7 +107,12 @@ extension FuzzTarget {
     Request(.read(.get(keyspace: .default, key: "key")), after: LogIndex(5)),
     Request(.read(.multiGet(keyspace: .default, keys: ["a", "b"])), maximumAge: .seconds(2)),
     Request(.read(.scan(scan)), group: GroupID(2)), Request(.map), Request(.status),
-    Request(.health),
+    Request(.health), Request(.read(.transaction(transactionSamples()[0]))),
+    Request(
+      .watch(
+        WatchRequest(
+          keyspace: .default, range: KeyRange(prefix: "k"),
+          cursors: [0, 1].map { .init(PartitionID($0), after: LogIndex(1)) }, waitMilliseconds: 9))),
     Request(.compact(id: 9)),
     Request(.restore(.entry(RestoreEntry(Epoch(2), .rows("page")))), group: GroupID(1)),
     Request(.verify, after: LogIndex(7), group: GroupID(1)),
@@ -132,11 +137,18 @@ extension FuzzTarget {
     peers: [.init(node: NodeID(2), link: .connected, sinceMilliseconds: 9)])
   let view = ClusterView(
     map: mapSamples()[1], leaders: [NodeID(1), NodeID(1), NodeID(0)])
+  let changes = Change.Kind.allCases.map {
+    Change($0, index: LogIndex(4), version: LogIndex(4), keyspace: .default, key: "k", value: "v")
+  }
   return resultSamples().map { .applied($0, receipt) } + [
     .read(.record(record), receipt), .read(.record(nil), receipt),
     .read(.records([record, nil]), receipt),
     .read(.page([ScannedRecord(key: "key", record: record)], more: true), receipt),
     .map(view), .status(report),
+    .watch([
+      WatchProgress(PartitionID(0), .ok, through: LogIndex(4), leader: NodeID(1), changes: changes),
+      WatchProgress(PartitionID(1), .tooOld, through: LogIndex(2)),
+    ]),
     .backup(.replicas(epochs: [Epoch(3), nil])),
     .backup(.page(state: "state", rows: "rows", next: KeyName(.default, "k"))),
     .compaction(CompactionReport(id: 9, hasEnded: true, bytesBefore: 3, problem: "no space")),

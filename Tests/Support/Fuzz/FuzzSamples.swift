@@ -76,7 +76,9 @@ let sampleKeyspace = KeyspaceDescriptor(id: KeyspaceID(5), name: "carts", mode: 
     .endSession,
     .meta(.createKeyspace(name: "carts", mode: .ap)), .meta(.dropKeyspace(name: "carts")),
     .meta(.registerMember(sampleMember)), .meta(.bootstrap(mapSamples()[1])),
+    .meta(.createPinnedKeyspace(name: "locks")), .expireDue, .expire(.default, keys: ["a", "b"]),
   ]
+  bodies += transactionSamples().map { .transaction($0) }
   return bodies.map { Command(session: sampleSession, body: $0) }
 }
 
@@ -89,7 +91,7 @@ let sampleKeyspace = KeyspaceDescriptor(id: KeyspaceID(5), name: "carts", mode: 
     .tooManyUnacknowledged, .done, .keyspace(sampleKeyspace), .keyspaceExists(sampleKeyspace),
     .noSuchKeyspace, .tooManyKeyspaces, .invalidName, .directoryIDConflict(recorded: 6),
     .appended(length: 12, version: LogIndex(9)), .valueTooLong(current: 12),
-  ]
+  ] + transactionResultSamples()
 }
 
 @Sendable func mapSamples() -> [ClusterMap] {
@@ -98,7 +100,10 @@ let sampleKeyspace = KeyspaceDescriptor(id: KeyspaceID(5), name: "carts", mode: 
     forming: 77, members: [sampleMember], replicaSets: [set, set, set], defaultMode: .cp)
   full.keyspaces.append(sampleKeyspace)
   full.dropped = [KeyspaceID(2), KeyspaceID(3)]
-  return [.empty, full]
+  var pinned = full
+  pinned.keyspaces.append(KeyspaceDescriptor(id: KeyspaceID(6), name: "locks", mode: .cp))
+  pinned.keyspaces[pinned.keyspaces.count - 1].pinnedPartition = PartitionID(1)
+  return [.empty, full, pinned]
 }
 
 @Sendable func entrySamples() -> [LogEntry] {

@@ -2,7 +2,7 @@ package import KVBase
 package import KVCommand
 
 /// A model of the committed log's effect on each key, and of which client mutations took effect.
-/// Writes by sagas are not modeled.
+/// The keys of sagas and transactions are not modeled.
 ///
 /// The first replica to apply an entry updates the model. Client responses are checked against it.
 package struct EffectChecks: Sendable {
@@ -102,7 +102,7 @@ package struct EffectChecks: Sendable {
       }
       effective[mutation] = (group.rawValue, index)
     }
-    guard !key.hasPrefix(Bytes(SagaProbe.prefix)) else { return }
+    guard SagaChecks.isOrdinaryKey(keyspace, key) else { return }
     let recordKey = GroupKey(group: group.rawValue, keyspace: keyspace.rawValue, key: key)
     let before = versions[recordKey]?.last.flatMap { last in
       last.value.map { Record(version: LogIndex(last.index), value: $0) }

@@ -25,6 +25,8 @@ struct Observer {
   var ap: APChecks
   var apLogs: APLogChecks
   var access: AccessChecks
+  var transactions: TransactionChecks
+  var locks = LockChecks()
 
   init(_ options: SimulationOptions) {
     trace = Trace(keepsText: options.keepsTrace)
@@ -36,6 +38,7 @@ struct Observer {
     apLogs = APLogChecks(
       nodes: options.profile.nodes, partitions: options.profile.partitions)
     access = AccessChecks(nodes: options.profile.nodes)
+    transactions = TransactionChecks(options.profile)
     jointQuorums = JointQuorumChecks(nodes: options.profile.nodes)
     effects = EffectChecks(groups: options.profile.groups)
     elapsed = ElapsedTimeChecks(
@@ -68,6 +71,7 @@ struct Observer {
     if effects.hasFound {
       for (check, what) in effects.removeFindings() { violate(check, what, at: time) }
     }
+    for (check, what) in transactions.removeFindings() { violate(check, what, at: time) }
     if states.hasFound {
       for (check, what) in states.removeFindings() { violate(check, what, at: time) }
     }

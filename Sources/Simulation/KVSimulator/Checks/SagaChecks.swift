@@ -21,9 +21,9 @@ struct SagaChecks {
   private(set) var records: [String: String] = [:]
 
   /// Whether this key is written by ordinary clients rather than by sagas. Saga keys either have
-  /// the account prefix or, in the example sagas, contain a slash.
+  /// the account prefix or, in the example sagas, contain a slash, as `TransactionKeys` do.
   static func isOrdinaryKey(_ keyspace: KeyspaceID, _ key: Bytes) -> Bool {
-    keyspace < .sagas && !key.hasPrefix(Bytes(Workload.accountPrefix))
+    !keyspace.isInternal && !key.hasPrefix(Bytes(Workload.accountPrefix))
       && !key.array.contains(UInt8(ascii: "/"))
   }
 
@@ -42,7 +42,7 @@ struct SagaChecks {
         }
       } else if keyspace < .sagas, key.hasPrefix(Bytes(Workload.accountPrefix)) {
         balances[key] = DecimalText.parse(record.value) ?? .min
-      } else if keyspace < .sagas, !Self.isOrdinaryKey(keyspace, key) {
+      } else if !keyspace.isInternal, !Self.isOrdinaryKey(keyspace, key) {
         records[key.text ?? "\(key)"] = record.value.text
       }
     }

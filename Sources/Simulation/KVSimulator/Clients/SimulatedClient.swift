@@ -151,10 +151,12 @@ final class SimulatedClient {
 
   /// Starts a call that belongs to no lane.
   func call(_ operation: ClientOperation, timeout: TimeAmount, _ world: World) -> CallID {
+    call(operation, options: CallOptions(timeout: timeout), world)
+  }
+
+  func call(_ operation: ClientOperation, options: CallOptions, _ world: World) -> CallID {
     lastCall += 1
-    core.call(
-      CallID(lastCall), operation, options: CallOptions(timeout: timeout), now: now(world.time),
-      into: &outputs)
+    core.call(CallID(lastCall), operation, options: options, now: now(world.time), into: &outputs)
     return CallID(lastCall)
   }
 

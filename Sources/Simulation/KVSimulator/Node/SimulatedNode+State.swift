@@ -44,6 +44,9 @@ extension SimulatedNode {
   ) throws(StorageError) {
     guard let snapshot = try state.machines.stateSnapshot(of: group) else { return }
     world.observer.states.compare(snapshot, group, "\(id)", world.observer.effects)
+    if world.options.profile.workload.hasTransactions {
+      world.observer.transactions.compare(snapshot, group, on: id)
+    }
     if isRead {
       world.observer.states.compare(
         snapshot, stored: try state.machines.storedSnapshot(of: group), group, "\(id)")

@@ -226,6 +226,10 @@ extension SimulatedNode {
         world.observer.effects.applied(
           request.entries[at], result.results[at], group: request.group)
       }
+      if world.options.profile.workload.hasTransactions {
+        world.observer.transactions.applied(
+          request.entries, result, first: firstApplied, by: id, time: world.time)
+      }
       AccessMonitor(self)?.didApply(firstApplied.map { request.entries[$0] }, result)
       world.record(
         5, UInt64(index) << 32 | UInt64(request.group.rawValue), result.digest,

@@ -1,0 +1,196 @@
+import KVBase
+import KVCommand
+import KVSaga
+
+/// The changes of one partition by log index, and the states that follow from them.
+///
+/// The first replica to apply an entry extends the ledger. The changes that it reports must be
+/// those of a reference execution. Only the state machine decides when it removes an overdue record
+/// and whether a saga's step runs, so the ledger checks these changes and then adopts them.
+struct PartitionLedger {
+  typealias Finding = (check: Check, what: String)
+
+  private struct Attempt: Hashable {
+    var client: ClientID
+    var sequence: UInt64
+  }
+
+  private struct Step: Hashable {
+    var run: SagaRun
+    var number: Int
+  }
+
+  private(set) var changes: [Change] = []
+  private(set) var state = ReferenceState()
+  /// The state and the elapsed time after each entry, starting with index 0.
+  private var history = [(state: ReferenceState(), elapsed: UInt64(0))]
+  /// The latest result of each client command, which a retry may return again.
+  private var results: [Attempt: CommandResult] = [:]
+  /// The entry at which each saga step changed its key.
+  private var steps: [Step: LogIndex] = [:]
+  /// The last entry at which a client changed each key.
+  private var clientWrites: [KeyName: LogIndex] = [:]
+  /// The number of compensations that have changed a key.
+  private(set) var compensations = 0
+  var findings: [Finding] = []
+
+  var lastIndex: LogIndex { LogIndex(UInt64(history.count - 1)) }
+
+  /// Returns `nil` if no replica has applied the entry.
+  subscript(index: LogIndex) -> (state: ReferenceState, elapsed: UInt64)? {
+    index.rawValue < UInt64(history.count) ? history[Int(index.rawValue)] : nil
+  }
+
+  func changes(after: LogIndex, through: LogIndex) -> ArraySlice<Change> {
+    let end = changes.lastIndex { $0.index <= through }.map { $0 + 1 } ?? 0
+    return changes[(changes[..<end].lastIndex { $0.index <= after }.map { $0 + 1 } ?? 0)..<end]
+  }
+
+  /// Adds the next entry. Returns its transaction if one of its branches has run in this entry.
+  mutating func append(
+    _ entry: LogEntry, _ result: CommandResult, _ observed: [Change], elapsed: UInt64
+  ) -> Transaction? {
+    let moment = ReferenceState.Moment(version: entry.index, elapsed: elapsed)
+    let before = state.withoutOverdue(at: elapsed)
+    var (after, executed) = (before, Transaction?.none)
+    let command = entry.kind == .command ? try? Command(decoding: entry.payload) : nil
+    switch command?.body {
+    case .transaction(let transaction) where runs(command, result):
+      if !transaction.footprint.keys.contains(where: TransactionKeys.isUnmodeled) {
+        compare(result, after.run(transaction, at: moment), of: transaction, at: entry.index)
+      }
+      if case .transaction = result { executed = transaction }
+    case .mutate(let keyspace, let key, let mutation)
+    where TransactionKeys.isModeled(keyspace, key) && runs(command, result):
+      let transaction = Transaction(keyspace: keyspace, then: [.mutate(key, mutation, .standard)])
+      let expected = after.run(transaction, at: moment)
+      compare(result, Self.onlyResult(of: expected), of: transaction, at: entry.index)
+    case .saga(let encoded):
+      for change in observed where change.kind != .expire {
+        check(change, ofSaga: try? SagaEntry(decoding: encoded))
+        Self.adopt(change, in: &after)
+      }
+    default: break
+    }
+    for change in observed where TransactionKeys.isUnmodeled(change.key) {
+      Self.adopt(change, in: &after)
+    }
+    if case .saga? = command?.body {
+    } else {
+      for change in observed { clientWrites[KeyName(change.keyspace, change.key)] = entry.index }
+    }
+    reconcile(observed, before: before, after: after, at: entry.index)
+    changes += observed
+    history.append((state, elapsed))
+    return executed
+  }
+
+  /// Whether the entry executes its command. It does not if it is a retry that the client session
+  /// answers, or if the session, a saga or the cluster version prevents it.
+  private mutating func runs(_ command: Command?, _ result: CommandResult) -> Bool {
+    guard let session = command?.session else { return false }
+    if [.sessionRefused, .misuse].contains(result.conclusion) { return false }
+    let attempt = Attempt(client: session.client, sequence: session.sequence)
+    if let earlier = results[attempt] {
+      if Self.isRepetition(result, of: earlier) { return false }
+      if case .effective = earlier.conclusion {
+        findings.append((.transactions, "a retry returned \(result) instead of \(earlier)"))
+      }
+    }
+    results[attempt] = result
+    switch result {
+    case .locked, .transactionFailed(_, _, .locked), .transactionRefused(.oldVersion),
+      .transactionRefused(.usedBySaga):
+      return false
+    default: return true
+    }
+  }
+
+  /// Whether the results are equal, except that `result` may lack the results of the operations.
+  static func isRepetition(_ result: CommandResult, of original: CommandResult) -> Bool {
+    guard result != original, case .transaction(var reduced) = original else {
+      return result == original
+    }
+    reduced.results = nil
+    return result == .transaction(reduced)
+  }
+
+  private static func onlyResult(of result: CommandResult) -> CommandResult {
+    if case .transactionFailed(_, _, let inner) = result { return inner }
+    guard case .transaction(let outer) = result, case .mutated(let inner)? = outer.results?.first
+    else { return result }
+    return inner
+  }
+
+  private mutating func compare(
+    _ result: CommandResult, _ expected: CommandResult, of transaction: Transaction,
+    at index: LogIndex
+  ) {
+    guard result != expected else { return }
+    findings.append(
+      (.transactions, "entry \(index) returned \(result) instead of \(expected): \(transaction)"))
+  }
+
+  private static func adopt(_ change: Change, in state: inout ReferenceState) {
+    state.records[KeyName(change.keyspace, change.key)] =
+      change.kind == .put ? Record(version: change.version, value: change.value) : nil
+  }
+
+  /// Checks a visible change that a saga has made. After a client has changed the key, a
+  /// compensation may only subtract the step's own addition.
+  private mutating func check(_ change: Change, ofSaga entry: SagaEntry?) {
+    guard case .message(let message, _)? = entry, !TransactionKeys.isUnmodeled(change.key) else {
+      return
+    }
+    let (name, mutation) = (KeyName(change.keyspace, change.key), message.operation.mutation)
+    let step = Step(run: message.run, number: message.number)
+    if message.body == .compensate { compensations += 1 }
+    var allowed: KeyMutation?
+    switch message.body {
+    case .step: (steps[step], allowed) = (change.index, mutation)
+    case .compensate where clientWrites[name] ?? .zero > steps[step] ?? change.index:
+      if case .add(let add) = mutation { allowed = .add(delta: 0 - add.delta) }
+    default: return
+    }
+    switch allowed?.effect(on: state.records[name], at: change.index).change {
+    case .put(let value)? where value == change.value: break
+    case .delete? where change.kind == .delete: break
+    default:
+      let old = state.records[name].map { "\($0.value) at version \($0.version)" } ?? "nothing"
+      findings.append(
+        (.transactions, "\(message.body) of saga \(message.saga) overwrote \(old) with \(change)"))
+    }
+  }
+
+  /// Checks the observed changes against the reference execution, which led from `before` to
+  /// `after`, and advances the state. Overdue records stay until a change removes them.
+  private mutating func reconcile(
+    _ observed: [Change], before: ReferenceState, after: ReferenceState, at index: LogIndex
+  ) {
+    var next = after
+    let byKey = Dictionary(grouping: observed) { KeyName($0.keyspace, $0.key) }
+    for name in Set(state.records.keys).union(after.records.keys).union(byKey.keys).sorted() {
+      let (change, record) = (byKey[name]?.first, after.records[name])
+      let isValid: Bool
+      if let record {
+        isValid =
+          record.version == index
+          ? change?.kind == .put && change?.value == record.value && change?.version == index
+          : change == nil
+      } else if before.records[name] != nil {
+        isValid = change?.kind == .delete || TransactionKeys.isUnmodeled(name.key)
+      } else {
+        isValid = state.records[name] != nil && change?.kind != .put
+        if change == nil { next.records[name] = state.records[name] }
+      }
+      guard !isValid || byKey[name]?.count ?? 0 > 1 else { continue }
+      findings.append(
+        (
+          change?.kind == .expire ? .expiry : .transactions,
+          "entry \(index) has the changes \(byKey[name] ?? []) of key \(name.key), but the key "
+            + "should go from \(state.records[name] as Any) to \(record as Any)"
+        ))
+    }
+    state = next
+  }
+}

@@ -1,0 +1,197 @@
+import KVBase
+import KVCommand
+import KVState
+
+/// The features that a run with transactions must exercise to be a valid test.
+package enum TransactionFeature: String, Sendable, CaseIterable {
+  case firstBranch = "first branches"
+  case secondBranch = "second branches"
+  case failed = "failed transactions"
+  case read = "reads"
+  case compensation = "compensations"
+  case expiry = "expired records"
+  case watchEvent = "watch events"
+  case listing = "initial listings"
+  case resumption = "resumed watches"
+  case lock = "locks"
+  case fenced = "refused fenced writes"
+}
+
+/// Checks replicas and client responses against one `PartitionLedger` for each partition.
+struct TransactionChecks {
+  private(set) var ledgers: [PartitionLedger]
+  private let clockBoundPartsPerMillion: UInt64
+  /// For each transaction, the true time of its first invocation, and the number of its calls that
+  /// may still take effect. Equal transactions share an element.
+  private var calls: [Transaction: (start: UInt64, open: Int)] = [:]
+  /// The writing transactions that have run, by group and version.
+  private var executed: [[LogIndex: (Transaction, CommandResult)]]
+  /// For each group, the true time before which its elapsed time must not reach a deadline.
+  private var earliest: [[UInt64: UInt64]]
+  /// Whether each group's newest state has a deadline, according to the state machine.
+  private var hasDeadline: [Bool]
+  private(set) var counts: [TransactionFeature: Int] = [:]
+  private var findings: [PartitionLedger.Finding] = []
+
+  init(_ profile: SimulationProfile) {
+    ledgers = Array(repeating: PartitionLedger(), count: profile.groups)
+    executed = Array(repeating: [:], count: profile.groups)
+    earliest = Array(repeating: [:], count: profile.groups)
+    hasDeadline = Array(repeating: false, count: profile.groups)
+    clockBoundPartsPerMillion = UInt64(profile.clockBoundPartsPerMillion)
+  }
+
+  mutating func removeFindings() -> [PartitionLedger.Finding] {
+    defer { findings = [] }
+    return findings
+  }
+
+  mutating func count(_ feature: TransactionFeature, _ number: Int = 1) {
+    counts[feature, default: 0] += number
+  }
+
+  /// The groups in which a record or a lease has not expired yet.
+  var groupsWithDeadlines: [Int] {
+    ledgers.indices.filter { group in
+      let state = ledgers[group].state
+      return hasDeadline[group] || state.records.values.contains { $0.deadline + $0.lease != 0 }
+    }
+  }
+
+  // MARK: Replicas
+
+  /// `first` has the positions of the entries that no replica had applied before.
+  mutating func applied(
+    _ entries: [LogEntry], _ result: ApplyResult, first: Range<Int>, by node: NodeID, time: UInt64
+  ) {
+    guard let start = entries.first?.index else { return }
+    let group = Int(result.group.rawValue)
+    let observed = result.changes.filter { TransactionKeys.covers($0.keyspace, $0.key) }
+    for at in first {
+      let (entry, outcome) = (entries[at], result.results[at])
+      let later = entries[(at + 1)...].reduce(0) { $0 + UInt64($1.elapsedDelta) }
+      let elapsed = result.elapsedMilliseconds - later
+      let changes = observed.filter { $0.index == entry.index }
+      let (deadlines, compensations) = (ledgers[group].state.deadlines, ledgers[group].compensations)
+      if let transaction = ledgers[group].append(entry, outcome, changes, elapsed: elapsed) {
+        executed[group][entry.index] = (transaction, outcome)
+        close(transaction)
+        for deadline in ledgers[group].state.deadlines.subtracting(deadlines) {
+          let shortest = (deadline - elapsed - 1) * (1_000_000 - clockBoundPartsPerMillion)
+          earliest[group][deadline] = (calls[transaction]?.start ?? 0) + shortest
+        }
+      }
+      checkDeadlines(group, elapsed: elapsed, time: time)
+      count(.expiry, changes.count { $0.kind == .expire })
+      hasDeadline[group] = result.nextDeadline != nil
+      count(.compensation, ledgers[group].compensations - compensations)
+    }
+    findings += ledgers[group].findings.map { ($0.check, "\(result.group): \($0.what)") }
+    ledgers[group].findings = []
+    let expected = ledgers[group].changes(after: start.previous, through: result.index)
+    guard !expected.elementsEqual(observed) else { return }
+    findings.append(
+      (
+        .stateMachineSafety,
+        "\(node) reports the changes \(observed) for entries \(start) to \(result.index) of "
+          + "\(result.group), but the ledger has \(Array(expected))"
+      ))
+  }
+
+  private mutating func checkDeadlines(_ group: Int, elapsed: UInt64, time: UInt64) {
+    for deadline in earliest[group].keys.filter({ $0 <= elapsed }).sorted() {
+      guard let limit = earliest[group].removeValue(forKey: deadline), time < limit else {
+        continue
+      }
+      findings.append(
+        (.expiry, "deadline \(deadline) of g\(group) passed \(limit - time) ns too early"))
+    }
+  }
+
+  /// Compares a replica's stored records with the ledger.
+  mutating func compare(_ snapshot: StateSnapshot, _ group: GroupID, on node: NodeID) {
+    var stored: [KeyName: Record] = [:]
+    for (keyspace, key, record) in (try? snapshot.records()) ?? []
+    where TransactionKeys.covers(keyspace, key) {
+      stored[KeyName(keyspace, key)] =
+        TransactionKeys.isUnmodeled(key)
+        ? Record(version: record.version, value: record.value) : record
+    }
+    let expected = ledgers[Int(group.rawValue)][snapshot.index]?.state.records ?? [:]
+    let different = Set(stored.keys).union(expected.keys).filter { stored[$0] != expected[$0] }
+    guard let name = different.min() else { return }
+    findings.append(
+      (
+        .transactions,
+        "\(node) stores \(stored[name] as Any) for key \(name.key) at entry \(snapshot.index) of "
+          + "\(group), but the ledger has \(expected[name] as Any)"
+      ))
+  }
+
+  // MARK: Clients
+
+  mutating func invoked(_ transaction: Transaction, at time: UInt64) {
+    if !transaction.isReadOnly { calls[transaction, default: (time, 0)].open += 1 }
+  }
+
+  /// Counts a call that has taken effect, or whose client has learned that it never will.
+  mutating func close(_ transaction: Transaction) {
+    guard !transaction.isReadOnly else { return }
+    calls[transaction, default: (0, 0)].open -= 1
+    guard calls[transaction]?.open == -1 else { return }
+    findings.append(
+      (.transactions, "a transaction ran twice, or although it had failed: \(transaction)"))
+  }
+
+  /// Checks a client's result. `floor` is the group's highest index that was acknowledged before
+  /// the invocation.
+  mutating func responded(
+    _ result: CommandResult, to transaction: Transaction, in group: GroupID, floor: UInt64
+  ) {
+    guard case .transaction(let outcome) = result else {
+      guard result.conclusion != .sessionRefused else { return }
+      count(.failed)
+      return close(transaction)
+    }
+    count(transaction.isReadOnly ? .read : outcome.succeeded ? .firstBranch : .secondBranch)
+    let (at, version) = (Int(group.rawValue), outcome.version)
+    if version.rawValue < floor {
+      findings.append(
+        (
+          .realTime,
+          "a transaction has version \(version) of \(group), but entry \(floor) had been "
+            + "acknowledged before it started: \(transaction)"
+        ))
+    }
+    var expected: CommandResult?
+    if let (logged, result) = executed[at][version], logged == transaction {
+      expected = result
+    } else if transaction.isReadOnly, let (state, elapsed) = ledgers[at][version] {
+      var visible = state.withoutOverdue(at: elapsed)
+      expected = visible.run(
+        transaction, at: .init(version: version, elapsed: outcome.elapsedMilliseconds))
+    }
+    if let expected, PartitionLedger.isRepetition(result, of: expected) { return }
+    findings.append(
+      (
+        .transactions,
+        "a client got \(result) from \(group) instead of \(expected as Any): \(transaction)"
+      ))
+  }
+
+  /// Checks a plain linearizable read that was served at `index`.
+  mutating func read(_ record: Record?, _ name: KeyName, in group: GroupID, at index: LogIndex) {
+    guard let (state, elapsed) = ledgers[Int(group.rawValue)][index] else {
+      return findings.append((.transactions, "entry \(index) of \(group) was read unapplied"))
+    }
+    count(.read)
+    let expected = state.withoutOverdue(at: elapsed).records[name]
+    guard record?.version != expected?.version || record?.value != expected?.value else { return }
+    findings.append(
+      (
+        record == nil || expected == nil ? .expiry : .transactions,
+        "a read of key \(name.key) at entry \(index) of \(group) and elapsed time \(elapsed) "
+          + "returned \(record as Any) instead of \(expected as Any)"
+      ))
+  }
+}

@@ -1,0 +1,127 @@
+import KVBase
+import KVClientCore
+import KVCommand
+
+/// A simulated application thread that makes calls through a client.
+protocol ClientThread {
+  var calls: CheckedCalls { get set }
+  /// Describes the work that the thread must still finish after healing, or `nil` if there is none.
+  var unfinished: String? { get }
+  /// Called at the start, and at the times requested with `CheckedCalls.wake`.
+  mutating func wake()
+  mutating func completed(_ call: CallID, _ outcome: Outcome)
+}
+
+/// Runs the clients that use transactions, expiry, watches and locks.
+///
+/// The runner first creates the pinned keyspace. Each client then has two `TransactionThread`s, a
+/// `WatchThread` and a `LockThread`. The clients' indexes follow those of `ClientRunner`.
+struct TransactionRunner {
+  static let clients = 3
+
+  private let clients: [SimulatedClient]
+  private let nodes: [SimulatedNode]
+  private var threads: [any ClientThread] = []
+
+  init(_ clients: [SimulatedClient], nodes: [SimulatedNode]) {
+    self.clients = clients
+    self.nodes = nodes
+  }
+
+  func owns(_ index: Int) -> Bool { clients.contains { $0.index == index } }
+
+  /// Describes the conditions that do not hold yet after healing.
+  func unfinished(_ world: World) -> [PartitionLedger.Finding] {
+    let groups = world.observer.transactions.groupsWithDeadlines
+    return groups.map { (.expiry, "g\($0) still has a deadline after all faults were healed") }
+      + threads.compactMap { thread in
+        thread.unfinished.map { (thread is WatchThread ? .watches : .liveness, $0) }
+      }
+  }
+
+  // MARK: Events
+
+  /// Starts the threads once the pinned keyspace exists and every partition accepts transactions.
+  mutating func setUp(_ world: World) {
+    guard world.time < world.loadEnds else { return }
+    let keyspaces = nodes.newestMap?.keyspaces ?? []
+    guard keyspaces.contains(where: { $0.pinnedPartition != nil }),
+      world.observer.effects.upgrades.count == world.options.profile.groups
+    else {
+      if let leader = world.leader(of: 0), nodes.newestMap?.version ?? .first >= .second {
+        nodes[leader.node].propose(.createPinnedKeyspace(name: TransactionKeys.pinnedKeyspace))
+      }
+      return world.schedule(.transactionSetup, at: world.time + 50_000_000)
+    }
+    for client in clients {
+      func calls() -> CheckedCalls {
+        CheckedCalls(client: client, world: world, keyspaces: keyspaces, thread: threads.count)
+      }
+      for _ in 0..<2 { threads.append(TransactionThread(calls())) }
+      threads.append(WatchThread(calls()))
+      threads.append(LockThread(calls()))
+    }
+    for thread in threads { thread.calls.wake(after: thread.calls.client.random.below(1 << 27)) }
+  }
+
+  mutating func wake(thread: Int, _ world: World) {
+    threads[thread].wake()
+    run(threads[thread].calls.client, world)
+  }
+
+  mutating func wake(client index: Int, _ world: World) {
+    let client = clients[index - clients[0].index]
+    if client.wake(world) { run(client, world) }
+  }
+
+  mutating func receive(_ arrival: ClientArrival, at index: Int, _ world: World) {
+    let client = clients[index - clients[0].index]
+    if client.receive(arrival, world) { run(client, world) }
+  }
+
+  private mutating func run(_ client: SimulatedClient, _ world: World) {
+    while let outputs = client.executeSteps(world) {
+      for completion in outputs.completions {
+        for at in threads.indices where threads[at].calls.client === client {
+          guard threads[at].calls.finish(completion.call, completion.outcome) else { continue }
+          threads[at].completed(completion.call, completion.outcome)
+        }
+      }
+      client.reuse(outputs)
+    }
+    client.scheduleWake(world)
+    world.collectFindings()
+  }
+}
+
+/// Makes the calls of a `TransactionWorkload`, one at a time.
+struct TransactionThread: ClientThread {
+  var calls: CheckedCalls
+  private var workload: TransactionWorkload
+  private var current: TransactionWorkload.Call?
+
+  init(_ calls: CheckedCalls) {
+    self.calls = calls
+    workload = TransactionWorkload(
+      thread: calls.thread, keyspaces: calls.keyspaces, random: calls.client.random.fork())
+  }
+
+  var unfinished: String? { current.map { "a call did not end: \($0.operation)" } }
+
+  mutating func wake() {
+    guard calls.isLoadRunning else { return }
+    let call = workload.next(time: calls.world.time)
+    current = call
+    _ = calls.start(call.operation, CallOptions(keyspace: call.keyspace.name, timeout: .seconds(2)))
+  }
+
+  mutating func completed(_: CallID, _ outcome: Outcome) {
+    guard let call = current.take() else { return }
+    if case .transaction(let transaction) = call.operation,
+      case .applied(.transaction(let result), _) = outcome
+    {
+      workload.learn(result, of: transaction)
+    }
+    calls.wake(after: call.pause)
+  }
+}
