@@ -95,6 +95,13 @@ package struct CPEngine: Sendable {
     for slot in table.live { table[slot].reads.cancel(callers, &shared, &outputs) }
   }
 
+  /// Returns a replica's status for watches, and briefly makes it apply entries without delay.
+  package mutating func watch(_ group: GroupID, now: Instant) -> WatchedReplica? {
+    guard let slot = table.slot(of: group) else { return nil }
+    table[slot].reads.watched(now: now)
+    return table[slot].reads.watchStatus(table[slot].raft, now: now)
+  }
+
   /// Discards the waiting reads of a closed client connection.
   package mutating func clientDisconnected(_ connection: ConnectionID) {
     guard shared.readBudget.isHeld(by: connection) else { return }
@@ -348,6 +355,9 @@ package struct CPEngine: Sendable {
   }
   package func version(of group: GroupID) -> ClusterVersion {
     table.slot(of: group).map { table[$0].version } ?? .first
+  }
+  package func hasDropped(_ keyspace: KeyspaceID, in group: GroupID) -> Bool {
+    table.slot(of: group).map { table[$0].duties.hasDropped(keyspace) } ?? false
   }
   package func leads(_ group: GroupID) -> Bool {
     table.slot(of: group).map { table[$0].isLeader } ?? false
