@@ -149,7 +149,7 @@ let package = Package(
       ["KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc", "KVTracing"]),
     library("KVRecovery", in: .node, ["KVDriver", "KVRocks", "KVFiles", "KVBackup"]),
     library(
-      "KVSimulator", in: .simulation, ["KVDriver", "KVClientCore", "KVBackup", "JepsenHistory"]),
+      "KVSimulator", in: .simulation, ["KVDriver", "KVCoordination", "KVBackup", "JepsenHistory"]),
     library("KVClient", in: .client, ["KVCoordination", "KVLoop", "KVSaga"]),
     // Layer 6.
     library("KVClientFoundation", in: .client, ["KVClient"]),

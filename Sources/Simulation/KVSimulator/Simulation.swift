@@ -77,7 +77,9 @@ package final class Simulation {
       guests = GuestClient(index: profile.workload.clients, random: random.fork())
     }
     if profile.workload.hasTransactions {
-      let clients = (0..<TransactionRunner.clients).map { Self.makeExtraClient($0, profile, &random) }
+      let clients = (0..<TransactionRunner.clients).map {
+        Self.makeExtraClient($0, profile, &random)
+      }
       transactions = TransactionRunner(clients, nodes: nodes)
     }
     faults = FaultInjector(plan, nodes: nodes, random: faultRandom)

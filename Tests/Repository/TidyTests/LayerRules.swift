@@ -43,7 +43,7 @@ enum Layers {
     ),
     ("KVRecovery", ["KVDriver", "KVRocks", "KVFiles", "KVBackup"]),
     ("JepsenHistory", ["KVBase", "KVText"]),
-    ("KVSimulator", ["KVDriver", "KVClientCore", "KVBackup", "JepsenHistory"]),
+    ("KVSimulator", ["KVDriver", "KVCoordination", "KVBackup", "JepsenHistory"]),
     ("KVClient", ["KVCoordination", "KVLoop", "KVSaga"]),
     ("KVClientFoundation", ["KVClient"]),
     ("KVCommandLine", ["KVClient", "KVMoves", "KVText"]),

@@ -153,7 +153,9 @@ package enum Planting {
     ([.readWithoutWriteBack], "ap", [.linearizability]),
     ([.scanWithoutWriteBack], "ap-away", [.readContent, .linearizability]),
     ([.readBeforeApplied], "ap-periodic", [.linearizability]),
-    ([.transactionTorn, .comparisonsIgnored, .sagaNotToldOfWrite], "transactions", [.transactions]),
+    (
+      [.transactionTorn, .comparisonsIgnored, .sagaNotToldOfWrite], "transactions", [.transactions]
+    ),
     // A wrong deadline or lease can show in a transaction's result before anything expires.
     (
       [.expiryByLogTime, .overdueHiddenLocally, .oldDeadlineObeyed, .endedLeaseRenewed],

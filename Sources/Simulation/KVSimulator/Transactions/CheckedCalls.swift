@@ -1,6 +1,7 @@
 import KVBase
 import KVClientCore
 import KVCommand
+import KVLeaderless
 import KVWire
 
 /// The calls in flight of one `ClientThread`. Passes their transactions and linearizable reads to

@@ -1,5 +1,6 @@
 import KVBase
 import KVCommand
+import KVLeaderless
 import KVSaga
 
 /// The changes of one partition by log index, and the states that follow from them.

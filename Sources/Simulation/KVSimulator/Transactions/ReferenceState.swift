@@ -1,5 +1,6 @@
 import KVBase
 import KVCommand
+import KVLeaderless
 
 /// The records and leases of one partition, with a reference execution of transactions. It shares
 /// only the effect of a single mutation with the state machine, and has no size limits.

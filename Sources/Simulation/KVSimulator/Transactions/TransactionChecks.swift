@@ -1,5 +1,6 @@
 import KVBase
 import KVCommand
+import KVLeaderless
 import KVState
 
 /// The features that a run with transactions must exercise to be a valid test.
@@ -72,7 +73,9 @@ struct TransactionChecks {
       let later = entries[(at + 1)...].reduce(0) { $0 + UInt64($1.elapsedDelta) }
       let elapsed = result.elapsedMilliseconds - later
       let changes = observed.filter { $0.index == entry.index }
-      let (deadlines, compensations) = (ledgers[group].state.deadlines, ledgers[group].compensations)
+      let (deadlines, compensations) = (
+        ledgers[group].state.deadlines, ledgers[group].compensations
+      )
       if let transaction = ledgers[group].append(entry, outcome, changes, elapsed: elapsed) {
         executed[group][entry.index] = (transaction, outcome)
         close(transaction)

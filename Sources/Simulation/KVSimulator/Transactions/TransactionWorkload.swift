@@ -1,6 +1,7 @@
 import KVBase
 import KVClientCore
 import KVCommand
+import KVLeaderless
 import KVSaga
 
 /// The keys of the transaction workload. They all contain a slash, so `EffectChecks` skips them.

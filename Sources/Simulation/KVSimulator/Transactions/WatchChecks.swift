@@ -1,6 +1,7 @@
 import KVBase
 import KVCommand
 import KVCoordination
+import KVLeaderless
 
 /// Checks the events of one watch against the ledgers, across all its resumptions.
 ///
