@@ -112,7 +112,7 @@ extension FuzzTarget {
       .watch(
         WatchRequest(
           keyspace: .default, range: KeyRange(prefix: "k"),
-          cursors: [0, 1].map { .init(PartitionID($0), after: LogIndex(1)) }, waitMilliseconds: 9))),
+          cursors: [0, 1].map { .init(PartitionID($0), after: .zero) }, waitMilliseconds: 9))),
     Request(.compact(id: 9)),
     Request(.restore(.entry(RestoreEntry(Epoch(2), .rows("page")))), group: GroupID(1)),
     Request(.verify, after: LogIndex(7), group: GroupID(1)),

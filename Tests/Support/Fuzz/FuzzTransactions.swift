@@ -53,9 +53,9 @@ private let sampleLease = LeaseID(anchor: "k", number: 2)
 }
 
 extension FuzzTarget {
-  /// Applies a decoded transaction to a partition that has records, a deadline and a lease, and then
-  /// lets time pass. A failed transaction must change nothing, and the stored state must equal the
-  /// state in memory.
+  /// Applies a decoded transaction to a partition that has records, a deadline and a lease, and
+  /// then lets time pass. A failed transaction must change nothing, and the stored state must equal
+  /// the state in memory.
   static let appliedTransaction = FuzzTarget(
     name: "applied transaction",
     seeds: { transactionSamples().map { encoded($0) { $0.encode(into: &$1) } } },

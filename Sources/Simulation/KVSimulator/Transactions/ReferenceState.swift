@@ -21,22 +21,32 @@ struct ReferenceState {
   }
 
   var deadlines: Set<UInt64> {
-    Set(records.values.map(\.deadline) + leases.values.map(\.deadline)).subtracting([0])
+    Set(Array(records.values).map(\.deadline) + Array(leases.values).map(\.deadline))
+      .subtracting([0])
   }
 
   /// Returns the state without the records and leases that are overdue at this elapsed time.
   func withoutOverdue(at elapsed: UInt64) -> ReferenceState {
-    let leases = leases.filter { $0.value.deadline > elapsed }
-    let records = records.filter { _, record in
-      (record.deadline == 0 || record.deadline > elapsed)
-        && (record.lease == 0 || leases[record.lease] != nil)
+    var state = self
+    for number in leases.keys.sorted() where leases[number]?.deadline ?? 0 <= elapsed {
+      state.leases[number] = nil
     }
-    return ReferenceState(records: records, leases: leases)
+    state.removeRecords { [leases = state.leases] record in
+      record.deadline != 0 && record.deadline <= elapsed
+        || record.lease != 0 && leases[record.lease] == nil
+    }
+    return state
+  }
+
+  /// The order of the removals has no effect on the result.
+  private mutating func removeRecords(where isRemoved: (Record) -> Bool) {
+    for (name, record) in Array(records) where isRemoved(record) { records[name] = nil }
   }
 
   func records(in range: KeyRange, of keyspace: KeyspaceID) -> [ScannedRecord] {
-    records.filter { $0.key.keyspace == keyspace && range.contains($0.key.key) }
-      .map { ScannedRecord(key: $0.key.key, record: $0.value) }.sorted { $0.key < $1.key }
+    records.sorted { $0.key < $1.key }
+      .filter { $0.key.keyspace == keyspace && range.contains($0.key.key) }
+      .map { ScannedRecord(key: $0.key.key, record: $0.value) }
   }
 
   /// Runs the transaction on a state without overdue records. A failed one changes nothing.
@@ -116,7 +126,7 @@ struct ReferenceState {
       leases[lease.number]?.deadline = moment.elapsed + milliseconds
       return .lease(leases[lease.number])
     case .revokeLease(let lease):
-      records = records.filter { $0.value.lease != lease.number }
+      removeRecords { $0.lease == lease.number }
       return .lease(leases.removeValue(forKey: lease.number))
     case .readLease(let lease): return .lease(leases[lease.number])
     }
