@@ -156,9 +156,10 @@ package enum Planting {
     (
       [.transactionTorn, .comparisonsIgnored, .sagaNotToldOfWrite], "transactions", [.transactions]
     ),
+    ([.expiryByLogTime], "transactions", [.elapsedTime, .expiry]),
     // A wrong deadline or lease can show in a transaction's result before anything expires.
     (
-      [.expiryByLogTime, .overdueHiddenLocally, .oldDeadlineObeyed, .endedLeaseRenewed],
+      [.overdueHiddenLocally, .oldDeadlineObeyed, .endedLeaseRenewed],
       "transactions", [.expiry, .transactions]
     ),
     ([.watchSkipsGap, .watchRepeatsChange], "transactions", [.watches]),

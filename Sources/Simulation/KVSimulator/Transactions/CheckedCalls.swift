@@ -64,7 +64,8 @@ struct CheckedCalls {
     case (.transaction(let transaction), .rejected): world.observer.transactions.close(transaction)
     case (.get(let key), .record(let record, let receipt)):
       world.observer.transactions.read(
-        record, KeyName(call.keyspace, key), in: receipt.group, at: receipt.index)
+        record, KeyName(call.keyspace, key), receipt,
+        floor: call.floors[Int(receipt.group.rawValue)])
       checkOrder(of: call, receipt)
     case (.mutate, .applied(_, let receipt)): checkOrder(of: call, receipt)
     default: break

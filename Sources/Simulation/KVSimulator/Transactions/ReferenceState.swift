@@ -49,7 +49,7 @@ struct ReferenceState {
       .map { ScannedRecord(key: $0.key.key, record: $0.value) }
   }
 
-  /// Runs the transaction on a state without overdue records. A failed one changes nothing.
+  /// Runs the transaction without regard to deadlines. A failed one changes nothing.
   mutating func run(_ transaction: Transaction, at moment: Moment) -> CommandResult {
     let keyspace = transaction.keyspace
     let succeeded = transaction.comparisons.allSatisfy {

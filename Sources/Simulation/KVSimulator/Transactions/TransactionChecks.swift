@@ -2,6 +2,7 @@ import KVBase
 import KVCommand
 import KVLeaderless
 import KVState
+import KVWire
 
 /// The features that a run with transactions must exercise to be a valid test.
 package enum TransactionFeature: String, Sendable, CaseIterable {
@@ -169,10 +170,8 @@ struct TransactionChecks {
     var expected: CommandResult?
     if let (logged, result) = executed[at][version], logged == transaction {
       expected = result
-    } else if transaction.isReadOnly, let (state, elapsed) = ledgers[at][version] {
-      var visible = state.withoutOverdue(at: elapsed)
-      expected = visible.run(
-        transaction, at: .init(version: version, elapsed: outcome.elapsedMilliseconds))
+    } else if transaction.isReadOnly, var known = ledgers[at][version] {
+      expected = known.state.run(transaction, at: .init(version: version, elapsed: known.elapsed))
     }
     if let expected, PartitionLedger.isRepetition(result, of: expected) { return }
     findings.append(
@@ -182,19 +181,24 @@ struct TransactionChecks {
       ))
   }
 
-  /// Checks a plain linearizable read that was served at `index`.
-  mutating func read(_ record: Record?, _ name: KeyName, in group: GroupID, at index: LogIndex) {
-    guard let (state, elapsed) = ledgers[Int(group.rawValue)][index] else {
-      return findings.append((.transactions, "entry \(index) of \(group) was read unapplied"))
-    }
+  /// Checks a plain linearizable read. It misses a record only after the record's expiry entry, and
+  /// returns none that was already overdue at `floor`.
+  mutating func read(_ record: Record?, _ name: KeyName, _ receipt: Receipt, floor: UInt64) {
     count(.read)
-    let expected = state.withoutOverdue(at: elapsed).records[name]
-    guard record?.version != expected?.version || record?.value != expected?.value else { return }
-    findings.append(
-      (
-        record == nil || expected == nil ? .expiry : .transactions,
-        "a read of key \(name.key) at entry \(index) of \(group) and elapsed time \(elapsed) "
-          + "returned \(record as Any) instead of \(expected as Any)"
-      ))
+    let ledger = ledgers[Int(receipt.group.rawValue)]
+    let state = ledger[receipt.index]?.state
+    let expected = state?.records[name]
+    let what = "a read of key \(name.key) at entry \(receipt.index) of \(receipt.group)"
+    if record?.version != expected?.version || record?.value != expected?.value {
+      findings.append(
+        (
+          record == nil || expected == nil ? .expiry : .transactions,
+          "\(what) returned \(record as Any) instead of \(expected as Any)"
+        ))
+    } else if let deadline = expected?.deadline, deadline != 0,
+      deadline <= ledger[LogIndex(floor)]?.elapsed ?? 0
+    {
+      findings.append((.expiry, "\(what) returned a record that was overdue before it started"))
+    }
   }
 }
