@@ -171,7 +171,9 @@ struct TransactionChecks {
     if let (logged, result) = executed[at][version], logged == transaction {
       expected = result
     } else if transaction.isReadOnly, var known = ledgers[at][version] {
-      expected = known.state.run(transaction, at: .init(version: version, elapsed: known.elapsed))
+      // The leader reports its current elapsed time, which may be later than that of the entry.
+      let elapsed = max(known.elapsed, outcome.elapsedMilliseconds)
+      expected = known.state.run(transaction, at: .init(version: version, elapsed: elapsed))
     }
     if let expected, PartitionLedger.isRepetition(result, of: expected) { return }
     findings.append(
