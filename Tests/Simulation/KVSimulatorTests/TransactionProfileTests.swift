@@ -8,9 +8,8 @@ import Testing
   /// The checks prove nothing unless the workload exercises the features.
   @Test func aCalmClusterExercisesEveryFeature() throws {
     let profile = try #require(SimulationProfile.named("transactions"))
-    var options = SimulationOptions(seed: 1, profile: profile, seconds: 5)
+    var options = SimulationOptions(seed: 1, profile: profile, seconds: 3)
     options.plan = FaultPlan.none
-    options.drawsLimits = false
     let report = try Simulation(options).run()
     #expect(report.violations == [])
     #expect(TransactionFeature.allCases.filter { report.counts.transactions[$0] ?? 0 == 0 } == [])

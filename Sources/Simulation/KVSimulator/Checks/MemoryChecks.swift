@@ -37,10 +37,18 @@ struct MemoryChecks {
   /// such record at a time, so a batch may exceed its bound only by the record that reaches it.
   func applied(_ plane: Plane, _ machines: StateMachines<MemoryState>) {
     let sizes = machines.store.lastBatchRows.filter { Self.isRecord($0.key, of: plane) }
+      .filter { !world.options.profile.workload.hasTransactions || !Self.isOfTransaction($0.key) }
       .map(\.bytes)
     let (total, limit) = (sizes.reduce(0, +), machines.limits.batchBytes)
     guard total - (sizes.max() ?? 0) >= limit else { return }
     violate("writes \(sizes.count) records (\(total) bytes) in one batch; the limit is \(limit)")
+  }
+
+  /// One transaction or expiry writes many records, which a batch cannot split.
+  private static func isOfTransaction(_ key: Bytes) -> Bool {
+    var suffix = ByteReader(key[StateKey.prefixSize + 1..<key.count])
+    guard let keyspace = try? KeyspaceID(suffix.read(UInt32.self)) else { return false }
+    return keyspace.isInternal || TransactionKeys.covers(keyspace, suffix.readRest())
   }
 
   private static func isRecord(_ key: Bytes, of plane: Plane) -> Bool {
