@@ -47,7 +47,9 @@ import Testing
   }
 
   private func put(_ key: Bytes, _ value: Bytes = "v") throws {
-    _ = try #require(try cluster.ask(leader, cluster.put(key, value), timeout: 200))
+    let reply = try cluster.ask(leader, cluster.put(key, value), timeout: 200)
+    if case .applied? = reply { return }
+    Issue.record("the put failed: \(String(describing: reply))")
   }
 
   @Test func everyReplicaReportsAChange() throws {
@@ -80,7 +82,10 @@ import Testing
     for _ in 0..<40 { try put("k", Bytes(Array(repeating: 1, count: 200 << 10))) }
     try cluster.run(milliseconds: 500)
     try cluster.setUp(follower)
-    try cluster.run(milliseconds: 1_500)
+    for _ in 0..<50 where cluster.nodes[follower].chunksInstalled.isEmpty {
+      try cluster.run(milliseconds: 100)
+    }
+    try cluster.run(milliseconds: 500)
     try #require(cluster.nodes[follower].chunksInstalled[GroupID(1)] != nil)
     #expect(part(follower, try poll(follower))?.status == .tooOld)
     #expect(part(leader, try poll(leader))?.changes.isEmpty == false)
