@@ -1,9 +1,11 @@
 import KVBase
 import KVCommand
 import KVSaga
+import KVState
 import KVWire
 import Testing
 
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// The entries that a leader proposes for deadlines, and the reads that wait for them.
@@ -128,11 +130,9 @@ import Testing
   @Test func aRecordThatASagaKeepsAliveIsRead() throws {
     try put("k", for: 500)
     _ = try cluster.askLeader(cluster.put("text", "x"))
-    let steps = [
-      SagaOperation(.default, "k", .add(delta: 1), role: .compensatable),
-      SagaOperation(.default, "pivot", .put(value: "v"), role: .pivot),
-      SagaOperation(.default, "text", .add(delta: 1), role: .retriable),
-    ]
+    var refused = SagaOperation(.default, "text", .add(delta: 1), role: .pivot)
+    (refused.retries, refused.retryMilliseconds) = (1, 8000)
+    let steps = [SagaOperation(.default, "k", .add(delta: 1), role: .compensatable), refused]
     let start = SagaRequest.start(SagaPlan(createdMilliseconds: 1, title: "", steps: steps))
     _ = try cluster.askLeader(
       cluster.mutation(.mutate(keyspace: .sagas, key: "s", .put(value: start.encoded))))

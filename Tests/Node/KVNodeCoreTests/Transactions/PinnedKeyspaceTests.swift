@@ -2,10 +2,12 @@ import KVBase
 import KVCommand
 import KVMetrics
 import KVSaga
+import KVState
 import KVWire
 import Testing
 
 @testable import KVDriver
+@testable import KVNodeContract
 @testable import KVNodeCore
 
 /// The routing of transactions and pinned keyspaces, also for clients of earlier releases.
@@ -26,8 +28,10 @@ import Testing
     try cluster.ask(0, request, timeout: 100)
   }
 
-  private func saga(_ keyspace: KeyspaceID, _ keys: [Bytes]) -> Request {
-    let steps = keys.map { SagaOperation(keyspace, $0, .add(delta: 1), role: .compensatable) }
+  private func saga(_ keyspace: KeyspaceID, _ keys: [Bytes], last: SagaOperation? = nil) -> Request
+  {
+    var steps = keys.map { SagaOperation(keyspace, $0, .add(delta: 1), role: .compensatable) }
+    if let last { steps.append(last) }
     let start = SagaRequest.start(SagaPlan(createdMilliseconds: 1, title: "", steps: steps))
     return cluster.mutation(.mutate(keyspace: .sagas, key: "s", .put(value: start.encoded)))
   }
@@ -72,12 +76,15 @@ import Testing
   }
 
   @Test func aSagaEndsAlthoughItsPinnedKeyspaceIsDropped() throws {
-    _ = try ask(saga(pinned, keys))
+    var refused = SagaOperation(pinned, "z", .delete(condition: .ifPresent), role: .pivot)
+    (refused.retries, refused.retryMilliseconds) = (1, 200)
+    _ = try ask(saga(pinned, keys, last: refused))
     _ = try ask(cluster.mutation(.meta(.dropKeyspace(name: "locks"))))
     try cluster.run(milliseconds: 4000)
     let reply = try ask(Request(.read(.get(keyspace: .sagas, key: "s"))))
     guard case .read(.record(let record?), _)? = reply else { throw WireError.invalid("no saga") }
-    #expect(try SagaRecord(decoding: record.value).outcome == .compensated)
+    let ended = try SagaRecord(decoding: record.value)
+    #expect(ended.outcome == .compensated && ended.cause == .refused(step: 6, .keyspaceDropped))
   }
 
   @Test func invalidTransactionsAreRefusedBeforeTheyAreProposed() throws {
