@@ -62,8 +62,8 @@ extension SagaKey {
 }
 
 extension Record? {
-  /// Encoding: u8 0 for no record. Otherwise u8 1, its u64 version and its length-prefixed value, or
-  /// u8 2 with the u64 deadline after the value.
+  /// Encoding: u8 0 for no record. Otherwise u8 1, its u64 version and its length-prefixed value,
+  /// or u8 2 with the u64 deadline after the value.
   fileprivate func encode(into writer: inout ByteWriter) {
     writer.append(UInt8(map { $0.deadline == 0 ? 1 : 2 } ?? 0))
     guard let self else { return }

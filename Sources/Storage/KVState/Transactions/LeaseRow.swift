@@ -3,8 +3,8 @@ internal import KVCommand
 
 /// The value of a lease's record in the keyspace `leases`. The record's deadline is the lease's.
 ///
-/// The key is u32 keyspace, u64 number. The value is u64 time to live, the anchor, and until the end
-/// the attached keys, each with a u16 length.
+/// The key is u32 keyspace, u64 number. The value is u64 time to live, the anchor, and the attached
+/// keys, each with a u16 length.
 struct LeaseRow {
   var milliseconds: UInt64
   var anchor: Bytes
