@@ -10,9 +10,16 @@ package struct AppliedRead: Sendable {
   package var deadlines: [(key: Bytes, deadline: UInt64)] = []
 
   /// Returns the keys for the `CommandBody.expire` entry that a linearizable read must wait for,
-  /// before it reads again. `elapsedMilliseconds` must not exceed the time of that entry.
+  /// before it reads again. `elapsedMilliseconds` must not exceed the time of that entry. Keys that
+  /// do not fit in one entry are left for the next attempt.
   package func overdueKeys(at elapsedMilliseconds: UInt64) -> [Bytes] {
-    deadlines.filter { $0.deadline <= elapsedMilliseconds }.prefix(Limits.pageRecords).map(\.key)
+    var (keys, bytes) = ([Bytes](), 0)
+    for (key, deadline) in deadlines where deadline <= elapsedMilliseconds {
+      bytes += key.count
+      guard keys.count < Limits.pageRecords, bytes <= Limits.pageBytes else { break }
+      keys.append(key)
+    }
+    return keys
   }
 
   package init(_ result: ReadResult, at index: LogIndex) {

@@ -163,6 +163,23 @@ import Testing
     #expect(try restored.changes.count == 2 && restored.rows().isEmpty)
   }
 
+  @Test func theExpiryEntryOfAReadStaysWithinTheCommandLimit() throws {
+    let prefix = [UInt8](repeating: 7, count: Limits.keyBytes - 2)
+    for high in UInt8(0)..<6 {
+      let keys = (UInt8(0)..<100).map { Bytes(prefix + [high, $0]) }
+      try replica.run(keys.map { .put($0, "1", .timeToLive(milliseconds: 10)) })
+    }
+    let read = ReadCommand.transaction(Transaction(then: [.all()]))
+    for attempt in 0..<3 {
+      let keys = try replica.read(read).overdueKeys(at: 10)
+      var writer = ByteWriter()
+      Command(session: .none, body: .expire(.default, keys: keys)).encode(into: &writer)
+      #expect(!keys.isEmpty && writer.take().count <= Limits.commandBytes)
+      try replica.apply(.expire(.default, keys: keys), after: attempt == 0 ? 10 : 0)
+    }
+    #expect(try replica.rows().isEmpty)
+  }
+
   @Test func aRestoreRefusesMalformedInternalRows() throws {
     _ = try replica.grant(20)
     for row in try replica.rows() {
