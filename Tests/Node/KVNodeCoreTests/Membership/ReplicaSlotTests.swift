@@ -62,7 +62,7 @@ import Testing
     }
     // The state that this one was to be read from is about to go, or has gone.
     bench.shard.readDone(
-      number, AppliedRead(.record(nil), at: LogIndex(1)), &bench.outputs)
+      number, AppliedRead(.record(nil), at: LogIndex(1)), now: bench.now, &bench.outputs)
     answers = bench.endTurn().asked.answers()
     guard case .failed(let failure)? = answers[opened] else {
       Issue.record("a read of a removed replica: \(String(describing: answers[opened]))")
@@ -330,7 +330,7 @@ import Testing
     let stream = bench.get(.stale)
     let read = try #require(bench.endTurn().asked.reads.first)
     bench.shard.readDone(
-      read.number, AppliedRead(.record(nil), at: LogIndex(77)), &bench.outputs)
+      read.number, AppliedRead(.record(nil), at: LogIndex(77)), now: bench.now, &bench.outputs)
     guard case .read(_, let receipt)? = bench.endTurn().asked.answers()[stream] else {
       Issue.record("no answer")
       return
