@@ -4,11 +4,11 @@ import Testing
 
 /// Watches, leases, locks and elections against a real node.
 @Suite(.serialized, .timeLimit(.minutes(1))) struct CoordinationTests {
-  /// `soon COMMAND...` waits up to 20 s for a command to succeed. `ends CODE PID` checks an exit code.
+  /// `soon COMMAND...` retries a command for 20 s. `ends CODE PID` checks an exit code.
   private func run(_ script: String) throws {
     let prelude = #"""
       trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT
-      soon() { for _ in $(seq 1000); do "$@" && return; sleep 0.02; done; echo "never: $*"; exit 1; }
+      soon() { for _ in $(seq 1000); do "$@" && return; sleep 0.02; done; echo "not: $*"; exit 1; }
       ends() { exits $1 wait $2; }
       gone() { ! grep -qs ') [^Z]' /proc/$1/stat; }
       partitions=2 start d
@@ -97,7 +97,9 @@ import Testing
       withExtendedLifetime(shell) { node.waitUntilExit() }
     }
     let client = try Client(endpoints: [address])
-    while (try? await client.put("ready", "")) == nil { try await Task.sleep(for: .milliseconds(20)) }
+    while (try? await client.put("ready", "")) == nil {
+      try await Task.sleep(for: .milliseconds(20))
+    }
     try await body(client)
     await client.close()
   }

@@ -6,7 +6,7 @@ internal import KVCoordination
 /// A lock's name and a fencing token. A write with a fence is refused if its key has already been
 /// written, or its guard raised, by a later holder of the lock.
 ///
-/// The guard is a record in the keyspace of the written key, which can be any cp keyspace. Keys with
+/// The guard is a record in the keyspace of the written key, which is any cp keyspace. Keys with
 /// the same hash tag share a guard, and every other key has its own.
 public struct Fence: Hashable, Sendable {
   /// The name of the lock or election.

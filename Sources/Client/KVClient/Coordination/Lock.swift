@@ -127,7 +127,7 @@ extension Client {
 }
 
 extension MachineDriver<LockContender> {
-  /// Returns `nil` if the contender has given up or the task was cancelled.
+  /// Returns `nil` if the contender has failed or the task was cancelled.
   fileprivate func acquire(_ name: String) async -> Lock? {
     await wait(onCancel: { $0.release() }) { contender -> Lock?? in
       switch contender.status {

@@ -139,7 +139,7 @@ extension Client {
   ///
   /// - Parameters:
   ///   - range: The keys to watch.
-  ///   - start: Where the watch starts. It includes every write that begins after this call returns.
+  ///   - start: Where the watch starts. It includes every write made after this call returns.
   ///   - progress: How often an idle watch delivers `progress` events, from 50 ms to 10 s, or `nil`
   ///     for never. Their tokens keep a stored position from becoming too old.
   ///   - options: The keyspace and other options. The timeout applies to each request.

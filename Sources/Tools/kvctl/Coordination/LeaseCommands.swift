@@ -17,7 +17,7 @@ enum LeaseCommands {
     positionals: [
       Positional(
         "KEY",
-        "the lease can hold this key and the keys with its hash tag, or any key of a pinned keyspace"
+        "the lease can hold this key and keys with its hash tag, or any key of a pinned keyspace"
       )
     ],
     flags: [

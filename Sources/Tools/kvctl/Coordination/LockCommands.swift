@@ -30,8 +30,8 @@ enum LockCommands {
     notes: [
       "Waiters get the lock in order of arrival. The command gets the variable KV_FENCING_TOKEN for"
         + " 'kvctl put --fence'. kvctl forwards signals to it and exits with its exit code.",
-      "The command runs in its own process group. If the lease is lost or kvctl dies, the group gets"
-        + " SIGTERM, and SIGKILL before the lease can expire. After a lost lease, the exit code is"
+      "The command runs in its own process group. If the lease is lost or kvctl dies, the group"
+        + " gets SIGTERM, and SIGKILL before the lease can expire. A lost lease gives exit code"
         + " 6. Processes that outlive the command are stopped in the same way.",
     ]
   ) { context in
@@ -70,7 +70,7 @@ enum LockCommands {
       Positional("KEY", "key whose guard is raised; keys with one hash tag share a guard"),
     ], flags: [Kvctl.keyspaceFlag, Kvctl.hexFlag],
     notes: [
-      "Writes with --fence and a lower token are refused afterwards. The exit code is 4 if the guard"
+      "Writes with --fence and a lower token are then refused. The exit code is 4 if the guard"
         + " has already seen a higher token."
     ]
   ) { context in

@@ -27,7 +27,7 @@ enum Signals {
     _ = await Task { try await Task.sleep(for: duration) }.result
   }
 
-  /// Runs `body`, and cancels it as soon as `mustStop` returns `true`. Returns `nil` if the body has
+  /// Runs `body`, and cancels it when `mustStop` returns `true`. Returns `nil` if the body has
   /// thrown after that.
   @discardableResult
   static func run<Value: Sendable>(
@@ -48,7 +48,7 @@ enum Signals {
     }
   }
 
-  /// Runs `body` until SIGINT, SIGTERM or SIGHUP arrives, or nothing reads standard output any more.
+  /// Runs `body` until SIGINT, SIGTERM or SIGHUP arrives, or nothing reads standard output.
   /// A second signal ends the process at once.
   static func runUntilInterrupted(_ body: @escaping @Sendable () async throws -> Void) async throws
   {
