@@ -55,7 +55,8 @@ public struct Leaders: AsyncSequence, AsyncIteratorProtocol, Sendable {
   }
 
   /// Waits for the next change of the leader, like `next()`.
-  public mutating func next(isolation actor: isolated (any Actor)?) async throws(KVError) -> Leader??
+  public mutating func next(isolation actor: isolated (any Actor)?) async throws(KVError)
+    -> Leader??
   {
     try await next()
   }
@@ -126,7 +127,7 @@ extension Client {
 }
 
 extension MachineDriver<LockContender> {
-  /// Returns `nil` if the contender has given up or the task was cancelled.
+  /// Returns `nil` if the contender has failed or the task was cancelled.
   fileprivate func acquire(_ name: String) async -> Lock? {
     await wait(onCancel: { $0.release() }) { contender -> Lock?? in
       switch contender.status {
