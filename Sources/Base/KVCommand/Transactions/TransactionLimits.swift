@@ -1,5 +1,3 @@
-internal import KVBase
-
 /// The limits of transactions, expiry and leases. Apply rules depend on them, so they must be equal
 /// on all replicas.
 package enum TransactionLimits {
