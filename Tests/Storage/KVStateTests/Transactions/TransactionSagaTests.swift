@@ -49,7 +49,9 @@ import Testing
     #expect(try replica.get("k")?.value == (fault == nil ? "client" : nil))
   }
 
-  @Test(arguments: [(Lifetime.keep, UInt64(10)), (.permanent, 0), (.timeToLive(milliseconds: 50), 50)])
+  @Test(arguments: [
+    (Lifetime.keep, UInt64(10)), (.permanent, 0), (.timeToLive(milliseconds: 50), 50),
+  ])
   func aCompensationRestoresTheDeadlineUnlessAClientHasSetIt(set: Lifetime, deadline: UInt64) throws
   {
     try replica.run([.put("k", "1", inTen)])
