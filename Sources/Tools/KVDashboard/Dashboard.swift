@@ -29,6 +29,6 @@ package enum Dashboard {
   ].joined(separator: "\n")
 
   // After a change to the script or the style, `PageTests` fails and prints the new hash.
-  private static let scriptHash = "Z0IpbEj74jyhwa8NAMuTVK0tw1xVA53VvK0JEDWFjRA="
+  private static let scriptHash = "g1uhlApPFWbjhFLk+0aGdWvT0l54bwd0qJ1Khx4Y9RM="
   private static let styleHash = "6An8o2eeBaxOg33pjPwCfTp7gsEf3Zn1nm0dz5XCv+I="
 }
