@@ -65,7 +65,8 @@ import Testing
       exits 4 kvctl lock job --wait 0 -- true
       hold() {
         rm -f pid
-        kvctl lock job --ttl 2s -- sh -c "$1"'; echo $$ >p; mv p pid; exec sleep 60' 2>/dev/null &
+        kvctl lock job --ttl 2s -- "${@:2}" \
+          sh -c "$1"'; echo $$ >p; mv p pid; exec sleep 60' 2>/dev/null &
         holder=$!
       }
       hold true
@@ -78,6 +79,10 @@ import Testing
       stopped=yes; gone $(cat pid) || stopped=no
       kill -CONT $holder; ends 6 $holder; [ $stopped = yes ]
       hold true; soon test -e pid
+      kill -KILL $holder; ends 137 $holder
+      soon gone $(cat pid)
+      # timeout moves to a process group of its own.
+      hold true timeout 60; soon test -e pid
       kill -KILL $holder; ends 137 $holder
       soon gone $(cat pid)
       """#)
@@ -97,7 +102,9 @@ import Testing
       withExtendedLifetime(shell) { node.waitUntilExit() }
     }
     let client = try Client(endpoints: [address])
-    while (try? await client.put("ready", "")) == nil { try await Task.sleep(for: .milliseconds(20)) }
+    while (try? await client.put("ready", "")) == nil {
+      try await Task.sleep(for: .milliseconds(20))
+    }
     try await body(client)
     await client.close()
   }
@@ -123,6 +130,15 @@ import Testing
         }
       }
       #expect(error?.kind == .aborted && error?.outcome == .unknown)
+      try await client.createKeyspace("gone")
+      let dropped = await #expect(throws: KVError.self) {
+        try await client.withLock("a", timeToLive: .seconds(1), options: .init(keyspace: "gone")) {
+          _ in
+          try await client.dropKeyspace("gone")
+          try await Task.sleep(for: .seconds(30))
+        }
+      }
+      #expect(dropped?.outcome == .unknown)
     }
   }
 

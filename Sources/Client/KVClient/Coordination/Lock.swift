@@ -108,7 +108,12 @@ extension Client {
       result = await withTaskCancellationHandler(
         operation: { await task.result }, onCancel: { task.cancel() })
     }
-    if let error = await driver.release() { throw KVError(error) }
+    if let cause = await driver.release() {
+      var error = KVError(cause)
+      // The body has run, even if the lock ended because a renewal was rejected.
+      if result != nil { error.outcome = .unknown }
+      throw error
+    }
     guard let result else { throw KVError(.rejected, .cancelled, "the call was cancelled") }
     return try result.get()
   }

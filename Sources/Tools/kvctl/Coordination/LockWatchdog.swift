@@ -6,9 +6,9 @@ internal import KVLoop
 /// died or is paused.
 ///
 /// It leads the command's process group and starts with all signals blocked. Its standard input
-/// carries the times at which the lease may end. It sends SIGTERM to the group when the input ends,
-/// or a grace period before the latest time. It sends SIGKILL after that period, and never after
-/// that time.
+/// carries the command's process ID, and then the times at which the lease may end. It sends
+/// SIGTERM to the group when the input ends, or a grace period before the latest time. It sends
+/// SIGKILL after that period, and never after that time.
 enum LockWatchdog {
   /// The first argument. The others are the grace period and the first time, in nanoseconds.
   static let marker = "--lock-watchdog"
@@ -19,16 +19,25 @@ enum LockWatchdog {
       let period = UInt64(arguments[1]), var end = UInt64(arguments[2])
     else { return }
     let grace = TimeAmount(nanoseconds: period)
+    var (command, message) = (pid_t?.none, UInt64(0))
     while let timeout = milliseconds(until: Instant(nanoseconds: end).earlier(by: grace)) {
       var input = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
       guard unsafe poll(&input, 1, timeout) > 0 else { continue }
-      guard unsafe read(STDIN_FILENO, &end, 8) == 8 else { break }
+      guard unsafe read(STDIN_FILENO, &message, 8) == 8 else { break }
+      if command == nil { command = pid_t(exactly: message) } else { end = message }
     }
-    kill(0, SIGTERM)
-    kill(0, SIGCONT)
+    send(SIGTERM, group: getpid(), command: command)
+    send(SIGCONT, group: getpid(), command: command)
     let last = min(Instant(nanoseconds: end), SystemClock.instant() + grace)
     while let timeout = milliseconds(until: last) { poll(nil, 0, timeout) }
-    kill(0, SIGKILL)
+    send(SIGKILL, group: getpid(), command: command)
+  }
+
+  /// Signals the watchdog's group, and the command's own group if it has created one, as
+  /// `timeout` and `setsid` do. The watchdog's group is last, because the caller may be in it.
+  static func send(_ number: Int32, group: pid_t, command: pid_t?) {
+    if let command { kill(-command, number) }
+    kill(-group, number)
   }
 
   /// Returns `nil` if less than 1 ms remains. The result is short, because the timeout of `poll`

@@ -12,6 +12,8 @@ struct LockedCommand {
   /// The watchdog's process ID, which is also the ID of the process group.
   private let group: pid_t
   private let watchdogInput: Int32
+  /// The command's process ID, once it has started.
+  private var child: pid_t?
   /// The end of the lease as the watchdog knows it.
   private var end: Instant
   /// Set when the watchdog has been told to stop the group.
@@ -25,7 +27,7 @@ struct LockedCommand {
     let takesTerminal = Console.isOutputTerminal && tcgetpgrp(STDIN_FILENO) == getpgrp()
     if takesTerminal { tcsetpgrp(STDIN_FILENO, command.group) }
     defer {
-      kill(-command.group, SIGKILL)
+      command.signalAll(SIGKILL)
       if takesTerminal {
         signal(SIGTTOU, SIG_IGN)
         tcsetpgrp(STDIN_FILENO, getpgrp())
@@ -39,6 +41,8 @@ struct LockedCommand {
       Console.reportError("kvctl", "cannot run '\(words[0])': \(cause)")
       return problem == ENOENT ? 127 : 126
     }
+    command.child = child
+    command.sendToWatchdog(UInt64(child))
     let status = await command.supervise(child, lock, resumes: takesTerminal)
     let isLost = command.killTime != nil
     while command.hasOtherProcesses, !command.stop() { await Signals.pause() }
@@ -78,8 +82,7 @@ struct LockedCommand {
         stop()
       } else if lock.validUntil > end {
         end = max(end, lock.validUntil)
-        var nanoseconds = end.nanoseconds
-        _ = unsafe send(watchdogInput, &nanoseconds, 8, Int32(MSG_DONTWAIT | MSG_NOSIGNAL))
+        sendToWatchdog(end.nanoseconds)
       }
       if found < 0, errno == ECHILD { return ExitCode.other.rawValue }
       if found == child {
@@ -88,10 +91,19 @@ struct LockedCommand {
         }
         kill(-group, SIGCONT)
       }
-      for number in Signals.take() { kill(-group, number) }
+      for number in Signals.take() { signalAll(number) }
       await Signals.pause(delay)
       delay = min(delay * 2, .milliseconds(10))
     }
+  }
+
+  private func sendToWatchdog(_ number: UInt64) {
+    var number = number
+    _ = unsafe send(watchdogInput, &number, 8, Int32(MSG_DONTWAIT | MSG_NOSIGNAL))
+  }
+
+  private func signalAll(_ number: Int32) {
+    LockWatchdog.send(number, group: group, command: child)
   }
 
   /// Makes the watchdog stop the group. Returns `true` once the grace period is over.
@@ -102,7 +114,7 @@ struct LockedCommand {
     let time = killTime ?? min(end, now + grace)
     killTime = time
     // This is needed only if the watchdog has been killed or stopped.
-    if now >= time { kill(-group, SIGKILL) }
+    if now >= time { signalAll(SIGKILL) }
     return now >= time
   }
 
@@ -113,7 +125,8 @@ struct LockedCommand {
       let name = unsafe withUnsafeBytes(of: &entry.pointee.d_name) {
         unsafe String(decoding: $0.prefix { $0 != 0 }, as: UTF8.self)
       }
-      if let process = pid_t(name), process != group, getpgid(process) == group { return true }
+      guard let process = pid_t(name), process != group else { continue }
+      if [group, child].contains(getpgid(process)) { return true }
     }
     return false
   }
