@@ -81,8 +81,6 @@ extension SimulationProfile {
     var profile = self
     (profile.name, profile.workload.hasTransactions) = (name, true)
     (profile.workload.clients, profile.workload.sagasOfTwenty) = (2, 2)
-    // A lock holder allows for a drift of 2 %.
-    profile.clockBoundPartsPerMillion = 17_000
     return profile
   }
 

@@ -55,13 +55,13 @@ import Testing
     var driven = try contender()
     driven.advance(by: .milliseconds(400))
     driven.answer(with: Self.result([.lease(nil), page(9)]))
-    #expect(heldUntil(driven) == 2940)
+    #expect(heldUntil(driven) == 2700)
     driven.advance(by: .milliseconds(600))
     driven.advance(by: .milliseconds(700))
     driven.answer(with: renewed)
-    #expect(heldUntil(driven) == 3940)
-    driven.advance(by: .milliseconds(2239))
-    #expect(driven.machine.nextDeadline == .zero + .milliseconds(3940))
+    #expect(heldUntil(driven) == 3700)
+    driven.advance(by: .milliseconds(1999))
+    #expect(driven.machine.nextDeadline == .zero + .milliseconds(3700))
     driven.advance(by: .milliseconds(1))
     #expect(heldUntil(driven) == nil && requested(driven) == ["renewLease", "revokeLease"])
     driven.answerAll { _ in renewed }
@@ -121,7 +121,7 @@ import Testing
       driven.answer(with: unknown)
       #expect(driven.machine.error == nil)
     }
-    driven.advance(by: .milliseconds(940))
+    driven.advance(by: .milliseconds(700))
     #expect(driven.machine.error != nil)
   }
 

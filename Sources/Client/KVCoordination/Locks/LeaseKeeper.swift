@@ -6,7 +6,7 @@ internal import KVWire
 /// Renews a lease, and tracks the time until which it certainly exists.
 ///
 /// The cluster counts a lease from when it logs the grant or renewal. The keeper counts it from
-/// when that call was started, which is earlier, and subtracts 2 % for the drift between clocks.
+/// when that call was started, which is earlier, and subtracts 10 % for the drift between clocks.
 /// Its clock must advance while the machine is suspended.
 package struct LeaseKeeper: CoordinationMachine {
   /// `nil` until a grant or a renewal has been confirmed.
@@ -34,7 +34,7 @@ package struct LeaseKeeper: CoordinationMachine {
   }
 
   mutating func confirm(_ timeToLive: TimeAmount, sentAt: Instant) {
-    validUntil = sentAt + TimeAmount(nanoseconds: timeToLive.nanoseconds / 50 * 49)
+    validUntil = sentAt + TimeAmount(nanoseconds: timeToLive.nanoseconds / 10 * 9)
     renewAt = sentAt + TimeAmount(nanoseconds: timeToLive.nanoseconds / 3)
   }
 
