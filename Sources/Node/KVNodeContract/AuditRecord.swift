@@ -15,9 +15,9 @@ package struct AuditRecord: Hashable, Sendable {
   package var user: String
   /// The caller's address.
   package var remote: String
-  /// What was requested, in snake case, such as `keyspace_drop`, `put` or `connect`.
+  /// The requested action, in snake case, such as `keyspace_drop`, `put` or `connect`.
   package var action: String
-  /// What the action applies to, such as the name of a keyspace or a user. It can be empty.
+  /// The object of the action, such as the name of a keyspace or a user. It can be empty.
   package var target: String
   package var outcome: Outcome
   /// The reason for an outcome other than `succeeded`.

@@ -11,7 +11,7 @@ package struct SecuritySettings: Sendable {
   package init() {}
 }
 
-/// What the driver knows about the protection of a connection.
+/// The protection of a connection, as the driver reports it.
 package struct ChannelSecurity: Hashable, Sendable {
   package var isEncrypted: Bool
   /// Whether the other side has a loopback address.

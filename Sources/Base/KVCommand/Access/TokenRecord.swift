@@ -1,6 +1,6 @@
 package import KVBase
 
-/// What the cluster stores about a user's token. The token itself is never stored.
+/// The stored form of a user's token. The token itself is never stored.
 package struct TokenRecord: Hashable, Sendable {
   /// The SHA-256 hash of the token's text.
   package let hash: Bytes
