@@ -74,7 +74,7 @@ import Testing
     driven.answer(with: Self.result([.lease(nil), page(9)]))
     #expect(heldUntil(driven) == nil)
     driven.answer(with: renewed)
-    #expect(heldUntil(driven) == 6940)
+    #expect(heldUntil(driven) == 6700)
   }
 
   @Test func aWaiterTakesOverAfterItsPredecessor() throws {
