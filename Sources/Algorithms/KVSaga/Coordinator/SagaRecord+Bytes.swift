@@ -13,7 +13,7 @@ internal import KVCommand
 /// needs it, so a group writes it only from `ClusterVersion.second` on.
 extension SagaRecord {
   package func encode(into writer: inout ByteWriter) {
-    let isExtended = leftInPlace != 0 || withoutLeaseRefusal != nil
+    let isExtended = leftInPlace != 0
     writer.append(UInt8(isExtended ? 2 : 1))
     writer.append(outcome?.rawValue ?? 0)
     writer.append(endedMilliseconds)
