@@ -325,8 +325,9 @@ struct RequestRouter: Sendable {
     Refusals.wrongMode("\(feature) need a cp keyspace, but '\(keyspace.name)' is an ap keyspace")
   }
 
+  /// The client library checks the version itself, so this node's map is the older one.
   private static var oldVersion: Failure {
-    Failure(.failedPrecondition, .none, notStarted: true, TransactionRefusal.oldVersion.text)
+    Failure(.unavailable, .mapBehind, notStarted: true, TransactionRefusal.oldVersion.text)
   }
 
   private static func unreachable(_ member: MemberRecord) -> Failure {

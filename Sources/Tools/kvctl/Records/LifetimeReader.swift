@@ -26,13 +26,14 @@ struct LifetimeReader: Sendable {
     guard !options.includesPending, options.keyspace != KeyspaceDescriptor.sagas.name else {
       return nil
     }
-    let map = try await client.map(options).map
-    // This map may lag behind a new keyspace. Keys that are grouped by their hash are in one
-    // partition in a pinned keyspace too.
-    keyspace =
-      map.keyspace(named: options.keyspace)
-      ?? KeyspaceDescriptor(id: .default, name: options.keyspace, mode: .cp)
-    guard keyspace.mode == .cp, map.version >= .second else { return nil }
+    var map = try await client.map(options).map
+    for _ in 0..<ClientSettings.mapRefetches where map.keyspace(named: options.keyspace) == nil {
+      map = try await client.map(options).map
+    }
+    guard let found = map.keyspace(named: options.keyspace), found.mode == .cp,
+      map.version >= .second
+    else { return nil }
+    keyspace = found
     (self.client, self.options, partitions) = (client, options, map.partitions)
   }
 
@@ -75,6 +76,12 @@ struct LifetimeReader: Sendable {
       let second = try await read(inOnePartition: Array(keys[(keys.count / 2)...]))
       return Found(
         records: first.records + second.records, receipts: first.receipts + second.receipts)
+    case .applied(.transactionRefused(.oldVersion), _):
+      // This replica has not applied the version entry, so none of its records can expire.
+      let plain = await client.perform(.multiGet(keys: keys), options)
+      guard case .records(let records, let receipts) = plain else { throw KVError(plain) }
+      let shown = zip(keys, records).map { key, record in record.map { ShownRecord(key, $0) } }
+      return Found(records: shown, receipts: receipts)
     case let outcome: throw KVError(outcome)
     }
   }

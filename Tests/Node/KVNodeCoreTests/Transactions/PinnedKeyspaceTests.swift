@@ -119,7 +119,9 @@ import Testing
       held.write(.deleteRange(KeyRange(key: "k"))), held.read(.get("k")),
       held.mutation(.meta(.createPinnedKeyspace(name: "locks"))),
     ] {
-      #expect(try held.ask(0, request)?.refusal?.message == TransactionRefusal.oldVersion.text)
+      let refusal = try held.ask(0, request)?.refusal
+      #expect(refusal?.message == TransactionRefusal.oldVersion.text)
+      #expect(refusal?.reason == .mapBehind)
     }
     #expect(try held.nodes[0].commands(of: GroupID(1)).isEmpty)
   }
