@@ -157,7 +157,7 @@ import Testing
       return try SagaRecord(decoding: record.value).cause
     }
     #expect(causes[0] == .refused(step: 0, .sagaRefused(.leased)))
-    #expect(causes[1] == .refused(step: 0, .conditionFailed(current: .zero)))
+    #expect(causes[1] == .refused(step: 0, .locked(saga: "(a lease)")))
   }
 
   @Test func aWaitingWatchIsNeitherSlowNorALatency() throws {
