@@ -1,4 +1,5 @@
 import KVBase
+import KVCPEngine
 import KVCommand
 import KVHost
 import KVLog
@@ -94,8 +95,10 @@ struct MemoryChecks {
   // MARK: Requests and entries
 
   func check(_ held: HeldItems) {
+    // Expiry and the renewal of leases may use a reserve beyond the limits on proposals.
+    let reserve = world.options.profile.workload.hasTransactions ? CPLimits.reservedBytes : 0
     for (_, (proposed, cached)) in held.groups {
-      check(.groupProposals, proposed, raft.uncommittedBytes, .onlyItem)
+      check(.groupProposals, proposed, raft.uncommittedBytes + reserve, .onlyItem)
       if cached > raft.tailBytes {
         violate("caches \(cached) bytes of applied entries, but the limit is \(raft.tailBytes)")
       }
@@ -106,7 +109,7 @@ struct MemoryChecks {
     }
     // The node's limit does not delay the commands that maintain the cluster map.
     let proposed = held.groups.filter { $0.group != .meta }.flatMap(\.entries.proposed)
-    check(.nodeProposals, proposed, limits.uncommittedBytes, .lastItem)
+    check(.nodeProposals, proposed, limits.uncommittedBytes + reserve, .lastItem)
     check(.nodeReads, held.reads.map(\.bytes), limits.heldReadBytes, .none)
     for read in held.reads {
       let sizes = held.reads.filter { $0.connection == read.connection }.map(\.bytes)
