@@ -67,13 +67,9 @@ extension OptionsHandle {
     unsafe rocksdb_options_set_level0_stop_writes_trigger(raw, Int32(options.levelZeroStop))
     unsafe rocksdb_options_set_compression(
       raw, Int32(compresses ? rocksdb_lz4_compression : rocksdb_no_compression))
-    // Data in the first levels is compacted again soon, so compressing it is not worthwhile.
-    unsafe rocksdb_options_set_min_level_to_compress(raw, 2)
-    // With dynamic levels, those are the first levels in use. A small store has no others, so the
-    // last level needs its own setting.
-    if compresses {
-      unsafe rocksdb_options_set_bottommost_compression(raw, Int32(rocksdb_lz4_compression))
-    }
+    // RocksDB can move a file to the next level without rewriting it only if both levels have the
+    // same compression. Level 0 is compacted again soon, so compressing it is not worthwhile.
+    unsafe rocksdb_options_set_min_level_to_compress(raw, 1)
     unsafe rocksdb_options_set_max_compaction_bytes(raw, UInt64(options.compactionStepBytes))
     unsafe rocksdb_options_set_max_background_jobs(raw, Int32(options.backgroundJobs))
     unsafe rocksdb_options_set_max_open_files(raw, Int32(options.maximumOpenFiles))

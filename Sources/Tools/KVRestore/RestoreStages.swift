@@ -9,8 +9,8 @@ internal import KVWire
 
 /// The work of each stage of a restore. A stage can be repeated from its beginning.
 struct RestoreStages: Sendable {
-  /// Maximum number of partitions that are handled at once. Each has one page in flight.
-  private static let partitionsAtOnce = 8
+  /// Maximum number of steps, or of pages of rows, in flight.
+  private static let window = 8
 
   let backup: VerifiedBackup
   let cluster: TargetCluster
@@ -34,9 +34,12 @@ struct RestoreStages: Sendable {
       return .install(
         source.keyspaces, dropped: source.dropped, next: source.nextKeyspace, access: access)
     case .loading:
-      let meter = Locked(RowMeter("restore", backup.manifest))
-      defer { meter.withLock { $0.clear() } }
-      try await forEachPartition { try await load($0, meter) }
+      var meter = RowMeter("restore", backup.manifest)
+      defer { meter.clear() }
+      try await load(.cp, &meter)
+      guard map.hasHadAPKeyspace else { return .resume }
+      try await load(.ap, &meter)
+      try await forEachPartition { try await endAPRows(of: $0) }
       return .resume
     case .resuming:
       try await forEachPartition { try await activate($0) }
@@ -48,18 +51,28 @@ struct RestoreStages: Sendable {
     }
   }
 
-  private func load(_ partition: PartitionID, _ meter: Locked<RowMeter>) async throws {
-    var pages = try backup.pages(of: partition, .cp)
-    while let page = try pages.next() {
-      try await send(.rows(page.encoded), to: partition)
-      meter.withLock { $0.add(page) }
+  /// Sends one partition after the other, in descending order of the nodes' store keys, so that
+  /// the flushed files do not overlap earlier ones. See docs/internals/restore.md.
+  private func load(_ plane: Plane, _ meter: inout RowMeter) async throws {
+    try await withThrowingTaskGroup(of: Void.self) { tasks in
+      var started = 0
+      for partition in backup.partitions.reversed() {
+        var pages = try backup.pages(of: partition, plane)
+        while let page = try pages.next() {
+          if started >= Self.window { try await tasks.next() }
+          started += 1
+          tasks.addTask {
+            guard plane == .ap else { return try await send(.rows(page.encoded), to: partition) }
+            try await sendToReplicas(.apRows(attempt: state.attempt, page.encoded), of: partition)
+          }
+          meter.add(page)
+        }
+      }
+      for try await _ in tasks {}
     }
-    guard map.hasHadAPKeyspace else { return }
-    pages = try backup.pages(of: partition, .ap)
-    while let page = try pages.next() {
-      try await sendToReplicas(.apRows(attempt: state.attempt, page.encoded), of: partition)
-      meter.withLock { $0.add(page) }
-    }
+  }
+
+  private func endAPRows(of partition: PartitionID) async throws {
     let stored = backup.manifest.partitions[Int(partition.rawValue)].ap
     try await sendToReplicas(
       .apEnd(attempt: state.attempt, stable: stored.stable, clock: backup.clock, stored.purge),
@@ -107,7 +120,7 @@ struct RestoreStages: Sendable {
   ) async throws {
     try await withThrowingTaskGroup(of: Void.self) { tasks in
       for (started, partition) in backup.partitions.enumerated() {
-        if started >= Self.partitionsAtOnce { try await tasks.next() }
+        if started >= Self.window { try await tasks.next() }
         tasks.addTask { try await body(partition) }
       }
       for try await _ in tasks {}
