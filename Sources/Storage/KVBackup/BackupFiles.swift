@@ -20,19 +20,21 @@ private enum DataFile {
 
 /// Writes one data file of a backup. Rows must arrive in ascending order of keyspace and key.
 package struct BackupFileWriter<Directory: SegmentDirectory> {
-  /// The file is synced after this many bytes. One sync of a large file would delay the log syncs
-  /// of a node on the same disk, and with them the clients' writes.
+  /// The file is synced after this many bytes, which bounds its unwritten pages in the page cache.
   private static var syncBytes: UInt64 { 4 << 20 }
 
   private let file: Directory.File
+  private let didSync: (Directory.File) -> Void
   private var page = BackupPage()
   private var summary = BackupManifest.FileSummary()
   private var syncedBytes: UInt64 = 0
 
-  package init(_ partition: PartitionID, _ plane: Plane, in directory: Directory)
-    throws(StorageError)
-  {
+  package init(
+    _ partition: PartitionID, _ plane: Plane, in directory: Directory,
+    didSync: @escaping (Directory.File) -> Void = { _ in }
+  ) throws(StorageError) {
     file = try directory.create(DataFile.name(partition, plane), size: 0)
+    self.didSync = didSync
   }
 
   package mutating func append(_ row: BackupPage.Row) throws(StorageError) {
@@ -44,8 +46,14 @@ package struct BackupFileWriter<Directory: SegmentDirectory> {
   /// Makes the file durable, and returns its entry for the manifest.
   package mutating func finish() throws(StorageError) -> BackupManifest.FileSummary {
     if !page.rows.isEmpty { try flush() }
-    try file.sync()
+    try sync()
     return summary
+  }
+
+  private mutating func sync() throws(StorageError) {
+    try file.sync()
+    syncedBytes = summary.bytes
+    didSync(file)
   }
 
   private mutating func flush() throws(StorageError) {
@@ -58,9 +66,7 @@ package struct BackupFileWriter<Directory: SegmentDirectory> {
     summary.bytes += UInt64(writer.count)
     summary.rows += UInt64(page.rows.count)
     page = BackupPage()
-    guard summary.bytes - syncedBytes >= Self.syncBytes else { return }
-    try file.sync()
-    syncedBytes = summary.bytes
+    if summary.bytes - syncedBytes >= Self.syncBytes { try sync() }
   }
 }
 

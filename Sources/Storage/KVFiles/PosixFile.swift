@@ -57,6 +57,9 @@ package final class PosixFile: SegmentFile {
     guard linkCount > 0 else { throw .deleted(path) }
   }
 
+  /// Asks the kernel to drop the file's synced pages from the page cache.
+  package func evictFromCache() { posix_fadvise(handle.descriptor, 0, 0, POSIX_FADV_DONTNEED) }
+
   /// `fstat` is only the fallback, because it also reads the file's timestamps. From Linux 6.13 on,
   /// that makes the next write update the inode, which slows down the next sync.
   private var linkCount: Int? {

@@ -91,7 +91,7 @@ struct BackupCopier {
   private mutating func copyCP(_ partition: PartitionID, on node: NodeID) async throws
     -> (GroupProgress, BackupManifest.FileSummary)
   {
-    var file = try BackupFileWriter(partition, .cp, in: directory)
+    var file = try createFile(partition, .cp)
     var next: KeyName?
     while true {
       let (page, state, _) = try await readHeld(GroupID(partition: partition), on: node, from: next)
@@ -122,7 +122,7 @@ struct BackupCopier {
     -> (APProgress, BackupManifest.FileSummary)
   {
     let group = GroupID(partition: partition)
-    var file = try BackupFileWriter(partition, .ap, in: directory)
+    var file = try createFile(partition, .ap)
     var pages: [ViewReader.Page] = []
     for node in nodes { pages.append(try await reader.read(group, .ap, on: node, from: nil)) }
     var merge = APMerge(try pages.map { try APRowFormat.progress($0.state) })
@@ -139,6 +139,15 @@ struct BackupCopier {
       }
     }
     return (merge.progress, try file.finish())
+  }
+
+  // MARK: Files
+
+  /// The file is kept out of the page cache, where it would displace the data of a local node.
+  private func createFile(_ partition: PartitionID, _ plane: Plane) throws(StorageError)
+    -> BackupFileWriter<PosixDirectory>
+  {
+    try BackupFileWriter(partition, plane, in: directory) { $0.evictFromCache() }
   }
 
   /// Skips the rows of a dropped keyspace, which a replica may not have deleted yet.
