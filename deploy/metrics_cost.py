@@ -28,11 +28,10 @@ PARTS = (
         r"\$s8KVServer9LogThreadC9timedSync",
         r"(?!\$s5KVLog)",
     ),
-    # The code that records a RequestArrival is inlined here, so this part is an upper bound.
     Part(
-        "`Shard.request` without the router and the engine",
+        "`Shard.request` without `Shard.dispatch`",
         r"\$s10KVNodeCore5ShardV7request",
-        r"(?!\$s10KVNodeCore13RequestRouterV|\$s10KVCPEngine)",
+        r"(?!\$s10KVNodeCore5ShardV8dispatch)",
     ),
 )
 

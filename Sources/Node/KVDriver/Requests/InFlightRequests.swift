@@ -23,7 +23,7 @@ struct InFlightRequests {
     guard count < limit else { return false }
     if count * 2 >= slots.count { rebuild(slots: slots.count * 2) }
     let at = slot(of: request.arrival.caller)
-    guard slots[at] == nil else { return false }
+    guard caller(at: at) == nil else { return false }
     slots[at] = request
     count += 1
     return true
@@ -40,9 +40,9 @@ struct InFlightRequests {
     // Move later entries into the hole if it is on their probe path (Knuth, §6.4, Algorithm R).
     let mask = slots.count - 1
     var at = (hole + 1) & mask
-    while let next = slots[at] {
-      if (at - home(of: next.arrival.caller)) & mask >= (at - hole) & mask {
-        slots[hole] = next
+    while let next = self.caller(at: at) {
+      if (at - home(of: next)) & mask >= (at - hole) & mask {
+        slots[hole] = slots[at]
         hole = at
       }
       at = (at + 1) & mask
@@ -66,13 +66,15 @@ struct InFlightRequests {
   /// Returns the caller's slot, or the free slot in which its request belongs.
   private func slot(of caller: Caller) -> Int {
     var at = home(of: caller)
-    while let other = slots[at]?.arrival.caller,
+    while let other = self.caller(at: at),
       other.stream != caller.stream || other.connection != caller.connection
     {
       at = (at + 1) & (slots.count - 1)
     }
     return at
   }
+
+  private func caller(at slot: Int) -> Caller? { slots[slot]?.arrival.caller }
 
   private func home(of caller: Caller) -> Int {
     let odd: UInt64 = 0x9E37_79B9_7F4A_7C15

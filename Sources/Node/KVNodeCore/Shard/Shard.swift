@@ -66,13 +66,21 @@ struct Shard: Sendable {
 
   /// Returns a query if the request is about the node as a whole, and `nil` if it has been replied
   /// to or passed to an engine.
-  mutating func request(
+  @inline(never) mutating func request(
     _ request: Request, caller: Caller, now: Now, _ outputs: inout NodeOutputs
+  ) -> NodeQuery? {
+    var arrival = RequestArrival(request, from: caller, at: now.instant)
+    defer { outputs.arrivals.append(arrival) }
+    return dispatch(request, caller: caller, &arrival, now: now, &outputs)
+  }
+
+  /// Neither method is inlined, so that a profile shows the cost of recording an arrival.
+  @inline(never) private mutating func dispatch(
+    _ request: Request, caller: Caller, _ arrival: inout RequestArrival, now: Now,
+    _ outputs: inout NodeOutputs
   ) -> NodeQuery? {
     // A client may reuse the stream of a request that was answered before its cancellation arrived.
     if !cancelled.isEmpty { cancelled.remove(caller) }
-    var arrival = RequestArrival(request, from: caller, at: now.instant)
-    defer { outputs.arrivals.append(arrival) }
     switch router.route(request, now: now.instant) {
     case .map: return .map
     case .status: return .status
