@@ -90,6 +90,8 @@ final class TLSLayer {
   }
 
   private func decrypt(_ bytes: UnsafeRawBufferPointer) {
+    // Each use of an unowned reference is an atomic operation.
+    let connection = connection
     guard connection.isOpen, let session else { return }
     let (plaintext, stream) = unsafe session.decrypt(bytes)
     if case .failed(let error) = stream {
@@ -104,7 +106,7 @@ final class TLSLayer {
       guard case .established = phase else { return }
       phase = .peerEnded
       timer = LoopTimer(loop: connection.loop) { [weak self] in
-        if let self, connection.reading { connection.receivedEnd() }
+        if let self, self.connection.reading { self.connection.receivedEnd() }
       }
       readingResumed()
     }

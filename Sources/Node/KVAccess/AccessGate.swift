@@ -123,10 +123,16 @@ package struct AccessGate: Sendable {
 
   // MARK: Requests
 
-  /// False if the request needs neither `authorize` nor `started`. It is `mutating` only so that a
-  /// caller in another module does not copy the gate first.
-  package mutating func mustCheck(_ request: borrowing Request) -> Bool {
-    guard policy.enforcement == .off else { return true }
+  /// False if the request needs neither `authorize` nor `started`, as a permitted read does. It is
+  /// `mutating` only so that a caller in another module does not copy the gate first.
+  package mutating func mustCheck(_ request: borrowing Request, from caller: Caller, now: Now)
+    -> Bool
+  {
+    guard policy.enforcement == .off else {
+      guard policy.enforcement == .on, case .read = request.body, now.wallMilliseconds < nextExpiry
+      else { return true }
+      return clients[caller.connection]?.permitsWithoutLimit(request) != true
+    }
     guard case .mutate(let command, _) = request.body else { return false }
     if case .meta(.access) = command.body { return true }
     return hasSeenCredentials

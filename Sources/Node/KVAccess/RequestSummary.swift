@@ -29,7 +29,7 @@ struct RequestSummary: Hashable, Sendable {
     switch request.body {
     case .read, .watch: return true
     case .mutate(let command, _):
-      if let target = command.target { return target.keyspace != .sagas }
+      if case .mutate(let keyspace, _, _) = command.body { return keyspace != .sagas }
       guard case .transaction = command.body else { return false }
       return true
     default: return false

@@ -95,6 +95,7 @@ package final class NodeDriver<IO: NodeIO> {
 
   /// Unlike `withCore`, this does not cause another call of `finishTurn`.
   package var map: ClusterMap { runner.core.map }
+  package var mapEpoch: Epoch { runner.core.mapEpoch }
 
   package var requestMetrics: RequestMetrics { requests.metrics }
 

@@ -33,6 +33,15 @@ enum FirstVersionClients {
 
   static func adapt(_ reply: inout Reply) {
     switch reply {
+    case .map(var view):
+      adapt(&view.map)
+      reply = .map(view)
+    case .status(var report):
+      for at in report.groups.indices { report.groups[at].voters = [] }
+      reply = .status(report)
+    case .health(var report):
+      report.alarms = []
+      reply = .health(report)
     case .applied(.keyspace(let keyspace), let receipt):
       reply = .applied(.keyspace(unpinned(keyspace)), receipt)
     case .applied(.keyspaceExists(let keyspace), let receipt):

@@ -157,7 +157,9 @@ package struct NodeCore: Sendable {
   private mutating func serve(
     _ request: Request, from caller: Caller, now: Now, _ outputs: inout NodeOutputs
   ) {
-    guard gate.mustCheck(request) else { return route(request, from: caller, now: now, &outputs) }
+    guard gate.mustCheck(request, from: caller, now: now) else {
+      return route(request, from: caller, now: now, &outputs)
+    }
     var request = request
     if let failure = gate.authorize(&request, from: caller, now: now, &outputs) {
       outputs.arrivals.append(RequestArrival(request, from: caller, at: now.instant))
@@ -178,33 +180,20 @@ package struct NodeCore: Sendable {
       outputs.arrivals.append(RequestArrival(request, from: caller, at: now.instant))
       return outputs.fail(caller, failure)
     }
-    switch shard.request(request, caller: caller, now: now, &outputs) {
-    case nil: return
-    case .map:
-      // A client gets no format that is newer than its own build.
-      var view = clusterView
-      if host.newestVersion(of: caller.connection) == .first {
-        FirstVersionClients.adapt(&view.map)
+    guard let query = shard.request(request, caller: caller, now: now, &outputs) else { return }
+    var reply: Reply =
+      switch query {
+      case .map: .map(clusterView)
+      case .status: .status(report(now: now))
+      case .health: .health(health)
+      case .upgrade(let action):
+        .upgrade(host.upgrade(action, replicasAt: shard.cp.lowestVersion, &outputs))
+      case .compact(let id): .compaction(compactions.request(id, host.gauges.compactions))
+      case .access(let query): .access(gate.report(query, for: caller.connection))
       }
-      outputs.reply(caller, .map(view))
-    case .status:
-      var report = report(now: now)
-      if host.newestVersion(of: caller.connection) == .first {
-        for at in report.groups.indices { report.groups[at].voters = [] }
-      }
-      outputs.reply(caller, .status(report))
-    case .health:
-      var report = health
-      if host.newestVersion(of: caller.connection) == .first { report.alarms = [] }
-      outputs.reply(caller, .health(report))
-    case .upgrade(let action):
-      let report = host.upgrade(action, replicasAt: shard.cp.lowestVersion, &outputs)
-      outputs.reply(caller, .upgrade(report))
-    case .compact(let id):
-      outputs.reply(caller, .compaction(compactions.request(id, host.gauges.compactions)))
-    case .access(let query):
-      outputs.reply(caller, .access(gate.report(query, for: caller.connection)))
-    }
+    // A client gets no format that is newer than its own build.
+    if host.newestVersion(of: caller.connection) == .first { FirstVersionClients.adapt(&reply) }
+    outputs.reply(caller, reply)
   }
 
   private mutating func applied(_ results: [ApplyResult], now: Now, _ outputs: inout NodeOutputs) {
@@ -344,6 +333,9 @@ package struct NodeCore: Sendable {
 
   /// The node's current cluster map.
   package var map: ClusterMap { host.map }
+
+  /// It is `mutating` only so that a caller in another module does not copy the core first.
+  package var mapEpoch: Epoch { mutating get { host.map.epoch } }
 
   /// The cluster map, or an empty one if the connection may not learn about the cluster.
   package func map(visibleTo connection: ConnectionID) -> ClusterMap {

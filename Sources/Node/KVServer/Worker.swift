@@ -179,8 +179,8 @@ actor Worker {
   /// The policy changes only with the cluster map. The event loop flushes replies after `endTurn`,
   /// so the HTTP port enforces a change before this node acknowledges it.
   private func publishPolicy() {
-    guard driver.map.epoch != policyEpoch, !hasStopped else { return }
-    policyEpoch = driver.map.epoch
+    guard driver.mapEpoch != policyEpoch, !hasStopped else { return }
+    policyEpoch = driver.mapEpoch
     let policy = driver.withCore { core, _ in core.accessPolicy }
     accessPolicy.withLock { $0 = policy }
     let table: AccessTable? =
