@@ -129,9 +129,10 @@ package struct AccessGate: Sendable {
     -> Bool
   {
     guard policy.enforcement == .off else {
-      guard policy.enforcement == .on, case .read = request.body, now.wallMilliseconds < nextExpiry
+      guard policy.enforcement == .on, case .read = request.body, now.wallMilliseconds < nextExpiry,
+        let at = clients.index(forKey: caller.connection)
       else { return true }
-      return clients[caller.connection]?.permitsWithoutLimit(request) != true
+      return !clients.values[at].permitsWithoutLimit(request)
     }
     guard case .mutate(let command, _) = request.body else { return false }
     if case .meta(.access) = command.body { return true }
