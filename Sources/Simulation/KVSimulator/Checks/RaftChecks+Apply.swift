@@ -48,7 +48,9 @@ extension RaftChecks {
   /// while it was the leader.
   mutating func checkBacklog(_ group: Int, _ node: Int, _ entries: [LogEntry]) {
     let replica = groups[group].replicas[node]
-    guard !replica.isLeader else { return }
+    // A new leader writes its first entry before it reports its role.
+    let author = groups[group].leaders[entries[0].term.rawValue] ?? node
+    guard !replica.isLeader, author != node else { return }
     let bytes = replica.backlog.bytes(committedThrough: replica.commitClaimed)
     if bytes > 2 * backlogBytes {
       report(

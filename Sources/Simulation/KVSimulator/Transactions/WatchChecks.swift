@@ -60,8 +60,9 @@ struct WatchChecks {
     guard item.index >= max(partition.index, partition.earliestStart),
       item.index > seen[item.key] ?? .zero || item.kind == .progress
     else { return "it is a duplicate or out of order, after entry \(partition.index)" }
+    // The item itself need not be due, because a change near the watch's start is optional.
     if let missed = due(ledger, group, through: item.index).first,
-      !isChange || missed.index != item.index || missed.key != item.key
+      !isChange || (missed.index, missed.key) < (item.index, item.key)
     {
       return "the watch has skipped \(missed)"
     }
