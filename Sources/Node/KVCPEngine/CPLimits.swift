@@ -8,6 +8,8 @@ package enum CPLimits {
   /// the limits of a group and of the node. Otherwise overload would end every lease.
   package static var reservedProposals: Int { 4096 }
   package static var reservedBytes: Int { 1 << 20 }
+  /// The reserve at most doubles a limit, such as the small ones of a simulation.
+  package static func reservedBytes(above limit: Int) -> Int { min(reservedBytes, limit) }
   /// Maximum number of messages per replica that wait for a log write. Further ones are dropped.
   package static var heldMessages: Int { 16_384 }
   /// Maximum number of snapshots that a node sends concurrently. Further transfers wait.

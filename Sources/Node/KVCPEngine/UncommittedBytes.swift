@@ -8,7 +8,7 @@ struct UncommittedBytes: Sendable {
   init(limit: Int) { self.limit = limit }
 
   var isFull: Bool { bytes >= limit }
-  var isReserveFull: Bool { bytes - CPLimits.reservedBytes >= limit }
+  var isReserveFull: Bool { bytes - CPLimits.reservedBytes(above: limit) >= limit }
 
   /// One group's contribution to the total.
   struct Share: Sendable {

@@ -59,6 +59,10 @@ struct ProposalQueue: Sendable {
     }
   }
 
+  private static func reserve(of raft: borrowing RaftCore) -> Int {
+    CPLimits.reservedBytes(above: raft.settings.uncommittedBytes)
+  }
+
   private static func onlyMaintainsLeases(_ encoded: Bytes) -> Bool {
     guard encoded.count <= CPLimits.reservedBytes / 16,
       case .transaction(let transaction)? = (try? Command(decoding: encoded))?.body,
@@ -111,7 +115,7 @@ struct ProposalQueue: Sendable {
     do {
       let index = try raft.propose(
         .command, payload: command, wallMilliseconds: now.wallMilliseconds, now: now.instant,
-        reservedBytes: usesReserve ? CPLimits.reservedBytes : 0, into: &raftOutputs)
+        reservedBytes: usesReserve ? Self.reserve(of: raft) : 0, into: &raftOutputs)
       countUncommitted(raft.unappliedBytes, &shared)
       if PlantedFault.acknowledgeBeforeCommit.isPlanted,
         acknowledgesEarly(command, caller, own, term: raft.term, index: index, &outputs)
@@ -146,7 +150,7 @@ struct ProposalQueue: Sendable {
     precondition((try? Command(decoding: payload)) != nil, "proposal cannot be decoded: \(body)")
     let index = try? raft.propose(
       .command, payload: payload, wallMilliseconds: now.wallMilliseconds, now: now.instant,
-      reservedBytes: usesReserve ? CPLimits.reservedBytes : 0, into: &raftOutputs)
+      reservedBytes: usesReserve ? Self.reserve(of: raft) : 0, into: &raftOutputs)
     if let index { pending.append(Pending(index: index, caller: nil)) }
     return index
   }

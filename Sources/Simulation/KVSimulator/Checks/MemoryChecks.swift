@@ -96,9 +96,12 @@ struct MemoryChecks {
 
   func check(_ held: HeldItems) {
     // Expiry and the renewal of leases may use a reserve beyond the limits on proposals.
-    let reserve = world.options.profile.workload.hasTransactions ? CPLimits.reservedBytes : 0
+    let usesReserve = world.options.profile.workload.hasTransactions
+    func bound(_ limit: Int) -> Int {
+      limit + (usesReserve ? CPLimits.reservedBytes(above: limit) : 0)
+    }
     for (_, (proposed, cached)) in held.groups {
-      check(.groupProposals, proposed, raft.uncommittedBytes + reserve, .onlyItem)
+      check(.groupProposals, proposed, bound(raft.uncommittedBytes), .onlyItem)
       if cached > raft.tailBytes {
         violate("caches \(cached) bytes of applied entries, but the limit is \(raft.tailBytes)")
       }
@@ -109,7 +112,7 @@ struct MemoryChecks {
     }
     // The node's limit does not delay the commands that maintain the cluster map.
     let proposed = held.groups.filter { $0.group != .meta }.flatMap(\.entries.proposed)
-    check(.nodeProposals, proposed, limits.uncommittedBytes + reserve, .lastItem)
+    check(.nodeProposals, proposed, bound(limits.uncommittedBytes), .lastItem)
     check(.nodeReads, held.reads.map(\.bytes), limits.heldReadBytes, .none)
     for read in held.reads {
       let sizes = held.reads.filter { $0.connection == read.connection }.map(\.bytes)
