@@ -4,7 +4,8 @@ internal import JepsenHistory
 ///
 /// An `acquire` has the token as its result. A `release` has the token as its value, and as its
 /// result the last time at which the holder knew its lease to be valid. A `write` raises the guard
-/// to a token. A `cas` is a fenced write, and is a mismatch if the guard refused it.
+/// to a token. A `cas` is a fenced write, and is a mismatch if the guard refused it. A
+/// `read` returns the token of the last fenced write.
 enum LeasedLockCheck {
   static func verdict(_ history: [HistoryOperation]) -> Verdict {
     Verdict("locks exclude and fence their holders", method: "comparing tokens and times") {
@@ -71,6 +72,11 @@ enum LeasedLockCheck {
       throw Violation(
         lock, [older, newer],
         "the guard of \(lock) accepted the tokens \(token(older)) and \(token(newer)) out of order")
+    }
+    let stored = Set(writes.filter { $0.kind == .cas && $0.mayHaveApplied }.map { "\(token($0))" })
+    for read in operations where read.kind == .read && read.outcome == .ok {
+      guard let value = read.value?.text, !stored.contains(value) else { continue }
+      throw Violation(lock, [read], "\(lock) has the value \(value), whose write was refused")
     }
     var fenced = 0
     for refused in writes where refused.outcome == .mismatch {

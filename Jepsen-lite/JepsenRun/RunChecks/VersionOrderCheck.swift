@@ -20,6 +20,7 @@ enum VersionOrderCheck {
       var verified: Set<HistoryOperation> = []
       for log in history.compactMap({ WatchLog($0) }) {
         verified.formUnion(try replay(log, transactions))
+        try checkRealTime(of: done.filter { $0.result == "completed" }, log, transactions)
       }
       let last = transactions.last { $0.startNanoseconds >= finalFrom }
       let sum = last?.result?.mapFields.reduce(0) { $0 &+ ($1.value.integer ?? 0) }
@@ -53,6 +54,22 @@ enum VersionOrderCheck {
           key, [transaction, latest], "a transaction is ordered before one that had already ended")
       }
       if transaction.startNanoseconds > latest.startNanoseconds { latest = transaction }
+    }
+  }
+
+  /// A transaction that starts after a saga has completed must follow the record that it created.
+  private static func checkRealTime(
+    of sagas: [HistoryOperation], _ log: WatchLog, _ transactions: [HistoryOperation]
+  ) throws(Violation) {
+    let versions = Dictionary(log.events.map { ($0.key, $0.version) }, uniquingKeysWith: min)
+    for saga in sagas {
+      guard let created = saga.value?.mapFields.first(where: { $0.value.text != nil }),
+        let version = versions[created.name],
+        let early = transactions.prefix(while: { $0.index ?? 0 < version })
+          .first(where: saga.precedes)
+      else { continue }
+      throw Violation(
+        key, [saga, early], "a transaction is ordered before a saga that had already completed")
     }
   }
 

@@ -21,6 +21,8 @@ struct WatchCheck {
   private var changes: [String: [UInt64: Change]] = [:]
   /// For writes with an unknown outcome, the number that no event has accounted for.
   private var unknown: [Attempt: Int] = [:]
+  /// For each key, the earliest start of a deletion with an unknown outcome.
+  private var firstUnknownDelete: [String: UInt64] = [:]
   private var partitions: [String: Int] = [:]
 
   static func verdict(_ history: [HistoryOperation]) -> Verdict {
@@ -66,6 +68,9 @@ struct WatchCheck {
     for attempt in attempts {
       if operation.outcome == .unknown {
         unknown[attempt, default: 0] += 1
+        guard attempt.value == nil else { continue }
+        firstUnknownDelete[attempt.key] = min(
+          operation.startNanoseconds, firstUnknownDelete[attempt.key] ?? .max)
       } else if operation.outcome == .ok, let version = operation.index {
         changes[attempt.key, default: [:]][version] = Change(
           value: attempt.value, source: operation)
@@ -114,16 +119,19 @@ struct WatchCheck {
     let reached = Dictionary(log.events.map { ($0.partition, $0.version) }, uniquingKeysWith: max)
     for (key, all) in changes.sorted(by: { $0.key < $1.key }) {
       let versions = (received[key] ?? []).map(\.version)
-      // A watch that failed must have no gap up to its last event in the partition.
+      // A watch that failed must have no gap before its last version in the partition. It may have
+      // stopped between two changes of that version.
       let end = log.error == nil ? .max : partitions[key].flatMap { reached[$0] } ?? 0
-      var required = all.keys.filter { $0 <= end }.sorted()
+      var required = all.keys.filter { $0 < end }.sorted()
       if log.listing != nil {
         let first = versions.first ?? .max
         let earlier = required.last { $0 < first }
         // A key that was not listed must have been absent, so the change before its first event
         // must be a deletion. An unknown deletion may have happened before any watcher saw it.
-        let wasAbsent =
-          earlier.flatMap { all[$0]?.value } == nil || unknown[Attempt(key: key), default: 0] > 0
+        let mayBeDeleted =
+          unknown[Attempt(key: key), default: 0] > 0
+          && firstUnknownDelete[key] ?? .max < all[first]?.source.endNanoseconds ?? .max
+        let wasAbsent = earlier.flatMap { all[$0]?.value } == nil || mayBeDeleted
         required.removeAll { $0 < first && (listed.contains(key) || wasAbsent || $0 != earlier) }
       }
       guard let missed = Set(required).subtracting(versions).min(), let change = all[missed]

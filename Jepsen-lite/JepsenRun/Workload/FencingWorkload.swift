@@ -31,7 +31,9 @@ struct FencingWorkload: Workload {
       let stale = await pause(name, own, caller)
       // The next holder gets the lock when the lease of the paused one has expired.
       await hold(name, library.client, caller)
-      if let stale { await write(.cas, stale, caller) }
+      guard let stale else { return }
+      await write(.cas, stale, caller)
+      await caller.read(name)
     } else {
       await hold(name, library.client, caller)
     }

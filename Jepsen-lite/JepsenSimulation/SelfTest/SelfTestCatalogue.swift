@@ -18,7 +18,10 @@ enum SelfTestCatalogue {
     .acknowledgeBeforeCommit: [.run(workload: "register", nemesis: "isolate-leader")],
     .skippedSync: [.run(workload: "register", nemesis: "power-loss-all")],
     .readWithoutMajority: [.run(workload: "register", nemesis: "clock-rate-beyond")],
-    .readFromFollower: [.run(workload: "register", nemesis: "isolate-leader")],
+    .readFromFollower: [
+      .run(workload: "register", nemesis: "isolate-leader"),
+      .run(workload: "transactions", nemesis: "isolate-leader"),
+    ],
     .conditionIgnored: [.run(workload: "register", nemesis: "none")],
     .sessionsIgnored: [.run(workload: "counter", nemesis: "reset-connections")],
     .appliedTwice: [.run(workload: "counter", nemesis: "none")],
@@ -37,6 +40,11 @@ enum SelfTestCatalogue {
     .readWithoutWriteBack: [
       .run(workload: "register", nemesis: "flapping", extra: ["--mode", "ap"])
     ],
+    .transactionTorn: [.run(workload: "fencing", nemesis: "none")],
+    .sagaNotToldOfWrite: [.run(workload: "txn-sagas", nemesis: "none")],
+    .expiryByLogTime: [.run(workload: "expiry", nemesis: "clock-jump")],
+    .oldDeadlineObeyed: [.run(workload: "expiry", nemesis: "none")],
+    .watchRepeatsChange: [.run(workload: "watch", nemesis: "none")],
   ]
 
   private static let texts: [PlantedFault: String] = [

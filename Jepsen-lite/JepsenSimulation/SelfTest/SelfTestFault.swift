@@ -25,7 +25,8 @@ enum SelfTestBackend: Hashable, Sendable {
     case .run(let workload, _, _):
       [
         "linearizability of \(workload)s", "no acknowledged write lost",
-        "no resurrection of a delete",
+        "no resurrection of a delete", "strict serializability", "transactions are strictly",
+        "records expire on time", "watches deliver", "locks exclude and fence",
       ]
     }
   }

@@ -82,12 +82,22 @@ private func expectViolation(
 
   @Test func aFailedWatchMayStopButNotSkip() {
     #expect(check(WatchLog(events: Array(all[..<3]), error: "too old")).status == .passed)
+    #expect(check(WatchLog(events: Array(all[..<2]), error: "too old")).status == .passed)
     expectViolation(check(WatchLog(events: [all[0], all[4]], error: "too old")), "missed")
   }
 
   @Test func initialRecordsContinueWithoutAGap() {
     expectViolation(check(WatchLog(listing: [all[0]], events: Array(all[2...]))), "missed put 2")
     expectViolation(check(WatchLog(listing: [], events: Array(all[4...]))), "missed put 3")
+  }
+
+  @Test(arguments: [(1, true), (15, false)] as [(UInt64, Bool)])
+  func onlyAnEarlierUnknownDeleteExplainsAMissingRecord(start: UInt64, isValid: Bool) {
+    let log = WatchLog(listing: [], events: Array(all[1...]))
+    let history =
+      writes + [operation(.delete, "a", at: start, nil, .unknown)]
+      + [operation(.scan, "", at: 20, log.historyValue)]
+    #expect((WatchCheck.verdict(history).status != .violated) == isValid)
   }
 
   @Test func aRunWithoutWatchersIsInvalid() {
@@ -174,6 +184,13 @@ private func expectViolation(
     expectViolation(verdict, "out of order")
   }
 
+  @Test mutating func aRefusedWriteThatTookEffectIsFound() {
+    history.append(operation(.read, "l", at: 130, "5"))
+    #expect(verdict.status == .passed)
+    history.append(operation(.read, "l", at: 132, "1"))
+    expectViolation(verdict, "whose write was refused")
+  }
+
   @Test mutating func theHighestTokenMustBeAccepted() {
     history[4].outcome = .mismatch
     expectViolation(verdict, "the highest")
@@ -222,6 +239,14 @@ private func expectViolation(
   @Test mutating func aStaleVersionIsFound() {
     history.append(Self.transaction(at: 10, 2, reads: ["a": "7"]))
     expectViolation(check(), "had already ended")
+  }
+
+  @Test mutating func aMissedSagaIsFound() {
+    events.append(event("order", 5, "placed"))
+    history[4] = operation(.transfer, "2", at: 100, map(["order": "placed"]), result: "completed")
+    #expect(check().status == .passed)
+    history[4] = operation(.transfer, "2", at: 50, map(["order": "placed"]), result: "completed")
+    expectViolation(check(), "had already completed")
   }
 
   @Test mutating func aPartialWriteIsFound() {

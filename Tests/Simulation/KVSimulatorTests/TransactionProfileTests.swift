@@ -2,6 +2,7 @@ import KVBase
 import KVCommand
 import Testing
 
+@testable import KVCoordination
 @testable import KVSimulator
 
 @Suite struct TransactionProfileTests {
@@ -13,6 +14,34 @@ import Testing
     let report = try Simulation(options).run()
     #expect(report.violations == [])
     #expect(TransactionFeature.allCases.filter { report.counts.transactions[$0] ?? 0 == 0 } == [])
+  }
+
+  /// The watch lists `b` at entry 1. Entry 2 puts `a` and `b` before the listing ends, so the
+  /// checker cannot tell whether `a` is due.
+  @Test(arguments: [("a", true), ("c", false)])
+  func aWatchMayDeliverAnOptionalChangeInKeyOrder(other: String, isValid: Bool) {
+    var ledger = PartitionLedger()
+    for (number, keys) in [(1, ["b"]), (2, [other, "b"].sorted())] as [(UInt64, [String])] {
+      let index = LogIndex(number)
+      var writer = ByteWriter()
+      let puts = Transaction(then: keys.map { .mutate(Bytes($0), .put(value: ""), .standard) })
+      Command(session: .none, body: .transaction(puts)).encode(into: &writer)
+      let entry = LogEntry(
+        index: index, term: Term(1), kind: .command, logTimeMilliseconds: 0, payload: writer.take())
+      let changes = keys.map {
+        Change(.put, index: index, version: index, keyspace: .default, key: Bytes($0), value: "")
+      }
+      _ = ledger.append(entry, .done, changes, elapsed: 0)
+    }
+    let ledgers = [PartitionLedger(), ledger]
+    var checks = WatchChecks(
+      .default, KeyRange(from: "a", to: "z"), hasListing: true, floors: [0, 0])
+    let (first, second) = (LogIndex(1), LogIndex(2))
+    let listed = WatchItem(kind: .existing, index: first, version: first, key: "b")
+    #expect(checks.problem(with: listed, ledgers) == nil)
+    checks.establish(ledgers)
+    let event = WatchItem(kind: .put, index: second, version: second, key: Bytes(other))
+    #expect((checks.problem(with: event, ledgers) == nil) == isValid)
   }
 
   /// A record has the deadline 10, and the second entry reports its expiry.
