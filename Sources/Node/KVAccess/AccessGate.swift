@@ -31,6 +31,9 @@ package struct AccessGate: Sendable {
     policy = AccessPolicy(map.access, trust.enforcement(of: map))
   }
 
+  /// The epoch of the map from which `policy` was derived.
+  package var mapEpoch: Epoch { map.epoch }
+
   /// Anyone can forge a datagram, so a node with a certificate ignores them.
   package var acceptsDatagrams: Bool { settings.mode == .off }
 

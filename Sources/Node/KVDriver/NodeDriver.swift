@@ -138,7 +138,7 @@ package final class NodeDriver<IO: NodeIO> {
   private func endCongestion(of connection: ConnectionID) {
     reads.queue.release(connection)
     runner.core.watches.setCongested(connection, false)
-    if runner.core.watches.hasReadyPolls { runner.needsTurn = true }
+    if runner.core.hasReadyPolls { runner.needsTurn = true }
   }
 
   /// During an ingestion the reads stay deferred, and a later tick retries them.
@@ -176,7 +176,7 @@ package final class NodeDriver<IO: NodeIO> {
       if let began, now.instant - began >= turnLength { return false }
       began = began ?? now.instant
       runner.core.finishTurn(now: now, into: &runner.outputs)
-      runner.needsTurn = runner.core.watches.hasReadyPolls
+      runner.needsTurn = runner.core.hasReadyPolls
       // Switch buffers, because the core appends new outputs while these are executed.
       swap(&executing, &runner.outputs)
       requests.observe(&executing, now: now.instant)

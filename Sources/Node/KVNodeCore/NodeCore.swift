@@ -334,8 +334,10 @@ package struct NodeCore: Sendable {
   /// The node's current cluster map.
   package var map: ClusterMap { host.map }
 
-  /// It is `mutating` only so that a caller in another module does not copy the core first.
-  package var mapEpoch: Epoch { mutating get { host.map.epoch } }
+  /// The driver reads these two in every event loop iteration. The getters are `mutating` only so
+  /// that a caller in another module does not copy the core first.
+  package var mapEpoch: Epoch { mutating get { gate.mapEpoch } }
+  package var hasReadyPolls: Bool { mutating get { shard.watchRouter.watches.hasReadyPolls } }
 
   /// The cluster map, or an empty one if the connection may not learn about the cluster.
   package func map(visibleTo connection: ConnectionID) -> ClusterMap {

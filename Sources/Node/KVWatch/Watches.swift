@@ -207,7 +207,7 @@ package struct Watches: Sendable {
   /// Eviction comes last, so that the polls served here get even an entry that exceeds the budget.
   package mutating func finishTurn(now: Instant, _ outputs: inout NodeOutputs) {
     var work = WatchWork()
-    while work.isBelow(limits.iteration), let slot = polls.nextReady() {
+    while polls.hasReady, work.isBelow(limits.iteration), let slot = polls.nextReady() {
       let reply = ReplyBuilder(polls[slot].request, feed, replicas, limits)
       work.bytes += reply.work.bytes
       // Sending a reply costs about as much as examining 64 changes.

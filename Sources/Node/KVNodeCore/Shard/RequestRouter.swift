@@ -117,7 +117,8 @@ struct RequestRouter: Sendable {
     }
     // Check the keyspace before the consistency level. A node that does not know a new ap keyspace
     // yet would otherwise reject that keyspace's valid levels.
-    if let target = command.target, let failure = problem(withKeyspace: target.keyspace) {
+    let target = command.target
+    if let target, let failure = problem(withKeyspace: target.keyspace) {
       return .refused(failure)
     }
     if case .transaction(let transaction) = command.body,
@@ -129,7 +130,7 @@ struct RequestRouter: Sendable {
     if let problem = level.problem(in: .cp, isWrite: true) {
       return .refused(Refusals.wrongMode(problem))
     }
-    if let target = command.target {
+    if let target {
       return .engine(group(of: target.key, in: target.keyspace), .mutate(encoded))
     }
     switch command.body {
