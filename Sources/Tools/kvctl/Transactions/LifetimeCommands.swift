@@ -10,7 +10,8 @@ enum LifetimeCommands {
   static let all: [Subcommand] = [timeToLive, expire, persist]
 
   static let timeFormat =
-    "a duration of at least 1 ms, such as 30s, 10m or 1h30m (a bare number is seconds)"
+    "a duration of at least 1 ms and at most 11574d, such as 30s, 10m or 1h30m (a bare number is"
+    + " seconds)"
   private static let key = Positional("KEY", "key, 1 to 4,096 bytes")
   private static let writeNote =
     "The value and the version do not change. Exits with 3 if the key does not exist. For cp"
