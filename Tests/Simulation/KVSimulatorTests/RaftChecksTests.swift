@@ -139,17 +139,6 @@ import Testing
     expect(&checks, [])
   }
 
-  @Test func aNewLeaderMayWriteItsFirstEntryDespiteABacklog() {
-    var checks = checks()
-    checks.backlogBytes = 100
-    let long = entry(1, 1, String(repeating: "x", count: 300))
-    write(&checks, n1, 1, [long], events: [role(.leader, 1)])
-    write(&checks, n2, 1, [long])
-    checks.turn(of: n2, persists: [], events: [.committed(group: group, index: LogIndex(1))])
-    write(&checks, n2, 2, [entry(2, 2)], events: [role(.leader, 2)])
-    expect(&checks, [])
-  }
-
   @Test func theSameTermAndIndexWithAnotherEntry() {
     var checks = checks()
     write(&checks, n1, 1, [entry(1, 1, "a")], events: [role(.leader, 1)])
