@@ -1,22 +1,30 @@
-/// Produces the response of a route. It runs in a task of its own, which is cancelled if the
-/// connection closes first.
+/// Produces the response of an exact route. It runs in a task of its own on the global executor,
+/// and is cancelled if the connection closes first.
 package typealias HTTPHandler = @Sendable (HTTPRequest) async -> HTTPResponse
 
-/// A complete response. The server omits the body if the request's method is HEAD.
-package struct HTTPResponse: Sendable {
-  let status: UInt32
-  let headers: [(name: String, value: String)]
-  let body: [UInt8]
+/// Sends the next part of a streamed body, and suspends while the client is not reading. Returns
+/// false if the connection has closed. Calls must not overlap.
+package typealias HTTPWriter = @Sendable ([UInt8]) async -> Bool
 
+/// A response. The server omits the body if the request's method is HEAD.
+package struct HTTPResponse: Sendable {
+  package let status: UInt32
+  package let headers: [(name: String, value: String)]
+  package let body: [UInt8]
+  package private(set) var stream: (@Sendable (HTTPWriter) async -> Void)?
+
+  /// `type` is `nil` for a response without content, such as one with status 204 or 304.
   package init(
-    status: UInt32 = 200, type: String, headers: [(name: String, value: String)] = [], body: [UInt8]
+    status: UInt32 = 200, type: String?, headers: [(name: String, value: String)] = [],
+    body: [UInt8]
   ) {
+    var all = headers
+    all.reserveCapacity(headers.count + 3)
+    if let type { all.append(("Content-Type", type)) }
+    all.append(("X-Content-Type-Options", "nosniff"))
+    all.append(("Cache-Control", "no-store"))
     self.status = status
-    self.headers =
-      [
-        ("Content-Type", type), ("X-Content-Type-Options", "nosniff"),
-        ("Cache-Control", "no-store"),
-      ] + headers
+    self.headers = all
     self.body = body
   }
 
@@ -25,5 +33,18 @@ package struct HTTPResponse: Sendable {
     self.init(
       status: status, type: "text/plain; charset=utf-8", headers: headers,
       body: Array("\(text)\n".utf8))
+  }
+
+  /// Creates a response with status 200 whose body ends when `stream` returns.
+  ///
+  /// `stream` runs on the server's event loop, and is cancelled when the connection closes. It is
+  /// never called if the request's method is HEAD, the connection has already closed, or there are
+  /// too many streams. It must write at least once per `HTTPLimits.idleTimeout`.
+  package init(
+    type: String, headers: [(name: String, value: String)] = [],
+    stream: @escaping @Sendable (_ write: HTTPWriter) async -> Void
+  ) {
+    self.init(type: type, headers: headers, body: [])
+    self.stream = stream
   }
 }

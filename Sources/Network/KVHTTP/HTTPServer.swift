@@ -10,7 +10,7 @@ package final class HTTPServer: Sendable {
     package let description: String
   }
 
-  private let loop: EventLoop
+  package let loop: EventLoop
   private let thread: NamedThread
   private let acceptor: Acceptor
   /// The address that the server listens on, with the chosen port if port 0 was requested.
@@ -22,8 +22,8 @@ package final class HTTPServer: Sendable {
   /// With `tls`, the port also accepts HTTPS. It asks for no client certificate, because a browser
   /// would prompt for one. With `requiresTLS`, a plaintext request gets status 400.
   package init(
-    on address: HostPort, routes: [String: HTTPHandler], tls: TLSContext? = nil,
-    requiresTLS: Bool = false, limits: HTTPLimits = HTTPLimits()
+    on address: HostPort, routes: [String: HTTPHandler], service: (any HTTPService)? = nil,
+    tls: TLSContext? = nil, requiresTLS: Bool = false, limits: HTTPLimits = HTTPLimits()
   ) throws {
     let loop = try EventLoop()
     let router = Router(routes, limit: limits.handlersPerRoute, requiresTLS: requiresTLS)

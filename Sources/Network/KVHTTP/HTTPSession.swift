@@ -84,7 +84,8 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
       state = .accepted
     case .accepted:
       let properties = HTTPRequest(
-        authorization: request.authorization, isEncrypted: connection.isEncrypted,
+        headers: request.authorization.map { [("authorization", $0)] } ?? [],
+        isEncrypted: connection.isEncrypted,
         isLoopback: connection.isLoopback, remote: connection.remoteAddress ?? "")
       request.suspend()
       let task = Task.detached { [router, path = request.path, loop = connection.loop] in

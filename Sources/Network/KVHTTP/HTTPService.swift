@@ -1,0 +1,25 @@
+package import KVLoop
+
+/// Serves requests of any method for all paths that it claims. An exact route takes precedence.
+///
+/// The server calls every method on its event loop's thread, so none of them may block.
+package protocol HTTPService: Sendable {
+  /// Whether the service is responsible for `path`, which is still percent-encoded.
+  func serves(_ path: String) -> Bool
+
+  /// Decides on a request before its body is read. `loop` is the server's event loop.
+  func admit(_ request: HTTPRequest, on loop: EventLoop) -> HTTPAdmission
+
+  /// Formats a refusal by the server itself: status 400 for plaintext on a port that requires TLS,
+  /// 413 for a body above its limit, and 503 for overload. No handler has run.
+  func refusal(status: UInt32, message: String) -> HTTPResponse
+}
+
+/// The decision of a service on the head of a request.
+package enum HTTPAdmission: Sendable {
+  /// Sends this response without reading the body. If there is a body, the connection then closes.
+  case respond(HTTPResponse)
+  /// Reads a body of at most `bodyLimit` bytes and passes it to the handler. The handler runs in a
+  /// task on the server's event loop, and is cancelled if the connection closes first.
+  case accept(bodyLimit: Int, handler: @Sendable (_ body: [UInt8]) async -> HTTPResponse)
+}

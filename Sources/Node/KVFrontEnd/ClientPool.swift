@@ -1,0 +1,34 @@
+internal import KVClient
+internal import KVWire
+
+/// The most recently used clients of the front ends.
+///
+/// Eviction only drops the pool's reference. A running call keeps its client alive, and the client
+/// closes when the last reference is released.
+struct ClientPool {
+  struct Key: Hashable {
+    let token: AccessToken?
+    let loop: ObjectIdentifier
+  }
+
+  static var capacity: Int { 64 }
+
+  private var entries: [Key: (client: Client, lastUse: UInt64)] = [:]
+  private var uses: UInt64 = 0
+
+  mutating func client(for key: Key) -> Client? {
+    guard let at = entries.index(forKey: key) else { return nil }
+    uses += 1
+    entries.values[at].lastUse = uses
+    return entries.values[at].client
+  }
+
+  mutating func insert(_ client: Client, for key: Key) {
+    uses += 1
+    entries[key] = (client, uses)
+    guard entries.count > Self.capacity else { return }
+    if let oldest = entries.min(by: { $0.value.lastUse < $1.value.lastUse }) {
+      entries[oldest.key] = nil
+    }
+  }
+}

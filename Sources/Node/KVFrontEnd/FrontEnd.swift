@@ -1,0 +1,156 @@
+package import KVAccess
+internal import KVBase
+package import KVClient
+package import KVLoop
+package import KVNodeContract
+package import KVTLS
+package import KVWire
+
+/// Authenticates the callers of the HTTP API and the Redis port, and supplies the clients that
+/// forward their requests. See docs/internals/front-ends.md.
+package final class FrontEnd: Sendable {
+  /// The running node, as the front ends see it.
+  package struct Node: Sendable {
+    let endpoints: [String]
+    let policy: @Sendable () -> AccessPolicy
+    let audit: @Sendable (AuditRecord) -> Void
+    let callerTLS: @Sendable (_ hasToken: Bool) -> TLSContext?
+    let nodeTLS: TLSContext?
+
+    /// - Parameters:
+    ///   - endpoints: The endpoints of the clients, starting with this node.
+    ///   - callerTLS: Returns the context for a caller's client, which must have no certificate.
+    ///   - nodeTLS: The context with the node's certificate, if the other nodes accept it.
+    package init(
+      endpoints: [String], policy: @escaping @Sendable () -> AccessPolicy,
+      audit: @escaping @Sendable (AuditRecord) -> Void = { _ in },
+      callerTLS: @escaping @Sendable (_ hasToken: Bool) -> TLSContext? = { _ in nil },
+      nodeTLS: TLSContext? = nil
+    ) {
+      self.endpoints = endpoints
+      self.policy = policy
+      self.audit = audit
+      self.callerTLS = callerTLS
+      self.nodeTLS = nodeTLS
+    }
+  }
+
+  private let node: Locked<Node?>
+  private let pool = Locked(ClientPool())
+  private let trail = Locked(AuditTrail())
+
+  /// Without a node, every caller is refused with `notReady` until `nodeStarted` is called.
+  package init(_ node: Node? = nil) { self.node = Locked(node) }
+
+  package func nodeStarted(_ node: Node) { self.node.withLock { $0 = node } }
+
+  // MARK: Authentication
+
+  /// Identifies the owner of `token`, and audits a failure under the name `action`. While
+  /// authentication is off, it ignores the token and returns `FrontEndUser.anonymous`.
+  ///
+  /// - Parameter isConfidential: Whether the connection is encrypted or on loopback.
+  package func authenticate(
+    _ token: AccessToken?, isConfidential: Bool, remote: String, action: String
+  ) throws(FrontEndRefusal) -> FrontEndUser {
+    try identify(token, hash: nil, isConfidential: isConfidential, remote: remote, action: action)
+  }
+
+  /// Checks an earlier result of `authenticate` against the current users, without hashing the
+  /// token again.
+  package func revalidate(_ user: FrontEndUser, remote: String) throws(FrontEndRefusal)
+    -> FrontEndUser
+  {
+    try identify(
+      user.token, hash: user.tokenHash, isConfidential: true, remote: remote, action: "disconnect")
+  }
+
+  private func identify(
+    _ token: AccessToken?, hash: Bytes?, isConfidential: Bool, remote: String, action: String
+  ) throws(FrontEndRefusal) -> FrontEndUser {
+    guard let policy = node.withLock({ $0?.policy })?() else {
+      throw FrontEndRefusal(kind: .notReady, message: Self.starting)
+    }
+    func refusal(_ kind: FrontEndRefusal.Kind, _ message: String) -> FrontEndRefusal {
+      record(
+        AuditRecord(user: "", remote: remote, action: action, .unauthenticated, reason: message))
+      return FrontEndRefusal(kind: kind, message: message)
+    }
+    switch policy.enforcement {
+    case .off: return .anonymous
+    case .pending, .provisional:
+      throw FrontEndRefusal(kind: .notReady, message: AuthenticationFailure.tableUnknown.message)
+    case .on: break
+    }
+    guard isConfidential else {
+      throw refusal(
+        .notConfidential, "tokens are not accepted in plaintext from other machines: use TLS")
+    }
+    guard let token else { throw refusal(.noCredentials, "authentication required: send a token") }
+    let hash = hash ?? Crypto.sha256(token.secret)
+    let now = SystemClock.wallMilliseconds()
+    switch policy.authenticate(.token(hash: hash), wallMilliseconds: now) {
+    case .failure(let failure): throw refusal(.invalidCredentials, failure.message)
+    case .success(let owner):
+      var user = FrontEndUser(
+        name: owner.name, token: token, isAdmin: owner.isAdmin, mayMonitor: owner.mayMonitor)
+      user.tokenHash = hash
+      return user
+    }
+  }
+
+  /// Audits refusals at a limited rate, and then the number of those that were left out. With
+  /// `nil`, it only reports that number if it is due.
+  package func record(_ refusal: AuditRecord?) {
+    var outputs = NodeOutputs()
+    trail.withLock {
+      let now = SystemClock.instant()
+      $0.tick(now: now, &outputs)
+      if let refusal { $0.refused(refusal, now: now, &outputs) }
+    }
+    for record in outputs.audits { node.withLock { $0?.audit }?(record) }
+  }
+
+  // MARK: Clients
+
+  /// Returns the client that acts with the rights of `user` and runs on `loop`. Ask again for each
+  /// request, and never close the client: it is shared, and closes when its last user releases it.
+  package func client(for user: FrontEndUser, on loop: EventLoop) throws(KVError) -> Client {
+    let key = ClientPool.Key(token: user.token, loop: ObjectIdentifier(loop))
+    if let client = pool.withLock({ $0.client(for: key) }) { return client }
+    let node = try startedNode()
+    let security = Client.Security(tls: node.callerTLS(user.token != nil), token: user.token)
+    let client = try Client(endpoints: node.endpoints, security: security, loop: loop, seed: nil)
+    pool.withLock { $0.insert(client, for: key) }
+    return client
+  }
+
+  /// Creates a pinned cp keyspace unless the name is taken. This is the only use of the node's
+  /// rights. A node without a certificate uses the rights of `user`.
+  package func createPinnedKeyspace(_ name: String, for user: FrontEndUser, on loop: EventLoop)
+    async throws(KVError)
+  {
+    let node = try startedNode()
+    let creator: Client
+    if let tls = node.nodeTLS {
+      let security = Client.Security(tls: tls, token: nil)
+      creator = try Client(endpoints: node.endpoints, security: security, loop: loop, seed: nil)
+    } else {
+      creator = try client(for: user, on: loop)
+    }
+    do {
+      try await creator.createPinnedKeyspace(name)
+    } catch {
+      guard error.kind == .alreadyExists else { throw error }
+    }
+  }
+
+  private static let starting = "the node is starting; retry later"
+
+  private func startedNode() throws(KVError) -> Node {
+    guard let node = node.withLock({ $0 }) else {
+      throw KVError(.rejected, .unavailable, Self.starting)
+    }
+    return node
+  }
+}
