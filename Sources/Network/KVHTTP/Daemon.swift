@@ -11,21 +11,24 @@ final class Daemon {
   /// not suspended, so this value may outlive a callback only from `suspend` until `resume`.
   @safe struct Request {
     fileprivate let raw: OpaquePointer
-    let method: String
-    /// The path without the query, still percent-encoded.
-    let path: String
 
-    var hasBody: Bool {
-      header("Transfer-Encoding") != nil
-        || header("Content-Length")?.contains { $0 != "0" } ?? false
-    }
-
-    var authorization: String? { header("Authorization") }
-
-    private func header(_ name: String) -> String? {
-      unsafe MHD_lookup_connection_value(raw, kv_mhd_header, name).map {
-        unsafe String(cString: $0)
+    /// Returns the headers with lowercase names.
+    func headers() -> [(name: String, value: String)] {
+      var headers: [(name: String, value: String)] = []
+      headers.reserveCapacity(8)
+      unsafe withUnsafeMutablePointer(to: &headers) { list in
+        _ = unsafe MHD_get_connection_values(
+          raw, kv_mhd_header,
+          { list, _, name, value in
+            guard let list = unsafe list, let name = unsafe name, let value = unsafe value else {
+              return kv_mhd_yes
+            }
+            unsafe list.assumingMemoryBound(to: [(name: String, value: String)].self).pointee
+              .append((Daemon.headerName(name), Daemon.headerValue(value)))
+            return kv_mhd_yes
+          }, list)
       }
+      return headers
     }
 
     func suspend() { unsafe MHD_suspend_connection(raw) }
@@ -58,14 +61,25 @@ final class Daemon {
   init?(connectionBytes: Int) {
     unsafe raw = nil
     unsafe raw = kv_mhd_start(
-      { context, connection, path, method, _, _, uploaded, _ in
-        guard let connection = unsafe connection, let path = unsafe path,
-          let method = unsafe method, unsafe uploaded?.pointee == 0,
+      { context, target, connection in
+        guard let target = unsafe target else { return nil }
+        unsafe Daemon.session(context, connection)?.requestBegan(target: Daemon.escaped(target))
+        return nil
+      },
+      { context, connection, _, method, version, part, partBytes, _ in
+        guard let connection = unsafe connection, let method = unsafe method,
+          let version = unsafe version, let partBytes = unsafe partBytes,
           let session = unsafe Daemon.session(context, connection)
         else { return kv_mhd_no }
-        let request = unsafe Request(
-          raw: connection, method: String(cString: method), path: String(cString: path))
-        return session.advance(request) ? kv_mhd_yes : kv_mhd_no
+        if unsafe partBytes.pointee > 0 {
+          let bytes = unsafe [UInt8](UnsafeRawBufferPointer(start: part, count: partBytes.pointee))
+          unsafe partBytes.pointee = 0
+          return session.receive(bodyPart: bytes) ? kv_mhd_yes : kv_mhd_no
+        }
+        let continues = unsafe session.advance(
+          Request(raw: connection), method: String(cString: method),
+          version: String(cString: version))
+        return continues ? kv_mhd_yes : kv_mhd_no
       },
       { context, connection, _, _ in unsafe Daemon.session(context, connection)?.requestEnded() },
       Unmanaged.passUnretained(self).toOpaque(), connectionBytes)
@@ -78,6 +92,38 @@ final class Daemon {
     guard let context = unsafe context else { return nil }
     let daemon = unsafe Unmanaged<Daemon>.fromOpaque(context).takeUnretainedValue()
     return daemon.sessions[unsafe kv_mhd_descriptor(connection)]
+  }
+
+  /// Percent-encodes the bytes outside ASCII, so that different targets never become equal strings.
+  private static func escaped(_ target: UnsafePointer<CChar>) -> String {
+    let bytes = unsafe UnsafeRawBufferPointer(start: target, count: strlen(target))
+    if unsafe bytes.allSatisfy({ $0 < 0x80 }) { return unsafe String(cString: target) }
+    return unsafe bytes.map {
+      $0 < 0x80 ? String(Unicode.Scalar($0)) : "%" + String($0, radix: 16, uppercase: true)
+    }.joined()
+  }
+
+  private static func headerName(_ name: UnsafePointer<CChar>) -> String {
+    let count = unsafe strlen(name)
+    return unsafe String(unsafeUninitializedCapacity: count) { buffer in
+      for at in 0..<count {
+        let byte = unsafe UInt8(truncatingIfNeeded: name[at])
+        unsafe buffer[at] = byte &- UInt8(ascii: "A") < 26 ? byte | 0x20 : byte
+      }
+      return count
+    }
+  }
+
+  /// The library removes only the leading whitespace.
+  private static func headerValue(_ value: UnsafePointer<CChar>) -> String {
+    var count = unsafe strlen(value)
+    while count > 0, unsafe value[count - 1] == 0x20 || value[count - 1] == 0x09 { count -= 1 }
+    return unsafe String(
+      decoding: UnsafeRawBufferPointer(start: value, count: count), as: UTF8.self)
+  }
+
+  static func reasonPhrase(_ status: UInt32) -> String {
+    unsafe String(cString: MHD_get_reason_phrase_for(status))
   }
 
   /// Gives the library one end of a new socket pair and returns the other end, or `nil` on failure.

@@ -8,7 +8,16 @@ package struct HTTPLimits: Sendable {
   /// Maximum number of running handlers per route. Further requests get status 503. The handler of
   /// a closed connection is cancelled, but it counts until it returns.
   package var handlersPerRoute = 64
-  /// Maximum time between requests. The connection is then closed.
+  /// Maximum number of running handlers of the service, including streams. Further requests get
+  /// status 503. A server with a service accepts as many additional connections, and never replaces
+  /// one whose request is with the service.
+  package var serviceRequests = 512
+  /// Maximum number of streamed responses. Further ones are replaced by status 503.
+  package var streams = 256
+  /// Maximum bytes of all request and response bodies of the service. Further requests get status
+  /// 503.
+  package var bufferedBytes = 128 << 20
+  /// Maximum time between requests, or between the parts of a stream. The connection is then closed.
   package var idleTimeout = TimeAmount.seconds(120)
   /// Maximum time from a request's first byte until its whole response is buffered for sending, and
   /// then again for the last buffered bytes. The connection is then closed.
@@ -20,6 +29,8 @@ package struct HTTPLimits: Sendable {
   /// Maximum bytes passed to the library at once. It reads ahead into the memory that `headerBytes`
   /// limits, so a long pipeline of requests would otherwise leave no room for a response.
   static var inputStepBytes: Int { 4 << 10 }
+  /// Maximum bytes passed to the library at once if they are known to belong to a body.
+  static var bodyStepBytes: Int { 64 << 10 }
   /// Maximum bytes taken from the library at once. None are taken while the client's connection is
   /// congested, so its buffered output stays near `LoopLimits.congestedBytes`.
   static var outputStepBytes: Int { 64 << 10 }
@@ -30,5 +41,7 @@ package struct HTTPLimits: Sendable {
 
   /// The file descriptors that a server needs. A connection has a TCP socket and a socket pair. The
   /// remainder is for the listener, the event loop and the library.
-  package var descriptors: Int { 3 * connections + 16 }
+  package func descriptors(hasService: Bool) -> Int { 3 * connections(hasService: hasService) + 16 }
+
+  func connections(hasService: Bool) -> Int { connections + (hasService ? serviceRequests : 0) }
 }

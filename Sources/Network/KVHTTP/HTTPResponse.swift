@@ -47,4 +47,13 @@ package struct HTTPResponse: Sendable {
     self.init(type: type, headers: headers, body: [])
     self.stream = stream
   }
+
+  /// Encodes the head of a connection's last response, for the cases that bypass the library.
+  /// `framing` is the header that delimits the body.
+  func closingHead(framing: (name: String, value: String)?) -> [UInt8] {
+    let all = headers + [("Connection", "close")] + (framing.map { [$0] } ?? [])
+    let lines =
+      ["HTTP/1.1 \(status) \(Daemon.reasonPhrase(status))"] + all.map { "\($0.name): \($0.value)" }
+    return (lines + [""]).flatMap { $0.utf8.filter { $0 != 0x0D && $0 != 0x0A } + [0x0D, 0x0A] }
+  }
 }

@@ -3,21 +3,22 @@ internal import KVBase
 package import KVLoop
 package import KVTLS
 
-/// An HTTP/1.1 server for GET and HEAD requests. It has an event loop and a thread of its own, so
-/// it neither delays the node's event loop nor depends on it.
+/// An HTTP/1.1 server. It has an event loop and a thread of its own, so it
+/// neither delays the node's event loop nor depends on it.
 package final class HTTPServer: Sendable {
   package struct StartError: Error, CustomStringConvertible {
     package let description: String
   }
 
-  package let loop: EventLoop
+  private let loop: EventLoop
   private let thread: NamedThread
   private let acceptor: Acceptor
   /// The address that the server listens on, with the chosen port if port 0 was requested.
   package let address: HostPort
 
-  /// Listens on the numeric `address` and serves `routes`, whose keys are exact paths. Blocks until
-  /// the server is listening. It then runs until `stop`, even if this object is released.
+  /// Listens on the numeric `address`. It serves GET and HEAD for `routes`, whose keys are exact
+  /// paths, and passes other paths to `service`. Blocks until the server is listening. It then runs
+  /// until `stop`, even if this object is released.
   ///
   /// With `tls`, the port also accepts HTTPS. It asks for no client certificate, because a browser
   /// would prompt for one. With `requiresTLS`, a plaintext request gets status 400.
@@ -26,7 +27,9 @@ package final class HTTPServer: Sendable {
     tls: TLSContext? = nil, requiresTLS: Bool = false, limits: HTTPLimits = HTTPLimits()
   ) throws {
     let loop = try EventLoop()
-    let router = Router(routes, limit: limits.handlersPerRoute, requiresTLS: requiresTLS)
+    let router = Router(
+      routes, service: service.map { ServiceRunner($0, loop: loop, limits: limits) },
+      limit: limits.handlersPerRoute, requiresTLS: requiresTLS)
     let acceptor = try Acceptor(router, limits)
     let result = Locked(Result<UInt16, any Error>.success(0))
     let started = DispatchSemaphore(value: 0)
@@ -61,6 +64,7 @@ package final class HTTPServer: Sendable {
 private final class Acceptor: ListenerHandler, @unchecked Sendable {
   private let router: Router
   private let limits: HTTPLimits
+  private let connectionLimit: Int
   private let daemon: Daemon
   private var listener: Listener?
   /// May include closed sessions, until the next connection arrives.
@@ -72,12 +76,13 @@ private final class Acceptor: ListenerHandler, @unchecked Sendable {
     }
     self.router = router
     self.limits = limits
+    connectionLimit = limits.connections(hasService: router.service != nil)
     self.daemon = daemon
   }
 
   func listen(on address: HostPort, tls: TLSContext?, loop: EventLoop) throws(LoopError) -> UInt16 {
     let listener = try Listener(
-      loop: loop, on: address, connectionLimit: limits.connections, tls: tls,
+      loop: loop, on: address, connectionLimit: connectionLimit, tls: tls,
       asksForCertificate: false, handler: self)
     self.listener = listener
     return listener.port
@@ -101,7 +106,9 @@ private final class Acceptor: ListenerHandler, @unchecked Sendable {
   func listenerMakeRoom(_ listener: Listener) -> Bool {
     // The listener counts a closed connection until the end of the event loop iteration.
     sessions.removeAll(where: \.isClosed)
-    if sessions.count >= limits.connections { sessions.min { $0.lastUsed < $1.lastUsed }?.close() }
+    if sessions.count >= connectionLimit {
+      sessions.lazy.filter { !$0.isWithService }.min { $0.lastUsed < $1.lastUsed }?.close()
+    }
     return true
   }
 

@@ -10,8 +10,9 @@ package protocol HTTPService: Sendable {
   /// Decides on a request before its body is read. `loop` is the server's event loop.
   func admit(_ request: HTTPRequest, on loop: EventLoop) -> HTTPAdmission
 
-  /// Formats a refusal by the server itself: status 400 for plaintext on a port that requires TLS,
-  /// 413 for a body above its limit, and 503 for overload. No handler has run.
+  /// Formats a refusal by the server itself: status 400 for plaintext on a port that requires TLS
+  /// or an ambiguous body length, 413 for a body above its limit, and 503 for overload. No handler
+  /// has run, unless the refusal replaces a stream or the response to a GET request.
   func refusal(status: UInt32, message: String) -> HTTPResponse
 }
 

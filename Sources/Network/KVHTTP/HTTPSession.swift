@@ -10,23 +10,44 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
   private enum State {
     case idle
     case receivingHeaders
-    /// The headers were accepted. The library calls back again at the end of the request.
-    case accepted
+    /// The head was accepted. The library calls back with each part of the body, and at its end.
+    case accepted(Router.Plan)
     /// The library's connection is suspended until the handler returns.
-    case handling(Daemon.Request, Task<Void, Never>)
+    case handling(Daemon.Request)
     /// The library's connection was resumed, and its next callback takes the response.
     case handled(HTTPResponse)
     case responding
+    /// The library's part has ended, and the stream writes to the client's connection.
+    case streaming(ResponseStream)
     /// The library's part has ended. The client's connection may still be sending its last bytes.
     case detached
   }
 
+  /// The properties of the current request.
+  private struct Exchange {
+    var target = ""
+    var method = ""
+    var acceptsChunks = true
+    var body: [UInt8] = []
+    /// The bytes of this request's bodies that count against `HTTPLimits.bufferedBytes`.
+    var bufferedBytes = 0
+  }
+
   private let connection: Connection
+  private let remote: String
   private let daemon: Daemon
   private let router: Router
   private let limits: HTTPLimits
   private var socket: PlaintextSocket?
   private var state = State.idle
+  private var exchange = Exchange()
+  private var handler: Task<Void, Never>?
+  /// A response in the middle of a body, which the library cannot send.
+  private var lastResponse: HTTPResponse?
+  /// Whether the library may have work that needs no further input.
+  private var needsRun = false
+  /// Whether the socket may hold output from before the current request's handler started.
+  private var hasUnreadOutput = false
   /// Received bytes that the library does not have yet. Reading pauses while there are any.
   private var input = Bytes()
   private var deadline: LoopTimer?
@@ -34,23 +55,28 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
   /// When the connection was accepted, or when a request last began or ended.
   private(set) var lastUsed = SystemClock.instant()
   private(set) var isClosed = false
+  /// Whether a handler of the service is running for this connection.
+  private(set) var isWithService = false
 
   /// Returns `nil` if the process is out of memory or file descriptors.
   init?(_ connection: Connection, daemon: Daemon, router: Router, limits: HTTPLimits) {
     self.connection = connection
+    remote = connection.remoteAddress ?? ""
     self.daemon = daemon
     self.router = router
     self.limits = limits
     socket = daemon.attach(self)
     guard socket != nil else { return nil }
     deadline = LoopTimer(loop: connection.loop) { [weak self] in self?.close() }
-    nextTurn = LoopTimer(loop: connection.loop) { [weak self] in self?.pump() }
+    nextTurn = LoopTimer(loop: connection.loop) { [weak self] in self?.wake() }
     restartDeadline(limits.idleTimeout)
   }
 
   /// Closes the connection at once, releases its descriptors and cancels its handler.
   func close() {
     isClosed = true
+    handler.take()?.cancel()
+    if case .streaming(let stream) = state { stream.connectionClosed() }
     detach()
     connection.close()
   }
@@ -58,11 +84,13 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
   // MARK: Events of the client's connection
 
   func connection(_ connection: Connection, didRead bytes: Bytes) {
+    guard socket != nil else { return }
     input = input.isEmpty ? bytes : Bytes(input.array + bytes.array)
     pump()
   }
 
   func connectionDidDrain(_ connection: Connection) {
+    if case .streaming(let stream) = state { return stream.connectionDrained() }
     // This may be called from a write inside `pump`.
     nextTurn?.start(after: .zero)
   }
@@ -71,43 +99,126 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
 
   // MARK: Callbacks of the library
 
+  /// Called after the request line.
+  func requestBegan(target: String) {
+    beginRequest()
+    exchange.target = target
+  }
+
   /// Called after a request's headers, at its end, and after it was resumed. Returns false to make
   /// the library close the connection.
-  func advance(_ request: Daemon.Request) -> Bool {
+  func advance(
+    _ request: Daemon.Request, method: @autoclosure () -> String, version: @autoclosure () -> String
+  ) -> Bool {
     switch state {
-    case .idle, .receivingHeaders:
-      beginRequest()
-      // After a response at this point, the library reads no body and closes the connection.
-      if let rejection = router.rejection(of: request, isEncrypted: connection.isEncrypted) {
-        return respond(rejection, to: request)
-      }
-      state = .accepted
-    case .accepted:
-      let properties = HTTPRequest(
-        headers: request.authorization.map { [("authorization", $0)] } ?? [],
-        isEncrypted: connection.isEncrypted,
-        isLoopback: connection.isLoopback, remote: connection.remoteAddress ?? "")
-      request.suspend()
-      let task = Task.detached { [router, path = request.path, loop = connection.loop] in
-        let response = await router.response(to: properties, path: path)
+    case .receivingHeaders:
+      exchange.method = method()
+      exchange.acceptsChunks = version() != "HTTP/1.0"
+      state = .accepted(router.plan(for: head(of: request)))
+      if case .accepted(.reject(let response)) = state { return respond(response, to: request) }
+    case .accepted(.reject(let response)), .accepted(.respond(let response)),
+      .handled(let response):
+      return respond(response, to: request)
+    case .accepted(.route(let head)):
+      suspend(request)
+      handler = Task.detached { [router, loop = connection.loop] in
+        let response = await router.response(to: head)
         // The post fails only if the server has stopped.
         _ = loop.post { self.handlerReturned(response) }
       }
-      state = .handling(request, task)
-    case .handled(let response): return respond(response, to: request)
-    case .handling, .responding, .detached: return false
+    case .accepted(.service(let call)):
+      if let refusal = call.runner.overload() { return respond(refusal, to: request) }
+      suspend(request)
+      isWithService = true
+      handler = call.runner.start { [body = exchange.body] in
+        await self.serviceReturned(await call.handler(body), call.runner)
+      }
+      exchange.body = []
+    case .idle, .handling, .responding, .streaming, .detached: return false
     }
+    return true
+  }
+
+  /// Returns false to make the library close the connection.
+  func receive(bodyPart part: [UInt8]) -> Bool {
+    guard case .accepted(.service(let call)) = state else { return false }
+    lastResponse = call.refusal(ofBodyBytes: exchange.body.count + part.count)
+    guard lastResponse == nil else { return false }
+    if exchange.body.isEmpty { exchange.body = part } else { exchange.body += part }
+    countBuffered(part.count)
     return true
   }
 
   func requestEnded() {
     state = .idle
+    hasUnreadOutput = true
+    resetExchange()
     restartDeadline(limits.idleTimeout)
+  }
+
+  private func head(of request: Daemon.Request) -> HTTPRequest {
+    let target = exchange.target
+    let mark = target.utf8.firstIndex(of: UInt8(ascii: "?"))
+    return HTTPRequest(
+      method: exchange.method, path: mark.map { String(target[..<$0]) } ?? target,
+      query: mark.map { String(target[target.utf8.index(after: $0)...]) } ?? "",
+      headers: request.headers(), isEncrypted: connection.isEncrypted,
+      isLoopback: connection.isLoopback, remote: remote)
+  }
+
+  private func suspend(_ request: Daemon.Request) {
+    request.suspend()
+    state = .handling(request)
   }
 
   private func respond(_ response: HTTPResponse, to request: Daemon.Request) -> Bool {
     state = .responding
     return request.respond(response)
+  }
+
+  // MARK: Results of handlers
+
+  private func handlerReturned(_ response: HTTPResponse) {
+    guard case .handling(let request) = state else { return }
+    handler = nil
+    isWithService = false
+    state = .handled(response)
+    request.resume()
+    wake()
+  }
+
+  private func serviceReturned(_ response: HTTPResponse, _ runner: ServiceRunner) async {
+    connection.loop.checkIsolated()
+    guard case .handling = state else { return }
+    if let refusal = runner.replacement(for: response, method: exchange.method) {
+      return handlerReturned(refusal)
+    }
+    guard let produce = response.stream else {
+      countBuffered(response.body.count)
+      return handlerReturned(response)
+    }
+    // The socket may still hold the end of the previous response.
+    while let output = socket?.read(), !output.isEmpty { connection.write(output) }
+    let hasBody = exchange.method != "HEAD"
+    let isChunked = exchange.acceptsChunks && hasBody
+    detach()
+    guard !isClosed else { return }
+    let stream = ResponseStream(response, on: connection, isChunked: isChunked, limits: limits)
+    state = .streaming(stream)
+    connection.resumeReading()
+    if hasBody { await runner.stream { await produce { await stream.write($0) } } }
+    isWithService = false
+    stream.finish()
+  }
+
+  private func countBuffered(_ bytes: Int) {
+    exchange.bufferedBytes += bytes
+    router.service?.bufferedBytes += bytes
+  }
+
+  private func resetExchange() {
+    countBuffered(-exchange.bufferedBytes)
+    exchange = Exchange()
   }
 
   // MARK: Relaying
@@ -123,10 +234,8 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
     deadline?.start(after: timeout)
   }
 
-  private func handlerReturned(_ response: HTTPResponse) {
-    guard case .handling(let request, _) = state else { return }
-    state = .handled(response)
-    request.resume()
+  private func wake() {
+    needsRun = true
     pump()
   }
 
@@ -134,40 +243,63 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
   private func pump() {
     defer { input.isEmpty ? connection.resumeReading() : connection.pauseReading() }
     for _ in 0..<HTTPLimits.stepsPerTurn {
-      guard let socket else { return }
-      let hasWork = daemon.run()
-      guard let output = connection.isCongested ? Bytes() : socket.read() else {
-        detach()
-        return connection.closeAfterFlush(within: limits.requestTimeout)
-      }
-      if !output.isEmpty {
-        connection.write(output)
-      } else if !hasWork, !passInput(to: socket) {
-        return
-      }
+      guard let socket, needsRun || passInput(to: socket) else { return }
+      needsRun = daemon.run()
+      if case .handling = state, !hasUnreadOutput { continue }
+      guard relayOutput(from: socket) else { return libraryClosed() }
     }
     // A timer without a delay would run before the event loop polls the other sockets.
     nextTurn?.start(after: .milliseconds(1))
   }
 
-  /// Passes on the next part of the input if the library is waiting for a request. Returns whether
-  /// it passed any bytes.
+  /// Passes on the next part of the input if the library is waiting for it. Returns whether it
+  /// passed any bytes.
   private func passInput(to socket: PlaintextSocket) -> Bool {
     guard !input.isEmpty else { return false }
     beginRequest()
-    guard case .receivingHeaders = state else { return false }
-    let count = socket.write(input[0..<min(input.count, HTTPLimits.inputStepBytes)])
+    var step = HTTPLimits.inputStepBytes
+    switch state {
+    case .receivingHeaders: break
+    case .accepted(.service(let call)):
+      step = max(step, min(call.declaredBytes - exchange.body.count, HTTPLimits.bodyStepBytes))
+    default: return false
+    }
+    let count = socket.write(input[0..<min(input.count, step)])
     input = count == input.count ? Bytes() : input[count..<input.count]
     return count > 0
+  }
+
+  /// Returns false if the library has closed its end.
+  private func relayOutput(from socket: PlaintextSocket) -> Bool {
+    hasUnreadOutput = true
+    while !connection.isCongested {
+      guard let output = socket.read() else { return false }
+      if output.isEmpty {
+        hasUnreadOutput = false
+        break
+      }
+      connection.write(output)
+      // Unless the response is complete, the library may be waiting for room in the socket.
+      if case .idle = state { continue }
+      needsRun = true
+    }
+    return true
+  }
+
+  private func libraryClosed() {
+    detach()
+    if let response = lastResponse.take() {
+      let head = response.closingHead(framing: ("Content-Length", "\(response.body.count)"))
+      connection.write(Bytes(head + response.body))
+    }
+    connection.closeAfterFlush(within: limits.requestTimeout)
   }
 
   private func detach() {
     guard socket != nil else { return }
     daemon.detach(self)
-    if case .handling(let request, let task) = state {
-      task.cancel()
-      request.resume()
-    }
+    if case .handling(let request) = state { request.resume() }
+    resetExchange()
     state = .detached
     input = Bytes()
     deadline.take()?.close()

@@ -5,6 +5,7 @@ package import KVLoop
 package import KVNodeContract
 package import KVTLS
 package import KVWire
+internal import Synchronization
 
 /// Authenticates the callers of the HTTP API and the Redis port, and supplies the clients that
 /// forward their requests. See docs/internals/front-ends.md.
@@ -20,7 +21,8 @@ package final class FrontEnd: Sendable {
     /// - Parameters:
     ///   - endpoints: The endpoints of the clients, starting with this node.
     ///   - callerTLS: Returns the context for a caller's client, which must have no certificate.
-    ///   - nodeTLS: The context with the node's certificate, if the other nodes accept it.
+    ///     Without a context, the client connects in plaintext.
+    ///   - nodeTLS: The context with the node's certificate, if it has one.
     package init(
       endpoints: [String], policy: @escaping @Sendable () -> AccessPolicy,
       audit: @escaping @Sendable (AuditRecord) -> Void = { _ in },
@@ -35,14 +37,23 @@ package final class FrontEnd: Sendable {
     }
   }
 
+  /// The file descriptors of the pooled clients, each of which may connect to every node. The figure
+  /// assumes eight nodes.
+  package static var descriptors: Int { 8 * ClientPool.capacity }
+
   private let node: Locked<Node?>
+  private let isStopping = Atomic(false)
   private let pool = Locked(ClientPool())
-  private let trail = Locked(AuditTrail())
+  private let refusals = Locked((trail: AuditTrail(), isSummaryScheduled: false))
 
   /// Without a node, every caller is refused with `notReady` until `nodeStarted` is called.
   package init(_ node: Node? = nil) { self.node = Locked(node) }
 
   package func nodeStarted(_ node: Node) { self.node.withLock { $0 = node } }
+
+  /// Refuses all further requests with `notReady`. A request that the node's exit interrupts has an
+  /// unknown outcome, whereas a refused one can safely be sent to another node.
+  package func nodeIsStopping() { isStopping.store(true, ordering: .relaxed) }
 
   // MARK: Authentication
 
@@ -70,6 +81,9 @@ package final class FrontEnd: Sendable {
   ) throws(FrontEndRefusal) -> FrontEndUser {
     guard let policy = node.withLock({ $0?.policy })?() else {
       throw FrontEndRefusal(kind: .notReady, message: Self.starting)
+    }
+    guard !isStopping.load(ordering: .relaxed) else {
+      throw FrontEndRefusal(kind: .notReady, message: "the node is shutting down; use another node")
     }
     func refusal(_ kind: FrontEndRefusal.Kind, _ message: String) -> FrontEndRefusal {
       record(
@@ -99,15 +113,29 @@ package final class FrontEnd: Sendable {
     }
   }
 
-  /// Audits refusals at a limited rate, and then the number of those that were left out. With
-  /// `nil`, it only reports that number if it is due.
-  package func record(_ refusal: AuditRecord?) {
+  /// Audits refusals at a limited rate, and then the number of those that were left out.
+  package func record(_ refusal: AuditRecord) {
     var outputs = NodeOutputs()
-    trail.withLock {
-      let now = SystemClock.instant()
-      $0.tick(now: now, &outputs)
-      if let refusal { $0.refused(refusal, now: now, &outputs) }
+    let schedulesSummary = refusals.withLock {
+      $0.trail.refused(refusal, now: SystemClock.instant(), &outputs)
+      guard outputs.audits.isEmpty, !$0.isSummaryScheduled else { return false }
+      $0.isSummaryScheduled = true
+      return true
     }
+    write(outputs)
+    guard schedulesSummary else { return }
+    Task {
+      try await Task.sleep(for: .seconds(1))
+      var outputs = NodeOutputs()
+      refusals.withLock {
+        $0.trail.tick(now: SystemClock.instant(), &outputs)
+        $0.isSummaryScheduled = false
+      }
+      write(outputs)
+    }
+  }
+
+  private func write(_ outputs: NodeOutputs) {
     for record in outputs.audits { node.withLock { $0?.audit }?(record) }
   }
 
@@ -126,13 +154,13 @@ package final class FrontEnd: Sendable {
   }
 
   /// Creates a pinned cp keyspace unless the name is taken. This is the only use of the node's
-  /// rights. A node without a certificate uses the rights of `user`.
+  /// rights. A node that connects in plaintext uses the rights of `user`.
   package func createPinnedKeyspace(_ name: String, for user: FrontEndUser, on loop: EventLoop)
     async throws(KVError)
   {
     let node = try startedNode()
     let creator: Client
-    if let tls = node.nodeTLS {
+    if let tls = node.nodeTLS, node.callerTLS(user.token != nil) != nil {
       let security = Client.Security(tls: tls, token: nil)
       creator = try Client(endpoints: node.endpoints, security: security, loop: loop, seed: nil)
     } else {

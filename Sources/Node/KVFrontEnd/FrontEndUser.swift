@@ -31,7 +31,7 @@ package struct FrontEndRefusal: Error {
     case invalidCredentials
     /// Authentication is on, and the connection is neither encrypted nor on loopback.
     case notConfidential
-    /// The node is starting, or does not know the cluster's users yet. The caller should retry.
+    /// The node is starting or stopping, or does not know the cluster's users yet.
     case notReady
   }
 

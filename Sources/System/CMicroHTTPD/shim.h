@@ -10,21 +10,19 @@ static const enum MHD_ResponseMemoryMode kv_mhd_copy = MHD_RESPMEM_MUST_COPY;
 
 // Swift cannot call the library's variadic functions, so the functions below wrap them.
 
-// Leaves the path percent-encoded. The library's decoder would cut it off at "%00".
-static inline size_t kv_mhd_keep_escapes(void *context, struct MHD_Connection *connection,
-                                         char *text) {
-  return strlen(text);
-}
+typedef void *(*kv_mhd_target_callback)(void *context, const char *target,
+                                        struct MHD_Connection *connection);
 
 // Starts a daemon that has no thread, no listening socket, no TLS and no timeouts. Unlike select,
 // epoll also accepts descriptors above 1023.
-static inline struct MHD_Daemon *kv_mhd_start(MHD_AccessHandlerCallback on_request,
+static inline struct MHD_Daemon *kv_mhd_start(kv_mhd_target_callback on_target,
+                                              MHD_AccessHandlerCallback on_request,
                                               MHD_RequestCompletedCallback on_completed,
                                               void *context, size_t connection_bytes) {
   return MHD_start_daemon(MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_ALLOW_SUSPEND_RESUME, 0,
                           NULL, NULL, on_request, context,
+                          MHD_OPTION_URI_LOG_CALLBACK, on_target, context,
                           MHD_OPTION_NOTIFY_COMPLETED, on_completed, context,
-                          MHD_OPTION_UNESCAPE_CALLBACK, kv_mhd_keep_escapes, NULL,
                           MHD_OPTION_CONNECTION_MEMORY_LIMIT, connection_bytes,
                           MHD_OPTION_END);
 }

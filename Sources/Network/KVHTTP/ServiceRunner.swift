@@ -1,0 +1,118 @@
+internal import KVLoop
+
+/// Runs the handlers of an `HTTPService` on the server's event loop, and limits their number and
+/// memory. All state is confined to that loop's thread.
+final class ServiceRunner: @unchecked Sendable {
+  /// A request that the service has accepted.
+  struct Call: Sendable {
+    let runner: ServiceRunner
+    let handler: @Sendable ([UInt8]) async -> HTTPResponse
+    let bodyLimit: Int
+    /// The value of `Content-Length`, or 0 if there is none.
+    let declaredBytes: Int
+
+    func refusal(ofBodyBytes count: Int) -> HTTPResponse? {
+      guard count > bodyLimit else { return runner.overload() }
+      return runner.service.refusal(
+        status: 413, message: "request body too large: the limit is \(bodyLimit) bytes")
+    }
+  }
+
+  let service: any HTTPService
+  /// The size of all bodies that the sessions hold.
+  var bufferedBytes = 0
+  private let executor: LoopTaskExecutor
+  private let limits: HTTPLimits
+  private var handlers = 0
+  private var streams = 0
+
+  init(_ service: any HTTPService, loop: EventLoop, limits: HTTPLimits) {
+    self.service = service
+    executor = LoopTaskExecutor(loop: loop)
+    self.limits = limits
+  }
+
+  func plan(for request: HTTPRequest) -> Router.Plan {
+    guard let declaredBytes = Self.declaredBytes(of: request) else {
+      let message =
+        "ambiguous body length: send either one Content-Length or 'Transfer-Encoding: chunked'"
+      return .reject(service.refusal(status: 400, message: message))
+    }
+    let response: HTTPResponse
+    switch service.admit(request, on: executor.loop) {
+    case .respond(let immediate): response = immediate
+    case .accept(let bodyLimit, let handler):
+      let call = Call(
+        runner: self, handler: handler, bodyLimit: bodyLimit, declaredBytes: declaredBytes)
+      guard let refusal = call.refusal(ofBodyBytes: declaredBytes) else { return .service(call) }
+      response = refusal
+    }
+    return request.hasBody ? .reject(response) : .respond(response)
+  }
+
+  /// Returns `nil` if a proxy and the library could disagree on where the request ends (RFC 9112,
+  /// section 6.3).
+  private static func declaredBytes(of request: HTTPRequest) -> Int? {
+    switch (request.header("content-length"), request.header("transfer-encoding")) {
+    case (nil, nil): 0
+    case (let length?, nil): UInt64(length).map { Int(clamping: $0) }
+    case (nil, let coding?): coding.lowercased() == "chunked" ? 0 : nil
+    case (_?, _?): nil
+    }
+  }
+
+  /// Returns the response to a further request, if there is no room for one.
+  func overload() -> HTTPResponse? {
+    guard handlers < limits.serviceRequests else {
+      return busy("too many requests are in progress (\(limits.serviceRequests))")
+    }
+    return bufferedBytes < limits.bufferedBytes ? nil : outOfMemory()
+  }
+
+  /// Returns a refusal if there is no room for `response`, and its request changed nothing.
+  func replacement(for response: HTTPResponse, method: String) -> HTTPResponse? {
+    if response.stream != nil {
+      return streams < limits.streams ? nil : busy("too many streams are open (\(limits.streams))")
+    }
+    return bufferedBytes >= limits.bufferedBytes && method == "GET" ? outOfMemory() : nil
+  }
+
+  private func outOfMemory() -> HTTPResponse {
+    busy("the bodies of requests and responses exceed \(limits.bufferedBytes) bytes")
+  }
+
+  private func busy(_ reason: String) -> HTTPResponse {
+    service.refusal(status: 503, message: "overloaded: \(reason); retry later")
+  }
+
+  /// Runs `body` in a new task, which counts as a handler until it returns.
+  func start(_ body: @escaping @Sendable () async -> Void) -> Task<Void, Never> {
+    handlers += 1
+    return Task.detached(executorPreference: executor) {
+      await body()
+      self.handlers -= 1
+    }
+  }
+
+  /// Runs `body`, which counts as a stream until it returns.
+  func stream(_ body: () async -> Void) async {
+    streams += 1
+    await body()
+    streams -= 1
+  }
+}
+
+/// Runs a task and its child tasks on an event loop. Unlike an actor, it also keeps the calls of
+/// `@concurrent` functions there, so a request never changes threads.
+private final class LoopTaskExecutor: TaskExecutor {
+  let loop: EventLoop
+
+  init(loop: EventLoop) { self.loop = loop }
+
+  func enqueue(_ job: consuming ExecutorJob) {
+    let job = UnownedJob(job)
+    // The post fails only if the server has stopped, because there are far fewer tasks than
+    // `LoopLimits.loopPosts`.
+    _ = loop.post { unsafe job.runSynchronously(on: self.asUnownedTaskExecutor()) }
+  }
+}
