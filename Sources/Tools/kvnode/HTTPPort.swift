@@ -1,9 +1,10 @@
 import KVAccess
 import KVBase
 import KVClient
-import KVCommand
 import KVDashboard
+import KVFrontEnd
 import KVHTTP
+import KVHTTPAPI
 import KVLoop
 import KVNodeContract
 import KVServer
@@ -65,7 +66,7 @@ final class HTTPPort: Sendable {
 
   /// The file descriptors of the HTTP server and of the overview's client, which has an event loop
   /// and a connection to every node.
-  static let descriptors = HTTPLimits().descriptors + 8 + Limits.nodes
+  static let descriptors = HTTPLimits().descriptors(hasService: false) + 8 + Limits.nodes
 
   private static let page = HTTPResponse(
     type: "text/html; charset=utf-8",
@@ -74,29 +75,32 @@ final class HTTPPort: Sendable {
   private static let metricsType = "text/plain; version=0.0.4; charset=utf-8"
 
   private let node = Locked<Node?>(nil)
-  private let audit = Locked(AuditTrail())
+  private let frontEnd: FrontEnd
 
-  /// Serves the routes until the process exits. Does nothing without `--http`.
-  func open(_ configuration: ServerConfiguration, log: (String) -> Void) throws {
-    guard let address = try configuration.resolveHTTPAddress(log: log) else { return }
+  init(_ frontEnd: FrontEnd) { self.frontEnd = frontEnd }
+
+  /// Serves the routes until the process exits, and returns the port's address. Does nothing
+  /// without `--http`.
+  func open(_ configuration: ServerConfiguration, servesAPI: Bool, log: (String) -> Void) throws
+    -> HostPort?
+  {
+    guard let address = try configuration.resolveHTTPAddress(log: log) else { return nil }
     let mode = configuration.node.security.mode
     var routes: [String: HTTPHandler] = [:]
     for route in Route.allCases {
       routes[route.rawValue] = { await self.response(to: $0, route, mode: mode) }
     }
     let server = try HTTPServer(
-      on: address, routes: routes, tls: configuration.tls, requiresTLS: mode == .require)
+      on: address, routes: routes, service: servesAPI ? HTTPAPI(frontEnd: frontEnd) : nil,
+      tls: configuration.tls, requiresTLS: mode == .require)
     log("serving \(mode == .off ? "HTTP" : "HTTPS") on \(server.address)")
+    return server.address
   }
 
-  func nodeStarted(_ server: Server, _ configuration: ServerConfiguration) {
-    // A certificate is valid for the node's name, but not necessarily for its numeric address.
-    let named = [configuration.node.address, configuration.listen].first {
-      configuration.tls != nil && !$0.isEmpty && !MemberRecord.isWildcard($0)
-    }
-    let overview = ClusterOverview(
-      endpoint: named ?? Self.connectable(server.address),
-      overrides: configuration.node.peerAddresses.map { "\($0.node.rawValue)=\($0.address)" })
+  func nodeStarted(
+    _ server: Server, _ configuration: ServerConfiguration, endpoint: String, overrides: [String]
+  ) {
+    let overview = ClusterOverview(endpoint: endpoint, overrides: overrides)
     node.withLock { $0 = Node(server: server, overview: overview, configuration: configuration) }
   }
 
@@ -115,35 +119,15 @@ final class HTTPPort: Sendable {
       wallMilliseconds: SystemClock.wallMilliseconds())
     switch (route.rule, access) {
     case (.monitor(let content), .granted(let isAdmin, let token)):
-      record(nil, node.server)
       return await content(node, isAdmin, token)
     case (.monitor, .refused(let response, let denial)):
-      record(denial, node.server)
+      if let denial { frontEnd.record(denial) }
       return response
     case (.probe(let probe), .granted): return probe(node.server.health).response(hasReasons: true)
     case (.probe(let probe), .refused(_, let denial)):
-      record(request.authorization == nil ? nil : denial, node.server)
+      if let denial, request.authorization != nil { frontEnd.record(denial) }
       return probe(node.server.health).response(hasReasons: false)
     }
-  }
-
-  /// Records denials at a limited rate, and then the number of those that were left out.
-  private func record(_ denial: AuditRecord?, _ server: Server) {
-    var outputs = NodeOutputs()
-    audit.withLock {
-      let now = SystemClock.instant()
-      $0.tick(now: now, &outputs)
-      if let denial { $0.refused(denial, now: now, &outputs) }
-    }
-    for record in outputs.audits { server.audit(record) }
-  }
-
-  /// Replaces a wildcard host with the loopback address of its family.
-  private static func connectable(_ address: String) -> String {
-    guard let bound = HostPort(parsing: address),
-      let host = ["0.0.0.0": "127.0.0.1", "::": "::1"][bound.host]
-    else { return address }
-    return HostPort(host: host, port: bound.port).description
   }
 }
 

@@ -4,7 +4,7 @@ import KVCommandLine
 enum NodeFlags {
   static let environmentPrefix = "KVNODE_"
 
-  static let flags = general + NodeSecurityFlags.flags + TracingFlags.flags
+  static let flags = general + FrontEndSettings.flags + NodeSecurityFlags.flags + TracingFlags.flags
 
   private static let general: [Flag] = [
     Flag("id", value: "N", "this node's id, 1 to 65535"),

@@ -82,10 +82,10 @@ enum NodeMain {
     if let planted { log("error: \(planted)") }
     let join = try NodeSettings.join(settings, configuration)
     let service = ServiceNotifier(socketName: Console.environment["NOTIFY_SOCKET"], log: log)
-    let http = HTTPPort()
+    let frontEnds: FrontEnds
     do {
       try configuration.loadCertificates(log: log)
-      try http.open(configuration, log: log)
+      frontEnds = try FrontEnds(FrontEndSettings(settings), configuration, log: log)
     } catch {
       log("error: can't start: \(error)")
       ExitCode.other.exit()
@@ -110,13 +110,17 @@ enum NodeMain {
       log("error: can't start: \((error as? StorageError)?.withRemedy ?? "\(error)")")
       ExitCode.other.exit()
     }
-    http.nodeStarted(server, configuration)
+    frontEnds.nodeStarted(server)
     service.ready("listening on \(server.address)")
     log("listening on \(server.address), data in \(configuration.dataDirectory)")
     var requests = StopRequests()
-    stopped.wait(onHangUp: server.reopenFiles)
+    stopped.wait {
+      server.reopenFiles()
+      frontEnds.reloadCertificates()
+    }
     _ = requests.add(at: ContinuousClock().now)
     service.stopping()
+    frontEnds.nodeIsStopping()
     server.beginShutdown()
     repeat { stopped.wait {} } while requests.add(at: ContinuousClock().now) != .stopAtOnce
     server.report(last: "received a second stop signal: stopping immediately")

@@ -76,6 +76,10 @@ enum NodeSettings {
     configuration.tracing = checked { try TracingFlags.settings(settings) } ?? TracingSettings()
     configuration.http = checked { try http(settings, listen: listen) }
     if configuration.http != nil { configuration.reservedDescriptors += HTTPPort.descriptors }
+    if let frontEnds = checked({ try FrontEndSettings(settings) }) {
+      _ = checked { try frontEnds.check(listen: listen, http: configuration.http) }
+      configuration.reservedDescriptors += frontEnds.descriptors
+    }
     configuration.cacheBytes = checked { try settings.bytes("cache", in: 1 << 20...Int.max) }
     if settings.isExplicit("partitions") { configuration.givenPartitions = node.partitions }
     if settings.isExplicit("replication") { configuration.givenReplication = node.replication }
@@ -139,10 +143,14 @@ enum NodeSettings {
     return "127.0.0.1:\(portBase + id)"
   }
 
-  /// Returns the address of `--http`. An empty value turns the port off.
+  /// Returns the address of an optional port. An empty value turns the port off.
+  static func optionalAddress(_ settings: Settings, _ name: String) throws(UsageError) -> String? {
+    guard let text = settings.text(name), !text.isEmpty else { return nil }
+    return try address(text, "--\(name): '\(text)'")
+  }
+
   private static func http(_ settings: Settings, listen: String) throws(UsageError) -> String? {
-    guard let text = settings.text("http"), !text.isEmpty else { return nil }
-    let http = try address(text, "--http: '\(text)'")
+    guard let http = try optionalAddress(settings, "http") else { return nil }
     guard http != listen else {
       throw UsageError("--http \(http) is the node's listen address: choose another port")
     }

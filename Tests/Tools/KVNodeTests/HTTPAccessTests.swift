@@ -28,7 +28,8 @@ private func basic(_ pair: String) -> String { "Basic " + Encodings.base64(Array
       user("late", [Role.admin], expires: 1000),
     ]
     let request = HTTPRequest(
-      authorization: header, isEncrypted: isEncrypted, isLoopback: isLoopback, remote: "client:1")
+      headers: header.map { [("authorization", $0)] } ?? [], isEncrypted: isEncrypted,
+      isLoopback: isLoopback, remote: "client:1")
     return HTTPAccess(request, path: "/", AccessPolicy(table, enforcement), wallMilliseconds: 1000)
   }
 

@@ -1,0 +1,108 @@
+import Dispatch
+import KVBase
+import KVCommand
+import KVFrontEnd
+import KVLoop
+import KVNodeContract
+import KVRedis
+import KVServer
+import KVTLS
+
+/// Opens the HTTP port and the Redis port, and connects them to the node once it has started.
+final class FrontEnds: Sendable {
+  private struct StartError: Error, CustomStringConvertible { let description: String }
+
+  private let frontEnd = FrontEnd()
+  private let http: HTTPPort
+  private let configuration: ServerConfiguration
+  /// The trusted CAs without the node's certificate, which would make every caller an admin.
+  private let callerTLS: TLSContext?
+  /// Reading the files may block, which must not delay a stop signal.
+  private let reloads = DispatchQueue(label: "kv-reload-ca")
+  private let log: @Sendable (String) -> Void
+
+  /// The ports serve until the process exits. The node's certificates must be loaded.
+  init(
+    _ settings: FrontEndSettings, _ configuration: ServerConfiguration,
+    log: @escaping @Sendable (String) -> Void
+  ) throws {
+    self.configuration = configuration
+    self.log = log
+    let files = settings.isEnabled ? configuration.tlsFiles : nil
+    callerTLS = try files.map { try TLSContext(TLSFiles(authority: $0.authority)) }
+    http = HTTPPort(frontEnd)
+    if let bound = try http.open(configuration, servesAPI: settings.servesHTTPAPI, log: log),
+      settings.servesHTTPAPI
+    {
+      warnOfPlaintext("the HTTP API", bound)
+    }
+    if let address = settings.redis.flatMap(HostPort.init(parsing:)) {
+      try openRedis(address, keyspace: settings.redisKeyspace)
+    }
+  }
+
+  private func openRedis(_ address: HostPort, keyspace: String) throws {
+    let mode = configuration.node.security.mode
+    do {
+      let server = try RedisServer(
+        on: Listener.numericAddress(of: address), frontEnd: frontEnd, keyspace: keyspace,
+        tls: configuration.tls, requiresTLS: mode == .require)
+      log("serving the Redis protocol \(mode == .off ? "" : "with TLS ")on \(server.address)")
+      warnOfPlaintext("the Redis port", server.address)
+    } catch {
+      throw StartError(description: "\(error); choose another address with --redis")
+    }
+  }
+
+  private func warnOfPlaintext(_ name: String, _ bound: HostPort) {
+    guard configuration.node.security.mode != .require,
+      !bound.host.hasPrefix("127."), bound.host != "::1"
+    else { return }
+    log(
+      "warning: \(name) accepts plaintext connections on \(bound), so anyone who reaches it can "
+        + "read or change all data unless authentication is on: use a loopback address, or "
+        + "--certs-dir with --tls-mode require")
+  }
+
+  func nodeStarted(_ server: Server) {
+    // A certificate is valid for the node's name, but not necessarily for its numeric address.
+    let named = [configuration.node.address, configuration.listen].first {
+      configuration.tls != nil && !$0.isEmpty && !MemberRecord.isWildcard($0)
+    }
+    let endpoint = named ?? Self.connectable(server.address)
+    let overrides = configuration.node.peerAddresses.map { "\($0.node.rawValue)=\($0.address)" }
+    // In the mode `accept`, other nodes may have no certificate yet. TLS is then used only for a
+    // token, which must not be forwarded in plaintext.
+    let alwaysUsesTLS = configuration.outboundTLS != nil
+    frontEnd.nodeStarted(
+      FrontEnd.Node(
+        endpoints: ["\(configuration.node.node.rawValue)=\(endpoint)"] + overrides,
+        policy: { server.accessPolicy }, audit: { server.audit($0) },
+        callerTLS: { [callerTLS] hasToken in hasToken || alwaysUsesTLS ? callerTLS : nil },
+        nodeTLS: configuration.tls))
+    http.nodeStarted(server, configuration, endpoint: endpoint, overrides: overrides)
+  }
+
+  func nodeIsStopping() { frontEnd.nodeIsStopping() }
+
+  /// Reads the CA file again. Like the node, it keeps the previous CAs if the new files do not suit
+  /// the node. The node reports that case.
+  func reloadCertificates() {
+    guard let callerTLS, let files = configuration.tlsFiles else { return }
+    reloads.async { [self] in
+      guard let next = try? TLSContext(files), next.commonName == configuration.tls?.commonName
+      else { return }
+      do { try callerTLS.reload() } catch {
+        log("error: can't reload the CA file for the HTTP API and the Redis port: \(error)")
+      }
+    }
+  }
+
+  /// Replaces a wildcard host with the loopback address of its family.
+  private static func connectable(_ address: String) -> String {
+    guard let bound = HostPort(parsing: address),
+      let host = ["0.0.0.0": "127.0.0.1", "::": "::1"][bound.host]
+    else { return address }
+    return HostPort(host: host, port: bound.port).description
+  }
+}

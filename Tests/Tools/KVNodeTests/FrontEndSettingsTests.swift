@@ -1,0 +1,34 @@
+import KVCommandLine
+import KVServer
+import Testing
+
+@testable import kvnode
+
+@Suite struct FrontEndSettingsTests {
+  private func descriptors(_ flags: [String]) throws -> Int {
+    let settings = try Settings(
+      NodeFlags.run, try NodeFlags.run.parse(["--id", "1"] + flags),
+      environmentPrefix: NodeFlags.environmentPrefix, environment: [:],
+      read: { (_: String) throws(UsageError) -> String in "" })
+    return try NodeSettings.configuration(settings, version: "test").reservedDescriptors
+  }
+
+  @Test func onlyAnEnabledFrontEndReservesDescriptors() throws {
+    let http = ["--http", "127.0.0.1:8401"]
+    #expect(try descriptors(["--redis", ""]) == 0)
+    #expect(try descriptors(http + ["--http-api"]) - descriptors(http) == 2048)
+    #expect(try descriptors(["--redis", "127.0.0.1:9401"]) > 512)
+  }
+
+  @Test(arguments: [
+    (["--http-api"], "needs --http"), (["--redis", "9401"], "has no host"),
+    (["--redis", "127.0.0.1:7401"], "listen address"),
+    (["--redis", "127.0.0.1:8401", "--http", "127.0.0.1:8401"], "HTTP address"),
+    (["--redis-keyspace", "a b"], "--redis-keyspace"),
+    (["--redis-keyspace", String(repeating: "k", count: 62)], "1 to 61"),
+  ])
+  func anInvalidSettingIsAUsageError(flags: [String], message: String) {
+    let error = #expect(throws: UsageError.self) { try descriptors(flags) }
+    #expect("\(error as Any)".contains(message))
+  }
+}
