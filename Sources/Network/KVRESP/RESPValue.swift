@@ -1,0 +1,90 @@
+package import KVBase
+
+/// A reply in the Redis protocol. The RESP3 types fall back to their RESP2 forms when encoded for
+/// a RESP2 client.
+package enum RESPValue: Sendable {
+  case simple(String)
+  /// The text starts with the error code, as in `ERR syntax error`.
+  case error(String)
+  case integer(Int64)
+  case bulk(Bytes)
+  case null
+  case nullArray
+  case array([RESPValue])
+  case map([(RESPValue, RESPValue)])
+  case set([RESPValue])
+  /// Plain text that a client displays without quoting.
+  case verbatim(String)
+
+  package static var ok: RESPValue { .simple("OK") }
+
+  package func encode(into output: inout [UInt8], isRESP3: Bool) {
+    switch self {
+    case .simple(let text): output.appendLine("+", text: text)
+    case .error(let text): output.appendLine("-", text: text)
+    case .integer(let number): output.appendLine(":", number: number)
+    case .bulk(let bytes): output.appendString("$", bytes)
+    case .null where isRESP3, .nullArray where isRESP3: output.appendLine("_", text: "")
+    case .null: output.appendLine("$", number: -1)
+    case .nullArray: output.appendLine("*", number: -1)
+    case .array(let items):
+      output.appendLine("*", number: Int64(items.count))
+      for item in items { item.encode(into: &output, isRESP3: isRESP3) }
+    case .set(let items):
+      output.appendLine(isRESP3 ? "~" : "*", number: Int64(items.count))
+      for item in items { item.encode(into: &output, isRESP3: isRESP3) }
+    case .map(let pairs):
+      output.appendLine(isRESP3 ? "%" : "*", number: Int64(pairs.count * (isRESP3 ? 1 : 2)))
+      for (key, value) in pairs {
+        key.encode(into: &output, isRESP3: isRESP3)
+        value.encode(into: &output, isRESP3: isRESP3)
+      }
+    case .verbatim(let text):
+      output.appendString(isRESP3 ? "=" : "$", Bytes(isRESP3 ? "txt:" + text : text))
+    }
+  }
+}
+
+extension RESPValue: Equatable {
+  package static func == (a: RESPValue, b: RESPValue) -> Bool {
+    switch (a, b) {
+    case (.simple(let a), .simple(let b)), (.error(let a), .error(let b)),
+      (.verbatim(let a), .verbatim(let b)):
+      a == b
+    case (.integer(let a), .integer(let b)): a == b
+    case (.bulk(let a), .bulk(let b)): a == b
+    case (.null, .null), (.nullArray, .nullArray): true
+    case (.array(let a), .array(let b)), (.set(let a), .set(let b)): a == b
+    case (.map(let a), .map(let b)): a.elementsEqual(b) { $0.0 == $1.0 && $0.1 == $1.1 }
+    default: false
+    }
+  }
+}
+
+extension [UInt8] {
+  /// Line breaks become spaces, because an error can quote a client's input.
+  fileprivate mutating func appendLine(_ type: Unicode.Scalar, text: String) {
+    append(UInt8(ascii: type))
+    for byte in text.utf8 {
+      append(byte == ASCII.carriageReturn || byte == ASCII.lineFeed ? ASCII.space : byte)
+    }
+    endLine()
+  }
+
+  fileprivate mutating func appendLine(_ type: Unicode.Scalar, number: Int64) {
+    append(UInt8(ascii: type))
+    append(contentsOf: String(number).utf8)
+    endLine()
+  }
+
+  fileprivate mutating func appendString(_ type: Unicode.Scalar, _ bytes: Bytes) {
+    appendLine(type, number: Int64(bytes.count))
+    unsafe bytes.withUnsafeBytes { unsafe append(contentsOf: $0) }
+    endLine()
+  }
+
+  private mutating func endLine() {
+    append(ASCII.carriageReturn)
+    append(ASCII.lineFeed)
+  }
+}
