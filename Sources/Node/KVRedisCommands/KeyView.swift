@@ -1,0 +1,72 @@
+package import KVBase
+package import KVCommand
+
+/// The state of some keys, and the changes that commands have made to it.
+package struct KeyView: Sendable {
+  package struct Entry: Hashable, Sendable {
+    package var value: Bytes
+    /// The remaining time to live, or `nil` if the key does not expire.
+    package var remainingMilliseconds: UInt64?
+
+    package init(value: Bytes, remainingMilliseconds: UInt64? = nil) {
+      self.value = value
+      self.remainingMilliseconds = remainingMilliseconds
+    }
+  }
+
+  package enum Write: Hashable, Sendable {
+    /// The lifetime is `keep`, `permanent` or `timeToLive`.
+    case put(Bytes, value: Bytes, lifetime: Lifetime)
+    case delete(Bytes)
+  }
+
+  /// The net change of each key, in the order of the keys' first changes.
+  package private(set) var writes: [Write] = []
+  let wallMilliseconds: UInt64
+  private var entries: [Bytes: Entry] = [:]
+  private var writeIndexes: [Bytes: Int] = [:]
+
+  /// Creates a view in which all keys are absent. `EXPIRETIME` uses the wall clock.
+  package init(wallMilliseconds: UInt64) { self.wallMilliseconds = wallMilliseconds }
+
+  /// Sets the stored state of a key. Call it before evaluating a command that reads the key.
+  package mutating func load(_ key: Bytes, _ entry: Entry?) { entries[key] = entry }
+
+  subscript(key: Bytes) -> Entry? { entries[key] }
+
+  mutating func put(_ key: Bytes, _ value: Bytes, expiry: Expiry) {
+    var entry = Entry(value: value)
+    var lifetime = Lifetime.permanent
+    switch expiry {
+    case .elapsed: return delete(key)
+    case .permanent: break
+    case .after(let milliseconds):
+      entry.remainingMilliseconds = milliseconds
+      lifetime = .timeToLive(milliseconds: milliseconds)
+    case .keep:
+      entry.remainingMilliseconds = entries[key]?.remainingMilliseconds
+      // This write replaces any earlier one, so it must include that write's effect on the expiry.
+      switch writeIndexes[key].map({ writes[$0] }) {
+      case nil: lifetime = .keep
+      case .put(_, _, let earlier): lifetime = earlier
+      case .delete: break
+      }
+    }
+    entries[key] = entry
+    record(.put(key, value: value, lifetime: lifetime), of: key)
+  }
+
+  mutating func delete(_ key: Bytes) {
+    entries[key] = nil
+    record(.delete(key), of: key)
+  }
+
+  private mutating func record(_ write: Write, of key: Bytes) {
+    if let index = writeIndexes[key] {
+      writes[index] = write
+    } else {
+      writeIndexes[key] = writes.count
+      writes.append(write)
+    }
+  }
+}
