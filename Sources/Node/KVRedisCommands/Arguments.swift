@@ -1,4 +1,5 @@
 package import KVBase
+internal import KVCommand
 
 extension Bytes {
   /// Maximum bytes of an argument that an error message repeats.
@@ -27,9 +28,7 @@ extension Bytes {
 
   /// Parses an integer in canonical form, which has no plus sign, leading zeros or spaces.
   package func integer() throws(CommandError) -> Int64 {
-    guard count <= 20, let text, let number = Int64(text), String(number) == text else {
-      throw .notAnInteger
-    }
+    guard let number = DecimalText.parse(self) else { throw .notAnInteger }
     return number
   }
 }

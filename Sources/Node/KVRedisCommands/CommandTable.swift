@@ -33,6 +33,9 @@ package struct CommandSpec: Sendable {
 
 /// The commands of Valkey 9.
 package enum CommandTable {
+  /// `SELECT` and `COPY` accept the databases from 0 to one less than this.
+  package static var databases: Int { 16 }
+
   /// Finds the command of a request, whose first argument is the name, and checks its arity.
   ///
   /// Inside `MULTI`, an error from this function aborts the transaction. An error from parsing the

@@ -1,5 +1,6 @@
 package import KVBase
 package import KVCommand
+package import KVRESP
 
 /// The state of some keys, and the changes that commands have made to it.
 package struct KeyView: Sendable {
@@ -31,6 +32,11 @@ package struct KeyView: Sendable {
 
   /// Sets the stored state of a key. Call it before evaluating a command that reads the key.
   package mutating func load(_ key: Bytes, _ entry: Entry?) { entries[key] = entry }
+
+  /// Runs a command and returns its reply. A command that fails changes nothing.
+  package mutating func evaluate(_ command: DataCommand) -> RESPValue {
+    do { return try Evaluator.run(command, on: &self) } catch { return error.reply }
+  }
 
   subscript(key: Bytes) -> Entry? { entries[key] }
 
