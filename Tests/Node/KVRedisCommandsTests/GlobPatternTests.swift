@@ -1,0 +1,26 @@
+import KVBase
+import KVRedisCommands
+import Testing
+
+@Suite struct GlobPatternTests {
+  /// The matches are those of Valkey 9.1.
+  @Test(arguments: [
+    ("[", ""), ("[a", "a"), ("[]a]", ""), ("[a-]", "] ^ a"), ("[a-", "- a"), ("[c-a]", "a b"),
+    ("[\\]]", "]"), ("\\", "\\"), ("\\a", "a"), ("[\\a-c]", "- a"), ("[^a-b]", "- \\ ] ^"),
+    ("a[^", "ab"), ("a**", "a ab abab"), ("*ab", "ab abab"), ("?*a?", "abab"),
+  ])
+  func matchesLikeValkey(pattern: String, expected: String) {
+    let glob = GlobPattern(Bytes(pattern))
+    let keys = ["-", "\\", "]", "^", "a", "ab", "abab", "b"].filter { glob.matches(Bytes($0)) }
+    #expect(keys.joined(separator: " ") == expected)
+  }
+
+  @Test func thePrefixEndsAtTheFirstWildcard() {
+    #expect(GlobPattern("user\\*:?x").literalPrefix == "user*:")
+  }
+
+  @Test func manyStarsDoNotTakeExponentialTime() {
+    let glob = GlobPattern(Bytes(String(repeating: "a*", count: 100) + "b"))
+    #expect(!glob.matches(Bytes(String(repeating: "a", count: 4096))))
+  }
+}
