@@ -68,7 +68,8 @@ struct ExtendedFloat {
     scaled.scale(byPowerOfTen: Self.fractionDigits)
     scaled.scale(byPowerOfTwo: exponent)
     let digits = scaled.digits
-    let padded = String(repeating: "0", count: max(0, Self.fractionDigits + 1 - digits.count)) + digits
+    let padded =
+      String(repeating: "0", count: max(0, Self.fractionDigits + 1 - digits.count)) + digits
     var fraction = padded.suffix(Self.fractionDigits)
     while fraction.last == "0" { fraction.removeLast() }
     let sign = isNegative && !scaled.isZero ? "-" : ""
@@ -78,7 +79,8 @@ struct ExtendedFloat {
   /// Returns false if the result is certainly out of range, which bounds the work.
   private mutating func scale(byPowerOfTen power: Int) -> Bool {
     // A decimal digit is worth between 3 and 4 bits.
-    guard 3 * power < Self.overflowExponent, significand.bitWidth + 3 * power > Self.minimumExponent - 2
+    guard 3 * power < Self.overflowExponent,
+      significand.bitWidth + 3 * power > Self.minimumExponent - 2
     else { return false }
     if power < 0 { rescale(toExponent: 4 * power - Self.precisionBits - 2) }
     // One more low bit records a remainder, so that rounding does not mistake it for a tie.

@@ -12,7 +12,9 @@ import Testing
     mutating func run(_ arguments: [Bytes]) -> String {
       do {
         let spec = try CommandTable.resolve(arguments)
-        guard spec.kind == .data else { return "\(try DatabaseCommand(spec, arguments: arguments))" }
+        guard spec.kind == .data else {
+          return "\(try DatabaseCommand(spec, arguments: arguments))"
+        }
         let command = try DataCommand(
           spec, arguments: arguments, database: 0, wallMilliseconds: 1_000_000)
         return Self.text(view.evaluate(command))
