@@ -3,8 +3,6 @@ package import KVBase
 /// A violation of the protocol or of a limit. The rest of the stream cannot be interpreted.
 package struct RESPError: Error, Equatable {
   package let reason: String
-
-  package var reply: RESPValue { .error("ERR Protocol error: " + reason) }
 }
 
 /// Splits a connection's byte stream into requests, each a non-empty list of arguments.

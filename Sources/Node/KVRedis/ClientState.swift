@@ -1,0 +1,89 @@
+internal import KVBase
+internal import KVFrontEnd
+internal import KVLoop
+internal import KVNodeContract
+internal import KVRedisCommands
+internal import KVWire
+
+/// The identity and the settings of one connection.
+final class ClientState {
+  let id: UInt64
+  let remote: String
+  let connected = SystemClock.instant()
+  /// Whether the connection is encrypted or on loopback. Valid from its first read.
+  var isConfidential = false
+  var isRESP3 = false
+  var database = 0
+  var name = ""
+  var library = (name: "", version: "")
+  /// The result of the last authentication.
+  private(set) var user: FrontEndUser?
+  /// Kept while authentication is off, so that enabling it does not interrupt this client.
+  private var token: AccessToken?
+  private let frontEnd: FrontEnd
+
+  init(id: UInt64, remote: String, frontEnd: FrontEnd) {
+    self.id = id
+    self.remote = remote
+    self.frontEnd = frontEnd
+  }
+
+  /// Whether the connection has authenticated or does not need to.
+  var isTrusted: Bool { user != nil || frontEnd.isAuthenticationOff }
+
+  /// Checks the credentials against the current users, so that a revocation applies at once.
+  func currentUser() throws(CommandError) -> FrontEndUser {
+    do {
+      let current =
+        if let user, user.token != nil {
+          try frontEnd.revalidate(user, remote: remote)
+        } else {
+          try frontEnd.authenticate(
+            token, isConfidential: isConfidential, remote: remote, action: "connect")
+        }
+      user = current
+      return current
+    } catch {
+      if error.kind != .notReady { (user, token) = (nil, nil) }
+      throw Self.commandError(error, ifInvalid: "NOAUTH Authentication required: \(error.message)")
+    }
+  }
+
+  /// The password is a token. The user name is its owner's or `default`. A failure leaves the
+  /// previous identity in place.
+  func authenticate(name: Bytes, password: Bytes) throws(CommandError) {
+    let invalid = "WRONGPASS invalid username-password pair or user is disabled."
+    let presented = AccessToken(password)
+    let owner: FrontEndUser
+    do {
+      owner = try frontEnd.authenticate(
+        presented, isConfidential: isConfidential, remote: remote, action: "connect")
+    } catch {
+      guard error.kind != .noCredentials else { throw CommandError(invalid) }
+      throw Self.commandError(error, ifInvalid: invalid)
+    }
+    guard owner.token == nil || name == "default" || name == Bytes(owner.name) else {
+      frontEnd.record(
+        AuditRecord(
+          user: "", remote: remote, action: "connect", .unauthenticated,
+          reason: "the token belongs to the user \(owner.name), but AUTH names another user"))
+      throw CommandError(invalid)
+    }
+    (user, token) = (owner, presented)
+  }
+
+  func reset() {
+    (user, token) = (nil, nil)
+    (isRESP3, database, name) = (false, 0, "")
+  }
+
+  private static func commandError(_ refusal: FrontEndRefusal, ifInvalid: String) -> CommandError {
+    switch refusal.kind {
+    case .noCredentials: CommandError("NOAUTH Authentication required.")
+    case .invalidCredentials: CommandError(ifInvalid)
+    case .notConfidential: CommandError("NOAUTH \(refusal.message)")
+    // Clients retry after this error. That is safe, because the command has not run.
+    case .notReady: CommandError("LOADING \(refusal.message)")
+    }
+  }
+}

@@ -1,0 +1,160 @@
+internal import KVBase
+internal import KVFrontEnd
+internal import KVLoop
+internal import KVRESP
+internal import KVRedisCommands
+internal import KVRedisStore
+
+/// Interprets the requests of one connection, and holds its transaction and its watched keys.
+final class CommandRunner {
+  enum Action {
+    case reply(RESPValue)
+    /// Run the command, if possible in one batch with the data commands that follow it.
+    case data(DataCommand, FrontEndUser)
+    /// Pass the call to `perform`, and handle no other request until it returns.
+    case call(Call, FrontEndUser)
+    case quit
+  }
+
+  enum Call {
+    case database([Bytes])
+    case watch([Bytes])
+    case exec(QueuedTransaction)
+  }
+
+  private let client: ClientState
+  private let local: ConnectionCommands
+  private var transaction: QueuedTransaction?
+  private var watched = WatchedKeys()
+
+  init(client: ClientState, table: SessionTable) {
+    self.client = client
+    local = ConnectionCommands(client: client, table: table)
+  }
+
+  var bufferedBytes: Int { transaction?.bytes ?? 0 }
+
+  func action(for arguments: [Bytes]) -> Action {
+    do {
+      return try interpret(arguments)
+    } catch {
+      guard arguments[0].keyword == "exec" else {
+        transaction?.abort()
+        return .reply(error.reply)
+      }
+      discard()
+      let reason = error.message.dropFirst(error.message.hasPrefix("ERR ") ? 4 : 0)
+      return .reply(.error("EXECABORT Transaction discarded because of: \(reason)"))
+    }
+  }
+
+  /// Returns the command if it is a valid data command, which can join a batch.
+  static func dataCommand(_ arguments: [Bytes]) -> DataCommand? {
+    guard let spec = try? CommandTable.resolve(arguments), spec.kind == .data else { return nil }
+    return try? parse(spec, arguments)
+  }
+
+  private static func parse(
+    _ spec: CommandSpec, _ arguments: [Bytes]
+  ) throws(CommandError) -> DataCommand {
+    try DataCommand(spec, arguments, wallMilliseconds: SystemClock.wallMilliseconds())
+  }
+
+  private func interpret(_ arguments: [Bytes]) throws(CommandError) -> Action {
+    let spec = try CommandTable.resolve(arguments)
+    if spec.kind == .connection, let action = try interpretForAnyone(spec, arguments) {
+      return action
+    }
+    let user = try client.currentUser()
+    if transaction != nil { return try interpretInTransaction(spec, arguments, user) }
+    switch spec.kind {
+    case .data: return .data(try Self.parse(spec, arguments), user)
+    case .database: return .call(.database(arguments), user)
+    case .connection: break
+    }
+    switch spec.name {
+    case "multi": transaction = QueuedTransaction()
+    case "unwatch": watched = WatchedKeys()
+    case "watch": return .call(.watch(Array(arguments.dropFirst())), user)
+    case "exec", "discard": return .reply(.error("ERR \(spec.name.uppercased()) without MULTI"))
+    default: return .reply(local.reply(to: spec, arguments, from: user))
+    }
+    return .reply(.ok)
+  }
+
+  /// Handles the commands that need no authentication, and returns `nil` for all others.
+  private func interpretForAnyone(
+    _ spec: CommandSpec, _ arguments: [Bytes]
+  ) throws(CommandError) -> Action? {
+    switch spec.name {
+    case "quit": return .quit
+    case "reset":
+      discard()
+      client.reset()
+      return .reply(.simple("RESET"))
+    case "auth" where transaction == nil: return .reply(try local.authenticate(arguments))
+    case "hello" where transaction == nil: return .reply(try local.hello(arguments))
+    default: return nil
+    }
+  }
+
+  private func interpretInTransaction(
+    _ spec: CommandSpec, _ arguments: [Bytes], _ user: FrontEndUser
+  ) throws(CommandError) -> Action {
+    switch spec.name {
+    case "discard":
+      discard()
+      return .reply(.ok)
+    case "exec":
+      if let queued = transaction, !queued.isAborted { return .call(.exec(queued), user) }
+      discard()
+      return .reply(.error("EXECABORT Transaction discarded because of previous errors."))
+    default:
+      try transaction?.append(spec, arguments)
+      return .reply(.simple("QUEUED"))
+    }
+  }
+
+  private func discard() { (transaction, watched) = (nil, WatchedKeys()) }
+
+  func perform(
+    _ call: Call, as user: FrontEndUser, for caller: Caller, on store: isolated RedisStore
+  ) async -> RESPValue {
+    switch call {
+    case .database(let arguments): return await store.runOnKeyspace(arguments, for: caller)
+    case .watch(let keys):
+      var extended = watched
+      defer { watched = extended }
+      return await store.watch(keys, in: &extended, for: caller)
+    case .exec(let queued):
+      defer { discard() }
+      let (commands, slots) = prepare(queued, for: user)
+      let reply = await store.exec(commands, watching: watched, for: caller)
+      guard case .array(let stored) = reply else { return reply }
+      var rest = stored[...]
+      return .array(slots.compactMap { $0 ?? rest.popFirst() })
+    }
+  }
+
+  /// Returns the commands for the store, and a slot for the reply to each queued command. The
+  /// slots that the store must fill are `nil`.
+  private func prepare(
+    _ queued: QueuedTransaction, for user: FrontEndUser
+  ) -> (commands: [DataCommand], slots: [RESPValue?]) {
+    var commands: [DataCommand] = []
+    var slots: [RESPValue?] = []
+    for (spec, arguments) in queued.commands {
+      guard spec.kind == .data else {
+        slots.append(spec.name == "unwatch" ? .ok : local.reply(to: spec, arguments, from: user))
+        continue
+      }
+      do {
+        commands.append(try Self.parse(spec, arguments))
+        slots.append(nil)
+      } catch {
+        slots.append(error.reply)
+      }
+    }
+    return (commands, slots)
+  }
+}

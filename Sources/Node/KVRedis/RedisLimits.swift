@@ -1,0 +1,43 @@
+package import KVBase
+
+/// The limits of the Redis port. The variables can be lowered for tests. `RESPLimits` has the
+/// limits of a single request.
+package struct RedisLimits: Sendable {
+  /// Maximum number of connections. A further one replaces the oldest connection that has not
+  /// authenticated within `authenticationGrace`, or is refused.
+  package var connections = 1024
+  package var authenticationGrace = TimeAmount.seconds(1)
+  /// Maximum time that the server waits for the rest of a request. The connection is then closed.
+  package var requestTimeout = TimeAmount.seconds(10)
+  /// Maximum bytes of requests and replies that all connections buffer together. Above this, the
+  /// connection that buffers the most is closed.
+  package var totalBufferedBytes = 256 << 20
+
+  /// Connections above the limit that stay open briefly to receive an error. Further ones are
+  /// closed without a reply.
+  static var refusedConnections: Int { 16 }
+  /// Maximum bytes of requests that wait for an earlier command. Reading then pauses.
+  static var readAheadBytes: Int { 256 << 10 }
+  /// Replaces `readAheadBytes` while the client does not read its replies. Many clients send a
+  /// whole pipeline before they read, and would otherwise deadlock with the server.
+  static var congestedReadAheadBytes: Int { 32 << 20 }
+  /// Maximum unsent bytes before authentication. The connection is then closed.
+  static var unauthenticatedOutputBytes: Int { 64 << 10 }
+  /// Maximum number of requests that a connection handles before other work gets a turn.
+  static var requestsPerStep: Int { 256 }
+  /// Maximum number of consecutive commands that are offered to the store together.
+  static var batchCommands: Int { 256 }
+  /// Maximum bytes of the commands after `MULTI`. A further command aborts the transaction.
+  static var queuedBytes: Int { 8 << 20 }
+  /// Maximum number of commands after `MULTI`. A further command aborts the transaction.
+  static var queuedCommands: Int { 4096 }
+  /// Maximum bytes of a client's name, library name or library version. More is an error.
+  static var clientNameBytes: Int { 256 }
+  /// Maximum number of names in `COMMAND INFO`, and of patterns in `CONFIG GET`. More is an error.
+  static var queriedNames: Int { 1024 }
+
+  package init() {}
+
+  /// The file descriptors that a server needs, including those of its listener and event loop.
+  package var descriptors: Int { connections + Self.refusedConnections + 8 }
+}

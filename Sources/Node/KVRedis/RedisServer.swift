@@ -1,0 +1,117 @@
+internal import Dispatch
+internal import KVBase
+package import KVFrontEnd
+package import KVLoop
+internal import KVRESP
+internal import KVRedisStore
+package import KVTLS
+
+/// Serves the Redis protocol. It has an event loop and a thread of its own, on which its
+/// connections, its store and the store's clients all run.
+package final class RedisServer: Sendable {
+  private let loop: EventLoop
+  private let thread: NamedThread
+  /// The address that the server listens on, with the chosen port if port 0 was requested.
+  package let address: HostPort
+
+  /// Listens on the numeric `address` and serves `keyspace` as database 0. Blocks until the server
+  /// is listening. It then runs until `stop`, even if this object is released.
+  ///
+  /// With `tls`, the port also accepts TLS. With `requiresTLS`, a plaintext client gets an error.
+  package init(
+    on address: HostPort, frontEnd: FrontEnd, keyspace: String, tls: TLSContext? = nil,
+    requiresTLS: Bool = false, limits: RedisLimits = RedisLimits()
+  ) throws {
+    let loop = try EventLoop()
+    let sessions = SessionTable(
+      frontEnd: frontEnd, store: RedisStore(frontEnd: frontEnd, keyspace: keyspace, loop: loop),
+      requiresTLS: requiresTLS, limits: limits)
+    let result = Locked(Result<UInt16, any Error>.success(0))
+    let started = DispatchSemaphore(value: 0)
+    _ = loop.post {
+      let port = Result { try sessions.listen(on: address, tls: tls, loop: loop) }
+      result.withLock { $0 = port }
+      started.signal()
+    }
+    thread = loop.start(name: "kv-redis")
+    started.wait()
+    self.loop = loop
+    let port = result.withLock { $0 }
+    self.address = HostPort(host: address.host, port: (try? port.get()) ?? 0)
+    if case .failure(let error) = port {
+      stop()
+      throw error
+    }
+  }
+
+  /// Closes all connections without waiting for their commands, and joins the thread. Call it at
+  /// most once.
+  package func stop() {
+    loop.stop()
+    thread.join()
+  }
+}
+
+/// Accepts connections and enforces the limits that they share. After its creation, it is confined
+/// to the event loop's thread.
+final class SessionTable: ListenerHandler, @unchecked Sendable {
+  let frontEnd: FrontEnd
+  let store: RedisStore
+  let requiresTLS: Bool
+  let limits: RedisLimits
+  let started = SystemClock.instant()
+  private var listener: Listener?
+  private(set) var port: UInt16 = 0
+  /// The open connections, oldest first.
+  private(set) var sessions: [RedisSession] = []
+  private var bufferedBytes = 0
+
+  init(frontEnd: FrontEnd, store: RedisStore, requiresTLS: Bool, limits: RedisLimits) {
+    self.frontEnd = frontEnd
+    self.store = store
+    self.requiresTLS = requiresTLS
+    self.limits = limits
+  }
+
+  func listen(on address: HostPort, tls: TLSContext?, loop: EventLoop) throws(LoopError) -> UInt16 {
+    listener = try Listener(
+      loop: loop, on: address, connectionLimit: limits.connections + RedisLimits.refusedConnections,
+      tls: tls, asksForCertificate: false, handler: self)
+    port = listener?.port ?? 0
+    return port
+  }
+
+  func listener(_ listener: Listener, didAccept connection: Connection) {
+    let session = RedisSession(connection, table: self)
+    connection.handler = session
+    guard sessions.count < limits.connections || evictUnauthenticated() else {
+      return session.close(after: .error("ERR max number of clients reached"))
+    }
+    sessions.append(session)
+  }
+
+  /// The node's own listener reports a lack of memory or file descriptors.
+  func listener(_ listener: Listener, didRefuse error: LoopError) {}
+
+  private func evictUnauthenticated() -> Bool {
+    guard !frontEnd.isAuthenticationOff else { return false }
+    let latest = SystemClock.instant().earlier(by: limits.authenticationGrace)
+    let oldest = sessions.first { $0.client.user == nil && $0.client.connected <= latest }
+    oldest?.abort()
+    return oldest != nil
+  }
+
+  func remove(_ session: RedisSession) { sessions.removeAll { $0 === session } }
+
+  /// Records that a connection buffers `change` more bytes than before.
+  func account(_ change: Int) {
+    bufferedBytes += change
+    guard change > 0 else { return }
+    while bufferedBytes > limits.totalBufferedBytes,
+      let largest = sessions.max(by: { $0.accountedBytes < $1.accountedBytes })
+    {
+      // Replies may have been sent since the connection was last measured.
+      if !largest.accountForSentReplies() { largest.abort() }
+    }
+  }
+}

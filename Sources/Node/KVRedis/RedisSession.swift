@@ -1,0 +1,280 @@
+internal import KVBase
+internal import KVFrontEnd
+internal import KVLoop
+internal import KVRESP
+internal import KVRedisCommands
+internal import KVRedisStore
+
+/// Serves one connection. It runs the requests in order, with at most one call to the store in
+/// flight, and runs none while the client is not reading its replies.
+///
+/// All state is confined to the event loop's thread, which is also the store's executor.
+final class RedisSession: ConnectionHandler, @unchecked Sendable {
+  /// Consecutive data commands that have been parsed and have not run.
+  private struct Batch {
+    var commands: ArraySlice<DataCommand>
+    var bytes: Int
+    let user: FrontEndUser
+    let received: ContinuousClock.Instant
+  }
+
+  let client: ClientState
+  private let connection: Connection
+  private let table: SessionTable
+  private let runner: CommandRunner
+  private let order = PipelineOrder()
+  private var requests = RequestQueue()
+  private var batch: Batch?
+  /// Whether a call to the store or a deferred step is pending.
+  private var isBusy = false
+  /// Whether no further request may run.
+  private var isFinished = false
+  private var hasRead = false
+  private var isPaused = false
+  /// When the store last completed a command of this connection without an error.
+  private var lastSuccess = ContinuousClock.now
+  /// Runs while the server waits for the rest of a request.
+  private var requestTimer: LoopTimer?
+  /// This connection's share of `RedisLimits.totalBufferedBytes`.
+  private(set) var accountedBytes = 0
+
+  init(_ connection: Connection, table: SessionTable) {
+    self.connection = connection
+    self.table = table
+    client = ClientState(
+      id: connection.id, remote: connection.remoteAddress ?? "", frontEnd: table.frontEnd)
+    runner = CommandRunner(client: client, table: table)
+    connection.pausesWhenCongested = false
+  }
+
+  // MARK: Events of the connection
+
+  func connection(_ connection: Connection, didRead bytes: Bytes) {
+    guard connection.isEncrypted || !table.requiresTLS else {
+      return close(after: .error("ERR this port requires TLS"))
+    }
+    client.isConfidential = connection.isEncrypted || connection.isLoopback
+    requests.append(bytes)
+    advance()
+    // The end of the input closes the connection. A one-shot client such as `nc` ends its input
+    // right after its first write, so read no further until that write has been answered.
+    if !hasRead, isBusy { setPaused(true) }
+    hasRead = true
+  }
+
+  /// This can be called from a write inside `advance`.
+  func connectionDidDrain(_ connection: Connection) { if !isBusy { advanceLater() } }
+
+  func connection(_ connection: Connection, didClose reason: CloseReason) {
+    // As in Redis, the requests that a client sent before it disconnected still run.
+    guard reason == .endOfStream, !isFinished, !connection.isCongested else { return abort() }
+    advance()
+  }
+
+  // MARK: Closing
+
+  /// Closes the connection at once, and drops the requests that have not started.
+  func abort() {
+    finish()
+    table.remove(self)
+    connection.close()
+    account(0)
+  }
+
+  /// Sends a last reply and closes the connection. It counts against the limits until it is closed.
+  func close(after reply: RESPValue) {
+    send(reply)
+    finish()
+    connection.closeAfterFlush()
+  }
+
+  private func finish() {
+    isFinished = true
+    requests = RequestQueue()
+    batch = nil
+    requestTimer.take()?.close()
+  }
+
+  // MARK: Running requests
+
+  private func advance() {
+    var steps = 0
+    while !isBusy, !isFinished, !connection.isCongested {
+      guard steps < RedisLimits.requestsPerStep else {
+        advanceLater()
+        break
+      }
+      steps += 1
+      if let batch {
+        table.store.assumeIsolated { [self, batch] in run(batch, on: $0) }
+      } else if let request = nextRequest() {
+        handle(request)
+      } else {
+        awaitInput()
+        break
+      }
+    }
+    guard !isFinished else { return }
+    let isLarge = connection.isCongested && client.user != nil
+    let limit = isLarge ? RedisLimits.congestedReadAheadBytes : RedisLimits.readAheadBytes
+    setPaused(requests.unparsedBytes >= limit)
+    account(bufferedBytes)
+  }
+
+  private func advanceLater() {
+    isBusy = true
+    _ = connection.loop.post { self.resume() }
+  }
+
+  private func resume() {
+    isBusy = false
+    advance()
+  }
+
+  private func nextRequest() -> RequestQueue.Request? {
+    let isTrusted = client.isTrusted
+    guard isTrusted || connection.pendingBytes <= RedisLimits.unauthenticatedOutputBytes else {
+      close(after: .error("NOAUTH too many requests before authentication"))
+      return nil
+    }
+    do {
+      let request = try requests.next(limits: isTrusted ? .standard : .unauthenticated)
+      if request != nil { requestTimer.take()?.close() }
+      return request
+    } catch {
+      let note = isTrusted ? "" : " (unauthenticated connection)"
+      close(after: .error("ERR Protocol error: \(error.reason)\(note)"))
+      return nil
+    }
+  }
+
+  private func awaitInput() {
+    guard !isFinished else { return }
+    guard connection.isOpen else { return abort() }
+    guard requests.isInsideRequest else {
+      requestTimer.take()?.close()
+      return
+    }
+    guard requestTimer == nil else { return }
+    let timeout = table.limits.requestTimeout
+    requestTimer = LoopTimer(loop: connection.loop) { [weak self] in
+      self?.close(after: .error("ERR Protocol error: request incomplete after \(timeout)"))
+    }
+    requestTimer?.start(after: timeout)
+  }
+
+  private func handle(_ request: RequestQueue.Request) {
+    // A web page can make a browser send an HTTP request whose body consists of commands.
+    let name = request.arguments[0]
+    if (4...5).contains(name.count), name.keyword == "post" || name.keyword == "host:" {
+      return abort()
+    }
+    switch runner.action(for: request.arguments) {
+    case .reply(let reply): send(reply)
+    case .quit: close(after: .ok)
+    case .data(let command, let user):
+      batch = extended(
+        Batch(
+          commands: [command], bytes: request.arguments.memoryBytes, user: user,
+          received: request.received))
+    case .call(let call, let user):
+      let caller = caller(user, received: request.received)
+      table.store.assumeIsolated { perform(call, as: user, for: caller, on: $0) }
+    }
+  }
+
+  /// Adds the data commands that follow. The parser repeats a protocol error after the batch.
+  private func extended(_ start: consuming Batch) -> Batch {
+    var batch = start
+    while batch.commands.count < RedisLimits.batchCommands,
+      batch.bytes < RedisLimits.readAheadBytes, !requests.isEmpty,
+      let request = try? requests.next(limits: .standard)
+    {
+      guard let command = CommandRunner.dataCommand(request.arguments) else {
+        requests.putBack(request)
+        break
+      }
+      batch.commands.append(command)
+      batch.bytes += request.arguments.memoryBytes
+    }
+    return batch
+  }
+
+  // MARK: Calling the store
+
+  /// A command's time limit includes its time in the queue, so that a whole pipeline fails within
+  /// that limit during an outage. Each success restarts the time, so that a long pipeline can
+  /// finish.
+  private func caller(_ user: FrontEndUser, received: ContinuousClock.Instant) -> Caller {
+    Caller(
+      user: user, database: client.database, received: max(received, lastSuccess), order: order)
+  }
+
+  private func run(_ current: Batch, on store: isolated RedisStore) {
+    isBusy = true
+    let caller = caller(current.user, received: current.received)
+    Task {
+      let replies = await store.run(current.commands, for: caller)
+      if replies.count < current.commands.count {
+        batch?.commands.removeFirst(replies.count)
+      } else {
+        batch = nil
+      }
+      for reply in replies { send(reply) }
+      callEnded(succeeded: replies.contains { !$0.isError })
+    }
+  }
+
+  private func perform(
+    _ call: CommandRunner.Call, as user: FrontEndUser, for caller: Caller,
+    on store: isolated RedisStore
+  ) {
+    isBusy = true
+    Task {
+      let reply = await runner.perform(call, as: user, for: caller, on: store)
+      send(reply)
+      callEnded(succeeded: !reply.isError)
+    }
+  }
+
+  private func callEnded(succeeded: Bool) {
+    if succeeded, batch != nil || !requests.isEmpty { lastSuccess = .now }
+    resume()
+  }
+
+  // MARK: Buffers
+
+  private func send(_ reply: RESPValue) {
+    guard connection.isOpen else { return }
+    reply.encode(into: &connection.output.bytes, isRESP3: client.isRESP3)
+    connection.setNeedsFlush()
+  }
+
+  private func setPaused(_ pauses: Bool) {
+    guard pauses != isPaused else { return }
+    isPaused = pauses
+    pauses ? connection.pauseReading() : connection.resumeReading()
+  }
+
+  private var bufferedBytes: Int {
+    requests.bufferedBytes + (batch?.bytes ?? 0) + runner.bufferedBytes + connection.pendingBytes
+  }
+
+  private func account(_ bytes: Int) {
+    let change = bytes - accountedBytes
+    accountedBytes = bytes
+    table.account(change)
+  }
+
+  /// Lowers this connection's share to its current size. Returns whether the share has changed.
+  func accountForSentReplies() -> Bool {
+    let bytes = bufferedBytes
+    guard bytes < accountedBytes else { return false }
+    account(bytes)
+    return true
+  }
+}
+
+extension RESPValue {
+  fileprivate var isError: Bool { if case .error = self { true } else { false } }
+}
