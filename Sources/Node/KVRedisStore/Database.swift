@@ -1,0 +1,123 @@
+internal import KVBase
+internal import KVClient
+internal import KVClientCore
+internal import KVCommand
+internal import KVWire
+
+/// Sends one caller's requests until the caller's deadline.
+struct Requests: Sendable {
+  let cluster: any ClusterAccess
+  let caller: Caller
+
+  var remainingTime: Duration { caller.received + Caller.timeLimit - .now }
+
+  func checkDeadline() throws(StoreError) {
+    guard remainingTime >= StoreLimits.shortestTimeout else { throw .timedOut }
+  }
+
+  /// Throws only if the request was not sent.
+  func send(
+    _ operation: ClientOperation, keyspace: String = "default", timeToLive: TimeAmount? = nil
+  ) async throws(StoreError) -> Outcome {
+    let timeout = remainingTime
+    guard timeout >= StoreLimits.shortestTimeout else { throw .timedOut }
+    var options = CallOptions(keyspace: keyspace, timeout: TimeAmount(timeout))
+    options.timeToLive = timeToLive
+    return await cluster.perform(operation, options, as: caller.user)
+  }
+
+  func fetchMap() async throws(StoreError) -> ClusterMap {
+    let outcome = try await send(.map)
+    guard case .map(let view) = outcome else { throw StoreError(withoutEffect: outcome) }
+    return view.map
+  }
+}
+
+/// The keyspace of a Redis database, as the cluster map described it.
+struct DatabaseLayout: Sendable {
+  let keyspace: KeyspaceDescriptor
+  let partitions: Int
+
+  init?(name: String, in map: ClusterMap) {
+    guard let keyspace = map.keyspace(named: name) else { return nil }
+    (self.keyspace, partitions) = (keyspace, map.partitions)
+  }
+
+  func partition(of key: Bytes) -> PartitionID {
+    keyspace.partition(of: key, partitions: partitions)
+  }
+
+  func holds(_ keys: [Bytes], in partition: PartitionID) -> Bool {
+    keys.allSatisfy { self.partition(of: $0) == partition }
+  }
+
+  func requireOnePartition(_ keys: [Bytes]) throws(StoreError) {
+    guard keys.count > 1, !holds(keys, in: partition(of: keys[0])) else { return }
+    throw StoreError(
+      .keyspace,
+      "CROSSSLOT the keys are in several partitions of the sharded keyspace '\(keyspace.name)', so"
+        + " the operation cannot be atomic; give them the same hash tag, as in '{user1}:a' and"
+        + " '{user1}:b', or use a pinned keyspace")
+  }
+
+  func needsConsensus(_ feature: String) -> StoreError {
+    StoreError(
+      .keyspace,
+      "ERR \(feature) cannot be atomic in the ap keyspace '\(keyspace.name)'; use a cp keyspace")
+  }
+
+  func requireSingleValues() throws(StoreError) {
+    guard keyspace.mode == .ap, keyspace.apSettings.conflict == .siblings else { return }
+    throw StoreError(
+      .keyspace,
+      "ERR the ap keyspace '\(keyspace.name)' keeps siblings, which Redis commands cannot return or"
+        + " replace; use a cp keyspace")
+  }
+}
+
+/// One caller's access to one database.
+struct Database: Sendable {
+  let layout: DatabaseLayout
+  let requests: Requests
+
+  /// The caller passes an outcome that it does not expect to `StoreError(withoutEffect:)`.
+  func read(_ operation: ClientOperation) async throws(StoreError) -> Outcome {
+    try await requests.send(operation, keyspace: layout.keyspace.name)
+  }
+
+  /// Sends a write once. Only the client repeats it, under the same sequence number.
+  ///
+  /// - Returns: The result of a write that took effect, or the result of the mutation that failed
+  ///   on the key's value. The result in an ap keyspace is `done`.
+  func write(
+    _ operation: ClientOperation, timeToLive: TimeAmount? = nil
+  ) async throws(StoreError) -> CommandResult {
+    let outcome = try await requests.send(
+      operation, keyspace: layout.keyspace.name, timeToLive: timeToLive)
+    switch outcome {
+    case .stored where layout.keyspace.mode == .ap: return .done
+    case .rejected: throw StoreError(withoutEffect: outcome)
+    case .applied(let result, _):
+      switch result.conclusion {
+      case .effective, .conditionFailed, .outOfRange: return result
+      case .refused, .keyspaceDropped: throw StoreError(withoutEffect: outcome)
+      case .sessionRefused, .misuse, .other: throw unknownOutcome(KVError(outcome).message)
+      }
+    default: throw unknownOutcome(KVError(outcome).message)
+    }
+  }
+
+  /// Writes a transaction whose mutations cannot fail, and returns whether its comparisons held.
+  /// The client session keeps that flag even if it drops the results.
+  func commit(_ transaction: Transaction) async throws(StoreError) -> Bool {
+    guard case .transaction(let result) = try await write(.transaction(transaction)) else {
+      throw unknownOutcome("the response does not match the request")
+    }
+    return result.succeeded
+  }
+
+  func unknownOutcome(_ reason: String) -> StoreError {
+    requests.caller.order.recordUnknownOutcome()
+    return StoreError(.unknownOutcome, "UNKNOWN the command may have taken effect: \(reason)")
+  }
+}

@@ -1,0 +1,91 @@
+internal import KVBase
+internal import KVClientCore
+internal import KVCommand
+internal import KVWire
+
+/// Deletes all keys of a database in steps. After an error, some of them may have been deleted.
+struct Flush: Sendable {
+  /// Maximum number of deletions in flight in a sharded or ap keyspace. The others wait.
+  private static var concurrentWrites: Int { 32 }
+
+  let database: Database
+
+  private var isPinned: Bool { database.layout.keyspace.pinnedPartition != nil }
+
+  func run() async throws(StoreError) {
+    // This also checks the caller's permission for the whole keyspace before anything is deleted.
+    if isPinned, try await tryDeleting([.deleteRange(KeyRange(from: Bytes(), to: nil))]) { return }
+    var query = KeyScanner.query(nil)
+    var hasStarted = false
+    do throws(StoreError) {
+      repeat {
+        let keys = try await KeyScanner(database: database).page(&query)
+        guard !keys.isEmpty else { continue }
+        hasStarted = true
+        try await delete(steps(for: keys))
+      } while query.token != nil
+    } catch {
+      throw hasStarted ? error.afterPartialFlush(in: database) : error
+    }
+  }
+
+  /// Divides sorted keys into the sets that one write can delete.
+  private func steps(for keys: [Bytes]) -> [ArraySlice<Bytes>] {
+    if isPinned { return [keys[...]] }
+    let size = database.layout.keyspace.mode == .ap ? 1 : TransactionLimits.operations
+    return Dictionary(grouping: keys, by: database.layout.partition(of:)).values.flatMap { keys in
+      stride(from: 0, to: keys.count, by: size).map { keys[$0...].prefix(size) }
+    }
+  }
+
+  private func delete(_ steps: [ArraySlice<Bytes>]) async throws(StoreError) {
+    for start in stride(from: 0, to: steps.count, by: Self.concurrentWrites) {
+      let error = await withTaskGroup(of: StoreError?.self) { group in
+        for keys in steps[start...].prefix(Self.concurrentWrites) {
+          group.addTask {
+            do throws(StoreError) { try await delete(keys: keys) } catch { return error }
+            return nil
+          }
+        }
+        var first: StoreError?
+        for await case let error? in group { first = first ?? error }
+        return first
+      }
+      if let error { throw error }
+    }
+  }
+
+  private func delete(keys: ArraySlice<Bytes>) async throws(StoreError) {
+    guard let first = keys.first, let last = keys.last else { return }
+    guard keys.count > 1 else {
+      _ = try await database.write(.mutate(key: first, .delete()))
+      return
+    }
+    let operations: [TransactionOperation] =
+      isPinned
+      ? [.deleteRange(KeyRange(from: first, to: KeyOrder.successor(of: last)))]
+      : keys.map { .mutate($0, .delete(), .standard) }
+    if try await tryDeleting(operations) { return }
+    try await delete(keys: keys.prefix(keys.count / 2))
+    try await delete(keys: keys.dropFirst(keys.count / 2))
+  }
+
+  /// Runs the operations. Returns false if they visit too many records and had no effect.
+  private func tryDeleting(_ operations: [TransactionOperation]) async throws(StoreError) -> Bool {
+    do {
+      return try await database.commit(Transaction(then: operations))
+    } catch {
+      guard error.cause == .tooLarge else { throw error }
+      return false
+    }
+  }
+}
+
+extension StoreError {
+  /// Other error codes state that the command had no effect.
+  func afterPartialFlush(in database: Database) -> StoreError {
+    if cause == .unknownOutcome || message.hasPrefix("NOPERM") { return self }
+    return database.unknownOutcome(
+      "some keys may remain; repeat the command to continue (\(message.prefix { $0 != ";" }))")
+  }
+}

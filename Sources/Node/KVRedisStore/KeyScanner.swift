@@ -1,0 +1,98 @@
+internal import KVBase
+internal import KVClientCore
+internal import KVCommand
+internal import KVRESP
+internal import KVRedisCommands
+internal import KVWire
+
+/// Reads the keys of a database in pages. Each page is a separate read.
+struct KeyScanner {
+  /// The number of keys from which RANDOMKEY chooses.
+  private static var sampleKeys: Int { 128 }
+
+  let database: Database
+
+  /// Returns the keys of the page, and advances `query`. Its token is `nil` after the last page.
+  func page(_ query: inout ScanQuery) async throws(StoreError) -> [Bytes] {
+    let outcome = try await database.read(.scan(query))
+    query.advance(past: outcome)
+    switch outcome {
+    case .page(let page): return page.records.map(\.key)
+    case .keyPage(let page): return page.records.map(\.key)
+    default: throw StoreError(withoutEffect: outcome)
+    }
+  }
+
+  /// Examines up to `count` keys from `start`. `next` is `nil` at the end of the scan.
+  func scan(from start: Bytes, matching pattern: GlobPattern?, count: Int)
+    async throws(StoreError) -> (keys: [Bytes], next: Bytes?)
+  {
+    var query = Self.query(pattern, limit: min(count, Limits.pageRecords))
+    query.from = max(query.from, start)
+    guard query.to.map({ query.from < $0 }) ?? true else { return ([], nil) }
+    var keys = try await page(&query)
+    // In an ap keyspace, a page of tombstones is empty although more keys follow.
+    while keys.isEmpty, query.token != nil { keys = try await page(&query) }
+    let next = query.token == nil ? nil : keys.last.flatMap(KeyOrder.successor(of:))
+    return (try await filter(keys, by: pattern), next)
+  }
+
+  func keys(matching pattern: GlobPattern) async throws(StoreError) -> [Bytes] {
+    var (query, found, bytes) = (Self.query(pattern), [Bytes](), 0)
+    repeat {
+      for key in try await filter(page(&query), by: pattern) {
+        // A slice would keep its whole page in memory. Each element also has a fixed cost.
+        found.append(key.detached())
+        bytes += key.count + 16
+      }
+      guard bytes <= StoreLimits.replyBytes else {
+        throw StoreError(
+          .refused, "ERR reply too large (limit \(StoreLimits.replyBytes >> 20) MiB); use SCAN")
+      }
+    } while query.token != nil
+    return found
+  }
+
+  func count() async throws(StoreError) -> Int {
+    var (query, count) = (Self.query(nil), 0)
+    repeat { count += try await page(&query).count } while query.token != nil
+    return count
+  }
+
+  /// The choice is uniform only in a small database. In a larger one, it is made among the keys
+  /// that follow a random point between the first key and the last.
+  func randomKey() async throws(StoreError) -> Bytes? {
+    let (first, more) = try await scan(from: Bytes(), matching: nil, count: Self.sampleKeys)
+    var backwards = ScanQuery(descending: true, keysOnly: true, limit: 1)
+    guard more != nil, let low = first.first, let high = try await page(&backwards).first else {
+      return first.randomElement()
+    }
+    let common = zip(low.array, high.array).prefix { $0 == $1 }.count
+    let bounds = [low, high].map { common < $0.count ? $0[common] : 0 }.sorted()
+    let point = low.array.prefix(common) + [.random(in: bounds[0]...bounds[1]), .random(in: 0...255)]
+    let start = Bytes(Array(point.prefix(Limits.keyBytes)))
+    let sample = try await scan(from: start, matching: nil, count: Self.sampleKeys).keys
+    return (sample.isEmpty ? first : sample).randomElement()
+  }
+
+  /// The range is as narrow as the pattern allows, so a grant on a prefix can cover it.
+  static func query(_ pattern: GlobPattern?, limit: Int = Limits.pageRecords) -> ScanQuery {
+    ScanQuery(prefix: pattern?.literalPrefix ?? Bytes(), keysOnly: true, limit: limit)
+  }
+
+  private func filter(_ keys: [Bytes], by pattern: GlobPattern?) async throws(StoreError) -> [Bytes]
+  {
+    guard let pattern else { return keys }
+    var (matches, work) = ([Bytes](), 0)
+    for key in keys {
+      if pattern.matches(key) { matches.append(key) }
+      // Matching can take quadratic time, and other connections share this thread.
+      work += key.count * key.count
+      guard work > 1 << 22 else { continue }
+      work = 0
+      await Task.yield()
+      try database.requests.checkDeadline()
+    }
+    return matches
+  }
+}

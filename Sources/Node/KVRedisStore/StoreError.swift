@@ -1,0 +1,80 @@
+internal import KVBase
+internal import KVClient
+internal import KVClientCore
+internal import KVCommand
+internal import KVRESP
+internal import KVRedisCommands
+internal import KVWire
+
+/// The failure of a command. Unless the cause is `unknownOutcome`, the request had no effect.
+struct StoreError: Error {
+  enum Cause {
+    /// A write may have taken effect or may still do so. It must not be sent again.
+    case unknownOutcome
+    /// The request does not suit the keyspace, whose cached descriptor may be outdated.
+    case keyspace
+    case tooLarge
+    /// The request was refused because of one of its keys.
+    case refused
+    case unavailable
+  }
+
+  let cause: Cause
+  /// Starts with the error code.
+  var message: String
+
+  var reply: RESPValue { .error(message) }
+
+  init(_ cause: Cause, _ message: String) {
+    self.cause = cause
+    self.message = message
+  }
+
+  /// The error for a read that has failed, or for a write that is known to have had no effect.
+  init(withoutEffect outcome: Outcome) {
+    switch outcome {
+    case .applied(.transactionRefused(.tooLarge), _): self = .valuesTooLarge
+    case .values, .valuesOfKeys, .record: self = .modeChanged
+    default: self.init(withoutEffect: KVError(outcome))
+    }
+  }
+
+  init(withoutEffect error: KVError) {
+    let (cause, code): (Cause, String) =
+      switch error.kind {
+      case .permissionDenied: (.refused, "NOPERM")
+      case .invalidArgument: (.keyspace, "ERR")
+      case .notFound: (.keyspace, "TRYAGAIN")
+      case .aborted: (.refused, "TRYAGAIN")
+      case .unavailable, .resourceExhausted, .deadlineExceeded, .cancelled:
+        (.unavailable, "TRYAGAIN")
+      case .alreadyExists, .conditionFailed, .outOfRange, .unimplemented, .internal:
+        (.refused, "ERR")
+      }
+    self.init(cause, "\(code) \(error.message)")
+  }
+
+  static let timedOut = Self(
+    .unavailable, "TRYAGAIN the command timed out after 3 s; nothing was changed")
+  static let contended = Self(
+    .unavailable,
+    "TRYAGAIN the command timed out after 3 s because other clients kept changing its keys;"
+      + " nothing was changed")
+  static let afterUnknownOutcome = Self(
+    .unavailable,
+    "TRYAGAIN the command was not run, because the outcome of an earlier command in the pipeline"
+      + " is unknown")
+  static let modeChanged = Self(.keyspace, "TRYAGAIN the keyspace was replaced; retry")
+  static let valuesTooLarge = Self(
+    .tooLarge,
+    "ERR values too large: one command or transaction can read \(TransactionLimits.returnedBytes >> 20)"
+      + " MiB and replace \(TransactionLimits.visitedBytes >> 20) MiB; use fewer keys")
+  static let replyTooLarge = Self(
+    .refused, "ERR reply too large (limit \(StoreLimits.replyBytes >> 20) MiB); request fewer keys")
+
+  static func tooManyKeys(_ count: Int, limit: Int) -> Self {
+    Self(
+      .refused,
+      "ERR too many keys for one atomic operation: \(count) (limit \(limit)); use fewer keys")
+  }
+}

@@ -1,0 +1,23 @@
+internal import KVBase
+internal import KVCommand
+
+/// The limits of Redis commands. See docs/internals/redis.md.
+enum StoreLimits {
+  /// No request starts with less time left, because its outcome would probably be unknown.
+  static var shortestTimeout: Duration { .milliseconds(100) }
+  /// Maximum number of keys of a command or an EXEC that writes, and of a connection's watched
+  /// keys. More get an error.
+  static var writtenKeys: Int { TransactionLimits.operations }
+  /// Maximum number of keys of a command or an EXEC that only reads. More get an error.
+  static var readKeys: Int { Limits.multiGetKeys }
+  /// The number of mutations whose results a client session keeps for a retry. A batch whose
+  /// replies depend on the results ends here.
+  static var retainedResults: Int { 16 }
+  /// A batch of writes takes no further command beyond this many bytes of keys and values.
+  static var batchBytes: Int { 1 << 20 }
+  /// Maximum bytes of values in the replies of one call. A batch of reads ends earlier, and a
+  /// single command or an EXEC gets an error and has no effect.
+  static var replyBytes: Int { 8 << 20 }
+  /// The number of newer SCAN cursors that a cursor survives. Using an evicted one is an error.
+  static var cursors: Int { 2048 }
+}

@@ -1,0 +1,89 @@
+import KVBase
+import KVCommand
+import KVRESP
+import Testing
+
+@testable import KVRedisStore
+
+struct DatabaseTests {
+  private func fixture(keys: Int) throws -> Fixture {
+    let fixture = try Fixture()
+    fixture.change {
+      for number in 0..<keys {
+        $0.records[Bytes("k\(number)")] = Record(version: LogIndex(1), value: "")
+      }
+    }
+    return fixture
+  }
+
+  @Test func scanReturnsEachMatchOnce() async throws {
+    let fixture = try fixture(keys: 100)
+    var (cursor, found) = ("0", [String]())
+    repeat {
+      let command = "SCAN \(cursor) MATCH k*7 COUNT 9"
+      guard case .array(let reply) = await fixture.onDatabase(command),
+        case .array(let repeated) = await fixture.onDatabase(command),
+        case .array(let keys) = reply[1]
+      else {
+        Issue.record("\(command) failed")
+        return
+      }
+      #expect(repeated[1].summary == reply[1].summary)
+      found += keys.map(\.summary)
+      cursor = reply[0].summary
+    } while cursor != "0"
+    #expect(found == stride(from: 7, to: 100, by: 10).map { "k\($0)" }.sorted())
+    #expect(await fixture.onDatabase("SCAN 12345").summary == "-ERR")
+  }
+
+  @Test func cursorsAreBoundedAndPrivate() {
+    var cursors = ScanCursors()
+    let position = ScanCursors.Position(user: "alice", keyspace: .default, next: "k")
+    let idle = cursors.add(position, after: 0)
+    var busy = cursors.add(position, after: 0)
+    for _ in 0..<3 * StoreLimits.cursors {
+      #expect(cursors.use(busy, user: "alice", keyspace: .default) == "k")
+      busy = cursors.add(position, after: busy)
+    }
+    #expect(cursors.use(idle, user: "alice", keyspace: .default) == "k")
+    #expect(cursors.use(idle, user: "bob", keyspace: .default) == nil)
+    for _ in 0..<2 * StoreLimits.cursors { _ = cursors.add(position, after: 0) }
+    #expect(cursors.use(idle, user: "alice", keyspace: .default) == nil)
+  }
+
+  @Test(arguments: ["FLUSHDB", "FLUSHALL"])
+  func aLargeDatabaseIsFlushedInPages(command: String) async throws {
+    let fixture = try fixture(keys: 4200)
+    #expect(await fixture.onDatabase("RANDOMKEY").summary.hasPrefix("k"))
+    #expect(await fixture.onDatabase("DBSIZE").summary == ":4200")
+    #expect(await fixture.onDatabase(command).summary == "OK")
+    #expect(await fixture.onDatabase("KEYS *").summary == "[]")
+  }
+
+  @Test func aDroppedKeyspaceIsCreatedAgain() async throws {
+    let fixture = try Fixture()
+    #expect(try await fixture.pipeline(["INCR a"]) == [":1"])
+    fixture.change { $0 = FakeCluster.State() }
+    #expect(try await fixture.pipeline(["INCR a"]) == [":1"])
+  }
+
+  @Test func aShardedKeyspaceNeedsOnePartition() async throws {
+    var fixture = try Fixture()
+    fixture.change { $0.keyspace = KeyspaceDescriptor(id: .default, name: "redis", mode: .cp) }
+    let replies = try await fixture.pipeline([
+      "SET a 1", "SET b 1", "MSET {a}1 1 {a}2 2", "MGET a b c d", "DEL a b c d",
+    ])
+    #expect(replies == ["OK", "OK", "OK", "-CROSSSLOT", "-CROSSSLOT"])
+    #expect(try await fixture.exec(["INCR a", "INCR b", "INCR c", "INCR d"]) == "-CROSSSLOT")
+  }
+
+  @Test func anAPKeyspaceRefusesAtomicCommands() async throws {
+    var fixture = try Fixture()
+    fixture.change { $0.keyspace = KeyspaceDescriptor(id: .default, name: "redis", mode: .ap) }
+    let commands = ["INCR a", "SET a 1 NX", "SET a 1 KEEPTTL", "MGET a b", "EXPIRE a 1"]
+    #expect(try await fixture.pipeline(commands) == commands.map { _ in "-ERR" })
+    #expect(try await fixture.exec(["SET a 1"]) == "-ERR")
+    #expect(await fixture.watch("a") == "-ERR")
+    #expect(fixture.writes == 0)
+  }
+}
