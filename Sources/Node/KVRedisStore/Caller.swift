@@ -30,13 +30,26 @@ package struct Caller: Sendable {
 /// Such a write can still take effect. The commands that arrived before it was reported were sent
 /// without that knowledge, so they are rejected.
 package final class PipelineOrder: Sendable {
-  private let lastUnknownOutcome = Mutex<ContinuousClock.Instant?>(nil)
+  /// The time in which the server reads the input that waited in the socket.
+  private static var catchUpTime: Duration { .milliseconds(100) }
+
+  /// Commands that arrive until this time are rejected. The first later one clears it.
+  private let barrier = Mutex<ContinuousClock.Instant?>(nil)
 
   package init() {}
 
-  func recordUnknownOutcome() { lastUnknownOutcome.withLock { $0 = .now } }
+  /// Call this when the connection resumes reading after a pause. The next commands arrived earlier
+  /// than the server can tell.
+  package func readingResumed() {
+    barrier.withLock { if $0 != nil { $0 = .now + Self.catchUpTime } }
+  }
+
+  func recordUnknownOutcome() { barrier.withLock { $0 = .now } }
 
   func admitsCommand(received: ContinuousClock.Instant) -> Bool {
-    lastUnknownOutcome.withLock { $0.map { received > $0 } ?? true }
+    barrier.withLock {
+      if let time = $0, received > time { $0 = nil }
+      return $0 == nil
+    }
   }
 }

@@ -75,8 +75,9 @@ package actor RedisStore {
     guard !watched.hasFailed else {
       return .error("EXECABORT Transaction discarded because WATCH failed.")
     }
-    guard !commands.isEmpty || !watched.keys.isEmpty else { return .array([]) }
     do {
+      _ = try admit(caller)
+      guard !commands.isEmpty || !watched.keys.isEmpty else { return .array([]) }
       try watched.requireDatabase(caller.database)
       let replies = try await withDatabase(of: caller) { database throws(StoreError) in
         guard database.layout.keyspace.mode == .cp else {

@@ -66,6 +66,17 @@ struct PipelineTests {
     #expect(fixture.writes == 1)
   }
 
+  @Test func inputThatWaitedInTheSocketCountsAsPipelined() {
+    let order = PipelineOrder()
+    order.recordUnknownOutcome()
+    let soon = ContinuousClock.now + .milliseconds(50)
+    order.readingResumed()
+    #expect(!order.admitsCommand(received: soon))
+    #expect(order.admitsCommand(received: .now + .seconds(1)))
+    order.readingResumed()
+    #expect(order.admitsCommand(received: .now))
+  }
+
   @Test func aCommandPastItsDeadlineIsNotSent() async throws {
     let fixture = try Fixture()
     try await fixture.pipeline(["GET a"])
