@@ -185,8 +185,8 @@ let package = Package(
       path: "Jepsen-lite/jepsen-lite"),
     // Tests.
     .executableTarget(
-      name: "wire-fuzz", dependencies: ["KVDriver", "KVProtocol1"], path: "Tests/Support/Fuzz",
-      swiftSettings: settings + fuzzing),
+      name: "wire-fuzz", dependencies: ["KVDriver", "KVProtocol1", "KVRESP"],
+      path: "Tests/Support/Fuzz", swiftSettings: settings + fuzzing),
     // A program on which the tests inject disk and clock faults.
     .executableTarget(name: "fault-probe", path: "Tests/Support/FaultProbe"),
     // Compares encoded bytes with the files in Tests/Golden, and transcripts with recorded ones.

@@ -46,6 +46,9 @@ package final class FrontEnd: Sendable {
 
   // MARK: Authentication
 
+  /// Whether every caller is accepted. Unlike `authenticate`, this audits nothing.
+  package var isAuthenticationOff: Bool { node.withLock { $0?.policy }?().enforcement == .off }
+
   /// Identifies the owner of `token`, and audits a failure under the name `action`. While
   /// authentication is off, it ignores the token and returns `FrontEndUser.anonymous`.
   ///

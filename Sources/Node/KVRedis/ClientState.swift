@@ -72,6 +72,18 @@ final class ClientState {
     (user, token) = (owner, presented)
   }
 
+  func parse(_ spec: CommandSpec, _ arguments: [Bytes]) throws(CommandError) -> DataCommand {
+    try DataCommand(
+      spec, arguments: arguments, database: database,
+      wallMilliseconds: SystemClock.wallMilliseconds())
+  }
+
+  /// Returns `nil` unless the request is a valid data command.
+  func dataCommand(_ arguments: [Bytes]) -> DataCommand? {
+    guard let spec = try? CommandTable.resolve(arguments), spec.kind == .data else { return nil }
+    return try? parse(spec, arguments)
+  }
+
   func reset() {
     (user, token) = (nil, nil)
     (isRESP3, database, name) = (false, 0, "")

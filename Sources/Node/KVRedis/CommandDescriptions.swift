@@ -4,7 +4,7 @@ internal import KVRedisCommands
 
 /// Answers `COMMAND`, which lists only the supported commands.
 enum CommandDescriptions {
-  static func reply(to arguments: [Bytes]) throws(CommandError) -> RESPValue {
+  static func reply(to arguments: [Bytes], from client: ClientState) throws(CommandError) -> RESPValue {
     guard arguments.count > 1 else { return .array(CommandTable.supported.map(describe)) }
     let command = Subcommand(arguments)
     switch command.name {
@@ -20,7 +20,7 @@ enum CommandDescriptions {
       return .array(command.operands.map { CommandTable.spec(named: $0).map(describe) ?? .null })
     case "getkeys":
       try command.require(1...)
-      return .array(try keys(of: command.operands).map(RESPValue.bulk))
+      return .array(try keys(of: command.operands, client).map(RESPValue.bulk))
     // After an error to `COMMAND DOCS`, redis-cli uses its built-in help.
     default: return try command.help(["COUNT", "LIST", "INFO", "GETKEYS"])
     }
@@ -35,7 +35,7 @@ enum CommandDescriptions {
     ])
   }
 
-  private static func keys(of arguments: [Bytes]) throws(CommandError) -> [Bytes] {
+  private static func keys(of arguments: [Bytes], _ client: ClientState) throws(CommandError) -> [Bytes] {
     guard CommandTable.spec(named: arguments[0]) != nil else {
       throw CommandError("ERR Invalid command specified")
     }
@@ -48,7 +48,7 @@ enum CommandDescriptions {
       return stride(from: first, through: end, by: step).map { arguments[$0] }
     }
     guard spec.kind == .data else { throw CommandError("ERR The command has no key arguments") }
-    guard let command = CommandRunner.dataCommand(arguments) else {
+    guard let command = client.dataCommand(arguments) else {
       throw CommandError("ERR Invalid arguments specified for command")
     }
     return command.keys

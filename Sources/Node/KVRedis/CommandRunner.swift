@@ -1,6 +1,5 @@
 internal import KVBase
 internal import KVFrontEnd
-internal import KVLoop
 internal import KVRESP
 internal import KVRedisCommands
 internal import KVRedisStore
@@ -17,7 +16,7 @@ final class CommandRunner {
   }
 
   enum Call {
-    case database([Bytes])
+    case database(DatabaseCommand)
     case watch([Bytes])
     case exec(QueuedTransaction)
   }
@@ -48,18 +47,6 @@ final class CommandRunner {
     }
   }
 
-  /// Returns the command if it is a valid data command, which can join a batch.
-  static func dataCommand(_ arguments: [Bytes]) -> DataCommand? {
-    guard let spec = try? CommandTable.resolve(arguments), spec.kind == .data else { return nil }
-    return try? parse(spec, arguments)
-  }
-
-  private static func parse(
-    _ spec: CommandSpec, _ arguments: [Bytes]
-  ) throws(CommandError) -> DataCommand {
-    try DataCommand(spec, arguments, wallMilliseconds: SystemClock.wallMilliseconds())
-  }
-
   private func interpret(_ arguments: [Bytes]) throws(CommandError) -> Action {
     let spec = try CommandTable.resolve(arguments)
     if spec.kind == .connection, let action = try interpretForAnyone(spec, arguments) {
@@ -68,8 +55,8 @@ final class CommandRunner {
     let user = try client.currentUser()
     if transaction != nil { return try interpretInTransaction(spec, arguments, user) }
     switch spec.kind {
-    case .data: return .data(try Self.parse(spec, arguments), user)
-    case .database: return .call(.database(arguments), user)
+    case .data: return .data(try client.parse(spec, arguments), user)
+    case .database: return .call(.database(try DatabaseCommand(spec, arguments: arguments)), user)
     case .connection: break
     }
     switch spec.name {
@@ -121,7 +108,7 @@ final class CommandRunner {
     _ call: Call, as user: FrontEndUser, for caller: Caller, on store: isolated RedisStore
   ) async -> RESPValue {
     switch call {
-    case .database(let arguments): return await store.runOnKeyspace(arguments, for: caller)
+    case .database(let command): return await store.run(command, for: caller)
     case .watch(let keys):
       var extended = watched
       defer { watched = extended }
@@ -149,7 +136,7 @@ final class CommandRunner {
         continue
       }
       do {
-        commands.append(try Self.parse(spec, arguments))
+        commands.append(try client.parse(spec, arguments))
         slots.append(nil)
       } catch {
         slots.append(error.reply)

@@ -67,7 +67,7 @@ struct ConnectionCommands {
         return .array([.text(String(now / 1000)), .text(String(now % 1000 * 1000))])
       case "wait": return try wait(arguments)
       case "client": return try clientCommand(Subcommand(arguments), from: user)
-      case "command": return try CommandDescriptions.reply(to: arguments)
+      case "command": return try CommandDescriptions.reply(to: arguments, from: client)
       case "config": return try ServerInfo(table: table).config(Subcommand(arguments))
       case "info": return ServerInfo(table: table).info(arguments.dropFirst(), for: user)
       default: throw CommandError("ERR unsupported command '\(spec.name)'")

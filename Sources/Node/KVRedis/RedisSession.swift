@@ -29,7 +29,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   private var isBusy = false
   /// Whether no further request may run.
   private var isFinished = false
-  private var hasRead = false
+  private var reads = 0
   private var isPaused = false
   /// When the store last completed a command of this connection without an error.
   private var lastSuccess = ContinuousClock.now
@@ -55,11 +55,8 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     }
     client.isConfidential = connection.isEncrypted || connection.isLoopback
     requests.append(bytes)
+    reads += 1
     advance()
-    // The end of the input closes the connection. A one-shot client such as `nc` ends its input
-    // right after its first write, so read no further until that write has been answered.
-    if !hasRead, isBusy { setPaused(true) }
-    hasRead = true
   }
 
   /// This can be called from a write inside `advance`.
@@ -117,7 +114,9 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     guard !isFinished else { return }
     let isLarge = connection.isCongested && client.user != nil
     let limit = isLarge ? RedisLimits.congestedReadAheadBytes : RedisLimits.readAheadBytes
-    setPaused(requests.unparsedBytes >= limit)
+    // The end of the input closes the connection. A one-shot client such as `nc` ends its input
+    // right after its first write, so read no further until that write has been answered.
+    setPaused(requests.unparsedBytes >= limit || (reads == 1 && isBusy))
     account(bufferedBytes)
   }
 
@@ -190,7 +189,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
       batch.bytes < RedisLimits.readAheadBytes, !requests.isEmpty,
       let request = try? requests.next(limits: .standard)
     {
-      guard let command = CommandRunner.dataCommand(request.arguments) else {
+      guard let command = client.dataCommand(request.arguments) else {
         requests.putBack(request)
         break
       }
@@ -221,7 +220,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
         batch = nil
       }
       for reply in replies { send(reply) }
-      callEnded(succeeded: replies.contains { !$0.isError })
+      callEnded(succeeded: replies.last?.isError == false)
     }
   }
 

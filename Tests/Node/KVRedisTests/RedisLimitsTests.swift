@@ -1,0 +1,64 @@
+import Foundation
+import KVBase
+import KVRedis
+import Testing
+
+struct RedisLimitsTests {
+  private func echo(_ bytes: Int) -> String {
+    "*2\r\n$4\r\nECHO\r\n$\(bytes)\r\n\(String(repeating: "x", count: bytes))\r\n"
+  }
+
+  @Test func onlyAnAuthenticatedClientMaySendALargeRequest() async throws {
+    let fixture = try RedisFixture()
+    fixture.setUsers(["ann"])
+    let (stranger, ann) = (try fixture.connect(), try fixture.connect())
+    try await stranger.write("*2\r\n$4\r\nECHO\r\n$20000\r\n")
+    #expect(try await stranger.readToEnd().hasPrefix("-ERR Protocol error: invalid bulk length"))
+    try await ann.write("AUTH ann-token\r\n" + echo(20_000))
+    #expect(try await ann.call(lines: 2) == ["+OK", "$20000"])
+  }
+
+  @Test func anIncompleteRequestTimesOutAndAnIdleConnectionDoesNot() async throws {
+    let fixture = try RedisFixture { $0.requestTimeout = .milliseconds(50) }
+    let (idle, slow) = (try fixture.connect(), try fixture.connect())
+    _ = try await idle.call("PING")
+    try await slow.write("*1\r\n$4\r\nPI")
+    #expect(try await slow.readToEnd().hasPrefix("-ERR Protocol error: request incomplete"))
+    #expect(try await idle.call("PING") == ["+PONG"])
+  }
+
+  @Test func onlyUnauthenticatedConnectionsMakeRoom() async throws {
+    let fixture = try RedisFixture { ($0.connections, $0.authenticationGrace) = (1, .zero) }
+    fixture.setUsers(["ann"])
+    let stranger = try fixture.connect()
+    _ = try await stranger.call("PING")
+    let ann = try fixture.connect()
+    #expect(try await ann.call("AUTH ann-token") == ["+OK"])
+    #expect(try await stranger.readToEnd() == "")
+    #expect(try await fixture.connect().readToEnd() == "-ERR max number of clients reached\r\n")
+    #expect(try await ann.call("PING") == ["+PONG"])
+  }
+
+  @Test func theConnectionThatBuffersTheMostIsClosed() async throws {
+    let fixture = try RedisFixture { $0.totalBufferedBytes = 100_000 }
+    let (small, large) = (try fixture.connect(), try fixture.connect())
+    try await small.write("PI")
+    try await large.write("*1\r\n$900000\r\n" + String(repeating: "x", count: 200_000))
+    #expect(try await large.readToEnd() == "")
+    #expect(try await small.call("NG") == ["+PONG"])
+  }
+
+  @Test func aClientMaySendAWholePipelineBeforeItReads() async throws {
+    let client = try RedisFixture().connect()
+    try await client.write(String(repeating: echo(1_000_000), count: 24) + "QUIT\r\n")
+    #expect(try await client.readToEnd().utf8.count == 24 * 1_000_012 + 5)
+  }
+
+  @Test func aTransactionIsBounded() async throws {
+    let client = try RedisFixture().connect()
+    try await client.write("MULTI\r\n" + String(repeating: echo(3 << 20), count: 3))
+    let replies = try await client.call("EXEC", lines: 5)
+    #expect(replies[3].hasPrefix("-ERR transaction too large"))
+    #expect(replies[4].hasPrefix("-EXECABORT"))
+  }
+}
