@@ -16,7 +16,7 @@ final class CommandRunner {
   }
 
   enum Call {
-    case database(DatabaseCommand)
+    case database([Bytes])
     case watch([Bytes])
     case exec(QueuedTransaction)
   }
@@ -56,7 +56,7 @@ final class CommandRunner {
     if transaction != nil { return try interpretInTransaction(spec, arguments, user) }
     switch spec.kind {
     case .data: return .data(try client.parse(spec, arguments), user)
-    case .database: return .call(.database(try DatabaseCommand(spec, arguments: arguments)), user)
+    case .database: return .call(.database(arguments), user)
     case .connection: break
     }
     switch spec.name {
@@ -108,7 +108,7 @@ final class CommandRunner {
     _ call: Call, as user: FrontEndUser, for caller: Caller, on store: isolated RedisStore
   ) async -> RESPValue {
     switch call {
-    case .database(let command): return await store.run(command, for: caller)
+    case .database(let arguments): return await store.runOnKeyspace(arguments, for: caller)
     case .watch(let keys):
       var extended = watched
       defer { watched = extended }

@@ -39,9 +39,8 @@ struct ServerInfo {
   func config(_ command: Subcommand) throws(CommandError) -> RESPValue {
     guard command.name == "get" else { return try command.help(["GET"]) }
     try command.require(1...RedisLimits.queriedNames)
-    let patterns = command.operands.compactMap { operand in
-      operand.count <= Limits.keyBytes ? operand.text.map { GlobPattern(Bytes($0.lowercased())) } : nil
-    }
+    let patterns = command.operands.filter { $0.count <= Bytes.excerptBytes }
+      .map { GlobPattern(Bytes($0.excerpt().lowercased())) }
     let settings: KeyValuePairs = [
       "appendfsync": "always", "appendonly": "yes", "cluster-enabled": "no",
       "databases": "\(RedisStore.databases)", "maxclients": "\(table.limits.connections)",
