@@ -252,6 +252,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   private func setPaused(_ pauses: Bool) {
     guard pauses != isPaused else { return }
     isPaused = pauses
+    if !pauses { order.readingResumed() }
     pauses ? connection.pauseReading() : connection.resumeReading()
   }
 

@@ -69,7 +69,8 @@ struct KeyScanner {
     }
     let common = zip(low.array, high.array).prefix { $0 == $1 }.count
     let bounds = [low, high].map { common < $0.count ? $0[common] : 0 }.sorted()
-    let point = low.array.prefix(common) + [.random(in: bounds[0]...bounds[1]), .random(in: 0...255)]
+    let point =
+      low.array.prefix(common) + [.random(in: bounds[0]...bounds[1]), .random(in: 0...255)]
     let start = Bytes(Array(point.prefix(Limits.keyBytes)))
     let sample = try await scan(from: start, matching: nil, count: Self.sampleKeys).keys
     return (sample.isEmpty ? first : sample).randomElement()

@@ -59,7 +59,7 @@ struct OptimisticTransaction {
       // If the task is cancelled, the next request fails.
       try? await Task.sleep(for: .microseconds(Int.random(in: 0...longestPause)))
       longestPause = min(2 * longestPause, 32_000)
-      guard database.requests.remainingTime > 2 * StoreLimits.shortestTimeout else {
+      guard database.requests.remainingTime > StoreLimits.shortestTimeout * 2 else {
         throw .contended
       }
     }

@@ -77,7 +77,9 @@ struct Pipeline {
     var (list, count) = (KeyList(), 0)
     for command in reads {
       let keys = command.keys
-      guard count == 0 || list.keys.count + keys.count <= TransactionLimits.operations else { break }
+      guard count == 0 || list.keys.count + keys.count <= TransactionLimits.operations else {
+        break
+      }
       for key in keys { list.add(key) }
       count += 1
     }

@@ -197,7 +197,9 @@ package actor RedisStore {
     let name = name(of: requests.caller.database)
     var creation: Creation?
     while true {
-      if let layout = DatabaseLayout(name: name, in: try await requests.fetchMap()) { return layout }
+      if let layout = DatabaseLayout(name: name, in: try await requests.fetchMap()) {
+        return layout
+      }
       if var error = creation?.error {
         error.message = "cannot create the keyspace '\(name)': \(error.message)"
         throw StoreError(withoutEffect: error)

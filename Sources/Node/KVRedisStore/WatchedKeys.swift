@@ -25,7 +25,9 @@ package struct WatchedKeys: Sendable {
 
   /// Returns a copy that also watches `added`. A key that is already watched keeps its version.
   func adding(_ added: [Bytes], in database: Database) async throws(StoreError) -> WatchedKeys {
-    guard database.layout.keyspace.mode == .cp else { throw database.layout.needsConsensus("WATCH") }
+    guard database.layout.keyspace.mode == .cp else {
+      throw database.layout.needsConsensus("WATCH")
+    }
     try requireDatabase(database.requests.caller.database)
     guard added.allSatisfy({ (1...Limits.keyBytes).contains($0.count) }) else {
       throw StoreError(.refused, CommandError.keySize.message)

@@ -136,13 +136,16 @@ extension Condition {
     }
   }
 
-  fileprivate var payloadBytes: Int { if case .ifValue(let value) = self { value.count } else { 0 } }
+  fileprivate var payloadBytes: Int {
+    if case .ifValue(let value) = self { value.count } else { 0 }
+  }
 }
 
 extension TransactionOperation {
   fileprivate var payloadBytes: Int {
     switch self {
-    case .mutate(let key, .put(let put), _): key.count + put.value.count + put.condition.payloadBytes
+    case .mutate(let key, .put(let put), _):
+      key.count + put.value.count + put.condition.payloadBytes
     case .mutate(let key, .delete(let delete), _): key.count + delete.condition.payloadBytes
     case .mutate(let key, .append(let append), _): key.count + append.suffix.count
     case .mutate(let key, .add, _), .setLifetime(let key, _): key.count
