@@ -1,0 +1,55 @@
+package import KVFrontEnd
+internal import Synchronization
+
+/// The user, the database and the deadline of a call to a `RedisStore`.
+package struct Caller: Sendable {
+  /// redis-py sends a command again after 5 s, so the reply must arrive well before that.
+  static var timeLimit: Duration { .seconds(3) }
+
+  let user: FrontEndUser
+  let database: Int
+  let received: ContinuousClock.Instant
+  let order: PipelineOrder
+
+  /// - Parameters:
+  ///   - received: When the first command of the call arrived. The call ends within 3 s of this
+  ///     time.
+  ///   - order: The same object for all calls of a connection.
+  package init(
+    user: FrontEndUser, database: Int, received: ContinuousClock.Instant, order: PipelineOrder
+  ) {
+    self.user = user
+    self.database = database
+    self.received = received
+    self.order = order
+  }
+}
+
+/// Keeps the commands of one connection from overtaking a write whose outcome is unknown.
+///
+/// Such a write can still take effect. The commands that arrived before it was reported were sent
+/// without that knowledge, so they are rejected.
+package final class PipelineOrder: Sendable {
+  /// The time in which the server reads the input that waited in the socket.
+  private static var catchUpTime: Duration { .milliseconds(100) }
+
+  /// Commands that arrive until this time are rejected. The first later one clears it.
+  private let barrier = Mutex<ContinuousClock.Instant?>(nil)
+
+  package init() {}
+
+  /// Call this when the connection resumes reading after a pause. The next commands arrived earlier
+  /// than the server can tell.
+  package func readingResumed() {
+    barrier.withLock { if $0 != nil { $0 = .now + Self.catchUpTime } }
+  }
+
+  func recordUnknownOutcome() { barrier.withLock { $0 = .now } }
+
+  func admitsCommand(received: ContinuousClock.Instant) -> Bool {
+    barrier.withLock {
+      if let time = $0, received > time { $0 = nil }
+      return $0 == nil
+    }
+  }
+}
