@@ -4,7 +4,9 @@ internal import KVRedisCommands
 
 /// Answers `COMMAND`, which lists only the supported commands.
 enum CommandDescriptions {
-  static func reply(to arguments: [Bytes], from client: ClientState) throws(CommandError) -> RESPValue {
+  static func reply(to arguments: [Bytes], from client: ClientState) throws(CommandError)
+    -> RESPValue
+  {
     guard arguments.count > 1 else { return .array(CommandTable.supported.map(describe)) }
     let command = Subcommand(arguments)
     switch command.name {
@@ -35,7 +37,9 @@ enum CommandDescriptions {
     ])
   }
 
-  private static func keys(of arguments: [Bytes], _ client: ClientState) throws(CommandError) -> [Bytes] {
+  private static func keys(of arguments: [Bytes], _ client: ClientState) throws(CommandError)
+    -> [Bytes]
+  {
     guard CommandTable.spec(named: arguments[0]) != nil else {
       throw CommandError("ERR Invalid command specified")
     }
