@@ -156,14 +156,15 @@ let package = Package(
     // Layer 6.
     library("KVClientFoundation", in: .client, ["KVClient"]),
     library("KVCommandLine", in: .tools, ["KVClient", "KVMoves", "KVText"]),
+    library("KVJSONForms", in: .tools, ["KVCommandLine"]),
     library("KVDashboard", in: .tools, ["KVCommandLine"]),
     library("KVRestore", in: .tools, ["KVCommandLine", "KVBackup", "KVFiles"]),
     library("KVFrontEnd", in: .node, ["KVClient", "KVAccess"]),
     library("KVRedisStore", in: .node, ["KVRedisCommands", "KVFrontEnd"]),
     library("KVRedis", in: .node, ["KVRedisStore"]),
-    library("KVHTTPAPI", in: .node, ["KVFrontEnd", "KVHTTP", "KVCommandLine"]),
+    library("KVHTTPAPI", in: .node, ["KVFrontEnd", "KVHTTP", "KVJSONForms"]),
     tool("kvnode", ["KVServer", "KVRecovery", "KVRestore", "KVDashboard", "KVHTTPAPI", "KVRedis"]),
-    tool("kvctl", ["KVClient", "KVCommandLine", "KVRestore", "KVCertificates"]),
+    tool("kvctl", ["KVClient", "KVJSONForms", "KVRestore", "KVCertificates"]),
     tool("kvbench", ["KVClient", "KVCommandLine"]),
     // The harness.
     .target(name: "FaultControl", path: "Jepsen-lite/FaultControl"),

@@ -2,6 +2,7 @@ internal import KVBase
 internal import KVClient
 internal import KVClientCore
 internal import KVCommandLine
+internal import KVJSONForms
 internal import KVLeaderless
 internal import KVText
 internal import KVWire
@@ -182,15 +183,11 @@ struct Context: Sendable {
     return bytes.text ?? "0x" + bytes.hexadecimal
   }
 
-  /// Returns the JSON fields that represent `bytes` under `name`. With `--hex`, the value is
-  /// hexadecimal. Otherwise, bytes that are not text are encoded in base64, and a second field such
-  /// as `key_base64` is set to `true`.
+  var jsonForm: JSONForm { JSONForm(isHexadecimal: isHexadecimal, showsLifetimes: showsMeta) }
+
+  /// Returns the JSON fields that represent `bytes` under `name`, in hexadecimal with `--hex`.
   func members(_ name: String, _ bytes: Bytes) -> [JSON.Member] {
-    if isHexadecimal { return [.init(name, .text(bytes.hexadecimal))] }
-    if let text = bytes.text { return [.init(name, .text(text))] }
-    return [
-      .init(name, .text(Encodings.base64(bytes.array))), .init("\(name)_base64", .bool(true)),
-    ]
+    JSONForm(isHexadecimal: isHexadecimal, showsLifetimes: false).members(name, bytes)
   }
 
   func members(_ receipt: KVWire.Receipt) -> [JSON.Member] {

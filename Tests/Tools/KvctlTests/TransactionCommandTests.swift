@@ -2,6 +2,7 @@ import Foundation
 import KVBase
 import KVCommand
 import KVCommandLine
+import KVJSONForms
 import KVSaga
 import Testing
 

@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVClient
 internal import KVCommandLine
+internal import KVJSONForms
 
 /// The `kvctl watch` command.
 enum WatchCommand {
@@ -65,22 +66,11 @@ enum WatchCommand {
   }
 
   private static func line(_ event: WatchEvent, _ context: Context) -> String {
+    if context.form == .json { return context.jsonForm.json(event).line }
+    if event.kind == .progress { return "progress\t\(event.token)" }
     let key = event.key.isEmpty ? nil : Bytes(event.key)
-    let value = event.value.map { Bytes($0.bytes) }
-    guard context.form == .json else {
-      if event.kind == .progress { return "progress\t\(event.token)" }
-      let fields = [key, value].compactMap { $0.map(context.cell) }
-      return ([event.kind.rawValue] + fields).joined(separator: "\t")
-    }
-    var members = [JSON.Member("event", .text(event.kind.rawValue))]
-    if let key { members += context.members("key", key) }
-    if let value { members += context.members("value", value) }
-    if key != nil { members.append(.init("version", .unsigned(event.version))) }
-    if event.kind != .listed {
-      members.append(.init("partition", .integer(Int64(event.partition))))
-    }
-    members.append(.init("token", .text(event.token.description)))
-    return JSON.object(members).line
+    let fields = [key, event.value.map { Bytes($0.bytes) }].compactMap { $0.map(context.cell) }
+    return ([event.kind.rawValue] + fields).joined(separator: "\t")
   }
 }
 

@@ -2,6 +2,7 @@ internal import KVBase
 internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
+internal import KVJSONForms
 internal import KVLeaderless
 internal import KVLoop
 internal import KVWire
@@ -20,10 +21,9 @@ struct ShownRecord: Sendable {
   init(_ key: Bytes, _ record: KVCommand.Record, elapsedMilliseconds: UInt64) {
     self.init(key, record)
     isLeased = record.lease != 0
-    guard !isLeased, record.deadline != 0 else { return }
-    let remaining = record.deadline - min(record.deadline, elapsedMilliseconds)
-    let (time, overflow) = SystemClock.wallMilliseconds().addingReportingOverflow(remaining)
-    expiry = Expiry(milliseconds: overflow ? .max : time)
+    expiry = record.wallExpiry(elapsedMilliseconds: elapsedMilliseconds).map {
+      Expiry(milliseconds: $0)
+    }
   }
 
   init(_ key: Bytes, _ record: KVCommand.Record) {
@@ -69,11 +69,8 @@ struct ShownRecord: Sendable {
 
   /// The JSON fields for the version and, with `--meta`, for the expiry time or the lease.
   func versionMembers(_ context: Context) -> [JSON.Member] {
-    if context.showsMeta, isLeased {
-      return [.init("version", version), .init("leased", .bool(true))]
-    }
-    guard context.showsMeta, let expiry else { return [.init("version", version)] }
-    return [.init("version", version), .init("expires_at_ms", .unsigned(expiry.milliseconds))]
+    [.init("version", version)]
+      + context.jsonForm.lifetimeMembers(expiry: expiry?.milliseconds, isLeased: isLeased)
   }
 
   /// If `--meta` is set and the output is not JSON, prints the expiry time to standard error.

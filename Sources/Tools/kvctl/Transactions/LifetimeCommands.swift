@@ -3,25 +3,17 @@ internal import KVClient
 internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
+internal import KVJSONForms
 internal import KVWire
 
 /// The `kvctl` commands `ttl`, `expire` and `persist`.
 enum LifetimeCommands {
   static let all: [Subcommand] = [timeToLive, expire, persist]
 
-  static let timeFormat =
-    "a duration of at least 1 ms and at most 11574d, such as 30s, 10m or 1h30m (a bare number is"
-    + " seconds)"
   private static let key = Positional("KEY", "key, 1 to 4,096 bytes")
   private static let writeNote =
     "The value and the version do not change. Exits with 3 if the key does not exist. For cp"
     + " keyspaces only."
-
-  /// Parses a time to live.
-  static func milliseconds(_ text: String) -> UInt64? {
-    guard let duration = Measure.duration(text), duration >= .milliseconds(1) else { return nil }
-    return TimeAmount(duration).millisecondsRoundedUp
-  }
 
   static let timeToLive = Kvctl.command(
     "ttl", "print the seconds until a key expires",
@@ -56,8 +48,8 @@ enum LifetimeCommands {
     flags: RecordCommands.cpWriteFlags, notes: [writeNote]
   ) { context in
     let text = context.positional(1) ?? ""
-    guard let milliseconds = milliseconds(text) else {
-      throw UsageError("invalid TIME '\(text)': expected \(timeFormat)")
+    guard let milliseconds = TimeToLiveText.milliseconds(text) else {
+      throw UsageError("invalid TIME '\(text)': expected \(TimeToLiveText.format)")
     }
     return try await set(.timeToLive(milliseconds: milliseconds), context)
   }

@@ -3,6 +3,7 @@ internal import KVClient
 internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
+internal import KVJSONForms
 internal import KVSaga
 internal import KVWire
 
@@ -39,12 +40,13 @@ enum TransactionCommand {
       throw KVError(outcome)
     }
     context.printReceipt(receipt, version: result.version)
-    let listing = TransactionListing(transaction, result, context)
+    let report = TransactionReport(transaction, result)
     if context.form == .json {
-      let members = listing.members + (context.showsMeta ? context.members(receipt) : [])
+      let members =
+        report.members(context.jsonForm) + (context.showsMeta ? context.members(receipt) : [])
       Console.out(JSON.object(members).line + "\n")
     } else {
-      Console.out(listing.text)
+      Console.out(report.text(context))
     }
     if result.results == nil {
       Console.err(

@@ -1,12 +1,12 @@
 internal import KVBase
-internal import KVCommand
+package import KVCommand
 internal import KVCommandLine
-internal import KVSaga
+package import KVSaga
 
-/// Parses the JSON that `kvctl txn` reads. See docs/guides/transactions.md.
-struct TransactionFile {
+/// Parses the JSON of a transaction. See docs/guides/transactions.md.
+package struct TransactionFile {
   /// Whether keys and values are hexadecimal.
-  var isHexadecimal = false
+  private let isHexadecimal: Bool
 
   private static let relations: [(name: String, relation: Comparison.Relation)] = [
     ("==", .equal), ("=", .equal), ("!=", .notEqual), ("<", .less), ("<=", .lessOrEqual),
@@ -17,7 +17,9 @@ struct TransactionFile {
   ]
   private static let defaultRangeLimit: Int64 = 256
 
-  func parse(_ text: String) throws(SagaProblem) -> Transaction {
+  package init(isHexadecimal: Bool = false) { self.isHexadecimal = isHexadecimal }
+
+  package func parse(_ text: String) throws(SagaProblem) -> Transaction {
     guard text.first(where: { !$0.isWhitespace }) == "{" else {
       throw SagaProblem(
         line: 1, path: "",
@@ -136,8 +138,8 @@ struct TransactionFile {
 
   private func time(_ fields: inout SagaFields) throws(SagaProblem) -> UInt64 {
     let text = try fields.textOrNumber("ttl")
-    guard let milliseconds = LifetimeCommands.milliseconds(text) else {
-      throw fields.problem("ttl", "invalid time '\(text)': expected \(LifetimeCommands.timeFormat)")
+    guard let milliseconds = TimeToLiveText.milliseconds(text) else {
+      throw fields.problem("ttl", "invalid time '\(text)': expected \(TimeToLiveText.format)")
     }
     return milliseconds
   }

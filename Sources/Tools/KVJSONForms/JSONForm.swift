@@ -1,0 +1,64 @@
+package import KVBase
+package import KVClient
+package import KVCommand
+internal import KVCommandLine
+internal import KVLoop
+
+/// The JSON of keys, records and watch events, which `kvctl` and the HTTP API have in common.
+package struct JSONForm: Sendable {
+  private let isHexadecimal: Bool
+  /// Whether the records of a transaction have their expiry time or lease.
+  private let showsLifetimes: Bool
+
+  package init(isHexadecimal: Bool = false, showsLifetimes: Bool) {
+    self.isHexadecimal = isHexadecimal
+    self.showsLifetimes = showsLifetimes
+  }
+
+  /// Returns the fields that represent `bytes` under `name`. Bytes that are not text are encoded in
+  /// base64, and a second field such as `key_base64` is set to `true`.
+  package func members(_ name: String, _ bytes: Bytes) -> [JSON.Member] {
+    if isHexadecimal { return [.init(name, .text(bytes.hexadecimal))] }
+    if let text = bytes.text { return [.init(name, .text(text))] }
+    return [
+      .init(name, .text(Encodings.base64(bytes.array))), .init("\(name)_base64", .bool(true)),
+    ]
+  }
+
+  package func members(_ key: Bytes, _ record: Record, keysOnly: Bool = false) -> [JSON.Member] {
+    members("key", key) + (keysOnly ? [] : members("value", record.value))
+      + [.init("version", .unsigned(record.version.rawValue))]
+  }
+
+  /// Returns the fields for a value's expiry time, in milliseconds since 1970, or for its lease.
+  package func lifetimeMembers(expiry: UInt64?, isLeased: Bool = false) -> [JSON.Member] {
+    guard showsLifetimes else { return [] }
+    if isLeased { return [.init("leased", .bool(true))] }
+    return expiry.map { [.init("expires_at_ms", .unsigned($0))] } ?? []
+  }
+
+  package func json(_ event: WatchEvent) -> JSON {
+    var members = [JSON.Member("event", .text(event.kind.rawValue))]
+    if !event.key.isEmpty {
+      members += self.members("key", Bytes(event.key))
+      if let value = event.value { members += self.members("value", Bytes(value.bytes)) }
+      members.append(.init("version", .unsigned(event.version)))
+    }
+    if event.kind != .listed {
+      members.append(.init("partition", .integer(Int64(event.partition))))
+    }
+    members.append(.init("token", .text(event.token.description)))
+    return .object(members)
+  }
+}
+
+extension Record {
+  /// Converts the deadline of a record that a transaction has read into milliseconds since 1970,
+  /// with this machine's clock. Returns `nil` if the record is permanent or has a lease.
+  package func wallExpiry(elapsedMilliseconds: UInt64) -> UInt64? {
+    guard lease == 0, deadline != 0 else { return nil }
+    let remaining = deadline - min(deadline, elapsedMilliseconds)
+    let (time, overflow) = SystemClock.wallMilliseconds().addingReportingOverflow(remaining)
+    return overflow ? .max : time
+  }
+}
