@@ -1,0 +1,85 @@
+internal import KVBase
+internal import KVClient
+package import KVFrontEnd
+package import KVHTTP
+package import KVLoop
+internal import KVWire
+
+/// The routes of `--http-api`. It translates each request into calls of a client that has the
+/// caller's rights. See docs/guides/http-api.md.
+package struct HTTPAPI: HTTPService {
+  static let routes: [Route] =
+    RecordRoutes.all + ListRoutes.all + [TransactionRoute.route] + SagaRoutes.all + LeaseRoutes.all
+    + LockRoutes.all + [WatchRoute.route] + KeyspaceRoutes.all
+
+  private static let documentPath = "/openapi.json"
+  private static let document = HTTPResponse(json: OpenAPIDocument.json(routes))
+
+  private let frontEnd: FrontEnd
+
+  package init(frontEnd: FrontEnd) { self.frontEnd = frontEnd }
+
+  package func serves(_ path: String) -> Bool {
+    path.utf8.starts(with: "/v1/".utf8) || path == Self.documentPath
+  }
+
+  package func admit(_ request: HTTPRequest, on loop: EventLoop) -> HTTPAdmission {
+    do {
+      try BrowserGuard.checkOrigin(request)
+      if request.path == Self.documentPath {
+        guard request.method == "GET" || request.method == "HEAD" else {
+          throw Problem.wrongMethod(allowed: ["GET"])
+        }
+        return .respond(Self.document)
+      }
+      let (route, segments) = try Route.select(request, from: Self.routes)
+      let user = try authenticate(request)
+      if user.token == nil { try BrowserGuard.checkHost(request) }
+      try route.checkContentType(request)
+      let client = try frontEnd.client(for: user, on: loop)
+      return .accept(bodyLimit: route.body?.limit ?? 0) { body in
+        do {
+          let arguments = try Arguments(request, route, segments)
+          return try await route.handler(Call(client: client, arguments: arguments, body: body))
+        } catch {
+          return Problem(error).response
+        }
+      }
+    } catch {
+      return .respond(Problem(error).response)
+    }
+  }
+
+  package func refusal(status: UInt32, message: String) -> HTTPResponse {
+    let code: Problem.Code =
+      switch status {
+      case 413: .tooLarge
+      case 500...: .unavailable
+      default: .malformedRequest
+      }
+    return Problem(code, message, status: status).response
+  }
+
+  /// A browser repeats Basic credentials by itself, so only the scheme Bearer is accepted.
+  private func authenticate(_ request: HTTPRequest) throws(Problem) -> FrontEndUser {
+    var token: AccessToken?
+    if let words = request.authorization?.utf8.split(separator: UInt8(ascii: " ")),
+      words.count == 2, words[0].map({ $0 | 0x20 }).elementsEqual("bearer".utf8)
+    {
+      token = AccessToken(Bytes(Array(words[1])))
+    }
+    do {
+      return try frontEnd.authenticate(
+        token, isConfidential: request.isEncrypted || request.isLoopback, remote: request.remote,
+        action: "http")
+    } catch {
+      switch error.kind {
+      case .noCredentials:
+        throw Problem(.unauthenticated, "authentication required: send 'Authorization: Bearer TOKEN'")
+      case .invalidCredentials: throw Problem(.unauthenticated, error.message)
+      case .notConfidential: throw Problem(.permissionDenied, error.message)
+      case .notReady: throw Problem(.unavailable, error.message)
+      }
+    }
+  }
+}

@@ -1,0 +1,179 @@
+internal import KVBase
+internal import KVCommand
+
+/// The schemas of the JSON bodies.
+enum Components {
+  static let schemas = Array(records) + Array(transactions) + Array(sagas) + Array(others)
+
+  private static let integer = Schema.integer()
+  private static let scalar = Schema.either(.string, integer)
+  private static let version = Schema.either(integer, .string)
+    .described("A number in a cp keyspace, and a string in an ap keyspace.")
+  private static let next = Schema.either(.string, .null)
+    .described("The token of the next page, or null after the last page.")
+  private static let recordList = Schema.array(.named("Record"))
+
+  private static let records: Schema.Fields = [
+    "Record": .object(
+      ["key": .string],
+      optional: [
+        "value": .either(.string, .null).described("It is null if the key does not exist."),
+        "version": version, "expires_at_ms": integer, "leased": .boolean,
+        "siblings": .array(.named("Sibling")), "context": .string,
+      ], binary: ["key", "value"]),
+    "Sibling": .object(
+      ["version": .string], optional: ["value": .string, "expires_at_ms": integer],
+      binary: ["value"]),
+    "Written": .object(
+      ["key": .string, "version": version],
+      optional: [
+        "existed": .boolean.described("For a delete in a cp keyspace."),
+        "value": integer.described("The new value of a counter."),
+        "length": integer.described("The length after an append."),
+      ], binary: ["key"]),
+    "Page": .object(["records": recordList, "next": next]),
+    "BatchKeys": .object([
+      "keys": .array(
+        .either(.key, .object(["key": .key], binary: ["key"])), count: 1...APILimits.batchKeys)
+    ]),
+    "Batch": .object([
+      "records": recordList,
+      "more": .boolean.described("Whether the remaining keys need another request."),
+    ]),
+  ]
+
+  private static let operations = Schema.array(
+    .named("Operation"), count: 0...TransactionLimits.operations)
+  private static let keyOnly = Schema.object(["key": scalar], binary: ["key"])
+  private static let bounds = ["prefix", "from", "to"]
+
+  private static let transactions: Schema.Fields = [
+    "Transaction": .object(
+      [:],
+      optional: [
+        "compare": .array(.named("Comparison"), count: 0...TransactionLimits.operations),
+        "then": operations, "else": operations,
+      ]),
+    "Comparison": .object(
+      ["key": scalar],
+      optional: [
+        "op": .choice(["==", "=", "!=", "<", "<=", ">", ">="]), "value": scalar, "number": scalar,
+        "version": scalar, "exists": .boolean,
+      ], binary: ["key", "value"]
+    ).described("It has exactly one of value, number, version and exists."),
+    "Operation": .object([:], optional: operationFields).withOneField,
+    "TransactionResult": .object([
+      "succeeded": .boolean, "version": integer,
+      "results": .either(.array(.named("OperationResult")), .null)
+        .described("It is null if the transaction took effect, but its results were lost."),
+    ]),
+    "OperationResult": .object(
+      ["op": .choice(operationFields.map(\.key))],
+      optional: [
+        "key": .string, "from": .string, "value": .either(.string, integer, .null),
+        "version": integer, "expires_at_ms": integer, "leased": .boolean, "count": integer,
+        "length": integer, "records": recordList, "more": .boolean,
+      ], binary: ["key", "from", "value"]),
+  ]
+
+  private static let operationFields: Schema.Fields = [
+    "get": keyOnly, "delete": keyOnly, "persist": keyOnly,
+    "expire": .object(["key": scalar, "ttl": scalar], binary: ["key"]),
+    "range": .object(
+      [:],
+      optional: [
+        "prefix": scalar, "from": scalar, "to": scalar,
+        "limit": .integer(1...Int64(Limits.pageRecords)), "descending": .boolean,
+        "keys_only": .boolean,
+      ], binary: bounds),
+    "delete_range": .object(
+      [:], optional: ["prefix": scalar, "from": scalar, "to": scalar], binary: bounds),
+    "put": .object(
+      ["key": scalar, "value": scalar],
+      optional: ["if_absent": .boolean, "ttl": scalar, "keep_ttl": .boolean],
+      binary: ["key", "value"]),
+    "append": .object(
+      ["key": scalar, "value": scalar], optional: ["ttl": scalar, "keep_ttl": .boolean],
+      binary: ["key", "value"]),
+    "add": .object(
+      ["key": scalar, "delta": scalar],
+      optional: ["minimum": integer, "maximum": integer, "ttl": scalar, "keep_ttl": .boolean],
+      binary: ["key"]),
+  ]
+
+  private static let mutation = Schema.named("SagaOperation")
+
+  private static let sagas: Schema.Fields = [
+    "SagaStart": .object(
+      ["definition": .named("SagaDefinition")], optional: ["inputs": .dictionary(scalar)]),
+    "SagaDefinition": .object(
+      ["name": .key, "steps": .array(.named("SagaStep"))],
+      optional: [
+        "inputs": .array(
+          .either(
+            .string, .object(["name": .key], optional: ["minimum": integer, "maximum": integer])))
+      ]),
+    "SagaStep": .object(
+      ["name": .key],
+      optional: [
+        "put": mutation, "cas": mutation, "append": mutation, "delete": mutation, "add": mutation,
+        "lock": .boolean, "pivot": .boolean, "timeout_ms": integer,
+        "retry": .object(["times": integer], optional: ["pause_ms": integer]),
+        "compensate": .object(
+          [:],
+          optional: [
+            "put": mutation, "cas": mutation, "append": mutation, "delete": mutation,
+            "add": mutation,
+          ]
+        ).withOneField,
+      ]
+    ).described("It has exactly one of put, cas, append, delete and add."),
+    "SagaOperation": .object(
+      [:],
+      optional: [
+        "keyspace": .string, "key": scalar, "value": scalar, "expected": scalar, "delta": scalar,
+        "if_absent": .boolean, "minimum": integer, "maximum": integer,
+      ]
+    ).described("A step's operation has keyspace and key. A compensation has neither."),
+    "SagaID": .object(["id": .string]),
+    "Saga": .object(
+      [
+        "id": .string, "name": .string,
+        "state": .choice([
+          "running", "compensating", "ending", "stuck", "completed", "compensated", "resolved",
+        ]),
+        "runs": integer, "started_ms": integer,
+        "steps": .array(
+          .object(["name": .string, "state": .string], optional: ["left_in_place": .boolean])),
+      ], optional: ["reason": .string, "ended_ms": integer]),
+    "SagaPage": .object(["sagas": .array(.named("Saga")), "next": next]),
+  ]
+
+  private static let mode = Schema.choice(["cp", "ap"])
+  private static let conflict = Schema.choice(ConflictPolicy.allCases.map(\.name))
+  private static let level = Schema.choice(QuorumLevel.allCases.map(\.name))
+  private static let durability = Schema.choice(["synced", "periodic"])
+
+  private static let others: Schema.Fields = [
+    "Lease": .object(["lease": .string, "ttl_ms": integer]),
+    "Lock": .object(["lock": .string, "token": integer], optional: ["ttl_ms": integer]),
+    "NewKeyspace": .object(
+      ["name": .keyspaceName],
+      optional: [
+        "mode": mode, "pinned": .boolean, "conflict": conflict, "level": level,
+        "durability": durability,
+      ]),
+    "Keyspace": .object(
+      ["name": .string, "mode": mode, "id": integer],
+      optional: [
+        "pinned": .boolean, "partition": integer, "conflict": conflict, "level": level,
+        "durability": durability,
+      ]),
+    "Keyspaces": .object(["keyspaces": .array(.named("Keyspace"))]),
+    "Problem": .object(
+      [
+        "title": .string, "status": integer, "code": .choice(Problem.Code.allCases.map(\.rawValue)),
+        "outcome": .choice(["rejected", "unknown"]), "detail": .string,
+      ], optional: ["current_version": integer]),
+  ]
+}

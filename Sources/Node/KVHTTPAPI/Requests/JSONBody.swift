@@ -1,0 +1,61 @@
+internal import KVBase
+
+/// Checks the syntax and the size of a JSON body in linear time, before a tree is built from it.
+enum JSONBody {
+  /// - Parameter isLocated: Whether the body will be parsed with `LocatedJSON`.
+  static func check(_ body: [UInt8], isLocated: Bool) throws(Problem) {
+    // The cursor's depth does not count the outermost level.
+    var cursor = JSONCursor(body, from: 0, to: body.count, maximumDepth: APILimits.jsonDepth - 1)
+    let limit = min(
+      APILimits.jsonElements, isLocated ? APILimits.jsonWork / max(1, body.count) : .max)
+    var elements = 0
+    do {
+      try skip(&cursor, &elements, limit)
+      try cursor.finish("the end of the body")
+    } catch {
+      guard elements > limit else { throw Problem(.malformedRequest, "invalid JSON: \(error)") }
+      throw Problem(
+        .tooLarge,
+        "too many JSON elements: a body of \(body.count) bytes can have \(limit); split the request")
+    }
+  }
+
+  static func tree(_ body: [UInt8], isLocated: Bool) throws -> JSON {
+    try check(body, isLocated: isLocated)
+    do {
+      return try JSON(parsing: body)
+    } catch {
+      throw Problem(.malformedRequest, "invalid JSON: \(error)")
+    }
+  }
+
+  /// Returns the members of an object that has no other fields than `names`.
+  static func fields(_ json: JSON, _ names: [String]) throws(Problem) -> [String: JSON] {
+    let expected = "expected an object with the fields \(names.joined(separator: ", "))"
+    guard case .object(let members) = json else { throw .invalid(expected) }
+    var fields: [String: JSON] = [:]
+    for member in members {
+      guard names.contains(member.name), fields.updateValue(member.value, forKey: member.name) == nil
+      else { throw .invalid("unknown or repeated field '\(member.name)': \(expected)") }
+    }
+    return fields
+  }
+
+  private static func skip(
+    _ cursor: inout JSONCursor, _ elements: inout Int, _ limit: Int
+  ) throws(JSONError) {
+    elements += 1
+    guard elements <= limit else { throw JSONError(at: nil, text: "too many elements") }
+    switch cursor.peek() {
+    case UInt8(ascii: "["):
+      try cursor.array { (cursor) throws(JSONError) in try skip(&cursor, &elements, limit) }
+    case UInt8(ascii: "{"):
+      try cursor.object { (cursor) throws(JSONError) in
+        _ = try cursor.name()
+        elements += 1
+        try skip(&cursor, &elements, limit)
+      }
+    default: try cursor.skipValue()
+    }
+  }
+}

@@ -1,0 +1,96 @@
+internal import KVBase
+internal import KVHTTP
+
+/// One method on one path. Routing, the check of parameters and `/openapi.json` all use this
+/// description, so they cannot disagree.
+struct Route: Sendable {
+  enum Body {
+    case value
+    case json(Schema, limit: Int)
+
+    var limit: Int { if case .json(_, let limit) = self { limit } else { Limits.valueBytes } }
+  }
+
+  /// A response other than a problem.
+  struct Reply {
+    var status = 200
+    var summary: String
+    var type: String? = "application/json"
+    var schema: Schema?
+    var headers: [Parameter] = []
+  }
+
+  private enum Segment {
+    case literal(Substring)
+    case parameter(spansSlashes: Bool)
+  }
+
+  let method: String
+  let path: String
+  let name: String
+  let summary: String
+  /// Those in the path come first, in their order there.
+  let parameters: [Parameter]
+  let body: Body?
+  let replies: [Reply]
+  let handler: @Sendable (Call) async throws -> HTTPResponse
+  private let segments: [Segment]
+
+  init(
+    _ method: String, _ path: String, name: String, _ summary: String, _ parameters: [Parameter],
+    body: Body? = nil, replies: [Reply],
+    handler: @escaping @Sendable (Call) async throws -> HTTPResponse
+  ) {
+    self.method = method
+    self.path = path
+    self.name = name
+    self.summary = summary
+    self.parameters = parameters + [.timeout, .traceparent]
+    self.body = body
+    self.replies = replies
+    self.handler = handler
+    segments = path.split(separator: "/").map { text in
+      let parameter = parameters.first { "{\($0.name)}" == text }
+      return parameter.map { .parameter(spansSlashes: $0.place == .restOfPath) } ?? .literal(text)
+    }
+  }
+
+  /// Returns the route of a request, and the parameters in its path, still percent-encoded.
+  static func select(
+    _ request: HTTPRequest, from routes: [Route]
+  ) throws(Problem) -> (route: Route, segments: [Substring]) {
+    let given = request.path.utf8.dropFirst()
+      .split(separator: UInt8(ascii: "/"), omittingEmptySubsequences: false).map { Substring($0) }
+    let method = request.method == "HEAD" ? "GET" : request.method
+    for route in routes where route.method == method {
+      if let found = route.match(given) { return (route, found) }
+    }
+    let allowed = routes.filter { $0.match(given) != nil }.map(\.method)
+    guard allowed.isEmpty else { throw .wrongMethod(allowed: allowed) }
+    throw Problem(.notFound, "no such route; /openapi.json lists the routes")
+  }
+
+  private func match(_ given: [Substring]) -> [Substring]? {
+    guard given.count >= segments.count else { return nil }
+    var found: [Substring] = []
+    for (index, segment) in segments.enumerated() {
+      switch segment {
+      case .literal(let text): if given[index] != text { return nil }
+      case .parameter(spansSlashes: false): found.append(given[index])
+      case .parameter(spansSlashes: true):
+        return found + [given[index].base[given[index].startIndex...]]
+      }
+    }
+    return given.count == segments.count ? found : nil
+  }
+
+  /// A form on a web page cannot send this content type.
+  func checkContentType(_ request: HTTPRequest) throws(Problem) {
+    guard case .json? = body else { return }
+    let type = request.header("content-type")?.prefix { $0 != ";" && $0 != " " }
+    guard type?.lowercased() != "application/json" else { return }
+    throw Problem(
+      .malformedRequest, "unsupported content type: send 'Content-Type: application/json'",
+      status: 415)
+  }
+}

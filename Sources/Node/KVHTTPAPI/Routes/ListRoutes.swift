@@ -1,0 +1,112 @@
+internal import KVBase
+internal import KVClient
+internal import KVClientCore
+internal import KVCommand
+internal import KVCommandLine
+internal import KVHTTP
+internal import KVJSONForms
+internal import KVLeaderless
+internal import KVWire
+
+/// Scans and batch reads.
+enum ListRoutes {
+  static let all = [scan, batchGet]
+
+  private static let descending = Parameter("descending", .boolean, "Reverses the key order.")
+  private static let keysOnly = Parameter("keys_only", .boolean, "Omits the values.")
+
+  private static let scan = Route(
+    "GET", "/v1/kv/{keyspace}", name: "scan", "Read one page of a key range",
+    [.keyspace, .prefix, .from, .to, .limit, .pageToken, descending, keysOnly] + Parameter.reads,
+    replies: [.init(summary: "The records in key order.", schema: .named("Page"))]
+  ) { call in
+    var query = try call.page(of: try call.range())
+    query.descending = try call.arguments.flag(descending)
+    query.keysOnly = try call.arguments.flag(keysOnly)
+    let outcome = await call.client.perform(.scan(query), try call.callOptions())
+    let records: [JSON]
+    switch outcome {
+    case .page(let page):
+      records = page.records.map {
+        .object(Call.form.members($0.key, $0.record, keysOnly: query.keysOnly))
+      }
+    case .keyPage(let page):
+      records = page.records.filter { !$0.found.values.isEmpty }
+        .map { json($0.key, $0.found, keysOnly: query.keysOnly) }
+    default: throw KVError(outcome)
+    }
+    query.advance(past: outcome)
+    let next = query.token.map { JSON.text($0.hexadecimal) } ?? .null
+    return HTTPResponse(json: .object(["records": .array(records), "next": next]))
+  }
+
+  private static let batchGet = Route(
+    "POST", "/v1/batch-get/{keyspace}", name: "batchGet", "Read several keys",
+    [.keyspace] + Parameter.reads, body: .json(.named("BatchKeys"), limit: APILimits.jsonBytes),
+    replies: [.init(summary: "The records in the order of the keys.", schema: .named("Batch"))]
+  ) { call in
+    let (keys, options) = (try keys(call.body), try call.callOptions())
+    var records: [JSON] = []
+    var bytes = 0
+    while records.count < keys.count, bytes < APILimits.batchBytes {
+      let step = Array(keys[records.count...].prefix(APILimits.batchStepKeys))
+      // Each element is a record's size, and a function that formats it if it fits.
+      let found: [(bytes: Int, json: () -> JSON)]
+      switch await call.client.perform(.multiGet(keys: step), options) {
+      case .records(let all, _):
+        found = zip(step, all).map { key, record in (record?.value.count ?? 0, { json(key, record) }) }
+      case .valuesOfKeys(let all, _):
+        found = zip(step, all).map { key, values in (values.encodedSize, { json(key, values) }) }
+      case let outcome: throw KVError(outcome)
+      }
+      for record in found where bytes < APILimits.batchBytes {
+        bytes += record.bytes
+        records.append(record.json())
+      }
+    }
+    return HTTPResponse(
+      json: .object(["records": .array(records), "more": .bool(records.count < keys.count)]))
+  }
+
+  static func keys(_ body: [UInt8]) throws -> [Bytes] {
+    let fields = try JSONBody.fields(JSONBody.tree(body, isLocated: false), ["keys"])
+    guard case .array(let list)? = fields["keys"], (1...APILimits.batchKeys).contains(list.count)
+    else { throw Problem.invalid("keys: expected an array of 1 to \(APILimits.batchKeys) keys") }
+    return try list.map { item in
+      if case .text(let key) = item { return Bytes(key) }
+      let fields = try JSONBody.fields(item, ["key", "key_base64"])
+      switch (fields["key"], fields["key_base64"] ?? .bool(false)) {
+      case (.text(let key)?, .bool(false)): return Bytes(key)
+      case (.text(let text)?, .bool(true)):
+        if let key = Encodings.bytes(base64: text) { return Bytes(key) }
+      default: break
+      }
+      throw Problem.invalid("keys: expected a string, or a key in base64 with key_base64")
+    }
+  }
+
+  private static func json(_ key: Bytes, _ record: Record?) -> JSON {
+    guard let record else { return .object(Call.form.members("key", key) + [.init("value", .null)]) }
+    return .object(Call.form.members(key, record))
+  }
+
+  /// Formats a key of an ap keyspace, which can have any number of values.
+  static func json(_ key: Bytes, _ found: FoundValues, keysOnly: Bool = false) -> JSON {
+    let values = found.values.map { value -> [JSON.Member] in
+      let expiry = value.expiry > .zero ? value.expiry.milliseconds : nil
+      let version = JSON.Member("version", .text("\(value.version)"))
+      return (keysOnly ? [] : Call.form.members("value", value.value ?? Bytes())) + [version]
+        + Call.form.lifetimeMembers(expiry: expiry)
+    }
+    var members = Call.form.members("key", key)
+    if values.count > 1 {
+      members.append(.init("siblings", .array(values.map { JSON.object($0) })))
+    } else {
+      members += values.first ?? [.init("value", .null)]
+    }
+    if !found.context.isEmpty {
+      members.append(.init("context", .text(Encodings.base64(found.context.array))))
+    }
+    return .object(members)
+  }
+}

@@ -1,0 +1,123 @@
+internal import KVBase
+internal import KVClient
+internal import KVClientCore
+internal import KVCommand
+internal import KVCommandLine
+internal import KVHTTP
+internal import KVWire
+
+/// Starts, reads and repairs sagas.
+enum SagaRoutes {
+  static let all = [
+    start, list, get,
+    command("abort", "Abort and compensate a saga") { try await $0.abortSaga($1, options: $2) },
+    command("retry", "Retry the step of a stuck saga") { try await $0.retrySaga($1, options: $2) },
+    command("skip", "Skip the step of a stuck saga") { try await $0.skipSagaStep($1, options: $2) },
+    command("resolve", "End a stuck saga as it is") { try await $0.resolveSaga($1, options: $2) },
+  ]
+
+  private static let id = Parameter("id", in: .path, .key, "The saga's ID.")
+  private static let stuck = Parameter("stuck", .boolean, "Returns only the page's stuck sagas.")
+
+  private static let start = Route(
+    "POST", "/v1/sagas", name: "startSaga", "Start a saga", [.wait, .idempotencyKey],
+    body: .json(.named("SagaStart"), limit: APILimits.sagaBytes),
+    replies: [
+      .init(summary: "The saga has ended or is stuck.", schema: .named("Saga")),
+      .init(status: 202, summary: "The saga has started.", schema: .named("SagaID")),
+    ]
+  ) { call in
+    let (wait, options) = (try call.wait(), try call.options())
+    let id = try await begin(call, options)
+    if wait > .zero, let saga = await end(of: id, within: wait, call.client, options) {
+      return HTTPResponse(json: saga.json())
+    }
+    return HTTPResponse(status: 202, json: .object(["id": .text(id)]))
+  }
+
+  /// Runs on another thread, because a large definition takes long to parse.
+  @concurrent private static func begin(_ call: Call, _ options: Options) async throws -> String {
+    try Task.checkCancellation()
+    let fields = try JSONBody.fields(
+      JSONBody.tree(call.body, isLocated: true), ["definition", "inputs"])
+    guard let definition = fields["definition"],
+      case .object(let members) = fields["inputs"] ?? .object([JSON.Member]())
+    else { throw Problem.invalid("expected the objects definition and, optionally, inputs") }
+    var inputs: [String: String] = [:]
+    for member in members {
+      switch member.value {
+      case .text(let text): inputs[member.name] = text
+      case .integer(let number): inputs[member.name] = String(number)
+      default: throw Problem.invalid("inputs.\(member.name): expected a string or an integer")
+      }
+    }
+    return try await call.client.startSaga(
+      definition.line, inputs: inputs, id: try sagaID(.idempotencyKey, call), options: options)
+  }
+
+  /// Returns `nil` if the saga is still running, or cannot be read. It has started in either case,
+  /// so the response must not be an error.
+  private static func end(
+    of id: String, within wait: Duration, _ client: Client, _ options: Options
+  ) async -> Saga? {
+    await withTaskGroup(of: Saga?.self) { group in
+      group.addTask {
+        try? await client.progress(ofSaga: id, options: options)
+          .first { $0.state.isEnd || $0.state == .stuck }
+      }
+      group.addTask {
+        try? await Task.sleep(for: wait)
+        return nil
+      }
+      defer { group.cancelAll() }
+      return await group.next() ?? nil
+    }
+  }
+
+  private static let list = Route(
+    "GET", "/v1/sagas", name: "listSagas", "Read one page of the sagas",
+    [.limit, .pageToken, stuck],
+    replies: [.init(summary: "The sagas in the order of their IDs.", schema: .named("SagaPage"))]
+  ) { call in
+    var options = try call.callOptions()
+    options.keyspace = KeyspaceDescriptor.sagas.name
+    let isStuck = try call.arguments.flag(stuck)
+    let outcome = await call.client.perform(.scan(try call.page(of: try call.range())), options)
+    guard case .page(let page) = outcome else { throw KVError(outcome) }
+    let sagas = try page.records.map { try Client.saga($0.record) }
+      .filter { !isStuck || $0.state == .stuck }
+    let next = page.next.map { JSON.text($0.hexadecimal) } ?? .null
+    return HTTPResponse(json: .object(["sagas": .array(sagas.map { $0.json() }), "next": next]))
+  }
+
+  private static let get = Route(
+    "GET", "/v1/sagas/{id}", name: "getSaga", "Read a saga", [id],
+    replies: [.init(summary: "The saga's current state.", schema: .named("Saga"))]
+  ) { call in
+    let id = try sagaID(id, call) ?? ""
+    guard let saga = try await call.client.saga(id, options: try call.options()) else {
+      throw Problem(.notFound, "saga '\(id)' does not exist or is no longer retained")
+    }
+    return HTTPResponse(json: saga.json())
+  }
+
+  private static func command(
+    _ name: String, _ summary: String,
+    _ send: @escaping @Sendable (Client, String, Options) async throws -> Void
+  ) -> Route {
+    Route(
+      "POST", "/v1/sagas/{id}/\(name)", name: "\(name)Saga", summary, [id],
+      replies: [.init(summary: "The saga has accepted the command.", schema: .named("SagaID"))]
+    ) { call in
+      let id = try sagaID(id, call) ?? ""
+      try await send(call.client, id, try call.options())
+      return HTTPResponse(json: .object(["id": .text(id)]))
+    }
+  }
+
+  private static func sagaID(_ parameter: Parameter, _ call: Call) throws(Problem) -> String? {
+    try call.arguments.value(parameter, expected: "1 to \(Limits.sagaIDBytes) bytes of text") {
+      (1...Limits.sagaIDBytes).contains($0.utf8.count) ? $0 : nil
+    }
+  }
+}

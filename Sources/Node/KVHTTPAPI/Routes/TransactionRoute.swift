@@ -1,0 +1,46 @@
+internal import KVBase
+internal import KVClient
+internal import KVClientCore
+internal import KVCommand
+internal import KVHTTP
+internal import KVJSONForms
+
+/// Runs a transaction in the format of `kvctl txn`.
+enum TransactionRoute {
+  private static let fenceKey = Parameter(
+    "fence_key", .key, "With fence, the key whose guard the transaction checks and raises.")
+
+  static let route = Route(
+    "POST", "/v1/txn/{keyspace}", name: "transaction", "Compare, read and write keys atomically",
+    [.keyspace, .fence, fenceKey] + Parameter.reads,
+    body: .json(.named("Transaction"), limit: APILimits.jsonBytes),
+    replies: [
+      .init(summary: "One branch ran.", schema: .named("TransactionResult"), headers: [.session])
+    ]
+  ) { call in
+    let isSmall = call.body.count <= APILimits.inlineParseBytes
+    let transaction = isSmall ? try parse(call.body) : try await parseConcurrently(call.body)
+    let options = try call.callOptions()
+    let outcome: Outcome
+    switch (try call.fence(), call.arguments.bytes(fenceKey)) {
+    case (nil, nil): outcome = await call.client.perform(.transaction(transaction), options)
+    case (let fence?, let key?):
+      outcome = try await call.client.perform(transaction, fence, key, options)
+    default: throw Problem.invalid("fence and fence_key must be used together")
+    }
+    guard case .applied(.transaction(let result), _) = outcome else { throw KVError(outcome) }
+    return HTTPResponse(
+      headers: call.sessionHeaders(after: outcome, options),
+      json: .object(TransactionReport(transaction, result).members(Call.form)))
+  }
+
+  private static func parse(_ body: [UInt8]) throws -> Transaction {
+    try JSONBody.check(body, isLocated: true)
+    return try TransactionFile().parse(String(decoding: body, as: UTF8.self))
+  }
+
+  @concurrent private static func parseConcurrently(_ body: [UInt8]) async throws -> Transaction {
+    try Task.checkCancellation()
+    return try parse(body)
+  }
+}
