@@ -1,0 +1,151 @@
+import KVBase
+import KVClient
+import KVCommand
+import KVHTTP
+import Testing
+
+@testable import KVHTTPAPI
+
+private func request(
+  _ line: String, _ headers: Headers = [], isEncrypted: Bool = false
+) -> HTTPRequest {
+  let parts = line.split(maxSplits: 2) { $0 == " " || $0 == "?" }.map { String($0) }
+  return HTTPRequest(
+    method: parts[0], path: parts[1], query: parts.count > 2 ? parts[2] : "", headers: headers,
+    isEncrypted: isEncrypted, isLoopback: true, remote: "127.0.0.1:1")
+}
+
+private func arguments(_ line: String, _ headers: Headers = []) throws -> Arguments {
+  let (route, segments) = try Route.select(request(line, headers), from: HTTPAPI.routes)
+  return try Arguments(request(line, headers), route, segments)
+}
+
+/// The status of the problem that `body` throws, or 200.
+private func status<Value>(_ body: () throws -> Value) -> UInt32 {
+  do {
+    _ = try body()
+    return 200
+  } catch {
+    return Problem(error).response.status
+  }
+}
+
+@Suite struct RequestTests {
+  @Test func keysKeepTheirBytes() throws {
+    #expect(try arguments("GET /v1/kv/a/b//c+/").bytes(.key) == "b//c+/")
+    #expect(try arguments("HEAD /v1/kv/a/%00%fF%2F%2525").bytes(.key) == Bytes([0, 255] + "/%25".utf8))
+    #expect(try arguments("GET /v1/kv/a?prefix=a+b%2B=").bytes(.prefix) == "a b+=")
+  }
+
+  @Test(arguments: [
+    ("GET /v1/nothing", 404), ("GET /v1/txn/a/b", 404), ("POST /v1/kv/a/b", 405),
+    ("OPTIONS /v1/kv/a/b", 405), ("DELETE /v1/kv/a", 405), ("GET /v1/kv/a/%f", 400),
+    ("GET /v1/kv/a/%zz", 400), ("PUT /v1/kv/a/b?tll=1", 400), ("PUT /v1/kv/a/b?ttl=1&ttl=2", 400),
+    ("GET /v1/kv/a/b?key=c", 400), ("PUT /v1/kv/a/b?ttl=1", 200),
+  ])
+  func malformedTargetsAreRefused(line: String, expected: Int) {
+    #expect(status { try arguments(line) } == expected)
+  }
+
+  @Test func guaranteesAreNeverIgnored() {
+    #expect(status { try arguments("POST /v1/counters/a/b", [("idempotency-key", "x")]) } == 400)
+    #expect(status { try arguments("POST /v1/append/a/b", [("if-match", "*")]) } == 400)
+    #expect(status { try arguments("POST /v1/sagas", [("idempotency-key", "x")]) } == 200)
+  }
+
+  @Test func conditionsOfWrites() throws {
+    func condition(_ headers: Headers) throws -> KVCommand.Condition {
+      try RecordRoutes.condition(arguments("PUT /v1/kv/a/b", headers))
+    }
+    #expect(try condition([]) == .always)
+    #expect(try condition([("if-match", "\"7\"")]) == .ifVersion(LogIndex(7)))
+    #expect(try condition([("if-match", "*")]) == .ifPresent)
+    #expect(try condition([("if-none-match", "*")]) == .ifAbsent)
+    for tag in ["", "7", "171", "\"0\"", "W/\"7\"", "\"7\", \"8\""] {
+      #expect(status { try condition([("if-match", tag)]) } == 422)
+    }
+    #expect(status { try condition([("if-match", "*"), ("if-none-match", "*")]) } == 422)
+  }
+
+  @Test(arguments: [
+    ("origin", "http://127.0.0.1:8", true), ("origin", "http://127.0.0.1:9", false),
+    ("origin", "https://127.0.0.1:8", false), ("origin", "null", false),
+    ("sec-fetch-site", "none", true), ("sec-fetch-site", "same-origin", true),
+    ("sec-fetch-site", "same-site", false), ("sec-fetch-site", "cross-site", false),
+  ])
+  func otherOriginsAreRefused(name: String, value: String, isAccepted: Bool) {
+    let sent = request("GET /v1/keyspaces", [("host", "127.0.0.1:8"), (name, value)])
+    #expect(status { try BrowserGuard.checkOrigin(sent) } == (isAccepted ? 200 : 403))
+  }
+
+  @Test(arguments: [
+    ("127.0.0.1:8", true), ("[::1]:8", true), ("localhost", true), ("kv-0.kv.data.svc:8", true),
+    ("page.example:8", false), ("127.0.0.1.example", false), ("localhost.example", false),
+    ("example.", false),
+  ])
+  func publicNamesNeedTLS(host: String, isAccepted: Bool) {
+    let (line, headers) = ("GET /v1/keyspaces", [(name: "host", value: host)])
+    #expect(status { try BrowserGuard.checkHost(request(line, headers)) } == (isAccepted ? 200 : 403))
+    #expect(status { try BrowserGuard.checkHost(request(line, headers, isEncrypted: true)) } == 200)
+  }
+
+  @Test func jsonIsBoundedBeforeItIsParsed() {
+    func check(_ text: String, isLocated: Bool = false) -> UInt32 {
+      status { try JSONBody.check(Array(text.utf8), isLocated: isLocated) }
+    }
+    func nested(_ depth: Int) -> String {
+      String(repeating: "[", count: depth) + String(repeating: "]", count: depth)
+    }
+    func list(_ elements: Int) -> String { "[0" + String(repeating: ",0", count: elements - 2) + "]" }
+    #expect([check(nested(16)), check(nested(17)), check(""), check("{}x")] == [200, 400, 400, 400])
+    #expect([check(list(8192)), check(list(8193))] == [200, 413])
+    let padded = String(repeating: " ", count: 1 << 18) + list(5000)
+    #expect([check(padded), check(padded, isLocated: true)] == [200, 413])
+  }
+
+  @Test func batchKeysAreTextOrBase64() throws {
+    let body = #"{"keys": ["a", {"key": "AP8=", "key_base64": true}, {"key": "b"}]}"#
+    #expect(try ListRoutes.keys(Array(body.utf8)) == ["a", Bytes([0, 255]), "b"])
+    for body in [#"{"keys": []}"#, #"{"keys": [1]}"#, #"{"keys": ["a"], "keys": ["b"]}"#, "[]"] {
+      #expect(status { try ListRoutes.keys(Array(body.utf8)) } == 422)
+    }
+  }
+
+  @Test(arguments: [
+    #""level": "one""#, #""mode": "ap", "pinned": true"#, #""mode": "AP""#, #""pinned": 1"#,
+  ])
+  func contradictoryKeyspacesAreRefused(fields: String) {
+    #expect(status { try KeyspaceRoutes.creation(Array(#"{"name": "a", \#(fields)}"#.utf8)) } == 422)
+  }
+
+  @Test(arguments: [KVError.Kind.unavailable, .permissionDenied, .aborted, .resourceExhausted])
+  func anUnknownOutcomeNeverLooksLikeARefusal(kind: KVError.Kind) {
+    var error = KVError(.unknown, kind, "")
+    error.retryAfter = .milliseconds(1500)
+    #expect(Problem(error).response.status == 504)
+    #expect(Problem(error).json["outcome"] == .text("unknown"))
+    #expect(Problem(error).headers.isEmpty)
+    error.outcome = .rejected
+    #expect(Problem(error).response.status < 504)
+    #expect(Problem(error).headers.map(\.value) == ["2"])
+  }
+}
+
+@Suite struct OpenAPITests {
+  @Test func referencesAndSchemasMatch() {
+    let text = OpenAPIDocument.json(HTTPAPI.routes).line
+    let used = text.split(separator: "\"").filter { $0.hasPrefix("#/components/schemas/") }
+    let defined = Components.schemas.map { "#/components/schemas/\($0.key)" }
+    #expect(Set(used.map { String($0) }) == Set(defined))
+  }
+
+  @Test func routesDeclareTheirPathParametersFirst() {
+    #expect(Set(HTTPAPI.routes.map(\.name)).count == HTTPAPI.routes.count)
+    for route in HTTPAPI.routes {
+      let inPath = route.path.split(separator: "/").filter { $0.hasPrefix("{") }.map { String($0) }
+      let declared = route.parameters.prefix { $0.place == .path || $0.place == .restOfPath }
+      #expect(inPath == declared.map { "{\($0.name)}" })
+      #expect(Set(route.parameters.map(\.name)).count == route.parameters.count)
+    }
+  }
+}
