@@ -183,7 +183,38 @@ def require(condition: object, problem: str) -> None:
         raise Failure(problem)
 
 
+@contextmanager
+def log_after_failure(cluster: Nodes) -> Iterator[None]:
+    try:
+        yield
+    except Exception:
+        lines = (cluster.folder / "log").read_text(errors="replace").splitlines()
+        note("\n".join(["the nodes' log ends with:", *lines[-30:]]))
+        raise
+
+
+def timed(name: str, part: Callable[[], None]) -> None:
+    began = time.monotonic()
+    print(f"== {name}", flush=True)
+    part()
+    print(f"-- {name}: {time.monotonic() - began:.1f} s", flush=True)
+
+
 # --- Building ---
+
+
+def enter_environment(name: str, *packages: str) -> None:
+    """Restart this script in the virtual environment ROOT/name, which has these PyPI packages."""
+    folder = ROOT / name
+    if Path(sys.prefix) == folder:
+        return
+    marker = folder / "installed"
+    if not marker.exists() or marker.read_text() != " ".join(packages):
+        run(sys.executable, "-m", "venv", "--clear", folder)
+        options = ("--quiet", "--disable-pip-version-check", "--no-compile")
+        run(folder / "bin/pip", "install", *options, *packages)
+        marker.write_text(" ".join(packages))
+    os.execv(folder / "bin/python", [str(folder / "bin/python"), *sys.argv])
 
 
 def executable(path: Path) -> Path:

@@ -14,6 +14,9 @@ data:
   # The IDs of the founders whose disks were replaced. They join the cluster like new nodes.
   REPLACED: ""
   KVNODE_CACHE: 256MiB
+  # The HTTP API and the Redis port. Both require TLS and a token.
+  # KVNODE_HTTP_API: "true"
+  # KVNODE_REDIS: 0.0.0.0:6379
 ---
 # Gives each pod the name that the other nodes and the clients find in the cluster map.
 apiVersion: v1
@@ -44,6 +47,9 @@ spec:
   ports:
     - {name: kv, port: 7401, targetPort: kv}
     - {name: http, port: 8401, targetPort: http}
+    # - {name: redis, port: 6379}
+  # A SCAN cursor is valid only on the node that issued it, so a Redis client must stay on one pod.
+  # sessionAffinity: ClientIP
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
