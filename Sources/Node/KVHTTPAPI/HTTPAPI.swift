@@ -8,9 +8,10 @@ internal import KVWire
 /// The routes of `--http-api`. It translates each request into calls of a client that has the
 /// caller's rights. See docs/guides/http-api.md.
 package struct HTTPAPI: HTTPService {
-  static let routes: [Route] =
-    RecordRoutes.all + ListRoutes.all + [TransactionRoute.route] + SagaRoutes.all + LeaseRoutes.all
-    + LockRoutes.all + [WatchRoute.route] + KeyspaceRoutes.all
+  static let routes: [Route] = [
+    RecordRoutes.all, ListRoutes.all, [TransactionRoute.route], SagaRoutes.all, LeaseRoutes.all,
+    LockRoutes.all, [WatchRoute.route], KeyspaceRoutes.all,
+  ].flatMap { $0 }
 
   private static let documentPath = "/openapi.json"
   private static let document = HTTPResponse(json: OpenAPIDocument.json(routes))
@@ -75,7 +76,8 @@ package struct HTTPAPI: HTTPService {
     } catch {
       switch error.kind {
       case .noCredentials:
-        throw Problem(.unauthenticated, "authentication required: send 'Authorization: Bearer TOKEN'")
+        throw Problem(
+          .unauthenticated, "authentication required: send 'Authorization: Bearer TOKEN'")
       case .invalidCredentials: throw Problem(.unauthenticated, error.message)
       case .notConfidential: throw Problem(.permissionDenied, error.message)
       case .notReady: throw Problem(.unavailable, error.message)

@@ -33,7 +33,8 @@ private func status<Value>(_ body: () throws -> Value) -> UInt32 {
 @Suite struct RequestTests {
   @Test func keysKeepTheirBytes() throws {
     #expect(try arguments("GET /v1/kv/a/b//c+/").bytes(.key) == "b//c+/")
-    #expect(try arguments("HEAD /v1/kv/a/%00%fF%2F%2525").bytes(.key) == Bytes([0, 255] + "/%25".utf8))
+    #expect(
+      try arguments("HEAD /v1/kv/a/%00%fF%2F%2525").bytes(.key) == Bytes([0, 255] + "/%25".utf8))
     #expect(try arguments("GET /v1/kv/a?prefix=a+b%2B=").bytes(.prefix) == "a b+=")
   }
 
@@ -85,7 +86,8 @@ private func status<Value>(_ body: () throws -> Value) -> UInt32 {
   ])
   func publicNamesNeedTLS(host: String, isAccepted: Bool) {
     let (line, headers) = ("GET /v1/keyspaces", [(name: "host", value: host)])
-    #expect(status { try BrowserGuard.checkHost(request(line, headers)) } == (isAccepted ? 200 : 403))
+    #expect(
+      status { try BrowserGuard.checkHost(request(line, headers)) } == (isAccepted ? 200 : 403))
     #expect(status { try BrowserGuard.checkHost(request(line, headers, isEncrypted: true)) } == 200)
   }
 
@@ -96,8 +98,11 @@ private func status<Value>(_ body: () throws -> Value) -> UInt32 {
     func nested(_ depth: Int) -> String {
       String(repeating: "[", count: depth) + String(repeating: "]", count: depth)
     }
-    func list(_ elements: Int) -> String { "[0" + String(repeating: ",0", count: elements - 2) + "]" }
-    #expect([check(nested(16)), check(nested(17)), check(""), check("{}x")] == [200, 400, 400, 400])
+    func list(_ elements: Int) -> String {
+      "[0" + String(repeating: ",0", count: elements - 2) + "]"
+    }
+    #expect(
+      [check(nested(16)), check(nested(17)), check(""), check("{}x")] == [200, 400, 400, 400])
     #expect([check(list(8192)), check(list(8193))] == [200, 413])
     let padded = String(repeating: " ", count: 1 << 18) + list(5000)
     #expect([check(padded), check(padded, isLocated: true)] == [200, 413])
@@ -115,7 +120,8 @@ private func status<Value>(_ body: () throws -> Value) -> UInt32 {
     #""level": "one""#, #""mode": "ap", "pinned": true"#, #""mode": "AP""#, #""pinned": 1"#,
   ])
   func contradictoryKeyspacesAreRefused(fields: String) {
-    #expect(status { try KeyspaceRoutes.creation(Array(#"{"name": "a", \#(fields)}"#.utf8)) } == 422)
+    #expect(
+      status { try KeyspaceRoutes.creation(Array(#"{"name": "a", \#(fields)}"#.utf8)) } == 422)
   }
 
   @Test(arguments: [KVError.Kind.unavailable, .permissionDenied, .aborted, .resourceExhausted])

@@ -3,7 +3,7 @@ internal import KVCommand
 
 /// The schemas of the JSON bodies.
 enum Components {
-  static let schemas = Array(records) + Array(transactions) + Array(sagas) + Array(others)
+  static let schemas = [records, transactions, sagas, others].flatMap { $0 }
 
   private static let integer = Schema.integer()
   private static let scalar = Schema.either(.string, integer)

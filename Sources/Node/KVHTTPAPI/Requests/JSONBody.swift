@@ -16,7 +16,8 @@ enum JSONBody {
       guard elements > limit else { throw Problem(.malformedRequest, "invalid JSON: \(error)") }
       throw Problem(
         .tooLarge,
-        "too many JSON elements: a body of \(body.count) bytes can have \(limit); split the request")
+        "too many JSON elements: a body of \(body.count) bytes can have \(limit); split the request"
+      )
     }
   }
 
@@ -35,7 +36,8 @@ enum JSONBody {
     guard case .object(let members) = json else { throw .invalid(expected) }
     var fields: [String: JSON] = [:]
     for member in members {
-      guard names.contains(member.name), fields.updateValue(member.value, forKey: member.name) == nil
+      guard names.contains(member.name),
+        fields.updateValue(member.value, forKey: member.name) == nil
       else { throw .invalid("unknown or repeated field '\(member.name)': \(expected)") }
     }
     return fields

@@ -20,7 +20,7 @@ struct Parameter: Sendable {
   let lowercaseName: String
 
   init(
-    _ name: String, in place: Place = .query, _ schema: Schema = .string, isRequired: Bool = false,
+    _ name: String, in place: Place = .query, _ schema: Schema, isRequired: Bool = false,
     _ summary: String
   ) {
     self.name = name
@@ -29,6 +29,11 @@ struct Parameter: Sendable {
     self.summary = summary
     self.isRequired = isRequired || place == .path || place == .restOfPath
     lowercaseName = name.lowercased()
+  }
+
+  /// Creates an optional string parameter.
+  init(_ name: String, in place: Place = .query, _ summary: String) {
+    self.init(name, in: place, .string, summary)
   }
 }
 

@@ -74,7 +74,8 @@ enum KeyspaceRoutes {
     let policies = KVBase.ConflictPolicy.allCases.map { (name: $0.name, value: $0) }
     settings.conflict = try choice("conflict", policies) ?? settings.conflict
     settings.level = try choice("level", APFlags.levels) ?? settings.level
-    settings.isPeriodic = try choice("durability", [("synced", false), ("periodic", true)]) ?? false
+    settings.isPeriodic =
+      try choice("durability", [("synced", false), ("periodic", true)]) ?? false
     return .createKeyspace(name: name, mode: .ap, quorum: settings)
   }
 }

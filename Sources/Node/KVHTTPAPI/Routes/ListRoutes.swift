@@ -54,7 +54,9 @@ enum ListRoutes {
       let found: [(bytes: Int, json: () -> JSON)]
       switch await call.client.perform(.multiGet(keys: step), options) {
       case .records(let all, _):
-        found = zip(step, all).map { key, record in (record?.value.count ?? 0, { json(key, record) }) }
+        found = zip(step, all).map { key, record in
+          (record?.value.count ?? 0, { json(key, record) })
+        }
       case .valuesOfKeys(let all, _):
         found = zip(step, all).map { key, values in (values.encodedSize, { json(key, values) }) }
       case let outcome: throw KVError(outcome)
@@ -86,7 +88,9 @@ enum ListRoutes {
   }
 
   private static func json(_ key: Bytes, _ record: Record?) -> JSON {
-    guard let record else { return .object(Call.form.members("key", key) + [.init("value", .null)]) }
+    guard let record else {
+      return .object(Call.form.members("key", key) + [.init("value", .null)])
+    }
     return .object(Call.form.members(key, record))
   }
 

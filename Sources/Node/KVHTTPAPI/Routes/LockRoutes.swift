@@ -78,7 +78,9 @@ enum LockRoutes {
   private static func response(
     _ name: LockName, _ token: UInt64, milliseconds: UInt64?
   ) -> HTTPResponse {
-    var members: [JSON.Member] = [.init("lock", .text(name.text)), .init("token", .unsigned(token))]
+    var members: [JSON.Member] = [
+      .init("lock", .text(name.text)), .init("token", .unsigned(token)),
+    ]
     if let milliseconds { members.append(.init("ttl_ms", .unsigned(milliseconds))) }
     return HTTPResponse(json: .object(members))
   }
