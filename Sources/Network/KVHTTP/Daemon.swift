@@ -94,7 +94,7 @@ final class Daemon {
     return daemon.sessions[unsafe kv_mhd_descriptor(connection)]
   }
 
-  /// Percent-encodes the bytes outside ASCII, so that different targets never become equal strings.
+  /// Percent-encodes the bytes outside ASCII, so that different targets yield different strings.
   private static func escaped(_ target: UnsafePointer<CChar>) -> String {
     let bytes = unsafe UnsafeRawBufferPointer(start: target, count: strlen(target))
     if unsafe bytes.allSatisfy({ $0 < 0x80 }) { return unsafe String(cString: target) }

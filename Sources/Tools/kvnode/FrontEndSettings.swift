@@ -27,8 +27,10 @@ struct FrontEndSettings {
     redis = try NodeSettings.optionalAddress(settings, "redis")
     redisKeyspace = settings.text("redis-keyspace") ?? "redis"
     // The name must leave room for the suffix of the last database.
-    guard !redisKeyspace.isEmpty, KeyspaceDescriptor.problem(withName: redisKeyspace + "-15") == nil else {
-      throw settings.invalidValue("redis-keyspace", "1 to 61 ASCII letters, digits, '-', '_' or '.'")
+    guard !redisKeyspace.isEmpty, KeyspaceDescriptor.problem(withName: redisKeyspace + "-15") == nil
+    else {
+      throw settings.invalidValue(
+        "redis-keyspace", "1 to 61 ASCII letters, digits, '-', '_' or '.'")
     }
   }
 

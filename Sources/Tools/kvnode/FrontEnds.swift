@@ -7,6 +7,7 @@ import KVNodeContract
 import KVRedis
 import KVServer
 import KVTLS
+import KVWire
 
 /// Opens the HTTP port and the Redis port, and connects them to the node once it has started.
 final class FrontEnds: Sendable {
