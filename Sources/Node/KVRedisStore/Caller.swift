@@ -1,5 +1,5 @@
+internal import KVBase
 package import KVFrontEnd
-internal import Synchronization
 
 /// The user, the database and the deadline of a call to a `RedisStore`.
 package struct Caller: Sendable {
@@ -34,7 +34,7 @@ package final class PipelineOrder: Sendable {
   private static var catchUpTime: Duration { .milliseconds(100) }
 
   /// Commands that arrive until this time are rejected. The first later one clears it.
-  private let barrier = Mutex<ContinuousClock.Instant?>(nil)
+  private let barrier = Locked<ContinuousClock.Instant?>(nil)
 
   package init() {}
 

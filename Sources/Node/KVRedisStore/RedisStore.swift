@@ -42,11 +42,16 @@ package actor RedisStore {
   package func run(_ commands: ArraySlice<DataCommand>, for caller: Caller) async -> [RESPValue] {
     guard let first = commands.first else { return [] }
     do {
-      return try await withDatabase(of: caller) { database throws(StoreError) in
+      let replies = try await withDatabase(of: caller) { database throws(StoreError) in
         database.layout.keyspace.mode == .cp
           ? try await Pipeline(database: database).run(commands)
           : [try await APCommands(database: database).run(first)]
       }
+      // The outcome is also unknown if a write has reached an ap keyspace that replaced this one.
+      if case .error? = replies.first, !caller.order.admitsCommand(received: caller.received) {
+        layouts[caller.database] = nil
+      }
+      return replies
     } catch {
       return [error.reply]
     }

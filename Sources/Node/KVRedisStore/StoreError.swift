@@ -67,8 +67,9 @@ struct StoreError: Error {
   static let modeChanged = Self(.keyspace, "TRYAGAIN the keyspace was replaced; retry")
   static let valuesTooLarge = Self(
     .tooLarge,
-    "ERR values too large: one command or transaction can read \(TransactionLimits.returnedBytes >> 20)"
-      + " MiB and replace \(TransactionLimits.visitedBytes >> 20) MiB; use fewer keys")
+    "ERR values too large: one command or transaction can read"
+      + " \(TransactionLimits.returnedBytes >> 20) MiB and replace"
+      + " \(TransactionLimits.visitedBytes >> 20) MiB; use fewer keys")
   static let replyTooLarge = Self(
     .refused, "ERR reply too large (limit \(StoreLimits.replyBytes >> 20) MiB); request fewer keys")
 

@@ -5,7 +5,6 @@ import KVCommand
 import KVFrontEnd
 import KVLeaderless
 import KVWire
-import Synchronization
 
 @testable import KVRedisStore
 
@@ -24,7 +23,7 @@ final class FakeCluster: ClusterAccess {
     var beforeWrite: (@Sendable (inout State) -> Outcome?)?
   }
 
-  let state = Mutex(State())
+  let state = Locked(State())
 
   func perform(_ operation: ClientOperation, _ options: CallOptions, as user: FrontEndUser) async
     -> Outcome

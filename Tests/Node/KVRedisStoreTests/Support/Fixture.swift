@@ -3,7 +3,6 @@ import KVFrontEnd
 import KVLoop
 import KVRESP
 import KVRedisCommands
-import Synchronization
 
 @testable import KVRedisStore
 
