@@ -62,8 +62,11 @@ enum SagaRoutes {
   ) async -> Saga? {
     await withTaskGroup(of: Saga?.self) { group in
       group.addTask {
-        try? await client.progress(ofSaga: id, options: options)
-          .first { $0.state.isEnd || $0.state == .stuck }
+        var states = client.progress(ofSaga: id, options: options).makeAsyncIterator()
+        while let saga = try? await states.next() {
+          if saga.state.isEnd || saga.state == .stuck { return saga }
+        }
+        return nil
       }
       group.addTask {
         try? await Task.sleep(for: wait)
