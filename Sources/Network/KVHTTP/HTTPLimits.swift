@@ -17,7 +17,7 @@ package struct HTTPLimits: Sendable {
   /// Maximum bytes of all request and response bodies of the service. Further requests get status
   /// 503.
   package var bufferedBytes = 128 << 20
-  /// Maximum time between requests, or between the parts of a stream. The connection is then closed.
+  /// Maximum time between requests, or between a stream's parts. The connection is then closed.
   package var idleTimeout = TimeAmount.seconds(120)
   /// Maximum time from a request's first byte until its whole response is buffered for sending, and
   /// then again for the last buffered bytes. The connection is then closed.

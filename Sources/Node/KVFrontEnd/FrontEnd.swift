@@ -37,8 +37,8 @@ package final class FrontEnd: Sendable {
     }
   }
 
-  /// The file descriptors of the pooled clients, each of which may connect to every node. The figure
-  /// assumes eight nodes.
+  /// The file descriptors of the pooled clients, each of which may connect to every node. The
+  /// figure assumes eight nodes.
   package static var descriptors: Int { 8 * ClientPool.capacity }
 
   private let node: Locked<Node?>

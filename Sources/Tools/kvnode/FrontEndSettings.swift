@@ -10,7 +10,8 @@ struct FrontEndSettings {
     Flag("http-api", "also serve the HTTP/JSON API for keys and values on the --http port"),
     Flag(
       "redis", value: "HOST:PORT",
-      "address for Redis clients, by convention the node's port plus 2000 (default: no Redis port)"),
+      "address for Redis clients, by convention the node's port plus 2000 (default: no Redis"
+        + " port)"),
     Flag(
       "redis-keyspace", value: "NAME", default: "redis",
       "keyspace of Redis database 0; database N uses NAME-N. A missing one is created at its first"

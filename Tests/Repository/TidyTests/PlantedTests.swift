@@ -45,7 +45,7 @@ import Testing
   @Test func aForbiddenDependencyInThePackageIsFound() {
     let bad = "    library(\"KVRaft\", [\"KVBase\", \"KVWire\"]),\n"
     #expect(Layers.manifestFindings(file(bad, "Package.swift")).count == 1)
-    let good = "    tool(\"kvnode\", [\"KVServer\", \"KVCommandLine\"]),\n"
+    let good = "    tool(\"kvnode\", [\"KVServer\", \"KVDashboard\"]),\n"
     #expect(Layers.manifestFindings(file(good, "Package.swift")).isEmpty)
   }
 
