@@ -28,6 +28,8 @@ package final class KVSystem: SystemUnderTest {
     package var fileLimits: [Int: Int] = [:]
     /// Whether the nodes require TLS and authentication. See `KVCredentials`.
     package var usesTLS = false
+    /// The front end that the workload's clients use instead of the client library.
+    package var frontEnd: KVFrontEndProtocol?
 
     package init() {}
   }
@@ -36,6 +38,7 @@ package final class KVSystem: SystemUnderTest {
   package let settings: Settings
   private let program: String
   private let members: KVMembers
+  private let frontEnds: KVFrontEnds?
   private let version = Locked("")
 
   /// Throws if the `kvnode` executable is not found.
@@ -47,6 +50,9 @@ package final class KVSystem: SystemUnderTest {
     guard unsafe access(program, X_OK) == 0 else {
       throw SystemProblem("executable \(program) not found: specify its directory with --bin")
     }
+    frontEnds = try settings.frontEnd.map { kind throws(SystemProblem) in
+      try KVFrontEnds(kind, keyspace: settings.keyspaces[0], members: members)
+    }
   }
 
   package var name: String {
@@ -57,6 +63,7 @@ package final class KVSystem: SystemUnderTest {
   package var hasDirectedPorts: Bool { true }
   package var hasFramedLinks: Bool { !usesTLS }
   package var usesTLS: Bool { settings.usesTLS }
+  package var forwardsAsClient: Bool { frontEnds != nil }
   /// The credentials of the workload's clients.
   package var clientSecurity: Client.Security { members.credentials?.workload ?? .init() }
   /// False if all keyspaces under test are ap keyspaces, which have no leaders.
@@ -91,6 +98,7 @@ package final class KVSystem: SystemUnderTest {
 
   package func configure(_ layout: Layout) throws {
     if usesTLS { members.credentials = try KVCredentials(layout) }
+    try frontEnds?.reservePorts(nodes: layout.nodes)
   }
 
   package func launch(_ node: Int, _ layout: Layout) -> Launch {
@@ -114,6 +122,7 @@ package final class KVSystem: SystemUnderTest {
       if nodes > 3 { command += ["--replication", "\(replicationFactor)"] }
     }
     if usesTLS { command += ["--certs-dir", layout.certificates, "--tls-mode", "require"] }
+    command += frontEnds?.flags(of: node) ?? []
     if let keep = settings.logKeep { command += ["--log-keep", keep] }
     if let limit = settings.fileLimits[node] {
       command = ["/bin/sh", "-c", "ulimit -n \(limit) && exec \"$@\"", "sh"] + command
@@ -135,6 +144,13 @@ package final class KVSystem: SystemUnderTest {
   }
 
   package func connect(client number: Int, _ layout: Layout) async throws -> any SystemClient {
+    try frontEnds?.connect(client: number, clientSecurity)
+      ?? connect(client: number, to: settings.keyspaces[0], layout)
+  }
+
+  package func connectToReplicas(
+    client number: Int, _ layout: Layout
+  ) async throws -> any SystemClient {
     try connect(client: number, to: settings.keyspaces[0], layout)
   }
 
@@ -264,6 +280,7 @@ package final class KVSystem: SystemUnderTest {
   /// the certificates, so that a stored run contains no key.
   package func close() async {
     await members.close()
+    frontEnds?.close()
     if let directory = members.credentials?.directory { Scratch.remove(directory) }
   }
 }

@@ -20,6 +20,9 @@ package protocol SystemUnderTest: Sendable {
   var hasFramedLinks: Bool { get }
   /// Whether all traffic uses TLS, which detects flipped bits but hides the frames.
   var usesTLS: Bool { get }
+  /// Whether the links between nodes also carry client connections, which do not tolerate
+  /// duplicated or reordered frames.
+  var forwardsAsClient: Bool { get }
 
   /// Whether the fault library can be preloaded into the nodes for disk and clock faults. It does
   /// not work for programs that make system calls without libc.
@@ -41,6 +44,10 @@ package protocol SystemUnderTest: Sendable {
 
   /// Creates a client that reaches the nodes through the proxies. `number` starts at 0.
   func connect(client number: Int, _ layout: Layout) async throws -> any SystemClient
+
+  /// Creates a client for comparing the replicas after healing. It must use `layout.clientLinks`,
+  /// and a stale read must return the data of the node that it reaches. The default is `connect`.
+  func connectToReplicas(client number: Int, _ layout: Layout) async throws -> any SystemClient
 
   /// Whether the system has leaders. If not, a nemesis that targets the leader picks a random node.
   var hasLeaders: Bool { get }
@@ -87,6 +94,12 @@ extension SystemUnderTest {
   package var hasLeaders: Bool { true }
   package var memberControl: (any MemberControl)? { nil }
   package var usesTLS: Bool { false }
+  package var forwardsAsClient: Bool { false }
+  package func connectToReplicas(
+    client number: Int, _ layout: Layout
+  ) async throws -> any SystemClient {
+    try await connect(client: number, layout)
+  }
   package func configure(_ layout: Layout) throws {}
   package func prepare() async throws {}
   package func holdsData(_ file: String) -> Bool { true }

@@ -14,7 +14,7 @@ extension LocalCluster {
   var capabilities: ClusterCapabilities {
     ClusterCapabilities(
       nodes: present.count, hasFramedLinks: hasFramedLinks, usesFaultLibrary: usesFaultLibrary,
-      usesTLS: system?.usesTLS ?? false)
+      usesTLS: system?.usesTLS ?? false, forwardsAsClient: system?.forwardsAsClient ?? false)
   }
 
   /// Injects the faults of a schedule, each at its own time and regardless of the earlier faults'

@@ -8,10 +8,15 @@ struct ClusterCapabilities: Hashable, Sendable {
   var usesFaultLibrary: Bool
   var changesMembers = false
   var usesTLS = false
+  var forwardsAsClient = false
 
   /// Explains why a fault that depends on frames is impossible, or returns `nil`. Flipped bits need
   /// only a checksum, which TLS also has.
   func problemWithFrames(flipsBits: Bool) -> String? {
+    if forwardsAsClient, !flipsBits {
+      return "would also hit the client connections of the front ends, and only connections "
+        + "between peers tolerate it: omit --via"
+    }
     if hasFramedLinks || usesTLS && flipsBits { return nil }
     return "needs length-prefixed frames, which "
       + (usesTLS ? "TLS hides from the proxies: omit --tls" : "the system under test does not use")

@@ -40,6 +40,7 @@ struct RunArguments: Hashable, Sendable {
   let minimumRate: Double?
   let plant: String?
   let usesTLS: Bool
+  let frontEnd: KVFrontEndProtocol?
   let keepsData: Bool
   /// Whether to overwrite an earlier run in the output directory.
   var replacesRun: Bool
@@ -76,7 +77,11 @@ struct RunArguments: Hashable, Sendable {
     _ = try settings.bytes("log-keep")
     logKeep = settings.text("log-keep")
     keys = try settings.integer("keys", in: 1...100_000)
-    timeoutMilliseconds = Int((try settings.duration("timeout", 0.05...60) * 1000).rounded())
+    frontEnd = try settings.choice("via")
+    timeoutMilliseconds =
+      frontEnd == .redis && !settings.isExplicit("timeout")
+      ? Self.redisTimeoutSeconds * 1000
+      : Int((try settings.duration("timeout", 0.05...60) * 1000).rounded())
     minimumRate = settings.has("min-rate") ? try settings.number("min-rate", 0...1e6) : nil
     plant = settings.text("plant").map(PlantedFault.canonicalName)
     usesTLS = settings.isOn("tls")
@@ -115,7 +120,18 @@ struct RunArguments: Hashable, Sendable {
         throw UsageError("--groups names an unknown node: the cluster has \(nodes) nodes")
       }
     }
-    if let problem = problemWithMode(given) { throw UsageError(problem) }
+    if let problem = problemWithMode(given) ?? problemWithFrontEnd { throw UsageError(problem) }
+  }
+
+  /// An error message if the front end cannot express the run.
+  private var problemWithFrontEnd: String? {
+    guard let frontEnd else { return nil }
+    guard system == .kvnode else { return "--via applies only to kvnode, not to --system etcd" }
+    guard mode == .cp || frontEnd == .http else { return "--via redis requires --mode cp" }
+    let fitting = WorkloadCatalog.all.filter { $0.frontEnds.contains(frontEnd) }.map(\.name)
+    guard !fitting.contains(workload) else { return nil }
+    return "the workload \(workload) can't run with --via \(frontEnd.rawValue): omit --via, or use "
+      + "one of the workloads \(fitting.joined(separator: ", "))"
   }
 
   /// Reads the schedule file. Without `--seconds`, the load continues for a while after the last
@@ -178,6 +194,7 @@ struct RunArguments: Hashable, Sendable {
 
   /// The keyspace that clients use.
   var keyspace: KVKeyspace {
+    if frontEnd == .redis { return .pinned }
     guard mode == .ap else { return WorkloadCatalog.named(workload)?.keyspace ?? .defaultKeyspace }
     return KVKeyspace("ap", level: level, keepsSiblings: keepsSiblings)
   }
@@ -209,6 +226,7 @@ struct RunArguments: Hashable, Sendable {
     if let timeoutFlag { words.append(timeoutFlag) }
     if let minimumRate { words.append("--min-rate \(Self.short(minimumRate))") }
     if let plant { words.append("--plant \(Settings.quoted(plant))") }
+    if let frontEnd { words.append("--via \(frontEnd.rawValue)") }
     if usesTLS { words.append("--tls") }
     if keepsData { words.append("--keep-data") }
     words.append("--out \(Settings.quoted(out))")
@@ -218,10 +236,14 @@ struct RunArguments: Hashable, Sendable {
   /// The `--timeout` flag for a printed command line, or `nil` if the timeout is the default.
   var timeoutFlag: String? {
     let seconds = Self.short(Double(timeoutMilliseconds) / 1000)
-    return seconds == Self.defaultTimeout ? nil : "--timeout \(seconds)"
+    let standard = frontEnd == .redis ? "\(Self.redisTimeoutSeconds)" : Self.defaultTimeout
+    return seconds == standard ? nil : "--timeout \(seconds)"
   }
 
   static let defaultTimeout = "2"
+  /// Exceeds the Redis front end's deadline of 3 s, so that the checks also cover the errors that
+  /// it reports at that deadline.
+  static let redisTimeoutSeconds = 4
 
   private static func short(_ number: Double) -> String {
     number == number.rounded() && abs(number) < 1e15 ? String(Int(number)) : String(number)

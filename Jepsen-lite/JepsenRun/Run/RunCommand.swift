@@ -36,7 +36,9 @@ package enum RunCommand: HarnessCommand {
       Flag("seed", value: "N", default: "1", "random seed for the load and the faults"),
       Flag("keys", value: "N", "number of keys in use; the default depends on the workload"),
       Flag(
-        "timeout", value: "S", default: RunArguments.defaultTimeout, "timeout of each operation"),
+        "timeout", value: "S", default: RunArguments.defaultTimeout,
+        "timeout of each operation; with --via redis, the default is "
+          + "\(RunArguments.redisTimeoutSeconds)"),
       Flag(
         "min-rate", value: "N",
         "the run is invalid if fewer operations complete per second (default: rate / 5, or 10 "
@@ -50,6 +52,10 @@ package enum RunCommand: HarnessCommand {
       Flag("mode", value: "M", default: "cp", "mode of the keyspace under test: cp or ap"),
       Flag("level", value: "L", default: "quorum", "consistency level for ap: one, quorum or all"),
       Flag("conflict", value: "C", default: "lww", "conflict resolution for ap: lww or siblings"),
+      Flag(
+        "via", value: "P",
+        "send the workload through a front end of kvnode instead of the client library: http or "
+          + "redis"),
       tlsFlag,
       Flag("log-keep", value: "B", "amount of Raft log that each kvnode retains, such as 1MiB"),
       Flag(
@@ -123,6 +129,7 @@ package enum RunCommand: HarnessCommand {
       settings.reads = arguments.reads
       settings.logKeep = arguments.logKeep
       settings.usesTLS = arguments.usesTLS
+      settings.frontEnd = arguments.frontEnd
       settings.plant = arguments.plant
       settings.keyspaces = [arguments.keyspace]
       // If membership changes are the only faults, let the client library choose the coordinators.

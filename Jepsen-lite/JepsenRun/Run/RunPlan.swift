@@ -27,7 +27,8 @@ struct RunPlan {
     var abilities = ClusterCapabilities(
       nodes: arguments.nodes, hasFramedLinks: system.hasFramedLinks,
       usesFaultLibrary: usesFaultLibrary(arguments, system),
-      changesMembers: !changes.all.isEmpty && system.memberControl != nil, usesTLS: system.usesTLS)
+      changesMembers: !changes.all.isEmpty && system.memberControl != nil, usesTLS: system.usesTLS,
+      forwardsAsClient: system.forwardsAsClient)
     if let problem = arguments.unprintableValue ?? changes.problem { return problem }
     if arguments.workload == "transfers", arguments.keys == 1 {
       return "the workload transfers needs at least two accounts: increase --keys"
@@ -120,7 +121,8 @@ struct RunPlan {
     if !changes.all.isEmpty {
       let members = MembershipVerdicts(changes, faults: record.faults)
       record.liveVerdicts.append(members.completion(needsOverlap: arguments.faults.isEmpty))
-      if let service = members.service(record.history) {
+      // A front end stops with its node, so a removal may fail the calls of its clients.
+      if arguments.frontEnd == nil, let service = members.service(record.history) {
         record.liveVerdicts.insert(service, at: 0)
       }
     }
@@ -134,7 +136,7 @@ struct RunPlan {
     -> [Verdict]
   {
     var reads = ReplicaReads(cluster: cluster, firstClient: arguments.clients + 1) { number in
-      try await system.connect(client: number, cluster.layout)
+      try await system.connectToReplicas(client: number, cluster.layout)
     }
     guard arguments.mode == .ap else { return [await reads.verdict(history)] }
     reads.convergenceTimeout = HarnessLimits.convergence
@@ -224,6 +226,7 @@ struct RunPlan {
     } else if arguments.system == .kvnode {
       all.append((name: "linearizable reads", value: arguments.reads))
     }
+    if let via = arguments.frontEnd { all.append((name: "front end", value: via.rawValue)) }
     if system.usesTLS { all.append((name: "security", value: "TLS, clients with a token")) }
     if let keys = arguments.keys { all.append((name: "keys", value: "\(keys)")) }
     if let keep = arguments.logKeep { all.append((name: "log kept", value: keep)) }

@@ -86,6 +86,14 @@ struct WorkloadEntry: Sendable {
   var keyspace = KVKeyspace.defaultKeyspace
   /// Whether the workload calls kvstore's client library, so that other systems cannot run it.
   var usesLibrary = false
+
+  /// The front ends whose test clients can express all calls of the workload.
+  var frontEnds: [KVFrontEndProtocol] {
+    if usesLibrary { return [] }
+    // The others need versions, consistency levels, ordered scans or sagas, which Redis lacks.
+    let fitsRedis = ["register", "list", "set", "shop", "counter", "bank", "ids"].contains(name)
+    return fitsRedis ? [.http, .redis] : [.http]
+  }
 }
 
 enum WorkloadCatalog {

@@ -31,10 +31,10 @@ import Testing
   }
 
   /// Feeds an answer in pieces of every size.
-  private func response(_ text: String, pieces: Int) -> HTTPResponse.Progress {
-    var response = HTTPResponse()
+  private func response(_ text: String, pieces: Int) -> HTTPResponseParser.Progress {
+    var response = HTTPResponseParser()
     let bytes = Array(text.utf8)
-    var last = HTTPResponse.Progress.more
+    var last = HTTPResponseParser.Progress.more
     for start in stride(from: 0, to: bytes.count, by: pieces) {
       guard case .more = last else { break }
       last = response.feed(Bytes(Array(bytes[start..<min(start + pieces, bytes.count)])))
@@ -48,11 +48,11 @@ import Testing
   ])
   func answersInPieces(text: String) {
     for pieces in [1, 2, 3, 7, 1000] {
-      guard case .complete(200, let body) = response(text, pieces: pieces) else {
+      guard case .complete(let found) = response(text, pieces: pieces) else {
         Issue.record("not whole in pieces of \(pieces)")
         continue
       }
-      #expect(body == Array("hello".utf8))
+      #expect(found.status == 200 && found.body == Array("hello".utf8))
     }
     for count in 1..<text.utf8.count - 5 {
       guard case .more = response(String(text.prefix(count)), pieces: 1000) else { continue }

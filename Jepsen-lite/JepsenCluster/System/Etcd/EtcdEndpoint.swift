@@ -21,11 +21,13 @@ struct EtcdEndpoint: Sendable {
   func close() { connection.close() }
 
   func request(_ path: String, _ body: String, _ timeout: Duration) async -> Result {
-    switch await connection.post(path, body, within: timeout) {
+    let headers = ["Content-Type: application/json"]
+    switch await connection.request("POST", path, headers: headers, body: body, within: timeout) {
     case .notSent(let why): return .refused(why)
     case .noResponse(let why): return .unknown(why)
-    case .response(let status, let bytes):
-      guard let answer = try? JSON(parsing: bytes) else {
+    case .response(let response):
+      let status = response.status
+      guard let answer = try? JSON(parsing: response.body) else {
         return .unknown("HTTP status \(status) with a body that is not JSON")
       }
       if status == 200 { return .response(answer) }
