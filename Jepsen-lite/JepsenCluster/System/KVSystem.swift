@@ -50,7 +50,7 @@ package final class KVSystem: SystemUnderTest {
     guard unsafe access(program, X_OK) == 0 else {
       throw SystemProblem("executable \(program) not found: specify its directory with --bin")
     }
-    frontEnds = try settings.frontEnd.map { kind throws(SystemProblem) in
+    frontEnds = try settings.frontEnd.map { [members] kind throws(SystemProblem) in
       try KVFrontEnds(kind, keyspace: settings.keyspaces[0], members: members)
     }
   }

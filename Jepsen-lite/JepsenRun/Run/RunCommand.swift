@@ -36,9 +36,7 @@ package enum RunCommand: HarnessCommand {
       Flag("seed", value: "N", default: "1", "random seed for the load and the faults"),
       Flag("keys", value: "N", "number of keys in use; the default depends on the workload"),
       Flag(
-        "timeout", value: "S", default: RunArguments.defaultTimeout,
-        "timeout of each operation; with --via redis, the default is "
-          + "\(RunArguments.redisTimeoutSeconds)"),
+        "timeout", value: "S", default: RunArguments.defaultTimeout, "timeout of each operation"),
       Flag(
         "min-rate", value: "N",
         "the run is invalid if fewer operations complete per second (default: rate / 5, or 10 "
@@ -55,7 +53,7 @@ package enum RunCommand: HarnessCommand {
       Flag(
         "via", value: "P",
         "send the workload through a front end of kvnode instead of the client library: http or "
-          + "redis"),
+          + "redis. With redis, --timeout defaults to \(RunArguments.redisTimeoutSeconds)"),
       tlsFlag,
       Flag("log-keep", value: "B", "amount of Raft log that each kvnode retains, such as 1MiB"),
       Flag(
