@@ -56,7 +56,7 @@ import Testing
     #expect(outcome(.array([.status("OK")])) == .done && outcome(.null) == .mismatch)
     #expect(outcome(.error("TRYAGAIN x")) == .refused("TRYAGAIN x"))
     #expect(outcome(.array([.error("UNKNOWN x")])) == .unknown("UNKNOWN x"))
-    #expect(outcome(.error("OTHER x")) == .unknown("OTHER x"))
+    #expect(outcome(.error("ERR x")) == .unknown("ERR x"))
   }
 
   @Test func aRedisReplyIsCompleteOnlyWithItsLastByte() {

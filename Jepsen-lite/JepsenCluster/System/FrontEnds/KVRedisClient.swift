@@ -5,10 +5,8 @@ internal import KVBase
 final class KVRedisClient: SystemClient {
   private typealias Connection = RequestConnection<RedisReplyParser>
 
-  /// The error codes that guarantee that a command had no effect.
-  private static let rejections: Set<Substring> = [
-    "TRYAGAIN", "ERR", "NOPERM", "NOAUTH", "LOADING", "EXECABORT",
-  ]
+  /// The error codes for which the guide guarantees that a command had no effect.
+  private static let rejections: Set<Substring> = ["TRYAGAIN", "LOADING"]
 
   private let connections: FrontEndConnections<RedisReplyParser>
   /// The first command on each connection.
