@@ -2,6 +2,7 @@
 
 import re
 import socket
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -27,24 +28,19 @@ def encode(*words: object) -> bytes:
     return b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(a), a) for a in arguments)
 
 
-class Connection:
+class Connection(ExitStack):
     """A RESP2 connection that returns errors as values, and never retries."""
 
     def __init__(self, port: int, user: Credentials) -> None:
+        super().__init__()
         self.socket = socket.create_connection((HOST, port), WAIT_SECONDS)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if user.authority:
             self.socket = user.context().wrap_socket(self.socket, server_hostname=HOST)
-        self.replies = self.socket.makefile("rb")
+        self.callback(self.socket.close)
+        self.replies = self.enter_context(self.socket.makefile("rb"))
         if user.token:
             expect(self.call("AUTH", user.token), "OK", "AUTH")
-
-    def __enter__(self) -> "Connection":
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.replies.close()
-        self.socket.close()
 
     def call(self, *words: object) -> Any:
         self.socket.sendall(encode(*words))
