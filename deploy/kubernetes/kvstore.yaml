@@ -16,7 +16,7 @@ data:
   KVNODE_CACHE: 256MiB
   # The HTTP API and the Redis port. Both require TLS and a token.
   # KVNODE_HTTP_API: "true"
-  # KVNODE_REDIS: 0.0.0.0:6379
+  # KVNODE_REDIS: 0.0.0.0:9401
 ---
 # Gives each pod the name that the other nodes and the clients find in the cluster map.
 apiVersion: v1
@@ -47,7 +47,7 @@ spec:
   ports:
     - {name: kv, port: 7401, targetPort: kv}
     - {name: http, port: 8401, targetPort: http}
-    # - {name: redis, port: 6379}
+    # - {name: redis, port: 9401}
   # A SCAN cursor is valid only on the node that issued it, so a Redis client must stay on one pod.
   # sessionAffinity: ClientIP
 ---
