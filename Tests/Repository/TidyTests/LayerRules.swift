@@ -47,6 +47,7 @@ enum Layers {
     ("KVClient", ["KVCoordination", "KVLoop", "KVSaga"]),
     ("KVClientFoundation", ["KVClient"]),
     ("KVCommandLine", ["KVClient", "KVMoves", "KVText"]),
+    ("KVJSONForms", ["KVCommandLine"]),
     ("KVDashboard", ["KVCommandLine"]),
     ("KVCertificates", ["KVCommand", "KVFiles", "KVTLS", "COpenSSL"]),
     ("KVRestore", ["KVCommandLine", "KVBackup", "KVFiles"]),
@@ -55,9 +56,9 @@ enum Layers {
     ("KVFrontEnd", ["KVClient", "KVAccess"]),
     ("KVRedisStore", ["KVRedisCommands", "KVFrontEnd"]),
     ("KVRedis", ["KVRedisStore"]),
-    ("KVHTTPAPI", ["KVFrontEnd", "KVHTTP", "KVCommandLine"]),
+    ("KVHTTPAPI", ["KVFrontEnd", "KVHTTP", "KVJSONForms"]),
     ("kvnode", ["KVServer", "KVRecovery", "KVRestore", "KVDashboard", "KVHTTPAPI", "KVRedis"]),
-    ("kvctl", ["KVClient", "KVCommandLine", "KVRestore", "KVCertificates"]),
+    ("kvctl", ["KVClient", "KVJSONForms", "KVRestore", "KVCertificates"]),
     ("kvbench", ["KVClient", "KVCommandLine"]),
     ("JepsenNetwork", ["KVBase", "CEpoll"]),
     ("FaultControl", []),
@@ -90,7 +91,7 @@ enum Layers {
     "JepsenSupport", "JepsenCheck", "JepsenSimulation", "JepsenCluster", "JepsenCrash", "JepsenRun",
     "JepsenHistory", "JepsenNetwork", "JepsenFaults", "JepsenReport", "JepsenTransactions",
     "kvnode", "kvctl", "kvbench", "jepsen-lite", "KVRecovery", "KVCertificates",
-    "KVTracing", "KVTLS",
+    "KVTracing", "KVTLS", "KVRedis",
   ]
   private static let systemLibraries: Set<String> = ["Glibc", "Musl", "Darwin", "Dispatch"]
 
