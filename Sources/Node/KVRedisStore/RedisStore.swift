@@ -10,7 +10,7 @@ package import KVRedisCommands
 ///
 /// A connection must wait for one call before it makes the next. Failures are error replies.
 package actor RedisStore {
-  package static var databases: Int { 16 }
+  package static var databases: Int { CommandTable.databases }
 
   private let cluster: any ClusterAccess
   private let keyspace: String
