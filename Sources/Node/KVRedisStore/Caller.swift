@@ -4,7 +4,7 @@ package import KVFrontEnd
 /// The user, the database and the deadline of a call to a `RedisStore`.
 package struct Caller: Sendable {
   /// redis-py sends a command again after 5 s, so the reply must arrive well before that.
-  static var timeLimit: Duration { .seconds(3) }
+  var timeLimit = Duration.seconds(3)
 
   let user: FrontEndUser
   let database: Int

@@ -9,7 +9,7 @@ struct Requests: Sendable {
   let cluster: any ClusterAccess
   let caller: Caller
 
-  var remainingTime: Duration { caller.received + Caller.timeLimit - .now }
+  var remainingTime: Duration { caller.received + caller.timeLimit - .now }
 
   func checkDeadline() throws(StoreError) {
     guard remainingTime >= StoreLimits.shortestTimeout else { throw .timedOut }

@@ -22,7 +22,10 @@ struct Fixture {
   init() throws { store = RedisStore(cluster, keyspace: "redis", loop: try Self.loop.get()) }
 
   func caller(database: Int = 0, age: Duration = .zero) -> Caller {
-    Caller(user: .anonymous, database: database, received: .now - age, order: order)
+    var caller = Caller(user: .anonymous, database: database, received: .now - age, order: order)
+    // Only a test of the deadline may depend on the speed of the machine.
+    if age == .zero { caller.timeLimit = .seconds(120) }
+    return caller
   }
 
   var writes: Int { cluster.state.withLock { $0.writes } }
