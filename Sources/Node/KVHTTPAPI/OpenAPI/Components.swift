@@ -6,10 +6,10 @@ enum Components {
   static let schemas = [records, transactions, sagas, others].flatMap { $0 }
 
   private static let integer = Schema.integer()
-  private static let scalar = Schema.either(.string, integer)
-  private static let version = Schema.either(integer, .string)
+  private static let scalar = Schema.either([.string, integer])
+  private static let version = Schema.either([integer, .string])
     .described("A number in a cp keyspace, and a string in an ap keyspace.")
-  private static let next = Schema.either(.string, .null)
+  private static let next = Schema.either([.string, .null])
     .described("The token of the next page, or null after the last page.")
   private static let recordList = Schema.array(.named("Record"))
 
@@ -17,7 +17,7 @@ enum Components {
     "Record": .object(
       ["key": .string],
       optional: [
-        "value": .either(.string, .null).described("It is null if the key does not exist."),
+        "value": .either([.string, .null]).described("It is null if the key does not exist."),
         "version": version, "expires_at_ms": integer, "leased": .boolean,
         "siblings": .array(.named("Sibling")), "context": .string,
       ], binary: ["key", "value"]),
@@ -34,7 +34,7 @@ enum Components {
     "Page": .object(["records": recordList, "next": next]),
     "BatchKeys": .object([
       "keys": .array(
-        .either(.key, .object(["key": .key], binary: ["key"])), count: 1...APILimits.batchKeys)
+        .either([.key, .object(["key": .key], binary: ["key"])]), count: 1...APILimits.batchKeys)
     ]),
     "Batch": .object([
       "records": recordList,
@@ -64,13 +64,13 @@ enum Components {
     "Operation": .object([:], optional: operationFields).withOneField,
     "TransactionResult": .object([
       "succeeded": .boolean, "version": integer,
-      "results": .either(.array(.named("OperationResult")), .null)
+      "results": .either([.array(.named("OperationResult")), .null])
         .described("It is null if the transaction took effect, but its results were lost."),
     ]),
     "OperationResult": .object(
       ["op": .choice(operationFields.map(\.key))],
       optional: [
-        "key": .string, "from": .string, "value": .either(.string, integer, .null),
+        "key": .string, "from": .string, "value": .either([.string, integer, .null]),
         "version": integer, "expires_at_ms": integer, "leased": .boolean, "count": integer,
         "length": integer, "records": recordList, "more": .boolean,
       ], binary: ["key", "from", "value"]),
@@ -110,8 +110,9 @@ enum Components {
       ["name": .key, "steps": .array(.named("SagaStep"))],
       optional: [
         "inputs": .array(
-          .either(
-            .string, .object(["name": .key], optional: ["minimum": integer, "maximum": integer])))
+          .either([
+            .string, .object(["name": .key], optional: ["minimum": integer, "maximum": integer]),
+          ]))
       ]),
     "SagaStep": .object(
       ["name": .key],

@@ -35,7 +35,7 @@ struct Schema: Sendable {
     Schema(["$ref": .text("#/components/schemas/\(name)")])
   }
 
-  static func either(_ schemas: Schema...) -> Schema {
+  static func either(_ schemas: [Schema]) -> Schema {
     Schema(["anyOf": .array(schemas.map(\.json))])
   }
 

@@ -29,7 +29,7 @@ struct Route: Sendable {
   let path: String
   let name: String
   let summary: String
-  /// Those in the path come first, in their order there.
+  /// The path parameters come first, in the order of the path.
   let parameters: [Parameter]
   let body: Body?
   let replies: [Reply]
