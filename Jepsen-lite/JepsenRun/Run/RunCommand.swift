@@ -50,6 +50,10 @@ package enum RunCommand: HarnessCommand {
       Flag("mode", value: "M", default: "cp", "mode of the keyspace under test: cp or ap"),
       Flag("level", value: "L", default: "quorum", "consistency level for ap: one, quorum or all"),
       Flag("conflict", value: "C", default: "lww", "conflict resolution for ap: lww or siblings"),
+      Flag(
+        "via", value: "P",
+        "send the workload through a front end of kvnode instead of the client library: http or "
+          + "redis. With redis, --timeout defaults to \(RunArguments.redisTimeoutSeconds)"),
       tlsFlag,
       Flag("log-keep", value: "B", "amount of Raft log that each kvnode retains, such as 1MiB"),
       Flag(
@@ -123,6 +127,7 @@ package enum RunCommand: HarnessCommand {
       settings.reads = arguments.reads
       settings.logKeep = arguments.logKeep
       settings.usesTLS = arguments.usesTLS
+      settings.frontEnd = arguments.frontEnd
       settings.plant = arguments.plant
       settings.keyspaces = [arguments.keyspace]
       // If membership changes are the only faults, let the client library choose the coordinators.
