@@ -156,14 +156,15 @@ let package = Package(
     // Layer 6.
     library("KVClientFoundation", in: .client, ["KVClient"]),
     library("KVCommandLine", in: .tools, ["KVClient", "KVMoves", "KVText"]),
+    library("KVJSONForms", in: .tools, ["KVCommandLine"]),
     library("KVDashboard", in: .tools, ["KVCommandLine"]),
     library("KVRestore", in: .tools, ["KVCommandLine", "KVBackup", "KVFiles"]),
     library("KVFrontEnd", in: .node, ["KVClient", "KVAccess"]),
     library("KVRedisStore", in: .node, ["KVRedisCommands", "KVFrontEnd"]),
     library("KVRedis", in: .node, ["KVRedisStore"]),
-    library("KVHTTPAPI", in: .node, ["KVFrontEnd", "KVHTTP", "KVCommandLine"]),
+    library("KVHTTPAPI", in: .node, ["KVFrontEnd", "KVHTTP", "KVJSONForms"]),
     tool("kvnode", ["KVServer", "KVRecovery", "KVRestore", "KVDashboard", "KVHTTPAPI", "KVRedis"]),
-    tool("kvctl", ["KVClient", "KVCommandLine", "KVRestore", "KVCertificates"]),
+    tool("kvctl", ["KVClient", "KVJSONForms", "KVRestore", "KVCertificates"]),
     tool("kvbench", ["KVClient", "KVCommandLine"]),
     // The harness.
     .target(name: "FaultControl", path: "Jepsen-lite/FaultControl"),
@@ -185,8 +186,8 @@ let package = Package(
       path: "Jepsen-lite/jepsen-lite"),
     // Tests.
     .executableTarget(
-      name: "wire-fuzz", dependencies: ["KVDriver", "KVProtocol1"], path: "Tests/Support/Fuzz",
-      swiftSettings: settings + fuzzing),
+      name: "wire-fuzz", dependencies: ["KVDriver", "KVProtocol1", "KVRESP"],
+      path: "Tests/Support/Fuzz", swiftSettings: settings + fuzzing),
     // A program on which the tests inject disk and clock faults.
     .executableTarget(name: "fault-probe", path: "Tests/Support/FaultProbe"),
     // Compares encoded bytes with the files in Tests/Golden, and transcripts with recorded ones.
