@@ -4,6 +4,7 @@ import base64
 import csv
 import json
 import math
+import socket
 from collections.abc import Callable
 from pathlib import Path
 
@@ -43,15 +44,14 @@ end
 """
 
 
-def redis_flags(address: str) -> list[str]:
-    host, port = address.split(":")
-    return ["-h", host, "-p", port]
-
-
 def redis_command(address: str, *words: str) -> None:
     """Run a command whose reply must be OK."""
-    reply = run("redis-cli", *redis_flags(address), *words).strip()
-    require(reply == "OK", f"{words[0]} failed: {reply}")
+    host, port = address.split(":")
+    request = f"*{len(words)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in words)
+    with socket.create_connection((host, int(port)), timeout=30) as connection:
+        connection.sendall(request.encode())
+        reply = connection.makefile().readline().strip()
+    require(reply == "+OK", f"{words[0]} failed: {reply or 'the connection was closed'}")
 
 
 def fill_redis(address: str) -> None:
@@ -62,9 +62,11 @@ def fill_redis(address: str) -> None:
 
 
 def measure_redis(address: str, op: str, seconds: float) -> Figures:
+    host, port = address.split(":")
+
     def benchmark(requests: int) -> Figures:
         flags = ["-t", "set" if op == "put" else "get", "-r", KEYS, "-d", VALUE_BYTES, "--csv"]
-        command = ["redis-benchmark", *redis_flags(address), "-c", CONNECTIONS, "-n", requests]
+        command = ["redis-benchmark", "-h", host, "-p", port, "-c", CONNECTIONS, "-n", requests]
         output = run(*command, *flags, seconds=2 * seconds + STEP_SECONDS)
         [row] = csv.DictReader(line for line in output.splitlines() if line.startswith('"'))
         latencies = {f"{p}_us": float(row[f"{p}_latency_ms"]) * 1000 for p in ("p50", "p99")}
