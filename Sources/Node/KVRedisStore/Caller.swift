@@ -1,10 +1,10 @@
+internal import KVBase
 package import KVFrontEnd
-internal import Synchronization
 
 /// The user, the database and the deadline of a call to a `RedisStore`.
 package struct Caller: Sendable {
   /// redis-py sends a command again after 5 s, so the reply must arrive well before that.
-  static var timeLimit: Duration { .seconds(3) }
+  var timeLimit = Duration.seconds(3)
 
   let user: FrontEndUser
   let database: Int
@@ -34,7 +34,7 @@ package final class PipelineOrder: Sendable {
   private static var catchUpTime: Duration { .milliseconds(100) }
 
   /// Commands that arrive until this time are rejected. The first later one clears it.
-  private let barrier = Mutex<ContinuousClock.Instant?>(nil)
+  private let barrier = Locked<ContinuousClock.Instant?>(nil)
 
   package init() {}
 

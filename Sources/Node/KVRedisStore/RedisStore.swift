@@ -10,7 +10,7 @@ package import KVRedisCommands
 ///
 /// A connection must wait for one call before it makes the next. Failures are error replies.
 package actor RedisStore {
-  package static var databases: Int { 16 }
+  package static var databases: Int { CommandTable.databases }
 
   private let cluster: any ClusterAccess
   private let keyspace: String
@@ -42,11 +42,16 @@ package actor RedisStore {
   package func run(_ commands: ArraySlice<DataCommand>, for caller: Caller) async -> [RESPValue] {
     guard let first = commands.first else { return [] }
     do {
-      return try await withDatabase(of: caller) { database throws(StoreError) in
+      let replies = try await withDatabase(of: caller) { database throws(StoreError) in
         database.layout.keyspace.mode == .cp
           ? try await Pipeline(database: database).run(commands)
           : [try await APCommands(database: database).run(first)]
       }
+      // The outcome is also unknown if a write has reached an ap keyspace that replaced this one.
+      if case .error? = replies.first, !caller.order.admitsCommand(received: caller.received) {
+        layouts[caller.database] = nil
+      }
+      return replies
     } catch {
       return [error.reply]
     }
