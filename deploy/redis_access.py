@@ -79,13 +79,11 @@ class AccessTable(ExitStack):
         self.users = {"anonymous": cluster.anonymous}
         self.users["monitor"] = cluster.add_user("observer", "--role", "monitor")
         self.users |= {name: cluster.add_user(name) for name in GRANTS}
-        # A grant needs its keyspace, which the first use of the database creates.
-        cluster.manage("grant", "owner", *GRANTS["owner"])
-        self.owner = self.enter_context(cluster.connect(self.users["owner"]))
-        expect(self.owner.call("flushall"), "OK", "FLUSHALL")
-        expect(self.owner.call("set", "app/a", SECRET), "OK", "the first use of the database")
         for name, grant in GRANTS.items():
             cluster.manage("grant", name, *grant)
+        self.owner = self.enter_context(cluster.connect(self.users["owner"]))
+        expect(self.owner.call("flushall"), "OK", "FLUSHALL")
+        expect(self.owner.call("set", "app/a", SECRET), "OK", "SET")
         self.connections: dict[str, Connection] = {}
         self.problems: list[str] = []
 

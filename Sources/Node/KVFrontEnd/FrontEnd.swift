@@ -16,24 +16,20 @@ package final class FrontEnd: Sendable {
     let policy: @Sendable () -> AccessPolicy
     let audit: @Sendable (AuditRecord) -> Void
     let callerTLS: @Sendable (_ hasToken: Bool) -> TLSContext?
-    let nodeTLS: TLSContext?
 
     /// - Parameters:
     ///   - endpoints: The endpoints of the clients, starting with this node.
     ///   - callerTLS: Returns the context for a caller's client, which must have no certificate.
     ///     Without a context, the client connects in plaintext.
-    ///   - nodeTLS: The context with the node's certificate, if it has one.
     package init(
       endpoints: [String], policy: @escaping @Sendable () -> AccessPolicy,
       audit: @escaping @Sendable (AuditRecord) -> Void = { _ in },
-      callerTLS: @escaping @Sendable (_ hasToken: Bool) -> TLSContext? = { _ in nil },
-      nodeTLS: TLSContext? = nil
+      callerTLS: @escaping @Sendable (_ hasToken: Bool) -> TLSContext? = { _ in nil }
     ) {
       self.endpoints = endpoints
       self.policy = policy
       self.audit = audit
       self.callerTLS = callerTLS
-      self.nodeTLS = nodeTLS
     }
   }
 
@@ -154,26 +150,6 @@ package final class FrontEnd: Sendable {
     let client = try Client(endpoints: node.endpoints, security: security, loop: loop, seed: nil)
     pool.withLock { $0.insert(client, for: key) }
     return client
-  }
-
-  /// Creates a pinned cp keyspace unless the name is taken. This is the only use of the node's
-  /// rights. A node that connects in plaintext uses the rights of `user`.
-  package func createPinnedKeyspace(_ name: String, for user: FrontEndUser, on loop: EventLoop)
-    async throws(KVError)
-  {
-    let node = try startedNode()
-    let creator: Client
-    if let tls = node.nodeTLS, node.callerTLS(user.token != nil) != nil {
-      let security = Client.Security(tls: tls, token: nil)
-      creator = try Client(endpoints: node.endpoints, security: security, loop: loop, seed: nil)
-    } else {
-      creator = try client(for: user, on: loop)
-    }
-    do {
-      try await creator.createPinnedKeyspace(name)
-    } catch {
-      guard error.kind == .alreadyExists else { throw error }
-    }
   }
 
   private static let starting = "the node is starting; retry later"

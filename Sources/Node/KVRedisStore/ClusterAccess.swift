@@ -9,6 +9,7 @@ internal import KVWire
 protocol ClusterAccess: Sendable {
   func perform(_ operation: ClientOperation, _ options: CallOptions, as user: FrontEndUser) async
     -> Outcome
+  /// Succeeds if the name is taken.
   func createPinnedKeyspace(_ name: String, for user: FrontEndUser) async throws(KVError)
 }
 
@@ -28,6 +29,10 @@ struct FrontEndAccess: ClusterAccess {
   }
 
   func createPinnedKeyspace(_ name: String, for user: FrontEndUser) async throws(KVError) {
-    try await frontEnd.createPinnedKeyspace(name, for: user, on: loop)
+    do {
+      try await frontEnd.client(for: user, on: loop).createPinnedKeyspace(name)
+    } catch {
+      guard error.kind == .alreadyExists else { throw error }
+    }
   }
 }

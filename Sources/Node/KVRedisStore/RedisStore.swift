@@ -207,6 +207,11 @@ package actor RedisStore {
       }
       if var error = creation?.error {
         error.message = "cannot create the keyspace '\(name)': \(error.message)"
+        if error.kind == .permissionDenied {
+          error.message =
+            "the keyspace '\(name)' does not exist, and only an admin can create it with"
+            + " 'kvctl keyspace create \(name) --pinned'"
+        }
         throw StoreError(withoutEffect: error)
       }
       creation = creation ?? startCreation(of: name, for: requests.caller.user)

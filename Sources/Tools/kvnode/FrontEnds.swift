@@ -79,8 +79,7 @@ final class FrontEnds: Sendable {
       FrontEnd.Node(
         endpoints: ["\(configuration.node.node.rawValue)=\(endpoint)"] + overrides,
         policy: { server.accessPolicy }, audit: { server.audit($0) },
-        callerTLS: { [callerTLS] hasToken in hasToken || alwaysUsesTLS ? callerTLS : nil },
-        nodeTLS: configuration.tls))
+        callerTLS: { [callerTLS] hasToken in hasToken || alwaysUsesTLS ? callerTLS : nil }))
     http.nodeStarted(server, configuration, endpoint: endpoint, overrides: overrides)
   }
 
