@@ -31,6 +31,8 @@ package struct HTTPLimits: Sendable {
   static var inputStepBytes: Int { 4 << 10 }
   /// Maximum bytes passed to the library at once if they are known to belong to a body.
   static var bodyStepBytes: Int { 64 << 10 }
+  /// Maximum size of a body that `ParserExecutor` parses on the event loop.
+  static var inlineParseBytes: Int { 4 << 10 }
   /// Maximum bytes taken from the library at once. None are taken while the client's connection is
   /// congested, so its buffered output stays near `LoopLimits.congestedBytes`.
   static var outputStepBytes: Int { 64 << 10 }

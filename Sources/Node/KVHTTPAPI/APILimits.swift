@@ -10,8 +10,6 @@ enum APILimits {
   /// The product of a body's elements and bytes. `LocatedJSON` counts the lines before every
   /// element, so its time is proportional to this product.
   static var jsonWork: Int { 1 << 30 }
-  /// A larger transaction is parsed on another thread, so that it does not delay other requests.
-  static var inlineParseBytes: Int { 4 << 10 }
 
   static var batchKeys: Int { 1024 }
   /// The keys that a batch read requests at once. Each value can have 1 MiB.

@@ -28,15 +28,16 @@ enum SagaRoutes {
     ]
   ) { call in
     let (wait, options) = (try call.wait(), try call.options())
-    let id = try await begin(call, options)
+    let id = try await ParserExecutor.run(bodyBytes: call.body.count) {
+      try await begin(call, options)
+    }
     if wait > .zero, let saga = await end(of: id, within: wait, call.client, options) {
       return HTTPResponse(json: saga.json())
     }
     return HTTPResponse(status: 202, json: .object(["id": .text(id)]))
   }
 
-  /// Runs on another thread, because a large definition takes long to parse.
-  @concurrent private static func begin(_ call: Call, _ options: Options) async throws -> String {
+  private static func begin(_ call: Call, _ options: Options) async throws -> String {
     try Task.checkCancellation()
     let fields = try JSONBody.fields(
       JSONBody.tree(call.body, isLocated: true), ["definition", "inputs"])

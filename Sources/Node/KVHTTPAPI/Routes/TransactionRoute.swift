@@ -18,8 +18,9 @@ enum TransactionRoute {
       .init(summary: "One branch ran.", schema: .named("TransactionResult"), headers: [.session])
     ]
   ) { call in
-    let isSmall = call.body.count <= APILimits.inlineParseBytes
-    let transaction = isSmall ? try parse(call.body) : try await parseConcurrently(call.body)
+    let transaction = try await ParserExecutor.run(bodyBytes: call.body.count) {
+      try parse(call.body)
+    }
     let options = try call.callOptions()
     let outcome: Outcome
     switch (try call.fence(), call.arguments.bytes(fenceKey)) {
@@ -35,12 +36,8 @@ enum TransactionRoute {
   }
 
   private static func parse(_ body: [UInt8]) throws -> Transaction {
+    try Task.checkCancellation()
     try JSONBody.check(body, isLocated: true)
     return try TransactionFile().parse(String(decoding: body, as: UTF8.self))
-  }
-
-  @concurrent private static func parseConcurrently(_ body: [UInt8]) async throws -> Transaction {
-    try Task.checkCancellation()
-    return try parse(body)
   }
 }
