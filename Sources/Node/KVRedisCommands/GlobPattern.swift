@@ -13,6 +13,12 @@ package struct GlobPattern: Sendable {
     mutating func insert(_ byte: UInt8) {
       if byte < 128 { low |= 1 << byte } else { high |= 1 << (byte & 127) }
     }
+
+    /// Takes constant time, because a pattern can contain millions of ranges.
+    mutating func insert(from first: UInt8, through last: UInt8) {
+      low |= (UInt128.max << first) & ~(UInt128.max << (Int(last) + 1))
+      high |= (UInt128.max << max(0, Int(first) - 128)) & (UInt128.max >> (255 - last))
+    }
   }
 
   private enum Element {
@@ -50,7 +56,7 @@ package struct GlobPattern: Sendable {
       if byte == UInt8(ascii: "\\") {
         set.insert(rest.popFirst() ?? byte)
       } else if rest.first == UInt8(ascii: "-"), let end = rest.dropFirst().first {
-        for member in min(byte, end)...max(byte, end) { set.insert(member) }
+        set.insert(from: min(byte, end), through: max(byte, end))
         rest.removeFirst(2)
       } else {
         set.insert(byte)

@@ -15,6 +15,12 @@ import Testing
     #expect(keys.joined(separator: " ") == expected)
   }
 
+  @Test(arguments: [0...255, 0...0, 100...127, 127...128, 128...200] as [ClosedRange<UInt8>])
+  func aRangeContainsExactlyItsBytes(range: ClosedRange<UInt8>) {
+    let glob = GlobPattern(Bytes([UInt8(ascii: "["), range.lowerBound, 45, range.upperBound]))
+    #expect((UInt8.min...UInt8.max).filter { glob.matches(Bytes([$0])) } == Array(range))
+  }
+
   @Test func thePrefixEndsAtTheFirstWildcard() {
     #expect(GlobPattern("user\\*:?x").literalPrefix == "user*:")
   }
