@@ -31,8 +31,9 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   private var isFinished = false
   private var reads = 0
   private var isPaused = false
-  /// When the store last completed a command of this connection without an error.
-  private var lastSuccess = ContinuousClock.now
+  /// When the store last completed a command of this connection without an error, or the client
+  /// resumed reading its replies.
+  private var lastProgress = ContinuousClock.now
   /// Runs while the server waits for the rest of a request.
   private var requestTimer: LoopTimer?
   /// This connection's share of `RedisLimits.totalBufferedBytes`.
@@ -60,7 +61,13 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   }
 
   /// This can be called from a write inside `advance`.
-  func connectionDidDrain(_ connection: Connection) { if !isBusy { advanceLater() } }
+  func connectionDidDrain(_ connection: Connection) {
+    // The wait for a slow reader does not count against the time limit of the queued commands.
+    // Their later start must not let them overtake a write whose outcome is unknown.
+    lastProgress = .now
+    order.readingResumed()
+    if !isBusy { advanceLater() }
+  }
 
   func connection(_ connection: Connection, didClose reason: CloseReason) {
     // As in Redis, the requests that a client sent before it disconnected still run.
@@ -80,6 +87,8 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
 
   /// Sends a last reply and closes the connection. It counts against the limits until it is closed.
   func close(after reply: RESPValue) {
+    // A connection that has already closed reports no further event.
+    guard connection.isOpen else { return abort() }
     send(reply)
     finish()
     connection.closeAfterFlush()
@@ -206,7 +215,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   /// finish.
   private func caller(_ user: FrontEndUser, received: ContinuousClock.Instant) -> Caller {
     Caller(
-      user: user, database: client.database, received: max(received, lastSuccess), order: order)
+      user: user, database: client.database, received: max(received, lastProgress), order: order)
   }
 
   private func run(_ current: Batch, on store: isolated RedisStore) {
@@ -237,7 +246,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   }
 
   private func callEnded(succeeded: Bool) {
-    if succeeded, batch != nil || !requests.isEmpty { lastSuccess = .now }
+    if succeeded, batch != nil || !requests.isEmpty { lastProgress = .now }
     resume()
   }
 

@@ -13,10 +13,15 @@ final class RedisFixture {
   private let policy = Locked(AccessPolicy(AccessTable(), .off))
   private let server: RedisServer
 
-  init(requiresTLS: Bool = false, _ adjust: (inout RedisLimits) -> Void = { _ in }) throws {
+  var address: HostPort { server.address }
+
+  init(
+    requiresTLS: Bool = false, endpoints: [String] = [],
+    _ adjust: (inout RedisLimits) -> Void = { _ in }
+  ) throws {
     var limits = RedisLimits()
     adjust(&limits)
-    let node = FrontEnd.Node(endpoints: [], policy: { [policy] in policy.withLock { $0 } })
+    let node = FrontEnd.Node(endpoints: endpoints, policy: { [policy] in policy.withLock { $0 } })
     server = try RedisServer(
       on: HostPort(host: "127.0.0.1", port: 0), frontEnd: FrontEnd(node), keyspace: "redis",
       requiresTLS: requiresTLS, limits: limits)

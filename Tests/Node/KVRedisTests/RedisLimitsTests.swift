@@ -54,6 +54,32 @@ struct RedisLimitsTests {
     #expect(try await client.readToEnd().utf8.count == 24 * 1_000_012 + 5)
   }
 
+  @Test func aSlowReaderDoesNotUseUpTheTimeOfItsCommands() async throws {
+    let client = try RedisFixture().connect()
+    try await client.write(String(repeating: echo(1_000_000), count: 24) + "GET a\r\nQUIT\r\n")
+    try await Task.sleep(for: .seconds(3))
+    let reply = String(decoding: try await client.readToEnd().utf8.suffix(300), as: UTF8.self)
+    #expect(reply.hasSuffix("+OK\r\n") && !reply.contains("timed out after 3 s"))
+  }
+
+  @Test(arguments: ["QUIT", "*x"])
+  func aClientThatLeavesBeforeItsLastRequestFreesItsSlot(last: String) async throws {
+    // This endpoint does not speak the native protocol, so GET waits until its deadline.
+    let endpoint = try RedisFixture()
+    defer { withExtendedLifetime(endpoint) {} }
+    let fixture = try RedisFixture(endpoints: ["\(endpoint.address)"])
+    let (observer, client) = (try fixture.connect(), try fixture.connect())
+    _ = try await client.call("PING")
+    try await client.write("GET a\r\n\(last)\r\n")
+    client.endInput()
+    _ = try await client.readToEnd()
+    let deadline = ContinuousClock.now + .seconds(20)
+    while try await observer.call("INFO clients", lines: 5)[2] != "connected_clients:1" {
+      try #require(ContinuousClock.now < deadline)
+      try await Task.sleep(for: .milliseconds(50))
+    }
+  }
+
   @Test func aTransactionIsBounded() async throws {
     let client = try RedisFixture().connect()
     try await client.write("MULTI\r\n" + String(repeating: echo(3 << 20), count: 3))
