@@ -101,18 +101,3 @@ final class ServiceRunner: @unchecked Sendable {
     streams -= 1
   }
 }
-
-/// Runs a task and its child tasks on an event loop. Unlike an actor, it also keeps the calls of
-/// `@concurrent` functions there, so a request never changes threads.
-private final class LoopTaskExecutor: TaskExecutor {
-  let loop: EventLoop
-
-  init(loop: EventLoop) { self.loop = loop }
-
-  func enqueue(_ job: consuming ExecutorJob) {
-    let job = UnownedJob(job)
-    // The post fails only if the server has stopped, because there are far fewer tasks than
-    // `LoopLimits.loopPosts`.
-    _ = loop.post { unsafe job.runSynchronously(on: self.asUnownedTaskExecutor()) }
-  }
-}

@@ -57,6 +57,8 @@ package final class RedisServer: Sendable {
 final class SessionTable: ListenerHandler, @unchecked Sendable {
   let frontEnd: FrontEnd
   let store: RedisStore
+  /// Keeps the calls of the client on the event loop.
+  let executor: LoopTaskExecutor
   let requiresTLS: Bool
   let limits: RedisLimits
   let started = SystemClock.instant()
@@ -69,6 +71,7 @@ final class SessionTable: ListenerHandler, @unchecked Sendable {
   init(frontEnd: FrontEnd, store: RedisStore, requiresTLS: Bool, limits: RedisLimits) {
     self.frontEnd = frontEnd
     self.store = store
+    executor = LoopTaskExecutor(loop: store.loop)
     self.requiresTLS = requiresTLS
     self.limits = limits
   }

@@ -221,7 +221,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   private func run(_ current: Batch, on store: isolated RedisStore) {
     isBusy = true
     let caller = caller(current.user, received: current.received)
-    Task {
+    Task(executorPreference: table.executor) { [self] in
       let replies = await store.run(current.commands, for: caller)
       if replies.count < current.commands.count {
         batch?.commands.removeFirst(replies.count)
@@ -238,7 +238,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     on store: isolated RedisStore
   ) {
     isBusy = true
-    Task {
+    Task(executorPreference: table.executor) { [self] in
       let reply = await runner.perform(call, as: user, for: caller, on: store)
       send(reply)
       callEnded(succeeded: !reply.isError)

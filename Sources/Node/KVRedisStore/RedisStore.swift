@@ -14,7 +14,7 @@ package actor RedisStore {
 
   private let cluster: any ClusterAccess
   private let keyspace: String
-  private let loop: EventLoop
+  package nonisolated let loop: EventLoop
   private var layouts = [DatabaseLayout?](repeating: nil, count: RedisStore.databases)
   /// The keyspaces that are being created, by user, because the rights of a user can be involved.
   private var creations: [[String]: Creation] = [:]
