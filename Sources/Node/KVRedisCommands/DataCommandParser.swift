@@ -65,7 +65,8 @@ struct DataCommandParser {
     case "decr": .increment(key, by: -1)
     case "incrby": .increment(key, by: try arguments[2].integer())
     case "decrby": try parseDecrement()
-    case "incrbyfloat": try parseIncrementFloat()
+    // The evaluator parses the amount, because that can take a millisecond.
+    case "incrbyfloat": .incrementFloat(key, by: arguments[2])
     case "getex":
       try options(from: 2, allowing: ["persist"]).expiry.map { .getAndExpire(key, $0) } ?? .get(key)
     case "getdel": .getAndExpire(key, .elapsed)
@@ -111,11 +112,6 @@ struct DataCommandParser {
     let amount = try arguments[2].integer()
     guard amount != .min else { throw CommandError("ERR decrement would overflow") }
     return .increment(key, by: -amount)
-  }
-
-  private func parseIncrementFloat() throws(CommandError) -> DataCommand {
-    guard ExtendedFloat(arguments[2]) != nil else { throw .notAFloat }
-    return .incrementFloat(key, by: arguments[2])
   }
 
   private func parseExpire(_ form: TimeForm) throws(CommandError) -> DataCommand {

@@ -48,7 +48,7 @@ struct OptimisticTransaction {
         view = snapshot.view
         comparisons = readKeys.map { Comparison($0, .equal, .version(snapshot.version(of: $0))) }
       }
-      let replies = try evaluate(on: &view)
+      let replies = try await evaluate(on: &view)
       guard !view.writes.isEmpty else {
         try await checkWritePermission()
         return replies
@@ -75,9 +75,15 @@ struct OptimisticTransaction {
     return replies
   }
 
-  private func evaluate(on view: inout KeyView) throws(StoreError) -> [RESPValue] {
+  private func evaluate(on view: inout KeyView) async throws(StoreError) -> [RESPValue] {
     var (replies, bytes) = ([RESPValue](), 0)
+    var resumed = ContinuousClock.now
     for command in commands {
+      if .now - resumed > StoreLimits.evaluationSlice {
+        // Unlike yielding, sleeping lets the event loop poll its sockets.
+        try? await Task.sleep(for: .milliseconds(1))
+        resumed = .now
+      }
       let reply = view.evaluate(command)
       bytes += reply.valueBytes
       guard bytes <= StoreLimits.replyBytes else { throw .replyTooLarge }

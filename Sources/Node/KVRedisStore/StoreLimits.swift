@@ -5,6 +5,8 @@ internal import KVCommand
 enum StoreLimits {
   /// No request starts with less time left, because its outcome would probably be unknown.
   static var shortestTimeout: Duration { .milliseconds(100) }
+  /// An EXEC that has evaluated commands for this long lets other connections run.
+  static var evaluationSlice: Duration { .milliseconds(10) }
   /// Maximum number of keys of a command or an EXEC that writes, and of a connection's watched
   /// keys. More get an error.
   static var writtenKeys: Int { TransactionLimits.operations }
