@@ -36,12 +36,13 @@ package struct HTTPAPI: HTTPService {
       let (route, segments) = try Route.select(request, from: Self.routes)
       let user = try authenticate(request)
       if user.token == nil { try BrowserGuard.checkHost(request) }
-      try route.checkContentType(request)
+      try route.checkContent(request)
       let client = try frontEnd.client(for: user, on: loop)
       return .accept(bodyLimit: route.body?.limit ?? 0) { body in
         do {
           let arguments = try Arguments(request, route, segments)
-          return try await route.handler(Call(client: client, arguments: arguments, body: body))
+          let call = Call(client: client, arguments: arguments, body: try route.decode(body))
+          return try await route.handler(call)
         } catch {
           return Problem(error).response
         }

@@ -54,6 +54,26 @@ private func status<Value>(_ body: () throws -> Value) -> UInt32 {
     #expect(status { try arguments("POST /v1/sagas", [("idempotency-key", "x")]) } == 200)
   }
 
+  @Test func onlyWholeBodiesAreAccepted() throws {
+    func check(_ headers: Headers) -> UInt32 {
+      let put = request("PUT /v1/kv/a/b", headers)
+      return status { try Route.select(put, from: HTTPAPI.routes).0.checkContent(put) }
+    }
+    #expect(check([("content-range", "bytes 6-10/11")]) == 400)
+    #expect(check([("content-encoding", "gzip")]) == 415)
+    #expect(check([("content-encoding", "identity")]) == 200)
+  }
+
+  @Test func onlyJSONLosesItsByteOrderMark() throws {
+    func decode(_ line: String, _ body: [UInt8]) throws -> [UInt8] {
+      try Route.select(request(line), from: HTTPAPI.routes).0.decode(body)
+    }
+    let marked = Array("\u{FEFF}{}".utf8)
+    #expect(try decode("POST /v1/txn/a", marked) == Array("{}".utf8))
+    #expect(try decode("POST /v1/txn/a", [0xFF, 0xFE, 0x7B, 0, 0x7D, 0]) == Array("{}".utf8))
+    #expect(try decode("PUT /v1/kv/a/b", marked) == marked)
+  }
+
   @Test func conditionsOfWrites() throws {
     func condition(_ headers: Headers) throws -> KVCommand.Condition {
       try RecordRoutes.condition(arguments("PUT /v1/kv/a/b", headers))

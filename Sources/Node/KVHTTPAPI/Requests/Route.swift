@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVHTTP
+internal import KVText
 
 /// One method on one path. Routing, the check of parameters and `/openapi.json` all use this
 /// description, so they cannot disagree.
@@ -85,12 +86,32 @@ struct Route: Sendable {
   }
 
   /// A form on a web page cannot send this content type.
-  func checkContentType(_ request: HTTPRequest) throws(Problem) {
+  /// Refuses a body that is partial, compressed or of the wrong type.
+  func checkContent(_ request: HTTPRequest) throws(Problem) {
+    guard body != nil else { return }
+    guard request.header("content-range") == nil else {
+      throw Problem(.malformedRequest, "Content-Range is not supported: send the whole body")
+    }
+    guard request.header("content-encoding")?.lowercased() ?? "identity" == "identity" else {
+      throw Problem(
+        .malformedRequest, "Content-Encoding is not supported: omit the header", status: 415)
+    }
     guard case .json? = body else { return }
     let type = request.header("content-type")?.prefix { $0 != ";" && $0 != " " }
     guard type?.lowercased() != "application/json" else { return }
     throw Problem(
       .malformedRequest, "unsupported content type: send 'Content-Type: application/json'",
       status: 415)
+  }
+
+  /// Converts JSON from the encodings of text files to UTF-8. A value stays as it is.
+  func decode(_ bytes: [UInt8]) throws(Problem) -> [UInt8] {
+    guard case .json? = body else { return bytes }
+    var decoder = TextDecoder()
+    do {
+      return try decoder.decode(bytes, isLast: true)
+    } catch {
+      throw Problem(.malformedRequest, "invalid JSON: \(error)")
+    }
   }
 }
