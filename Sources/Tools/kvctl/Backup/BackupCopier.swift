@@ -143,7 +143,7 @@ struct BackupCopier {
 
   // MARK: Files
 
-  /// The file is kept out of the page cache, where it would displace the data of a local node.
+  /// The file is evicted from the page cache, so that it does not displace a local node's data.
   private func createFile(_ partition: PartitionID, _ plane: Plane) throws(StorageError)
     -> BackupFileWriter<PosixDirectory>
   {
