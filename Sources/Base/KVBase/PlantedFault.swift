@@ -372,4 +372,13 @@
   case batchesUnbounded
   /// The unanswered cp reads of one connection may exceed their memory limit.
   case heldReadsUnbounded
+
+  // Caches and deferred writes.
+
+  /// The record cache keeps a value that has been replaced or deleted.
+  case recordCacheStale
+  /// A flush of the state store omits writes that were deferred.
+  case flushSkipsDeferred
+  /// A saga's step or its end is reported before the log entry that it depends on is applied.
+  case sagaShortcutUnsafe
 }

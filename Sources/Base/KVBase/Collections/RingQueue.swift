@@ -53,8 +53,7 @@ package struct RingQueue<Element> {
   @inlinable
   package mutating func popFirst() -> Element? {
     guard count > 0 else { return nil }
-    let element = slots[head]
-    slots[head] = nil
+    let element = slots[head].take()
     head = (head + 1) & (slots.count - 1)
     count -= 1
     return element
@@ -65,8 +64,7 @@ package struct RingQueue<Element> {
   package mutating func popLast() -> Element? {
     guard count > 0 else { return nil }
     let at = (head + count - 1) & (slots.count - 1)
-    let element = slots[at]
-    slots[at] = nil
+    let element = slots[at].take()
     count -= 1
     return element
   }

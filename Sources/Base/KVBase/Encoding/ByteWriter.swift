@@ -26,7 +26,9 @@ package struct ByteWriter: Sendable {
 
   @inlinable
   package mutating func append<T: FixedWidthInteger>(_ value: T) {
-    unsafe withUnsafeBytes(of: value.bigEndian) { unsafe bytes.append(contentsOf: $0) }
+    unsafe append(fixed: MemoryLayout<T>.size) { target in
+      unsafe withUnsafeBytes(of: value.bigEndian) { unsafe target.copyMemory(from: $0) }
+    }
   }
 
   @inlinable package mutating func append(_ value: Bool) { bytes.append(value ? 1 : 0) }
@@ -34,14 +36,14 @@ package struct ByteWriter: Sendable {
   /// Appends the bytes without a length prefix.
   @inlinable
   package mutating func append(raw: Bytes) {
-    unsafe raw.withUnsafeBytes { unsafe bytes.append(contentsOf: $0) }
+    unsafe raw.withUnsafeBytes { unsafe append(raw: $0) }
   }
 
   @inlinable package mutating func append(raw: [UInt8]) { bytes.append(contentsOf: raw) }
 
   @inlinable
   package mutating func append(raw: UnsafeRawBufferPointer) {
-    unsafe bytes.append(contentsOf: raw)
+    unsafe append(fixed: raw.count) { unsafe $0.copyMemory(from: raw) }
   }
 
   /// Appends `count` bytes that `fill` writes. Intended for headers with many fields.
@@ -49,9 +51,11 @@ package struct ByteWriter: Sendable {
   package mutating func append(
     fixed count: Int, _ fill: (UnsafeMutableRawBufferPointer) -> Void
   ) {
-    unsafe withUnsafeTemporaryAllocation(byteCount: count, alignment: 8) { header in
-      unsafe fill(header)
-      unsafe bytes.append(contentsOf: header)
+    bytes.append(addingCapacity: count) { added in
+      unsafe added.withUnsafeMutableBufferPointer { buffer, filled in
+        unsafe fill(UnsafeMutableRawBufferPointer(start: buffer.baseAddress, count: count))
+        filled = count
+      }
     }
   }
 
@@ -92,8 +96,9 @@ package struct ByteWriter: Sendable {
     precondition(
       offset >= 0 && offset + size <= bytes.count,
       "cannot write \(size) bytes at offset \(offset): the buffer has \(bytes.count) bytes")
-    unsafe withUnsafeBytes(of: value.bigEndian) { source in
-      for i in 0..<size { bytes[offset + i] = unsafe source[i] }
+    unsafe bytes.withUnsafeMutableBytes { all in
+      let target = unsafe UnsafeMutableRawBufferPointer(rebasing: all[offset..<offset + size])
+      unsafe withUnsafeBytes(of: value.bigEndian) { unsafe target.copyMemory(from: $0) }
     }
   }
 
