@@ -190,6 +190,12 @@ let package = Package(
       path: "Tests/Support/Fuzz", swiftSettings: settings + fuzzing),
     // A program on which the tests inject disk and clock faults.
     .executableTarget(name: "fault-probe", path: "Tests/Support/FaultProbe"),
+    // A program that counts the allocations and messages of an operation.
+    .target(name: "AllocationCounter", path: "Tests/Support/AllocationCounter"),
+    .executableTarget(
+      name: "cost-probe",
+      dependencies: ["KVDriver", "KVRocks", "KVClientCore", "AllocationCounter"],
+      path: "Tests/Support/CostProbe", swiftSettings: settings),
     // Compares encoded bytes with the files in Tests/Golden, and transcripts with recorded ones.
     .target(name: "GoldenBytes", path: "Tests/Support/GoldenBytes", swiftSettings: settings),
     // An in-memory server for client tests.
