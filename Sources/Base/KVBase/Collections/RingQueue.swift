@@ -29,11 +29,11 @@ package struct RingQueue<Element> {
   @inlinable
   package subscript(position: Int) -> Element {
     get {
-      precondition(position >= 0 && position < count, "index \(position) is outside 0..<\(count)")
+      precondition(position >= 0 && position < count, "the index is outside the queue")
       return slots[(head + position) & (slots.count - 1)].unsafelyUnwrappedInRange
     }
     set {
-      precondition(position >= 0 && position < count, "index \(position) is outside 0..<\(count)")
+      precondition(position >= 0 && position < count, "the index is outside the queue")
       slots[(head + position) & (slots.count - 1)] = newValue
     }
   }

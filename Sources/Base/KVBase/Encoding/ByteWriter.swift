@@ -26,9 +26,21 @@ package struct ByteWriter: Sendable {
 
   @inlinable
   package mutating func append<T: FixedWidthInteger>(_ value: T) {
-    unsafe append(fixed: MemoryLayout<T>.size) { target in
-      unsafe withUnsafeBytes(of: value.bigEndian) { unsafe target.copyMemory(from: $0) }
+    switch MemoryLayout<T>.size {
+    case 1: bytes.append(UInt8(truncatingIfNeeded: value))
+    case 4: append(word: UInt32(truncatingIfNeeded: value))
+    case 8: append(word: UInt64(truncatingIfNeeded: value))
+    default: unsafe withUnsafeBytes(of: value.bigEndian) { unsafe append(raw: $0) }
     }
+  }
+
+  // These are not inlinable, because the optimizer produces slower code for them in large callers.
+  @usableFromInline mutating func append(word: UInt32) {
+    unsafe append(fixed: 4) { unsafe $0.storeBytes(of: word.bigEndian, as: UInt32.self) }
+  }
+
+  @usableFromInline mutating func append(word: UInt64) {
+    unsafe append(fixed: 8) { unsafe $0.storeBytes(of: word.bigEndian, as: UInt64.self) }
   }
 
   @inlinable package mutating func append(_ value: Bool) { bytes.append(value ? 1 : 0) }
@@ -41,7 +53,7 @@ package struct ByteWriter: Sendable {
 
   @inlinable package mutating func append(raw: [UInt8]) { bytes.append(contentsOf: raw) }
 
-  @inlinable
+  @usableFromInline
   package mutating func append(raw: UnsafeRawBufferPointer) {
     unsafe append(fixed: raw.count) { unsafe $0.copyMemory(from: raw) }
   }
@@ -69,7 +81,7 @@ package struct ByteWriter: Sendable {
   /// Appends a range of another writer's bytes.
   @inlinable
   package mutating func append(from other: ByteWriter, _ range: Range<Int>) {
-    bytes.append(contentsOf: other.bytes[range])
+    append(raw: Bytes(other.bytes)[range])
   }
 
   /// Appends a `u32` length, then the bytes.

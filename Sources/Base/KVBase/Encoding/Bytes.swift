@@ -36,19 +36,25 @@ package struct Bytes: Sendable {
   /// The byte at `offset` from the start of this slice.
   @inlinable
   package subscript(offset: Int) -> UInt8 {
-    precondition(offset >= 0 && offset < count, "byte offset \(offset) is outside 0..<\(count)")
+    if offset < 0 || offset >= count { Self.outOfBounds(offset, length: 1, count: count) }
     return storage[Int(start) + offset]
   }
 
   /// A subslice that shares the buffer. `range` is relative to the start of this slice.
   @inlinable
   package subscript(range: Range<Int>) -> Bytes {
-    precondition(
-      range.lowerBound >= 0 && range.upperBound <= count,
-      "byte range \(range) is outside 0..<\(count)")
+    if range.lowerBound < 0 || range.upperBound > count {
+      Self.outOfBounds(range.lowerBound, length: range.count, count: count)
+    }
     return Bytes(
       storage: storage, start: start + UInt32(range.lowerBound),
       end: start + UInt32(range.upperBound))
+  }
+
+  /// Building the message here keeps the callers small enough to be inlined.
+  @usableFromInline @inline(never)
+  static func outOfBounds(_ offset: Int, length: Int, count: Int) -> Never {
+    preconditionFailure("cannot access \(length) bytes at offset \(offset) of \(count) bytes")
   }
 
   /// A copy of the bytes as a separate array.
@@ -72,11 +78,10 @@ package struct Bytes: Sendable {
   }
 
   /// Returns the big-endian integer at `offset` from the start of this slice.
-  @inlinable
+  @inlinable @inline(__always)
   package func load<T: FixedWidthInteger & BitwiseCopyable>(_ type: T.Type, at offset: Int) -> T {
-    precondition(
-      offset >= 0 && offset + MemoryLayout<T>.size <= count,
-      "cannot read a value of type \(type) at offset \(offset): the slice has \(count) bytes")
+    let size = MemoryLayout<T>.size
+    if offset < 0 || offset + size > count { Self.outOfBounds(offset, length: size, count: count) }
     return unsafe storage.withUnsafeBytes {
       T(bigEndian: unsafe $0.loadUnaligned(fromByteOffset: Int(start) + offset, as: T.self))
     }
