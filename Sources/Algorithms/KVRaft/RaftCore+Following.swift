@@ -1,4 +1,4 @@
-internal import KVBase
+package import KVBase
 
 /// The follower's side: handles appends, heartbeats and snapshots from the current term's leader.
 extension RaftCore {
@@ -124,9 +124,7 @@ extension RaftCore {
     into outputs: inout RaftOutputs
   ) {
     guard follow(from, now: now, into: &outputs) else { return }
-    if let stamp = echoed(by: heartbeat, now: now) {
-      volatile.noteLeaderCommit(heartbeat.leaderCommit, asOf: stamp, now: now)
-    }
+    let response = respond(to: heartbeat, now: now)
     // A correct leader caps the commit index at the last entry that it knows this replica has. An
     // index beyond the end of the log can only come from a faulty peer and is ignored.
     if heartbeat.commit <= persistent.log.lastIndex {
@@ -135,10 +133,30 @@ extension RaftCore {
     // The response extends the leader's lease, so it is held until the term is durable. A replica
     // that restarted without any stored term would not withhold its vote during the lease.
     outputs.send(
-      .heartbeatResponse(
-        .init(
-          round: heartbeat.round, condition: volatile.condition, stamp: volatile.stamp(at: now))),
-      term: persistent.term, to: from, after: persistent.durability.outstandingHardState)
+      .heartbeatResponse(response), term: persistent.term, to: from,
+      after: persistent.durability.outstandingHardState)
+  }
+
+  /// Handles a heartbeat of the current term as `receive` would, if the only output is a response
+  /// that may be sent at once. Returns that response, or `nil` without any effect.
+  package mutating func respondAtOnce(
+    to heartbeat: RaftMessage.Heartbeat, from: ReplicaID, now: Instant
+  ) -> RaftMessage.HeartbeatResponse? {
+    guard roleState.knownLeader == from,
+      heartbeat.commit <= volatile.commitIndex, persistent.durability.outstandingHardState == nil
+    else { return nil }
+    election.recordLeaderContact(now: now)
+    return respond(to: heartbeat, now: now)
+  }
+
+  private mutating func respond(
+    to heartbeat: RaftMessage.Heartbeat, now: Instant
+  ) -> RaftMessage.HeartbeatResponse {
+    if let stamp = echoed(by: heartbeat, now: now) {
+      volatile.noteLeaderCommit(heartbeat.leaderCommit, asOf: stamp, now: now)
+    }
+    return .init(
+      round: heartbeat.round, condition: volatile.condition, stamp: volatile.stamp(at: now))
   }
 
   private func echoed(by heartbeat: RaftMessage.Heartbeat, now: Instant) -> FollowerStamp? {

@@ -36,7 +36,9 @@ extension RaftCore {
       becomeFollower(term: persistent.term, leader: nil, now: now, into: &outputs)
       return
     }
-    if leadership.beginHeartbeat(now: now, interval: settings.heartbeatInterval) {
+    if leadership.beginHeartbeat(now: now, interval: settings.heartbeatInterval)
+      || now >= rounds.broadcastAt
+    {
       startHeartbeatRound(now: now, into: &outputs)
     }
   }
@@ -61,7 +63,8 @@ extension RaftCore {
     if hasAdvanced { matchAdvanced(ofPeerAt: position, now: now, into: &outputs) }
   }
 
-  mutating func handleHeartbeatResponse(
+  /// Has the same effect as `receive` if the response is from the current term.
+  package mutating func handleHeartbeatResponse(
     _ response: RaftMessage.HeartbeatResponse, from: ReplicaID, now: Instant,
     into outputs: inout RaftOutputs
   ) {
@@ -153,7 +156,7 @@ extension RaftCore {
         persistent.configuration.afterJoint, wallMilliseconds: 0, now: now, into: &outputs)
     } else if !persistent.isVoter {
       // Tell the other replicas that the configuration is committed before they hold an election.
-      sendHeartbeats(toVotersOnly: false, into: &outputs)
+      sendHeartbeats(toAll: true, into: &outputs)
       stepDownToSuccessor(now: now, into: &outputs)
     }
   }

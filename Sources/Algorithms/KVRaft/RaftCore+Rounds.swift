@@ -13,6 +13,7 @@ extension RaftCore {
   /// follow in the same event loop iteration carry the round number.
   mutating func startFirstRound(now: Instant, into outputs: inout RaftOutputs) {
     rounds.start(at: now, serving: nil)
+    rounds.broadcast()
     confirmRounds(into: &outputs)
   }
 
@@ -20,26 +21,27 @@ extension RaftCore {
   /// reads keep waiting if too many rounds are unconfirmed or no entry of this term is committed.
   ///
   /// The round must start after the reads arrived. It uses heartbeats because heartbeat responses,
-  /// unlike append responses, do not wait for entries to be written.
+  /// unlike append responses, do not wait for entries to be written. They go only to the majority
+  /// that has lately responded first. If that takes too long, `tick` asks all voters.
   mutating func startReadRound(now: Instant, into outputs: inout RaftOutputs) {
     guard rounds.hasUnassignedTickets, rounds.hasRoom, let index = readIndexForNewRound else {
       return
     }
     rounds.start(at: now, serving: index)
-    sendHeartbeats(toVotersOnly: true, into: &outputs)
+    sendHeartbeats(toAll: false, into: &outputs)
     confirmRounds(into: &outputs)
   }
 
   /// Sends the periodic heartbeats. They also form a round, which keeps extending the lease.
   mutating func startHeartbeatRound(now: Instant, into outputs: inout RaftOutputs) {
     rounds.start(at: now, serving: readIndexForNewRound)
-    sendHeartbeats(toVotersOnly: false, into: &outputs)
+    rounds.broadcast()
+    sendHeartbeats(toAll: true, into: &outputs)
     confirmRounds(into: &outputs)
   }
 
-  mutating func sendHeartbeats(toVotersOnly: Bool, into outputs: inout RaftOutputs) {
-    replication.sendHeartbeats(
-      toVotersOnly: toVotersOnly, header, echoing: roundForEchoes, into: &outputs)
+  mutating func sendHeartbeats(toAll: Bool, into outputs: inout RaftOutputs) {
+    replication.sendHeartbeats(toAll: toAll, header, echoing: roundForEchoes, into: &outputs)
   }
 
   /// The latest confirmed heartbeat round. Follower timestamps that arrived before this round
@@ -54,7 +56,11 @@ extension RaftCore {
   }
 
   mutating func confirmRounds(into outputs: inout RaftOutputs) {
-    guard let startedAt = rounds.confirm(through: majorityRound, into: &outputs),
+    let (round, broadcast) = (majorityRound, rounds.lastBroadcast)
+    if rounds.confirmed < broadcast, round >= broadcast {
+      replication.notePromptPeers(round: broadcast)
+    }
+    guard let startedAt = rounds.confirm(through: round, into: &outputs),
       leadership.hasCommittedInOwnTerm(volatile.commitIndex)
     else { return }
     volatile.noteConfirmedRound(startedAt: startedAt)

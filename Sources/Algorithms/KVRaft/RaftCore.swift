@@ -37,7 +37,7 @@ package import KVBase
 /// lease length plus the clock drift bound after it last heard from a leader. A leader steps down
 /// if it hears from no majority for an election timeout (check-quorum, §6.2).
 ///
-/// **Reads.** `requestRead` returns a ticket, and the next `flush` sends the voters a heartbeat
+/// **Reads.** `requestRead` returns a ticket, and the next `flush` sends a majority a heartbeat
 /// round. Responses from a majority prove that no other leader had been elected when it was sent.
 /// `outputs.reads` then gives the applied index at which the tickets may be served. A confirmed
 /// round also extends the lease, because the voters withhold their votes for longer than it lasts.
@@ -116,7 +116,7 @@ package struct RaftCore: Sendable {
   /// The time at which `tick` next has work to do. It may also be called earlier or later.
   package var nextDeadline: Instant {
     switch roleState {
-    case .leader: leadership.nextDeadline
+    case .leader: min(leadership.nextDeadline, rounds.broadcastAt)
     case .follower(nil) where !persistent.isVoter: .distantFuture
     case .follower, .preCandidate, .candidate: election.deadline
     }

@@ -1,3 +1,5 @@
+internal import KVBase
+
 /// The limits of a Raft replica. Some are the defaults of `RaftSettings`.
 package enum RaftLimits {
   /// Maximum number of terms by which a message may be ahead of a replica's own term. Elections
@@ -20,6 +22,8 @@ package enum RaftLimits {
   package static var unappliedProposals: Int { 4096 }
   /// Maximum number of unconfirmed ReadIndex rounds. Further reads wait for a later round.
   package static var openReadRounds: Int { 1024 }
+  /// How long a ReadIndex round waits for the voters that it asked, before it asks all of them.
+  static var readRoundPatience: TimeAmount { .milliseconds(5) }
   /// Maximum bytes of applied entries that a group caches. Older entries are read from disk.
   package static var logTailBytes: Int { 1 << 20 }
   /// Maximum bytes of proposed but unapplied entries per group. More gets RESOURCE_EXHAUSTED.

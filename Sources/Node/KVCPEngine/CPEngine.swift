@@ -19,9 +19,7 @@ package struct CPEngine: Sendable {
   private var shared: CPSharedState
   private var random: SeededRandom
   private let raftSettings: RaftSettings
-  /// Table indexes of the replicas that need a `finishTurn` call.
-  private var dirty: [Int] = []
-  private var isDirty: [Bool] = []
+  private var dirty = DirtySlots()
   private var timers = GroupTimers()
   private var totals = CPStatistics()
 
@@ -59,20 +57,13 @@ package struct CPEngine: Sendable {
       random: random.fork(), now: now)
     let handle = table.nextHandle
     table.add(RaftGroup(recovered, raft: raft, handle: handle, isDurable: isDurable))
-    while isDirty.count <= Int(handle.slot) { isDirty.append(false) }
     timers.add(Int(handle.slot))
-    markDirty(Int(handle.slot))
-  }
-
-  private mutating func markDirty(_ slot: Int) {
-    guard !isDirty[slot] else { return }
-    isDirty[slot] = true
-    dirty.append(slot)
+    dirty.mark(Int(handle.slot))
   }
 
   /// Marks the replica at a table index as dirty, and returns that index.
   private mutating func touch(_ slot: Int?) -> Int? {
-    if let slot { markDirty(slot) }
+    if let slot { dirty.mark(slot) }
     return slot
   }
 
@@ -115,11 +106,25 @@ package struct CPEngine: Sendable {
     return table[slot].propose(body, now: now, &shared)
   }
 
-  /// Handles a message from another replica. An error is a protocol violation.
-  package mutating func message(
-    _ message: PeerMessage, now: Now, _ host: NodeStatus, _ incoming: inout ReceiveBudget,
-    _ outputs: inout NodeOutputs
+  /// Decodes and handles a message from another replica. An error is a protocol violation.
+  package mutating func receive(
+    from reader: inout ByteReader, between envelope: PeerEnvelope, now: Now, _ host: NodeStatus,
+    _ incoming: inout ReceiveBudget, _ outputs: inout NodeOutputs
   ) throws(WireError) {
+    let heartbeat = try HeartbeatMessage(from: &reader, between: envelope)
+    if let heartbeat, let slot = table.slot(of: heartbeat.group) {
+      switch table[slot].heartbeat(heartbeat, now: now, host, &shared, &outputs) {
+      case .done(let nextTick): return timers.rearm(slot, nextTick)
+      case .needsTurn: return dirty.mark(slot)
+      case .notHandled: break
+      }
+    }
+    let message: PeerMessage
+    if let heartbeat {
+      message = heartbeat.peerMessage
+    } else {
+      message = try PeerMessage(from: &reader, between: envelope)
+    }
     guard let slot = touch(table.slot(of: message.group)) else { return }
     try table[slot].message(message, now: now, host, &shared, &incoming, &outputs)
   }
@@ -151,7 +156,7 @@ package struct CPEngine: Sendable {
 
   /// Returns the client of an open read, if it reads saga records.
   package func sagaReader(_ number: UInt64) -> ConnectionID? {
-    shared.reads[number].flatMap { $0.keyspace == .sagas ? $0.caller.connection : nil }
+    shared.reads.client(of: number, reading: .sagas)
   }
 
   package mutating func readDone(
@@ -165,7 +170,7 @@ package struct CPEngine: Sendable {
       let failure = Refusals.removed(read.receipt.group, host.node)
       return read.fail(failure, &shared.readBudget, &outputs)
     }
-    if read.repeatable != nil { markDirty(slot) }
+    if read.repeatable != nil { dirty.mark(slot) }
     table[slot].readDone(read, found, now: now, host, &shared, &outputs)
   }
 
@@ -244,19 +249,11 @@ package struct CPEngine: Sendable {
 
   // MARK: Maintenance
 
-  /// A maintenance task for every replica. `ShardInput` describes each.
-  package enum Duty: Sendable {
-    /// The node refuses connections.
-    case nodeUnreachable(NodeID)
-    case stepDown, transferLeadership, checkProgress, shedLeadership
-  }
-
   package mutating func perform(
-    _ duty: Duty, now: Now, _ host: NodeStatus, _ outputs: inout NodeOutputs
+    _ duty: ReplicaDuty, now: Now, _ host: NodeStatus, _ outputs: inout NodeOutputs
   ) {
-    for slot in table.live {
-      markDirty(slot)
-      table[slot].perform(duty, now: now, host, &shared, &outputs)
+    for slot in table.live where table[slot].perform(duty, now: now, host, &shared, &outputs) {
+      dirty.mark(slot)
     }
   }
 
@@ -267,7 +264,7 @@ package struct CPEngine: Sendable {
   private mutating func setPreferredLeader(_ slot: Int, _ map: ClusterMap, _ host: NodeStatus) {
     let node = map.nextLeader(
       of: table[slot].group, after: host.node, avoiding: host.peers.suspected)
-    table[slot].setPreferredLeader(node)
+    table[slot].duties.setPreferredLeader(node)
   }
 
   /// Transfers the leadership of at most `limit` groups to their preferred nodes.
@@ -277,7 +274,7 @@ package struct CPEngine: Sendable {
     var started = 0
     for slot in table.live where started < limit {
       guard table[slot].balance(now: now, host, &shared, &outputs) else { continue }
-      markDirty(slot)
+      dirty.mark(slot)
       started += 1
     }
   }
@@ -287,7 +284,7 @@ package struct CPEngine: Sendable {
 
   package mutating func dropRecords(of dropped: KeyspaceIDSet, now: Now) {
     for slot in table.live where table[slot].group != .meta {
-      if table[slot].dropRecords(dropped, now: now) { markDirty(slot) }
+      if table[slot].dropRecords(dropped, now: now) { dirty.mark(slot) }
     }
   }
 
@@ -309,8 +306,9 @@ package struct CPEngine: Sendable {
   package mutating func tick(
     now: Now, _ host: NodeStatus, _ outbox: inout [SagaOutboxEntry], _ outputs: inout NodeOutputs
   ) {
-    for slot in table.live where table[slot].mayApply() { markDirty(slot) }
-    while let slot = touch(timers.popDue(now.instant)) {
+    var next = 0
+    while let slot = touch(timers.popDue(now.instant, from: next)) {
+      next = slot + 1
       table[slot].tick(now: now, host, &shared, &outbox, &outputs)
     }
   }
@@ -321,13 +319,12 @@ package struct CPEngine: Sendable {
     now: Now, _ host: NodeStatus, _ log: inout LogBatch, _ outputs: inout NodeOutputs
   ) {
     // Finishing one replica marks no other replica dirty, so one pass is enough.
-    for slot in dirty {
-      isDirty[slot] = false
+    for slot in dirty.slots {
       // The replica may have been removed during this iteration.
       guard table.isLive(slot) else { continue }
       timers.rearm(slot, table[slot].finishTurn(now: now, host, &shared, &log, &outputs))
     }
-    dirty.removeAll(keepingCapacity: true)
+    dirty.removeAll()
   }
 
   /// Renews the apply budget for the next event loop iteration.

@@ -1,9 +1,11 @@
 internal import KVBase
 
-/// One timer for each cp replica, which schedules the replica's next tick. Rearming only
-/// ever moves a timer earlier, because a timer that fires too early costs little.
+/// One timer for each cp replica, which schedules the replica's next tick. Rearming only ever moves
+/// a timer earlier, because a timer that fires too early costs little.
+///
+/// Each node tick scans all timers. That is cheaper than keeping them sorted, because most of them
+/// are rearmed for every heartbeat.
 struct GroupTimers: Sendable {
-  private var due = DeadlineHeap()
   /// The time at which each replica's timer fires, by index in the replica table.
   private var armed: [Instant] = []
 
@@ -12,21 +14,15 @@ struct GroupTimers: Sendable {
   }
 
   mutating func rearm(_ slot: Int, _ time: Instant) {
-    guard time < armed[slot] else { return }
-    armed[slot] = time
-    due.set(Int32(slot), due: time)
+    if time < armed[slot] { armed[slot] = time }
   }
 
-  mutating func remove(_ slot: Int) {
-    due.remove(Int32(slot))
-    armed[slot] = .distantFuture
-  }
+  mutating func remove(_ slot: Int) { armed[slot] = .distantFuture }
 
-  /// Disarms the next expired timer and returns its replica's table index; `nil` if none has
-  /// expired.
-  mutating func popDue(_ now: Instant) -> Int? {
-    guard let slot = due.popDue(now) else { return nil }
-    armed[Int(slot)] = .distantFuture
-    return Int(slot)
+  /// Disarms the first expired timer at or after the table index `start`, and returns its index.
+  mutating func popDue(_ now: Instant, from start: Int) -> Int? {
+    guard let slot = (start..<armed.count).first(where: { armed[$0] <= now }) else { return nil }
+    remove(slot)
+    return slot
   }
 }

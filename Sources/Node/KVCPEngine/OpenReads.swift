@@ -44,7 +44,7 @@ struct OpenReads: Sendable {
   var isEmpty: Bool { free.count == slots.count }
   var isFull: Bool { slots.count - free.count >= NodeLimits.openReads }
 
-  mutating func begin(_ read: Read) -> UInt64 {
+  mutating func begin(_ read: consuming Read) -> UInt64 {
     if free.isEmpty {
       free.append(UInt32(slots.count))
       slots.append(Slot())
@@ -54,15 +54,19 @@ struct OpenReads: Sendable {
     return UInt64(slots[Int(at)].uses) << 32 | UInt64(at)
   }
 
-  subscript(number: UInt64) -> Read? {
+  /// Returns the client of an open read, if it reads the given keyspace.
+  func client(of number: UInt64, reading keyspace: KeyspaceID) -> ConnectionID? {
+    guard let at = position(of: number), slots[at].read?.keyspace == keyspace else { return nil }
+    return slots[at].read?.caller.connection
+  }
+
+  private func position(of number: UInt64) -> Int? {
     let at = Int(number & 0xFFFF_FFFF)
-    return at < slots.count && slots[at].uses == UInt32(number >> 32) ? slots[at].read : nil
+    return at < slots.count && slots[at].uses == UInt32(number >> 32) ? at : nil
   }
 
   mutating func finish(_ number: UInt64) -> Read? {
-    guard let read = self[number] else { return nil }
-    let at = Int(number & 0xFFFF_FFFF)
-    slots[at].read = nil
+    guard let at = position(of: number), let read = slots[at].read.take() else { return nil }
     slots[at].uses &+= 1
     free.append(UInt32(at))
     return read

@@ -39,7 +39,7 @@ package enum SnapshotMessage: Hashable, Sendable {
 }
 
 extension PeerMessage {
-  private enum Kind: UInt8 {
+  enum Kind: UInt8 {
     case voteRequest = 1
     case voteResponse = 2
     case append = 3
@@ -56,6 +56,7 @@ extension PeerMessage {
   package var envelope: PeerEnvelope { PeerEnvelope(service: .raft, from: from, to: to) }
 
   package func encode(into writer: inout ByteWriter) {
+    if let heartbeat = HeartbeatMessage(self) { return heartbeat.encode(into: &writer) }
     writer.append(kind.rawValue)
     writer.append(group.rawValue)
     writer.append(term.rawValue)
@@ -97,7 +98,7 @@ extension PeerMessage {
       writer.append(append.commit.rawValue)
       writer.append(append.round)
       writer.append(UInt32(append.entries.count))
-      for entry in append.entries { entry.encode(into: &writer) }
+      for position in append.entries.indices { append.entries[position].encode(into: &writer) }
     case .appendResponse(let response):
       writer.append(response.round)
       writer.append(response.condition.rawValue)
@@ -111,15 +112,7 @@ extension PeerMessage {
         writer.append(hint.rawValue)
         writer.append(hintTerm.rawValue)
       }
-    case .heartbeat(let heartbeat):
-      writer.append(heartbeat.commit.rawValue)
-      writer.append(heartbeat.round)
-      writer.append(heartbeat.leaderCommit.rawValue)
-      writer.append(heartbeat.echo?.rawValue ?? 0)
-    case .heartbeatResponse(let response):
-      writer.append(response.round)
-      writer.append(response.condition.rawValue)
-      writer.append(response.stamp?.rawValue ?? 0)
+    case .heartbeat, .heartbeatResponse: preconditionFailure("HeartbeatMessage encodes heartbeats")
     case .timeoutNow: break
     }
   }
@@ -148,6 +141,10 @@ extension PeerMessage {
   package init(
     from reader: inout ByteReader, between envelope: PeerEnvelope
   ) throws(WireError) {
+    if let heartbeat = try HeartbeatMessage(from: &reader, between: envelope) {
+      self = heartbeat.peerMessage
+      return
+    }
     let raw = try reader.read(UInt8.self)
     guard let kind = Kind(rawValue: raw) else {
       throw .unknownValue(what: "peer message", value: UInt64(raw))
@@ -172,32 +169,11 @@ extension PeerMessage {
       body = .raft(.voteResponse(.init(isPreVote: isPreVote, granted: try reader.readBool())))
     case .append: body = .raft(.append(try Self.append(from: &reader)))
     case .appendResponse: body = .raft(.appendResponse(try Self.appendResponse(from: &reader)))
-    case .heartbeat:
-      let commit = LogIndex(try reader.read(UInt64.self))
-      let round = try reader.read(UInt64.self)
-      let leaderCommit = LogIndex(try reader.read(UInt64.self))
-      body = .raft(
-        .heartbeat(
-          .init(
-            commit: commit, round: round, leaderCommit: leaderCommit,
-            echo: try Self.stamp(from: &reader))))
-    case .heartbeatResponse:
-      let round = try reader.read(UInt64.self)
-      let condition = try Self.condition(from: &reader)
-      body = .raft(
-        .heartbeatResponse(
-          .init(round: round, condition: condition, stamp: try Self.stamp(from: &reader))))
+    case .heartbeat, .heartbeatResponse: preconditionFailure("HeartbeatMessage decodes heartbeats")
     case .timeoutNow: body = .raft(.timeoutNow)
     case .snapshotOffer, .snapshotRequest, .snapshotChunk, .snapshotDone:
       body = .snapshot(try Self.snapshot(kind, from: &reader))
     }
-  }
-
-  /// Decodes a follower's timestamp, which the leader echoes so that the follower can bound its
-  /// staleness. It is a u64 in which 0 means none.
-  private static func stamp(from reader: inout ByteReader) throws(WireError) -> FollowerStamp? {
-    let raw = try reader.read(UInt64.self)
-    return raw == 0 ? nil : FollowerStamp(rawValue: raw)
   }
 
   private static func append(
@@ -232,7 +208,7 @@ extension PeerMessage {
     from reader: inout ByteReader
   ) throws(WireError) -> RaftMessage.AppendResponse {
     let round = try reader.read(UInt64.self)
-    let condition = try condition(from: &reader)
+    let condition = try FollowerCondition(validating: try reader.read(UInt8.self))
     guard try reader.readBool() else {
       let previousIndex = LogIndex(try reader.read(UInt64.self))
       let hint = LogIndex(try reader.read(UInt64.self))
@@ -244,16 +220,6 @@ extension PeerMessage {
     return .init(
       outcome: .accepted(match: LogIndex(try reader.read(UInt64.self))), round: round,
       condition: condition)
-  }
-
-  private static func condition(
-    from reader: inout ByteReader
-  ) throws(WireError) -> FollowerCondition {
-    let condition = FollowerCondition(rawValue: try reader.read(UInt8.self))
-    guard FollowerCondition.all.isSuperset(of: condition) else {
-      throw .unknownValue(what: "follower condition", value: UInt64(condition.rawValue))
-    }
-    return condition
   }
 
   private static func snapshot(

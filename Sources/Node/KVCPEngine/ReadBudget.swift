@@ -13,11 +13,14 @@ struct ReadBudget: Sendable {
   private static let overhead = 256
   /// Bytes charged for each comparison and operation of a transaction, in addition to its keys.
   private static let operationOverhead = 128
+  private static let fewestToSweep = 256
 
   private let limits: MemoryLimits
   private var bytes = 0
-  /// Bytes held per connection. Never iterated, because dictionary order is not deterministic.
+  /// Bytes held per connection. Nothing may depend on the order. An entry of 0 is removed only
+  /// when the dictionary has grown to `sweepAt` entries, which saves most insertions.
   private var connections: [ConnectionID: Int] = [:]
+  private var sweepAt = ReadBudget.fewestToSweep
 
   init(_ limits: MemoryLimits = MemoryLimits()) { self.limits = limits }
 
@@ -46,23 +49,33 @@ struct ReadBudget: Sendable {
   /// connection's limit does not apply if the connection has no other pending read.
   mutating func reserve(_ cost: Int, for connection: ConnectionID) -> Bool {
     guard bytes + cost <= limits.heldReadBytes else { return false }
-    let held = connections[connection, default: 0]
-    let fits = held == 0 || held + cost <= limits.connectionReadBytes
-    guard fits || PlantedFault.heldReadsUnbounded.isPlanted else { return false }
-    connections[connection] = held + cost
+    if connections.count >= sweepAt {
+      connections = connections.filter { $0.value > 0 }
+      sweepAt = max(Self.fewestToSweep, 2 * connections.count)
+    }
+    let limit = limits.connectionReadBytes
+    func charge(_ held: inout Int) -> Bool {
+      let fits = held == 0 || held + cost <= limit || PlantedFault.heldReadsUnbounded.isPlanted
+      if fits { held += cost }
+      return fits
+    }
+    guard charge(&connections[connection, default: 0]) else { return false }
     bytes += cost
     return true
   }
 
   mutating func release(_ cost: Int, of connection: ConnectionID) {
     bytes -= cost
-    let left = connections[connection, default: 0] - cost
+    func subtract(from held: inout Int) -> Int {
+      held -= cost
+      return held
+    }
+    let left = subtract(from: &connections[connection, default: 0])
     precondition(
       left >= 0 && bytes >= 0,
       "read budget underflow: released \(cost) bytes for connection \(connection), which had "
         + "reserved \(left + cost) bytes")
-    connections[connection] = left == 0 ? nil : left
   }
 
-  func isHeld(by connection: ConnectionID) -> Bool { connections[connection] != nil }
+  func isHeld(by connection: ConnectionID) -> Bool { connections[connection, default: 0] > 0 }
 }

@@ -35,7 +35,11 @@ final class CommitMarker<IO: NodeIO> {
     guard now >= nextSave else { return }
     nextSave = now + interval
     var current = empty
-    current.marks = machines.publishedIndexes().compactMap { mark(of: $0.group) }
+    let applied = machines.publishedIndexes()
+    // An applied index determines its term, so an idle node need not look up any mark.
+    let isUnchanged = saved?.marks.elementsEqual(applied) { ($0.group, $0.index) == $1 }
+    guard isUnchanged != true else { return }
+    current.marks = applied.compactMap { mark(of: $0.group) }
     guard current != saved else { return }
     // Only one save runs at a time.
     nextSave = .distantFuture

@@ -60,6 +60,10 @@ package struct LogBatch: Sendable {
     guard !isEmpty else { return nil }
     var taken = LogBatch()
     swap(&taken, &self)
+    // The next batch is likely to be as long, within the size that is worth keeping.
+    records.reserveCapacity(min(taken.records.count, 64))
+    completions.reserveCapacity(min(taken.completions.count, 64))
+    recordsBefore.reserveCapacity(min(taken.completions.count, 64))
     guard taken.bytes > maxBytes, taken.records.count > 1 else { return taken }
     var size = LogRecordCodec.encodedSize(taken.records[0])
     var count = 1

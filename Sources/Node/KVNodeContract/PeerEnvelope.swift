@@ -38,6 +38,19 @@ package struct PeerEnvelope: Hashable, Sendable {
     self.to = to
   }
 
+  /// Reads the envelope of a frame's next message. `last` is that of the previous message, or `nil`
+  /// at the start of a frame.
+  package init(from reader: inout ByteReader, after last: PeerEnvelope?) throws(WireError) {
+    if try reader.read(UInt8.self) == Self.marker {
+      self = try PeerEnvelope(from: &reader)
+    } else {
+      // The byte was the message's kind and not an envelope marker, so put it back.
+      reader.offset -= 1
+      guard let last else { throw .invalid("peer message: missing envelope") }
+      self = last
+    }
+  }
+
   package init(from reader: inout ByteReader) throws(WireError) {
     let raw = try reader.read(UInt8.self)
     guard let service = PeerService(rawValue: raw) else {

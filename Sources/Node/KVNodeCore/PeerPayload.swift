@@ -45,13 +45,12 @@ package enum PeerPayload: PeerEncodable, Hashable, Sendable {
   package init(
     from reader: inout ByteReader, after envelope: inout PeerEnvelope?
   ) throws(WireError) {
-    if try reader.read(UInt8.self) == PeerEnvelope.marker {
-      envelope = try PeerEnvelope(from: &reader)
-    } else {
-      // The byte was the message's kind and not an envelope marker, so put it back.
-      reader.offset -= 1
-    }
-    guard let envelope else { throw .invalid("peer message: missing envelope") }
+    let next = try PeerEnvelope(from: &reader, after: envelope)
+    envelope = next
+    try self.init(from: &reader, between: next)
+  }
+
+  init(from reader: inout ByteReader, between envelope: PeerEnvelope) throws(WireError) {
     switch envelope.service {
     case .raft: self = .group(try PeerMessage(from: &reader, between: envelope))
     case .ap: self = .partition(try APMessage(from: &reader, between: envelope))

@@ -255,6 +255,11 @@ import Testing
     let start = solo.core.nextDeadline
     let out = solo.tick(at: start)
     #expect(out.heartbeats.map(\.to) == [r(2), r(3), r(4)])
-    #expect(solo.core.nextDeadline == start + .milliseconds(30))
+    // Later heartbeats are due at multiples of the interval, even after a late tick.
+    let second = solo.core.nextDeadline
+    #expect(second > start && second <= start + .milliseconds(30))
+    #expect(second.nanoseconds.isMultiple(of: 30_000_000))
+    #expect(solo.tick(at: second + .milliseconds(7)).heartbeats.count == 3)
+    #expect(solo.core.nextDeadline == second + .milliseconds(30))
   }
 }

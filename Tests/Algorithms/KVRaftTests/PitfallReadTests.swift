@@ -187,7 +187,7 @@ import Testing
     #expect(solo.core.leaseRead(now: solo.now) == nil)
     // For the rest of the term, also when the transfer was given up.
     for _ in 0..<20 {
-      let beat = solo.tick(at: solo.core.nextDeadline).heartbeats[0].heartbeat.round
+      let beat = solo.tick(at: solo.now + .milliseconds(30)).heartbeats[0].heartbeat.round
       for peer: UInt32 in [2, 3] {
         solo.receive(.heartbeatResponse(.init(round: beat)), term: 1, from: peer)
       }

@@ -161,6 +161,8 @@ import Testing
       let gone = cluster.hosts[leader].id.node
       cluster.crash(leader)
       let start = cluster.now
+      // A connection is refused only after the heartbeats that were in flight have arrived.
+      cluster.run(milliseconds: 1)
       for host in cluster.hosts.indices where host != leader {
         cluster.input(host) { core, _ in core.nodeUnreachable(gone, now: cluster.now) }
       }

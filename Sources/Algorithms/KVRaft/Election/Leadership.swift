@@ -43,10 +43,12 @@ struct Leadership: Sendable {
   /// The time at which `tick` next has work to do.
   var nextDeadline: Instant { min(heartbeatAt, transfer?.deadline ?? .distantFuture) }
 
-  /// Returns true if a heartbeat is due, and in that case schedules the next one `interval` later.
+  /// Returns true if a heartbeat is due, and in that case schedules the next one for the next
+  /// multiple of `interval`. All leaders on a node thus send their heartbeats at the same time.
   mutating func beginHeartbeat(now: Instant, interval: TimeAmount) -> Bool {
     guard now >= heartbeatAt else { return false }
-    heartbeatAt = now + interval
+    let period = interval.nanoseconds
+    heartbeatAt = Instant(nanoseconds: (now.nanoseconds / period + 1) * period)
     return true
   }
 

@@ -21,6 +21,18 @@ extension RaftCore {
     volatile.readyToApply(stable: persistent.stableIndex) != nil
   }
 
+  /// Whether `flush` may have anything to do.
+  package var needsFlush: Bool {
+    if persistent.durability.isDirty { return true }
+    guard roleState.isLeader else { return false }
+    return rounds.hasUnassignedTickets || replication.hasEntriesToSend(lastIndex: lastIndex)
+  }
+
+  /// The size of a majority of the voters, as reported in receipts.
+  package var majority: UInt8 {
+    UInt8(clamping: Quorum.size(of: persistent.configuration.voters.count))
+  }
+
   /// Whether this replica was removed from the group: the current configuration is committed and
   /// has voters, but does not include this replica.
   package var isRemoved: Bool {

@@ -29,6 +29,8 @@ struct ReadRounds: Sendable {
   private(set) var current: UInt64 = 0
   /// The latest round that a majority has confirmed.
   private(set) var confirmed: UInt64 = 0
+  /// The latest round that was sent to all voters.
+  private(set) var lastBroadcast: UInt64 = 0
   private var open = RingQueue<Round>(limit: RaftLimits.openReadRounds)
   private(set) var lastTicket = ReadTicket(0)
   /// The last read that has been assigned to a heartbeat round or has already finished.
@@ -49,6 +51,16 @@ struct ReadRounds: Sendable {
 
   var hasUnassignedTickets: Bool { assigned < lastTicket }
   var hasRoom: Bool { !open.isFull }
+
+  /// The time at which the voters that were asked to confirm a round have taken too long, and all
+  /// voters must be asked.
+  var broadcastAt: Instant {
+    guard current > lastBroadcast, let oldest = open.first else { return .distantFuture }
+    return oldest.startedAt + RaftLimits.readRoundPatience
+  }
+
+  /// Records that the current round is sent to all voters.
+  mutating func broadcast() { lastBroadcast = current }
 
   /// Starts a heartbeat round, unless too many rounds are unconfirmed. If `index` is not `nil`, all
   /// reads that are waiting for a round are assigned to the new round, with `index` as their read

@@ -47,6 +47,9 @@ struct Progress: Sendable {
   private(set) var isStrained = false
   /// The latest heartbeat round of this term to which the peer responded.
   private(set) var confirmedRound: UInt64 = 0
+  /// Whether the peer was among the first majority to confirm the last round that went to all
+  /// voters. Rounds for reads go only to these peers.
+  var isPrompt = true
   /// Timestamps from the peer's heartbeat responses. The leader echoes them, so that the peer can
   /// serve reads with a staleness bound.
   var echo = StampEcho()

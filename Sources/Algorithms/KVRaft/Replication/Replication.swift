@@ -73,6 +73,8 @@ struct Replication: Sendable {
       peer.setVoter(
         incoming: configuration.voters.contains(replica),
         outgoing: configuration.outgoing.contains(replica), since: votersSince)
+      // The prompt voters of the old configuration need not be a majority of the new one.
+      peer.isPrompt = true
       arranged.append(peer)
     }
     peers = arranged
@@ -110,6 +112,11 @@ struct Replication: Sendable {
   @inline(__always)
   private func majority(own: UInt64, _ value: (borrowing Progress) -> UInt64) -> UInt64 {
     let count = peers.count
+    // The usual group has three voters, so the result is the median.
+    if count == 2, !isJoint, isIncomingVoter, peers[0].isIncomingVoter, peers[1].isIncomingVoter {
+      let (first, second) = (value(peers[0]), value(peers[1]))
+      return max(min(first, second), min(own, max(first, second)))
+    }
     let incoming = Quorum.reached(positions: count + 1) { position in
       if position == count { return isIncomingVoter ? own : nil }
       return peers[position].isIncomingVoter ? value(peers[position]) : nil
@@ -126,6 +133,13 @@ struct Replication: Sendable {
   func isInContact(peerAt position: Int, now: Instant) -> Bool {
     guard let contact = peers[position].lastContact else { return false }
     return now - contact < settings.electionTimeout
+  }
+
+  /// Marks the peers that have confirmed `round` as the prompt ones. They must be a majority.
+  mutating func notePromptPeers(round: UInt64) {
+    for position in peers.indices {
+      peers[position].isPrompt = peers[position].confirmedRound >= round
+    }
   }
 
   // MARK: Flow control
@@ -146,14 +160,14 @@ struct Replication: Sendable {
 
   // MARK: Sending
 
-  /// Sends heartbeats. A heartbeat echoes the receiver's latest confirmed timestamp, if there is
-  /// one, so that the receiver can bound its staleness. `confirmed` is the latest heartbeat round
-  /// that a majority has confirmed, or `nil` if no timestamps may be echoed.
+  /// Sends heartbeats to all peers or to the prompt voters. A heartbeat echoes the receiver's
+  /// latest confirmed timestamp, so that the receiver can bound its staleness. `confirmed` is the
+  /// latest round that a majority has confirmed, or `nil` if no timestamps may be echoed.
   mutating func sendHeartbeats(
-    toVotersOnly: Bool, _ header: Header, echoing confirmed: UInt64?,
-    into outputs: inout RaftOutputs
+    toAll: Bool, _ header: Header, echoing confirmed: UInt64?, into outputs: inout RaftOutputs
   ) {
-    for position in peers.indices where peers[position].isVoter || !toVotersOnly {
+    for position in peers.indices
+    where toAll || peers[position].isVoter && peers[position].isPrompt {
       if let confirmed { peers[position].echo.confirm(through: confirmed) }
       // Cap the commit index at the match index, because the peer's later entries may conflict.
       let heartbeat = RaftMessage.Heartbeat(
@@ -161,6 +175,13 @@ struct Replication: Sendable {
         leaderCommit: header.commit,
         echo: confirmed == nil ? nil : peers[position].echo.confirmed)
       outputs.send(.heartbeat(heartbeat), term: header.term, to: peers[position].replica)
+    }
+  }
+
+  /// Returns whether `sendEntries` has anything to do.
+  func hasEntriesToSend(lastIndex: LogIndex) -> Bool {
+    peers.indices.contains {
+      peers[$0].maySend(upTo: lastIndex, windowBytes: settings.inflightBytes)
     }
   }
 

@@ -38,7 +38,7 @@ struct FollowerSpace: Sendable {
   /// When the replica learned of a drop that it has not applied yet.
   private var dropSeenAt: Instant?
   /// Whether any other property may differ from its initial value.
-  private var needsReset = false
+  private(set) var needsReset = false
 
   var isPaused: Bool { pausedUntil != nil }
 

@@ -269,8 +269,3 @@ struct GroupReads: Sendable {
     for read in waiting.removeAll() { fail(read, failure, &shared, &outputs) }
   }
 }
-
-extension RaftCore {
-  /// The size of a majority of the voters, as reported in receipts.
-  var majority: UInt8 { UInt8(clamping: configuration.voters.count / 2 + 1) }
-}

@@ -23,10 +23,13 @@ struct HeldMessages: Sendable {
     _ send: RaftOutputs.Send, from own: ReplicaIdentity, _ host: NodeStatus,
     _ outputs: inout NodeOutputs
   ) {
-    if isReleased(send) {
-      host.send(.raft(send.message.body), term: send.message.term, from: own, to: send.to, &outputs)
-    } else {
+    let (term, to) = (send.message.term, send.to)
+    if !isReleased(send) {
       queue.append(send)
+    } else if case .heartbeat(let heartbeat) = send.message.body {
+      host.send(.request(heartbeat), term: term, from: own, to: to, &outputs)
+    } else {
+      host.send(.raft(send.message.body), term: term, from: own, to: to, &outputs)
     }
   }
 

@@ -52,7 +52,7 @@ struct LeaderDuties: Sendable {
 
   /// Performs a maintenance task. Returns false if the task gave no input to the Raft core.
   mutating func perform(
-    _ duty: CPEngine.Duty, _ raft: inout RaftCore, applied: LogIndex, now: Instant,
+    _ duty: ReplicaDuty, _ raft: inout RaftCore, applied: LogIndex, now: Instant,
     _ raftOutputs: inout RaftOutputs, _ host: NodeStatus
   ) -> Bool {
     switch duty {

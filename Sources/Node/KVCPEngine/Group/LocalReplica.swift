@@ -59,4 +59,14 @@ extension NodeStatus {
     outputs.peerFrames.append(
       PeerMessage(group: own.group, from: own.id, to: to, term: term, body: body), on: connection)
   }
+
+  func send(
+    _ body: HeartbeatMessage.Body, term: Term, from own: ReplicaIdentity, to: ReplicaID,
+    _ outputs: inout NodeOutputs
+  ) {
+    guard let connection = peers.connection(to: to.node) else { return }
+    outputs.peerFrames.append(
+      HeartbeatMessage(group: own.group, from: own.id, to: to, term: term, body: body),
+      on: connection)
+  }
 }

@@ -102,12 +102,13 @@ struct ProgressMonitor: Sendable {
     let stores = !stable.isLagging(at: raft.stableIndex, behind: raft.commitIndex, now: now)
     let applies = !applied.isStalled(
       at: index, isWaitedFor: index < min(raft.commitIndex, raft.stableIndex), now: now)
+    if commits, stores, applies { return false }
     guard raft.role == .leader, raft.configuration.voters.count > 1 else { return false }
     if !commits { commit.timedOut(now: now) }
     guard hasHealthySuccessor else { return !commits }
     if !stores { stable.timedOut(now: now) }
     if !applies { applied.timedOut(now: now) }
-    return !commits || !stores || !applies
+    return true
   }
 
   /// Returns whether a snapshot is being sent to a responsive voter. That voter may be needed for a

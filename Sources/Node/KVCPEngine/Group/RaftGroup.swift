@@ -27,7 +27,7 @@ struct RaftGroup: Sendable {
   private var proposals = ProposalQueue()
   var reads: GroupReads
   private var transfers: SnapshotTransfers
-  private(set) var duties: LeaderDuties
+  var duties: LeaderDuties
   private var backlog = FollowerBacklog()
 
   /// Pass `isDurable: false` for a new replica whose creation is not yet durable in the log. The
@@ -62,13 +62,13 @@ struct RaftGroup: Sendable {
   /// for speed: a non-mutating call would copy the replica out of its table.
   mutating func status(now: Instant) -> MetaStatus {
     let asOf = applying.currentAsOf(raft, now: now)
-    return MetaStatus(leads: isEstablishedLeader, isIdle: !hasOpenProposals, currentAsOf: asOf)
+    return MetaStatus(
+      leads: raft.hasCommittedInOwnTerm, isIdle: proposals.isEmpty, currentAsOf: asOf)
   }
 
-  /// Whether this replica is the leader and has committed everything that earlier leaders did.
-  private var isEstablishedLeader: Bool { isLeader && raft.hasCommittedInOwnTerm }
-
-  var nextDeadline: Instant {
+  /// A follower applies committed entries on the next tick. This is `mutating` only for speed.
+  private mutating func nextDeadline() -> Instant {
+    guard raft.commitIndex <= applying.index else { return .zero }
     let others = min(reads.nextDeadline, transfers.nextDeadline, duties.nextDeadline)
     return min(raft.nextDeadline, proposals.nextDeadline, others)
   }
@@ -158,6 +158,17 @@ struct RaftGroup: Sendable {
     execute(now: now, host, &shared, &outputs)
   }
 
+  mutating func heartbeat(
+    _ message: HeartbeatMessage, now: Now, _ host: NodeStatus, _ shared: inout CPSharedState,
+    _ outputs: inout NodeOutputs
+  ) -> HeartbeatShortcut.Outcome {
+    guard !transfers.isResetting, !held.holdsAll else { return .notHandled }
+    let outcome = HeartbeatShortcut.handle(
+      message, identity, &raft, &backlog, now: now.instant, &raftOutputs, host, &shared, &outputs)
+    if case .needsTurn = outcome { execute(now: now, host, &shared, &outputs) }
+    return outcome
+  }
+
   /// Handles the completion of a step of one of this replica's snapshot transfers.
   mutating func snapshotStep(
     _ id: TransferID, _ step: SnapshotStep, now: Now, _ host: NodeStatus,
@@ -231,42 +242,36 @@ struct RaftGroup: Sendable {
   ) {
     // Executing outputs can produce more, for example if a snapshot transfer cannot be started.
     while !raftOutputs.isEmpty {
-      var requested = RaftOutputs()
-      swap(&requested, &raftOutputs)
-      execute(requested, now: now, host, &shared, &outputs)
-      // Reuse the buffers to avoid allocations.
-      requested.removeAll()
-      if raftOutputs.isEmpty { swap(&requested, &raftOutputs) }
-    }
-  }
-
-  private mutating func execute(
-    _ requested: borrowing RaftOutputs, now: Now, _ host: NodeStatus, _ shared: inout CPSharedState,
-    _ outputs: inout NodeOutputs
-  ) {
-    for send in requested.sends { held.send(send, from: identity, host, &outputs) }
-    for read in requested.reads {
-      reads.advance(
-        read, own, raft, applied: applying.index, now: now.instant, host, &shared, &outputs)
-    }
-    for read in requested.readLogs {
-      _ = shared.logReads.begin(
-        .replicate, own, from: read.from, through: read.through, maxBytes: read.maxBytes, &outputs)
-    }
-    for follower in requested.snapshotsNeeded {
-      transfers.begin(
-        to: follower, own, &raft, now: now.instant, &raftOutputs, host, &shared.snapshots, &outputs)
-    }
-    if requested.leadershipLost {
-      proposals.failAll(Refusals.leadershipLost(of: group, raft, host), into: &outputs)
-    }
-    if requested.roleChanged {
-      duties.roleChanged(isLeader: isLeader, leader: leader, now: now.instant)
-    }
-    own.reportEvents(of: requested, raft, &outputs)
-    let mayHaveLeft = requested.commitAdvanced || requested.configurationChanged
-    if mayHaveLeft, reads.waitsForIndex, raft.isRemoved {
-      reads.leftGroup(own, raft, host, &shared, &outputs)
+      for at in raftOutputs.sends.indices {
+        held.send(raftOutputs.sends[at], from: identity, host, &outputs)
+      }
+      for read in raftOutputs.reads {
+        reads.advance(
+          read, own, raft, applied: applying.index, now: now.instant, host, &shared, &outputs)
+      }
+      for read in raftOutputs.readLogs {
+        _ = shared.logReads.begin(
+          .replicate, own, from: read.from, through: read.through, maxBytes: read.maxBytes, &outputs
+        )
+      }
+      if raftOutputs.leadershipLost {
+        proposals.failAll(Refusals.leadershipLost(of: group, raft, host), into: &outputs)
+      }
+      if raftOutputs.roleChanged {
+        duties.roleChanged(isLeader: isLeader, leader: leader, now: now.instant)
+      }
+      own.reportEvents(of: raftOutputs, raft, &outputs)
+      let mayHaveLeft = raftOutputs.commitAdvanced || raftOutputs.configurationChanged
+      if mayHaveLeft, reads.waitsForIndex, raft.isRemoved {
+        reads.leftGroup(own, raft, host, &shared, &outputs)
+      }
+      let followers = raftOutputs.snapshotsNeeded
+      raftOutputs.removeAll()
+      for follower in followers {
+        transfers.begin(
+          to: follower, own, &raft, now: now.instant, &raftOutputs, host, &shared.snapshots,
+          &outputs)
+      }
     }
   }
 
@@ -292,6 +297,7 @@ struct RaftGroup: Sendable {
     now: Now, _ host: NodeStatus, _ shared: inout CPSharedState, _ outbox: inout [SagaOutboxEntry],
     _ outputs: inout NodeOutputs
   ) {
+    applying.ticked()
     if !transfers.isResetting, now.instant >= raft.nextDeadline,
       Candidacy.mayTick(raft, host, now: now.instant)
     {
@@ -308,12 +314,6 @@ struct RaftGroup: Sendable {
     execute(now: now, host, &shared, &outputs)
   }
 
-  /// Lets a follower apply again after a node tick. Returns true if there are entries to apply.
-  mutating func mayApply() -> Bool {
-    applying.ticked()
-    return raft.commitIndex > applying.index
-  }
-
   mutating func finishTurn(
     now: Now, _ host: NodeStatus, _ shared: inout CPSharedState, _ log: inout LogBatch,
     _ outputs: inout NodeOutputs
@@ -324,14 +324,14 @@ struct RaftGroup: Sendable {
     if now.instant >= duties.expiry.nextDeadline {
       duties.expiry.proposeBatch(&proposals, &raft, now: now, &raftOutputs, host)
     }
-    if !transfers.isResetting { flush(now: now, &log) }
+    if raft.needsFlush, !transfers.isResetting { flush(now: now, &log) }
     execute(now: now, host, &shared, &outputs)
     // A write to a state store that is under pressure would block the whole node.
-    if !host.isUnderPressure, !transfers.isResetting {
+    if raft.commitIndex > applying.index, !host.isUnderPressure, !transfers.isResetting {
       applying.applyNext(own, &raft, isUrgent: reads.isUrgent(now.instant), &shared, &outputs)
     }
     proposals.countUncommitted(raft.unappliedBytes, &shared)
-    return nextDeadline
+    return nextDeadline()
   }
 
   // MARK: Commands from the host
@@ -341,15 +341,14 @@ struct RaftGroup: Sendable {
     if raft.term == .zero { raft.campaignSoon(now: now) }
   }
 
-  mutating func setPreferredLeader(_ node: NodeID?) { duties.setPreferredLeader(node) }
-
+  /// Returns false if the duty changed nothing in the Raft core.
   mutating func perform(
-    _ duty: CPEngine.Duty, now: Now, _ host: NodeStatus, _ shared: inout CPSharedState,
+    _ duty: ReplicaDuty, now: Now, _ host: NodeStatus, _ shared: inout CPSharedState,
     _ outputs: inout NodeOutputs
-  ) {
-    if duties.perform(duty, &raft, applied: applying.index, now: now.instant, &raftOutputs, host) {
-      execute(now: now, host, &shared, &outputs)
-    }
+  ) -> Bool {
+    defer { execute(now: now, host, &shared, &outputs) }
+    return duties.perform(
+      duty, &raft, applied: applying.index, now: now.instant, &raftOutputs, host)
   }
 
   /// Transfers leadership to the preferred node, if due. Returns true if a transfer started.
@@ -366,7 +365,7 @@ struct RaftGroup: Sendable {
     _ move: ReplicaMove, verified: [ReplicaID], now: Now, _ host: NodeStatus,
     _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
   ) -> MoveStep {
-    guard isEstablishedLeader, !raft.isTransferring, !proposals.isHeld else { return .wait }
+    guard raft.hasCommittedInOwnTerm, !raft.isTransferring, !proposals.isHeld else { return .wait }
     let step = duties.moves.advance(move, verified: verified, &raft, now: now, &raftOutputs, host)
     if step == .proposed { execute(now: now, host, &shared, &outputs) }
     return step
@@ -374,7 +373,8 @@ struct RaftGroup: Sendable {
 
   /// Returns true if the deletion of a dropped keyspace's records was proposed.
   mutating func dropRecords(_ dropped: KeyspaceIDSet, now: Now) -> Bool {
-    isEstablishedLeader && duties.dropRecords(dropped, &proposals, &raft, now: now, &raftOutputs)
+    raft.hasCommittedInOwnTerm
+      && duties.dropRecords(dropped, &proposals, &raft, now: now, &raftOutputs)
   }
 
   mutating func compact(

@@ -32,8 +32,9 @@ struct PendingRead: Sendable {
 struct WaitingReads: Sendable {
   static let longestAttachment = TimeAmount.milliseconds(50)
 
-  private var ticketed = RingQueue<(ticket: ReadTicket, read: PendingRead)>(
-    limit: CPLimits.waitingReads)
+  private var ticketed = RingQueue<PendingRead>(limit: CPLimits.waitingReads)
+  /// The ticket of each read in `ticketed`. They are apart so that a check copies no read.
+  private var tickets = RingQueue<ReadTicket>(limit: CPLimits.waitingReads)
   private var indexed: [(index: LogIndex, read: PendingRead)] = []
   /// An upper bound on the number of queued reads whose keys still point into a connection's
   /// receive buffer. They are the newest reads in the queue.
@@ -45,7 +46,7 @@ struct WaitingReads: Sendable {
   private var earliestDeadline = Instant.distantFuture
 
   var waitsForIndex: Bool { !indexed.isEmpty }
-  var all: [PendingRead] { indexed.map(\.read) + (0..<ticketed.count).map { ticketed[$0].read } }
+  var all: [PendingRead] { indexed.map(\.read) + (0..<ticketed.count).map { ticketed[$0] } }
   var ticketCount: Int { ticketed.count }
   /// The earliest time at which `GroupReads.tick` may have work to do.
   var nextDeadline: Instant { min(earliestDeadline, detachAt) }
@@ -53,7 +54,8 @@ struct WaitingReads: Sendable {
   /// Queues a read until a majority has confirmed leadership for it. Returns false if the queue is
   /// full.
   mutating func wait(for ticket: ReadTicket, _ read: PendingRead, now: Instant) -> Bool {
-    guard ticketed.append((ticket, read)) else { return false }
+    guard tickets.append(ticket) else { return false }
+    ticketed.append(read)
     if attached == 0 { detachAt = now + Self.longestAttachment }
     attached += 1
     earliestDeadline = min(earliestDeadline, read.deadline)
@@ -75,7 +77,7 @@ struct WaitingReads: Sendable {
   mutating func detach(now: Instant) {
     guard now >= detachAt else { return }
     for position in max(0, ticketed.count - attached)..<ticketed.count {
-      ticketed[position].read.command = ticketed[position].read.command.detached()
+      ticketed[position].command = ticketed[position].command.detached()
     }
     attached = 0
     detachAt = .distantFuture
@@ -84,18 +86,18 @@ struct WaitingReads: Sendable {
   /// Removes and returns the oldest read, if leadership has been confirmed for it. Leadership is
   /// confirmed for all reads up to and including `ticket`.
   mutating func popConfirmed(through ticket: ReadTicket) -> PendingRead? {
-    guard let first = ticketed.first, first.ticket <= ticket else { return nil }
+    guard let first = tickets.first, first <= ticket else { return nil }
     return popTicketed()
   }
 
   /// Removes and returns the oldest read that is waiting for leadership to be confirmed.
   mutating func popTicketed() -> PendingRead? {
-    guard let first = ticketed.popFirst() else { return nil }
-    if ticketed.isEmpty {
+    guard tickets.popFirst() != nil else { return nil }
+    if tickets.isEmpty {
       attached = 0
       detachAt = .distantFuture
     }
-    return first.read
+    return ticketed.popFirst()
   }
 
   /// Removes and returns any read that waits for an index, whether or not the index is applied.
@@ -121,8 +123,13 @@ struct WaitingReads: Sendable {
   private mutating func takeTicketed(_ matches: (PendingRead) -> Bool) -> [PendingRead] {
     var removed: [PendingRead] = []
     for _ in 0..<ticketed.count {
-      guard let first = ticketed.popFirst() else { break }
-      if matches(first.read) { removed.append(first.read) } else { ticketed.append(first) }
+      guard let ticket = tickets.popFirst(), let read = ticketed.popFirst() else { break }
+      if matches(read) {
+        removed.append(read)
+      } else {
+        tickets.append(ticket)
+        ticketed.append(read)
+      }
     }
     attached = min(attached, ticketed.count)
     return removed
@@ -147,7 +154,7 @@ struct WaitingReads: Sendable {
     indexed.removeAll { $0.read.deadline <= now }
     earliestDeadline = .distantFuture
     for position in 0..<ticketed.count {
-      earliestDeadline = min(earliestDeadline, ticketed[position].read.deadline)
+      earliestDeadline = min(earliestDeadline, ticketed[position].deadline)
     }
     for (_, read) in indexed { earliestDeadline = min(earliestDeadline, read.deadline) }
     return (unconfirmed, behind)

@@ -77,7 +77,7 @@ struct SnapshotReceiver: Sendable {
   init(generation: Generation) { highestGeneration = generation }
 
   var isResetting: Bool { incoming?.phase == .resetting }
-  var isReceiving: Bool { incoming != nil }
+  var isReceiving: Bool { incoming?.phase != nil }
   func isReceiving(_ id: TransferID) -> Bool { incoming?.id == id }
 
   // MARK: Messages from the sender

@@ -18,15 +18,16 @@ struct MoveCoordinator: Sendable {
     _ map: ClusterMap, now: Instant, _ host: NodeStatus, _ cp: inout CPEngine,
     _ log: inout LogBatch, _ outputs: inout NodeOutputs
   ) {
-    for (at, set) in map.replicaSets.enumerated() {
+    for at in map.replicaSets.indices {
       let group = GroupID(UInt32(at))
       if let id = cp.replica(of: group) {
-        if group != .meta, !set.includes(id) { cp.removeReplica(group, host, &log, &outputs) }
-      } else if let id = set.move?.replica(on: host.node), id.ordinal > 0,
+        guard group != .meta, !map.replicaSets[at].includes(id) else { continue }
+        cp.removeReplica(group, host, &log, &outputs)
+      } else if let id = map.replicaSets[at].move?.replica(on: host.node), id.ordinal > 0,
         // Skip a replica that was lost with this node's previous disk; another move will follow.
         map.member(host.node)?.hasLost(id) == false
       {
-        let empty = ReplicaSet(epoch: set.epoch, voters: [], learners: [id])
+        let empty = ReplicaSet(epoch: map.replicaSets[at].epoch, voters: [], learners: [id])
         cp.createReplica(group, id, empty, map, now: now, host, &log, &outputs)
       }
     }
@@ -48,8 +49,9 @@ struct MoveCoordinator: Sendable {
         outputs.peerFrames.append(report, on: connection)
       }
     }
-    for group in cp.ledGroups {
-      guard let move = map.replicaSet(of: group)?.move, move.stage == .ready else { continue }
+    for at in map.replicaSets.indices where map.replicaSets[at].move?.stage == .ready {
+      let group = GroupID(UInt32(at))
+      guard let move = map.replicaSets[at].move, cp.leads(group) else { continue }
       let verifies = map.version >= .second && !PlantedFault.learnerNotVerified.isPlanted
       let verified = verifies ? verifier.verifiedReplicas(of: group, now: now.instant) : move.voters
       switch cp.advanceMove(move, of: group, verified: verified, now: now, host, &outputs) {

@@ -159,14 +159,19 @@ struct Shard: Sendable {
   ) throws(WireError) {
     status.peers.recordContact(peer, now: now.instant)
     var reader = ByteReader(payload)
-    var envelope: PeerEnvelope?
+    var last: PeerEnvelope?
     while !reader.isAtEnd {
-      let payload = try PeerPayload(from: &reader, after: &envelope)
-      guard envelope?.from.node == peer else {
+      let envelope = try PeerEnvelope(from: &reader, after: last)
+      last = envelope
+      guard envelope.from.node == peer else {
         throw .invalid("peer message: the sender ID does not match the connection's node")
       }
-      switch payload {
-      case .group(let message): try cp.message(message, now: now, status, &receiveBudget, &outputs)
+      guard envelope.service != .raft else {
+        try cp.receive(from: &reader, between: envelope, now: now, status, &receiveBudget, &outputs)
+        continue
+      }
+      switch try PeerPayload(from: &reader, between: envelope) {
+      case .group: preconditionFailure("the cp engine decodes its own messages")
       case .partition(let message): ap.message(message, now: now, status, &receiveBudget, &outputs)
       case .clock(let message): ap.message(message, now: now, status, &outputs)
       case .saga(let post):

@@ -1,0 +1,8 @@
+package import KVBase
+
+/// A maintenance task for every cp replica. `ShardInput` describes each.
+package enum ReplicaDuty: Sendable {
+  /// The node refuses connections.
+  case nodeUnreachable(NodeID)
+  case stepDown, transferLeadership, checkProgress, shedLeadership
+}
