@@ -15,6 +15,8 @@ enum Bench {
       ("kvbench --op put --seconds 10", "run puts: 64 clients, 8 connections"),
       ("kvbench --op get --clients 256 --conns 16", "load all keys, then read them"),
       ("kvbench --op mixed --distribution zipfian", "run half puts and half gets, with hot keys"),
+      ("kvbench --op mixed --writes 5 --distribution zipfian", "run YCSB workload B"),
+      ("kvbench --op scan --writes 5 --min-scan 1 --distribution zipfian", "run YCSB workload E"),
       ("kvbench --mode ap --level one", "run puts at level one in ap mode"),
       ("kvbench --op saga --steps 2 --clients 1", "run sagas that each increment two counters"),
     ],
@@ -32,6 +34,13 @@ enum Bench {
         "steps", value: "N", default: "2",
         "with --op saga or --op steps, the number of counters that each operation increments"),
       Flag("lock", "with --op saga, each step except the last locks its key"),
+      Flag(
+        "writes", value: "PERCENT",
+        "with --op mixed, the share of puts (default: 50); with --op scan, the share of calls that"
+          + " insert a new key (default: 0)"),
+      Flag(
+        "min-scan", value: "N",
+        "with --op scan, each scan reads a random number of records from N to 100 (default: 100)"),
       Flag("clients", value: "N", default: "64", "number of clients, each with one call in flight"),
       Flag(
         "rate", value: "N",
@@ -78,6 +87,8 @@ enum Bench {
       "The result is one JSON object on standard output, with the fields system, op, mode, level,"
         + " durability, clients, conns, value_size, keys, ops, failed, ops_per_s, p50_us, p90_us,"
         + " p99_us, p999_us and max_us. A read of a missing key counts as failed.",
+      "With --rate, ops and ops_per_s include the calls that finish after the measurement time. The"
+        + " field goodput_per_s counts only the calls that succeed within it.",
       "With --op transfer, the field transfers covers every saga, including those outside the"
         + " measurement time: completed_per_s, compensated, unfinished (stuck, or failed with an"
         + " error) and net (the amount moved from account-0 to account-1).",
@@ -175,6 +186,8 @@ enum Phase: Sendable {
 /// The latencies and failures measured by one thread, or merged from all threads.
 struct LoadResult: Sendable {
   var histogram = Histogram()
+  /// The calls in `histogram` that finished before the end of the measurement time.
+  var finishedInTime = 0
   var failed = 0
   var firstProblem: String?
   /// The first denial, which ends the run.
@@ -183,6 +196,7 @@ struct LoadResult: Sendable {
 
   mutating func merge(_ other: LoadResult) {
     histogram.merge(other.histogram)
+    finishedInTime += other.finishedInTime
     failed += other.failed
     firstProblem = firstProblem ?? other.firstProblem
     denial = denial ?? other.denial
@@ -190,7 +204,7 @@ struct LoadResult: Sendable {
   }
 
   func line(_ plan: Plan) -> String {
-    let rate = Double(histogram.count) / plan.seconds
+    func perSecond(_ calls: Double) -> JSON { .number((calls / plan.seconds * 10).rounded() / 10) }
     func microseconds(_ share: Double) -> JSON { .unsigned(histogram.quantile(share) / 1000) }
     let level = plan.options.consistency?.name ?? "linearizable"
     let fields: KeyValuePairs<String, JSON> = [
@@ -200,12 +214,15 @@ struct LoadResult: Sendable {
       "clients": .integer(Int64(plan.clients)), "conns": .integer(Int64(plan.conns)),
       "value_size": .integer(Int64(plan.valueSize)), "keys": .integer(Int64(plan.keys)),
       "ops": .unsigned(histogram.count), "failed": .integer(Int64(failed)),
-      "ops_per_s": .number((rate * 10).rounded() / 10), "p50_us": microseconds(0.5),
+      "ops_per_s": perSecond(Double(histogram.count)), "p50_us": microseconds(0.5),
       "p90_us": microseconds(0.9), "p99_us": microseconds(0.99), "p999_us": microseconds(0.999),
       "max_us": .unsigned(histogram.maximum / 1000),
     ]
     var members = fields.map { JSON.Member($0.key, $0.value) }
     if plan.op == .transfer { members.append(JSON.Member("transfers", transfers.json)) }
+    if plan.rate != nil {
+      members.append(JSON.Member("goodput_per_s", perSecond(Double(finishedInTime))))
+    }
     return JSON.object(members).line
   }
 }

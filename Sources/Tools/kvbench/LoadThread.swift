@@ -24,7 +24,6 @@ final class LoadThread: @unchecked Sendable {
   private var drivers: [ClientDriver] = []
   /// The time from which the latency of each client's current call is measured.
   private var startTimes: [Instant] = []
-  private var isPut: [Bool] = []
   private var random: SeededRandom
   private var phase = Phase.measure
   private var measureFrom = Instant.zero
@@ -98,7 +97,6 @@ final class LoadThread: @unchecked Sendable {
       }
     }
     startTimes = Array(repeating: .zero, count: clients)
-    isPut = Array(repeating: false, count: clients)
     running = clients
     for client in 0..<clients { next(client) }
   }
@@ -119,7 +117,11 @@ final class LoadThread: @unchecked Sendable {
     case .prepare: prepareKeyspace()
     case .load: loadNext(client)
     case .measure:
-      if pace == nil { measureNext(client, at: SystemClock.instant()) } else { idle.append(client) }
+      let now = SystemClock.instant()
+      guard let pace else { return measureNext(client, at: now) }
+      idle.append(client)
+      // Waiting for the timer would leave clients idle in an overload, and lower the throughput.
+      if pace.hasBacklog(now: now) { beginDueCalls() }
     }
   }
 
@@ -171,15 +173,14 @@ final class LoadThread: @unchecked Sendable {
     switch plan.op {
     case .put: call(client, .mutate(key: key, .put(value: value)))
     case .get: call(client, .get(key: key))
-    case .scan: call(client, .scan(ScanQuery(from: key, limit: 100)))
+    case .mixed:
+      call(
+        client, plan.mix.isWrite(&random) ? .mutate(key: key, .put(value: value)) : .get(key: key))
+    case .scan where plan.mix.isWrite(&random):
+      call(client, .mutate(key: Mix.newKey(among: plan.keys, &random), .put(value: value)))
+    case .scan: call(client, .scan(ScanQuery(from: key, limit: plan.mix.scanLength(&random))))
     // `SagaLoad` and `CoordinationLoad` run these operations.
     case .saga, .steps, .transfer, .txn, .watch, .lock: end()
-    case .mixed:
-      isPut[client] = random.next() & 1 == 0
-      call(
-        client,
-        isPut[client]
-          ? .mutate(key: key, .put(value: value)) : .get(key: key))
     }
   }
 
@@ -206,6 +207,7 @@ final class LoadThread: @unchecked Sendable {
       }
     } else if isMeasured {
       result.histogram.record((now - startTimes[client]).nanoseconds)
+      if now <= measureUntil { result.finishedInTime += 1 }
     }
     next(client)
   }

@@ -21,6 +21,9 @@ struct Pace {
   /// Whether all calls due before `time` have been started.
   func isPast(_ time: Instant) -> Bool { due >= time }
 
+  /// Whether a call is later than the timer can explain, because no client was free to start it.
+  func hasBacklog(now: Instant) -> Bool { due + Self.resolution < now }
+
   /// Takes the next call that is due and returns the time from which its latency is measured.
   /// Returns `nil` if no call is due.
   mutating func next(now: Instant) -> Instant? {

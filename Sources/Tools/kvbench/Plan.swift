@@ -21,6 +21,7 @@ struct Plan: Sendable {
   enum Distribution: Sendable { case uniform, zipfian }
 
   var op: Operation
+  var mix: Mix
   var clients: Int
   /// The target rate in calls per second. If `nil`, each client starts its next call as soon as the
   /// previous one finishes.
@@ -52,6 +53,7 @@ struct Plan: Sendable {
   init(_ settings: Settings) throws {
     let operations = Operation.allCases.map { (name: $0.name, value: $0) }
     op = try settings.choice("op", operations) ?? .put
+    mix = try Mix(settings, op: op)
     clients = try settings.integer("clients", in: 1...100_000) ?? 64
     rate = try settings.integer("rate", in: 1...10_000_000)
     if rate != nil, op.usesTasks { throw UsageError("--rate cannot be used with --op \(op.name)") }

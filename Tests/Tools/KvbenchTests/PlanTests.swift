@@ -24,6 +24,48 @@ import Testing
     }
   }
 
+  @Test(arguments: [
+    (["--op", "mixed"], 5000), (["--op", "mixed", "--writes", "5"], 500), (["--op", "scan"], 0),
+    (["--op", "scan", "--writes", "100"], 10_000),
+  ])
+  func theShareOfWritesFollowsTheFlag(_ arguments: [String], _ expected: Int) throws {
+    let mix = try plan(arguments).mix
+    var random = SeededRandom(seed: 1)
+    let writes = (0..<10_000).count { _ in mix.isWrite(&random) }
+    #expect(abs(writes - expected) <= min(expected, 10_000 - expected) / 8)
+  }
+
+  @Test func scansHaveEveryLengthFromTheMinimum() throws {
+    var random = SeededRandom(seed: 1)
+    for (flags, lengths) in [([], 100...100), (["--min-scan", "1"], 1...100)] {
+      let mix = try plan(["--op", "scan"] + flags).mix
+      #expect(Set((0..<5000).map { _ in mix.scanLength(&random) }) == Set(lengths))
+    }
+  }
+
+  @Test func insertsUseNewKeys() {
+    var random = SeededRandom(seed: 1)
+    let keys = Set((0..<1000).map { _ in Mix.newKey(among: 1, &random) })
+    #expect(keys.count == 1000 && !keys.contains(KeyTable.key(0)))
+  }
+
+  @Test(arguments: [
+    ["--writes", "5"], ["--op", "mixed", "--writes", "101"], ["--op", "mixed", "--min-scan", "1"],
+    ["--op", "scan", "--min-scan", "0"],
+  ])
+  func anInvalidMixIsRefused(_ arguments: [String]) {
+    #expect(throws: UsageError.self) { try plan(arguments) }
+  }
+
+  @Test func goodputOmitsTheCallsThatFinishedLate() throws {
+    var result = LoadResult()
+    for _ in 0..<30 { result.histogram.record(1000) }
+    result.finishedInTime = 21
+    let line = result.line(try plan(["--rate", "15", "--seconds", "2"]))
+    #expect(line.contains(#""ops_per_s":15"#) && line.contains(#""goodput_per_s":10.5"#))
+    #expect(try !result.line(plan([])).contains("goodput"))
+  }
+
   @Test func aLevelOfApKeyspacesIsRefusedWithTheFlagsThatHaveIt() throws {
     let error = #expect(throws: UsageError.self) {
       try plan(["-k", "carts", "--consistency", "one"])
