@@ -1,13 +1,13 @@
-// Command etcdload is the counterpart of kvbench for etcd. It runs clients that each have one call
-// in flight, and prints their throughput and latency as one JSON object with kvbench's field names.
-// deploy/bench builds it with the Debian packages golang-go and golang-etcd-server-dev.
+// Command etcdload is the counterpart of kvbench for etcd and Valkey. It runs clients that each
+// have one call in flight, and prints their throughput and latency as one JSON object with
+// kvbench's field names. deploy/bench builds it with the Debian packages golang-go and
+// golang-etcd-server-dev.
 package main
 
 import (
 	"context"
 	"encoding/json"
 	"flag"
-	"fmt"
 	"log"
 	"math/rand"
 	"os"
@@ -19,14 +19,20 @@ import (
 )
 
 var (
+	system    = flag.String("system", "etcd", "etcd, or valkey (a primary with two replicas)")
 	endpoints = flag.String("endpoints", "127.0.0.1:2379", "comma-separated client endpoints")
-	conns     = flag.Int("conns", 8, "connections to each node, shared by the clients")
+	conns     = flag.Int("conns", 8, "connections to each node; with Valkey, equal to -clients")
 	clients   = flag.Int("clients", 64, "number of clients")
-	seconds   = flag.Float64("seconds", 10, "measurement time")
+	seconds   = flag.Float64("seconds", 10, "measurement time; with fill on Valkey, the time limit")
 	warmup    = flag.Float64("warmup", 2, "seconds of load before the measurement")
-	op        = flag.String("op", "put", "put, get (linearizable), txn, watch or lock")
+	op        = flag.String("op", "put", "put, get, mixed, scan, txn, watch, lock or fill")
 	keys      = flag.Int("keys", 100000, "number of distinct keys")
 	valueSize = flag.Int("value-size", 256, "size of each value in bytes")
+	writes    = flag.Int("writes", 0, "percentage of puts with mixed, or of inserts with scan")
+	minScan   = flag.Int("min-scan", longestScan, "smallest number of records that a scan reads")
+	skew      = flag.String("distribution", "uniform", "key distribution: uniform or zipfian")
+	rate      = flag.Int("rate", 0, "calls per second; 0 means as many as possible")
+	seed      = flag.Int64("seed", 1, "random seed")
 )
 
 // A call that is unanswered this long after the end of the measurement counts as failed.
@@ -34,100 +40,115 @@ const timeout = 10 * time.Second
 
 type result struct {
 	microseconds []int64
-	failed       int
+	// The calls in microseconds that finished after the end of the measurement.
+	late       int
+	failed     int
+	firstError error
 }
 
-// call runs one operation and reports whether it succeeded. As in kvbench, a read of a missing key
-// is a failure.
-func call(ctx context.Context, client *clientv3.Client, key, value string) bool {
-	if *op == "put" {
-		_, err := client.Put(ctx, key, value)
-		return err == nil
+func (r *result) fail(err error) { r.merge(result{failed: 1, firstError: err}) }
+
+func (r *result) merge(other result) {
+	r.microseconds = append(r.microseconds, other.microseconds...)
+	r.late += other.late
+	r.failed += other.failed
+	if r.firstError == nil {
+		r.firstError = other.firstError
 	}
-	response, err := client.Get(ctx, key)
-	return err == nil && len(response.Kvs) == 1
 }
 
-func runClient(client *clientv3.Client, seed int64, from, until time.Time) (measured result) {
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	// A context with a deadline would add a timer to every call on the server.
-	time.AfterFunc(time.Until(until)+timeout, cancel)
-	random := rand.New(rand.NewSource(seed))
-	value := strings.Repeat("v", *valueSize)
-	for start := time.Now(); start.Before(until); start = time.Now() {
-		ok := call(ctx, client, fmt.Sprintf("key-%012d", random.Intn(*keys)), value)
-		switch end := time.Now(); {
-		case end.Before(from):
-		case !ok:
-			measured.failed++
-		case end.Before(until):
-			measured.microseconds = append(measured.microseconds, end.Sub(start).Microseconds())
-		}
-	}
-	return measured
+func flagsAreValid() bool {
+	isPlain := *op == "put" || *op == "get" || *op == "mixed" || *op == "fill"
+	isOffered := *system == "valkey" && isPlain && *conns == *clients ||
+		*system == "etcd" && (isPlain || *op == "scan" || coordination[*op] != nil && *rate == 0)
+	return isOffered && *conns >= 1 && *clients >= 1 && *keys >= 1 && *seconds > 0 &&
+		*valueSize >= 0 && *writes >= 0 && *writes <= 100 && *minScan >= 1 &&
+		*minScan <= longestScan && *rate >= 0 && *rate <= 10_000_000 &&
+		(*skew == "uniform" || *skew == "zipfian")
 }
 
-// connect rotates the endpoints, so that the connections start at different nodes.
-func connect(rotation int) *clientv3.Client {
-	nodes := strings.Split(*endpoints, ",")
-	first := rotation % len(nodes)
-	nodes = append(nodes[first:], nodes[:first]...)
-	client, err := clientv3.New(clientv3.Config{Endpoints: nodes, DialTimeout: timeout})
-	if err != nil {
-		log.Fatalln("etcdload:", err)
-	}
-	return client
+func duration(seconds float64) time.Duration {
+	return time.Duration(seconds * float64(time.Second))
 }
 
-func main() {
-	flag.Parse()
-	isCoordination := coordination[*op] != nil
-	if (*op != "put" && *op != "get" && !isCoordination) || *conns < 1 || *clients < 1 ||
-		*keys < 1 || *seconds <= 0 || *valueSize < 0 {
-		flag.Usage()
-		os.Exit(2)
+func runClients() (total result) {
+	load := workload{value: strings.Repeat("v", *valueSize)}
+	load.choose = func(random *rand.Rand) int { return random.Intn(*keys) }
+	if *skew == "zipfian" && *keys > 2 {
+		load.choose = zipfian(*keys)
 	}
-	connections := make([]*clientv3.Client, *conns)
+	limit := duration(*warmup+*seconds) + timeout
+	stores := make([]store, *conns)
 	peers := make([]*clientv3.Client, *conns)
-	for i := range connections {
-		connections[i] = connect(i)
+	for i := range stores {
+		if *system == "valkey" {
+			stores[i] = connectValkey(time.Now().Add(limit))
+		} else {
+			stores[i] = etcd{connect(i)}
+		}
 		if *op == "watch" || *op == "lock" {
 			peers[i] = connect(i)
 		}
 	}
-	from := time.Now().Add(time.Duration(*warmup * float64(time.Second)))
-	until := from.Add(time.Duration(*seconds * float64(time.Second)))
+	start := time.Now()
+	load.from = start.Add(duration(*warmup))
+	load.until = load.from.Add(duration(*seconds))
+	if *rate > 0 {
+		load.due = make(chan time.Time)
+		go load.pace(start)
+	}
 	results := make(chan result)
 	for i := 0; i < *clients; i++ {
-		go func(i int) {
-			if isCoordination {
-				results <- runCoordination(connections[i%*conns], peers[i%*conns], i, from, until)
-			} else {
-				results <- runClient(connections[i%*conns], int64(i+1), from, until)
+		go func(i int, target store) {
+			ctx, cancel := context.WithCancel(context.Background())
+			// A context with a deadline would add a timer to every call on the server.
+			time.AfterFunc(limit, cancel)
+			switch {
+			case *op == "fill":
+				results <- load.fill(target, i)
+			case coordination[*op] != nil:
+				results <- runCoordination(target.(etcd).client, peers[i%*conns], i, load.from, load.until)
+			default:
+				results <- load.run(ctx, target, rand.New(rand.NewSource(*seed*1_000_003+int64(i))))
 			}
-		}(i)
+		}(i, stores[i%*conns])
 	}
-	var latencies []int64
-	failed := 0
 	for i := 0; i < *clients; i++ {
-		measured := <-results
-		latencies = append(latencies, measured.microseconds...)
-		failed += measured.failed
+		total.merge(<-results)
+	}
+	return total
+}
+
+func main() {
+	flag.Parse()
+	if !flagsAreValid() {
+		flag.Usage()
+		os.Exit(2)
+	}
+	total := runClients()
+	if total.firstError != nil {
+		log.Println("etcdload: first failure:", total.firstError)
+	}
+	latencies := total.microseconds
+	if *op == "fill" && total.failed == 0 {
+		return
 	}
 	if len(latencies) == 0 {
-		log.Fatalf("etcdload: no call succeeded, and %d failed", failed)
+		log.Fatalf("etcdload: no call was measured, and %d failed", total.failed)
 	}
 	sort.Slice(latencies, func(a, b int) bool { return latencies[a] < latencies[b] })
 	quantile := func(share float64) int64 { return latencies[int(share*float64(len(latencies)-1))] }
-	err := json.NewEncoder(os.Stdout).Encode(map[string]interface{}{
-		"system": "etcd", "op": *op, "clients": *clients, "conns": *conns,
-		"value_size": *valueSize, "keys": *keys, "ops": len(latencies), "failed": failed,
+	fields := map[string]interface{}{
+		"system": *system, "op": *op, "clients": *clients, "conns": *conns,
+		"value_size": *valueSize, "keys": *keys, "ops": len(latencies), "failed": total.failed,
 		"ops_per_s": float64(len(latencies)) / *seconds, "p50_us": quantile(0.5),
 		"p90_us": quantile(0.9), "p99_us": quantile(0.99), "p999_us": quantile(0.999),
 		"max_us": quantile(1),
-	})
-	if err != nil {
+	}
+	if *rate > 0 {
+		fields["goodput_per_s"] = float64(len(latencies)-total.late) / *seconds
+	}
+	if err := json.NewEncoder(os.Stdout).Encode(fields); err != nil {
 		log.Fatalln("etcdload:", err)
 	}
 }
