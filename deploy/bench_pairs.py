@@ -1,0 +1,72 @@
+"""Times loads on one side of a comparison, and prints the table of both sides."""
+
+import re
+import subprocess
+from collections.abc import Callable, Iterator
+from functools import partial
+from statistics import median
+
+from bench_systems import Etcd, Load, Store
+from common import (
+    STEP_SECONDS,
+    Nodes,
+    started,
+)
+from front_end_loads import (
+    Figures,
+)
+
+
+def count_syncs(nodes: Nodes, measure: Callable[[], Figures]) -> Figures:
+    """Add the rate of fdatasync calls of an average node to the figures of a measurement."""
+    pids = ",".join(str(process.pid) for process in nodes.processes)
+    perf = ["perf", "stat", "-x,", "-e", "syscalls:sys_enter_fdatasync", "-p", pids]
+    # The count starts after the warm-up and lasts one second.
+    command = ["sh", "-c", 'sleep 1; exec "$@" -- sleep 1', "sh", *perf]
+    with started(command, subprocess.DEVNULL, subprocess.PIPE) as process:
+        result = measure()
+        count = re.match(rb"\d+", process.communicate(b"", STEP_SECONDS)[1])
+    if count:
+        result["syncs"] = int(count[0]) / len(nodes.processes)
+    return result
+
+
+def time_loads(
+    side: Store | Etcd, loads: list[Load], seconds: float, syncs: bool
+) -> Iterator[tuple[Load, Figures]]:
+    for reads in dict.fromkeys(load.reads for load in loads):
+        selected = [load for load in loads if load.reads == reads]
+        with Nodes() as nodes:
+            side.start(nodes, reads)
+            for mode in dict.fromkeys(load.mode for load in selected):
+                side.fill(mode)
+            for load in selected:
+                measure = partial(side.measure, load, seconds)
+                result = count_syncs(nodes, measure) if syncs and "put" in load.op else measure()
+                nodes.check()
+                yield load, result
+
+
+def print_table(names: list[str], results: dict[Load, tuple[list[Figures], list[Figures]]]) -> None:
+    measures = [
+        ("ops_per_s", "ops/s", 1, 0),
+        ("p50_us", "p50 ms", 1000, 2),
+        ("p99_us", "p99 ms", 1000, 2),
+        ("syncs", "fdatasync/s per node", 1, 0),
+        ("instructions", "instructions/op", 1, 0),
+    ]
+    print(f"| Load | Measure | {names[0]} | {names[1]} | Ratio | Range of the ratio |")
+    print("| --- | --- | ---: | ---: | ---: | ---: |")
+    for load, sides in results.items():
+        for key, title, unit, decimals in measures:
+            if not all(result.get(key) for side in sides for result in side):
+                continue
+            # These loads measure a delay. Their rate includes the time between two measurements.
+            if key == "ops_per_s" and load.op in ("watch", "lock"):
+                continue
+            values = [[result[key] / unit for result in side] for side in sides]
+            ratios = [ours / theirs for ours, theirs in zip(*values)]
+            cells = [f"{load.op}:{load.clients}:{load.connections}", title]
+            cells += [f"{median(side):,.{decimals}f}" for side in values]
+            cells += [f"{median(ratios):.3f}", f"{min(ratios):.3f} to {max(ratios):.3f}"]
+            print("|", " | ".join(cells), "|")

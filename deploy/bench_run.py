@@ -1,0 +1,110 @@
+"""The clusters and measurements of one section of deploy/bench --report."""
+
+import os
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from itertools import count
+from pathlib import Path
+
+from bench_systems import Etcd, Load, Store, Valkey
+from common import Nodes, note
+from front_end_loads import Figures
+
+WARMUP_SECONDS = 0.5
+# A cluster has settled when no node uses more than this share of a core during one window.
+SETTLED_SHARE = 0.15
+SETTLE_WINDOW_SECONDS = 0.25
+SETTLE_LIMIT_SECONDS = 20
+
+System = Store | Etcd | Valkey
+# The figures of each round, by the name of the system and the title of the load.
+Results = dict[tuple[str, str], list[Figures]]
+
+# With a repeated seed, a load would read exactly the keys that the previous one left in the caches.
+SEEDS = count(2)
+
+
+def cpu_shares(nodes: Nodes, seconds: float) -> list[float]:
+    """Return the share of one core that each node uses during the next `seconds`."""
+
+    def nanoseconds() -> list[int]:
+        # /proc/PID/stat counts in ticks of 10 ms, which is too coarse for an idle node.
+        threads = (Path(f"/proc/{p.pid}/task").glob("*/schedstat") for p in nodes.processes)
+        return [sum(int(file.read_text().split()[0]) for file in files) for files in threads]
+
+    began, before = time.monotonic_ns(), nanoseconds()
+    time.sleep(seconds)
+    elapsed, after = time.monotonic_ns() - began, nanoseconds()
+    nodes.check()
+    return [(end - start) / elapsed for start, end in zip(before, after)]
+
+
+def resident_mebibytes(nodes: Nodes) -> float:
+    """Return the resident memory of the largest node."""
+    pages = (int(Path(f"/proc/{p.pid}/statm").read_text().split()[1]) for p in nodes.processes)
+    return max(pages) * os.sysconf("SC_PAGE_SIZE") / 2**20
+
+
+@dataclass
+class Run:
+    programs: Path
+    etcd: Callable[[], Etcd]
+    valkey: Callable[[], Valkey]
+    rounds: int
+    seconds: float
+    failed: int = 0
+    results: Results = field(default_factory=lambda: defaultdict(list))
+    clusters: dict[System, Nodes] = field(default_factory=dict)
+
+    def store(self, size: int = 3, partitions: int | None = None) -> Store:
+        store = Store("kvstore", self.programs, size)
+        if partitions:
+            store.node_flags = {n: ["--partitions", partitions] for n in range(1, size + 1)}
+        return store
+
+    @contextmanager
+    def cluster(self, system: System, keys: int) -> Iterator[Nodes]:
+        """Start a system and store `keys` keys in it."""
+        with Nodes() as nodes:
+            system.start(nodes, "read-index")
+            if keys:
+                system.store_keys("cp", keys)
+            self.clusters[system] = nodes
+            yield nodes
+            del self.clusters[system]
+
+    def settle(self) -> None:
+        """Wait for compactions and for the disk's write-back, which would slow the next load."""
+        deadline = time.monotonic() + SETTLE_LIMIT_SECONDS
+        for nodes in self.clusters.values():
+            while max(cpu_shares(nodes, SETTLE_WINDOW_SECONDS)) > SETTLED_SHARE:
+                if time.monotonic() > deadline:
+                    note(f"warning: a node is still busy after {SETTLE_LIMIT_SECONDS} s of rest")
+                    break
+        os.sync()
+
+    def measure(self, system: System, load: Load) -> Figures:
+        result = system.measure(load.using(seed=next(SEEDS)), self.seconds, WARMUP_SECONDS)
+        self.clusters[system].check()
+        return result
+
+    def record(self, system: System, loads: dict[str, Load]) -> None:
+        """Let the clusters settle, run each load once, and add its figures to `results`."""
+        self.settle()
+        for title, load in loads.items():
+            result = self.measure(system, load)
+            self.failed += int(result["failed"])
+            self.results[system.name, title].append(result)
+
+    def turns(self, systems: Sequence[System]) -> Iterator[System]:
+        """Yield each system once per round, in alternating order."""
+        for number in range(1, self.rounds + 1):
+            for system in systems if number % 2 else reversed(systems):
+                note(f"round {number} of {self.rounds}: {system.name}")
+                yield system
+
+    def values(self, system: System, title: str, figure: str = "ops_per_s") -> list[float]:
+        return [result[figure] for result in self.results[system.name, title]]
