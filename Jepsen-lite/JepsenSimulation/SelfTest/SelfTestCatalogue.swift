@@ -209,6 +209,8 @@ enum SelfTestCatalogue {
     .lookupsUnbounded: "lookups for entries that wait to be applied ignore their memory limit",
     .batchesUnbounded: "apply batches ignore their size limit",
     .heldReadsUnbounded: "a connection's unanswered cp reads ignore their memory limit",
+    .recordCacheStale: "a point read returns a cached value that has been replaced or deleted",
+    .flushSkipsDeferred: "a flush of the state store omits the writes that are still buffered",
     .transactionTorn: "a failed transaction keeps the writes of its earlier operations",
     .comparisonsIgnored: "a transaction runs its first branch without evaluating its comparisons",
     .sagaNotToldOfWrite: "a saga's compensation overwrites a transaction's write",

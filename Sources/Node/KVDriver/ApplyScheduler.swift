@@ -36,7 +36,8 @@ final class ApplyScheduler<IO: NodeIO> {
     try runner.io.didApply(requests, outcome.results)
     // The entries after a digest or hold entry wait only for the view, so they continue at once.
     var resumed: [ApplyRequest] = []
-    for result in outcome.results where result.awaitsView {
+    for at in outcome.results.indices where outcome.results[at].awaitsView {
+      let result = outcome.results[at]
       if result.endsAtDigestEntry { try digests.takeView(of: result.group) }
       if let attempt = result.backupAttempt { try backups.takeView(of: result.group, for: attempt) }
       resumed += outcome.parked.map(\.request).filter { $0.group == result.group }

@@ -93,7 +93,7 @@ struct RecoveredGroup {
 
   func write(_ changes: [SagaRepair.Change]) throws(StorageError) {
     guard !changes.isEmpty else { return }
-    var (batch, header) = (RocksBatch(), ByteWriter())
+    var (batch, header) = (MemoryBatch(), ByteWriter())
     for change in changes {
       let row = key.record(change.name.keyspace, change.name.key)
       if let record = change.record {

@@ -235,6 +235,7 @@ extension RocksOptions {
     self.init()
     if let openTables { maximumOpenFiles = openTables }
     if let bytes = configuration.cacheBytes { blockCacheBytes = bytes }
+    if let bytes = configuration.recordCacheBytes { recordCacheBytes = bytes }
     guard let space = FileSystemSpace(at: configuration.dataDirectory) else { return }
     let reserve = DiskReserve(
       totalBytes: space.totalBytes, configured: configuration.node.diskReserveBytes)

@@ -29,6 +29,8 @@ package struct ServerConfiguration: Sendable {
   package var tracing = TracingSettings()
   /// Size of the state store's block cache in bytes, or `nil` for the default.
   package var cacheBytes: Int?
+  /// Size of the state store's record cache in bytes, or `nil` for the default.
+  package var recordCacheBytes: Int?
   /// Bootstrap settings that the operator specified explicitly, or `nil` if not specified. They
   /// have no effect once the cluster is bootstrapped.
   package var givenPartitions: Int?

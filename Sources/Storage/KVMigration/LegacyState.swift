@@ -39,7 +39,7 @@ struct LegacyState {
   /// Converts the generations that are not converted yet, and makes the result durable.
   func convert(afterStep: () throws(StorageError) -> Void) throws(StorageError) {
     try forEachGeneration { (_, _, rows) throws(StorageError) in
-      var batch = RocksBatch()
+      var batch = MemoryBatch()
       for row in rows { batch.put(key: row.key, header: Bytes(), value: row.value) }
       try store.write(&batch)
       try afterStep()

@@ -59,6 +59,8 @@ package struct RocksCompactor: Sendable {
     var failure: StorageError?
     var failedAt: UInt64?
     do throws(StorageError) {
+      // Deletions become spans when they leave the write buffer.
+      try store.writer.drain()
       if scope.rows { try survey() }
     } catch {
       failure = error
@@ -79,7 +81,7 @@ package struct RocksCompactor: Sendable {
     }
     let errors = database.backgroundErrors
     defer { seenErrors = errors }
-    if errors > 0 { try store.checkWritable() }
+    if errors > 0 { try store.writer.checkWritable() }
     if errors > seenErrors { throw RocksError.compactionFailed }
   }
 
@@ -180,7 +182,7 @@ package struct RocksCompactor: Sendable {
     if resets.map({ deletedAt > $0.sequence }) ?? true { resets = (database.sequence, 0) }
     guard !database.isClosing, resets?.count != Self.resetsPerDeletion else { return }
     resets?.count += 1
-    try store.checkWritable()
+    try store.writer.checkWritable()
     try store.makeLoader().resetSpaceEstimate()
   }
 

@@ -87,6 +87,10 @@ package final class RocksLoader: StateLoader {
   private func ingestFile() throws(StorageError) {
     store.gate.beginIngestion()
     defer { store.gate.endIngestion() }
+    // A buffered row would otherwise hide the file's row, and later overwrite it.
+    try store.writer.drain()
+    store.database.recent.withLock { $0.cache.suspend(for: nil) }
+    defer { store.database.recent.withLock { $0.cache.resume() } }
     let options = unsafe rocksdb_ingestexternalfileoptions_create()
     defer { unsafe rocksdb_ingestexternalfileoptions_destroy(options) }
     unsafe rocksdb_ingestexternalfileoptions_set_move_files(options, 1)

@@ -1,5 +1,5 @@
 /// Memory limits and backpressure thresholds of the state store. The defaults suit a small node:
-/// about 32 MiB of block cache, and at most 64 MiB of memtables under load.
+/// 32 MiB for each of the two caches, and at most 64 MiB of memtables under load.
 package struct RocksOptions: Sendable, Hashable {
   /// Size at which a memtable is full. Small memtables are faster to search: an insert into a 16
   /// MiB memtable misses the CPU cache at most levels of the skip list.
@@ -12,6 +12,8 @@ package struct RocksOptions: Sendable, Hashable {
   package var maximumMemtables: Int
   /// Size of the cache for the data, index and filter blocks of SST files.
   package var blockCacheBytes: Int
+  /// Size of the `RecordCache`, including its tables. 0 disables it.
+  package var recordCacheBytes: Int
   package var maximumOpenFiles: Int
   /// Number of level 0 files that triggers their compaction.
   package var levelZeroCompactionTrigger: Int
@@ -31,6 +33,7 @@ package struct RocksOptions: Sendable, Hashable {
     maximumMemtables = 31
     memtableFilterRatio = 0.02
     blockCacheBytes = 32 << 20
+    recordCacheBytes = 32 << 20
     maximumOpenFiles = 256
     levelZeroCompactionTrigger = 12
     levelZeroSlowdown = 20
@@ -50,6 +53,8 @@ package struct RocksOptions: Sendable, Hashable {
     while mergedMemtables > 1, usualCompactionBytes > room { mergedMemtables -= 1 }
   }
 
+  /// The size at which the `WriteBuffer` accepts no further batch.
+  var writeBufferBytes: Int { memtableBytes / 8 }
   /// The size of a flushed file.
   var fileBytes: Int { memtableBytes * mergedMemtables }
   /// The target size of the first level below level 0.

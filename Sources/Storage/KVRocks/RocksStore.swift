@@ -7,8 +7,12 @@ internal import Synchronization
 /// The state store on RocksDB, with one column family and no write-ahead log. After a crash the
 /// store contains a prefix of the written batches, because memtables are flushed in the order in
 /// which they were filled.
+///
+/// A `WriteBuffer` and a `RecordCache` are in front of RocksDB. `get` consults both. Every other
+/// method that depends on the latest writes drains the buffer first.
 package final class RocksStore: StateStore, Sendable {
   let database: Database
+  let writer: RocksWriter
   var gate: IngestionGate { database.gate }
   private let pressure: PressureGauge
   private let path: String
@@ -17,7 +21,8 @@ package final class RocksStore: StateStore, Sendable {
 
   /// Opens the store in the directory `path`, creating it if necessary.
   package init(path: String, options: RocksOptions = RocksOptions()) throws(StorageError) {
-    database = Database(try DatabaseHandle.open(path, options))
+    database = Database(try DatabaseHandle.open(path, options), options)
+    writer = RocksWriter(database)
     (self.path, self.options) = (path, options)
     RocksLoader.removeLeftoverFiles(in: path)
     pressure = PressureGauge(waitingMemtables: UInt64(max(1, options.maximumMemtables / 2)))
@@ -28,47 +33,32 @@ package final class RocksStore: StateStore, Sendable {
   package static func disablePerfCounters() { rocksdb_set_perf_level(1) }
 
   package func get(_ key: Bytes, tier: ReadTier) throws(StorageError) -> StateLookup {
-    switch tier {
-    case .all: try database.get(key, database.readAll)
-    case .memory:
-      switch try database.get(key, database.readMemory) {
-      // RocksDB 7 reports success with an empty value if the key may be in a file that is not open.
-      // Treat that as a read that needs the disk.
-      case .value(let value) where value.isEmpty: .incomplete
-      case let found: found
-      }
-    case .persisted: try database.get(key, database.readPersisted)
+    if tier == .persisted { return try database.get(key, database.readPersisted) }
+    let hash = XXH3.hash(key)
+    var ticket: UInt64 = 0
+    let recent = database.recent.withLock { recent in
+      ticket = recent.cache.ticket
+      return recent.cache.get(key, hash: hash) ?? recent.buffer.get(key, hash: hash)
     }
+    if let recent { return recent }
+    let found =
+      try tier == .all
+      ? database.get(key, database.readAll) : database.get(key, database.readMemory)
+    switch found {
+    // RocksDB 7 reports success with an empty value if the key may be in a file that is not open.
+    // Treat that as a read that needs the disk.
+    case .value(let value) where value.isEmpty && tier == .memory: return .incomplete
+    case .value(let value): database.cache(key, hash: hash, value, ticket: ticket)
+    case .absent: database.cache(key, hash: hash, nil, ticket: ticket)
+    case .incomplete: break
+    }
+    return found
   }
 
-  package func write(_ batch: inout RocksBatch) throws(StorageError) {
-    try unsafe RocksError.check("write") { message in
-      unsafe rocksdb_write(
-        database.handle.raw, database.writeOptions.raw, batch.handle.raw, message)
-    }
-    guard !batch.deletions.isEmpty else { return }
-    let (sequence, deletions) = (database.sequence, batch.deletions)
-    database.deleted.withLock { spans in
-      for (from, to) in deletions {
-        if let to {
-          spans.noteRange(from: from, to: to, sequence: sequence)
-        } else {
-          spans.noteRow(from, sequence: sequence)
-        }
-      }
-    }
-  }
+  package func write(_ batch: inout MemoryBatch) throws(StorageError) { try writer.write(batch) }
 
   package func beginWrites() -> Bool { gate.beginWrites() }
   package func endWrites() { gate.endWrites() }
-
-  /// Throws the background error, if there is one, after which RocksDB accepts no more writes.
-  func checkWritable() throws(StorageError) {
-    let empty = WriteBatchHandle()
-    try unsafe RocksError.check("compaction or flush") { message in
-      unsafe rocksdb_write(database.handle.raw, database.writeOptions.raw, empty.raw, message)
-    }
-  }
 
   /// Returns the first key in the range, even if a range tombstone covers it.
   func firstKey(from: Bytes, to: Bytes) throws(StorageError) -> Bytes? {
@@ -84,6 +74,7 @@ package final class RocksStore: StateStore, Sendable {
   /// Rows under a range tombstone count as present until a compaction removes them.
   package func mayContain(from: Bytes, to: Bytes, tier: ReadTier) throws(StorageError) -> Bool {
     guard from < to else { return false }
+    try writer.drain()
     let options = ReadOptionsHandle(tier)
     return try options.withBounds(from: from, to: to) { () throws(StorageError) in
       let rows = RocksIterator(database, options, descending: false, hidesDeletedRanges: false)
@@ -94,7 +85,9 @@ package final class RocksStore: StateStore, Sendable {
     }
   }
 
-  package func makeView() throws(StorageError) -> RocksView { RocksView(database) }
+  package func makeView() throws(StorageError) -> RocksView {
+    RocksView(database, ticket: try writer.drain())
+  }
 
   package func makeLoader() -> RocksLoader {
     RocksLoader(self, directory: path, number: loaders.add(1, ordering: .relaxed).newValue)
@@ -103,11 +96,12 @@ package final class RocksStore: StateStore, Sendable {
   /// Compacts a key range to free the space of deleted rows. Otherwise the space stays in use until
   /// later writes push the tombstones down to those rows. Blocks.
   package func compact(from: Bytes, to: Bytes) throws(StorageError) {
+    try writer.drain()
     // The C API discards the status, but every failed compaction or flush increments this counter.
     let errors = database.backgroundErrors
     compactFiles(from: from, to: to)
     if database.isClosing { throw RocksError.compactionCancelled }
-    try checkWritable()
+    try writer.checkWritable()
     if database.backgroundErrors > errors { throw RocksError.compactionFailed }
   }
 
@@ -131,6 +125,7 @@ package final class RocksStore: StateStore, Sendable {
   }
 
   package func flush() throws(StorageError) {
+    if !PlantedFault.flushSkipsDeferred.isPlanted { try writer.drain() }
     let options = unsafe rocksdb_flushoptions_create()
     defer { unsafe rocksdb_flushoptions_destroy(options) }
     unsafe rocksdb_flushoptions_set_wait(options, 1)
@@ -179,10 +174,17 @@ final class Database: @unchecked Sendable {
   let readMemory = ReadOptionsHandle(.memory)
   let readPersisted = ReadOptionsHandle(.persisted)
   let deleted = Locked(DeletedSpans())
+  let recent: Locked<RecentRows>
   let gate = IngestionGate()
   let closing = Atomic<Bool>(false)
 
-  init(_ handle: consuming DatabaseHandle) { self.handle = handle }
+  init(_ handle: consuming DatabaseHandle, _ options: RocksOptions) {
+    self.handle = handle
+    recent = Locked(
+      RecentRows(
+        buffer: WriteBuffer(byteLimit: options.writeBufferBytes),
+        cache: RecordCache(capacityBytes: options.recordCacheBytes)))
+  }
 
   var isClosing: Bool { closing.load(ordering: .acquiring) }
   /// The sequence number of the last write.
@@ -208,6 +210,11 @@ final class Database: @unchecked Sendable {
     var count = 0
     let start = unsafe rocksdb_pinnableslice_value(pinned, &count)
     return unsafe .value(Bytes(copying: start, count: count))
+  }
+
+  /// Offers the result of a read to the record cache. See `RecordCache.fill`.
+  func cache(_ key: Bytes, hash: UInt64, _ value: Bytes?, ticket: UInt64) {
+    recent.withLock { $0.cache.fill(key, hash: hash, with: value, ticket: ticket) }
   }
 
   /// Returns an integer property of RocksDB, or 0 if the property does not exist.

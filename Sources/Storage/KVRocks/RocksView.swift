@@ -12,9 +12,12 @@ package final class RocksView: StateView, @unchecked Sendable {
   private let options = ReadOptionsHandle()
   /// For the point reads of scans. A scan's own options would ignore range tombstones.
   private let uncached = ReadOptionsHandle()
+  /// Taken before the snapshot, so the cache accepts only values that are still current.
+  private let ticket: UInt64
 
-  init(_ database: Database) {
+  init(_ database: Database, ticket: UInt64) {
     self.database = database
+    self.ticket = ticket
     unsafe snapshot = rocksdb_create_snapshot(database.handle.raw)
     unsafe rocksdb_readoptions_set_snapshot(options.raw, snapshot)
     unsafe rocksdb_readoptions_set_snapshot(uncached.raw, snapshot)
@@ -29,7 +32,11 @@ package final class RocksView: StateView, @unchecked Sendable {
     }
   }
 
-  package func get(_ key: Bytes) throws(StorageError) -> Bytes? { try get(key, options) }
+  package func get(_ key: Bytes) throws(StorageError) -> Bytes? {
+    let value = try get(key, options)
+    database.cache(key, hash: XXH3.hash(key), value, ticket: ticket)
+    return value
+  }
 
   private func get(
     _ key: Bytes, _ options: borrowing ReadOptionsHandle

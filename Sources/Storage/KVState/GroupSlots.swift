@@ -3,38 +3,56 @@ internal import KVBase
 /// Maps each group to a value in a dense array. A caller looks up the group's array index (its
 /// slot) once and can then mutate the value in place. A slot is valid until the next removal.
 struct GroupSlots<Value> {
-  private var slotOf: [GroupID: Int] = [:]
+  /// The slot of each group, sorted by group. A search is cheaper than a dictionary's hashing.
+  private var index: [(group: GroupID, slot: Int)] = []
   private(set) var groups: [GroupID] = []
   private var values: [Value] = []
 
-  func slot(of group: GroupID) -> Int? { slotOf[group] }
+  func slot(of group: GroupID) -> Int? {
+    let at = position(of: group)
+    return at < index.count && index[at].group == group ? index[at].slot : nil
+  }
+
+  /// Returns the first position in `index` whose group is not below `group`.
+  private func position(of group: GroupID) -> Int {
+    // On a node with all groups, a group's number is its position.
+    let guess = Int(group.rawValue)
+    if guess < index.count, index[guess].group == group { return guess }
+    var (low, high) = (0, index.count)
+    while low < high {
+      let middle = (low + high) / 2
+      if index[middle].group < group { low = middle + 1 } else { high = middle }
+    }
+    return low
+  }
 
   subscript(slot slot: Int) -> Value {
-    get { values[slot] }
+    _read { yield values[slot] }
     _modify { yield &values[slot] }
   }
 
-  subscript(group: GroupID) -> Value? { slotOf[group].map { values[$0] } }
+  subscript(group: GroupID) -> Value? { slot(of: group).map { values[$0] } }
 
   mutating func set(_ group: GroupID, to value: Value) {
-    if let slot = slotOf[group] {
+    if let slot = slot(of: group) {
       values[slot] = value
       return
     }
-    slotOf[group] = values.count
+    index.insert((group, values.count), at: position(of: group))
     groups.append(group)
     values.append(value)
   }
 
   /// Removes the group. The last element of the array moves into the gap, so its slot changes.
   mutating func remove(_ group: GroupID) {
-    guard let slot = slotOf.removeValue(forKey: group) else { return }
+    guard let slot = slot(of: group) else { return }
+    index.remove(at: position(of: group))
     let last = values.count - 1
     values.swapAt(slot, last)
     groups.swapAt(slot, last)
     values.removeLast()
     groups.removeLast()
-    if slot < last { slotOf[groups[slot]] = slot }
+    if slot < last { index[position(of: groups[slot])].slot = slot }
   }
 }
 

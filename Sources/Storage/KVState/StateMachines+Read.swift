@@ -163,25 +163,28 @@ extension StateMachines {
   package func readInMemory(
     _ group: GroupID, _ command: ReadCommand
   ) throws(StorageError) -> AppliedRead? {
-    guard let state = published.withLock({ $0[group] }) else { return nil }
-    let stateKey = StateKey(group, state.generation)
+    guard let slot = groups.slot(of: group) else { return nil }
+    let (stateKey, index) = (groups[slot: slot].key, groups[slot: slot].progress.index)
     var result: ReadResult?
     switch command {
     case .get(let keyspace, let key):
-      if state.dropped.contains(keyspace) {
-        return AppliedRead(.keyspaceDropped, at: state.appliedIndex)
+      if groups[slot: slot].dropped.contains(keyspace) {
+        return AppliedRead(.keyspaceDropped, at: index)
       }
-      switch try store.get(stateKey.record(keyspace, key), tier: .memory) {
+      readKey.removeAll()
+      stateKey.appendRecord(keyspace, key, to: &readKey)
+      switch try store.get(Bytes(readKey.bytes), tier: .memory) {
       case .value(let stored):
         let record = try RecordFormat.record(stored, of: group, key)
-        guard record.canExpire else { return AppliedRead(.record(record), at: state.appliedIndex) }
+        guard record.canExpire else { return AppliedRead(.record(record), at: index) }
         result = .record(record)
-      case .absent: return AppliedRead(.record(nil), at: state.appliedIndex)
+      case .absent: return AppliedRead(.record(nil), at: index)
       case .incomplete: return nil
       }
     case .transaction: break
     case .multiGet, .scan, .pending: return nil
     }
+    guard let state = published.withLock({ $0[group] }) else { return nil }
     do throws(Interruption) {
       let source = RecordSource(stateKey, .batch(LookedUpRecords(), store, .memory))
       return try state.complete(command, result, from: source)

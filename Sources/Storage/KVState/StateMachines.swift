@@ -49,7 +49,7 @@ package final class StateMachines<Store: StateStore> {
   package let store: Store
   package let limits: ReplicaLimits
 
-  var groups = GroupSlots<GroupState>()
+  @safe @exclusivity(unchecked) var groups = GroupSlots<GroupState>()
   var installs: [GroupID: Installation<Store.Loader>] = [:]
   /// How many bytes of an incoming snapshot are written with ordinary write batches. The rest is
   /// bulk-loaded (`StateLoader`). The threshold keeps a small snapshot from creating its own SST
@@ -59,7 +59,9 @@ package final class StateMachines<Store: StateStore> {
   /// data for other groups, unless they are open. `nil` means that any group may have had data.
   var groupsAtStart: [GroupID]?
   let published = Locked(GroupSlots<PublishedGroup>())
-  var applier: BatchApplier<Store>
+  @safe @exclusivity(unchecked) var applier: BatchApplier
+  /// The store key of the current `readInMemory`.
+  @safe @exclusivity(unchecked) var readKey = ByteWriter()
 
   package init(store: Store, limits: ReplicaLimits = ReplicaLimits()) {
     self.store = store
@@ -97,10 +99,10 @@ package final class StateMachines<Store: StateStore> {
     }
     // Publish keyspace drops before writing the batch, so that a reader never finds a dropped
     // keyspace's records missing without knowing about the drop.
-    for result in outcome.results {
-      guard let dropped = result.droppedKeyspaces else { continue }
+    for at in outcome.results.indices {
+      guard let dropped = outcome.results[at].droppedKeyspaces else { continue }
       published.withLock { published in
-        guard let slot = published.slot(of: result.group) else { return }
+        guard let slot = published.slot(of: outcome.results[at].group) else { return }
         published[slot: slot].dropped = dropped
       }
     }

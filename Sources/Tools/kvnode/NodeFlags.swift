@@ -85,6 +85,9 @@ enum NodeFlags {
       "cache", value: "BYTES", default: "32MiB",
       "size of the block cache for records read from disk, at least 1MiB"),
     Flag(
+      "record-cache", value: "BYTES", default: "32MiB",
+      "size of the cache for recently read records, at most 4GiB; 0 disables it"),
+    Flag(
       "upgrade-hold",
       "keep the cluster version from rising until 'kvctl upgrade finalize', so that the older build"
         + " can still be started. The hold is stored in the data directory"),

@@ -81,6 +81,7 @@ enum NodeSettings {
       configuration.reservedDescriptors += frontEnds.descriptors
     }
     configuration.cacheBytes = checked { try settings.bytes("cache", in: 1 << 20...Int.max) }
+    configuration.recordCacheBytes = checked { try settings.bytes("record-cache", in: 0...4 << 30) }
     if settings.isExplicit("partitions") { configuration.givenPartitions = node.partitions }
     if settings.isExplicit("replication") { configuration.givenReplication = node.replication }
     if settings.isExplicit("mode") { configuration.givenMode = node.defaultMode }

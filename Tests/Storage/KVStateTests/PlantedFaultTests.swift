@@ -3,7 +3,7 @@ import KVCommand
 import KVState
 import Testing
 
-/// The planted faults in client sessions have the documented effect on one replica.
+/// The planted faults in client sessions and the store have the documented effect.
 @Suite(.enabled(if: FaultPlanting.isAvailable)) struct PlantedFaultTests {
   /// Applies one put per element, as the client's first command, with room for two sessions.
   private func results(
@@ -33,6 +33,13 @@ import Testing
     let puts: [(UInt64, Bytes)] = [(900, "a"), (900, "b")]
     #expect(try results(nil, puts)[1] == .sequenceReused)
     #expect(try results(.fingerprintIgnored, puts)[1] == .written(version: LogIndex(1)))
+  }
+
+  @Test(arguments: [PlantedFault.recordCacheStale, .flushSkipsDeferred])
+  func aFaultInFrontOfRocksDBChangesAResult(_ fault: PlantedFault) throws {
+    var comparison = try StoreComparison(seed: 1)
+    let step = try FaultPlanting.with(fault: fault) { try comparison.firstDifference(steps: 5_000) }
+    #expect(step != nil)
   }
 
   @Test func aSnapshotWithoutSessionsExecutesARetry() throws {

@@ -23,12 +23,6 @@ import Testing
     Self.replica.record(keyspace, Bytes("k\(100_000 + row)"))
   }
 
-  private func write(_ store: RocksStore, _ fill: (RocksBatch) -> Void) throws {
-    var batch = RocksBatch()
-    fill(batch)
-    try store.write(&batch)
-  }
-
   /// Writes rows that can't be compressed to a file.
   private func fill(
     _ store: RocksStore, _ rows: Range<Int>, bytes: Int, in keyspace: KeyspaceID = junk
@@ -36,7 +30,7 @@ import Testing
     var value = ByteWriter()
     while value.count < bytes { value.append(random.next()) }
     let bytes = value.take()
-    try write(store) {
+    try store.write {
       for row in rows { $0.put(key: key(row, keyspace), header: "", value: bytes) }
     }
     try store.flush()
@@ -55,7 +49,7 @@ import Testing
 
   private func removeJunk(_ store: RocksStore, isDrop: Bool) throws {
     let range = Self.replica.records(of: Self.junk)
-    try write(store) { batch in
+    try store.write { batch in
       if isDrop { return batch.deleteRange(from: range.from, to: range.to) }
       for row in 0..<32 { batch.delete(key: key(row)) }
     }
@@ -88,7 +82,7 @@ import Testing
   @Test func largeRowsAmongSmallOnesAreFreed() throws {
     let (store, surveyed) = try filled()
     var compactor = surveyed
-    try write(store) { batch in
+    try store.write { batch in
       for row in 0..<32 {
         for small in 0..<20 {
           batch.put(key: Bytes(key(row).array + [UInt8(small)]), header: "", value: "v")
@@ -104,7 +98,7 @@ import Testing
     let (store, surveyed) = try filled()
     var compactor = surveyed
     let before = compactor.fileBytes
-    try write(store) { for row in [0, 15, 31] { $0.delete(key: key(row)) } }
+    try store.write { for row in [0, 15, 31] { $0.delete(key: key(row)) } }
     try compactor.runPass(Self.everything)
     #expect(compactor.fileBytes == before)
   }
@@ -127,7 +121,7 @@ import Testing
     let (store, surveyed) = try filled()
     var compactor = surveyed
     let range = StateKey.range(of: GroupID(1))
-    try write(store) { $0.deleteRange(from: range.from, to: range.to) }
+    try store.write { $0.deleteRange(from: range.from, to: range.to) }
     try compactor.runPass(RocksCompactor.Scope(rows: true, replicas: false, compresses: false))
     #expect(compactor.fileBytes > 2 << 20)
     try compactor.runPass(Self.everything)
@@ -138,7 +132,7 @@ import Testing
     let store = try open()
     var compactor = RocksCompactor(store)
     let range = StateKey.range(of: GroupID(1))
-    try write(store) { $0.deleteRange(from: range.from, to: range.to) }
+    try store.write { $0.deleteRange(from: range.from, to: range.to) }
     try fill(store, 0..<32, bytes: 64 << 10)
     let before = compactor.fileBytes
     try compactor.runPass(Self.everything)
@@ -151,7 +145,7 @@ import Testing
     do {
       let store = try open()
       try fill(store, 4_000..<6_000, bytes: 8)
-      try write(store) { batch in
+      try store.write { batch in
         if isRange { return batch.deleteRange(from: key(5_000), to: key(5_500)) }
         for row in 5_000..<5_500 { batch.delete(key: key(row)) }
       }
@@ -169,7 +163,7 @@ import Testing
     let store = try open()
     var compactor = RocksCompactor(store)
     let value = Bytes(String(repeating: "text", count: 16 << 10))
-    try write(store) { for row in 0..<80 { $0.put(key: key(row), header: "", value: value) } }
+    try store.write { for row in 0..<80 { $0.put(key: key(row), header: "", value: value) } }
     try store.flush()
     try #require(compactor.fileBytes > 5 << 20)
     try compactor.runPass(RocksCompactor.Scope(rows: false, replicas: false, compresses: true))
@@ -180,7 +174,7 @@ import Testing
     let store = try open()
     var compactor = RocksCompactor(store)
     let large = Bytes(String(repeating: "v", count: 8 << 10))
-    try write(store) { $0.put(key: key(0, Self.kept), header: "", value: large) }
+    try store.write { $0.put(key: key(0, Self.kept), header: "", value: large) }
     try fill(store, 0..<32, bytes: 64 << 10)
     try removeJunk(store, isDrop: true)
     // The file's first block has the live row, which only the compaction reads.
@@ -198,7 +192,7 @@ import Testing
 
   @Test func rangeDeletionsComeBeforeRows() throws {
     let (store, compactor) = try filled()
-    try write(store) { $0.delete(key: key(0, Self.kept)) }
+    try store.write { $0.delete(key: key(0, Self.kept)) }
     try removeJunk(store, isDrop: true)
     #expect(compactor.takeDueSpans(Self.everything).map(\.kind) == [.range, .rows])
   }
@@ -230,12 +224,13 @@ import Testing
     try store.compact(from: key(8_000), to: key(9_000))
     let distant = try #require(RocksFiles.matching("*.sst", in: directory.path).max())
     try fill(store, 5_000..<6_000, bytes: 1 << 10)
-    try write(store) { for row in 5_000..<5_200 { $0.delete(key: key(row)) } }
+    try store.write { for row in 5_000..<5_200 { $0.delete(key: key(row)) } }
     store.database.deleted.withLock { $0.noteRow(key(8_999), sequence: 1) }
     try compactor.runPass(Self.everything)
     #expect(try deletedRows(store) == 0 && FileManager.default.fileExists(atPath: distant))
     #expect(compactor.takeDueSpans(Self.everything).isEmpty)
-    try write(store) { $0.delete(key: key(8_500)) }
+    try store.write { $0.delete(key: key(8_500)) }
+    try store.writer.drain()
     #expect(compactor.takeDueSpans(Self.everything).map(\.from) == [key(5_456)])
   }
 
@@ -252,7 +247,7 @@ import Testing
     for run in deleted {
       try fill(store, run.lowerBound..<run.lowerBound + 1_000, bytes: 8)
       try store.compact(from: key(run.lowerBound), to: key(run.upperBound))
-      try write(store) { for row in run { $0.delete(key: key(row)) } }
+      try store.write { for row in run { $0.delete(key: key(row)) } }
       try store.flush()
     }
     for _ in 0..<2 * runs.count { try compactor.runPass(Self.everything) }
@@ -266,7 +261,7 @@ import Testing
   @Test func rowsThatAViewKeptAreCompactedAgain() throws {
     let (store, surveyed) = try filled()
     var compactor = surveyed
-    try write(store) { $0.delete(key: key(0)) }
+    try store.write { $0.delete(key: key(0)) }
     var view = try store.makeView()
     try removeJunk(store, isDrop: false)
     try compactor.runPass(Self.everything)
@@ -282,10 +277,10 @@ import Testing
     let store = try open()
     var compactor = RocksCompactor(store)
     try fill(store, 0..<20_000, bytes: 8)
-    try write(store) { for row in 0..<100 { $0.delete(key: key(row * 200)) } }
+    try store.write { for row in 0..<100 { $0.delete(key: key(row * 200)) } }
     try compactor.runPass(Self.everything)
     var view = hasView ? try store.makeView() : nil
-    try write(store) { for row in 5_000..<5_500 { $0.delete(key: key(row)) } }
+    try store.write { for row in 5_000..<5_500 { $0.delete(key: key(row)) } }
     if view != nil { try compactor.runPass(Self.everything) }
     view = nil
     try compactor.runPass(Self.everything)

@@ -124,20 +124,24 @@ import Testing
     try machines.createGroup(group)
     var log = StateTestLog(group)
     let client = ClientID(createdMilliseconds: 5, random: 6)
-    for sequence in 1...300 as ClosedRange<UInt64> {
+    for sequence in 1...1_400 as ClosedRange<UInt64> {
       let stamp = SessionStamp(
         client: client, sequence: sequence, lowestUnacknowledged: max(3, sequence) - 2)
       let command = CommandBody.mutate(
-        keyspace: .default, key: "n", .add(delta: 1, minimum: 0, maximum: 1_000))
+        keyspace: .default, key: "n", .add(delta: 1, minimum: 0, maximum: 2_000))
       #expect(
         try machines.apply(command, stamp, to: &log)
           == .added(
             value: Int64(sequence), version: LogIndex(sequence)))
+      // Cover the first slots, and the checkpoint that follows 127 slots of eight changes.
+      guard sequence < 40 || (1_005..<1_030).contains(sequence) || sequence == 1_400 else {
+        continue
+      }
       let again = StateMachines(store: machines.store)
       #expect(try again.open(group, generation: firstGeneration) == machines.status(of: group))
       #expect(try again.snapshot(group) == machines.snapshot(group))
     }
-    // 300 batches after the first row: two rounds of 128, and 44 more.
+    // The second round has reached slot 48.
     try machines.store.write { $0.delete(key: key.progress(slot: 30)) }
     #expect(throws: StorageError.self) {
       try StateMachines(store: machines.store).open(group, generation: firstGeneration)
@@ -160,9 +164,9 @@ import Testing
       let stamp = SessionStamp(client: client, sequence: 1, lowestUnacknowledged: 1)
       _ = try machines.apply(.dropKeyspaceRecords(KeyspaceID(3)), stamp, to: &log)
       // As many batches as it takes until the session has a row of its own.
-      for _ in 0..<127 {
-        log.append(.noop)
-        _ = try machines.apply([log.request(after: log.lastIndex.previous)])
+      while try machines.store.get(key.session(client), tier: .all) == .absent {
+        try #require(log.lastIndex < LogIndex(3_000))
+        _ = try machines.apply(.dropKeyspaceRecords(KeyspaceID(3)), stamp, to: &log)
       }
       let stored = try #require(try machines.store.makeView().get(row))
       for damaged in [Bytes(), Bytes([9] + stored.array.dropFirst()), Bytes(stored.array + [0])] {

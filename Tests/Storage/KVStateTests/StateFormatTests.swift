@@ -103,7 +103,8 @@ import Testing
       group, generation: Generation(3), configuration: threeVoters, meta: nil)
     var log = StateTestLog(group)
     let client = ClientID(createdMilliseconds: 0x11, random: 0x22)
-    for sequence in 9..<137 as Range<UInt64> {
+    // Ten changes fill a slot, and the batch after 127 full slots is a checkpoint.
+    for sequence in 9..<1280 as Range<UInt64> {
       #expect(try machines.store.makeView().get(key.session(client)) == nil)
       log.append(
         .expireSessions(createdThroughMilliseconds: 1),
@@ -114,8 +115,8 @@ import Testing
     }
     let row = try machines.store.makeView().get(key.session(client))
     #expect(
-      row?.hexadecimal == "02" + "0000000000000087" + "0000000000000080" + "00000002"
-        + "0000000000000087" + "f36b4a1a44f78be2" + "0b" + "0000000000000088"
+      row?.hexadecimal == "02" + "00000000000004fe" + "00000000000004f7" + "00000002"
+        + "00000000000004fe" + "f36b4a1a44f78be2" + "0b" + "00000000000004ff"
         + "f36b4a1a44f78be2" + "0b")
   }
 

@@ -107,7 +107,7 @@ private final class Flag: Sendable {
 }
 
 /// Runs each on a thread of its own and waits for all; -1 where one threw.
-private func onThreads(_ bodies: [@Sendable () throws -> Int]) -> [Int] {
+func onThreads(_ bodies: [@Sendable () throws -> Int]) -> [Int] {
   let counts = Results(bodies.count)
   let group = DispatchGroup()
   for (place, body) in bodies.enumerated() {

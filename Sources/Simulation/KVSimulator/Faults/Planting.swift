@@ -93,6 +93,9 @@ package enum Planting {
     ([.learnerNotVerified], "members", [.verification]),
     // These bugs leave a gap between the applied state and the first log entry after a crash.
     ([.compactedPastFlush, .installBeforeDurable], "snapshot", [.nodeStopped]),
+    // `MemoryState` imitates these two faults of the real store.
+    ([.flushSkipsDeferred], "snapshot", [.nodeStopped, .durability]),
+    ([.recordCacheStale], "snapshot", [.readContent, .stateMachineSafety, .linearizability]),
     ([.neededSegmentRecycled], "disk", [.nodeStopped]),
     // The checks may first notice that entries the node once acknowledged are missing, and only
     // later that the node was wrongly admitted.

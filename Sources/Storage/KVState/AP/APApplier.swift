@@ -11,7 +11,7 @@ struct APApplier<Store: StateStore> {
   var tier = ReadTier.all
   /// Limit on the `weight` of one replica's `RecentKeys`.
   var maxRecentKeys = 0
-  private var batch = ApplyBatch<Store.Batch, APRecord>()
+  private var batch = ApplyBatch<APRecord>()
   private var writes = APBatchWrites()
   private var scratch = RowScratch()
   private var digests = APDigests()

@@ -25,10 +25,10 @@ extension Record: BatchRow {
 /// The size of the log entries is not such a bound: a two-byte append or sibling rewrites its whole
 /// record. Such records are passed to `rewrite`, which writes each key once per batch. The applier
 /// starts no further entry once the batch `isFull`.
-struct ApplyBatch<Base: StateBatch, Row: BatchRow>: StateBatch {
+struct ApplyBatch<Row: BatchRow>: StateBatch {
   /// See `ReplicaLimits.batchBytes`.
   var byteLimit = Int.max
-  private var base = Base()
+  private var base = MemoryBatch()
   /// The records to encode when the batch is written. `row` is `nil` after a later change to `key`.
   private var rewritten: [(key: Bytes, row: Row?)] = []
   /// Positions in `rewritten`. Used only for lookups, never iterated.
@@ -102,8 +102,7 @@ struct ApplyBatch<Base: StateBatch, Row: BatchRow>: StateBatch {
     rewritten[at].row = nil
   }
 
-  mutating func write<Store: StateStore>(to store: Store) throws(StorageError)
-  where Store.Batch == Base {
+  mutating func write(to store: some StateStore) throws(StorageError) {
     for case (let key, let row?) in rewritten {
       header.removeAll()
       let value = row.encodeHeader(into: &header)

@@ -10,8 +10,8 @@ internal import KVSaga
 /// determines whether the command is executed or already has a result. All reads precede this
 /// (`PreparedEntry`). The changes go into the batch and the result into the session. Finally, each
 /// group that had entries adds its own rows to the batch.
-struct BatchApplier<Store: StateStore> {
-  private var records = BatchRecords<Store.Batch>()
+struct BatchApplier {
+  private var records = BatchRecords()
   /// Indexes (in `GroupSlots`) of the groups that applied entries in this batch, without
   /// duplicates.
   private(set) var touched: [Int] = []
@@ -31,8 +31,8 @@ struct BatchApplier<Store: StateStore> {
 
   /// Fills the batch. The caller then calls `write` and `end`.
   mutating func apply(
-    _ requests: [ApplyRequest], to groups: inout GroupSlots<GroupState>, of store: Store,
-    tier: ReadTier
+    _ requests: [ApplyRequest], to groups: inout GroupSlots<GroupState>,
+    of store: some StateStore, tier: ReadTier
   ) throws(StorageError) -> ApplyOutcome {
     end()
     records.reader.requests = requests
@@ -57,13 +57,15 @@ struct BatchApplier<Store: StateStore> {
         let key = groups[slot: slot].key
         outcome.parked.append(try ParkedApply(request, after: applied, key, prepared?.obstacle))
       }
-      prepared = nil
+      if prepared != nil { prepared = nil }
     }
     for slot in touched { groups[slot: slot].writeRows(into: &records.batch, scratch: &scratch) }
     return outcome
   }
 
-  mutating func write(to store: Store) throws(StorageError) { try records.batch.write(to: store) }
+  mutating func write(to store: some StateStore) throws(StorageError) {
+    try records.batch.write(to: store)
+  }
 
   /// Clears the batch and releases the buffers that it references.
   mutating func end() {
@@ -75,7 +77,7 @@ struct BatchApplier<Store: StateStore> {
   // MARK: Entries
 
   private mutating func apply(
-    _ entries: [LogEntry], of request: Int, to state: inout GroupState, _ store: Store
+    _ entries: [LogEntry], of request: Int, to state: inout GroupState, _ store: some StateStore
   ) throws(StorageError) -> ApplyResult {
     let epochBefore = state.meta?.epoch
     let count = entries.count
@@ -90,30 +92,31 @@ struct BatchApplier<Store: StateStore> {
           "out-of-order log entry in \(state.group): cannot apply entry \(entry.index) of term "
             + "\(entry.term) after entry \(state.progress.index) of term \(state.progress.term)")
       }
-      let at = BatchWrites.Position(request: request, entry: position)
-      let command = try DecodedEntry.of(entry, in: state.group)
-      guard !records.batch.isFull, try prepare(command, at, state, store) else { break }
-      if state.progress.version >= .second { advanceTime(to: entry, command, of: &state) }
-      state.progress.index = entry.index
-      if entry.term != state.progress.term { state.sagas.termStarted() }
-      state.progress.term = entry.term
-      state.progress.logTimeMilliseconds = max(
-        state.progress.logTimeMilliseconds, entry.logTimeMilliseconds)
-      let digest = state.progress.digest
-      if command?.isImported == true, let original = ImportedEntry.unwrapping(entry)?.original {
-        state.progress.digest = EntryDigest.chain(digest, original, scratch: &digestScratch)
-      } else {
-        state.progress.digest = EntryDigest.chain(digest, entry, scratch: &digestScratch)
+      guard !records.batch.isFull else { break }
+      guard let decoded = try DecodedEntry.of(entry, in: state.group) else {
+        advance(&state, to: entry, isOfSaga: false, isImported: false)
+        if entry.kind == .configuration { try configure(&state, by: entry) }
+        results.append(.done)
+        continue
       }
-      results.append(try apply(entry, command, at: at, to: &state))
+      let at = BatchWrites.Position(request: request, entry: position)
+      let isBlindPut = decoded.isBlindPut
+      if prepared != nil { prepared = nil }
+      if !isBlindPut, try !prepare(decoded, at, state, store) { break }
+      advance(&state, to: entry, isOfSaga: decoded.isOfSaga, isImported: decoded.isImported)
+      if PlantedFault.appliedTwice.isPlanted, entry.index.rawValue % 8 == 0 {
+        _ = try execute(decoded, at, on: &state)
+      }
+      results.append(try applyOnce(decoded, of: entry, at, to: &state))
+      guard !isBlindPut, tier == .memory else { continue }
       // Only the last digest entry matters, because its view would replace the earlier ones.
-      if case .digestState? = command?.command.body, tier == .memory,
+      if case .digestState = decoded.command.body,
         !entries[(position + 1)...].contains(where: Command.digestsState)
       {
         endsAtDigestEntry = true
         break
       }
-      if case .backupHold(let attempt)? = command?.command.body, tier == .memory {
+      if case .backupHold(let attempt) = decoded.command.body {
         backupAttempt = attempt
         break
       }
@@ -135,51 +138,50 @@ struct BatchApplier<Store: StateStore> {
     return result
   }
 
-  /// Advances the group's elapsed time, and passes the times of a saga entry to the saga table.
-  private func advanceTime(to entry: LogEntry, _ decoded: DecodedEntry?, of state: inout GroupState)
-  {
-    state.progress.elapsedMilliseconds = state.progress.elapsedMilliseconds(at: entry)
-    switch decoded?.command.body {
-    case .saga?, .mutate(.sagas, _, _)?:
-      state.sagas.advance(
-        to: SagaTime(
-          wallMilliseconds: entry.wallMilliseconds,
-          elapsedMilliseconds: state.progress.elapsedMilliseconds))
-    default: break
+  /// Advances the group's progress to an entry, and passes the times of a saga's entry to the saga
+  /// table.
+  private mutating func advance(
+    _ state: inout GroupState, to entry: LogEntry, isOfSaga: Bool, isImported: Bool
+  ) {
+    if state.progress.version >= .second {
+      let elapsed = state.progress.elapsedMilliseconds(at: entry)
+      state.progress.elapsedMilliseconds = elapsed
+      if isOfSaga {
+        state.sagas.advance(
+          to: SagaTime(wallMilliseconds: entry.wallMilliseconds, elapsedMilliseconds: elapsed))
+      }
+    }
+    state.progress.index = entry.index
+    if entry.term != state.progress.term { state.sagas.termStarted() }
+    state.progress.term = entry.term
+    state.progress.logTimeMilliseconds = max(
+      state.progress.logTimeMilliseconds, entry.logTimeMilliseconds)
+    let digest = state.progress.digest
+    if isImported, let original = ImportedEntry.unwrapping(entry)?.original {
+      state.progress.digest = EntryDigest.chain(digest, original, scratch: &digestScratch)
+    } else {
+      state.progress.digest = EntryDigest.chain(digest, entry, scratch: &digestScratch)
     }
   }
 
   /// Performs the reads of a command. Returns false if the entry must be parked.
   private mutating func prepare(
-    _ command: DecodedEntry?, _ position: BatchWrites.Position, _ state: GroupState, _ store: Store
+    _ command: DecodedEntry, _ position: BatchWrites.Position, _ state: GroupState,
+    _ store: some StateStore
   ) throws(StorageError) -> Bool {
-    if prepared != nil { prepared = nil }
-    guard let command, !command.isBlindPut else { return true }
     prepared = try .of(command, at: position, state, &records.reader, store, tier: tier)
     records.batch.noteRead(bytes: records.reader.readBytes)
     records.reader.readBytes = 0
     return prepared?.obstacle == nil
   }
 
-  private mutating func apply(
-    _ entry: LogEntry, _ command: DecodedEntry?, at position: BatchWrites.Position,
-    to state: inout GroupState
-  ) throws(StorageError) -> CommandResult {
-    guard let command else {
-      guard entry.kind == .configuration else { return .done }
-      do throws(WireError) {
-        state.configuration = try GroupState.decode(
-          entry.payload, GroupConfiguration.init(from:))
-      } catch {
-        throw .damaged("cannot decode entry \(entry.index) of \(state.group): \(error)")
-      }
-      state.changed.insert(.configuration)
-      return .done
+  private func configure(_ state: inout GroupState, by entry: LogEntry) throws(StorageError) {
+    do throws(WireError) {
+      state.configuration = try GroupState.decode(entry.payload, GroupConfiguration.init(from:))
+    } catch {
+      throw .damaged("cannot decode entry \(entry.index) of \(state.group): \(error)")
     }
-    if PlantedFault.appliedTwice.isPlanted, entry.index.rawValue % 8 == 0 {
-      _ = try execute(command, position, on: &state)
-    }
-    return try applyOnce(command, of: entry, position, to: &state)
+    state.changed.insert(.configuration)
   }
 
   /// Executes a command, unless its session shows that it was already executed or must be rejected.
@@ -188,19 +190,19 @@ struct BatchApplier<Store: StateStore> {
     to state: inout GroupState
   ) throws(StorageError) -> CommandResult {
     let index = entry.index
-    let command = decoded.command
-    guard command.session.client != .none, !PlantedFault.sessionsIgnored.isPlanted else {
+    let stamp = decoded.command.session
+    guard stamp.client != .none, !PlantedFault.sessionsIgnored.isPlanted else {
       return try execute(decoded, position, on: &state)
     }
-    if case .endSession = command.body {
-      state.sessions.end(command.session.client, at: index)
+    if case .endSession = decoded.command.body {
+      state.sessions.end(stamp.client, at: index)
       return .done
     }
     let use =
       decoded.isImported
-      ? SessionUse.imported(command.session)
+      ? SessionUse.imported(stamp)
       : SessionUse(
-        stamp: command.session, fingerprint: Command.fingerprint(ofEncoded: entry.payload),
+        stamp: stamp, fingerprint: Command.fingerprint(ofEncoded: entry.payload),
         index: index, logTimeMilliseconds: state.progress.logTimeMilliseconds)
     switch state.sessions.admit(use) {
     case .respond(let result):
@@ -227,7 +229,10 @@ struct BatchApplier<Store: StateStore> {
       return try executeSagaRequest(name, mutation, at: index, on: &state)
     case .mutate(let keyspace, let key, let mutation):
       guard !state.isDropped(keyspace) else { return .keyspaceDropped }
-      if let saga = state.sagas.lock(keyspace, key) { return .locked(saga: saga.name) }
+      // The first test avoids a copy of the saga table.
+      if !state.sagas.intents.isEmpty, let saga = state.sagas.lock(keyspace, key) {
+        return .locked(saga: saga.name)
+      }
       if mutation.needsRecord { return execute(mutation, KeyName(keyspace, key), on: &state) }
       let effect = mutation.effect(on: nil, at: index)
       guard case .put(let value) = effect.change, !isLost(effect.change, state) else {

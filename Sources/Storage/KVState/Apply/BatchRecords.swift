@@ -42,11 +42,11 @@ struct BatchReader {
 
 /// Writes the records of one apply batch. It keeps the deadline index in step with them, and
 /// collects the changes that readers can see.
-struct BatchRecords<Base: StateBatch> {
+struct BatchRecords {
   /// A record up to this size is cheaper to copy than to track (`ApplyBatch.rewrite`).
   private static var copiedBytes: Int { 256 }
 
-  var batch = ApplyBatch<Base, Record>()
+  var batch = ApplyBatch<Record>()
   var reader = BatchReader()
   private var changes: [Change] = []
   private var row = ByteWriter(capacity: 64)

@@ -30,6 +30,14 @@ struct DecodedEntry {
     if case .mutate(_, _, let mutation) = command.body { !mutation.needsRecord } else { false }
   }
 
+  /// Whether the command is a request to a saga's coordinator or an entry of a saga.
+  var isOfSaga: Bool {
+    switch command.body {
+    case .saga, .mutate(.sagas, _, _): true
+    default: false
+    }
+  }
+
   /// The record that a mutation or a saga message depends on.
   var recordNeeded: KeyName? {
     if case .message(let message, _)? = saga {

@@ -83,7 +83,9 @@ package struct Session: Sendable {
   /// Returns the array index of the first result at or above `sequence`. Checks the end first,
   /// because most lookups are for a new sequence number.
   private func position(of sequence: UInt64) -> Int {
-    guard let last = results.last, last.sequence >= sequence else { return results.count }
+    guard !results.isEmpty, results[results.count - 1].sequence >= sequence else {
+      return results.count
+    }
     var low = 0
     var high = results.count - 1
     while low < high {

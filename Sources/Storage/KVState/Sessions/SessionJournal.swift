@@ -8,16 +8,25 @@ internal import KVCommand
 /// *progress row*, which holds the applied index and the batch's session changes. The session rows
 /// are updated only at occasional checkpoints.
 ///
-/// A group has a fixed number of keys, called slots, for its progress rows. Each batch uses the
-/// next slot, and a checkpoint uses the first. The row with the highest applied index is the
-/// current one. The rows after `sessionsThrough` form the *journal*, which is replayed at startup.
+/// A group has a fixed number of keys, called slots, for its progress rows. A checkpoint uses the
+/// first. Later batches rewrite one slot with their accumulated changes until it is full, and then
+/// move to the next. The store's write buffer keeps only the last version of a row, so most batches
+/// cost no memtable insert. The row with the highest applied index is the current one. The rows
+/// after `sessionsThrough` form the *journal*, which is replayed at startup.
 struct SessionJournal {
-  /// Number of slots for a group's progress rows. The batch after the one that uses the last slot
+  /// Number of slots for a group's progress rows. The batch after the one that fills the last slot
   /// is a checkpoint.
   private static let slots: UInt8 = 128
+  /// The size of the session changes at which a slot is full.
+  private static let slotBytes = 512
 
   /// The slot that the latest batch wrote. The initial value makes the first batch a checkpoint.
   private var slot = SessionJournal.slots - 1
+  /// Whether the next batch needs another slot.
+  private var isSlotFull = true
+  /// The encoded session changes in the slot, oldest first. A client can have several.
+  private var changes = ByteWriter()
+  private var changeCount = 0
   /// The log index of the last checkpoint, at which all changed sessions were written in full.
   private var sessionsThrough = LogIndex.zero
   /// Clients whose sessions have changed since they were last written in full, without duplicates.
@@ -30,36 +39,44 @@ struct SessionJournal {
     _ progress: GroupProgress, _ sessions: inout SessionTable, key: StateKey,
     into batch: inout Batch, scratch: inout RowScratch
   ) {
-    for client in sessions.changed {
-      guard let position = sessions.index(of: client) else { continue }
-      if sessions.markDirty(at: position) { dirty.append(client) }
-    }
     // An eviction cannot be encoded as a session change, so it forces a checkpoint, which deletes
     // the stored session.
-    let isCheckpoint = slot + 1 >= Self.slots || !sessions.evicted.isEmpty
-    if isCheckpoint {
-      writeRows(&sessions, key, into: &batch, scratch: &scratch)
-      sessionsThrough = progress.index
+    let isCheckpoint = (isSlotFull && slot + 1 >= Self.slots) || !sessions.evicted.isEmpty
+    if isSlotFull {
+      slot += 1
+      changes.removeAll()
+      changeCount = 0
     }
-    slot = isCheckpoint ? 0 : slot + 1
-    let changes = isCheckpoint ? [] : sessions.changed
-    scratch.value.removeAll()
-    GroupMetaFormat.encode(
-      progress, sessionsThrough: sessionsThrough, changeCount: changes.count,
-      into: &scratch.value)
-    for client in changes {
+    for client in sessions.changed {
       guard let position = sessions.index(of: client) else {
-        preconditionFailure(
+        precondition(
+          isCheckpoint,
           "cannot journal the session of \(client) because it was evicted; a batch that evicts a "
             + "session must write a checkpoint of the session table instead")
+        continue
       }
-      SessionFormat.encodeChange(sessions.sessions[position], into: &scratch.value)
+      if sessions.markDirty(at: position) { dirty.append(client) }
+      sessions.endBatch(at: position, encodingInto: &changes)
+      changeCount += 1
+    }
+    if isCheckpoint {
+      writeRows(&sessions, key, into: &batch, scratch: &scratch)
+      (slot, sessionsThrough) = (0, progress.index)
+      changes.removeAll()
+      changeCount = 0
     }
     sessions.batchEnded()
+    scratch.value.removeAll()
+    GroupMetaFormat.encode(
+      progress, sessionsThrough: sessionsThrough, changeCount: changeCount, into: &scratch.value)
     scratch.key.removeAll()
     key.appendProgress(slot: slot, to: &scratch.key)
     batch.put(
-      key: Bytes(scratch.key.bytes), header: Bytes(), value: Bytes(scratch.value.bytes))
+      key: Bytes(scratch.key.bytes), header: Bytes(scratch.value.bytes),
+      value: Bytes(changes.bytes))
+    isSlotFull = isCheckpoint || changes.count >= Self.slotBytes
+    // Do not keep the memory of a large batch for every group.
+    if changes.bytes.capacity > 16 * Self.slotBytes, isSlotFull { changes = ByteWriter() }
   }
 
   private mutating func writeRows<Batch: StateBatch>(

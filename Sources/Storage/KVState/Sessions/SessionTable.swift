@@ -243,13 +243,16 @@ struct SessionTable {
 
   mutating func markClean(at position: Int) { sessions[position].isDirty = false }
 
-  /// Clears the per-batch change tracking once the changes have been added to the batch.
+  /// Encodes the current batch's changes to a session, and clears the session's record of them.
+  mutating func endBatch(at position: Int, encodingInto writer: inout ByteWriter) {
+    SessionFormat.encodeChange(sessions[position], into: &writer)
+    sessions[position].batchEnded()
+  }
+
+  /// Clears the per-batch change tracking. Call `endBatch` for each changed session first.
   mutating func batchEnded() {
-    for client in changed {
-      if let position = index(of: client) { sessions[position].batchEnded() }
-    }
-    changed.removeAll(keepingCapacity: true)
-    evicted.removeAll(keepingCapacity: true)
+    changed.empty()
+    evicted.empty()
   }
 
   /// Planted fault: erases the last-use index of every session.

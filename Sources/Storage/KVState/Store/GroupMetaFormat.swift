@@ -33,8 +33,8 @@ package struct GroupProgress: Hashable, Sendable {
 }
 
 /// The value that each apply batch stores for a group: how far the log has been applied, and the
-/// changes that the batch made to client sessions. A batch that stores the changed sessions in full
-/// lists no changes (see `SessionJournal`).
+/// changes to client sessions since the previous row. A batch that stores the changed sessions in
+/// full lists no changes (see `SessionJournal`).
 package struct ProgressRow: Hashable, Sendable {
   package var progress: GroupProgress
   /// The log index at which the sessions were last stored in full. Changes after it must be
@@ -47,7 +47,7 @@ package struct ProgressRow: Hashable, Sendable {
 ///
 /// - progress: u8 2, u64 index, u64 term, u64 log time, u64 digest, u64 session floor (all from
 ///   `GroupProgress`); then u64 index at which the sessions were last stored in full, u32 count,
-///   and the session changes that this batch made (`SessionFormat`). Above the first cluster
+///   and the session changes, oldest first (`SessionFormat`). Above the first cluster
 ///   version, the first byte is 3 and the `ClusterVersion` and the u64 elapsed time follow the
 ///   session floor. After a restore, the first byte is 4, and the u64 attempt, the u8 lock flag and
 ///   the u64 version base follow the elapsed time.

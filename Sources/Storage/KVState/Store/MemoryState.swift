@@ -1,34 +1,5 @@
 package import KVBase
 
-/// A write batch for `MemoryState`. Keys and values are copied, as they are in RocksDB.
-package struct MemoryBatch: StateBatch, Sendable {
-  enum Operation: Sendable {
-    case put(key: Bytes, value: Bytes)
-    case delete(key: Bytes)
-    case deleteRange(from: Bytes, to: Bytes)
-  }
-
-  private(set) var operations: [Operation] = []
-
-  package init() {}
-
-  package mutating func put(key: Bytes, header: Bytes, value: Bytes) {
-    var writer = ByteWriter(capacity: header.count + value.count)
-    writer.append(raw: header)
-    writer.append(raw: value)
-    operations.append(.put(key: key.detached(), value: writer.take()))
-  }
-
-  package mutating func delete(key: Bytes) { operations.append(.delete(key: key.detached())) }
-
-  package mutating func deleteRange(from: Bytes, to: Bytes) {
-    operations.append(.deleteRange(from: from.detached(), to: to.detached()))
-  }
-
-  package mutating func removeAll() { operations.removeAll(keepingCapacity: true) }
-  package var isEmpty: Bool { operations.isEmpty }
-}
-
 /// An in-memory substitute for `KVRocks.RocksStore`, for tests and the simulator.
 package final class MemoryState: StateStore, Sendable {
   private struct Contents: Sendable {
@@ -57,13 +28,16 @@ package final class MemoryState: StateStore, Sendable {
   package func get(_ key: Bytes, tier: ReadTier) throws(StorageError) -> StateLookup {
     contents.withLock { contents in
       if tier == .memory, contents.missesMemory { return .incomplete }
+      if PlantedFault.recordCacheStale.isPlanted, let old = contents.flushed[key] {
+        return .value(old)
+      }
       let map = tier == .persisted ? contents.flushed : contents.current
       return map[key].map(StateLookup.value) ?? .absent
     }
   }
 
   package func write(_ batch: inout MemoryBatch) throws(StorageError) {
-    let operations = batch.operations
+    let operations = (0..<batch.count).map { batch[$0].detached }
     try contents.withLock { (contents) throws(StorageError) in
       if let failure = contents.failure { throw failure }
       contents.current.apply(operations)
@@ -93,6 +67,7 @@ package final class MemoryState: StateStore, Sendable {
   package func flush() throws(StorageError) {
     try contents.withLock { (contents) throws(StorageError) in
       if let failure = contents.failure { throw failure }
+      if PlantedFault.flushSkipsDeferred.isPlanted { return }
       contents.flushed = contents.current
       contents.unflushed = []
     }
@@ -186,6 +161,17 @@ package final class MemoryStateView: StateView, Sendable {
     from: Bytes, to: Bytes, descending: Bool, visit: (_ key: Bytes, _ value: Bytes) -> Bool
   ) throws(StorageError) {
     map.scan(from: from, to: to, descending: descending, visit: visit)
+  }
+}
+
+extension MemoryBatch.Operation {
+  /// A copy that does not keep the batch's buffer alive.
+  fileprivate var detached: Self {
+    switch self {
+    case .put(let key, let value): .put(key: key.detached(), value: value.detached())
+    case .delete(let key): .delete(key: key.detached())
+    case .deleteRange(let from, let to): .deleteRange(from: from.detached(), to: to.detached())
+    }
   }
 }
 

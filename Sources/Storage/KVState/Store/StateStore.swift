@@ -53,7 +53,7 @@ package protocol StateLoader: AnyObject {
 /// tests run `StateStoreContract` against both. Other threads may read, scan and use views while
 /// one thread writes.
 package protocol StateStore: AnyObject {
-  associatedtype Batch: StateBatch
+  typealias Batch = MemoryBatch
   associatedtype View: StateView
   associatedtype Loader: StateLoader
 

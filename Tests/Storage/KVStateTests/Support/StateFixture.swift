@@ -59,6 +59,7 @@ final class RocksFixture: StoreFixture {
     var options = RocksOptions()
     options.memtableBytes = 64 << 10
     options.blockCacheBytes = 1 << 20
+    options.recordCacheBytes = 16 << 10
     opened = try RocksStore(path: directory.path, options: options)
   }
 
