@@ -80,7 +80,10 @@ import Testing
     defer { target.node.stop() }
     let before = 640 << 10
     try target.node.holding({ $0.flushes }, threads: 1) {
-      try write(0..<before / Self.valueBytes, target)
+      // The flush can start while writes are logged but not applied, so apply most of them before
+      // the log reaches the flush threshold.
+      try write(0..<28, target)
+      try write(28..<before / Self.valueBytes, target)
       // Until it is asked for.
       usleep(100_000)
       try write(100..<120, target)
