@@ -8,6 +8,8 @@ internal import KVMetrics
 /// The thread that writes the log. The work that the event loop queues during one sync is combined
 /// into the next write and shares one sync (group commit).
 final class LogThread: Sendable {
+  typealias Outcome = Result<LogWriter.Written, StorageError>
+
   private let queue = BlockingQueue<LogWriter.Work>()
   private let thread: NamedThread
   private let syncs = Locked(LatencyHistogram())
@@ -16,7 +18,7 @@ final class LogThread: Sendable {
   /// durable, or with an error that stops the node.
   init(
     log: FileLog, monitor: HealthMonitor = HealthMonitor(),
-    done: @escaping @Sendable (Result<LogWriter.Written, StorageError>) -> Void
+    done: @escaping @Sendable (Outcome) -> Void
   ) {
     let (queue, syncs) = (queue, syncs)
     // Passing the log to the new thread is safe. The log requires that append, sync and compact are
@@ -39,9 +41,11 @@ final class LogThread: Sendable {
   private static func run(
     _ queue: BlockingQueue<LogWriter.Work>, _ log: FileLog, _ monitor: HealthMonitor,
     _ syncs: Locked<LatencyHistogram>,
-    _ done: @Sendable (Result<LogWriter.Written, StorageError>) -> Void
+    _ done: @Sendable (Outcome) -> Void
   ) {
+    var scheduling = LogScheduling()
     while let work = queue.takeAll() {
+      scheduling.count(work)
       monitor.recordLog(busySince: SystemClock.instant())
       defer { monitor.recordLog(busySince: nil) }
       do throws(StorageError) {

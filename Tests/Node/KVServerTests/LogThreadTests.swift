@@ -1,7 +1,9 @@
+import Glibc
 import KVBase
 import KVDriver
 import KVFiles
 import KVLog
+import KVLoop
 import KVNodeContract
 import KVNodeCore
 import Testing
@@ -29,6 +31,26 @@ import Testing
     ])
     try log.sync()
     return log
+  }
+
+  @Test(arguments: [false, true])
+  func theBatchPolicyIsUsedOnlyUnderLoad(isChosenByOperator: Bool) {
+    let idlePolicy: Int32 = 5
+    let small = [persist(1, kibibytes: 0)]
+    let large = Array(repeating: small[0], count: LogScheduling.loadedRecords)
+    let policies = Locked<[Int32]>([])
+    NamedThread(name: "test") {
+      var parameters = sched_param()
+      _ = unsafe sched_setscheduler(0, isChosenByOperator ? idlePolicy : SCHED_OTHER, &parameters)
+      var scheduling = LogScheduling()
+      for work in [small, large, small] {
+        for _ in 0..<LogScheduling.windowBatches { scheduling.count(work) }
+        policies.withLock { $0.append(sched_getscheduler(0)) }
+      }
+    }.join()
+    let adjusted = [SCHED_OTHER, LogScheduling.batchPolicy, SCHED_OTHER]
+    let kept = [Int32](repeating: idlePolicy, count: 3)
+    #expect(policies.withLock { $0 } == (isChosenByOperator ? kept : adjusted))
   }
 
   /// Also where it is more than a write of the core, or a read of the log, may be.
