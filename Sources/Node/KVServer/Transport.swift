@@ -16,6 +16,9 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
   private var connection: Connection?
   private var decoder: FrameDecoder
   private let worker: Worker
+  /// The worker's driver, which is used without `assumeIsolated` because that is slow for a call
+  /// that every read makes.
+  private let driver: NodeDriver<ServerIO>
   /// The host name or numeric address that this node dialed, or `nil` for an inbound connection.
   let dialed: HostPort?
   /// Whether the other side sent a HELLO of protocol 1, so that all frames are translated.
@@ -30,6 +33,7 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
     id = ConnectionID(connection.id)
     self.connection = connection
     self.worker = worker
+    driver = worker.assumeIsolated { Unchecked($0.driver) }.value
     dialed = nil
     source = connection.remoteAddress
     decoder = FrameDecoder(limit: ServerLimits.helloFrameBytes)
@@ -39,6 +43,7 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
   init(dialing id: ConnectionID, _ target: HostPort, worker: Worker) {
     self.id = id
     self.worker = worker
+    driver = worker.assumeIsolated { Unchecked($0.driver) }.value
     dialed = target
     source = nil
     decoder = FrameDecoder(requiresChecksums: true)
@@ -109,13 +114,11 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
   // MARK: Connection events
 
   func connectionDidOpen(_ connection: Connection) {
-    worker.assumeIsolated { worker in
-      describe(connection, to: worker.driver)
-      worker.driver.step(.opened(id))
-    }
+    describe(connection)
+    driver.step(.opened(id))
   }
 
-  private func describe(_ connection: Connection, to driver: NodeDriver<ServerIO>) {
+  private func describe(_ connection: Connection) {
     isDescribed = true
     let security = ChannelSecurity(
       isEncrypted: connection.isEncrypted, isLoopback: connection.isLoopback,
@@ -125,22 +128,18 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
 
   func connection(_ connection: Connection, didRead bytes: Bytes) {
     guard self.connection != nil else { return }
-    // Enter the actor once for all frames of this read.
-    worker.assumeIsolated { worker in
-      let driver = worker.driver
-      if !isDescribed { describe(connection, to: driver) }
-      decoder.feed(bytes)
-      do throws(WireError) {
-        guard let first = try decoder.next() else { return driver.step(.progressed(id)) }
-        deliver(first, to: driver)
-        while let frame = try decoder.next() { deliver(frame, to: driver) }
-      } catch {
-        driver.step(.unreadable(id, error))
-      }
+    if !isDescribed { describe(connection) }
+    decoder.feed(bytes)
+    do throws(WireError) {
+      guard let first = try decoder.next() else { return driver.step(.progressed(id)) }
+      deliver(first)
+      while let frame = try decoder.next() { deliver(frame) }
+    } catch {
+      driver.step(.unreadable(id, error))
     }
   }
 
-  private func deliver(_ frame: Frame, to driver: NodeDriver<ServerIO>) {
+  private func deliver(_ frame: Frame) {
     guard usesProtocol1 || frame.type == .hello else { return driver.step(.frame(id, frame)) }
     var frame = frame
     if frame.type == .hello, let hello = Protocol1Handshake.translate(hello: frame.payload) {
@@ -158,9 +157,7 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
     driver.step(.frame(id, frame))
   }
 
-  func connectionDidDrain(_ connection: Connection) {
-    worker.assumeIsolated { $0.driver.drained(id) }
-  }
+  func connectionDidDrain(_ connection: Connection) { driver.drained(id) }
 
   func connection(_ connection: Connection, didClose reason: CloseReason) {
     guard self.connection != nil else { return }

@@ -37,6 +37,7 @@ actor Worker {
   private var compactions = CompactionSchedule()
   private var compactor: RocksCompactor
   private var volumeMeter: VolumeMeter
+  private var sampler: StoreSampler
   private var loadMeter = LoadMeter()
   private var warnings: SecurityWarnings
   private var ticksSinceGauges = 0
@@ -61,6 +62,7 @@ actor Worker {
     self.onStop = onStop
     compactor = RocksCompactor(stores.machines.value.store)
     volumeMeter = VolumeMeter(directory: stores.directory.path)
+    sampler = StoreSampler(log: stores.log.statistics)
     let io = ServerIO(logger: try NodeLogger(configuration, write: write))
     reports = io.logger.lines
     auditLog = io.logger.audits
@@ -87,20 +89,23 @@ actor Worker {
     RocksStore.disablePerfCounters()
     let loop = loop
     io.worker = self
-    io.logThread = LogThread(log: stores.log, monitor: healthMonitor) { [weak self] result in
-      guard let self else { return }
-      // The post cannot fail for lack of room, because the core has only a few log writes in
-      // flight.
-      _ = loop.post { self.assumeIsolated { $0.logWritten(result) } }
-    }
     listener = try Listener(
       loop: loop, on: listen,
       connectionLimit: configuration.node.clientLimit + ServerLimits.connectionsForNodes,
       tls: configuration.tls, handler: Acceptor(worker: self))
+    // These closures run on the event loop and inherit the actor's isolation, which is much cheaper
+    // than `assumeIsolated` on every call. `stop` releases them.
+    let deliver: (LogThread.Outcome) -> Void = { self.logWritten($0) }
+    let written = Unchecked(deliver)
+    loop.onTurnEnd = { self.endTurn() }
+    let timer = LoopTimer(loop: loop) { self.tick() }
+    io.logThread = LogThread(log: stores.log, monitor: healthMonitor) { result in
+      // The post cannot fail for lack of room, because the core has only a few log writes in
+      // flight.
+      _ = loop.post { written.value(result) }
+    }
     // Datagrams are neither encrypted nor authenticated.
     if configuration.tls == nil { receiveDatagrams(on: listen) }
-    loop.onTurnEnd = { [weak self] in self?.assumeIsolated { $0.endTurn() } }
-    let timer = LoopTimer(loop: loop) { [weak self] in self?.assumeIsolated { $0.tick() } }
     let interval = NodeConfiguration.tickInterval
     timer.start(after: interval, every: interval)
     self.timer = timer
@@ -135,7 +140,8 @@ actor Worker {
 
   // MARK: Event loop iterations
 
-  private func logWritten(_ result: Result<LogWriter.Written, StorageError>) {
+  private func logWritten(_ result: LogThread.Outcome) {
+    sampler.logWritten()
     switch result {
     case .success(let written): driver.step(written.persisted)
     case .failure(let error): stop(error.withRemedy)
@@ -152,11 +158,15 @@ actor Worker {
       checkAlarms()
       loadMeter.measure(now: SystemClock.instant())
     }
-    let log = stores.log.statistics
+    if sampler.tick() {
+      sampler.log = stores.log.statistics
+      sampler.isUnderPressure = stores.machines.value.store.isUnderPressure
+    }
+    let log = sampler.log
     var gauges = NodeGauges(
       logRetainedBytes: log.retainedBytes, logWrittenBytes: UInt64(log.bytesWritten),
       disk: space.usage, volumes: volumeMeter.volumes,
-      isUnderPressure: stores.machines.value.store.isUnderPressure,
+      isUnderPressure: sampler.isUnderPressure,
       load: loadMeter.load, compactions: compactions.status)
     gauges.alarms = warnings.alarms
     driver.tick(gauges)
