@@ -61,6 +61,8 @@ struct FileThreads: Sendable {
   let commitMarks = ThreadPool(name: "kv-commit", threads: 1)
   /// Measures free disk space, which must not wait for a flush.
   let space = ThreadPool(name: "kv-space", threads: 1)
+  /// Creates the file for the log's next segment.
+  let spares = ThreadPool(name: "kv-spare", threads: 1)
   /// Reads the properties of RocksDB for the metrics.
   let metrics = ThreadPool(name: "kv-metrics", threads: 1)
   let snapshots = ThreadPool(name: "kv-snapshot", threads: 1)
@@ -82,7 +84,8 @@ struct FileThreads: Sendable {
 
   /// Stops all pools except `compactions`, which can take seconds and is stopped last.
   func stop() {
-    for pool in [flushes, commitMarks, space, snapshots, lookups, reads, scans] { pool.stop() }
-    metrics.stop()
+    for pool in [flushes, commitMarks, space, spares, snapshots, lookups, reads, scans, metrics] {
+      pool.stop()
+    }
   }
 }

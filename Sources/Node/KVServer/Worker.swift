@@ -159,7 +159,9 @@ actor Worker {
       loadMeter.measure(now: SystemClock.instant())
     }
     if sampler.tick() {
+      let segmentsStarted = sampler.log.segmentsStarted
       sampler.log = stores.log.statistics
+      if sampler.log.segmentsStarted != segmentsStarted { prepareSpare() }
       sampler.isUnderPressure = stores.machines.value.store.isUnderPressure
     }
     let log = sampler.log
@@ -251,6 +253,21 @@ actor Worker {
       worker.space.isMeasuring = false
       worker.space.usage = usage
       worker.compactIfDue()
+    }
+  }
+
+  /// Creates the log's next segment file ahead of time, unless that would take the last free space.
+  private func prepareSpare() {
+    let needed = UInt64(configuration.segmentBytes * ServerLimits.freeSegmentsForSpare)
+    inBackground(io.threads.spares) { [log = stores.log] in
+      Result { () throws(StorageError) in
+        guard let space = FileSystemSpace(at: log.directory.path), space.freeBytes >= needed else {
+          return
+        }
+        try log.prepareSpare()
+      }
+    } then: { worker, result in
+      if case .failure(let error) = result { worker.stop(error.withRemedy) }
     }
   }
 

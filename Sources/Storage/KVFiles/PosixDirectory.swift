@@ -64,7 +64,8 @@ package final class PosixDirectory: SegmentDirectory {
   }
 
   /// Fills the file by writing zeros instead of only reserving space, so that a later `fdatasync`
-  /// has no blocks to allocate.
+  /// has no blocks to allocate. Each MiB is synced separately, so that a concurrent sync of the
+  /// active segment does not wait for the whole file.
   package func create(_ name: String, size: Int) throws(StorageError) -> PosixFile {
     let opened = unsafe openat(
       handle.descriptor, name, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, fileMode)
@@ -76,6 +77,7 @@ package final class PosixDirectory: SegmentDirectory {
       let count = min(chunk.count, size - offset)
       try file.write(count == chunk.count ? chunk : Array(chunk.prefix(count)), at: offset)
       offset += count
+      if offset < size { try file.syncAll() }
     }
     try file.syncAll()
     return file

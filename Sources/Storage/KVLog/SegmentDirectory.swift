@@ -32,6 +32,17 @@ package protocol SegmentDirectory: AnyObject, Sendable {
 }
 
 extension SegmentDirectory {
+  /// Like `create`, but returns `nil` and leaves no partial file if the disk is full.
+  func createIfSpace(_ name: String, size: Int) throws(StorageError) -> File? {
+    do throws(StorageError) {
+      return try create(name, size: size)
+    } catch {
+      guard error.isOutOfSpace else { throw error }
+      try? remove(name)
+      return nil
+    }
+  }
+
   func path(ofSegment sequence: UInt64) -> String {
     "\(path)/\(LogFormat.segmentName(sequence))"
   }

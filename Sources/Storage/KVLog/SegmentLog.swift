@@ -4,7 +4,7 @@ internal import Synchronization
 package struct LogOptions: Sendable {
   /// Size of a segment. If a single batch is too large for this size, it gets a larger segment.
   package var segmentBytes: Int
-  /// Maximum number of free segment files to keep for reuse. Additional ones are deleted.
+  /// A free segment file is deleted instead of reused if there are already this many spares.
   package var keptSpares: Int
   /// The seed for the per-segment salts that are mixed into checksums. It is random on a real node
   /// and fixed if a run must be reproducible, as in simulations.
@@ -34,14 +34,15 @@ package struct LogOptions: Sendable {
 /// **Callers.** A single thread calls `append`, `rewrite`, `sync` and `seal`. Records that
 /// accumulate during a sync form the next batch. Any thread may read (`read`, `replay`,
 /// `position`). Any thread may also advance a replica's needed position (`compact`, `release`) once
-/// the replica's durable state includes the earlier records. The log makes no callbacks.
+/// the replica's durable state includes the earlier records, and may call `prepareSpare`. The log
+/// makes no callbacks.
 ///
 /// **Locking.** The `writer` lock is held during the I/O of an append, a sync or a seal. Only those
-/// calls and `extent` wait for it. `index` tracks where the records are and which are needed. Its
-/// lock is held briefly and never during I/O, so reads and compactions never wait for a sync. A
-/// reader looks up a record's location under that lock and reads the file after releasing it. If
-/// the segment was overwritten in between, the record's own checksum fails and the reader checks
-/// the index again.
+/// calls, `prepareSpare` and `extent` wait for it. `index` tracks where the records are and which
+/// are needed. Its lock is held briefly and never during I/O, so reads and compactions never wait
+/// for a sync. A reader looks up a record's location under that lock and reads the file after
+/// releasing it. If the segment was overwritten in between, the record's own checksum fails and the
+/// reader checks the index again.
 ///
 /// **Starting a segment.** A new segment is started when a batch does not fit. Crash safety depends
 /// on the order of these steps (ALICE, OSDI'14):
@@ -106,6 +107,21 @@ package final class SegmentLog<Directory: SegmentDirectory>: LogStore, Sendable 
 
   package func recycle() throws(StorageError) {
     try withWriter { (writer) throws(StorageError) in try writer.recycleNow() }
+  }
+
+  /// Creates the file for the next segment if there is no spare, so that no append has to wait for
+  /// that. Appends and syncs continue meanwhile. Does nothing if the disk is full.
+  package func prepareSpare() throws(StorageError) {
+    guard let name = writer.withLock({ $0.spares.isEmpty ? $0.takeSpareName() : nil }) else {
+      return
+    }
+    do throws(StorageError) {
+      guard let file = try directory.createIfSpace(name, size: options.segmentBytes) else { return }
+      writer.withLock { $0.spares.append(.init(name: name, file: file)) }
+    } catch {
+      index.fail(error)
+      throw error
+    }
   }
 
   /// Planted fault: treats a failed sync as successful.

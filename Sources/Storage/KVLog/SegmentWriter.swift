@@ -198,28 +198,26 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
 
   private mutating func spare(for size: Int) throws(StorageError) -> Spare {
     if size <= options.segmentBytes, let spare = spares.popLast() { return spare }
-    return try makeSpare(size: max(options.segmentBytes, size))
+    let name = takeSpareName()
+    return Spare(
+      name: name, file: try directory.create(name, size: max(options.segmentBytes, size)))
   }
 
   /// Creates a spare if there is none. Returns false if the disk is full. The node can then still
   /// serve reads, and write deletes to the active segment.
   private mutating func ensureSpare() throws(StorageError) -> Bool {
     guard spares.isEmpty else { return true }
-    let name = LogFormat.spareName(nextSpareNumber)
-    do throws(StorageError) {
-      spares.append(try makeSpare(size: options.segmentBytes))
-      return true
-    } catch {
-      guard error.isOutOfSpace else { throw error }
-      try? directory.remove(name)
+    let name = takeSpareName()
+    guard let file = try directory.createIfSpace(name, size: options.segmentBytes) else {
       return false
     }
+    spares.append(Spare(name: name, file: file))
+    return true
   }
 
-  private mutating func makeSpare(size: Int) throws(StorageError) -> Spare {
-    let name = LogFormat.spareName(nextSpareNumber)
-    nextSpareNumber += 1
-    return Spare(name: name, file: try directory.create(name, size: size))
+  mutating func takeSpareName() -> String {
+    defer { nextSpareNumber += 1 }
+    return LogFormat.spareName(nextSpareNumber)
   }
 
   /// Turns a preallocated file into a segment. Writes the header and checkpoint (`begin`) and syncs
@@ -264,8 +262,7 @@ struct SegmentWriter<Directory: SegmentDirectory>: Sendable {
     for segment in freed {
       let name = LogFormat.segmentName(segment.sequence)
       if segment.capacity == options.segmentBytes, spares.count + kept.count < options.keptSpares {
-        let spare = Spare(name: LogFormat.spareName(nextSpareNumber), file: segment.file)
-        nextSpareNumber += 1
+        let spare = Spare(name: takeSpareName(), file: segment.file)
         try directory.rename(name, to: spare.name)
         kept.append(spare)
       } else {

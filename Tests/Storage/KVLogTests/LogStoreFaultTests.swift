@@ -125,6 +125,39 @@ final class WatchedDirectory: SegmentDirectory {
     #expect(try directory.list().count == 1)
   }
 
+  @Test func appendsCreateNoFileIfSparesArePrepared() throws {
+    let scratch = try ScratchDirectory()
+    let directory = try WatchedDirectory(scratch.path)
+    let log = try SegmentLog.create(in: directory, identity: identity, options: options)
+    try log.append([.begin(group)])
+    for i in 1...100 as ClosedRange<UInt64> {
+      try log.prepareSpare()
+      #expect(try directory.list().count == log.statistics.segments + 1)
+      directory.watch.events.withLock { $0 = [] }
+      try log.append([.entries(group, [.test(i)])])
+      for case .create(let name) in directory.watch.events.withLock({ $0 }) {
+        Issue.record("an append created \(name)")
+      }
+    }
+    #expect(log.statistics.segmentsStarted > 2)
+  }
+
+  @Test func onlyAFullDiskIsHarmlessWhenASpareIsPrepared() throws {
+    let scratch = try ScratchDirectory()
+    let directory = try WatchedDirectory(scratch.path)
+    let log = try SegmentLog.create(in: directory, identity: identity, options: options)
+    try log.append([.begin(group)])
+    for i in 1...100 as ClosedRange<UInt64> { try log.append([.entries(group, [.test(i)])]) }
+    let names = try directory.list()
+    directory.watch.isFull.withLock { $0 = true }
+    try log.prepareSpare()
+    #expect(try directory.list() == names)
+    try log.sync()
+    directory.watch.failsIn.withLock { $0 = 0 }
+    #expect(throws: StorageError.self) { try log.prepareSpare() }
+    #expect(throws: StorageError.self) { try log.sync() }
+  }
+
   /// Directory entry not fsynced (etcd#6378, etcd#6368): every name is durable before anything
   /// relies on it.
   @Test func namesAreDurableBeforeTheyAreReliedOn() throws {
