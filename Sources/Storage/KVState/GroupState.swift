@@ -177,7 +177,7 @@ extension GroupState {
       throw .damaged("state of \(group), generation \(generation): \(error)")
     }
     if loaded.progress.version >= .second { loaded.deadlines = try DeadlineBounds(key, in: view) }
-    let sagaRows = try SagaTable.rows(of: key, in: view)
+    let sagaRows = try view.sagaRows(of: key)
     if loaded.progress.isRestoring {
       for row in sagaRows { loaded.stagedSagaRows.add(row) }
     } else {

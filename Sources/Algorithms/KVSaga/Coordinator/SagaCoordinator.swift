@@ -1,5 +1,15 @@
 package import KVBase
 
+extension SagaRecord {
+  /// Omits the release of a key that only the pivot has used, if the first run has completed. The
+  /// pivot takes no write intent, and only a conflict in an earlier run leaves a reservation.
+  fileprivate mutating func omitPivotRelease() {
+    guard runs == 1, case .ending(var ending) = state, ending.outcome == .completed else { return }
+    ending.keys.removeAll { operations[$0].role == .pivot }
+    state = .ending(ending)
+  }
+}
+
 /// The sagas that one group coordinates. This state is a function of the group's log, so it is
 /// identical on all replicas.
 ///
@@ -99,6 +109,7 @@ package struct SagaCoordinator: Sendable {
     }
     let before = live[at]
     change(&live[at])
+    if time != nil { live[at].omitPivotRelease() }
     // A wall clock may step back, but the times within one record never decrease.
     let latest = before.events.last?.milliseconds ?? before.age.milliseconds
     let date = time.map { max($0.wallMilliseconds, latest) } ?? milliseconds

@@ -166,6 +166,20 @@ package struct SagaKey: Hashable, Sendable {
     if isFinal, reservation?.saga == saga { reservation = nil }
   }
 
+  /// Returns whether `end` is all that the release of the run's write intent requires, so that the
+  /// record need not be read. `row` belongs to the run's first step on the key.
+  ///
+  /// A lock's release publishes the pending value. The release of the last intent also puts the
+  /// record back into the deadline index, unless the record is known to have no deadline.
+  package func canReleaseWithoutRecord(_ run: SagaRun, _ row: SagaRow?) -> Bool {
+    guard intent(of: run) != nil, lock == nil || PlantedFault.sagaShortcutUnsafe.isPlanted else {
+      return false
+    }
+    if intents.count > 1 { return true }
+    guard let row, case .applied = row.state, !row.isClosed else { return false }
+    return origin == row.origin && lifetimeIndex == .zero && row.before?.deadline ?? 0 == 0
+  }
+
   // MARK: Compensation
 
   /// Records that the log entry at `index` reversed the step with a new write. If nothing else has

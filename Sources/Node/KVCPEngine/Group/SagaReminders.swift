@@ -35,22 +35,26 @@ struct SagaReminders: Sendable {
             group: group, pause: Self.firstPause, at: now + Self.firstPause, since: now)
       }
     }
-    // Postpone reminders to an active coordinator, whose messages already report the ended sagas.
-    for reply in updates.responses {
-      guard let at = coordinators.firstIndex(where: { $0.group == reply.run.coordinator }) else {
-        continue
-      }
-      coordinators[at].pause = Self.firstPause
-      coordinators[at].at = min(
-        now + Self.firstPause, coordinators[at].since + Self.longestDeferral)
-    }
+    for reply in updates.responses { postpone(reply.run.coordinator, now: now) }
+    if let group = updates.ownCoordinator { postpone(group, now: now) }
     // These coordinators responded to a reminder but still have unfinished sagas, so back off.
     for group in updates.respondedCoordinators {
       guard let at = coordinators.firstIndex(where: { $0.group == group }) else { continue }
       coordinators[at].pause = min(coordinators[at].pause * 2, Self.longestPause)
       coordinators[at].at = now + coordinators[at].pause
     }
-    nextDeadline = coordinators.map(\.at).min() ?? .distantFuture
+    updateDeadline()
+  }
+
+  /// Postpones reminders to an active coordinator, whose messages already report the ended sagas.
+  private mutating func postpone(_ group: GroupID, now: Instant) {
+    guard let at = coordinators.firstIndex(where: { $0.group == group }) else { return }
+    coordinators[at].pause = Self.firstPause
+    coordinators[at].at = min(now + Self.firstPause, coordinators[at].since + Self.longestDeferral)
+  }
+
+  private mutating func updateDeadline() {
+    nextDeadline = coordinators.reduce(.distantFuture) { min($0, $1.at) }
   }
 
   /// Returns the coordinator partitions that are due a reminder, and schedules their next one.
@@ -62,7 +66,7 @@ struct SagaReminders: Sendable {
       coordinators[at].at = now + coordinators[at].pause
       coordinators[at].since = now
     }
-    nextDeadline = coordinators.map(\.at).min() ?? .distantFuture
+    updateDeadline()
     return due
   }
 }

@@ -175,8 +175,30 @@ struct SagaGroup {
     keys[name]?.saga = participant.key.isEmpty ? nil : participant.key
     keys[name]?.record = participant.visibleRecord
     keys[name]?.noteLock()
+    closeRows(of: run, on: name)
+  }
+
+  private mutating func closeRows(of run: SagaRun, on name: Bytes) {
     for number in (keys[name]?.rows[run] ?? [:]).keys {
       keys[name]?.rows[run]?[number]?.close()
+    }
+  }
+
+  /// Releases keys as a coordinator does in its own group, without a message and without the
+  /// records. Returns the responses.
+  mutating func releaseOwnKeys(of record: SagaRecord?) throws -> [SagaResponse] {
+    guard let record, case .ending(let ending) = record.state else { return [] }
+    let (run, isFinal) = (record.run, ending.outcome != nil)
+    return try ending.keys.compactMap { number in
+      let name = record.operations[number].key
+      guard var key = keys[name]?.saga,
+        key.canReleaseWithoutRecord(run, keys[name]?.rows[run]?[number])
+      else { return nil }
+      key.end(run, of: record.id, isFinal: isFinal)
+      keys[name]?.saga = key.isEmpty ? nil : key
+      closeRows(of: run, on: name)
+      try check(name, "after its release by the coordinator")
+      return SagaResponse(run, record.id, number: number, .end(isFinal: isFinal))
     }
   }
 

@@ -207,6 +207,10 @@ package struct SagaRulesRun {
     switch entry {
     case .response(let answer):
       try apply(coordinator, answer.saga, answer.run) { $0.apply(answer) }
+      let record = coordinators[coordinator].sagas.record(of: answer.saga)
+      for release in try groups[coordinator].releaseOwnKeys(of: record) {
+        try apply(coordinator, release.saga, release.run) { $0.apply(release) }
+      }
     case .timedOut(let id, let run, let number, let attempt):
       try apply(coordinator, id, run) { $0.timedOut(number, attempt: attempt) }
     case .command(let id, let command):

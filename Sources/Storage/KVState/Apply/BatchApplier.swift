@@ -345,7 +345,7 @@ struct BatchApplier {
       let before = prepared?.record
       let after = state.sagas.execute(
         message, watermark, record: before, isDropped: state.isDropped(name.keyspace), at: index,
-        version: state.progress.version)
+        milliseconds: milliseconds, version: state.progress.version)
       if after != before { records.replace(before, by: after, name, of: &state) }
       if PlantedFault.appliedTwice.isPlanted { prepared?.record = after }
       // The index drops a row that becomes due while its record has a write intent.

@@ -3,6 +3,13 @@ internal import KVSaga
 
 /// Builds the record keys of the internal keyspace `sagaState`, which holds a group's saga
 /// bookkeeping.
+///
+/// A key is a u8 kind followed by the fields of that kind:
+/// - 1, a key with write intents: u32 keyspace, key
+/// - 2, a step: the saga attempt (`SagaRun`), u8 step number
+/// - 3, a watermark: u32 coordinator group
+/// - 4, the creation time up to which unknown saga IDs are rejected: no fields
+/// - 8, the elapsed time at which a saga ended: the saga ID
 enum SagaRowName {
   enum Kind: UInt8 {
     case key = 1

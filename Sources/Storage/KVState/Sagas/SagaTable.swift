@@ -8,12 +8,7 @@ internal import KVSaga
 /// The state is held in memory, with only a summary of each ended saga. Each change is also written
 /// to the store, in the same batch as the log entry that caused it. The changes go to two internal
 /// keyspaces that are not in the cluster map. `sagas` is keyed by saga ID and is read by clients.
-/// The keys of `sagaState` are a u8 kind followed by the fields of that kind:
-/// - 1, a key with write intents: u32 keyspace, key
-/// - 2, a step: the saga attempt (`SagaRun`), u8 step number
-/// - 3, a watermark: u32 coordinator group
-/// - 4, the creation time up to which unknown saga IDs are rejected: no fields
-/// - 8, the elapsed time at which a saga ended: the saga ID
+/// `SagaRowName` describes the keys of `sagaState`.
 struct SagaTable {
   /// A record to write, or to delete if `value` is `nil`.
   struct Change {
@@ -26,13 +21,10 @@ struct SagaTable {
   private var coordinator: SagaCoordinator
   /// The sagas' write intents, by key.
   private var keys: [KeyName: SagaKey] = [:]
-  /// The stored state of each step, by coordinator partition, saga run and step number.
-  private var steps: [GroupID: [SagaRun: [Int: SagaRow]]] = [:]
+  private var steps = SagaStepRows()
   private var watermarks = SagaWatermarks()
-  /// Whether the next update must include `trackedCoordinators`.
-  private var haveCoordinatorsChanged = false
-  /// Total bytes of the old values saved for compensation and of the uncommitted new values.
-  private var retainedValueBytes = 0
+  /// Total bytes of the values that are pending under locks.
+  private var pendingBytes = 0
   private var changes: [Change] = []
   private var updates = SagaUpdates()
   /// Whether the store has a saga row of this group. The last row is never deleted, because a
@@ -88,7 +80,7 @@ struct SagaTable {
   private mutating func set(_ key: SagaKey?, at target: KeyName) {
     let before = keys[target]
     guard before != key else { return }
-    retainedValueBytes += (key?.pendingBytes ?? 0) - (before?.pendingBytes ?? 0)
+    pendingBytes += (key?.pendingBytes ?? 0) - (before?.pendingBytes ?? 0)
     keys[target] = key
     let name = SagaRowName.of(target.keyspace, target.key)
     guard let key else {
@@ -99,7 +91,7 @@ struct SagaTable {
   }
 
   /// Planted fault: erases the record of executed steps.
-  mutating func forgetSteps() { steps = [:] }
+  mutating func forgetSteps() { steps = SagaStepRows() }
 
   // MARK: Participant
 
@@ -107,14 +99,14 @@ struct SagaTable {
   /// Returns the record that they see afterwards.
   mutating func execute(
     _ message: SagaMessage, _ watermark: SagaWatermark, record: Record?, isDropped: Bool,
-    at index: LogIndex, version: ClusterVersion
+    at index: LogIndex, milliseconds: UInt64, version: ClusterVersion
   ) -> Record? {
     advanceWatermark(watermark, of: message.run.coordinator)
     let target = KeyName(message.operation.keyspace, message.operation.key)
     let (run, number) = (message.run, message.number)
     let hasEnded = watermarks.hasEnded(run)
     var participant = SagaParticipant(
-      record: record, key: keys[target], row: steps[run.coordinator]?[run]?[number],
+      record: record, key: keys[target], row: steps.row(run, number),
       isDropped: isDropped, at: index, version: version)
     let body: SagaResponse.Body
     switch message.body {
@@ -122,9 +114,10 @@ struct SagaTable {
       let step = SagaStep(
         run: run, saga: message.saga, age: age, number: number, operation: message.operation,
         attempt: attempt)
+      let retained = pendingBytes + steps.savedValueBytes
       body = .step(
         attempt: attempt,
-        hasEnded ? .ended : participant.step(step, limits, retainedBytes: retainedValueBytes))
+        hasEnded ? .ended : participant.step(step, limits, retainedBytes: retained))
     case .compensate:
       body = .undo(hasEnded ? .ended : participant.compensate(message.operation))
     case .close: body = .undo(hasEnded ? .ended : participant.close())
@@ -135,30 +128,33 @@ struct SagaTable {
     // These messages are never written to a Raft log.
     case .version, .write: return record
     }
-    updates.responses.append(SagaResponse(run, message.saga, number: number, body))
-    guard !hasEnded else { return record }
-    set(isDropped || participant.key.isEmpty ? nil : participant.key, at: target)
-    if let row = participant.row { set(row, run, number) }
-    if case .end = message.body { close(run) }
-    return participant.visibleRecord
+    if !hasEnded {
+      set(isDropped || participant.key.isEmpty ? nil : participant.key, at: target)
+      if let row = participant.row { set(row, run, number) }
+      if case .end = message.body { close(run) }
+    }
+    let response = SagaResponse(run, message.saga, number: number, body)
+    // A response to this group itself needs no entry of its own.
+    if version >= .second, run.coordinator == coordinator.group {
+      updates.ownCoordinator = coordinator.group
+      apply(response, at: index, milliseconds: milliseconds)
+    } else {
+      updates.responses.append(response)
+    }
+    return hasEnded ? record : participant.visibleRecord
   }
 
   private mutating func set(_ row: SagaRow, _ run: SagaRun, _ number: Int) {
-    let before = steps[run.coordinator]?[run]?[number]
-    guard before != row else { return }
-    retainedValueBytes += row.savedValueBytes - (before?.savedValueBytes ?? 0)
-    if steps[run.coordinator] == nil { haveCoordinatorsChanged = true }
-    steps[run.coordinator, default: [:]][run, default: [:]][number] = row
+    guard steps.set(row, run, number) else { return }
     change(SagaRowName.of(run, number)) { row.encode(into: &$0) }
   }
 
   /// Marks the steps of an ended saga run as final and drops their saved values, because they can
   /// no longer be compensated.
   private mutating func close(_ run: SagaRun) {
-    for (number, row) in (steps[run.coordinator]?[run] ?? [:]).sorted(by: { $0.key < $1.key }) {
-      var closed = row
-      closed.close()
-      set(closed, run, number)
+    for var step in steps.steps(of: run) {
+      step.row.close()
+      set(step.row, run, step.number)
     }
   }
 
@@ -166,16 +162,9 @@ struct SagaTable {
   private mutating func advanceWatermark(_ watermark: SagaWatermark, of coordinator: GroupID) {
     guard watermarks.note(watermark, of: coordinator) else { return }
     change(SagaRowName.ofWatermark(coordinator)) { watermark.encode(into: &$0) }
-    for run in (steps[coordinator] ?? [:]).keys.sorted() where watermarks.hasEnded(run) {
-      for (number, row) in (steps[run.coordinator]?[run] ?? [:]).sorted(by: { $0.key < $1.key }) {
-        retainedValueBytes -= row.savedValueBytes
-        changes.append(Change(keyspace: .sagaState, key: SagaRowName.of(run, number), value: nil))
-      }
-      steps[coordinator]?[run] = nil
+    for name in steps.removeEnded(of: coordinator, watermarks) {
+      changes.append(Change(keyspace: .sagaState, key: name, value: nil))
     }
-    guard steps[coordinator]?.isEmpty ?? false else { return }
-    steps[coordinator] = nil
-    haveCoordinatorsChanged = true
   }
 
   /// Handles a coordinator partition's answer to the query about which of its sagas have ended.
@@ -245,9 +234,34 @@ struct SagaTable {
     _ id: SagaID, run: SagaRun?, at index: LogIndex, milliseconds: UInt64,
     _ body: (inout SagaRecord) -> Void
   ) {
-    let record = coordinator.apply(id, run: run, at: index, milliseconds: milliseconds, body)
+    var record = coordinator.apply(id, run: run, at: index, milliseconds: milliseconds, body)
+    if coordinator.time != nil, let responses = record.map({ releaseOwnKeys(of: $0) }),
+      !responses.isEmpty
+    {
+      record = coordinator.apply(id, run: record?.run, at: index, milliseconds: milliseconds) {
+        for response in responses { $0.apply(response) }
+      }
+    }
     if let record { note(record) }
     purgeEnded(at: milliseconds)
+  }
+
+  /// Releases the keys of an ending saga that are in this group and need no entry of their own.
+  private mutating func releaseOwnKeys(of record: SagaRecord) -> [SagaResponse] {
+    guard case .ending(let ending) = record.state else { return [] }
+    let (run, isFinal) = (record.run, ending.outcome != nil)
+    var responses: [SagaResponse] = []
+    for number in ending.keys {
+      let target = KeyName(record.operations[number].keyspace, record.operations[number].key)
+      guard var key = keys[target], key.canReleaseWithoutRecord(run, steps.row(run, number)) else {
+        continue
+      }
+      key.end(run, of: record.id, isFinal: isFinal)
+      set(key.isEmpty ? nil : key, at: target)
+      responses.append(SagaResponse(run, record.id, number: number, .end(isFinal: isFinal)))
+    }
+    if !responses.isEmpty { close(run) }
+    return responses
   }
 
   /// Stores and reports the changed record of a saga that this group coordinates.
@@ -291,14 +305,14 @@ struct SagaTable {
   mutating func termStarted() {
     updates.isFullState = true
     updates.records = updates.records.filter { $0.outcome != nil } + coordinator.live
-    haveCoordinatorsChanged = true
+    steps.haveCoordinatorsChanged = true
   }
 
   /// Returns and clears the updates of the current batch, or returns `nil` if there are none.
   mutating func takeUpdates() -> SagaUpdates? {
-    if haveCoordinatorsChanged {
-      updates.trackedCoordinators = steps.keys.sorted()
-      haveCoordinatorsChanged = false
+    if steps.haveCoordinatorsChanged {
+      updates.trackedCoordinators = steps.coordinators
+      steps.haveCoordinatorsChanged = false
     }
     guard !updates.isEmpty else { return nil }
     defer { updates = SagaUpdates() }
@@ -309,13 +323,6 @@ struct SagaTable {
 // MARK: Loading
 
 extension SagaTable {
-  /// Reads a group's saga rows from a view of the store.
-  static func rows(of key: StateKey, in view: some StateView) throws(StorageError)
-    -> [BackupPage.Row]
-  {
-    try view.records(of: .sagas, in: key) + view.records(of: .sagaState, in: key)
-  }
-
   /// Adopts the rows of a backup, and reports them like the first entry of a term.
   mutating func replace(by rows: [BackupPage.Row], dropped: KeyspaceIDSet) throws(StorageError) {
     self = try SagaTable(coordinator.group, limits, rows: rows)
@@ -349,6 +356,7 @@ extension SagaTable {
         throw .damaged("cannot decode the saga state of \(group): \(error)")
       }
     }
+    steps.haveCoordinatorsChanged = false
     // A saga's record is last written when the saga ends, so version order is completion order.
     coordinator.restore(
       live, ended: ended.sorted { $0.at < $1.at }.map(\.saga), floorMilliseconds: floor)
@@ -366,13 +374,12 @@ extension SagaTable {
       let key = name.readRest().detached()
       let sagaKey = try SagaKey(from: &reader)
       keys[KeyName(keyspace, key)] = sagaKey
-      retainedValueBytes += sagaKey.pendingBytes
+      pendingBytes += sagaKey.pendingBytes
     case .step:
       let run = try SagaRun(from: &name)
       let row = try SagaRow(from: &reader)
       let number = Int(try name.read(UInt8.self))
-      steps[run.coordinator, default: [:]][run, default: [:]][number] = row
-      retainedValueBytes += row.savedValueBytes
+      _ = steps.set(row, run, number)
     case .watermark:
       let coordinator = GroupID(try name.read(UInt32.self))
       _ = watermarks.note(try SagaWatermark(from: &reader), of: coordinator)
@@ -381,19 +388,5 @@ extension SagaTable {
     case nil: throw .unknownValue(what: "saga state", value: UInt64(raw))
     }
     try reader.finish()
-  }
-}
-
-extension StateView {
-  fileprivate func records(
-    of keyspace: KeyspaceID, in key: StateKey
-  ) throws(StorageError) -> [BackupPage.Row] {
-    var found: [BackupPage.Row] = []
-    let range = key.records(of: keyspace)
-    try scan(from: range.from, to: range.to, descending: false) {
-      found.append(BackupPage.Row(keyspace: keyspace, key: StateKey.userKey(in: $0), value: $1))
-      return true
-    }
-    return found
   }
 }

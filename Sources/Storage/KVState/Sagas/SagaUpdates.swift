@@ -9,6 +9,8 @@ package struct SagaUpdates: Sendable {
   package var records: [SagaRecord] = []
   /// Responses to send to the coordinator partitions of sagas that use keys in this group.
   package var responses: [SagaResponse] = []
+  /// The group itself, if it has executed a message of its own and applied the response directly.
+  package var ownCoordinator: GroupID?
   /// Coordinator partitions for whose sagas this group still stores steps; `nil` if unchanged.
   package var trackedCoordinators: [GroupID]?
   /// Participant groups that have asked which of this group's sagas have ended.
@@ -22,7 +24,6 @@ package struct SagaUpdates: Sendable {
 
   var isEmpty: Bool {
     !isFullState && records.isEmpty && responses.isEmpty && trackedCoordinators == nil
-      && reminders.isEmpty
-      && respondedCoordinators.isEmpty
+      && reminders.isEmpty && ownCoordinator == nil && respondedCoordinators.isEmpty
   }
 }
