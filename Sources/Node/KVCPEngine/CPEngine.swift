@@ -379,6 +379,7 @@ package struct CPEngine: Sendable {
       && !table.live.contains { table[$0].hasOpenProposals || table[$0].isLeader && hasPeers }
   }
 
+  package func drives(_ saga: Bytes, in group: GroupID) -> Bool { table.drives(saga, in: group) }
   package func leaders(of groups: Int) -> [NodeID] { table.leaders(of: groups) }
   package var groupReports: [NodeReport.Group] { table.live.map { table[$0].summary.report } }
   package var statistics: CPStatistics { totals.measuring(table) }

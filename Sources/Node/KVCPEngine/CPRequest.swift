@@ -11,9 +11,9 @@ package enum CPRequest: Sendable {
 
 /// The consistency level and limits of a read.
 package struct ReadConstraints: Sendable {
-  var level: Consistency
+  package var level: Consistency
   /// The read fails if it is still waiting for a heartbeat round or an index at this time.
-  var deadline: Instant
+  package var deadline: Instant
   /// For session reads: the index that must be applied first.
   var after: LogIndex?
   /// For stale reads: the maximum acceptable age of the state.

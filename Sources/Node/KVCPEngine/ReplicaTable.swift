@@ -95,6 +95,11 @@ struct ReplicaTable: Sendable {
     free.append(slot)
   }
 
+  /// Returns whether this node leads the group, and drives the saga as its coordinator.
+  func drives(_ saga: Bytes, in group: GroupID) -> Bool {
+    slot(of: group).map { groups[$0].duties.sagas.isRunning(saga) } ?? false
+  }
+
   /// Returns the leader of each group, indexed by group ID. The value is 0 if this node has no
   /// replica of the group or knows of no leader.
   func leaders(of count: Int) -> [NodeID] {

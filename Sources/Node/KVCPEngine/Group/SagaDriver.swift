@@ -36,6 +36,13 @@ struct SagaDriver: Sendable {
     (known?.count ?? 0, known?.count(where: \.record.isStuck) ?? 0)
   }
 
+  /// Returns whether the saga is unfinished and needs no operator.
+  func isRunning(_ saga: Bytes) -> Bool {
+    guard let known, let at = known.indices.first(where: { known[$0].record.id.name == saga })
+    else { return false }
+    return !known[at].record.isStuck
+  }
+
   mutating func leadershipEnded() {
     known = nil
     nextSend = .distantFuture

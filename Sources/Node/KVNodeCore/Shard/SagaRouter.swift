@@ -15,6 +15,7 @@ struct SagaRouter: Sendable {
 
   /// Saga entries to deliver at the end of this event loop iteration.
   var outbox: [SagaOutboxEntry] = []
+  var waiters = SagaWaiters()
   private var deferred = DeferredSagaEntries()
 
   /// Proposes the entries that found their group's log full, as far as there is room by now. Drops

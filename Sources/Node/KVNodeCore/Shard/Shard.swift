@@ -131,6 +131,8 @@ struct Shard: Sendable {
         cp.version(of: group) < .second
       {
         outputs.fail(caller, Refusals.versionNotApplied(in: group))
+      } else if sagas.waiters.hold(cpRequest, of: group, caller: caller, now: now.instant, cp) {
+        return nil
       } else if !cp.request(cpRequest, of: group, caller: caller, now: now, status, &outputs) {
         outputs.fail(caller, router.notReplica(of: group))
       }
@@ -147,6 +149,7 @@ struct Shard: Sendable {
 
   mutating func clientDisconnected(_ client: ConnectionID) {
     cp.clientDisconnected(client)
+    sagas.waiters.clientDisconnected(client)
     watchRouter.watches.clientDisconnected(client)
   }
 
@@ -217,6 +220,7 @@ struct Shard: Sendable {
       if let map = cp.applied(result, now: now, status, &sagas.outbox, &outputs) {
         appliedMap = map
       }
+      sagas.waiters.applied(result, now: now, status, &cp, &outputs)
     }
   }
 
@@ -339,6 +343,7 @@ struct Shard: Sendable {
     status.disk.expireNotices(now: now.instant)
     diskNotifier.tick(now: now.instant, status, &outputs)
     cp.tick(now: now, status, &sagas.outbox, &outputs)
+    sagas.waiters.tick(now: now, status, &cp, &outputs)
     ap.tick(now: now, status, &outputs)
     watchRouter.tick(now: now.instant, status, &cp)
     verifier.tick(router.map, now: now, status, &cp, &outputs)
