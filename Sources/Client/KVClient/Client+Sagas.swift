@@ -2,7 +2,6 @@ internal import KVBase
 internal import KVClientCore
 package import KVCommand
 internal import KVLoop
-internal import KVPlacement
 package import KVSaga
 internal import KVWire
 
@@ -99,8 +98,9 @@ extension Client {
   private func run(
     _ definition: SagaDefinition, inputs: [String: String], _ id: String?, _ call: CallDeadline
   ) async throws(KVError) -> Saga {
-    let id = try await start(definition, inputs: inputs, id, call)
-    let states = SagaProgress(client: self, id: id, options: call.options, deadline: call)
+    let id = try await start(definition, inputs: inputs, id, isPlaced: true, call)
+    let states = SagaProgress(
+      client: self, id: id, options: call.options, deadline: call, waitsForEnd: true)
     var last: Saga?
     do throws(KVError) {
       for try await saga in states { last = saga }
@@ -115,10 +115,41 @@ extension Client {
     return last
   }
 
+  /// Starts a saga without fetching the cluster map, if the client already knows its keyspaces.
+  ///
+  /// - Parameter isPlaced: Whether a generated ID should belong to the first step's partition. That
+  ///   partition then coordinates the saga, which saves log entries.
   private func start(
-    _ definition: SagaDefinition, inputs: [String: String], _ id: String?, _ call: CallDeadline
+    _ definition: SagaDefinition, inputs: [String: String], _ id: String?, isPlaced: Bool = false,
+    _ call: CallDeadline
   ) async throws(KVError) -> String {
-    var (plan, partitions) = try await plan(definition, inputs: inputs, call)
+    let names = definition.steps.map(\.mutation.keyspace)
+    let cached: SagaKeyspaces? = await withCheckedContinuation { [front] continuation in
+      if !loop.post({ continuation.resume(returning: front.known(names)) }) {
+        continuation.resume(returning: nil)
+      }
+    }
+    if let cached {
+      do throws(KVError) {
+        let plan = try cached.plan(definition, inputs: inputs)
+        return try await start(plan, cached, id, isPlaced: isPlaced, call)
+      } catch {
+        // These errors may be due to a keyspace that was dropped and created again.
+        guard error.outcome == .rejected,
+          [.notFound, .invalidArgument, .permissionDenied].contains(error.kind)
+        else { throw error }
+      }
+    }
+    let fetched = try await keyspaces(of: definition, call)
+    let plan = try fetched.plan(definition, inputs: inputs)
+    return try await start(plan, fetched, id, isPlaced: isPlaced, call)
+  }
+
+  private func start(
+    _ plan: SagaPlan, _ keyspaces: SagaKeyspaces, _ id: String?, isPlaced: Bool,
+    _ call: CallDeadline
+  ) async throws(KVError) -> String {
+    var plan = plan
     let size = SagaRequest.start(plan).encoded.count
     guard size <= Limits.sagaPlanBytes else {
       throw KVError(
@@ -136,7 +167,13 @@ extension Client {
       }
     }
     var outcome = Outcome.sessionsEnded
-    var name = id ?? GeneratedSagaID.make(plan.title, createdMilliseconds: plan.createdMilliseconds)
+    let partitions = keyspaces.partitions
+    var partition = isPlaced && id == nil ? keyspaces.partition(of: plan.steps[0]) : nil
+    func generate() -> String {
+      let name = GeneratedSagaID.make(plan.title, createdMilliseconds: plan.createdMilliseconds)
+      return partition.map { GeneratedSagaID.place(name, in: $0, of: partitions) } ?? name
+    }
+    var name = id ?? generate()
     for _ in 0..<Self.maximumStartAttempts {
       outcome = await submit(.start(plan), of: name, call.options)
       switch outcome {
@@ -147,6 +184,11 @@ extension Client {
       // behind. To learn the cluster's time, retry with a timestamp far in the future. The cluster
       // rejects that with `sagaAhead`, which carries its current time.
       case .applied(.sagaRefused(.expired), _): plan.createdMilliseconds = .max
+      // Another partition may have room for the saga.
+      case .applied(.sagaRefused(.tooMany), _) where partition != nil:
+        partition = nil
+        name = generate()
+        continue
       default: throw KVError(outcome)
       }
       guard id == nil else { continue }
@@ -162,7 +204,9 @@ extension Client {
   package func sagaPlan(
     _ definition: String, inputs: [String: String], options: Options
   ) async throws(KVError) -> SagaPlan {
-    try await plan(Self.parse(definition), inputs: inputs, CallDeadline(options)).plan
+    let definition = try Self.parse(definition)
+    let known = try await keyspaces(of: definition, CallDeadline(options))
+    return try known.plan(definition, inputs: inputs)
   }
 
   private static func parse(_ definition: String) throws(KVError) -> SagaDefinition {
@@ -173,9 +217,9 @@ extension Client {
     }
   }
 
-  private func plan(
-    _ definition: SagaDefinition, inputs: [String: String], _ call: CallDeadline
-  ) async throws(KVError) -> (plan: SagaPlan, partitions: Int) {
+  private func keyspaces(
+    of definition: SagaDefinition, _ call: CallDeadline
+  ) async throws(KVError) -> SagaKeyspaces {
     let names = Set(definition.steps.map(\.mutation.keyspace))
     var known = try await map(call.options.core()).map
     // The first map may come from a node that lags. Refetches prefer the meta group's leader.
@@ -185,14 +229,7 @@ extension Client {
       try? await Task.sleep(for: Self.mapRefetchPause)
       known = try await map(call.options.core()).map
     }
-    do throws(SagaProblem) {
-      let plan = try definition.plan(
-        inputs: inputs, createdMilliseconds: SystemClock.wallMilliseconds()
-      ) { name in known.keyspaces.first { $0.name == name } }
-      return (plan, max(1, known.partitions))
-    } catch {
-      throw KVError(.rejected, .invalidArgument, "\(error)")
-    }
+    return SagaKeyspaces(known.keyspaces, partitions: known.partitions)
   }
 
   /// Reads the current state of a saga.
@@ -204,7 +241,14 @@ extension Client {
   /// - Throws: `KVError`: `internal` if the saga's record cannot be decoded, or a common error (see
   ///   `Client`). The call changes nothing and is safe to repeat.
   public func saga(_ id: String, options: Options = Options()) async throws(KVError) -> Saga? {
-    let outcome = await perform(.get(key: Bytes(id)), Self.core(options))
+    try await saga(id, waitsForEnd: false, options)
+  }
+
+  /// With `waitsForEnd`, the node may delay its response briefly until the saga ends or is stuck.
+  func saga(_ id: String, waitsForEnd: Bool, _ options: Options) async throws(KVError) -> Saga? {
+    var core = Self.core(options)
+    core.includesPending = waitsForEnd
+    let outcome = await perform(.get(key: Bytes(id)), core)
     guard case .record(let record, _) = outcome else { throw KVError(outcome) }
     return try record.map { (record) throws(KVError) in try Self.saga(record) }
   }
@@ -322,64 +366,5 @@ extension Client {
     var core = options.core()
     core.keyspace = KeyspaceDescriptor.sagas.name
     return core
-  }
-}
-
-/// Generates and parses saga IDs for callers that do not supply their own. A generated ID contains
-/// the time at which it was generated. The cluster can therefore reject a reused ID as too old,
-/// even after it has deleted the saga's record.
-enum GeneratedSagaID {
-  private static let timeDigits = 8
-  private static let digits = 16
-  private static let sinceMilliseconds: UInt64 = 1_750_000_000_000
-
-  /// Returns a new saga ID: the start of `title`, a hyphen, and 16 lowercase base-36 digits. The
-  /// digits hold the timestamp, a random part and a check digit.
-  static func make(_ title: String, createdMilliseconds: UInt64) -> String {
-    let time = text(createdMilliseconds, digits: timeDigits)
-    let chance = text(UInt64.random(in: 0...UInt64.max), digits: digits - timeDigits - 1)
-    return "\(prefix(for: title))\(time)\(chance)\(checkDigit(of: time + chance))"
-  }
-
-  /// Returns a new saga ID in the partition of `refused`, an earlier ID for `title`. A partition's
-  /// log time is valid only there, because another partition's may differ by any amount.
-  static func make(
-    _ title: String, createdMilliseconds: UInt64, replacing refused: String, partitions: Int
-  ) -> String {
-    let partition = Ring.partition(of: Bytes(refused), partitions: partitions)
-    while true {
-      let id = make(title, createdMilliseconds: createdMilliseconds)
-      if Ring.partition(of: Bytes(id), partitions: partitions) == partition { return id }
-    }
-  }
-
-  /// Returns the time at which `id` was generated, in milliseconds since 1970, or `nil` if `id` is
-  /// not an ID that `make` can return for `title`.
-  static func createdMilliseconds(of id: String, title: String) -> UInt64? {
-    let last = String(decoding: id.utf8.suffix(digits), as: UTF8.self)
-    guard id.utf8.dropLast(digits).elementsEqual(prefix(for: title).utf8),
-      last.allSatisfy({ $0.isASCII && ($0.isNumber || $0.isLowercase) }),
-      last.last == checkDigit(of: String(last.dropLast())),
-      let time = UInt64(last.prefix(timeDigits), radix: 36), time >= sinceMilliseconds
-    else { return nil }
-    return time
-  }
-
-  /// Returns up to 40 characters of `title`, as many as fit in an ID, followed by a hyphen.
-  private static func prefix(for title: String) -> String {
-    var start = title.prefix(40)
-    while start.utf8.count + 1 + digits > Limits.sagaIDBytes { start.removeLast() }
-    return "\(start)-"
-  }
-
-  /// Returns the last `digits` base-36 digits of `number`, padded with leading zeros.
-  private static func text(_ number: UInt64, digits: Int) -> String {
-    let text = String(number, radix: 36)
-    return String(repeating: "0", count: max(0, digits - text.count)) + text.suffix(digits)
-  }
-
-  private static func checkDigit(of text: String) -> Character {
-    let sum = text.utf8.reduce(UInt64(7)) { $0 &* 31 &+ UInt64($1) }
-    return Character(String(sum % 36, radix: 36))
   }
 }

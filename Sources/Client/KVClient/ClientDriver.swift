@@ -1,5 +1,6 @@
 internal import KVBase
 package import KVClientCore
+internal import KVCommand
 package import KVLoop
 internal import KVTLS
 package import KVWire
@@ -48,6 +49,8 @@ package final class ClientDriver: @unchecked Sendable {
 
   /// The newest cluster map that the client has received.
   package var map: ClusterView? { core.map }
+
+  func keyspace(named name: String) -> KeyspaceDescriptor? { core.keyspace(named: name) }
 
   // MARK: Calls
 

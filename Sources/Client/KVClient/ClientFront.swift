@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVClientCore
+internal import KVCommand
 internal import KVLoop
 internal import KVWire
 internal import Synchronization
@@ -42,6 +43,13 @@ final class ClientFront: @unchecked Sendable {
     }
     driver = made
     return made
+  }
+
+  /// Returns `nil` unless the client already knows all of the keyspaces.
+  func known(_ names: [String]) -> SagaKeyspaces? {
+    guard let driver, let partitions = driver.map?.map.partitions else { return nil }
+    let keyspaces = names.compactMap(driver.keyspace(named:))
+    return keyspaces.count == names.count ? SagaKeyspaces(keyspaces, partitions: partitions) : nil
   }
 
   func cancel(_ id: UInt64) {

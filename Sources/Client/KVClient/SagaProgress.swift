@@ -16,6 +16,8 @@ public struct SagaProgress: AsyncSequence, Sendable {
   let options: Options
   /// If set, it limits the whole iteration, and replaces the timeout of each poll.
   var deadline: CallDeadline?
+  /// Whether only the last state matters, so that the node may hold each poll until then.
+  var waitsForEnd = false
 
   /// An iterator that polls the saga. The polling interval doubles from 2 ms to 500 ms while the
   /// saga does not change.
@@ -43,7 +45,9 @@ public struct SagaProgress: AsyncSequence, Sendable {
             "it did not end within the timeout, and may still be running")
         }
         let options = progress.deadline?.options ?? progress.options
-        guard let saga = try await progress.client.saga(progress.id, options: options) else {
+        let found = try await progress.client.saga(
+          progress.id, waitsForEnd: progress.waitsForEnd, options)
+        guard let saga = found else {
           throw KVError(
             .rejected, .notFound, "saga '\(progress.id)' does not exist or is no longer retained")
         }

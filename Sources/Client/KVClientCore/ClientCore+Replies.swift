@@ -273,6 +273,8 @@ extension ClientCore {
       // Either the node's cluster map or the client's may be stale. Refetch the map and resolve the
       // keyspace again.
       fetchMap(now)
+      // A saga names its steps' keyspaces in the plan, which only the caller can build again.
+      if calls[slot].keyspace == .sagas { return fail(slot, failure, now, &outputs) }
       calls[slot].route = .unresolved
       backOff(slot, atLeast: .zero, now)
     case .createdAhead:

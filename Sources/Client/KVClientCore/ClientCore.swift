@@ -1,5 +1,5 @@
 package import KVBase
-internal import KVCommand
+package import KVCommand
 package import KVWire
 
 /// The client as a pure state machine. It routes calls to nodes, retries them when that is safe,
@@ -85,6 +85,9 @@ package struct ClientCore: Sendable {
 
   /// The newest cluster map that the client has received.
   package var map: ClusterView? { routes.view }
+
+  /// Returns the keyspace as calls would resolve it now, without fetching the cluster map.
+  package func keyspace(named name: String) -> KeyspaceDescriptor? { routes.keyspace(named: name) }
 
   /// For tests, which check that no call is leaked: the number of unfinished calls. The count
   /// includes the client's internal calls and the sub-calls of multi-gets and scans.

@@ -2,6 +2,7 @@ import KVBase
 import KVClient
 import KVCommand
 import KVSaga
+import KVWire
 import Testing
 
 @testable import Loopback
@@ -29,6 +30,26 @@ import Testing
       }
       #expect(error?.kind == .deadlineExceeded && error?.outcome == .unknown)
       #expect(error?.message.contains("saga 'slow' started") == true)
+    }
+  }
+
+  @Test func theMapIsFetchedOnlyAfterAKeyspaceIsRefused() async throws {
+    try await ClientTests().with { server, client in
+      try await client.startSaga(Self.saga)
+      let maps = server.shared.withLock { $0.maps }
+      try await client.startSaga(Self.saga)
+      #expect(server.shared.withLock { $0.maps } == maps)
+      let refusals = Locked(1)
+      server.shared.withLock {
+        $0.failure = { request in
+          guard request.method == .mutate, refusals.withLock({ exchange(&$0, with: 0) }) == 1 else {
+            return nil
+          }
+          return Failure(.notFound, .unknownKeyspace, notStarted: true, "dropped")
+        }
+      }
+      try await client.startSaga(Self.saga)
+      #expect(server.shared.withLock { $0.maps } > maps)
     }
   }
 

@@ -101,6 +101,23 @@ import Testing
     }
   }
 
+  @Test(arguments: [1, 32, 256]) func aPlacedIDKeepsItsTimeAndItsRandomPart(_ partitions: Int) {
+    let now: UInt64 = 1_780_000_000_000
+    let id = GeneratedSagaID.make("order", createdMilliseconds: now)
+    for partition in (0..<partitions).map({ PartitionID(UInt16($0)) }) {
+      let placed = GeneratedSagaID.place(id, in: partition, of: partitions)
+      let corrected = GeneratedSagaID.make(
+        "order", createdMilliseconds: now, replacing: placed, partitions: partitions)
+      #expect(placed.dropLast(3) == id && corrected.count == placed.count)
+      for name in [placed, corrected] {
+        #expect(Ring.partition(of: Bytes(name), partitions: partitions) == partition)
+        #expect(GeneratedSagaID.createdMilliseconds(of: name, title: "order") == now)
+      }
+    }
+    let long = GeneratedSagaID.make(String(repeating: "转", count: 60), createdMilliseconds: now)
+    #expect(GeneratedSagaID.place(long, in: PartitionID(0), of: partitions) == long)
+  }
+
   /// One of the 36 last digits is a correct check digit.
   @Test(arguments: [
     ("order0000000000", 0), ("other-mfzzzzzz0000000", 0), ("order-MFZZZZZZ0000000", 0),
