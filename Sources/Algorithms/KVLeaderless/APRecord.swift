@@ -57,7 +57,7 @@ package struct APRecord: Hashable, Sendable {
 
   /// Returns the values that are visible to a reader at `time`, sorted by version.
   package func visibleValues(at time: HybridTime) -> [VersionedValue] {
-    live.filter { !$0.isGone(at: time) }
+    live.contains { $0.isGone(at: time) } ? live.filter { !$0.isGone(at: time) } : live
   }
 
   package var valueBytes: Int { live.reduce(0) { $0 + ($1.value?.count ?? 0) } }
@@ -88,7 +88,7 @@ package struct APRecord: Hashable, Sendable {
         && ($0.time > floor || hasLost(other, floor: floor, otherFloor: otherFloor))
     }
     switch policy {
-    case .lastWriteWins: result.live = result.live.suffix(1)
+    case .lastWriteWins: if result.live.count > 1 { result.live = result.live.suffix(1) }
     case .siblings:
       result.seen = seen
       result.seen.formUnion(other.seen)

@@ -59,12 +59,16 @@ package struct ClockOffsets: Sendable {
   /// The wall clock is rejected only if it is too far from the median of all clocks. Disagreement
   /// with the only peer, or with just half of the clocks, does not show which side is wrong.
   package func quarantineReason(now: Now) -> String? {
-    guard let heard = peers.map(\.measured).max() else { return nil }
+    let limit = Int64(LeaderlessLimits.clockOffset.microseconds)
+    // Every write asks, so the median is computed only if some clock is too far from this one.
+    guard peers.contains(where: { abs(self.offset(from: $0, now)) > limit }),
+      let heard = peers.map(\.measured).max()
+    else { return nil }
     let offset = offsetFromMedian(now)
     // The clocks may have drifted apart since the last measurement, but that is not added to the
     // offset. Possible drift is no proof of a wrong clock, and an isolated node should keep
     // accepting writes.
-    guard abs(offset) > Int64(LeaderlessLimits.clockOffset.microseconds) else { return nil }
+    guard abs(offset) > limit else { return nil }
     let found = "\(Self.describe(offset)) the clocks of the other nodes"
     guard now.instant - heard > Self.silenceLimit else { return "\(found); correct the clock" }
     return "\(found) (measured \(now.instant - heard) ago); correct the clock"

@@ -117,7 +117,7 @@ package struct SeenVersions: Hashable, Sendable {
   /// Removes the versions at or below `floor`, the replica's stable time. The replica treats all
   /// such versions as seen, so they need not be stored.
   package mutating func trim(through floor: HybridTime) {
-    guard let earliest, earliest < floor else { return }
+    guard !isEmpty, let earliest, earliest < floor else { return }
     rows = rows.compactMap { row in
       let left = row.intervals.compactMap { interval -> Interval? in
         guard interval.through > floor else { return nil }

@@ -191,32 +191,6 @@ struct APApplier<Store: StateStore> {
 
   // MARK: Records
 
-  /// A record to merge. `isFromCoordinator` is true for `APEntry.update`, false for `.merge`.
-  private struct Incoming {
-    let name: KeyName
-    let record: APRecord
-    let floor: HybridTime
-    let isFromCoordinator: Bool
-    let hash: UInt64
-
-    init(
-      _ record: KeyedRecord, floor: HybridTime, isFromCoordinator: Bool, _ digests: inout APDigests
-    ) {
-      name = record.name
-      self.record = record.record
-      self.floor = floor
-      self.isFromCoordinator = isFromCoordinator
-      hash = digests.hash(of: name)
-    }
-  }
-
-  /// The outcome of a merge, if it can be determined without reading the stored record.
-  private enum Shortcut {
-    case replace
-    case keep
-    case none
-  }
-
   private func shortcut(
     _ incoming: Incoming, at position: Int?, _ state: borrowing APState
   ) -> Shortcut {
@@ -360,6 +334,32 @@ struct APApplier<Store: StateStore> {
     }
     if due.isDeletion { state.progress.countTombstone(name.keyspace, by: isPresent ? 1 : -1) }
   }
+}
+
+/// A record to merge. `isFromCoordinator` is true for `APEntry.update`, false for `.merge`.
+private struct Incoming {
+  let name: KeyName
+  let record: APRecord
+  let floor: HybridTime
+  let isFromCoordinator: Bool
+  let hash: UInt64
+
+  init(
+    _ record: KeyedRecord, floor: HybridTime, isFromCoordinator: Bool, _ digests: inout APDigests
+  ) {
+    name = record.name
+    self.record = record.record
+    self.floor = floor
+    self.isFromCoordinator = isFromCoordinator
+    hash = digests.hash(of: name)
+  }
+}
+
+/// The outcome of a merge, if it can be determined without reading the stored record.
+private enum Shortcut {
+  case replace
+  case keep
+  case none
 }
 
 extension APRecord {

@@ -6,6 +6,7 @@ internal import KVLeaderless
 struct APState {
   let partition: PartitionID
   let key: StateKey
+  private let progressKey: Bytes
   var progress: APProgress
   var dropped: KeyspaceIDSet
   var hints: HintTable
@@ -38,6 +39,7 @@ struct APState {
   init(_ partition: PartitionID) {
     self.partition = partition
     key = StateKey(partition)
+    progressKey = key.meta(.progress)
     progress = APProgress()
     dropped = KeyspaceIDSet()
     hints = HintTable()
@@ -117,11 +119,13 @@ struct APState {
     return rowTime > PurgeSchedule.Section(of: rowTime).dueThrough(progress)
   }
 
+  var needsBackgroundTask: Bool {
+    !hasBackgroundTask && (scanCursor != nil || due.isAnyDue(progress))
+  }
+
   /// Returns the next background task, or `nil` if one is already running or none is needed.
   mutating func nextBackgroundTask(_ limits: ReplicaLimits) -> APBackgroundTask? {
-    guard !hasBackgroundTask, scanCursor != nil || due.isAnyDue(progress) else {
-      return nil
-    }
+    guard needsBackgroundTask else { return nil }
     hasBackgroundTask = true
     let requested = due.takeDue(progress)
     return APBackgroundTask(self, requested: requested, limits)
@@ -133,7 +137,7 @@ struct APState {
     isTouched = false
     scratch.value.removeAll()
     APRowFormat.encode(progress, into: &scratch.value)
-    batch.put(key: key.meta(.progress), header: Bytes(), value: Bytes(scratch.value.bytes))
+    batch.put(key: progressKey, header: Bytes(), value: Bytes(scratch.value.bytes))
     guard isDropChanged else { return }
     isDropChanged = false
     scratch.value.removeAll()
@@ -162,7 +166,7 @@ struct APState {
     _ partition: PartitionID, from view: View
   ) throws(StorageError) -> APState {
     var state = APState(partition)
-    guard let row = try view.get(state.key.meta(.progress)) else { return state }
+    guard let row = try view.get(state.progressKey) else { return state }
     let droppedRow = try view.get(state.key.meta(.droppedKeyspaces))
     do throws(WireError) {
       state.progress = try APRowFormat.progress(row)

@@ -34,7 +34,7 @@ package final class APStates<Store: StateStore> {
   private let steps = Locked<[PartitionID: APBackgroundTask]>([:])
   /// Whether the store is known to have no partition other than the open ones.
   private var areAllOpen = false
-  let published = Locked<[PartitionID: PublishedAPState]>([:])
+  let published = Locked(PublishedAPStates())
 
   package init(store: Store, limits: ReplicaLimits = ReplicaLimits()) {
     self.store = store
@@ -112,17 +112,13 @@ package final class APStates<Store: StateStore> {
     var outcome = APApplyOutcome()
     applier.tier = tier
     var touched = applyFinishedTasks()
+    touched.reserveCapacity(touched.count + requests.count)
     for request in requests {
       let slot = try slot(of: request.partition)
       if !touched.contains(slot) { touched.append(slot) }
       if let parked = try apply(request, to: &states[slot: slot]) { outcome.parked.append(parked) }
     }
-    try write(touched)
-    for slot in touched {
-      outcome.results.append(states[slot: slot].status)
-      let partition = states[slot: slot].partition
-      if !mayNeedTask.contains(partition) { mayNeedTask.append(partition) }
-    }
+    outcome.results = try write(touched)
     // Schedule no tasks during log replay at startup (`tier: .all`), which would not run them.
     if tier == .memory { scheduleTasks(&outcome) }
     return outcome
@@ -133,11 +129,25 @@ package final class APStates<Store: StateStore> {
   ) throws(StorageError) -> ParkedAPApply? {
     if let records = request.records {
       state.records.merge(records)
+      try applyWaiting(of: &state)
+    } else if state.isParked {
+      // An earlier request is still waiting for a disk read, so this one stays queued.
+      state.waiting.append(request)
+      return nil
+    } else if try apply(request.batches, to: &state) {
+      state.end = request.end
     } else {
       state.waiting.append(request)
-      // An earlier request is still waiting for a disk read, so this one stays queued.
-      guard state.waiting.count == 1 else { return nil }
     }
+    guard state.isParked else { return nil }
+    let applied = state.progress.sequence
+    state.waiting[0].batches.removeAll { $0.sequence <= applied }
+    let waiting = state.waiting
+    let keys = applier.missing(of: waiting.lazy.flatMap(\.batches), &state)
+    return ParkedAPApply(partition: state.partition, keys: keys)
+  }
+
+  private func applyWaiting(of state: inout APState) throws(StorageError) {
     var position: (UInt64, Int, Int) {
       (state.progress.sequence, Int(state.progress.entries), state.mergedRecords)
     }
@@ -149,12 +159,6 @@ package final class APStates<Store: StateStore> {
     }
     // Discard the records that were read in advance, because applied entries may have changed them.
     if before != position || !state.isParked { state.records = LookedUpRecords() }
-    guard state.isParked else { return nil }
-    let applied = state.progress.sequence
-    state.waiting[0].batches.removeAll { $0.sequence <= applied }
-    let waiting = state.waiting
-    let keys = applier.missing(of: waiting.lazy.flatMap(\.batches), &state)
-    return ParkedAPApply(partition: state.partition, keys: keys)
   }
 
   /// Returns false if an entry must wait for a disk read or for the next batch.
@@ -180,29 +184,42 @@ package final class APStates<Store: StateStore> {
     return true
   }
 
-  /// Writes the batch to the store. Concurrent readers must not pair a record with the wrong stable
-  /// time. If that time changes, `published` is therefore updated both before and after the write.
-  private func write(_ slots: [Int]) throws(StorageError) {
-    let touched = slots.filter { states[slot: $0].isTouched }
-    guard !touched.isEmpty else { return applier.end() }
+  /// Writes the batch to the store, and returns the status of each slot's partition.
+  ///
+  /// Concurrent readers must not pair a record with the wrong stable time. If that time changes,
+  /// `published` is therefore updated both before and after the write.
+  private func write(_ slots: [Int]) throws(StorageError) -> [APStatus] {
+    var results: [APStatus] = []
+    results.reserveCapacity(slots.count)
     var changed: [Int] = []
-    for slot in touched {
-      if needsPublishing(states[slot: slot]) {
-        changed.append(slot)
-        publish(states[slot: slot], isChanging: true)
+    var hasRows = false
+    // Takes the state `inout`, because reading it from `states` would copy it.
+    func prepare(_ state: inout APState, at slot: Int) {
+      results.append(state.status)
+      if state.needsBackgroundTask, !mayNeedTask.contains(state.partition) {
+        mayNeedTask.append(state.partition)
       }
-      applier.writeRows(of: &states[slot: slot])
+      guard state.isTouched else { return }
+      hasRows = true
+      if needsPublishing(&state) {
+        changed.append(slot)
+        publish(state, isChanging: true)
+      }
+      applier.writeRows(of: &state)
     }
-    try applier.write(to: store)
+    for slot in slots { prepare(&states[slot: slot], at: slot) }
+    if hasRows { try applier.write(to: store) }
     applier.end()
     for slot in changed { publish(states[slot: slot], isChanging: false) }
+    return results
   }
 
-  private func needsPublishing(_ state: borrowing APState) -> Bool {
+  private func needsPublishing(_ state: inout APState) -> Bool {
     guard !state.isDropChanged else { return true }
     let (stable, purge) = (state.progress.stable, state.progress.purge)
     let partition = state.partition
-    return published.withLock { $0[partition]?.stable != stable || $0[partition]?.purge != purge }
+    guard let last = published.withLock({ $0[partition] }) else { return true }
+    return last.stable != stable || last.purge != purge
   }
 
   private func publish(_ state: APState, isChanging: Bool) {
@@ -297,6 +314,19 @@ struct PublishedAPState: Sendable {
   /// not reflect the new values yet.
   var isChanging: Bool
   var changes: UInt64
+}
+
+struct PublishedAPStates: Sendable {
+  /// Indexed by partition.
+  private var states: [PublishedAPState?] = []
+
+  subscript(partition: PartitionID) -> PublishedAPState? {
+    get { Int(partition.rawValue) < states.count ? states[Int(partition.rawValue)] : nil }
+    set {
+      while states.count <= Int(partition.rawValue) { states.append(nil) }
+      states[Int(partition.rawValue)] = newValue
+    }
+  }
 }
 
 /// Methods that other threads may call use only the store, which is thread-safe, and lock-protected

@@ -148,6 +148,7 @@ struct RecentKeys {
 
   /// Returns the index of the first bucket at or after `id`. Searches from the end, because buckets
   /// are sorted by time and most changes are in the latest second.
+  @inline(__always)
   private func firstSlot(from id: RecentSlot) -> Int {
     var high = slots.count
     var width = 16
