@@ -17,9 +17,7 @@ package struct APEngine: Sendable {
   private var recovered: [APStatus]
   private var node: APSharedState
   private var random: SeededRandom
-  /// Partitions that received an input in this event loop iteration.
-  private var dirty: [Int] = []
-  private var rotation = 0
+  private var active = ActivePartitions()
   /// The keyspaces and dropped keyspace IDs of the last cluster map. `dropped` is `nil` until the
   /// first map arrives.
   private var keyspaces: [KeyspaceDescriptor] = []
@@ -53,6 +51,7 @@ package struct APEngine: Sendable {
 
   package mutating func update(_ map: ClusterMap, own: NodeID) {
     if map.version >= .second { node.clock.mayRunAhead = true }
+    active.wakeAll()
     node.isAlone = map.members.allSatisfy { $0.node == own }
     while replicas.count < map.partitions { replicas.append(nil) }
     for at in 0..<map.partitions {
@@ -73,7 +72,7 @@ package struct APEngine: Sendable {
       // The replica can still have records of a dropped keyspace if the node crashed after storing
       // the cluster map but before the `dropKeyspace` entry was durable. Drop them now.
       for gone in status.keyspaces where map.dropped.contains(gone) {
-        touch(at)
+        active.touch(at)
         replicas[at]?.append(.dropKeyspace(gone))
       }
     }
@@ -83,7 +82,7 @@ package struct APEngine: Sendable {
     for gone in map.dropped.subtracting(known, limit: .max)
     where keyspaces.first(where: { $0.id == gone })?.mode != .cp {
       for at in replicas.indices where replicas[at] != nil {
-        touch(at)
+        active.touch(at)
         replicas[at]?.append(.dropKeyspace(gone))
       }
     }
@@ -94,12 +93,8 @@ package struct APEngine: Sendable {
       || map.replicaSets.contains { ($0.move?.stage ?? .ready) != .ready }
     (dropped, isRestoring) = (map.dropped, map.restore != nil)
     for at in replicas.indices where isUsed && replicas[at]?.raise(to: map.version) == true {
-      touch(at)
+      active.touch(at)
     }
-  }
-
-  private mutating func touch(_ at: Int) {
-    if !dirty.contains(at) { dirty.append(at) }
   }
 
   // MARK: Inputs
@@ -135,7 +130,7 @@ package struct APEngine: Sendable {
   ) -> Bool {
     let (at, now) = (Int(partition.rawValue), node.corrected(now))
     guard at < replicas.count, replicas[at] != nil else { return false }
-    touch(at)
+    active.touch(at)
     replicas[at]?.restore(step, caller: caller, now: now, &node, host, &random, &outputs)
     return true
   }
@@ -162,10 +157,12 @@ package struct APEngine: Sendable {
   ) -> Bool {
     let now = node.corrected(now)
     let at = Int(partition.rawValue)
-    guard at < replicas.count, replicas[at] != nil else { return false }
-    touch(at)
-    return replicas[at]?.request(request, caller: caller, now: now, &node, host, &outputs)
-      ?? false
+    guard at < replicas.count,
+      let isServed = replicas[at]?.request(request, caller: caller, now: now, &node, host, &outputs)
+    else { return false }
+    active.touch(at)
+    if replicas[at]?.awaitsClocks() == true { active.waiting.insert(at) }
+    return isServed
   }
 
   package mutating func message(
@@ -173,12 +170,23 @@ package struct APEngine: Sendable {
     _ outputs: inout NodeOutputs
   ) {
     let now = node.corrected(now)
-    guard let message = node.fragments.reassemble(message, now: now.instant) else { return }
+    guard case .fragment(let fragment) = message.body else {
+      return receive(message, now: now, host, &incoming, &outputs)
+    }
+    if let whole = node.fragments.reassemble(fragment, in: message, now: now.instant) {
+      receive(whole, now: now, host, &incoming, &outputs)
+    }
+  }
+
+  private mutating func receive(
+    _ message: APMessage, now: Now, _ host: NodeStatus, _ incoming: inout ReceiveBudget,
+    _ outputs: inout NodeOutputs
+  ) {
     let at = Int(message.partition.rawValue)
     if case .pageAnswer = message.body, at < replicas.count,
       replicas[at]?.receivePage(message, now: now, &node, host, &incoming, &outputs) ?? false
     {
-      return touch(at)
+      return active.touch(at)
     }
     deliver(message, now: now, host, &outputs)
   }
@@ -188,18 +196,17 @@ package struct APEngine: Sendable {
   ) {
     let at = Int(message.partition.rawValue)
     guard at < replicas.count else { return }
-    touch(at)
+    active.touch(at)
     replicas[at]?.message(message, now: now, &node, host, &outputs)
   }
 
   package mutating func message(
     _ message: ClockMessage, now: Now, _ host: NodeStatus, _ outputs: inout NodeOutputs
   ) {
-    let waiting = replicas.indices.filter { replicas[$0]?.awaitsClocks ?? false }
-    guard
-      ClockExchange.receive(message, isAwaited: !waiting.isEmpty, now: now, &node, host, &outputs)
-    else { return }
-    for at in waiting { touch(at) }
+    let isAwaited = !active.waiting.isEmpty
+    if ClockExchange.receive(message, isAwaited: isAwaited, now: now, &node, host, &outputs) {
+      active.touchWaiting()
+    }
   }
 
   package mutating func persisted(
@@ -218,7 +225,7 @@ package struct APEngine: Sendable {
     for status in results {
       let at = Int(status.partition.rawValue)
       guard at < replicas.count else { continue }
-      touch(at)
+      active.touch(at)
       replicas[at]?.applied(status, now: now, &node, host, &outputs)
     }
   }
@@ -231,7 +238,7 @@ package struct APEngine: Sendable {
     guard let query = node.finish(number) else { return }
     let at = Int(query.partition.rawValue)
     guard at < replicas.count else { return }
-    touch(at)
+    active.touch(at)
     replicas[at]?.queryCompleted(query.purpose, answer, now: now, &node, host, &outputs)
   }
 
@@ -253,12 +260,11 @@ package struct APEngine: Sendable {
     for status in recovered where !status.isBlank {
       let at = Int(status.partition.rawValue)
       guard at < replicas.count, replicas[at] == nil else { continue }
-      replicas[at] = APReplica(
-        status, QuorumSet(left: own), since: node.clock.time, &random)
+      replicas[at] = APReplica(status, QuorumSet(left: own), since: node.clock.time, &random)
       replicas[at]?.leave()
     }
     for at in replicas.indices where replicas[at]?.hasLeft ?? false {
-      touch(at)
+      active.touch(at)
       let set = map.replicaSet(of: GroupID(partition: PartitionID(UInt16(at))))
       replicas[at]?.clear(asOf: set?.epochWithout(own) ?? map.epoch)
       guard let left = replicas[at], left.isCleared, left.isDrained else { continue }
@@ -273,7 +279,8 @@ package struct APEngine: Sendable {
   // MARK: Status reporting
 
   /// Bytes of values that pending reads hold while they wait for other replicas.
-  package var heldReadBytes: Int { node.reads.heldBytes }
+  /// The getter is `mutating` because the compiler would otherwise copy the engine for it.
+  package var heldReadBytes: Int { mutating get { node.reads.heldBytes } }
 
   /// The status of each partition's replica, or `nil` if this node has none that serves reads.
   package var backupStatuses: [APBackupStatus?] { replicas.map { $0.flatMap(APBackupStatus.init) } }
@@ -292,66 +299,68 @@ package struct APEngine: Sendable {
 
   package var clockAlarms: [Alarm] { ClockMonitor.alarms(node) }
 
-  package var report: APReport {
-    var report = APReport()
+  package var report: APReport { APReport(summaries, node) }
+
+  private var summaries: [ReplicaSummary] {
     let time = node.versionTime
-    for replica in replicas.compactMap({ $0 }) {
-      report.tombstones += UInt64(replica.status.tombstones)
-      report.stableLagMilliseconds = max(report.stableLagMilliseconds, replica.lag(now: time))
-      for hint in replica.status.hints { report.add(hint, now: time) }
-    }
-    report.hints.sort { $0.node < $1.node }
-    report.alarms = replicas.reduce(0) { $0 + ($1?.local.alarms ?? 0) }
-    report.quarantine = node.clockProblem ?? ""
-    return report
+    return replicas.compactMap { $0.map { ReplicaSummary($0, now: time) } }
   }
 
   /// Periodically drops hints that exceed their limits and logs conditions that need attention.
   private mutating func runChecks(now: Now, _ host: NodeStatus, _ outputs: inout NodeOutputs) {
-    let time = node.versionTime
-    let hinted = replicas.compactMap { $0 }.flatMap { replica in
-      replica.status.hints.map { HintBounds.Excess(partition: replica.partition, backlog: $0) }
+    var summaries = summaries
+    let hinted = summaries.flatMap { replica in
+      replica.hints.map { HintBounds.Excess(partition: replica.partition, backlog: $0) }
     }
-    for excess in hintBounds.excess(hinted, now: time) {
+    for excess in hintBounds.excess(hinted, now: node.versionTime) {
       let at = Int(excess.partition.rawValue)
-      touch(at)
+      active.touch(at)
       replicas[at]?.dropHints(for: excess.backlog.replica)
       // If hinted handoff is disabled, dropping hints is routine and needs no warning.
       if hintBounds.bytes > 0 { outputs.events.append(.note(.warning, excess.message)) }
     }
-    let last = replicas.compactMap { $0 }.max { $0.lag(now: time) < $1.lag(now: time) }
-    let progress = last.map {
+    if !hinted.isEmpty { summaries = self.summaries }
+    let progress = summaries.max { $0.lag < $1.lag }.map {
       APMonitor.PartitionLag(
-        partition: $0.partition, milliseconds: $0.lag(now: time),
+        partition: $0.partition, milliseconds: $0.lag,
         reachability: host.peers.describe($0.set.replicas, own: host.node, now: now.instant))
     }
-    monitor.observe(report, progress, now: now.instant, &outputs.events)
+    monitor.observe(APReport(summaries, node), progress, now: now.instant, &outputs.events)
   }
 
   // MARK: Timers and event loop iterations
 
   package mutating func tick(now: Now, _ host: NodeStatus, _ outputs: inout NodeOutputs) {
     let now = node.corrected(now)
-    for at in replicas.indices where replicas[at]?.hasPendingWork ?? false {
-      touch(at)
+    active.tick(count: replicas.count, lastConnected: host.peers.lastUp, now: now.instant)
+    var at = -1
+    while let next = active.awake.first(after: at) {
+      at = next
+      guard replicas[at]?.hasPendingWork() == true else { continue }
+      active.touch(at)
       replicas[at]?.tickPending(now: now, &node, host, &outputs)
     }
     // Measurements that are never renewed would report skew forever after a clock is corrected.
     if !isUsed || node.isAlone { node.offsets = ClockOffsets() }
     clockMonitor.observe(node, &outputs.events)
     node.fragments.tick(now: now.instant)
-    guard isUsed else { return }
-    if monitor.isDue(now: now.instant) { runChecks(now: now, host, &outputs) }
-    let isAwaited = replicas.contains { $0?.awaitsClocks ?? false }
-    if clockQueries.isDue(isAwaited: isAwaited, lastConnected: host.peers.lastUp, now: now.instant)
-    {
-      _ = node.clockRounds.requestRound()
+    if isUsed {
+      if monitor.isDue(now: now.instant) { runChecks(now: now, host, &outputs) }
+      let (isAwaited, lastUp) = (!active.waiting.isEmpty, host.peers.lastUp)
+      if clockQueries.isDue(isAwaited: isAwaited, lastConnected: lastUp, now: now.instant) {
+        _ = node.clockRounds.requestRound()
+      }
     }
-    // An anti-entropy round would pass the versions that restored sagas have reserved.
-    guard !isRestoring else { return }
-    for at in replicas.indices where replicas[at]?.hasWork(host.peers, now: now) ?? false {
-      touch(at)
-      replicas[at]?.tick(now: now, &node, host, &outputs)
+    at = -1
+    while let next = active.awake.first(after: at) {
+      at = next
+      // An anti-entropy round would pass the versions that restored sagas have reserved.
+      if isUsed, !isRestoring, replicas[at]?.hasWork(host.peers, now: now) == true {
+        active.touch(at)
+        replicas[at]?.tick(now: now, &node, host, &outputs)
+      } else if !active.isTouched(at), replicas[at]?.maySleep() != false {
+        active.awake.remove(at)
+      }
     }
   }
 
@@ -360,30 +369,22 @@ package struct APEngine: Sendable {
   ) {
     let now = node.corrected(now)
     deliverLocal(now: now, host, &outputs)
-    rotateBlockedWriters()
-    for at in dirty { replicas[at]?.finishTurn(now: now, &node, host, &outputs) }
+    if node.hasBlockedWrite { active.rotateWaiting() }
+    node.hasBlockedWrite = false
+    for at in active.dirty {
+      replicas[at]?.finishTurn(now: now, &node, host, &outputs)
+      if replicas[at]?.awaitsClocks() != true { active.waiting.remove(at) }
+    }
     deliverLocal(now: now, host, &outputs)
     if isUsed, let ceiling = node.clock.ceilingDue(physical: now.wallMilliseconds),
       let at = replicas.firstIndex(where: { $0 != nil })
     {
-      touch(at)
+      active.touch(at)
       replicas[at]?.append(.ceiling(ceiling))
     }
-    for at in dirty { replicas[at]?.flush(into: &log, fragmentBytes: node.fragments.size) }
-    dirty.removeAll(keepingCapacity: true)
+    for at in active.dirty { replicas[at]?.flush(into: &log, fragmentBytes: node.fragments.size) }
+    active.finishTurn()
     ClockExchange.sendQueries(now: now.instant, &node, host, &outputs)
-  }
-
-  /// Rotates which partition sends first when writes are blocked by backpressure. Otherwise one
-  /// partition could keep taking all the capacity that becomes free.
-  private mutating func rotateBlockedWriters() {
-    guard node.hasBlockedWrite else { return }
-    node.hasBlockedWrite = false
-    rotation += 1
-    let waiting = replicas.indices.filter { replicas[$0]?.awaitsClocks ?? false }
-    guard !waiting.isEmpty else { return }
-    let start = rotation % waiting.count
-    dirty = waiting[start...] + waiting[..<start] + dirty.filter { !waiting.contains($0) }
   }
 
   /// Delivers the messages that local replicas have sent to themselves.

@@ -54,18 +54,21 @@ struct APLog: Sendable {
   /// Completed records of this event loop iteration that have not been added to the log batch yet.
   private var closed: [(sequence: UInt64, payload: Bytes)] = []
   /// Records that are not yet durable, in sequence order.
-  private var undurable: [(entries: APEntries, bytes: Int)] = []
+  private var undurable = RingQueue<(entries: APEntries, bytes: Int)>(limit: .max)
   /// Sequence number of the last record that was written in fragments.
   private var lastFragmented: UInt64 = 0
   private var releasedEnd = LogPosition(0)
   /// Durable records that the state machine has not applied yet, in sequence order.
-  private var backlog: [(sequence: UInt64, bytes: Int)] = []
+  private var backlog = RingQueue<(sequence: UInt64, bytes: Int)>(limit: .max)
   /// Total size of the records in `backlog`, in bytes.
   private(set) var backlogBytes = 0
   /// Appended upper bounds for the hybrid clock that are not yet durable, in sequence order.
   private var ceilings: [(sequence: UInt64, time: HybridTime)] = []
   /// Actions that wait for a record to be applied, in sequence order.
-  private var deferred: [(sequence: UInt64, promise: DeferredAction)] = []
+  private var deferred = RingQueue<DeferredAction>(limit: .max)
+  /// The record that each element of `deferred` waits for. Kept apart so that checking it does not
+  /// copy the action.
+  private var awaited = RingQueue<UInt64>(limit: .max)
 
   /// All replicas agree up to `stable`, and updates from coordinators at or below `fence` are
   /// rejected. Both change when their entry is appended, not when it is applied, so that every
@@ -93,12 +96,14 @@ struct APLog: Sendable {
   /// Describes a violation of the log's invariants, which `APInvariants` lists.
   var brokenInvariant: String? {
     if stable > fence { return "the stable time \(stable) is above the write fence \(fence)" }
-    let unapplied = backlog.map(\.sequence) + undurable.map(\.entries.sequence)
+    let backlog = (0..<backlog.count).map { self.backlog[$0] }
+    let unapplied =
+      backlog.map(\.sequence) + (0..<undurable.count).map { undurable[$0].entries.sequence }
     guard applied <= sequence, unapplied.elementsEqual(applied + 1..<sequence + 1) else {
       return "records \(unapplied) are pending, with \(applied) applied and \(sequence) appended"
     }
     let last = hasBufferedEntries ? sequence + 1 : sequence
-    let awaited = deferred.map(\.sequence)
+    let awaited = (0..<awaited.count).map { self.awaited[$0] }
     guard awaited == awaited.sorted(), awaited.allSatisfy({ $0 > applied && $0 <= last }) else {
       return "actions wait for records \(awaited), with \(applied) applied and \(last) appended"
     }
@@ -116,6 +121,9 @@ struct APLog: Sendable {
     _ entry: APEntry, then deferredAction: DeferredAction? = nil, isEarly: Bool = false
   ) {
     switch entry {
+    case .update(let record, _, _):
+      // Most records have a single update, and then need a single allocation.
+      if buffer.entries.isEmpty { buffer.writer = ByteWriter(capacity: record.size + 64) }
     case .fence(let through): fence = max(fence, through)
     case .commit(let through):
       APInvariants.require(
@@ -137,9 +145,15 @@ struct APLog: Sendable {
       encode(entry)
     }
     buffer.entries.append(entry)
-    if let deferredAction { deferred.append((sequence + 1, deferredAction)) }
+    if let deferredAction { postpone(deferredAction, until: sequence + 1) }
     if isEarly { acknowledgedEarly = sequence + 1 } else { buffer.isAwaited = true }
     if case .ceiling(let time) = entry { ceilings.append((sequence + 1, time)) }
+  }
+
+  @inline(__always)
+  private mutating func postpone(_ action: DeferredAction, until sequence: UInt64) {
+    deferred.append(action)
+    awaited.append(sequence)
   }
 
   private mutating func encode(_ entry: APEntry) {
@@ -159,20 +173,20 @@ struct APLog: Sendable {
     buffer.isAwaited = false
   }
 
-  /// Orders a read after all acknowledged writes. Returns the action if it can run now. Otherwise
-  /// defers it until those writes are applied, and returns `nil`.
-  mutating func whenReadable(_ deferredAction: DeferredAction) -> DeferredAction? {
-    guard acknowledgedEarly > applied else { return deferredAction }
-    deferred.append((max(acknowledgedEarly, deferred.last?.sequence ?? 0), deferredAction))
+  /// Whether all acknowledged writes are applied, so that a read can run now.
+  var isReadable: Bool { acknowledgedEarly <= applied }
+
+  /// Defers a read until all acknowledged writes are applied. `isReadable` must be false.
+  mutating func deferUntilReadable(_ deferredAction: DeferredAction) {
+    postpone(deferredAction, until: max(acknowledgedEarly, awaited.last ?? 0))
     buffer.isAwaited = true
-    return nil
   }
 
   /// Returns the action if all appended entries are already applied. Otherwise defers it until the
   /// last of them is applied, and returns `nil`.
   mutating func whenApplied(_ deferredAction: DeferredAction) -> DeferredAction? {
     if isApplied { return deferredAction }
-    deferred.append((buffer.entries.isEmpty ? sequence : sequence + 1, deferredAction))
+    postpone(deferredAction, until: buffer.entries.isEmpty ? sequence : sequence + 1)
     buffer.isAwaited = true
     return nil
   }
@@ -207,7 +221,7 @@ struct APLog: Sendable {
         LogBatch.Completion(
           replica: .none, kind: .partition(partition, sequence: record.sequence)))
     }
-    closed.removeAll()
+    closed.empty()
   }
 
   // MARK: Persist and apply notifications
@@ -218,13 +232,14 @@ struct APLog: Sendable {
     APInvariants.require(
       sequence <= self.sequence,
       "\(partition): record \(sequence) is durable, but the last one is \(self.sequence)")
-    let count = undurable.prefix { $0.entries.sequence <= sequence }.count
-    defer { undurable.removeFirst(count) }
-    for record in undurable[..<count] {
+    var batches: [APEntries] = []
+    while let record = undurable.first, record.entries.sequence <= sequence {
+      _ = undurable.popFirst()
       backlog.append((record.entries.sequence, record.bytes))
       backlogBytes += record.bytes
+      batches.append(record.entries)
     }
-    return undurable[..<count].map(\.entries)
+    return batches
   }
 
   /// Returns the position before which the log may be released once the durable records are
@@ -242,22 +257,30 @@ struct APLog: Sendable {
   /// Waiting until the entry is applied could take much longer, because applying may have to read
   /// records from disk.
   mutating func takeCeiling(through sequence: UInt64) -> HybridTime? {
+    guard !ceilings.isEmpty else { return nil }
     let durable = ceilings.prefix { $0.sequence <= sequence }
     defer { ceilings.removeFirst(durable.count) }
     return durable.last?.time
   }
 
-  /// Marks the records up to `sequence` as applied, and returns the deferred actions that can now
-  /// run.
-  mutating func applied(_ sequence: UInt64) -> [DeferredAction] {
+  /// Marks the records up to `sequence` as applied, and returns their size in bytes. The caller
+  /// must then run the actions from `nextDueAction`.
+  mutating func applied(_ sequence: UInt64) -> Int {
     applied = max(applied, sequence)
-    let done = backlog.prefix { $0.sequence <= applied }
-    backlogBytes -= done.reduce(0) { $0 + $1.bytes }
-    backlog.removeFirst(done.count)
-    let count = deferred.prefix { $0.sequence <= applied }.count
-    guard count > 0 else { return [] }
-    defer { deferred.removeFirst(count) }
-    return deferred[..<count].map(\.promise)
+    var bytes = 0
+    while let record = backlog.first, record.sequence <= applied {
+      _ = backlog.popFirst()
+      bytes += record.bytes
+    }
+    backlogBytes -= bytes
+    return bytes
+  }
+
+  /// Removes and returns the next deferred action whose record is applied.
+  mutating func nextDueAction() -> DeferredAction? {
+    guard let sequence = awaited.first, sequence <= applied else { return nil }
+    _ = awaited.popFirst()
+    return deferred.popFirst()
   }
 }
 
@@ -268,7 +291,7 @@ extension NodeOutputs {
   /// requests for a partition, applying the first would release log records that the later requests
   /// have not applied yet.
   mutating func apply(_ batches: [APEntries], of partition: PartitionID, end: LogPosition) {
-    if let at = apApplies.firstIndex(where: { $0.partition == partition }) {
+    if let at = apApplies.indices.first(where: { apApplies[$0].partition == partition }) {
       apApplies[at].batches += batches
       apApplies[at].end = end
     } else {

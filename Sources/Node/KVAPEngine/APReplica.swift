@@ -97,7 +97,7 @@ struct APReplica: Sendable {
     }
     let needed = set.needed(request.level)
     let isRead = if case .write = request.body { false } else { true }
-    guard isRead && needed == 1 || set.isMet(request.level, by: set.reachable(host.peers)) else {
+    guard isRead && needed == 1 || set.isReachable(request.level, host.peers) else {
       let state = host.peers.describe(set.replicas, own: host.node, now: now.instant)
       return node.fail(caller, APRefusals.tooFewReplicas(partition, state, request.level), &outputs)
     }
@@ -115,12 +115,12 @@ struct APReplica: Sendable {
       guard !reads.isFull, node.hasRoomForReads else {
         return node.fail(caller, host.overloaded("reads"), &outputs)
       }
-      let requested = reads.begin(
-        request, set.own, caller: caller, needed: needed, now: now.instant, &node.reads)
       let client = caller.readingClient(isHeld: needed > 1)
-      for (query, purpose) in requested {
-        local.submit(query, for: purpose, of: client, &node, &outputs)
+      var room = node.reads
+      reads.begin(request, set.own, caller: caller, needed: needed, now: now.instant, &room) {
+        local.submit($0, for: $1, of: client, &node, &outputs)
       }
+      node.reads = room
     }
   }
 
@@ -146,11 +146,9 @@ struct APReplica: Sendable {
     } catch {
       return error
     }
-    var actions: [ReplicaAction] = []
     writes.begin(
       name, value, request, seen: seen, needed: needed, caller: caller,
-      now: now.instant, set, &node, &actions)
-    local.execute(actions, now: now, &node, host, &outputs)
+      now: now.instant, set, &node, &outputs)
     return nil
   }
 
@@ -161,12 +159,16 @@ struct APReplica: Sendable {
     clock: HybridTime, now: Now, _ node: inout APSharedState, _ host: NodeStatus,
     _ outputs: inout NodeOutputs
   ) {
-    var actions = reads.responded(
+    var next = reads.responded(
       number, record, by: replica, stable: stable, clock: clock, purge: local.log.purge, set,
       host.peers, &node.reads)
     local.report(&reads.losses, now: now.instant, &outputs)
-    if PlantedFault.readWithoutWriteBack.isPlanted { reads.skipRepair(of: number, set, &actions) }
-    local.execute(actions, now: now, &node, host, &outputs)
+    if PlantedFault.readWithoutWriteBack.isPlanted { reads.skipRepair(of: number, set, &next) }
+    if let next {
+      for replica in next.replicas {
+        local.send(next.body, to: replica, stable: next.stable, now: now, &node, host, &outputs)
+      }
+    }
     finishRead(number, now: now, &node, host, &outputs)
   }
 
@@ -196,9 +198,7 @@ struct APReplica: Sendable {
   private mutating func tickReads(
     now: Now, _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
   ) {
-    let state = host.peers.describe(set.replicas, own: host.node, now: now.instant)
-    let (actions, failures) = reads.tick(
-      partition, set, host.peers, state, now: now.instant, &node.reads)
+    let (actions, failures) = reads.tick(partition, set, host.peers, now: now.instant, &node.reads)
     local.execute(actions, now: now, &node, host, &outputs)
     for (caller, failure) in failures { node.fail(caller, failure, &outputs) }
   }
@@ -227,9 +227,7 @@ struct APReplica: Sendable {
           .updateAnswer(operation: operation, answer), to: from, now: now, &node, host, &outputs)
       }
     case .updateAnswer(let operation, let answer):
-      var actions: [ReplicaAction] = []
-      writes.responded(operation, answer, by: from, now: now, set, &node, &actions)
-      local.execute(actions, now: now, &node, host, &outputs)
+      writes.responded(operation, answer, by: from, now: now, &local, &node, &outputs)
     case .read(let operation, let name, let policy, let known):
       let purpose = QueryPurpose.read(operation: operation, to: from, known: known)
       local.submit(.record(name, policy), for: purpose, &node, &outputs)
@@ -282,11 +280,10 @@ struct APReplica: Sendable {
     _ outputs: inout NodeOutputs
   ) {
     lag.update(status)
-    for deferredAction in local.applied(status, &node) {
+    local.applied(status, &node)
+    while let deferredAction = local.nextDueAction() {
       if case .stored(let operation) = deferredAction {
-        var actions: [ReplicaAction] = []
-        writes.storedLocally(operation, now: now, set, &node, &actions)
-        local.execute(actions, now: now, &node, host, &outputs)
+        writes.storedLocally(operation, now: now, &local, &node, &outputs)
       } else {
         local.run(deferredAction, now: now, &node, host, &outputs)
       }
@@ -301,9 +298,11 @@ struct APReplica: Sendable {
     let stable = answer.stable
     switch (purpose, answer.result) {
     case (.siblings(let operation), .record(let record)):
-      var actions: [ReplicaAction] = []
-      writes.siblingsCounted(operation, record, stable: stable, now: now, set, &node, &actions)
-      local.execute(actions, now: now, &node, host, &outputs)
+      writes.siblingsCounted(operation, record, stable: stable, now: now, set, &node, &outputs)
+    case (.read(let operation, let replica, _), .record(let record)) where replica == set.own:
+      readResponded(
+        operation, record, by: replica, stable: stable, clock: node.expiryTime(now), now: now,
+        &node, host, &outputs)
     case (.hints(let replica), .hints(let names, let more)):
       local.hintsFound(names, more: more, for: replica, now: now, &node, host, &outputs)
     case (.hintRecords(let replica, let names), .records(let records, let count)):
@@ -312,11 +311,6 @@ struct APReplica: Sendable {
       local.send(body, to: replica, stable: stable, now: now, &node, host, &outputs)
     default:
       guard let (body, replica) = APMessage.Body.response(purpose, answer.result) else { return }
-      if replica == set.own, case .readAnswer(let operation, let record) = body {
-        return readResponded(
-          operation, record, by: replica, stable: stable, clock: node.expiryTime(now), now: now,
-          &node, host, &outputs)
-      }
       local.send(body, to: replica, stable: stable, now: now, &node, host, &outputs)
     }
   }
@@ -340,11 +334,7 @@ struct APReplica: Sendable {
     now: Now, _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
   ) {
     local.requestFlush()
-    if !writes.isEmpty {
-      var actions: [ReplicaAction] = []
-      writes.tick(now: now, set, host.peers, &node, &actions)
-      local.execute(actions, now: now, &node, host, &outputs)
-    }
+    if !writes.isEmpty { writes.tick(now: now, &local, &node, host, &outputs) }
     if !reads.isEmpty { tickReads(now: now, &node, host, &outputs) }
     antiEntropy.tickScrubs(now: now, &local, &node, host, &outputs)
   }
@@ -360,17 +350,24 @@ struct APReplica: Sendable {
     antiEntropy.tickRounds(now: now, &local, &node, host, &outputs)
   }
 
-  /// Whether any write is still waiting to be assigned a timestamp.
-  var awaitsClocks: Bool { writes.isAnyWaiting }
+  // These queries are `mutating` because the compiler would otherwise copy the replica for them.
 
-  var hasPendingWork: Bool {
+  /// Whether any write is still waiting to be assigned a timestamp.
+  mutating func awaitsClocks() -> Bool { writes.isAnyWaiting }
+
+  /// Whether `tickPending` has work.
+  mutating func hasPendingWork() -> Bool {
     !writes.isEmpty || !reads.isEmpty || local.log.hasBufferedEntries || antiEntropy.hasScrubWork
   }
 
-  func hasWork(_ peers: borrowing PeerTable, now: Now) -> Bool {
+  /// Whether `tick` has work.
+  mutating func hasWork(_ peers: borrowing PeerTable, now: Now) -> Bool {
     !local.status.hints.isEmpty || antiEntropy.hasWork(local, peers, now: now)
       || local.membership.hasWork(local.status)
   }
+
+  /// Whether ticks may skip a replica for which `hasWork` is false. See `ActivePartitions`.
+  mutating func maySleep() -> Bool { !hasPendingWork() && !antiEntropy.awaitsConfirmation }
 
   mutating func moveProgress(now: Now, _ node: inout APSharedState) -> (ReplicaID, APMoveProgress)?
   {
@@ -381,12 +378,7 @@ struct APReplica: Sendable {
   mutating func finishTurn(
     now: Now, _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
   ) {
-    if writes.isAnyWaiting {
-      var actions: [ReplicaAction] = []
-      writes.sendReadyWrites(
-        stable: stable, fence: local.log.fence, now: now, set, host, &node, &actions)
-      local.execute(actions, now: now, &node, host, &outputs)
-    }
+    if writes.isAnyWaiting { writes.sendReadyWrites(now: now, &local, &node, host, &outputs) }
     antiEntropy.sendMark(below: &writes, now: now, &local, &node, host, &outputs)
   }
 

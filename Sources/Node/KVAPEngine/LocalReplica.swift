@@ -75,9 +75,7 @@ struct LocalReplica: Sendable {
     switch action {
     case .send(let body, let replica, let stable):
       send(body, to: replica, stable: stable, now: now, &node, host, &outputs)
-    case .append(let entry, let deferredAction, let isEarly):
-      if case .update(let record, _, _) = entry { hints.changed(record) }
-      log.append(entry, then: deferredAction, isEarly: isEarly)
+    case .append(let entry, let deferredAction): log.append(entry, then: deferredAction)
     case .query(let query, let purpose): node.submit(query, partition, for: purpose, &outputs)
     case .reply(let caller, let reply): node.reply(caller, reply, &outputs)
     case .alarm(let message):
@@ -117,10 +115,10 @@ struct LocalReplica: Sendable {
     _ node: inout APSharedState, _ outputs: inout NodeOutputs
   ) {
     // A read waits until all previously acknowledged writes are applied.
-    let action = APLog.DeferredAction.query(query, purpose, of: client)
-    if PlantedFault.readBeforeApplied.isPlanted || log.whenReadable(action) != nil {
-      node.submit(query, partition, for: purpose, of: client, &outputs)
+    guard log.isReadable || PlantedFault.readBeforeApplied.isPlanted else {
+      return log.deferUntilReadable(.query(query, purpose, of: client))
     }
+    node.submit(query, partition, for: purpose, of: client, &outputs)
   }
 
   mutating func report(_ losses: inout LostRecords, now: Instant, _ outputs: inout NodeOutputs) {
@@ -141,16 +139,18 @@ struct LocalReplica: Sendable {
   /// Adopts the sender's purge points, so that a value that it purged is not mistaken for lost.
   private mutating func adoptExpiry(_ message: APMessage, now: Now, _ node: inout APSharedState) {
     node.expiryClock.observe(message.expiryTime, now: now)
+    let hasHeader = message.expiry?.time != nil
     // The header proves that the cluster version was raised. Do not wait for the cluster map,
     // because the old rule would purge values by the sender's stable time.
-    if message.expiry != nil { node.clock.mayRunAhead = true }
+    if hasHeader { node.clock.mayRunAhead = true }
     // The expiry clock then applies to the node's other partitions too, so they must follow.
     if node.usesExpiryClock, log.version == .first { log.append(.version(.second)) }
-    if message.expiry != nil || message.stable <= log.fence || set.isCopying { add(message.purge) }
+    if hasHeader || message.stable <= log.fence || set.isCopying { add(message.purge) }
   }
 
   mutating func add(_ points: PurgePoints) {
-    if log.version > .first, log.purge.union(points) != log.purge { log.append(.purge(points)) }
+    guard log.version > .first, points != log.purge else { return }
+    if log.purge.union(points) != log.purge { log.append(.purge(points)) }
   }
 
   /// Adopts the sender's stable time (up to which all replicas agree) if it is higher than the
@@ -187,6 +187,7 @@ struct LocalReplica: Sendable {
   }
 
   /// Whether the apply backlog exceeds its memory limit. If so, the replica accepts no more writes.
+  @inline(__always)
   func isBacklogFull(_ node: borrowing APSharedState, _ host: NodeStatus) -> Bool {
     log.backlogBytes > node.backlogLimit(perReplica: host.backlogLimit)
   }
@@ -201,9 +202,7 @@ struct LocalReplica: Sendable {
     guard latest > (PlantedFault.fenceIgnored.isPlanted ? .zero : log.fence),
       node.clock.observe(latest, physical: now.wallMilliseconds)
     else { return .refused }
-    if record.holdsValue, host.declinesValues(sharedWith: set.replicas) {
-      return .refused
-    }
+    if record.holdsValue, host.declinesValues(sharedWith: set.replicas) { return .refused }
     guard !host.isLogFull, !host.isUnderPressure, !isBacklogFull(node, host) else {
       return .overloaded
     }
@@ -213,6 +212,17 @@ struct LocalReplica: Sendable {
       .update(record, floor: floor, hints: []), then: isPeriodic ? nil : .send(answer, to: from),
       isEarly: isPeriodic)
     return isPeriodic ? .stored : nil
+  }
+
+  /// Appends the coordinator's own copy of a write, with hints for the replicas that it skipped.
+  mutating func store(
+    own record: KeyedRecord, floor: HybridTime, hints skipped: [ReplicaID], _ operation: UInt64,
+    isPeriodic: Bool
+  ) {
+    hints.changed(record)
+    log.append(
+      .update(record, floor: floor, hints: skipped), then: .stored(operation: operation),
+      isEarly: isPeriodic)
   }
 
   mutating func merge(
@@ -275,13 +285,12 @@ struct LocalReplica: Sendable {
     outputs.apply(batches, of: partition, end: log.releasableEnd(durableTo: end))
   }
 
-  /// Returns the actions that waited for the applied entries.
-  mutating func applied(_ status: APStatus, _ node: inout APSharedState) -> [APLog.DeferredAction] {
+  mutating func applied(_ status: APStatus, _ node: inout APSharedState) {
     self.status = status
-    let before = log.backlogBytes
-    defer { node.backlogBytes += log.backlogBytes - before }
-    return log.applied(status.sequence)
+    node.backlogBytes -= log.applied(status.sequence)
   }
+
+  mutating func nextDueAction() -> APLog.DeferredAction? { log.nextDueAction() }
 
   // MARK: Hinted handoff
 

@@ -36,10 +36,9 @@ struct MessageFragments: Sendable {
     }
   }
 
-  /// Returns `message` itself unless it is a fragment. For a fragment, returns the message that it
-  /// completes, if any.
-  mutating func reassemble(_ message: APMessage, now: Instant) -> APMessage? {
-    guard case .fragment(let fragment) = message.body else { return message }
+  /// Returns the message that the fragment in `message` completes, if any.
+  mutating func reassemble(_ fragment: Fragment, in message: APMessage, now: Instant) -> APMessage?
+  {
     let node = message.from.node
     let at = incomplete.firstIndex { $0.node == node } ?? incomplete.count
     if at == incomplete.count { incomplete.append((node, FragmentBuffer(), now)) }

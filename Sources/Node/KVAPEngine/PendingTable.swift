@@ -9,6 +9,7 @@ internal import KVBase
 struct PendingTable<Element: Sendable>: Sendable {
   private struct Slot: Sendable {
     var uses: UInt64
+    var isUsed = false
     var element: Element?
   }
 
@@ -26,39 +27,35 @@ struct PendingTable<Element: Sendable>: Sendable {
   var isFull: Bool { count == Self.limit }
 
   /// Inserts an element and returns its ID. The table must not be full.
-  mutating func insert(_ element: Element) -> UInt64 {
+  mutating func insert(_ element: consuming Element) -> UInt64 {
     if free.isEmpty {
       precondition(slots.count < Self.limit, "pending table is full: \(slots.count) elements")
       free.append(UInt16(slots.count))
       slots.append(Slot(uses: firstUse))
     }
     let at = Int(free.removeLast())
-    slots[at].element = element
+    slots[at].isUsed = true
+    slots[at].element = consume element
     return number(of: at)
   }
 
   private func number(of at: Int) -> UInt64 { slots[at].uses << 16 | UInt64(at) }
 
+  @inline(__always)
   private func position(_ number: UInt64) -> Int? {
     let at = Int(number & 0xFFFF)
-    guard at < slots.count, slots[at].uses == number >> 16, slots[at].element != nil else {
-      return nil
-    }
-    return at
+    return at < slots.count && slots[at].uses == number >> 16 && slots[at].isUsed ? at : nil
   }
 
-  /// Accesses an element in place. If the element has been removed, reads return `nil` and
-  /// modifications have no effect.
+  /// If the element has been removed, reads return `nil` and modifications have no effect.
+  ///
+  /// A read copies the whole element, even to get one property. Code that runs for each request
+  /// therefore calls `mutating` methods, which work in place.
   subscript(number: UInt64) -> Element? {
-    _read {
-      if let at = position(number) { yield slots[at].element } else { yield nil }
-    }
-    _modify {
+    get { if let at = position(number) { slots[at].element } else { nil } }
+    @inline(__always) _modify {
       if let at = position(number) {
         yield &slots[at].element
-        precondition(
-          slots[at].element != nil,
-          "pending table: element \(number) was set to nil; use remove(_:) to delete an element")
       } else {
         var nothing: Element?
         yield &nothing
@@ -68,17 +65,17 @@ struct PendingTable<Element: Sendable>: Sendable {
 
   @discardableResult
   mutating func remove(_ number: UInt64) -> Element? {
-    guard let at = position(number), let element = slots[at].element else { return nil }
-    slots[at].element = nil
+    guard let at = position(number) else { return nil }
+    slots[at].isUsed = false
     slots[at].uses = (slots[at].uses + 1) & Self.usesMask
     free.append(UInt16(at))
-    return element
+    return slots[at].element.take()
   }
 
   /// The IDs of all elements in the table, in storage order.
   var numbers: [UInt64] {
     guard !isEmpty else { return [] }
-    return slots.indices.compactMap { slots[$0].element == nil ? nil : number(of: $0) }
+    return slots.indices.compactMap { slots[$0].isUsed ? number(of: $0) : nil }
   }
 }
 

@@ -9,7 +9,10 @@ internal import KVWire
 /// a quorum of the new ones. A joint quorum intersects every old and every new quorum, so nodes can
 /// enter and leave the phase at different times. No node uses the new replicas alone until all
 /// nodes have stopped using the old replicas alone.
-struct QuorumSet: Sendable {
+///
+/// The set is immutable. It is a class because nearly every operation takes it as an argument, and
+/// a reference is cheaper to pass than its arrays.
+final class QuorumSet: Sendable {
   /// The old or the new replica set. Replicas that were declared lost count toward `size`, but are
   /// not in `live` and never respond.
   private struct Side: Sendable {
@@ -28,7 +31,7 @@ struct QuorumSet: Sendable {
   let quorumEpoch: Epoch
   /// The stage of the current replica move, or `nil` if there is none.
   let stage: MoveStage?
-  private var sides: [Side]
+  private let sides: [Side]
 
   /// Returns `nil` if `node` has no replica in `set`. `members` determines which replicas have been
   /// declared lost.
@@ -40,13 +43,14 @@ struct QuorumSet: Sendable {
     let joining = stage == .announced ? nil : next?.live.first { $0.node == node }
     guard let own = present.live.first(where: { $0.node == node }) ?? joining else { return nil }
     self.own = own
-    sides = [present] + [next].compactMap { isJoint ? $0 : nil }
+    var sides = [present] + [next].compactMap { isJoint ? $0 : nil }
     replicas =
       present.live + sides.dropFirst().flatMap(\.live).filter { !present.live.contains($0) }
     others = replicas.filter { $0 != own }
     epoch = set.apEpoch
     quorumEpoch = isJoint ? epoch : set.epoch
-    if PlantedFault.jointQuorumIgnored.isPlanted, self.isJoint { sides[1] = sides[0] }
+    if PlantedFault.jointQuorumIgnored.isPlanted, sides.count > 1 { sides[1] = sides[0] }
+    self.sides = sides
   }
 
   /// Creates a set with only the local replica, for a replica that has left its partition.
@@ -73,17 +77,28 @@ struct QuorumSet: Sendable {
 
   /// Whether responses from `replicas` satisfy the consistency level.
   func isMet(_ level: Consistency, by replicas: [ReplicaID]) -> Bool {
+    isMet(level) { replicas.contains($0) }
+  }
+
+  /// Whether the replicas that `counts` accepts satisfy the consistency level.
+  @inline(__always)
+  func isMet(_ level: Consistency, counting counts: (ReplicaID) -> Bool) -> Bool {
     for side in sides {
       var count = 0
-      for replica in side.live where replicas.contains(replica) { count += 1 }
+      for replica in side.live where counts(replica) { count += 1 }
       if count < level.needed(of: side.size) { return false }
     }
     return true
   }
 
+  /// Whether this replica and the connected ones satisfy the consistency level.
+  func isReachable(_ level: Consistency, _ peers: borrowing PeerTable) -> Bool {
+    isMet(level) { $0 == own || peers.connection(to: $0.node) != nil }
+  }
+
   /// Whether the consistency level can be met without the `missing` replicas.
   func canBeMetWithout(_ missing: [ReplicaID], at level: Consistency) -> Bool {
-    missing.isEmpty || isMet(level, by: replicas.filter { !missing.contains($0) })
+    missing.isEmpty || isMet(level) { !missing.contains($0) }
   }
 
   /// Returns the number of replicas that the consistency level needs. In a joint phase this is only

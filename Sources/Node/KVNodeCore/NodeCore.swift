@@ -323,7 +323,7 @@ package struct NodeCore: Sendable {
 
   /// Bytes of values that ap reads hold while they wait for other replicas. At
   /// `DriverLimits.apReadBytes`, the driver defers the reads that have `ReadingClient.isHeld` set.
-  package var heldReadBytes: Int { shard.ap.heldReadBytes }
+  package var heldReadBytes: Int { mutating get { shard.ap.heldReadBytes } }
 
   /// The driver reports congested connections to the watches, and saves and loads their feed.
   package var watches: Watches {

@@ -101,9 +101,9 @@ import Testing
     let read = Request(.read(commands[kind]), consistency: .quorum, group: GroupID(1))
     cluster.loses = { _, _, _ in true }
     let sent = try QuorumTests.send(cluster, [read, read], at: 0)
-    let held = cluster.nodes[0].core.heldReadBytes
+    let held = cluster.nodes[0].heldReadBytes
     try cancel(cluster, sent[0], at: 0)
-    #expect(held > 0 && cluster.nodes[0].core.heldReadBytes == held / 2)
+    #expect(held > 0 && cluster.nodes[0].heldReadBytes == held / 2)
     cluster.loses = { _, _, _ in false }
     try cluster.run(milliseconds: 3000)
     try expectCancelled(QuorumTests.replies(cluster, [sent[0]], at: 0))

@@ -43,7 +43,9 @@ struct AntiEntropyMember: Sendable {
 
   var isScrubbing: Bool { !scrubs.isIdle }
   var hasScrubWork: Bool { isScrubbing || driver.roundAwaitingScrub != nil }
+  var awaitsConfirmation: Bool { !unconfirmed.isEmpty }
 
+  @inline(__always)
   func hasWork(_ local: borrowing LocalReplica, _ peers: borrowing PeerTable, now: Now) -> Bool {
     !driver.isIdle || pendingMark != nil || isDue(local, peers, now: now)
       || unconfirmed.isDue(now: now.instant)
@@ -167,6 +169,7 @@ struct AntiEntropyMember: Sendable {
   /// - Values have expired, and only a commit can purge them.
   /// - A move is in its joint phase. It waits until the stable time passes the time when each
   ///   replica joined its epoch.
+  @inline(__always)
   private func isDue(_ local: borrowing LocalReplica, _ peers: borrowing PeerTable, now: Now)
     -> Bool
   {

@@ -21,6 +21,8 @@ struct UnconfirmedCommit: Sendable {
     probeAt = now + Self.interval
   }
 
+  var isEmpty: Bool { replicas.isEmpty }
+
   func isDue(now: Instant) -> Bool { !replicas.isEmpty && now >= probeAt }
 
   /// Returns the replicas that must be sent `probe` now. Forgets the unreachable ones, because

@@ -37,34 +37,33 @@ struct APReads: Sendable {
         + scans.numbers.reduce(0) { $0 + (scans[$1]?.heldBytes ?? 0) })
   }
 
-  /// Starts a read and returns the queries for the local replica `own`, which is always read first.
-  /// In all methods of this type, `room` tracks the resources that reads hold across the node.
+  /// Starts a read, and calls `submit` with each query for the local replica `own`, which is always
+  /// read first. In all methods of this type, `room` tracks the resources that reads hold across
+  /// the node.
   mutating func begin(
     _ request: APRequest, _ own: ReplicaID, caller: Requester, needed: Int, now: Instant,
-    _ room: inout ReadUsage
-  ) -> [(APQuery, QueryPurpose)] {
+    _ room: inout ReadUsage, submit: (APQuery, QueryPurpose) -> Void
+  ) {
     switch request.body {
-    case .write, .repair: return []
+    case .write, .repair: break
     case .read(let name):
-      return [startKey(name, request, own, needed: needed, for: .client(caller), now: now)]
+      let first = startKey(name, request, own, needed: needed, for: .client(caller), now: now)
+      submit(first.0, first.1)
     case .multiGet(let names):
       let group = groups.insert(
         MultiGetOperation(caller: caller, request: request, names: names, needed: needed))
       room.unrequestedKeys += names.count
-      var requested: [(APQuery, QueryPurpose)] = []
-      while requested.count < MultiGetOperation.keysAtOnce,
-        let next = startNextKey(of: group, own, now: now, &room)
-      {
-        requested.append(next)
+      for _ in 0..<MultiGetOperation.keysAtOnce {
+        guard let next = startNextKey(of: group, own, now: now, &room) else { break }
+        submit(next.0, next.1)
       }
-      return requested
     case .scan(let range, let keysOnly):
       let scan = scans.insert(
         ScanOperation(
           request: request, range: range, keysOnly: keysOnly, needed: needed,
           quorumEpoch: quorumEpoch,
           caller: caller, startedAt: now))
-      return [(.page(range), .page(operation: scan, to: own))]
+      submit(.page(range), .page(operation: scan, to: own))
     }
   }
 
@@ -93,46 +92,15 @@ struct APReads: Sendable {
 
   // MARK: Responses
 
-  /// Handles a replica's response to a read and returns the messages to send next. A `nil` `record`
-  /// means that the replica has the same record as the coordinator.
+  /// See `ReadOperation.responded`.
   mutating func responded(
     _ number: UInt64, _ record: APRecord?, by replica: ReplicaID, stable: HybridTime,
     clock: HybridTime, purge: PurgePoints, _ set: QuorumSet, _ peers: borrowing PeerTable,
     _ room: inout ReadUsage
-  ) -> [ReplicaAction] {
-    guard keys[number]?.quorumEpoch == quorumEpoch, let record = record ?? keys[number]?.known
-    else { return [] }
-    let answer = ReadResponse(
-      replica: replica, record: record, stable: stable, clock: clock, purge: purge)
-    let held = keys[number]?.heldBytes ?? 0
-    guard let lacking = keys[number]?.add(answer, set) else { return [] }
-    room.heldBytes += (keys[number]?.heldBytes ?? 0) - held
-    // Fast path for the common case, in which no repair is needed. It avoids copying the
-    // `ReadOperation`.
-    if lacking.isEmpty, keys[number]?.isMergedAndIntact ?? false { return [] }
-    guard let read = keys[number] else { return [] }
-    if !read.damaged.isEmpty { losses.found(read.damaged.map(\.node)) }
-    guard lacking.isEmpty else { return Self.writeBack(read, number, to: lacking) }
-    guard replica == set.own, read.merged == nil else { return [] }
-    // Query all replicas during the joint phase of a replica move, or if a `session` read found
-    // that the local record is older than the version that the client last saw.
-    let asksAll = read.request.level == .session || set.isJoint
-    let count = asksAll ? set.count : read.needed - 1
-    return (keys[number]?.queryMore(count, number, set, peers) ?? []).map { .send($0, to: $1) }
-  }
-
-  private static func writeBack(
-    _ read: ReadOperation, _ number: UInt64, to replicas: [ReplicaID]
-  ) -> [ReplicaAction] {
-    guard let merged = read.merged else { return [] }
-    let records = [KeyedRecord(read.name, merged.record)]
-    let transfer = Transfer.read(operation: number).number
-    // Send the stable time from the responses, not the current one. The receiver treats versions at
-    // or below that time as superseded if the record lacks them. With the current time, it would
-    // discard versions that arrived after the responses.
-    return replicas.map { replica in
-      .send(.merge(transfer: transfer, records), to: replica, stable: merged.stable)
-    }
+  ) -> Multicast? {
+    keys[number]?.responded(
+      number, record, by: replica, stable: stable, clock: clock, purge: purge, set, peers, &room,
+      &losses)
   }
 
   /// Handles a replica's page of a scan and returns the requests to send next.
@@ -155,9 +123,9 @@ struct APReads: Sendable {
   }
 
   /// Planted fault: treats a read repair as complete without sending it.
-  mutating func skipRepair(of number: UInt64, _ set: QuorumSet, _ actions: inout [ReplicaAction]) {
+  mutating func skipRepair(of number: UInt64, _ set: QuorumSet, _ message: inout Multicast?) {
     for replica in set.replicas { keys[number]?.repairAcknowledged(replica) }
-    actions.removeAll { if case .send(.merge, _, _) = $0 { true } else { false } }
+    if case .merge = message?.body { message = nil }
   }
 
   // MARK: Completion
@@ -178,29 +146,27 @@ struct APReads: Sendable {
     expiryTime: HybridTime, now: Instant,
     _ room: inout ReadUsage
   ) -> Outcome? {
-    func receipt(_ level: Consistency, _ version: Version, _ answered: [ReplicaID]) -> APReceipt {
+    func receipt(_ level: Consistency, _ version: Version, _ answered: ReplicaList) -> APReceipt {
       APReceipt(
         level: level, node: set.own.node, partition: partition, version: version, clock: clock,
         responders: answered.map(\.node))
     }
-    if scans[number]?.quorumEpoch == quorumEpoch {
+    if !scans.isEmpty, scans[number]?.quorumEpoch == quorumEpoch {
       guard let (found, more) = scans[number]?.result(at: expiryTime, set),
         let scan = scans.remove(number)
       else { return .repair(scans[number]?.dueRepairs(number, now: now) ?? []) }
       room.heldBytes -= scan.heldBytes
-      let receipt = receipt(scan.request.level, .zero, scan.responders)
+      let receipt = receipt(scan.request.level, .zero, ReplicaList(scan.responders))
       return .reply(scan.caller, .keyPage(found, more: more, receipt))
     }
-    guard keys[number]?.quorumEpoch == quorumEpoch,
-      let result = keys[number]?.result(at: expiryTime, set),
-      let read = keys.remove(number)
+    guard let result = keys[number]?.result(at: expiryTime, set), let read = keys.remove(number)
     else { return nil }
     room.heldBytes -= read.heldBytes
     let found = result.found(of: read.name, at: expiryTime)
     switch read.caller {
     case .client(let caller):
       var receipt = receipt(read.request.level, result.version, read.responders)
-      receipt.repaired = read.repaired.map(\.node)
+      if !read.repaired.isEmpty { receipt.repaired = read.repaired.map(\.node) }
       return .reply(caller, .values(found, receipt))
     case .part(let number, let position):
       groups[number]?.add(found, at: position, read)
@@ -249,12 +215,16 @@ struct APReads: Sendable {
   /// Handles timeouts. Returns further requests, retransmissions, and the errors for reads that
   /// have passed their deadline or belong to an earlier epoch.
   mutating func tick(
-    _ partition: PartitionID, _ set: QuorumSet, _ peers: borrowing PeerTable, _ state: String,
-    now: Instant, _ room: inout ReadUsage
+    _ partition: PartitionID, _ set: QuorumSet, _ peers: PeerTable, now: Instant,
+    _ room: inout ReadUsage
   ) -> (orders: [ReplicaAction], failures: [(Requester, Failure)]) {
+    var state: String { peers.describe(set.replicas, own: set.own.node, now: now) }
     var questions: [(APMessage.Body, ReplicaID)] = []
     var actions: [ReplicaAction] = []
     var failures: [(Requester, Failure)] = []
+    func ask(_ message: Multicast?) {
+      if let message { questions += message.replicas.map { (message.body, $0) } }
+    }
     for number in keys.numbers {
       guard var read = keys[number] else { continue }
       if now >= read.request.deadline || read.quorumEpoch != quorumEpoch {
@@ -267,15 +237,16 @@ struct APReads: Sendable {
           if let caller = remove(group: group, &room) { failures.append((caller, failure)) }
         }
       } else if read.waitsForOthers, now - read.startedAt > ReadOperation.hedgeDelay {
-        questions += read.retransmit(number, now: now)
-        questions += read.queryMore(set.count, number, set, peers)
+        ask(read.retransmit(number, now: now))
+        ask(read.queryMore(set.count, number, set, peers))
         keys[number] = read
       }
       // Query again the replicas whose responses were too far behind to be used. They have probably
       // caught up by now. If not, the request itself carries the newer stable time and clock.
-      questions += read.requeryLagging(number)
+      ask(read.requeryLagging(number))
       let unconfirmed = keys[number]?.repairsToRetry(now: now) ?? []
-      actions += Self.writeBack(read, number, to: unconfirmed)
+      guard let repair = read.writeBack(number, to: unconfirmed) else { continue }
+      actions += repair.replicas.map { .send(repair.body, to: $0, stable: repair.stable) }
     }
     for number in scans.numbers {
       guard var scan = scans[number] else { continue }
@@ -314,7 +285,7 @@ struct MultiGetOperation: Sendable {
   let needed: Int
   private var requested = 0
   private var found: [FoundValues?]
-  private var answered: [ReplicaID] = []
+  private var answered = ReplicaList()
   private var bytes = 0
 
   init(caller: Requester, request: APRequest, names: [KeyName], needed: Int) {
@@ -341,7 +312,7 @@ struct MultiGetOperation: Sendable {
   }
 
   func reply(
-    _ receipt: (Consistency, Version, [ReplicaID]) -> APReceipt
+    _ receipt: (Consistency, Version, ReplicaList) -> APReceipt
   ) -> Reply? {
     guard bytes <= Limits.multiGetBytes else { return .failed(APRefusals.valuesTooLarge) }
     guard requested == names.count else { return nil }

@@ -3,7 +3,7 @@ internal import KVNodeContract
 
 /// Tracks which other replicas were sent the request of a read or scan, and when to retransmit it.
 struct QueriedReplicas: Sendable {
-  private var replicas: [ReplicaID] = []
+  private var replicas = ReplicaList()
   /// Time after which a request without a response is presumed lost with its connection. Doubles
   /// with each retransmission.
   private var timeout: TimeAmount
@@ -17,8 +17,8 @@ struct QueriedReplicas: Sendable {
   /// stay silent for seconds before they close.
   mutating func next(
     _ count: Int, of set: QuorumSet, startingAt start: Int = 0, _ peers: borrowing PeerTable
-  ) -> [ReplicaID] {
-    var next: [ReplicaID] = []
+  ) -> ReplicaList {
+    var next = ReplicaList()
     guard replicas.count < set.others.count else { return next }
     for step in 0..<2 * set.others.count where next.count < count {
       let replica = set.others[(step + start) % set.others.count]

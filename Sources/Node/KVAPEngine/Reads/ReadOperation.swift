@@ -3,112 +3,12 @@ internal import KVLeaderless
 internal import KVNodeContract
 internal import KVWire
 
-/// One replica's response to a read.
-struct ReadResponse: Sendable {
-  var replica: ReplicaID
-  var record: APRecord
-  /// The replica's stable time (up to which all replicas agree) when it read the record.
-  var stable: HybridTime
-  /// The time by which the replica checks expiry. See `ExpiryClock`.
-  var clock = HybridTime.zero
-  /// Covers every expired value that the replica had purged.
-  var purge = PurgePoints()
-
-  fileprivate mutating func merge(_ other: ReadResponse) {
-    record = record.merged(with: other.record, floor: stable, otherFloor: other.stable)
-    stable = max(stable, other.stable)
-    purge = purge.union(other.purge)
-    record.trim(through: stable, purge: purge)
-  }
-
-  /// Merges the responses. `answers` must not be empty.
-  static func merged(_ answers: [ReadResponse]) -> ReadResponse {
-    var all = answers[0]
-    for answer in answers.dropFirst() { all.merge(answer) }
-    return all
-  }
-
-  /// Returns the versions in this response that are missing from `other` because of data loss.
-  func lost(by other: ReadResponse) -> [Version] {
-    record.lost(
-      by: other.record, floor: stable, otherFloor: other.stable, purge: purge.union(other.purge))
-  }
-
-  /// Whether the replica needs no read repair with `merged`. If its response has newer data, that
-  /// data is left for the next read. Values that a damaged replica has lost are not written back.
-  func holds(_ merged: ReadResponse, isDamaged: Bool) -> Bool {
-    var both = self
-    both.merge(merged)
-    if isDamaged {
-      let lost = merged.lost(by: self)
-      both.record.live.removeAll { lost.contains($0.version) }
-    }
-    return both.record.isEqual(
-      to: record.trimmed(through: both.stable, purge: both.purge), floor: both.stable,
-      otherFloor: stable)
-  }
-
-  /// Whether this response is too outdated to use. That is the case if its stable time is lower
-  /// than that of `merged`, and `merged` neither has nor replaces one of its unexpired values from
-  /// before the higher stable time. This response cannot show whether the other replicas deleted
-  /// that value or lost it.
-  fileprivate func isBehind(_ merged: ReadResponse) -> Bool {
-    guard stable < merged.stable else { return false }
-    let rest = record.live.filter { value in
-      value.version.time <= merged.stable && !value.isPurgeable(merged.purge)
-        && !merged.record.seen.contains(value.version)
-        && !merged.record.live.contains { $0.version == value.version }
-    }
-    return switch record.policy {
-    case .lastWriteWins: !rest.isEmpty && merged.record.live.isEmpty
-    case .siblings: !rest.isEmpty
-    }
-  }
-
-  /// Whether the response reflects the write with this version, or a write that superseded it.
-  fileprivate func covers(_ version: Version) -> Bool {
-    if version.time <= stable || record.live.contains(where: { $0.version == version }) {
-      return true
-    }
-    return switch record.policy {
-    case .lastWriteWins: record.live.contains { $0.version >= version }
-    case .siblings: record.seen.contains(version)
-    }
-  }
-
-  /// The version to report to the client: the latest live version, otherwise the latest superseded
-  /// version. If the record has neither, a version is made from the replica's stable time.
-  var version: Version {
-    record.live.last?.version ?? record.seen.latestVersion
-      ?? Version(time: stable, replica: ReplicaID(rawValue: 0))
-  }
-
-  /// Returns the values and context for the client. `lastWriteWins` records need no context.
-  func found(of name: KeyName, at time: HybridTime) -> FoundValues {
-    guard record.encodedSize <= LeaderlessLimits.recordBytes else {
-      return oldestSiblings(of: name, at: time)
-    }
-    return allValues(of: name, at: time)
-  }
-
-  /// Returns the oldest siblings of a record that is too large for a reply. The context covers only
-  /// those siblings, so a write with that context leaves the others in place.
-  private func oldestSiblings(of name: KeyName, at time: HybridTime) -> FoundValues {
-    var bytes = 0
-    let first = record.visibleValues(at: time).prefix { value in
-      bytes += value.value?.count ?? 0
-      return bytes <= APLimits.mergedSiblingBytes
-    }
-    let context = VersionContext(live: first.map(\.version), seen: SeenVersions(), floor: .zero)
-    return FoundValues(values: Array(first), context: context.encoded(for: name))
-  }
-
-  private func allValues(of name: KeyName, at time: HybridTime) -> FoundValues {
-    FoundValues(
-      values: record.visibleValues(at: time),
-      context: record.policy == .siblings
-        ? VersionContext(record, floor: stable).encoded(for: name) : Bytes())
-  }
+/// One message for several replicas.
+struct Multicast: Sendable {
+  var body: APMessage.Body
+  var replicas: ReplicaList
+  /// See `ReplicaAction.send`.
+  var stable: HybridTime?
 }
 
 /// A read of one key that this replica coordinates. It accumulates responses until they satisfy the
@@ -150,9 +50,11 @@ struct ReadOperation: Sendable {
   let caller: ReadCaller
   let startedAt: Instant
   private var answers: [ReadResponse] = []
+  /// The replicas of `answers`, in the same order.
+  private(set) var responders = ReplicaList()
   private var queried = QueriedReplicas(timeout: .milliseconds(300))
   private(set) var merged: ReadResponse?
-  private var holders: [ReplicaID] = []
+  private var holders = ReplicaList()
   /// Replicas that were sent the merged record for read repair.
   private(set) var repaired: [ReplicaID] = []
   private var repeatAt: Instant
@@ -181,87 +83,136 @@ struct ReadOperation: Sendable {
     repeatAt = now + Self.hedgeDelay
   }
 
-  /// The coordinator's own response, which is always the first.
-  var own: ReadResponse? { answers.first }
-  var responders: [ReplicaID] { answers.map(\.replica) }
   /// Whether the local response has arrived and responses from other replicas are needed. A read at
   /// level `session` needs them if the local record is older than the version that the client saw.
-  var waitsForOthers: Bool { own != nil && (needed > 1 || merged == nil) }
-  /// Whether enough replicas have responded and none of them appears to have lost data.
-  var isMergedAndIntact: Bool { merged != nil && damaged.isEmpty }
+  var waitsForOthers: Bool { !answers.isEmpty && (needed > 1 || merged == nil) }
 
-  /// Returns requests for up to `count` reachable replicas that have not been queried yet.
+  /// Returns the request for up to `count` reachable replicas that have not been queried yet.
   mutating func queryMore(
     _ count: Int, _ number: UInt64, _ set: QuorumSet, _ peers: borrowing PeerTable
-  ) -> [(APMessage.Body, ReplicaID)] {
+  ) -> Multicast? {
     // Vary the first replica between reads to spread the load.
     let start = Int(truncatingIfNeeded: number & 0xFFFF)
-    return requests(number, to: queried.next(count, of: set, startingAt: start, peers))
+    let replicas = queried.next(count, of: set, startingAt: start, peers)
+    return query(number, to: replicas)
   }
 
-  /// Returns the retransmissions that are due for replicas that have not responded, in case a
-  /// message was lost. Returns none once the responses are merged.
-  mutating func retransmit(_ number: UInt64, now: Instant) -> [(APMessage.Body, ReplicaID)] {
-    merged == nil ? requests(number, to: queried.dueForRetry(responders, now: now)) : []
+  /// Returns the retransmission that is due for replicas that have not responded, in case a message
+  /// was lost. Returns none once the responses are merged.
+  mutating func retransmit(_ number: UInt64, now: Instant) -> Multicast? {
+    guard merged == nil else { return nil }
+    let replicas = queried.dueForRetry(Array(responders), now: now)
+    return query(number, to: ReplicaList(replicas))
   }
 
-  private func requests(
-    _ number: UInt64, to replicas: [ReplicaID]
-  ) -> [(APMessage.Body, ReplicaID)] {
-    guard let own, !replicas.isEmpty else { return [] }
+  @inline(__always)
+  private func query(_ number: UInt64, to replicas: ReplicaList) -> Multicast? {
+    guard let known, !replicas.isEmpty else { return nil }
     // For `lastWriteWins`, send the version of the coordinator's record. A replica that has this
     // version can omit the record from its response.
-    let known = own.record.policy == .lastWriteWins ? self.known?.live.last?.version : nil
-    return replicas.map {
-      (.read(operation: number, name, own.record.policy, known: known ?? .zero), $0)
-    }
+    let version = known.policy == .lastWriteWins ? known.live.last?.version : nil
+    return Multicast(
+      body: .read(operation: number, name, known.policy, known: version ?? .zero),
+      replicas: replicas)
   }
 
-  /// Returns new requests for the replicas in `behind`.
-  func requeryLagging(_ number: UInt64) -> [(APMessage.Body, ReplicaID)] {
-    behind.map {
-      (.read(operation: number, name, request.settings.conflict, known: .zero), $0)
-    }
+  /// Returns a new request for the replicas in `behind`.
+  func requeryLagging(_ number: UInt64) -> Multicast? {
+    guard !behind.isEmpty else { return nil }
+    return Multicast(
+      body: .read(operation: number, name, request.settings.conflict, known: .zero),
+      replicas: ReplicaList(behind))
+  }
+
+  /// Returns the read repair for `replicas`.
+  func writeBack(_ number: UInt64, to replicas: [ReplicaID]) -> Multicast? {
+    guard let merged, !replicas.isEmpty else { return nil }
+    let transfer = Transfer.read(operation: number).number
+    // Send the stable time from the responses, not the current one. The receiver treats versions at
+    // or below that time as superseded if the record lacks them. With the current time, it would
+    // discard versions that arrived after the responses.
+    return Multicast(
+      body: .merge(transfer: transfer, [KeyedRecord(name, merged.record)]),
+      replicas: ReplicaList(replicas), stable: merged.stable)
+  }
+
+  /// Handles a replica's response and returns the message to send next. A `nil` `record` means that
+  /// the replica has the same record as the coordinator.
+  mutating func responded(
+    _ number: UInt64, _ record: APRecord?, by replica: ReplicaID, stable: HybridTime,
+    clock: HybridTime, purge: PurgePoints, _ set: QuorumSet, _ peers: borrowing PeerTable,
+    _ room: inout ReadUsage, _ losses: inout LostRecords
+  ) -> Multicast? {
+    guard quorumEpoch == set.quorumEpoch, let record = record ?? known else { return nil }
+    let held = heldBytes
+    let lacking = add(
+      ReadResponse(replica: replica, record: record, stable: stable, clock: clock, purge: purge),
+      set)
+    room.heldBytes += heldBytes - held
+    if !damaged.isEmpty { losses.found(damaged.map(\.node)) }
+    guard lacking.isEmpty else { return writeBack(number, to: lacking) }
+    guard replica == set.own, merged == nil else { return nil }
+    // Query all replicas during the joint phase of a replica move, or if a `session` read found
+    // that the local record is older than the version that the client last saw.
+    let asksAll = request.level == .session || set.isJoint
+    return queryMore(asksAll ? set.count : needed - 1, number, set, peers)
   }
 
   /// Adds a response. Returns the replicas that need read repair.
   mutating func add(_ answer: ReadResponse, _ set: QuorumSet) -> [ReplicaID] {
-    if known == nil {
+    if answers.isEmpty {
       known = answer.record
       if needed > 1 { heldBytes = answer.record.valueBytes }
+      answers.reserveCapacity(needed)
     }
-    if let at = answers.firstIndex(where: { $0.replica == answer.replica }) {
+    if let at = responders.firstIndex(of: answer.replica) {
       answers[at].clock = max(answers[at].clock, answer.clock)
       guard merged == nil, behind.contains(answer.replica) else { return [] }
       answers[at] = answer
     } else {
       answers.append(answer)
+      responders.append(answer.replica)
     }
-    // A single response needs no merging or comparison.
-    if needed == 1, merged == nil, answers.count == 1 {
-      guard isAsNewAsSeen(answers) else {
-        heldBytes = answer.record.valueBytes
-        return []
-      }
-      merged = answer
-      holders.append(answer.replica)
+    if merged == nil, answers.count == 1 || answers.allSatisfy({ $0.record == answer.record }) {
+      mergeIdenticalRecords(set)
       return []
     }
     findDamage(answer)
     guard merged == nil else { return findRepairTargets([answer]) }
-    guard isMet(by: answers.map(\.replica), set) else { return [] }
+    guard isMet(by: responders, set) else { return [] }
     let all = ReadResponse.merged(answers)
     behind = answers.filter { $0.isBehind(all) }.map(\.replica)
     // Use the remaining responses if they suffice, so that a lagging replica does not block reads.
     let usable = answers.filter { !behind.contains($0.replica) }
-    guard isMet(by: usable.map(\.replica), set), isAsNewAsSeen(usable) else { return [] }
+    guard isMet(by: ReplicaList(usable.map(\.replica)), set), isAsNewAsSeen(usable) else {
+      return []
+    }
     merged = behind.isEmpty ? all : ReadResponse.merged(usable)
     behind = []
     return findRepairTargets(usable)
   }
 
-  private func isMet(by replicas: [ReplicaID], _ set: QuorumSet) -> Bool {
-    needed == 1 ? !replicas.isEmpty : set.isMet(request.level, by: replicas)
+  /// Handles the common case, in which all responses so far have the same record. No replica can
+  /// then be damaged, lag behind or need repair.
+  private mutating func mergeIdenticalRecords(_ set: QuorumSet) {
+    guard needed == 1 || set.isMet(request.level, counting: { responders.contains($0) }) else {
+      return
+    }
+    behind = []
+    if request.level == .session, !isAsNewAsSeen(answers) {
+      heldBytes = known?.valueBytes ?? 0
+      return
+    }
+    merged = answers[0]
+    for at in 1..<answers.count {
+      merged?.mergeTimes(stable: answers[at].stable, purge: answers[at].purge)
+    }
+    for replica in responders { holders.append(replica) }
+  }
+
+  @inline(__always)
+  private func isMet(by replicas: ReplicaList, _ set: QuorumSet) -> Bool {
+    needed == 1 ? !replicas.isEmpty : set.isMet(request.level) { replicas.contains($0) }
   }
 
   private mutating func findDamage(_ answer: ReadResponse) {
@@ -277,6 +228,7 @@ struct ReadOperation: Sendable {
 
   /// Whether any response is at least as recent as the version that the client's session has seen.
   /// Always true at levels other than `session`.
+  @inline(__always)
   private func isAsNewAsSeen(_ answers: [ReadResponse]) -> Bool {
     guard request.level == .session, let seen = request.terms.seen else { return true }
     return answers.contains { $0.covers(seen) }
@@ -310,11 +262,14 @@ struct ReadOperation: Sendable {
   /// Returns the merged result once it meets the rules for read repair and expiry that are
   /// described on this type. `time` is the coordinator's clock.
   mutating func result(at time: HybridTime, _ set: QuorumSet) -> ReadResponse? {
-    guard let merged, request.level == .session || isMet(by: holders, set) else { return nil }
-    let end = merged.record.live.map(\.expiry).filter { $0 > .zero && $0 <= time }.max()
-    guard let end, needed > 1 else { return merged }
+    guard quorumEpoch == set.quorumEpoch, let merged,
+      request.level == .session || isMet(by: holders, set)
+    else { return nil }
+    var end = HybridTime.zero
+    for value in merged.record.live where value.expiry <= time { end = max(end, value.expiry) }
+    guard end > .zero, needed > 1 else { return merged }
     behind = answers.dropFirst().filter { $0.clock < end }.map(\.replica)
-    let usable = answers.map(\.replica).filter { !behind.contains($0) }
+    let usable = ReplicaList(responders.filter { !behind.contains($0) })
     guard isMet(by: usable, set) else { return nil }
     behind = []
     return merged

@@ -25,7 +25,9 @@ struct ReservedVersions: Sendable {
   }
 
   /// Releases the reservation when the write is sent.
-  mutating func remove(_ version: Version) { reservations.removeAll { $0.version == version } }
+  mutating func remove(_ version: Version) {
+    if !reservations.isEmpty { reservations.removeAll { $0.version == version } }
+  }
 
   /// Discards expired reservations and returns the earliest reserved timestamp, if any.
   mutating func earliest(now: Instant) -> HybridTime? {

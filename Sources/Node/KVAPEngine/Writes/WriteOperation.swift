@@ -1,9 +1,26 @@
 internal import KVBase
 internal import KVLeaderless
+internal import KVNodeContract
 internal import KVWire
 
 /// The state of one write that this replica coordinates.
+///
+/// Each step of a write is one `mutating` method, so that it runs in place in the `PendingTable`.
 struct WriteOperation: Sendable {
+  /// After this time, an unacknowledged update is resent, or hinted if the client has its reply.
+  static let acknowledgementTimeout = TimeAmount.seconds(1)
+  /// Delay before a write is sent again to a replica that was overloaded.
+  private static let overloadRetryDelay = TimeAmount.milliseconds(150)
+
+  /// The next step of a write that has no version yet.
+  enum Readiness {
+    case wait
+    /// The reserved version is too old: replicas reject updates at or below their write fence.
+    case abandon
+    case reserve(Version)
+    case send(Version)
+  }
+
   enum Phase: Sendable {
     /// Counting the key's existing siblings. Only used in `siblings` keyspaces.
     case counting
@@ -36,10 +53,10 @@ struct WriteOperation: Sendable {
   var update: APMessage.Body?
   /// Replicas that were sent the update. It counts as in flight to each of them until that replica
   /// stores or refuses it, or the write is closed.
-  var sentTo: [ReplicaID] = []
+  var sentTo = ReplicaList()
   /// Replicas that have acknowledged the write. They have stored it durably, unless the keyspace
   /// syncs periodically.
-  var stored: [ReplicaID] = []
+  var stored = ReplicaList()
   /// Replicas that were not sent the update or rejected it.
   var missing: [ReplicaID] = []
   /// The replicas in `missing` that were never sent the update. Their hints are stored in the same
@@ -54,38 +71,189 @@ struct WriteOperation: Sendable {
   var bytes = 0
 
   var wasSent: Bool { version > .zero }
-  var isCounting: Bool { if case .counting = phase { true } else { false } }
   var awaitsClocks: Bool { if case .awaitsClocks = phase { true } else { false } }
   /// Approximate memory used while the write waits for its version, in bytes.
-  var requestBytes: Int { 256 + name.key.count + (value?.count ?? 0) }
+  var requestBytes: Int { Self.requestBytes(name, value) }
   var addsSibling: Bool { Self.addsSibling(request, value) }
+
+  static func requestBytes(_ name: KeyName, _ value: Bytes?) -> Int {
+    256 + name.key.count + (value?.count ?? 0)
+  }
 
   static func addsSibling(_ request: APRequest, _ value: Bytes?) -> Bool {
     request.settings.conflict == .siblings && value != nil
   }
 
-  /// Whether no further response is expected from `replica`.
-  func isDone(with replica: ReplicaID) -> Bool {
-    hasResponded(replica) || caller == nil && overloaded.contains(replica)
-  }
-
+  @inline(__always)
   func hasResponded(_ replica: ReplicaID) -> Bool {
     stored.contains(replica) || missing.contains(replica)
   }
-}
 
-/// A side effect that a component of `APReplica` returns for the replica to execute.
-enum ReplicaAction: Sendable {
-  /// Send a message. If the body holds data that was read earlier, `stable` is the replica's stable
-  /// time at that read. Otherwise the current stable time is sent.
-  case send(APMessage.Body, to: ReplicaID, stable: HybridTime? = nil)
-  /// Append a log entry. `isEarly` means that it is acknowledged before it is durable.
-  case append(APEntry, then: APLog.DeferredAction?, isEarly: Bool = false)
-  case query(APQuery, QueryPurpose)
-  case reply(Requester, Reply)
-  /// Log an error that needs an operator's attention.
-  case alarm(String)
-  /// The full comparison (scrub) that an anti-entropy round was waiting for has ended. `isEqual` is
-  /// true if the replicas now agree on all writes that the round covers.
-  case scrubEnded(round: UInt64, isEqual: Bool)
+  // MARK: Sending
+
+  /// Assigns the write's version if it has the clock readings and the replicas that it needs.
+  mutating func prepare(
+    fence: HybridTime, now: Now, _ set: QuorumSet, _ node: inout APSharedState, _ host: NodeStatus
+  ) -> Readiness {
+    if case .preassigned(let version) = request.versioning, version.time <= fence {
+      return .abandon
+    }
+    if case .counting = phase { return .wait }
+    // The replica set changed. Query the clocks again, because the latest write may be stored only
+    // on the new replicas.
+    guard quorumEpoch == set.quorumEpoch else {
+      quorumEpoch = set.quorumEpoch
+      phase = WriteReadiness.firstPhase(request, set, &node)
+      return .wait
+    }
+    if case .awaitsClocks(let round) = phase {
+      let hasClocks = set.isMet(WriteReadiness.clockLevel(request, node)) {
+        $0 == set.own || node.clockRounds.hasResponded(round, $0.node)
+      }
+      guard hasClocks else { return .wait }
+      phase = .awaitsTime
+    }
+    // A write that is sent to too few replicas would be left partially applied.
+    let hasReplicas = set.isMet(request.level) {
+      $0 == set.own || WriteReadiness.isAvailable($0, host.peers, node)
+    }
+    guard hasReplicas else {
+      node.hasBlockedWrite = true
+      return .wait
+    }
+    guard let version = WriteReadiness.version(for: request, now: now, set, &node) else {
+      return .wait
+    }
+    return if case .reserve = request.versioning { .reserve(version) } else { .send(version) }
+  }
+
+  /// Sends the write to the available replicas, and appends it to the local log.
+  mutating func send(
+    _ number: UInt64, as version: Version, _ assigned: inout AssignedVersions,
+    _ siblings: inout PendingSiblings, now: Now, _ local: inout LocalReplica,
+    _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
+  ) {
+    let set = local.set
+    node.waitingBytes -= requestBytes
+    self.version = version
+    if addsSibling { siblings.assign(version, to: number, name) }
+    let start = node.usesExpiryClock ? node.expiryTime(now) : version.time
+    let record = KeyedRecord(name, makeRecord(&assigned, stable: local.log.stable, from: start))
+    phase = .sent
+    sentAt = now.instant
+    retransmitAt = now.instant + Self.acknowledgementTimeout
+    bytes = 64 + (value?.count ?? 0)
+    let floor = context?.floor ?? .zero
+    let isPeriodic = request.settings.isPeriodic
+    let update = APMessage.Body.update(
+      operation: number, record, floor: floor, isPeriodic: isPeriodic)
+    let skipped =
+      host.disk.isAnyFull && value != nil
+      ? WriteReadiness.skippedReplicas(at: request.level, set, &node, host) : []
+    for replica in set.others {
+      if WriteReadiness.isAvailable(replica, host.peers, node), !skipped.contains(replica) {
+        node.sent(bytes, to: replica.node)
+        sentTo.append(replica)
+        local.send(update, to: replica, now: now, &node, host, &outputs)
+      } else {
+        missing.append(replica)
+      }
+    }
+    self.update = update
+    hinted = missing
+    if isPeriodic { stored.append(set.own) }
+    local.store(own: record, floor: floor, hints: hinted, number, isPeriodic: isPeriodic)
+    replyIfDecided(local.partition, now: now, set, &node, &outputs)
+  }
+
+  /// Builds the record that represents this write alone, before it is merged with existing data.
+  /// A time to live counts from `start`.
+  @inline(__always)
+  private func makeRecord(
+    _ assigned: inout AssignedVersions, stable: HybridTime, from start: HybridTime
+  ) -> APRecord {
+    let life = request.terms.timeToLive
+    let expiry = life.map { start.adding(milliseconds: $0.milliseconds) } ?? .zero
+    let written = VersionedValue(version, value, expiry: expiry)
+    let policy = request.settings.conflict
+    guard policy == .siblings else { return APRecord(policy, live: [written]) }
+    let before = assigned.recordAssignment(name, version.time, stable: stable)
+    var seen = SeenVersions(version.replica, after: before, through: version.time)
+    if let context { seen.formUnion(context.claims) }
+    seen.formUnion(evicted)
+    return APRecord(policy, live: value == nil ? [] : [written], seen: seen)
+  }
+
+  // MARK: Acknowledgements
+
+  /// Records a replica's response. Returns false for a duplicate, which a resent update can cause.
+  mutating func record(
+    _ answer: APMessage.UpdateResult, by replica: ReplicaID, now: Instant,
+    _ node: inout APSharedState
+  ) -> Bool {
+    guard !hasResponded(replica) else { return false }
+    switch answer {
+    case .stored: stored.append(replica)
+    case .refused: missing.append(replica)
+    case .overloaded:
+      // The coordinator retries, because a client cannot safely retry a partial write. The bytes
+      // stay counted as in flight, which holds back new writes before they get a version.
+      guard !overloaded.contains(replica) else { return false }
+      overloaded.append(replica)
+      retryAt = now + Self.overloadRetryDelay
+    }
+    if answer != .overloaded { node.acknowledged(bytes, by: replica.node) }
+    return true
+  }
+
+  mutating func storedLocally(_ number: UInt64, own: ReplicaID, _ siblings: inout PendingSiblings) {
+    isDurable = true
+    if addsSibling { siblings.applied(number, name) }
+    if !stored.contains(own) { stored.prepend(own) }
+    if PlantedFault.hintCountedAsCopy.isPlanted { for replica in hinted { stored.append(replica) } }
+  }
+
+  /// Replies to the client if the consistency level is met or can no longer be met.
+  mutating func replyIfDecided(
+    _ partition: PartitionID, now: Now, _ set: QuorumSet, _ node: inout APSharedState,
+    _ outputs: inout NodeOutputs
+  ) {
+    guard let caller else { return }
+    if set.isMet(request.level, counting: { stored.contains($0) }) {
+      let clock = node.clock.read(physical: now.wallMilliseconds)
+      node.reply(caller, .stored(receipt(partition, set, clock: clock)), &outputs)
+      self.caller = nil
+    } else if !set.canBeMetWithout(missing, at: request.level) {
+      node.fail(caller, APRefusals.levelNotMet(partition, stored.count, needed), &outputs)
+      self.caller = nil
+    }
+  }
+
+  @inline(__always)
+  func receipt(_ partition: PartitionID, _ set: QuorumSet, clock: HybridTime) -> APReceipt {
+    APReceipt(
+      level: request.level, node: set.own.node, partition: partition, version: version,
+      clock: clock, responders: stored.map(\.node), isSynced: !request.settings.isPeriodic)
+  }
+
+  /// Whether the write is durable locally and no further response is expected.
+  mutating func isComplete(in set: QuorumSet) -> Bool {
+    guard isDurable else { return false }
+    for replica in set.replicas where !hasResponded(replica) {
+      guard caller == nil, overloaded.contains(replica) else { return false }
+    }
+    return true
+  }
+
+  /// Releases the bytes in flight, and stores a hint for each replica that lacks both the write and
+  /// a hint.
+  mutating func close(_ local: inout LocalReplica, _ node: inout APSharedState) {
+    for replica in sentTo where !hasResponded(replica) {
+      if PlantedFault.updateCountedForever.isPlanted { break }
+      node.acknowledged(bytes, by: replica.node)
+    }
+    for replica in local.set.others where !stored.contains(replica) && !hinted.contains(replica) {
+      local.append(.hint(replica, [name]))
+    }
+  }
 }

@@ -33,9 +33,8 @@ enum WriteReadiness {
 
   /// Returns the level at which a write reads the replicas' clocks. Its version is later than every
   /// version on those replicas.
-  private static func clockLevel(_ request: APRequest, _ node: borrowing APSharedState)
-    -> Consistency
-  {
+  @inline(__always)
+  static func clockLevel(_ request: APRequest, _ node: borrowing APSharedState) -> Consistency {
     if let seen = request.terms.clock, seen > node.clock.time { return .all }
     return request.level == .all && PlantedFault.allWithQuorumClocks.isPlanted
       ? .quorum : request.level
@@ -53,46 +52,24 @@ enum WriteReadiness {
     }
   }
 
-  /// Returns the replicas that can be sent an update now, including this one.
-  static func availableReplicas(
-    in set: QuorumSet, _ peers: borrowing PeerTable, _ node: borrowing APSharedState
-  ) -> [ReplicaID] {
-    var replicas = [set.own]
-    for replica in set.others where isAvailable(replica, peers, node) { replicas.append(replica) }
-    return replicas
-  }
-
   /// Returns the full replicas that a put does not need to meet its level. They get hints instead
   /// of the update. An update does not carry its level, so they could not decline it themselves.
   static func skippedReplicas(
-    for operation: WriteOperation, _ set: QuorumSet, _ node: borrowing APSharedState,
-    _ host: NodeStatus
+    at level: Consistency, _ set: QuorumSet, _ node: inout APSharedState, _ host: NodeStatus
   ) -> [ReplicaID] {
-    guard host.disk.isAnyFull, operation.value != nil else { return [] }
     let full = set.others.filter(host.isFull)
-    let rest = availableReplicas(in: set, host.peers, node).filter { !full.contains($0) }
-    return set.isMet(operation.request.level, by: rest) ? full : []
+    let isMet = set.isMet(level) {
+      !full.contains($0) && ($0 == set.own || isAvailable($0, host.peers, node))
+    }
+    return isMet ? full : []
   }
 
+  /// Whether another replica can be sent an update now.
+  @inline(__always)
   static func isAvailable(
     _ replica: ReplicaID, _ peers: borrowing PeerTable, _ node: borrowing APSharedState
   ) -> Bool {
     peers.connection(to: replica.node) != nil && !node.isBusy(replica.node)
-  }
-
-  static func isReady(
-    _ operation: WriteOperation, _ set: QuorumSet, _ node: borrowing APSharedState
-  ) -> Bool {
-    switch operation.phase {
-    case .awaitsClocks(let round):
-      var answered = [set.own]
-      for other in set.others where node.clockRounds.hasResponded(round, other.node) {
-        answered.append(other)
-      }
-      return set.isMet(clockLevel(operation.request, node), by: answered)
-    case .awaitsTime: return true
-    case .counting, .sent: return false
-    }
   }
 
   // MARK: Request validation
@@ -112,7 +89,7 @@ enum WriteReadiness {
     }
     if node.clock.mayRunAhead {
       guard case .write = request.body else { return nil }
-      if set.isMet(.all, by: set.reachable(host.peers)) { return nil }
+      if set.isReachable(.all, host.peers) { return nil }
     }
     return clockAhead(seen, node, host)
   }

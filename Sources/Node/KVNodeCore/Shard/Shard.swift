@@ -19,7 +19,7 @@ internal import KVWire
 /// both of which the shard owns.
 struct Shard: Sendable {
   private(set) var cp: CPEngine
-  private(set) var ap: APEngine
+  var ap: APEngine
   private var router: RequestRouter
   private var sagas = SagaRouter()
   var watchRouter: WatchRouter

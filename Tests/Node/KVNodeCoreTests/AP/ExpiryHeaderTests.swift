@@ -52,7 +52,10 @@ private func apMessage(_ body: APMessage.Body, _ expiry: ExpiryHeader?) -> APMes
     fragments.size = 16
     let message = apMessage(.merge(transfer: 1, []), header)
     let parts = fragments.split(message, now: .zero)
-    let received = parts.compactMap { fragments.reassemble($0, now: .zero) }
+    let received = parts.compactMap { part -> APMessage? in
+      guard case .fragment(let fragment) = part.body else { return nil }
+      return fragments.reassemble(fragment, in: part, now: .zero)
+    }
     #expect(parts.count > 1 && received == [message])
   }
 

@@ -173,10 +173,10 @@ import Testing
     }
     let get = Request(.read(.get(keyspace: carts, key: QuorumTests.key)), consistency: .quorum)
     var sent = try QuorumTests.send(cluster, Array(repeating: get, count: 12), at: 0)
-    #expect(cluster.nodes[0].core.heldReadBytes == 12 * Limits.valueBytes)
+    #expect(cluster.nodes[0].heldReadBytes == 12 * Limits.valueBytes)
     // The driver starts no further reads at its limit of 16 MiB.
     sent += try QuorumTests.send(cluster, Array(repeating: get, count: 8), at: 0)
-    #expect(cluster.nodes[0].core.heldReadBytes == 16 * Limits.valueBytes)
+    #expect(cluster.nodes[0].heldReadBytes == 16 * Limits.valueBytes)
     cluster.loses = { _, _, _ in false }
     try Self.expectNothingLeftOver(cluster)
     #expect(QuorumTests.replies(cluster, sent, at: 0).count == 20)
@@ -292,8 +292,10 @@ import Testing
     let own = ReplicaID(node: NodeID(1))
     let caller = Requester.client(Caller(connection: ConnectionID(1), stream: 1))
     var usage = ReadUsage()
-    let asked = reads.begin(
-      request, own, caller: caller, needed: 2, now: .zero, &usage)
+    var asked: [APQuery] = []
+    reads.begin(request, own, caller: caller, needed: 2, now: .zero, &usage) { query, _ in
+      asked.append(query)
+    }
     #expect(asked.count == MultiGetOperation.keysAtOnce)
     #expect(
       usage.unrequestedKeys == 1000 - asked.count

@@ -164,9 +164,9 @@ import Testing
   private func word(_ order: ReplicaAction) -> String {
     switch order {
     case .send(.page(_, let range), _, _): "ask \(range.keyspace.rawValue) \(range.from)"
-    case .append(.merge(let records, _), _, _): "take \(records.count)"
-    case .append(.join(let epoch), _, _): "join \(epoch)"
-    case .append(let entry, _, _): "\(entry)"
+    case .append(.merge(let records, _), _): "take \(records.count)"
+    case .append(.join(let epoch), _): "join \(epoch)"
+    case .append(let entry, _): "\(entry)"
     default: "?"
     }
   }

@@ -36,6 +36,24 @@ import Testing
       stable: time(stable))
   }
 
+  /// The shortcut for identical records must give the result of the general merge.
+  @Test func identicalRecordsAreMergedWithTheHigherStableTime() throws {
+    let set = try #require(
+      QuorumSet(ReplicaSet(epoch: Epoch(1), voters: replicas), own: replicas[0].node))
+    let own = answer(0, "new", version: 3000, stable: 1000)
+    var other = own
+    (other.replica, other.stable) = (replicas[1], time(2000))
+    other.purge = PurgePoints(impliedBy: other.stable)
+    var read = read()
+    #expect(read.add(own, set).isEmpty)
+    #expect(read.result(at: time(3000), set) == nil)
+    #expect(read.add(other, set).isEmpty)
+    let expected = ReadResponse.merged([own, other])
+    let result = read.result(at: time(3000), set)
+    #expect(result?.record == expected.record && expected.record != own.record)
+    #expect(result?.stable == other.stable && result?.purge == other.purge)
+  }
+
   /// One holds a value that the others have superseded, and forgotten that: as of its old stable
   /// time nobody can say so, and two that agree need nobody to.
   @Test func aReplicaThatIsBehindHoldsUpNoRead() throws {

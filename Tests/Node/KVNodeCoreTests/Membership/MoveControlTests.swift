@@ -173,8 +173,8 @@ import Testing
     }
     peers.suspected = [NodeID(2)]
     var asked = QueriedReplicas(timeout: .seconds(1))
-    #expect(asked.next(1, of: set, peers) == [replicas[2]])
-    #expect(asked.next(1, of: set, peers) == [replicas[1]])
+    #expect(Array(asked.next(1, of: set, peers)) == [replicas[2]])
+    #expect(Array(asked.next(1, of: set, peers)) == [replicas[1]])
   }
 
   @Test func transfersThatANodeReceivesShareItsRate() {

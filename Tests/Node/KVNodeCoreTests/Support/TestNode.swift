@@ -120,6 +120,7 @@ final class TestNode {
   }
 
   var core: NodeCore { driver.runner.core }
+  var heldReadBytes: Int { driver.runner.core.heldReadBytes }
 
   /// Passes an input to the core without ending the turn.
   func step(_ input: NodeInput, _ now: Now) {

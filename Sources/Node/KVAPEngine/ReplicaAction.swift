@@ -1,0 +1,18 @@
+internal import KVBase
+internal import KVLeaderless
+internal import KVWire
+
+/// A side effect that a component of `APReplica` returns for the replica to execute.
+enum ReplicaAction: Sendable {
+  /// Send a message. If the body holds data that was read earlier, `stable` is the replica's stable
+  /// time at that read. Otherwise the current stable time is sent.
+  case send(APMessage.Body, to: ReplicaID, stable: HybridTime? = nil)
+  case append(APEntry, then: APLog.DeferredAction?)
+  case query(APQuery, QueryPurpose)
+  case reply(Requester, Reply)
+  /// Log an error that needs an operator's attention.
+  case alarm(String)
+  /// The full comparison (scrub) that an anti-entropy round was waiting for has ended. `isEqual` is
+  /// true if the replicas now agree on all writes that the round covers.
+  case scrubEnded(round: UInt64, isEqual: Bool)
+}
