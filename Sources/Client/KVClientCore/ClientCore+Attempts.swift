@@ -5,6 +5,24 @@ internal import KVWire
 
 /// Sending calls: choosing a node and scheduling retry rounds.
 extension ClientCore {
+  /// Counts a new call as in flight, or queues it if the cluster is overloaded.
+  mutating func startOrQueue(_ call: CallRef, _ now: Now) {
+    guard !concurrency.isOpen else { return countAsInFlight(call.slot) }
+    concurrency.enqueue(call)
+    let wait = ConcurrencyLimit.longestWait(timeout: calls[call.slot].options.timeout)
+    calls.wait(call.slot, .queued, until: now.instant + wait)
+  }
+
+  mutating func startQueued(_ slot: Int32) {
+    countAsInFlight(slot)
+    calls.makeReady(slot)
+  }
+
+  private mutating func countAsInFlight(_ slot: Int32) {
+    calls[slot].isCounted = true
+    concurrency.started()
+  }
+
   /// Advances a call until it has to wait or finishes.
   mutating func advance(_ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs) {
     guard now.instant < calls[slot].deadline else {
@@ -22,6 +40,9 @@ extension ClientCore {
 
   /// Handles a call whose current wait has timed out or whose deadline has passed.
   mutating func handleTimeout(_ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs) {
+    if case .queued = calls[slot].state {
+      return finish(slot, .rejected(ConcurrencyLimit.rejection), now, &outputs)
+    }
     guard now.instant < calls[slot].deadline else {
       expire(slot, now, &outputs)
       return
@@ -44,7 +65,7 @@ extension ClientCore {
     case .backingOff:
       calls[slot].round.begin()
       calls.makeReady(slot)
-    case .free, .ready, .waitingForMap, .waitingForSession, .waitingForParts,
+    case .free, .queued, .ready, .waitingForMap, .waitingForSession, .waitingForParts,
       .waitingForComparison:
       break
     }

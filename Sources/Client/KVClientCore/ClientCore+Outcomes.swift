@@ -14,6 +14,16 @@ extension ClientCore {
     let ticket = calls[slot].ticket
     let composite = calls[slot].composite
     let work = calls[slot].work
+    if calls[slot].isCounted {
+      var latency: TimeAmount?
+      switch outcome {
+      case .rejected, .unknown: break
+      default:
+        let isFirst = calls[slot].attempts.count == 1
+        latency = isFirst ? now.instant - calls[slot].attempts.lastSentAt : nil
+      }
+      concurrency.finished(after: latency, isWrite: work.isMutation, now: now.instant)
+    }
     calls.remove(slot)
     if let ticket { release(ticket) }
     if composite >= 0 {

@@ -14,6 +14,7 @@ package import KVWire
 /// - `PeerTable` holds a `Link` to each node and the requests in flight on it.
 /// - `Sessions` assigns sequence numbers to mutations.
 /// - `CallTable` holds the calls and their deadlines.
+/// - `ConcurrencyLimit` queues new single-key calls while the cluster is overloaded.
 /// - `Composites` collects the results of the parts (sub-calls) of multi-gets and scans.
 /// - `MapFetch` tracks the fetch of the cluster map.
 /// - `EndpointComparison` holds the first calls until the endpoints agree on the cluster.
@@ -24,6 +25,7 @@ package import KVWire
 /// **Call states.** A call moves through the following states (`CallState`). At its deadline it
 /// moves from any state to `finish`.
 ///
+///     queued (only under overload) ──▶ ready
 ///     ready ── resolve ──▶ waitingForMap, waitingForParts
 ///       │ admit (a mutation) ──▶ waitingForSession
 ///       │ dispatch (the first calls) ──▶ waitingForComparison
@@ -59,6 +61,7 @@ package struct ClientCore: Sendable {
   var routes: RouteTable
   var sessions: Sessions
   var calls = CallTable()
+  var concurrency = ConcurrencyLimit()
   var composites = Composites()
   var mapFetch: MapFetch
   var comparison: EndpointComparison
@@ -116,6 +119,11 @@ package struct ClientCore: Sendable {
       outputs.completions.append(.init(call: id, outcome: .rejected(failure)))
       return
     }
+    let work = operation.work
+    if work.isSingleKey, concurrency.rejects(timeout: options.timeout) {
+      outputs.completions.append(.init(call: id, outcome: .rejected(ConcurrencyLimit.rejection)))
+      return
+    }
     guard calls.count < ClientLimits.calls else {
       let failure = Failure(
         .resourceExhausted, .overloaded, notStarted: true,
@@ -125,11 +133,12 @@ package struct ClientCore: Sendable {
     }
     var call = Call()
     call.id = id
-    call.work = operation.work
+    call.work = work
     call.options = options
     call.began = now.instant
     call.deadline = now.instant + options.timeout
-    _ = calls.insert(call)
+    let inserted = calls.insert(call)
+    if work.isSingleKey { startOrQueue(inserted, now) }
     run(now, &outputs)
   }
 
@@ -323,7 +332,8 @@ package struct ClientCore: Sendable {
         case .waitingForComparison, .waitingForConnection, .backingOff:
           calls[slot].round = RetryRound()
           calls.makeReady(slot)
-        case .free, .ready, .waitingForMap, .waitingForSession, .sent, .waitingForParts: break
+        case .free, .queued, .ready, .waitingForMap, .waitingForSession, .sent, .waitingForParts:
+          break
         }
       }
     case .conflict(let failure):
@@ -366,6 +376,8 @@ package struct ClientCore: Sendable {
       while let event = peers.popEvent() { handle(event, now, &outputs) }
       if let slot = calls.popReady() {
         advance(slot, now, &outputs)
+      } else if let call = concurrency.dequeue(now: now.instant) {
+        if calls.isLive(call) { startQueued(call.slot) }
       } else if let verdict = comparison.conclude(&peers, now.instant, &outputs) {
         handle(verdict, now, &outputs)
       } else {

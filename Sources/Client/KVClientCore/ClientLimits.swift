@@ -9,6 +9,9 @@ package enum ClientLimits {
   package static var sessionEndTimeout: TimeAmount { .milliseconds(500) }
   /// Maximum number of calls in progress per client. Further calls get RESOURCE_EXHAUSTED.
   package static var calls: Int { 65_536 }
+  /// The lowest limit on a client's single-key calls in flight while the cluster is overloaded.
+  /// Further calls are queued, and get RESOURCE_EXHAUSTED if they cannot start in time.
+  package static var callsUnderOverload: Int { 64 }
   /// Maximum number of a client's mutations queued for one group while `resultsPerSession` are in
   /// flight. Further mutations get RESOURCE_EXHAUSTED.
   package static var waitingMutations: Int { 8192 }

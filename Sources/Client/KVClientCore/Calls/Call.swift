@@ -53,6 +53,14 @@ enum Work: Sendable {
     }
   }
 
+  /// Whether `ConcurrencyLimit` applies. It must not delay lease renewals, which are transactions.
+  var isSingleKey: Bool {
+    switch self {
+    case .mutate, .get: true
+    default: false
+    }
+  }
+
   var isWatch: Bool { if case .watch = self { true } else { false } }
 
   /// Whether the request can be slow even on a healthy node, and so gets a longer attempt timeout.
@@ -104,6 +112,8 @@ enum Route: Hashable, Sendable {
 /// The state of a call. `ClientCore` documents the transitions.
 enum CallState: Hashable, Sendable {
   case free
+  /// The call waits in the queue of `ConcurrencyLimit`.
+  case queued
   /// The call is queued to advance. `ClientCore` empties that queue before it returns to the
   /// driver.
   case ready
@@ -226,6 +236,8 @@ struct Call: Sendable {
   /// which its retries are deduplicated. `nil` until the mutation is admitted.
   var ticket: SessionTicket?
   var renewals: UInt8 = 0
+  /// Whether `ConcurrencyLimit` counts the call as in flight.
+  var isCounted = false
   /// The most recent error that a node returned for this call. Late errors for earlier attempts may
   /// be ignored.
   var lastFailure: Failure?

@@ -1,0 +1,96 @@
+internal import KVBase
+internal import KVWire
+
+/// Limits a client's single-key calls in flight while the cluster is overloaded.
+///
+/// A node cannot tell how long a request has waited in a socket buffer. Without a limit, it would
+/// spend its time on requests whose callers have given up. The excess therefore waits in the
+/// client, where it can be rejected at no cost to the cluster.
+///
+/// The limit follows the queueing delay, which is a call's latency beyond twice the lowest latency
+/// seen. Only calls that succeed at their first attempt are measured, so an outage does not lower
+/// the limit. The limit starts at its maximum, where it has no effect.
+struct ConcurrencyLimit: Sendable {
+  /// The limit falls if the mean delay is above this, and rises if it is below half of this.
+  private static let targetDelay = TimeAmount.milliseconds(100)
+  private static let adjustmentInterval = TimeAmount.milliseconds(50)
+  /// The limit also rises after this time without a measurement, because the calls in flight may
+  /// all be waiting for one failed node.
+  private static let stallInterval = TimeAmount.milliseconds(250)
+  /// The time that a queued call reserves for its attempts, or half of its timeout if that is less.
+  private static let reservedTime = TimeAmount.milliseconds(500)
+
+  private var limit = ClientLimits.calls
+  private var inFlight = 0
+  private var queue = RingQueue<CallRef>(limit: ClientLimits.calls)
+  /// The lowest latencies seen, in nanoseconds.
+  private var fastest = (read: UInt64.max, write: UInt64.max)
+  /// The number and the sum of the delays since `adjustedAt`.
+  private var delays = (count: UInt64(0), nanoseconds: UInt64(0))
+  private var adjustedAt = Instant.zero
+  /// A moving average of the time between two successes while calls are queued, or 0.
+  private var nanosecondsPerCall: UInt64 = 0
+
+  /// The message is constant, because most calls may end with it.
+  static let rejection = Failure(
+    .resourceExhausted, .overloaded, notStarted: true,
+    "cluster overloaded: the call could not be sent in time; reduce the load or retry later")
+
+  /// Returns how long a call with this timeout may stay in the queue.
+  static func longestWait(timeout: TimeAmount) -> TimeAmount {
+    let total = timeout.nanoseconds
+    return TimeAmount(nanoseconds: total - min(total / 2, reservedTime.nanoseconds))
+  }
+
+  /// Whether a new call may start without passing through the queue.
+  var isOpen: Bool { inFlight < limit && queue.count == 0 }
+
+  /// Whether a new call would wait so long that it should be rejected at once. The bound is below
+  /// `longestWait`, so that an accepted call rarely expires in the queue.
+  mutating func rejects(timeout: TimeAmount) -> Bool {
+    guard queue.count > 0 else { return false }
+    let longest = Self.longestWait(timeout: timeout).nanoseconds
+    let margin = (timeout.nanoseconds - longest) / 2
+    return queue.isFull || UInt64(queue.count) * nanosecondsPerCall + margin > longest
+  }
+
+  /// Queues a call that `rejects` has let through.
+  mutating func enqueue(_ call: CallRef) { _ = queue.append(call) }
+
+  /// Removes the oldest queued call if another call may start. That call may have finished.
+  mutating func dequeue(now: Instant) -> CallRef? {
+    guard queue.count > 0 else { return nil }
+    adjust(now: now)
+    return inFlight < limit ? queue.popFirst() : nil
+  }
+
+  mutating func started() { inFlight += 1 }
+
+  /// `latency` is `nil` unless the call succeeded at its first attempt.
+  mutating func finished(after latency: TimeAmount?, isWrite: Bool, now: Instant) {
+    inFlight -= 1
+    guard let time = latency?.nanoseconds else { return }
+    let lowest = min(time, isWrite ? fastest.write : fastest.read)
+    if isWrite { fastest.write = lowest } else { fastest.read = lowest }
+    delays.count += 1
+    delays.nanoseconds += time - min(time, 2 * lowest)
+    adjust(now: now)
+  }
+
+  private mutating func adjust(now: Instant) {
+    let interval = delays.count > 0 ? Self.adjustmentInterval : Self.stallInterval
+    guard now >= adjustedAt + interval else { return }
+    let target = Self.targetDelay.nanoseconds
+    if delays.count == 0 {
+      limit += ClientLimits.callsUnderOverload
+    } else {
+      let mean = delays.nanoseconds / delays.count
+      if mean > target { limit = min(limit, inFlight) * Int(target) / Int(min(mean, 2 * target)) }
+      if mean < target / 2 { limit += limit / 4 }
+      let spacing = (now - adjustedAt).nanoseconds / delays.count
+      nanosecondsPerCall = queue.count > 0 ? (7 * nanosecondsPerCall + spacing) / 8 : 0
+    }
+    limit = min(max(limit, ClientLimits.callsUnderOverload), ClientLimits.calls)
+    (delays, adjustedAt) = ((0, 0), now)
+  }
+}

@@ -1,0 +1,64 @@
+import KVBase
+import KVClientCore
+import KVCommand
+import KVWire
+import Testing
+
+@Suite struct OverloadTests {
+  private let cluster = FakeCluster()
+
+  /// Starts `offered` gets every 10 ms, while the cluster answers the 10 oldest requests in that
+  /// time. Returns the IDs of the calls.
+  private func offer(_ offered: Int, steps: Int, timeout: TimeAmount) -> [UInt64] {
+    var ids: [UInt64] = []
+    for _ in 0..<steps {
+      for _ in 0..<offered {
+        ids.append(cluster.call(.get(key: "a"), CallOptions(timeout: timeout)))
+      }
+      cluster.advance(milliseconds: 10)
+      let later = Array(cluster.held.dropFirst(10))
+      cluster.held.removeLast(later.count)
+      cluster.releaseHeld()
+      cluster.held = later + cluster.held
+    }
+    return ids
+  }
+
+  private func succeeded(_ id: UInt64) -> Bool {
+    if case .record = cluster.completions[id] { true } else { false }
+  }
+
+  init() {
+    _ = cluster.run(.get(key: "a"))
+    cluster.script = { _, request in if case .read = request.body { .silence } else { nil } }
+  }
+
+  @Test func goodputSurvivesThreeTimesTheCapacity() {
+    _ = offer(30, steps: 200, timeout: .seconds(1))
+    let ids = offer(30, steps: 200, timeout: .seconds(1))
+    _ = offer(30, steps: 100, timeout: .seconds(1))
+    #expect(ids.count(where: succeeded) >= 200 * 10 * 9 / 10)
+    for id in ids where !succeeded(id) {
+      guard case .rejected(let failure) = cluster.completions[id], failure.reason == .overloaded
+      else {
+        Issue.record("expected a rejection, found \(String(describing: cluster.completions[id]))")
+        return
+      }
+    }
+  }
+
+  @Test func queuedCallsSucceedIfTheirTimeoutAllowsIt() {
+    let ids = offer(30, steps: 100, timeout: .seconds(5))
+    _ = offer(0, steps: 400, timeout: .seconds(5))
+    #expect(ids.allSatisfy(succeeded))
+    #expect(cluster.core.callsInProgress == 0)
+  }
+
+  /// An outage of some partitions must not delay the calls to the others.
+  @Test func unansweredCallsDoNotLowerTheLimit() {
+    for _ in 0..<500 { cluster.call(.get(key: "a")) }
+    cluster.advance(milliseconds: 700)
+    let put = cluster.call(.mutate(key: "a", .put(value: "v")))
+    #expect(cluster.completions[put] != nil)
+  }
+}
