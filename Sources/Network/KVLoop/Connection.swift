@@ -38,6 +38,8 @@ package final class Connection: LoopHandle, @unchecked Sendable {
   /// otherwise deadlock.
   package var pausesWhenCongested: Bool
   package var outputLimit = LoopLimits.connectionOutputBytes
+  /// Maximum bytes of the next read.
+  package var readLimit = Limits.readBytes
 
   /// Whether a TLS handshake has completed. Valid from `connectionDidOpen` or the first `didRead`.
   package private(set) var isEncrypted = false
@@ -177,7 +179,8 @@ package final class Connection: LoopHandle, @unchecked Sendable {
     let shared = unsafe connection.loop.readBuffer
     unsafe buffer?.pointee.base = shared.baseAddress?.assumingMemoryBound(to: CChar.self)
     unsafe buffer?.pointee.len =
-      connection.tls?.isBeforeData == true ? LoopLimits.handshakeReadBytes : shared.count
+      connection.tls?.isBeforeData == true
+      ? LoopLimits.handshakeReadBytes : min(shared.count, connection.readLimit)
   }
 
   private static func didRead(

@@ -32,4 +32,8 @@ enum ServerLimits {
   /// The log's next segment file is created ahead of time only if the disk has room for this many
   /// segments. Otherwise it is created when it is needed.
   static var freeSegmentsForSpare: Int { 8 }
+  /// A large read with this many requests indicates a backlog. The connection is then read once per
+  /// event loop iteration, and at most `backlogReadBytes` at a time.
+  static var backlogRequests: Int { 64 }
+  static var backlogReadBytes: Int { 32 << 10 }
 }

@@ -133,10 +133,25 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
     do throws(WireError) {
       guard let first = try decoder.next() else { return driver.step(.progressed(id)) }
       deliver(first)
-      while let frame = try decoder.next() { deliver(frame) }
+      var requests = 0
+      while let frame = try decoder.next() {
+        if frame.type == .request { requests += 1 }
+        deliver(frame)
+      }
+      paceReads(of: connection, requests: requests, bytes: bytes.count)
     } catch {
       driver.step(.unreadable(id, error))
     }
+  }
+
+  /// Reads a client's backlog of small requests in portions, one per event loop iteration. Reading
+  /// all of it at once would delay heartbeats until the other nodes start elections.
+  private func paceReads(of connection: Connection, requests: Int, bytes: Int) {
+    let hasBacklog =
+      requests >= ServerLimits.backlogRequests && bytes >= ServerLimits.backlogReadBytes / 2
+    connection.readLimit = hasBacklog ? ServerLimits.backlogReadBytes : Limits.readBytes
+    guard hasBacklog, worker.loop.post({ connection.resumeReading() }) else { return }
+    connection.pauseReading()
   }
 
   private func deliver(_ frame: Frame) {
