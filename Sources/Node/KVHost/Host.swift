@@ -137,11 +137,12 @@ package struct Host: Sendable {
     }
     log.sealIfDue(now: now.instant, &outputs)
     let budget = transferRate.tick(
-      limit: map.transferBytesPerSecond, oldestWrite: log.oldestWrite,
-      fastestWrite: log.fastestWrite ?? .zero,
+      limit: map.transferBytesPerSecond, copiesAP: map.hasHadAPKeyspace,
+      oldestWrite: log.oldestWrite, fastestWrite: log.fastestWrite ?? .zero,
       isUnderPressure: gauges.isUnderPressure, now: now.instant)
     shardInputs.append(.budget(budget))
     guard maintenance.isDue(now: now.instant) else { return }
+    transferRate.observe(own: gauges.load, peers: members.loads(of: links.peers.nodes))
     shardInputs.append(.suspected(links.peers.nodes.filter { members.isSuspected($0) }))
     // A fenced node (one that is banned from the cluster) only gives up its leaderships. It skips
     // the remaining maintenance, because the contents of its data directory must not change.

@@ -44,6 +44,11 @@ struct MemberMonitor: Sendable {
     return report
   }
 
+  /// Returns the event loop utilizations of those `nodes` that are up.
+  func loads(of nodes: [NodeID]) -> [UInt16] {
+    nodes.compactMap { core.status(of: $0) }.filter { $0.liveness == .up }.map(\.load)
+  }
+
   private func usesDatagrams(_ node: NodeID, _ peers: borrowing PeerDirectory) -> Bool {
     hasDatagrams && !peers.lacksDatagrams(node)
   }

@@ -2,43 +2,62 @@ internal import KVBase
 internal import KVCommand
 internal import KVNodeContract
 
-/// Computes how many bytes of replica data a node may transfer per tick. The rate adapts to the
-/// node's other work, up to the limit in the cluster map.
+/// Computes how many bytes of replica data a node may transfer per tick. The rate starts from the
+/// limit in the cluster map, and two factors reduce it.
 ///
-/// The rate drops quickly while the node is busy and rises slowly while it is idle (additive
-/// increase, multiplicative decrease). A node is busy if log writes are slow, the state store is
-/// under pressure, or ticks arrive late. The rate never drops to zero, because a snapshot transfer
-/// may have to start over if the leader's log advances by `NodeLimits.transferLogBytes` before the
-/// transfer finishes.
+/// The first is the cluster's load, which is the median event loop utilization of its nodes. It is
+/// known before a move starts, and a joining node sees the same value as the others. The rate that
+/// the nodes report therefore predicts the rate of a move. The second factor is the share of recent
+/// ticks in which this node was delayed, which protects a node with a slow disk or a busy CPU.
+///
+/// The rate never drops to zero, because a snapshot transfer may have to start over if the leader's
+/// log advances by `NodeLimits.transferLogBytes` before the transfer finishes.
 struct TransferRate: Sendable {
-  /// The node counts as busy if log writes or ticks are delayed by more than this, because clients
-  /// see the same delay. For a log write, the delay is counted beyond twice the fastest write seen,
+  /// A tick counts as delayed if it or a log write is late by more than this, because clients see
+  /// the same delay. For a log write, the delay is counted beyond twice the fastest write seen,
   /// because a write may have to wait for the preceding sync. A disk that is always slow therefore
-  /// does not count as busy.
+  /// does not count as delayed.
   private static let tolerableDelay = TimeAmount.milliseconds(4)
   private static let lateTick = NodeConfiguration.tickInterval + tolerableDelay
-  /// The number of ticks that the rate needs to rise from zero to the limit.
-  private static let ticksToRise = 256
   private static let ticksPerSecond = Int(1000 / NodeConfiguration.tickInterval.milliseconds)
+  /// Above this utilization, the rate is inversely proportional to the load. The value for ap
+  /// replicas is lower, because their copies also pass through the receiver's log and memtables.
+  private static let lightLoad = (cp: 0.10, ap: 0.07)
+  /// The share of delayed ticks at which the rate would reach zero.
+  private static let saturatedShare = 0.5
+  /// The numbers of ticks and of load samples that the moving averages roughly cover.
+  private static let averagedTicks = 128.0
+  private static let averagedLoads = 32.0
 
   private(set) var bytesPerSecond = MapLimits.transferBytesPerSecond
   private var lastTick: Instant?
+  /// Moving averages, from 0 to 1.
+  private var load = 0.0
+  private var delayedShare = 0.0
+
+  /// Records the event loop utilizations of this node and of its live peers, from 0 to 1000.
+  mutating func observe(own: UInt16, peers: [UInt16]) {
+    let loads = (peers + [own]).sorted()
+    load += (Double(loads[loads.count / 2]) / 1000 - load) / Self.averagedLoads
+  }
 
   /// Updates the rate and returns the byte budget for this tick. `limit` is in bytes per second.
   mutating func tick(
-    limit: Int, oldestWrite: Instant?, fastestWrite: TimeAmount, isUnderPressure: Bool, now: Instant
+    limit: Int, copiesAP: Bool, oldestWrite: Instant?, fastestWrite: TimeAmount,
+    isUnderPressure: Bool, now: Instant
   ) -> Int {
     let isLate = lastTick.map { now - $0 > Self.lateTick } ?? false
     lastTick = now
     let waits = oldestWrite.map { now - $0 > fastestWrite * 2 + Self.tolerableDelay } ?? false
+    let isDelayed = isLate || waits || isUnderPressure
+    delayedShare += ((isDelayed ? 1 : 0) - delayedShare) / Self.averagedTicks
+    let light = copiesAP ? Self.lightLoad.ap : Self.lightLoad.cp
+    let share = light / max(light, load) * (1 - delayedShare / Self.saturatedShare)
     // The minimum rate grows with the configured limit, so that an operator can speed up transfers
     // on a node that is always busy.
     let lowest = max(HostLimits.busyTransferBytesPerSecond, limit / 8)
-    let next =
-      isLate || waits || isUnderPressure
-      ? max(lowest, bytesPerSecond / 2)
-      : bytesPerSecond + limit / Self.ticksToRise
-    bytesPerSecond = min(limit, next)
+    let wanted = isUnderPressure ? 0 : Int((Double(limit) * share).rounded())
+    bytesPerSecond = min(limit, max(lowest, wanted))
     return bytesPerSecond / Self.ticksPerSecond
   }
 }

@@ -50,6 +50,12 @@ import Testing
     ])
   }
 
+  /// 3 GiB at 32 MiB/s, and the other steps of one batch of moves.
+  @Test func aPlanAddsTheFixedStepsToTheCopying() {
+    let plan = PlanListing(status(map()), after: map([.addMember(Self.member(4))]))
+    #expect(plan.json().line.contains("96500"))
+  }
+
   @Test func aPlanHasBytesTimeAndRisk() {
     #expect(
       PlanListing(status(map()), after: map([.addMember(Self.member(4))])).text(width: 80) == """

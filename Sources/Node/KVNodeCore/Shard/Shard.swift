@@ -291,6 +291,7 @@ struct Shard: Sendable {
     case .pressure(let isUnderPressure): status.isUnderPressure = isUnderPressure
     case .budget(let bytes):
       cp.refillSnapshotBudget(bytes)
+      verifier.transferBytesPerTick = bytes
       receiveBudget.refill(bytes)
       status.receiveBudget = receiveBudget
     case .balance(let transfers): cp.balance(transfers, now: now, status, &outputs)

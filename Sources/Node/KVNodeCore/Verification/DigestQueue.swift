@@ -38,6 +38,8 @@ struct DigestQueue: Sendable {
   private var droppedKeyspaces = 0
   private var urgentUntil = Instant.zero
 
+  var isEmpty: Bool { views.isEmpty }
+
   /// Records the number of keyspaces that the cluster has dropped so far.
   mutating func setDroppedKeyspaces(_ count: Int, now: Instant) {
     if count > droppedKeyspaces { urgentUntil = now + VerificationLimits.urgencyAfterDrop }
@@ -80,8 +82,8 @@ struct DigestQueue: Sendable {
     readNext(&outputs)
   }
 
-  mutating func tick(now: Instant, _ outputs: inout NodeOutputs) {
-    guard !views.isEmpty else { return }
+  /// `transferBytes` is this tick's budget for replica transfers, or `nil` if no replica moves.
+  mutating func tick(transferBytes: Int?, now: Instant, _ outputs: inout NodeOutputs) {
     for view in views where now >= view.expiresAt {
       outputs.digests.append(.close(view.group, view.index))
     }
@@ -92,7 +94,8 @@ struct DigestQueue: Sendable {
     let rate =
       views.contains(where: \.isUrgent)
       ? VerificationLimits.urgentBytesPerSecond : VerificationLimits.backgroundBytesPerSecond
-    let perTick = rate * Int(NodeConfiguration.tickInterval.milliseconds) / 1000
+    var perTick = rate * Int(NodeConfiguration.tickInterval.milliseconds) / 1000
+    if let transferBytes { perTick = min(perTick, transferBytes * VerificationLimits.moveSpeedup) }
     credit = min(credit + perTick, perTick)
     readNext(&outputs)
   }

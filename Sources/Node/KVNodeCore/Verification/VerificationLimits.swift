@@ -6,6 +6,9 @@ enum VerificationLimits {
   /// operator or a replica move waits for a comparison. Further reads wait.
   static let backgroundBytesPerSecond = 8 << 20
   static let urgentBytesPerSecond = 128 << 20
+  /// While replicas move, a node reads at most this multiple of its transfer rate. Comparisons then
+  /// keep up with the transfers, and slow down with them under load.
+  static let moveSpeedup = 2
   /// Maximum bytes of one read. Snapshots use the same thread and wait for it.
   static let stepBytes = 256 << 10
   /// A replica releases its view of the state if no leader has asked for the digest for this long.

@@ -25,6 +25,8 @@ struct Verifier: Sendable {
   private var round: ComparisonRound?
   private var digests = DigestQueue()
   private var results = ComparisonResults()
+  /// The node's current budget for replica transfers, which also paces the comparisons of moves.
+  var transferBytesPerTick = 0
 
   init(interval: TimeAmount?) { self.interval = interval }
 
@@ -132,7 +134,9 @@ struct Verifier: Sendable {
       }
     }
     digests.setDroppedKeyspaces(map.dropped.count, now: now.instant)
-    digests.tick(now: now.instant, &outputs)
+    guard !digests.isEmpty else { return }
+    let isMoving = map.replicaSets.contains { $0.move != nil }
+    digests.tick(transferBytes: isMoving ? transferBytesPerTick : nil, now: now.instant, &outputs)
   }
 
   /// Divides the interval into one time slot per group. The slots follow the wall clock, so the

@@ -51,14 +51,14 @@ package struct PlanListing: ClusterListing {
     return max(1, rates.reduce(0, +) / UInt64(rates.count))
   }
 
-  /// The estimated duration of all moves. It is the longer of two times: the time that the busiest
-  /// receiver needs to copy its data, and the time that the moves take apart from copying.
+  /// The estimated duration of all moves. The busiest receiver copies its data at the rate that the
+  /// nodes report for their current load. Concurrent moves share that rate and finish copying
+  /// together, so each batch adds the time of one move's other steps.
   var milliseconds: UInt64 {
     let copying = map.members.map { bytes(gains($0.node)) * 1000 / rate }.max() ?? 0
     let batches = UInt64((moves.count + map.movesAtOnce - 1) / map.movesAtOnce)
-    return max(
-      copying,
-      batches * (map.hasHadAPKeyspace ? Self.stagedMoveMilliseconds : Self.moveMilliseconds))
+    return copying
+      + batches * (map.hasHadAPKeyspace ? Self.stagedMoveMilliseconds : Self.moveMilliseconds)
   }
 
   /// The members that did not respond, except those that are expected to join. A node is expected

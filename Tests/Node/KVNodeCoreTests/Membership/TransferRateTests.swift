@@ -18,7 +18,7 @@ import Testing
     Instant(nanoseconds: milliseconds * 1_000_000)
   }
 
-  /// Half as much with each tick of a busy node, and not below the lowest; back in steps.
+  /// A single delay changes little. Lasting delays reduce the rate to its minimum.
   @Test(arguments: 0..<3) func aBusyNodeSendsLess(reason: Int) {
     var rate = TransferRate()
     var milliseconds: UInt64 = 1_000
@@ -27,19 +27,34 @@ import Testing
       milliseconds += isLate ? 15 : 10
       let write = isBusy && reason == 1 ? Self.at(milliseconds - 25) : Self.at(milliseconds - 23)
       return rate.tick(
-        limit: MapLimits.transferBytesPerSecond, oldestWrite: write,
+        limit: MapLimits.transferBytesPerSecond, copiesAP: false, oldestWrite: write,
         fastestWrite: .milliseconds(10),
         isUnderPressure: isBusy && reason == 2, now: Self.at(milliseconds))
     }
     #expect(tick(isBusy: false) == most)
-    #expect(tick(isBusy: true) == most / 2)
-    #expect(tick(isBusy: true) == most / 4)
-    for _ in 0..<10 { _ = tick(isBusy: true) }
+    let first = tick(isBusy: true)
+    #expect(reason == 2 ? first == least : first < most && first > most * 9 / 10)
+    for _ in 0..<100 { _ = tick(isBusy: true) }
     #expect(tick(isBusy: true) == least)
-    let next = tick(isBusy: false)
-    #expect(next > least && next < most / 4)
-    for _ in 0..<256 { _ = tick(isBusy: false) }
-    #expect(tick(isBusy: false) == most)
+    #expect(tick(isBusy: false) == least)
+    for _ in 0..<1000 { _ = tick(isBusy: false) }
+    #expect(tick(isBusy: false) > most * 99 / 100)
+  }
+
+  /// Otherwise the rate that the members report would not predict the rate of the join.
+  @Test(arguments: [false, true]) func anIdleJoinerHasTheRateOfTheLoadedMembers(copiesAP: Bool) {
+    func budget(own: UInt16, peers: [UInt16]) -> Int {
+      var rate = TransferRate()
+      for _ in 0..<500 { rate.observe(own: own, peers: peers) }
+      return rate.tick(
+        limit: MapLimits.transferBytesPerSecond, copiesAP: copiesAP, oldestWrite: nil,
+        fastestWrite: .zero, isUnderPressure: false, now: .zero)
+    }
+    let member = budget(own: 200, peers: [200, 200])
+    #expect(abs(member - most * (copiesAP ? 35 : 50) / 100) <= 1)
+    #expect(budget(own: 10, peers: [200, 200, 200]) == member)
+    #expect(budget(own: 400, peers: [30, 30, 30]) == most)
+    #expect(budget(own: 900, peers: [900, 900]) == least)
   }
 
   /// A chunk is larger than what a busy node may send in a tick.

@@ -12,8 +12,8 @@ import Testing
   private var queue = DigestQueue()
   private var outputs = NodeOutputs()
 
-  private mutating func tick(at seconds: UInt64 = 0) -> [NodeOutputs.Digest] {
-    queue.tick(now: .zero + .seconds(seconds), &outputs)
+  private mutating func tick(at seconds: UInt64 = 0, transferBytes: Int? = nil) -> [NodeOutputs.Digest] {
+    queue.tick(transferBytes: transferBytes, now: .zero + .seconds(seconds), &outputs)
     defer { outputs.removeAll() }
     return outputs.digests
   }
@@ -46,6 +46,12 @@ import Testing
     #expect(query(first) != waiting)
   }
 
+  @Test mutating func theTransferRatePacesADigestDuringAMove() {
+    queue.viewTaken(of: first, at: index, now: .zero)
+    _ = query(first, isUrgent: true)
+    #expect(tick(transferBytes: 1000) == [.read(first, index, maxBytes: 2000)])
+  }
+
   @Test(arguments: [0, 1])
   mutating func aDroppedKeyspaceMakesABackgroundDigestUrgent(dropped: Int) {
     queue.viewTaken(of: first, at: index, now: .zero)
@@ -62,7 +68,7 @@ import Testing
     let record = 1 << 20
     var bytes = 0
     for _ in 0..<100 {
-      queue.tick(now: .zero, &outputs)
+      queue.tick(transferBytes: nil, now: .zero, &outputs)
       while outputs.digests.popLast() != nil {
         bytes += record
         queue.digested(first, index, DigestStep(bytes: record, digest: nil), &outputs)
