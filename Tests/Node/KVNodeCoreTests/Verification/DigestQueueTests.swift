@@ -12,7 +12,9 @@ import Testing
   private var queue = DigestQueue()
   private var outputs = NodeOutputs()
 
-  private mutating func tick(at seconds: UInt64 = 0, transferBytes: Int? = nil) -> [NodeOutputs.Digest] {
+  private mutating func tick(at seconds: UInt64 = 0, transferBytes: Int? = nil) -> [NodeOutputs
+    .Digest]
+  {
     queue.tick(transferBytes: transferBytes, now: .zero + .seconds(seconds), &outputs)
     defer { outputs.removeAll() }
     return outputs.digests
