@@ -93,6 +93,7 @@ extension ClientCore {
     let target = name(of: call)
     let time = call.options.timeout
     if call.attempts.uncertain > 0 {
+      if call.isCounted { concurrency.timedOut(now: now.instant) }
       let remedy = Self.adviceForUnknownOutcome(call.work)
       let advice =
         call.work.isMutation

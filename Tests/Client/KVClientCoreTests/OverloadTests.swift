@@ -47,6 +47,15 @@ import Testing
     }
   }
 
+  /// The backlog is so long that no call succeeds, so there is no delay to measure.
+  @Test func goodputRecoversFromABacklogOfExpiredCalls() {
+    for _ in 0..<1500 { cluster.call(.get(key: "a"), CallOptions(timeout: .milliseconds(5))) }
+    _ = offer(30, steps: 800, timeout: .milliseconds(600))
+    let ids = offer(30, steps: 100, timeout: .milliseconds(600))
+    _ = offer(30, steps: 60, timeout: .milliseconds(600))
+    #expect(ids.count(where: succeeded) >= 100 * 10 * 8 / 10)
+  }
+
   @Test func queuedCallsSucceedIfTheirTimeoutAllowsIt() {
     let ids = offer(30, steps: 100, timeout: .seconds(5))
     _ = offer(0, steps: 400, timeout: .seconds(5))

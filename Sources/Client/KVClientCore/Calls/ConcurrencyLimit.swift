@@ -4,18 +4,18 @@ internal import KVWire
 /// Limits a client's single-key calls in flight while the cluster is overloaded.
 ///
 /// A node cannot tell how long a request has waited in a socket buffer. Without a limit, it would
-/// spend its time on requests whose callers have given up. The excess therefore waits in the
-/// client, where it can be rejected at no cost to the cluster.
+/// spend its time on requests that have already timed out. The excess therefore waits in the
+/// client, which can reject it at no cost to the cluster.
 ///
 /// The limit follows the queueing delay, which is a call's latency beyond twice the lowest latency
-/// seen. Only calls that succeed at their first attempt are measured, so an outage does not lower
-/// the limit. The limit starts at its maximum, where it has no effect.
+/// seen. Only calls that succeed at their first attempt are measured, so a partial outage does not
+/// lower the limit. Timeouts lower it only while no call succeeds. It starts at its maximum.
 struct ConcurrencyLimit: Sendable {
   /// The limit falls if the mean delay is above this, and rises if it is below half of this.
   private static let targetDelay = TimeAmount.milliseconds(100)
   private static let adjustmentInterval = TimeAmount.milliseconds(50)
-  /// The limit also rises after this time without a measurement, because the calls in flight may
-  /// all be waiting for one failed node.
+  /// After this time without a measurement, the limit falls if calls have timed out. Otherwise it
+  /// rises, because the calls in flight may all be waiting for one failed node.
   private static let stallInterval = TimeAmount.milliseconds(250)
   /// The time that a queued call reserves for its attempts, or half of its timeout if that is less.
   private static let reservedTime = TimeAmount.milliseconds(500)
@@ -27,6 +27,7 @@ struct ConcurrencyLimit: Sendable {
   private var fastest = (read: UInt64.max, write: UInt64.max)
   /// The number and the sum of the delays since `adjustedAt`.
   private var delays = (count: UInt64(0), nanoseconds: UInt64(0))
+  private var hasTimedOut = false
   private var adjustedAt = Instant.zero
   /// A moving average of the time between two successes while calls are queued, or 0.
   private var nanosecondsPerCall: UInt64 = 0
@@ -66,6 +67,12 @@ struct ConcurrencyLimit: Sendable {
 
   mutating func started() { inFlight += 1 }
 
+  /// Records that a call is about to finish because its deadline passed without a response.
+  mutating func timedOut(now: Instant) {
+    hasTimedOut = true
+    adjust(now: now)
+  }
+
   /// `latency` is `nil` unless the call succeeded at its first attempt.
   mutating func finished(after latency: TimeAmount?, isWrite: Bool, now: Instant) {
     inFlight -= 1
@@ -82,7 +89,7 @@ struct ConcurrencyLimit: Sendable {
     guard now >= adjustedAt + interval else { return }
     let target = Self.targetDelay.nanoseconds
     if delays.count == 0 {
-      limit += ClientLimits.callsUnderOverload
+      limit = hasTimedOut ? min(limit, inFlight) / 4 : limit + ClientLimits.callsUnderOverload
     } else {
       let mean = delays.nanoseconds / delays.count
       if mean > target { limit = min(limit, inFlight) * Int(target) / Int(min(mean, 2 * target)) }
@@ -91,6 +98,6 @@ struct ConcurrencyLimit: Sendable {
       nanosecondsPerCall = queue.count > 0 ? (7 * nanosecondsPerCall + spacing) / 8 : 0
     }
     limit = min(max(limit, ClientLimits.callsUnderOverload), ClientLimits.calls)
-    (delays, adjustedAt) = ((0, 0), now)
+    (delays, hasTimedOut, adjustedAt) = ((0, 0), false, now)
   }
 }
