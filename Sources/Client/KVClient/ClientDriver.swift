@@ -17,9 +17,11 @@ package final class ClientDriver: @unchecked Sendable {
   package let loop: EventLoop
   /// If set, every connection uses TLS.
   let tls: TLSContext?
-  private var core: ClientCore
-  private var outputs = ClientOutputs()
-  private var draining = ClientOutputs()
+  /// The core calls nothing outside itself, and `isDraining` guards `draining`. Accesses to these
+  /// three therefore cannot conflict, and need no run-time checks.
+  @safe @exclusivity(unchecked) private var core: ClientCore
+  @safe @exclusivity(unchecked) private var outputs = ClientOutputs()
+  @safe @exclusivity(unchecked) private var draining = ClientOutputs()
   private var isDraining = false
   private var timer: LoopTimer?
   private var timerDue = Instant.distantFuture

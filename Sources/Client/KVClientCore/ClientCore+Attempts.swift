@@ -174,10 +174,10 @@ extension ClientCore {
     calls[slot].attempts.begin(now.instant)
     calls.wait(slot, .sent(peer: peer, stream: stream), until: answerBy)
     let start = outputs.sendBytes.count
+    let epoch = routes.epoch(of: calls[slot].route)
+    let stamp = calls[slot].ticket.map { sessions.stamp($0) }
     calls[slot].encodeRequest(
-      epoch: routes.epoch(of: calls[slot].route),
-      stamp: calls[slot].ticket.map { sessions.stamp($0) }, clock: clock,
-      now: now.instant, into: &outputs.sendBytes)
+      epoch: epoch, stamp: stamp, clock: clock, now: now.instant, into: &outputs.sendBytes)
     outputs.send(.request, to: peer, stream: stream, from: start)
   }
 

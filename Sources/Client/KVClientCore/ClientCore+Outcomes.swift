@@ -6,14 +6,14 @@ internal import KVWire
 extension ClientCore {
   /// Finishes a call and releases its state. Responses that arrive later are ignored.
   mutating func finish(
-    _ slot: Int32, _ outcome: Outcome, _ now: Now, _ outputs: inout ClientOutputs
+    _ slot: Int32, _ outcome: consuming Outcome, _ now: Now, _ outputs: inout ClientOutputs
   ) {
     let call = calls.ref(slot)
     let id = calls[slot].id
     let parent = calls[slot].parent
     let ticket = calls[slot].ticket
     let composite = calls[slot].composite
-    let work = calls[slot].work
+    let work = id == nil ? calls[slot].work : nil
     if calls[slot].isCounted {
       var latency: TimeAmount?
       switch outcome {
@@ -22,7 +22,8 @@ extension ClientCore {
         let isFirst = calls[slot].attempts.count == 1
         latency = isFirst ? now.instant - calls[slot].attempts.lastSentAt : nil
       }
-      concurrency.finished(after: latency, isWrite: work.isMutation, now: now.instant)
+      let isWrite = calls[slot].work.isMutation
+      concurrency.finished(after: latency, isWrite: isWrite, now: now.instant)
     }
     calls.remove(slot)
     if let ticket { release(ticket) }
@@ -31,7 +32,7 @@ extension ClientCore {
     }
     if let id {
       outputs.completions.append(.init(call: id, outcome: outcome))
-    } else if let parent, calls.isLive(parent) {
+    } else if let parent, let work, calls.isLive(parent) {
       partFinished(call, of: parent.slot, work, outcome, now, &outputs)
     }
   }

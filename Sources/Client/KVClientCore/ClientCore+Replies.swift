@@ -41,13 +41,25 @@ extension ClientCore {
     _ outputs: inout ClientOutputs
   ) {
     if calls[slot].mode == .ap { return handleAPReply(slot, reply, by: peer, now, &outputs) }
-    switch (calls[slot].work, reply) {
-    case (.mutate, .applied(let result, let receipt)), (.meta, .applied(let result, let receipt)),
-      (.transaction, .applied(let result, let receipt)),
-      (.readTransaction, .applied(let result, let receipt)):
+    // Matching a pair copies both values, so the most frequent replies are matched alone.
+    switch reply {
+    case .read(.record(let record), let receipt):
+      guard case .get = calls[slot].work else { break }
       learnLeader(slot, from: receipt, peer)
-      let result = calls[slot].unwrapped(result)
-      handleResult(slot, result, receipt, isCurrent: isCurrent, now, &outputs)
+      return finish(slot, .record(record, receipt), now, &outputs)
+    case .applied(let result, let receipt):
+      guard let result = calls[slot].expected(result) else { break }
+      learnLeader(slot, from: receipt, peer)
+      return handleResult(slot, result, receipt, isCurrent: isCurrent, now, &outputs)
+    default: break
+    }
+    handleOtherReply(slot, reply, by: peer, now, &outputs)
+  }
+
+  @inline(never) private mutating func handleOtherReply(
+    _ slot: Int32, _ reply: Reply, by peer: Int, _ now: Now, _ outputs: inout ClientOutputs
+  ) {
+    switch (calls[slot].work, reply) {
     case (.watch(_, let request), .watch(let parts))
     where parts.map(\.partition) == request.cursors.map(\.partition):
       finish(slot, .watch(parts), now, &outputs)
@@ -57,9 +69,6 @@ extension ClientCore {
     case (.restore, .applied(let result, let receipt)):
       learnLeader(slot, from: receipt, peer)
       finish(slot, .applied(result, receipt), now, &outputs)
-    case (.get, .read(.record(let record), let receipt)):
-      learnLeader(slot, from: receipt, peer)
-      finish(slot, .record(record, receipt), now, &outputs)
     case (.gets(let keys, _), .read(.records(let records), let receipt))
     where keys.count == records.count:
       learnLeader(slot, from: receipt, peer)

@@ -30,19 +30,19 @@ extension ClientCore {
         now, &outputs)
       return false
     case .meta:
-      guard routes.view != nil else { return waitForMap(slot, now) }
+      guard routes.hasMap else { return waitForMap(slot, now) }
       guard checkClusterVersion(slot, now, &outputs) else { return false }
       calls[slot].route = .group(0)
       return true
     case .restore(_, _, let node?), .access(let node?, _):
       return resolve(slot, to: node, now, &outputs)
     case .verify(let group, _), .restore(_, let group, nil):
-      guard routes.view != nil else { return waitForMap(slot, now) }
+      guard routes.hasMap else { return waitForMap(slot, now) }
       calls[slot].route = .group(Int(group.rawValue))
       return true
     case .backup(let node?, _): return resolve(slot, to: node, now, &outputs)
     case .backup(nil, let request):
-      guard routes.view != nil else { return waitForMap(slot, now) }
+      guard routes.hasMap else { return waitForMap(slot, now) }
       calls[slot].route = .group(Int((request.entry?.group ?? .meta).rawValue))
       return true
     case .endSessions:
@@ -95,8 +95,7 @@ extension ClientCore {
   private mutating func checkClusterVersion(
     _ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs
   ) -> Bool {
-    guard calls[slot].needsSecondVersion, let version = routes.view?.map.version, version < .second
-    else { return true }
+    guard routes.clusterVersion == .first, calls[slot].needsSecondVersion else { return true }
     calls[slot].mapMisses += 1
     if calls[slot].mapMisses <= ClientSettings.mapRefetches { return waitForMap(slot, now) }
     let message = TransactionRefusal.oldVersion.text
@@ -111,7 +110,7 @@ extension ClientCore {
       calls[slot].route = .peer(peer)
       return true
     }
-    guard routes.view != nil else { return waitForMap(slot, now) }
+    guard routes.hasMap else { return waitForMap(slot, now) }
     finish(
       slot,
       .rejected(
@@ -124,7 +123,7 @@ extension ClientCore {
   private mutating func resolveKeyspace(
     _ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs
   ) -> KeyspaceDescriptor? {
-    guard let keyspace = routes.keyspace(named: calls[slot].options.keyspace), routes.view != nil
+    guard let keyspace = routes.keyspace(named: calls[slot].options.keyspace), routes.hasMap
     else {
       keyspaceMissing(slot, now, &outputs)
       return nil
@@ -134,7 +133,7 @@ extension ClientCore {
     }
     calls[slot].keyspace = keyspace.id
     calls[slot].mode = keyspace.mode
-    guard var problem = calls[slot].problemWithMode else { return keyspace }
+    guard var problem = calls[slot].problemWithMode() else { return keyspace }
     // The caller may have forgotten to name a keyspace, so explain how to select one.
     if keyspace.name == "default" {
       problem +=
@@ -164,7 +163,7 @@ extension ClientCore {
   }
 
   private mutating func keyspaceMissing(_ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs) {
-    if routes.view != nil { calls[slot].mapMisses += 1 }
+    if routes.hasMap { calls[slot].mapMisses += 1 }
     guard calls[slot].mapMisses > ClientSettings.mapRefetches else {
       _ = waitForMap(slot, now)
       return

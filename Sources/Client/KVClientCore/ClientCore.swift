@@ -131,13 +131,9 @@ package struct ClientCore: Sendable {
       outputs.completions.append(.init(call: id, outcome: .rejected(failure)))
       return
     }
-    var call = Call()
-    call.id = id
-    call.work = work
-    call.options = options
-    call.began = now.instant
-    call.deadline = now.instant + options.timeout
-    let inserted = calls.insert(call)
+    let deadline = now.instant + options.timeout
+    let inserted = calls.insert(
+      Call(id: id, work: work, options: options, began: now.instant, deadline: deadline))
     if work.isSingleKey { startOrQueue(inserted, now) }
     run(now, &outputs)
   }

@@ -155,14 +155,14 @@ package enum Outcome: Sendable {
   case keyPage(ScanPage<FoundKey>)
   /// The result of `endSessions`. Requests that failed or timed out are ignored.
   case sessionsEnded
-  case map(ClusterView)
-  case status(NodeReport)
-  case health(HealthReport)
-  case compaction(CompactionReport)
-  case repair(RepairStep)
-  case upgrade(UpgradeReport)
-  case verify(VerificationStep)
-  case backup(BackupReply)
+  indirect case map(ClusterView)
+  indirect case status(NodeReport)
+  indirect case health(HealthReport)
+  indirect case compaction(CompactionReport)
+  indirect case repair(RepairStep)
+  indirect case upgrade(UpgradeReport)
+  indirect case verify(VerificationStep)
+  indirect case backup(BackupReply)
   indirect case access(AccessReport)
   /// Has a part for each cursor of the request, in the same order.
   case watch([WatchProgress])

@@ -51,6 +51,7 @@ package struct FrameDecoder: Sendable {
   /// error again.
   package mutating func next() throws(WireError) -> Frame? {
     if let failure { throw failure }
+    if chunk.isEmpty { return nil }
     do {
       return partial.isEmpty ? try takeFromChunk() : try takeAcrossChunks()
     } catch {
@@ -124,13 +125,15 @@ package struct FrameDecoder: Sendable {
   }
 
   private func checkedHeader(of bytes: Bytes) throws(WireError) -> (FrameType, FrameFlags) {
-    guard bytes[4] == Frame.version else {
-      throw .unknownValue(what: "frame version", value: UInt64(bytes[4]))
+    let fields = bytes.load(UInt32.self, at: Frame.lengthSize)
+    let (version, rawType) = (UInt8(fields >> 24), UInt8(truncatingIfNeeded: fields >> 16))
+    guard version == Frame.version else {
+      throw .unknownValue(what: "frame version", value: UInt64(version))
     }
-    guard let type = FrameType(rawValue: bytes[5]) else {
-      throw .unknownValue(what: "frame type", value: UInt64(bytes[5]))
+    guard let type = FrameType(rawValue: rawType) else {
+      throw .unknownValue(what: "frame type", value: UInt64(rawType))
     }
-    let flags = FrameFlags(rawValue: bytes.load(UInt16.self, at: 6))
+    let flags = FrameFlags(rawValue: UInt16(truncatingIfNeeded: fields))
     guard FrameFlags.known.isSuperset(of: flags) else {
       throw .unknownValue(what: "frame flags", value: UInt64(flags.rawValue))
     }
@@ -144,7 +147,9 @@ package struct FrameDecoder: Sendable {
     if flags.contains(.checksum) {
       end -= Frame.checksumSize
       let found = bytes.load(UInt64.self, at: end)
-      let expected = XXH3.hash(bytes[0..<end])
+      let expected = unsafe bytes.withUnsafeBytes {
+        unsafe XXH3.hash(UnsafeRawBufferPointer(rebasing: $0[..<end]))
+      }
       guard found == expected else { throw .checksum(expected: expected, found: found) }
     }
     return Frame(

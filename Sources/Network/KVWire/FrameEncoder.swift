@@ -23,11 +23,13 @@ package enum FrameEncoder {
       type != .peer || flags.contains(.checksum),
       "a peer frame requires a checksum, but its flags are \(flags.rawValue)")
     let position = FramePosition(start: writer.count, checksummed: flags.contains(.checksum))
-    writer.append(UInt32(0))
-    writer.append(Frame.version)
-    writer.append(type.rawValue)
-    writer.append(flags.rawValue)
-    writer.append(stream)
+    unsafe writer.append(fixed: Frame.headerSize) { bytes in
+      unsafe bytes.storeBytes(of: 0, as: UInt32.self)
+      unsafe bytes.storeBytes(of: Frame.version, toByteOffset: 4, as: UInt8.self)
+      unsafe bytes.storeBytes(of: type.rawValue, toByteOffset: 5, as: UInt8.self)
+      unsafe bytes.storeBytes(of: flags.rawValue.bigEndian, toByteOffset: 6, as: UInt16.self)
+      unsafe bytes.storeBytes(of: stream.bigEndian, toByteOffset: 8, as: UInt32.self)
+    }
     return position
   }
 

@@ -142,8 +142,8 @@ extension Reply {
   }
 
   private static func encodeHeader(_ kind: Kind, into writer: inout ByteWriter) {
-    writer.append(StatusCode.ok.rawValue)
-    writer.append(UInt8(0))
+    // The low byte holds the flags, of which none is set.
+    writer.append(UInt16(StatusCode.ok.rawValue) << 8)
     writer.append(kind.rawValue)
   }
 

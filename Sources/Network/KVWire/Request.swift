@@ -120,11 +120,14 @@ extension Request {
     let countAt = writer.count
     writer.append(UInt8(0))
     var count: UInt8 = 0
-    func pair<T: FixedWidthInteger>(_ tag: Tag, _ value: T?) {
+    func pair<T: FixedWidthInteger & BitwiseCopyable>(_ tag: Tag, _ value: T?) {
       guard let value else { return }
-      writer.append(tag.rawValue)
-      writer.append(UInt16(MemoryLayout<T>.size))
-      writer.append(value)
+      let size = MemoryLayout<T>.size
+      unsafe writer.append(fixed: 3 + size) { bytes in
+        unsafe bytes.storeBytes(of: tag.rawValue, as: UInt8.self)
+        unsafe bytes.storeBytes(of: UInt16(size).bigEndian, toByteOffset: 1, as: UInt16.self)
+        unsafe bytes.storeBytes(of: value.bigEndian, toByteOffset: 3, as: T.self)
+      }
       count += 1
     }
     pair(.deadline, deadline?.microseconds)
@@ -175,39 +178,41 @@ extension Request {
     guard let method = Method(rawValue: raw) else {
       throw .unknownValue(what: "method", value: UInt64(raw))
     }
-    self.init(.map)
+    // An initializer that assigns the properties of `self` copies the whole request at its end.
+    var request = Request(.map)
     var isPending = false
     for _ in 0..<(try reader.read(UInt8.self)) {
       let tag = try reader.read(UInt8.self)
       let limit = tag == Tag.context.rawValue ? LeaderlessLimits.contextBytes : Limits.metadataBytes
       let value = try reader.readShort(limit: limit, what: "metadata")
       if tag == Tag.pending.rawValue { isPending = true }
-      try setMetadata(tag, to: value)
+      try request.setMetadata(tag, to: value)
     }
     switch method {
     case .get, .multiGet, .scan:
       let command = try ReadCommand(from: &reader, method: method)
-      body = .read(isPending ? .pending(command) : command)
+      request.body = .read(isPending ? .pending(command) : command)
     case .mutate:
       let encoded = reader.readRest()
-      body = .mutate(try Command(decoding: encoded), encoded: encoded)
-    case .map: body = .map
-    case .status: body = .status
-    case .health: body = .health
-    case .upgrade: body = .upgrade(try UpgradeAction(from: &reader))
-    case .verify: body = .verify
-    case .repair: body = .repair(try RepairCommand(from: &reader))
-    case .compact: body = .compact(id: try reader.read(UInt64.self))
-    case .backup: body = .backup(try BackupRequest(from: &reader))
-    case .restore: body = .restore(try RestoreRequest(from: &reader))
-    case .access: body = .access(try AccessQuery(from: &reader))
-    case .watch: body = .watch(try WatchRequest(from: &reader))
+      request.body = .mutate(try Command(decoding: encoded), encoded: encoded)
+    case .map: request.body = .map
+    case .status: request.body = .status
+    case .health: request.body = .health
+    case .upgrade: request.body = .upgrade(try UpgradeAction(from: &reader))
+    case .verify: request.body = .verify
+    case .repair: request.body = .repair(try RepairCommand(from: &reader))
+    case .compact: request.body = .compact(id: try reader.read(UInt64.self))
+    case .backup: request.body = .backup(try BackupRequest(from: &reader))
+    case .restore: request.body = .restore(try RestoreRequest(from: &reader))
+    case .access: request.body = .access(try AccessQuery(from: &reader))
+    case .watch: request.body = .watch(try WatchRequest(from: &reader))
     case .readTransaction:
       let transaction = try Transaction(from: &reader)
       guard transaction.isReadOnly else { throw .invalid("read transaction: it has a write") }
-      body = .read(.transaction(transaction))
+      request.body = .read(.transaction(transaction))
     }
     try reader.finish()
+    self = request
   }
 
   private mutating func setMetadata(_ tag: UInt8, to value: Bytes) throws(WireError) {

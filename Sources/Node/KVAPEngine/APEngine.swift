@@ -135,7 +135,7 @@ package struct APEngine: Sendable {
     return true
   }
 
-  package var hasFinishedSagaSteps: Bool { !node.sagaReplies.isEmpty }
+  package var hasFinishedSagaSteps: Bool { mutating get { !node.sagaReplies.isEmpty } }
 
   /// Returns the responses to the coordinators of the saga steps that have finished.
   package mutating func takeSagaResponses() -> [SagaResponse] {

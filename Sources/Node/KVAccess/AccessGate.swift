@@ -86,6 +86,7 @@ package struct AccessGate: Sendable {
 
   /// Removes and returns a client that has lost permissions, with the GOAWAY to send to it.
   package mutating func nextDismissal() -> (ConnectionID, Goaway)? { dismissals.popLast() }
+  package var hasDismissals: Bool { mutating get { !dismissals.isEmpty } }
 
   // MARK: Changes of the table
 
@@ -137,9 +138,18 @@ package struct AccessGate: Sendable {
       else { return true }
       return !clients.values[at].permitsWithoutLimit(request)
     }
-    guard case .mutate(let command, _) = request.body else { return false }
-    if case .meta(.access) = command.body { return true }
-    return hasSeenCredentials
+    return Self.mustCheck(request.body, hasSeenCredentials: hasSeenCredentials)
+  }
+
+  /// A function without other effects can match the body without copying it.
+  @inline(never) private static func mustCheck(_ body: Request.Body, hasSeenCredentials: Bool)
+    -> Bool
+  {
+    switch body {
+    case .mutate(let command, _):
+      if case .meta(.access) = command.body { true } else { hasSeenCredentials }
+    default: false
+    }
   }
 
   /// Returns the error for a request that must not be served. Otherwise binds the request's client

@@ -5,10 +5,12 @@ internal import KVNodeCore
 /// The core with its pending outputs. The driver's parts use it to pass results to the core and to
 /// start background jobs.
 final class CoreRunner<IO: NodeIO> {
-  var core: NodeCore
-  var outputs = NodeOutputs()
+  /// The core calls nothing outside itself, so accesses to it and to its outputs cannot conflict
+  /// and need no run-time checks.
+  @safe @exclusivity(unchecked) var core: NodeCore
+  @safe @exclusivity(unchecked) var outputs = NodeOutputs()
   /// Whether `finishTurn` must run. It must be set whenever the core or `outputs` may have changed.
-  var needsTurn = true
+  @safe @exclusivity(unchecked) var needsTurn = true
   unowned let io: IO
 
   init(_ core: NodeCore, io: IO) {

@@ -193,7 +193,7 @@ package final class NodeDriver<IO: NodeIO> {
     let io = runner.io
     for persist in outputs.persists { io.enqueue(.persist(persist)) }
     if outputs.sealsLog, outputs.persists.isEmpty { io.enqueue(.seal) }
-    send(outputs, through: io, now: now.instant)
+    send(&outputs, through: io, now: now.instant)
     // Log the events before any step that can fail, because they may explain the failure.
     for event in outputs.events { io.log(event, at: now) }
     for record in outputs.audits { io.audit(record, at: now) }
@@ -230,7 +230,7 @@ package final class NodeDriver<IO: NodeIO> {
     for read in outputs.apReads { try reads.begin(.partition(read)) }
   }
 
-  private func send(_ outputs: borrowing NodeOutputs, through io: IO, now: Instant) {
+  private func send(_ outputs: inout NodeOutputs, through io: IO, now: Instant) {
     for frame in outputs.frames {
       // The core sends PING when the peer has been silent. The peer may just be busy receiving a
       // large backlog, so count any data that it has consumed as a sign that it is alive. A
@@ -244,12 +244,21 @@ package final class NodeDriver<IO: NodeIO> {
       // A peer that consumes nothing for too long is disconnected, like a client.
       if io.send(writer, range, on: connection) { reads.queue.congested(connection, now: now) }
     }
-    for (caller, reply) in outputs.replies where io.send(reply, to: caller) {
+    for at in outputs.replies.indices {
+      let caller = outputs.replies[at].caller
+      guard Self.send(&outputs.replies[at].reply, to: caller, through: io) else { continue }
       reads.queue.congested(caller.connection, now: now)
       runner.core.watches.setCongested(caller.connection, true)
     }
     for action in outputs.connections { execute(action) }
     for datagram in outputs.datagrams { io.send(datagram) }
+  }
+
+  /// `reply` is `inout` only for speed, because the caller would otherwise copy it from its array.
+  @inline(never) private static func send(
+    _ reply: inout Reply, to caller: Caller, through io: IO
+  ) -> Bool {
+    io.send(reply, to: caller)
   }
 
   private func execute(_ action: NodeOutputs.ConnectionAction) {

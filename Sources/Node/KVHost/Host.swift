@@ -378,7 +378,7 @@ package struct Host: Sendable {
   package mutating func dismissClientsIfDue(
     _ gate: inout AccessGate, areReplicasDrained: Bool, now: Instant, _ outputs: inout NodeOutputs
   ) {
-    while let (client, goaway) = gate.nextDismissal() {
+    while gate.hasDismissals, let (client, goaway) = gate.nextDismissal() {
       links.inbound.dismiss(client, goaway, now: now, &outputs)
     }
     let isOverdue = shutdownAt.map { now - $0 >= Self.drainTimeout } ?? false

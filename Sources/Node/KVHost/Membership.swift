@@ -8,6 +8,8 @@ internal import KVWire
 /// HELLO of other nodes and clients against that view.
 struct Membership: Sendable {
   private let configuration: NodeConfiguration
+  /// Computed once, because every tick builds a HELLO.
+  private let creationDigest: UInt64
   private(set) var bootstrapState: Hello.BootstrapState
   private(set) var map: ClusterMap
   var upgrade: UpgradeState
@@ -24,6 +26,7 @@ struct Membership: Sendable {
 
   init(_ configuration: NodeConfiguration, isBlank: Bool, map: ClusterMap) {
     self.configuration = configuration
+    creationDigest = configuration.creationDigest
     bootstrapState = isBlank ? .empty : .active
     self.map = map
     upgrade = UpgradeState(configuration)
@@ -76,7 +79,7 @@ struct Membership: Sendable {
   /// The HELLO that this node sends on every connection.
   var hello: Hello {
     var hello = Hello(
-      role: .node, clusterID: clusterID, creationDigest: configuration.creationDigest,
+      role: .node, clusterID: clusterID, creationDigest: creationDigest,
       node: configuration.node, directoryID: configuration.directoryID, isEmptyNode: false,
       software: configuration.software, address: configuration.address)
     hello.bootstrapState = bootstrapState
@@ -278,7 +281,7 @@ struct Membership: Sendable {
   /// Compares the hashes of the bootstrap settings until both nodes know their cluster ID. From
   /// then on the cluster ID decides.
   private func problem(withSettings hello: Hello) -> Goaway? {
-    let difference = hello.creationDigest ^ configuration.creationDigest
+    let difference = hello.creationDigest ^ creationDigest
     guard difference != 0, hello.clusterID == 0 || clusterID == 0 else { return nil }
     // The lowest bit stands for the TLS mode, which may change once the cluster exists.
     guard difference != 1 || hello.clusterID == 0 && clusterID == 0 else { return nil }

@@ -254,7 +254,7 @@ package struct NodeOutputs: Sendable {
 
   package init() {}
 
-  package mutating func reply(_ caller: Caller, _ reply: Reply) {
+  package mutating func reply(_ caller: Caller, _ reply: consuming Reply) {
     replyBytes += reply.approximateSize
     replies.append((caller, reply))
   }

@@ -37,52 +37,58 @@ package struct RequestArrival: Sendable {
 
   /// Borrows `request`, because the caller of an initializer would otherwise have to copy it.
   package init(_ request: borrowing Request, from caller: Caller, at time: Instant) {
-    self.init(from: caller, at: time)
-    classify(request)
-  }
-
-  private mutating func classify(_ request: Request) {
+    self.caller = caller
+    self.time = time
     level = request.consistency
     traceparent = request.traceparent
-    switch request.body {
-    case .mutate(let command, _): classify(command.body)
-    case .read(let command): classify(command)
-    case .watch(let watch): (operation, keyspace) = (.watch, watch.keyspace)
-    case .map: operation = .map
-    case .status: operation = .status
-    case .health: operation = .health
-    default: operation = .admin
-    }
+    (operation, keyspace, isWrite) = Self.classify(request.body)
   }
 
-  private mutating func classify(_ body: CommandBody) {
-    isWrite = true
-    guard case .mutate(let keyspace, _, let mutation) = body else {
-      switch body {
-      case .transaction(let transaction):
-        (operation, self.keyspace) = (.transaction, transaction.keyspace)
-      case .endSession: operation = .endSession
-      default: (operation, isWrite) = (.admin, false)
+  private typealias Class = (operation: Operation, keyspace: KeyspaceID?, isWrite: Bool)
+
+  @inline(__always) private static func classify(_ body: Request.Body) -> Class {
+    switch body {
+    case .mutate(let command, _):
+      guard case .mutate(let keyspace, _, let mutation) = command.body else { break }
+      switch mutation {
+      case .put: return (keyspace == .sagas ? .saga : .put, keyspace, true)
+      case .delete: return (.delete, keyspace, true)
+      case .add: return (.add, keyspace, true)
+      case .append: return (.append, keyspace, true)
       }
-      return
+    case .read(.get(let keyspace, _)):
+      return (keyspace == .sagas ? .sagaRead : .get, keyspace, false)
+    default: break
     }
-    self.keyspace = keyspace
-    switch mutation {
-    case .put: operation = keyspace == .sagas ? .saga : .put
-    case .delete: operation = .delete
-    case .add: operation = .add
-    case .append: operation = .append
+    return classify(other: body)
+  }
+
+  /// Not inlined, so that gets and mutations do not pay for its registers and stack space.
+  @inline(never) private static func classify(other body: Request.Body) -> Class {
+    switch body {
+    case .mutate(let command, _):
+      switch command.body {
+      case .transaction(let transaction): (.transaction, transaction.keyspace, true)
+      case .endSession: (.endSession, nil, true)
+      default: (.admin, nil, false)
+      }
+    case .read(let read):
+      (read.keyspace == .sagas ? .sagaRead : classify(read), read.keyspace, false)
+    case .watch(let watch): (.watch, watch.keyspace, false)
+    case .map: (.map, nil, false)
+    case .status: (.status, nil, false)
+    case .health: (.health, nil, false)
+    default: (.admin, nil, false)
     }
   }
 
-  private mutating func classify(_ read: ReadCommand) {
+  private static func classify(_ read: ReadCommand) -> Operation {
     switch read {
-    case .get(let keyspace, _): (operation, self.keyspace) = (.get, keyspace)
-    case .multiGet(let keyspace, _): (operation, self.keyspace) = (.multiGet, keyspace)
-    case .scan(let scan): (operation, keyspace) = (.scan, scan.keyspace)
+    case .get: .get
+    case .multiGet: .multiGet
+    case .scan: .scan
     case .pending(let plain): classify(plain)
-    case .transaction(let transaction): (operation, keyspace) = (.transaction, transaction.keyspace)
+    case .transaction: .transaction
     }
-    if keyspace == .sagas { operation = .sagaRead }
   }
 }

@@ -228,7 +228,7 @@ package struct NodeCore: Sendable {
   }
 
   private mutating func updateMap(now: Now, _ outputs: inout NodeOutputs) {
-    guard let map = shard.takeAppliedMap() else { return }
+    guard shard.hasAppliedMap, let map = shard.takeAppliedMap() else { return }
     host.mapApplied(map, now: now.instant, &shardInputs, &outputs)
     gate.update(host.map, now: now, &outputs)
     deliverShardInputs(now: now, &outputs)
@@ -242,7 +242,9 @@ package struct NodeCore: Sendable {
     while host.mayWrite, let batch = shard.takeLogBatch() {
       host.write(batch, now: now.instant, &outputs)
     }
-    host.dismissClientsIfDue(&gate, areReplicasDrained: shard.isDrained, now: now.instant, &outputs)
+    // Check the flag first, because `isDrained` copies the shard.
+    let isDrained = shard.status.isShuttingDown && shard.isDrained
+    host.dismissClientsIfDue(&gate, areReplicasDrained: isDrained, now: now.instant, &outputs)
     shard.watchRouter.endPollsOfDismissedClients(&outputs)
     gate.finishTurn(&outputs)
   }

@@ -162,7 +162,9 @@ import Testing
         #expect(isInserted == fits)
         if fits { model[caller] = step }
       } else {
-        let removed = table.remove(caller)?.firstWrite
+        let position = table.position(of: caller)
+        let removed = position.map { table[$0].firstWrite }
+        if let position { table.remove(at: position) }
         let expected = model.removeValue(forKey: caller)
         #expect(removed == expected)
       }

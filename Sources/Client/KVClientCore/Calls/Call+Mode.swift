@@ -5,7 +5,7 @@ internal import KVWire
 extension Call {
   /// An error message if the call or its options are invalid in the keyspace's mode, or `nil`
   /// otherwise. Most of the messages suggest an alternative.
-  var problemWithMode: String? {
+  mutating func problemWithMode() -> String? {
     if mode == .ap, case .mutate(_, let mutation) = work,
       let problem = mutation.problemWithoutConsensus
     {

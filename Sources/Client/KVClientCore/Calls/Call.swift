@@ -203,7 +203,7 @@ struct Attempts: Sendable {
   /// Ends an attempt because its response arrived or its connection closed. `isCertain` is `true`
   /// if the attempt's effect is now known.
   mutating func end(at peer: Int, stream: UInt32, isCertain: Bool) {
-    if overdue[peer] == stream { overdue[peer] = nil }
+    if !overdue.isEmpty, overdue[peer] == stream { overdue[peer] = nil }
     outstanding -= 1
     if isCertain { uncertain -= 1 }
   }
@@ -214,6 +214,9 @@ struct Attempts: Sendable {
 
 /// The state of one call in progress: an application call, one of its sub-calls, or a fetch of the
 /// cluster map.
+///
+/// Some members that change nothing are `mutating`. Swift then calls them on the call in its table,
+/// and otherwise on a copy.
 struct Call: Sendable {
   var generation: UInt32 = 0
   var state: CallState = .free
@@ -245,11 +248,21 @@ struct Call: Sendable {
   /// collected. Otherwise -1.
   var composite: Int32 = -1
 
+  /// Marks the call's slot as free, and releases the buffers that the call holds.
+  mutating func end() {
+    generation &+= 1
+    (state, id, work) = (.free, nil, .map)
+    options.session = nil
+    options.context = nil
+  }
+
   var preference: Preference {
-    if mode == .ap { return .first }
-    switch options.consistency {
-    case .session, .stale: return work.isMutation ? .leader : .any
-    default: return .leader
+    mutating get {
+      if mode == .ap { return .first }
+      switch options.consistency {
+      case .session, .stale: return work.isMutation ? .leader : .any
+      default: return .leader
+      }
     }
   }
 
@@ -287,9 +300,14 @@ struct Call: Sendable {
   }
 
   /// Returns the result that the caller expects. For a mutation that was sent as a transaction,
-  /// that is the result of its only operation.
-  func unwrapped(_ result: CommandResult) -> CommandResult {
-    guard case .mutate = work else { return result }
+  /// that is the result of its only operation. Returns `nil` unless the call is a mutation or a
+  /// transaction.
+  mutating func expected(_ result: CommandResult) -> CommandResult? {
+    switch work {
+    case .mutate: break
+    case .meta, .transaction, .readTransaction: return result
+    default: return nil
+    }
     switch result {
     case .transactionFailed(_, _, let cause): return cause
     case .transaction(let whole):

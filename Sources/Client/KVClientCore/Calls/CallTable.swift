@@ -34,14 +34,13 @@ struct CallTable: Sendable {
   // MARK: Inserting and removing
 
   /// Adds a call and marks it as ready.
-  mutating func insert(_ call: Call) -> CallRef {
+  mutating func insert(_ call: consuming Call) -> CallRef {
     count += 1
     let slot: Int32
     if let reused = free.popLast() {
       slot = reused
-      let generation = slots[Int(slot)].generation
-      slots[Int(slot)] = call
-      slots[Int(slot)].generation = generation
+      call.generation = slots[Int(slot)].generation
+      swap(&slots[Int(slot)], &call)
     } else {
       slots.append(call)
       slot = Int32(slots.count - 1)
@@ -52,9 +51,7 @@ struct CallTable: Sendable {
 
   mutating func remove(_ slot: Int32) {
     deadlines.remove(slot)
-    let generation = slots[Int(slot)].generation
-    slots[Int(slot)] = Call()
-    slots[Int(slot)].generation = generation &+ 1
+    slots[Int(slot)].end()
     free.append(slot)
     count -= 1
   }
@@ -75,7 +72,7 @@ struct CallTable: Sendable {
       nextReady += 1
       if isLive(ref), slots[Int(ref.slot)].state == .ready { return ref.slot }
     }
-    ready.removeAll(keepingCapacity: true)
+    ready.empty()
     nextReady = 0
     return nil
   }

@@ -3,17 +3,21 @@ internal import KVCommand
 internal import KVWire
 
 extension Call {
+  /// Copying this is cheaper than calling the initializer.
+  private static let emptyRequest = Request(.map)
+
   /// Appends the payload of the call's REQUEST frame to `writer`.
   ///
   /// - Parameters:
   ///   - epoch: The epoch of the replica set that was used to route the call.
   ///   - stamp: The client ID and sequence numbers that deduplicate a mutation in a cp keyspace.
   ///   - clock: The latest hybrid timestamp that this client has received.
-  func encodeRequest(
+  mutating func encodeRequest(
     epoch: Epoch?, stamp: SessionStamp?, clock: HybridTime, now: Instant,
     into writer: inout ByteWriter
   ) {
-    var request = Request(.map, deadline: min(deadline - now, .seconds(3600)))
+    var request = Self.emptyRequest
+    request.deadline = min(deadline - now, .seconds(3600))
     request.epoch = epoch
     request.traceparent = options.traceparent
     if mode == .ap { request.apOptions = apRequestOptions(clock: clock) }
@@ -131,12 +135,11 @@ extension Call {
       preconditionFailure(
         "cannot encode a mutation without a client ID and sequence number (route \(route))")
     }
-    let command = Command(session: stamp, body: body)
     request.consistency = options.consistency
-    // The command comes last in the request. Encode the request with an empty body and write the
-    // command directly after it, to avoid a copy.
-    request.body = .mutate(command, encoded: Bytes())
+    // The command comes last in the request. Encode the request with a placeholder that has no
+    // bytes and write the command directly after it, to avoid a copy.
+    request.body = .mutate(Command(session: stamp, body: .endSession), encoded: Bytes())
     request.encode(into: &writer)
-    command.encode(into: &writer)
+    Command(session: stamp, body: body).encode(into: &writer)
   }
 }

@@ -76,6 +76,22 @@ struct Peer: Sendable {
     }
   }
 
+  mutating func openStream(for call: CallRef, probeTimeout: TimeAmount, _ now: Instant) -> UInt32 {
+    // This request tests whether the peer responds again. Other calls avoid it meanwhile.
+    if case .timedOut? = problem?.kind { suspectedUntil = now + probeTimeout }
+    link.startMonitoring(now: now)
+    return streams.open(call)
+  }
+
+  /// A peer without a connection has no open streams.
+  mutating func closeStream(_ stream: UInt32, _ now: Instant) -> CallRef? {
+    guard let call = streams.close(stream) else { return nil }
+    if streams.count == 0 { link.stopMonitoring() }
+    lastResponseAt = now
+    if problem != nil, link.isReady { clearProblem() }
+    return call
+  }
+
   mutating func takeWaiting() -> [CallRef] {
     defer { waiting = [] }
     return waiting

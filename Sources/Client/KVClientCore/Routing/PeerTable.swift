@@ -139,23 +139,12 @@ struct PeerTable: Sendable {
 
   /// Allocates a stream for a request of `call`. The connection must be ready.
   mutating func openStream(_ peer: Int, for call: CallRef, _ now: Instant) -> UInt32 {
-    if peers[peer].problem?.kind == .timedOut {
-      // This request tests whether the peer responds again. Other calls avoid it meanwhile.
-      peers[peer].suspectedUntil = now + settings.attemptTimeout
-    }
-    peers[peer].link.startMonitoring(now: now)
-    return peers[peer].streams.open(call)
+    peers[peer].openStream(for: call, probeTimeout: settings.attemptTimeout, now)
   }
 
   /// Closes the stream of a response. Returns its call, or `nil` if no request was pending on it.
   mutating func closeStream(_ peer: Int, _ stream: UInt32, _ now: Instant) -> CallRef? {
-    guard peers[peer].link.hasTransport, let call = peers[peer].streams.close(stream) else {
-      return nil
-    }
-    if peers[peer].streams.count == 0 { peers[peer].link.stopMonitoring() }
-    peers[peer].lastResponseAt = now
-    if peers[peer].problem != nil, peers[peer].link.isReady { peers[peer].clearProblem() }
-    return call
+    peers[peer].closeStream(stream, now)
   }
 
   /// Closes a draining or unverified connection if no requests are in flight on it. An empty node
@@ -286,12 +275,11 @@ struct PeerTable: Sendable {
   // MARK: Time
 
   var nextDeadline: Instant? {
-    var earliest: Instant?
-    for index in peers.indices {
-      guard let due = peers[index].link.nextDeadline else { continue }
-      earliest = min(earliest ?? due, due)
+    mutating get {
+      var earliest: Instant?
+      for index in peers.indices { peers[index].link.mergeDeadline(into: &earliest) }
+      return earliest
     }
-    return earliest
   }
 
   mutating func tick(_ now: Instant, _ outputs: inout ClientOutputs) {

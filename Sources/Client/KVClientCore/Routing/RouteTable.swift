@@ -30,10 +30,16 @@ struct RouteTable: Sendable {
   }
 
   private(set) var view: ClusterView?
+  /// The version in `view`, kept separately because each access to `view` copies it.
+  private(set) var clusterVersion: ClusterVersion?
   /// The cluster ID, or 0 if it is not known yet.
   private(set) var clusterID: UInt64 = 0
   /// Never iterated, because dictionary order is not deterministic.
-  private var keyspaces: [String: KeyspaceDescriptor] = [:]
+  private var keyspaces: [String: KeyspaceDescriptor] = [:] {
+    didSet { recentKeyspace = nil }
+  }
+  /// The result of the last lookup in `keyspaces`. Comparing a name is cheaper than hashing it.
+  private var recentKeyspace: KeyspaceDescriptor?
   private var groups: [Group] = []
   /// The indexes of the peers to try for a request that any node can serve.
   private var anyone: [Int32] = []
@@ -47,6 +53,7 @@ struct RouteTable: Sendable {
 
   // MARK: Cluster map
 
+  var hasMap: Bool { clusterVersion != nil }
   var partitions: Int { groups.count - 1 }
 
   func group(of key: Bytes, in keyspace: KeyspaceDescriptor) -> Int {
@@ -58,8 +65,11 @@ struct RouteTable: Sendable {
     keyspace.pinnedPartition.map { Int($0.rawValue)..<Int($0.rawValue) + 1 } ?? 0..<partitions
   }
 
-  func keyspace(named name: String) -> KeyspaceDescriptor? {
-    keyspaces[name] ?? (name == KeyspaceDescriptor.sagas.name ? .sagas : nil)
+  mutating func keyspace(named name: String) -> KeyspaceDescriptor? {
+    if recentKeyspace?.name != name {
+      recentKeyspace = keyspaces[name] ?? (name == KeyspaceDescriptor.sagas.name ? .sagas : nil)
+    }
+    return recentKeyspace
   }
 
   mutating func define(_ keyspace: KeyspaceDescriptor) { keyspaces[keyspace.name] = keyspace }
@@ -90,6 +100,7 @@ struct RouteTable: Sendable {
     learn(clusterID: new.map.clusterID)
     guard view.map({ new.map.epoch >= $0.map.epoch }) ?? true else { return false }
     view = new
+    clusterVersion = new.map.version
     keyspaces = [:]
     for keyspace in new.map.keyspaces { define(keyspace) }
     return true

@@ -4,10 +4,17 @@ internal import KVNodeContract
 /// A hash table of the requests in flight, with linear probing. A `Dictionary` would spend more
 /// instructions on SipHash than all request metrics may cost.
 struct InFlightRequests {
+  private struct Slot {
+    var isUsed = false
+    var request = TrackedRequest(
+      arrival: RequestArrival(from: Caller(connection: ConnectionID(0), stream: 0), at: .zero),
+      admitted: .zero, firstWrite: 0)
+  }
+
   private static var minimumSlots: Int { 256 }
 
   /// The count is a power of two, and at most half of the slots are in use.
-  private var slots = [TrackedRequest?](repeating: nil, count: minimumSlots)
+  private var slots = [Slot](repeating: Slot(), count: minimumSlots)
   private(set) var count = 0
   private let limit: Int
   /// Keeps a client from choosing stream IDs that collide.
@@ -18,38 +25,47 @@ struct InFlightRequests {
     self.seed = seed
   }
 
+  /// The request at a position that `position(of:)` has returned since the last change. Callers
+  /// read single properties, because copying a request costs as much as finding it.
+  @inline(__always) subscript(position: Int) -> TrackedRequest { slots[position].request }
+
+  @inline(__always) func position(of caller: Caller) -> Int? {
+    let at = slot(of: caller)
+    return slots[at].isUsed ? at : nil
+  }
+
   /// Returns false if the table is full or the caller already has a request in flight.
-  mutating func insert(_ request: TrackedRequest) -> Bool {
+  @inline(__always) mutating func insert(_ request: TrackedRequest) -> Bool {
     guard count < limit else { return false }
-    if count * 2 >= slots.count { rebuild(slots: slots.count * 2) }
+    if count &* 2 >= slots.count { rebuild(slots: slots.count * 2) }
     let at = slot(of: request.arrival.caller)
-    guard caller(at: at) == nil else { return false }
-    slots[at] = request
-    count += 1
+    guard !slots[at].isUsed else { return false }
+    slots[at] = Slot(isUsed: true, request: request)
+    count &+= 1
     return true
   }
 
   mutating func readReleased(_ caller: Caller, at now: Instant) {
-    let at = slot(of: caller)
-    slots[at]?.readReleased = now
+    if let at = position(of: caller) { slots[at].request.readReleased = now }
   }
 
-  mutating func remove(_ caller: Caller) -> TrackedRequest? {
-    var hole = slot(of: caller)
-    guard let removed = slots[hole] else { return nil }
-    // Move later entries into the hole if it is on their probe path (Knuth, §6.4, Algorithm R).
+  @inline(__always) mutating func remove(at position: Int) {
+    slots[position].isUsed = false
+    count &-= 1
+    if slots[(position &+ 1) & (slots.count &- 1)].isUsed { fill(position) }
+  }
+
+  /// Moves later entries into the hole if it is on their probe path (Knuth, §6.4, Algorithm R).
+  @inline(never) private mutating func fill(_ position: Int) {
     let mask = slots.count - 1
-    var at = (hole + 1) & mask
-    while let next = self.caller(at: at) {
-      if (at - home(of: next)) & mask >= (at - hole) & mask {
-        slots[hole] = slots[at]
+    var (hole, at) = (position, (position + 1) & mask)
+    while slots[at].isUsed {
+      if (at - home(of: slots[at].request.arrival.caller)) & mask >= (at - hole) & mask {
+        slots.swapAt(hole, at)
         hole = at
       }
       at = (at + 1) & mask
     }
-    slots[hole] = nil
-    count -= 1
-    return removed
   }
 
   /// Visits every slot, so it first shrinks a table that a burst has left mostly empty.
@@ -59,22 +75,23 @@ struct InFlightRequests {
     if size < slots.count { rebuild(slots: size) }
     guard count > 0 else { return [] }
     let closed = Set(connections)
-    let callers = slots.compactMap { $0?.arrival.caller }.filter { closed.contains($0.connection) }
-    return callers.compactMap { remove($0) }
+    let removed = slots.filter {
+      $0.isUsed && closed.contains($0.request.arrival.caller.connection)
+    }
+    for entry in removed { remove(at: slot(of: entry.request.arrival.caller)) }
+    return removed.map(\.request)
   }
 
   /// Returns the caller's slot, or the free slot in which its request belongs.
-  private func slot(of caller: Caller) -> Int {
+  @inline(__always) private func slot(of caller: Caller) -> Int {
     var at = home(of: caller)
-    while let other = self.caller(at: at),
-      other.stream != caller.stream || other.connection != caller.connection
-    {
-      at = (at + 1) & (slots.count - 1)
+    while slots[at].isUsed {
+      let other = slots[at].request.arrival.caller
+      if other.stream == caller.stream, other.connection == caller.connection { break }
+      at = (at &+ 1) & (slots.count &- 1)
     }
     return at
   }
-
-  private func caller(at slot: Int) -> Caller? { slots[slot]?.arrival.caller }
 
   private func home(of caller: Caller) -> Int {
     let odd: UInt64 = 0x9E37_79B9_7F4A_7C15
@@ -84,7 +101,7 @@ struct InFlightRequests {
 
   @inline(never) private mutating func rebuild(slots size: Int) {
     let old = slots
-    slots = Array(repeating: nil, count: size)
-    for case let request? in old { slots[slot(of: request.arrival.caller)] = request }
+    slots = Array(repeating: Slot(), count: size)
+    for entry in old where entry.isUsed { slots[slot(of: entry.request.arrival.caller)] = entry }
   }
 }

@@ -28,16 +28,20 @@ struct RequestCounters {
     repeating: -1, count: RequestArrival.Operation.allCases.count * levels)
 
   /// `duration` is `nil` for a watch and for a request that was not tracked.
-  mutating func count(_ request: RequestArrival, _ result: RequestResult, _ duration: TimeAmount?) {
+  @inline(__always) mutating func count(
+    _ request: RequestArrival, _ result: RequestResult, _ duration: TimeAmount?
+  ) {
     let key = Int(request.operation.rawValue) * Self.levels + Int(request.level?.rawValue ?? 0)
-    if positions[key] < 0 { addSeries(for: request, key: key) }
+    if positions[key] < 0 { addSeries(request.operation, request.level, key: key) }
     series[Int(positions[key])].count(result, duration)
   }
 
-  @inline(never) private mutating func addSeries(for request: RequestArrival, key: Int) {
+  @inline(never) private mutating func addSeries(
+    _ operation: RequestArrival.Operation, _ level: Consistency?, key: Int
+  ) {
     positions[key] = Int16(series.count)
-    series.append(
-      Series(labels: [("operation", request.operationName), ("level", request.levelName)]))
+    let names = (RequestArrival.name(of: operation), RequestArrival.name(of: level))
+    series.append(Series(labels: [("operation", names.0), ("level", names.1)]))
   }
 
   func write(to writer: inout MetricsWriter) {

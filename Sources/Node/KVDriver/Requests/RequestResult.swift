@@ -24,13 +24,23 @@ package struct RequestResult: Sendable {
   private init(error code: StatusCode) { (kind, self.code) = (.error, code) }
 
   /// `reply` is `inout` only for speed, because the caller would otherwise copy it from its array.
-  init(_ reply: inout Reply) {
+  @inline(__always) init(_ reply: inout Reply) {
+    switch reply {
+    case .applied(.written, _):
+      self.init(.ok)
+      wasApplied = true
+    case .read(.record(.some), _): self.init(.ok)
+    case .read(.record(.none), _): self.init(.notFound)
+    default: self.init(other: &reply)
+    }
+  }
+
+  @inline(never) private init(other reply: inout Reply) {
     switch reply {
     case .applied(let result, _):
       self.init(result)
       wasApplied = true
     case .read(.transaction(let result), _): self.init(result)
-    case .read(.record(nil), _): self.init(.notFound)
     case .read(.keyspaceDropped, _): self.init(error: .notFound)
     case .read(.tooLarge, _): self.init(error: .resourceExhausted)
     case .values(let found, _): self.init(found.values.isEmpty ? .notFound : .ok)
@@ -40,10 +50,6 @@ package struct RequestResult: Sendable {
   }
 
   private init(_ result: CommandResult) {
-    if case .written = result {
-      self.init(.ok)
-      return
-    }
     switch result.conclusion {
     case .effective, .other: self.init(.ok)
     case .conditionFailed, .outOfRange, .refused: self.init(.declined)

@@ -53,38 +53,58 @@ struct RequestTracker {
     for at in outputs.arrivals.indices {
       let request = TrackedRequest(
         arrival: outputs.arrivals[at], admitted: now, firstWrite: clock.submitted)
-      if !inFlight.insert(request) { counters.count(request.arrival, .init(.untracked), nil) }
+      if !inFlight.insert(request) { countUntracked(&outputs, at) }
     }
     outputs.arrivals.empty()
     for at in outputs.persists.indices {
       clock.writeSubmitted(outputs.persists[at].number, at: now)
     }
     for at in outputs.replies.indices {
-      guard let request = inFlight.remove(outputs.replies[at].caller) else { continue }
+      guard let position = inFlight.position(of: outputs.replies[at].caller) else { continue }
       let result = RequestResult(&outputs.replies[at].reply)
-      finish(FinishedRequest(request: request, result: result, end: now))
+      if count(inFlight[position].arrival, result, now: now) {
+        reportIfSelected(at: position, result, now: now)
+      }
+      inFlight.remove(at: position)
     }
     // This follows the replies, which belong to the previous batch of their group.
     for at in outputs.applies.indices { clock.applyStarted(outputs.applies[at].group, at: now) }
     for at in outputs.reads.indices { inFlight.readReleased(outputs.reads[at].caller, at: now) }
-    guard !outputs.endedClients.isEmpty else { return }
-    for request in inFlight.removeAll(of: outputs.endedClients) {
-      finish(FinishedRequest(request: request, result: .init(.disconnected), end: now))
-    }
-    outputs.endedClients.empty()
+    if !outputs.endedClients.isEmpty { endRequests(of: &outputs.endedClients, now: now) }
   }
 
   mutating func writesDurable(through number: UInt64, at now: Instant) {
     clock.writesDurable(through: number, at: now)
   }
 
-  private mutating func finish(_ finished: FinishedRequest) {
-    // A watch waits for changes by design, so its duration is not a latency.
-    if case .watch = finished.request.arrival.operation {
-      return counters.count(finished.request.arrival, finished.result, nil)
+  @inline(never) private mutating func countUntracked(_ outputs: inout NodeOutputs, _ at: Int) {
+    counters.count(outputs.arrivals[at], RequestResult(.untracked), nil)
+  }
+
+  @inline(never) private mutating func endRequests(of clients: inout [ConnectionID], now: Instant) {
+    let result = RequestResult(.disconnected)
+    for request in inFlight.removeAll(of: clients) where count(request.arrival, result, now: now) {
+      reportIfSelected(FinishedRequest(request: request, result: result, end: now))
     }
-    counters.count(finished.request.arrival, finished.result, finished.duration)
-    if finished.duration >= slowThreshold || sampleRatio != nil { reportIfSelected(finished) }
+    clients.empty()
+  }
+
+  /// Counts a request that has ended. Returns whether it may have to be reported.
+  @inline(__always) private mutating func count(
+    _ arrival: RequestArrival, _ result: RequestResult, now: Instant
+  ) -> Bool {
+    // A watch waits for changes by design, so its duration is not a latency.
+    let duration: TimeAmount? =
+      if case .watch = arrival.operation { nil } else { now - arrival.time }
+    counters.count(arrival, result, duration)
+    guard let duration else { return false }
+    return duration >= slowThreshold || sampleRatio != nil
+  }
+
+  @inline(never) private mutating func reportIfSelected(
+    at position: Int, _ result: RequestResult, now: Instant
+  ) {
+    reportIfSelected(FinishedRequest(request: inFlight[position], result: result, end: now))
   }
 
   @inline(never) private mutating func reportIfSelected(_ finished: FinishedRequest) {

@@ -23,6 +23,9 @@ package struct FinishedRequest: Sendable {
 }
 
 extension RequestArrival {
-  package var operationName: String { RequestResult.label("\(operation)") }
-  package var levelName: String { level?.name ?? "none" }
+  package var operationName: String { Self.name(of: operation) }
+  package var levelName: String { Self.name(of: level) }
+
+  static func name(of operation: Operation) -> String { RequestResult.label("\(operation)") }
+  static func name(of level: Consistency?) -> String { level?.name ?? "none" }
 }

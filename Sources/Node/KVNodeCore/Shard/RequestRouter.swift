@@ -37,6 +37,8 @@ struct RequestRouter: Sendable {
   /// every request needs them.
   private var epochs: [Epoch] = []
   private var partitions = 0
+  /// The cp keyspaces whose gets and mutations need no further checks against the cluster map.
+  private var plainKeyspaces: [KeyspaceID] = []
   private(set) var hasPinnedKeyspaces = false
   /// Whether the node has been admitted to participate in the cluster.
   private(set) var isAdmitted = false
@@ -55,6 +57,8 @@ struct RequestRouter: Sendable {
     epochs = map.replicaSets.map(\.epoch)
     partitions = map.partitions
     hasPinnedKeyspaces = map.keyspaces.contains { $0.pinnedPartition != nil }
+    let candidates = map.isBootstrapped && map.restore == nil ? map.keyspaces : []
+    plainKeyspaces = candidates.filter { $0.mode == .cp && $0.pinnedPartition == nil }.map(\.id)
   }
   mutating func admitted() { isAdmitted = true }
   mutating func fenced() { isFenced = true }
@@ -71,7 +75,27 @@ struct RequestRouter: Sendable {
 
   private var apRoute: APRoute { APRoute(readTimeout: readTimeout) }
 
+  /// Routes the most frequent requests directly, with the same result as `validateAndRoute`.
   func route(_ request: Request, now: Instant) -> Route {
+    switch request.body {
+    case .read(.get(let id, let key)):
+      guard let group = plainGroup(of: key, in: id) else { break }
+      return .engine(group, .read(.get(keyspace: id, key: key), constraints(of: request, now: now)))
+    case .mutate(let command, let encoded):
+      guard request.consistency ?? .linearizable == .linearizable,
+        case .mutate(let id, let key, _) = command.body, let group = plainGroup(of: key, in: id)
+      else { break }
+      return .engine(group, .mutate(encoded))
+    default: break
+    }
+    return validateAndRoute(request, now: now)
+  }
+
+  private func plainGroup(of key: Bytes, in keyspace: KeyspaceID) -> GroupID? {
+    !isFenced && plainKeyspaces.contains(keyspace) ? GroupID(partition: partition(of: key)) : nil
+  }
+
+  @inline(never) private func validateAndRoute(_ request: Request, now: Instant) -> Route {
     if let stage = map.restore?.stage, let failure = RestoreRoute.refusal(of: request, in: stage) {
       return .refused(failure)
     }

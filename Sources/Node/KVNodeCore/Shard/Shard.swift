@@ -127,7 +127,8 @@ struct Shard: Sendable {
         of: group, request, successor: successor, isShuttingDown: status.isShuttingDown)
       {
         outputs.fail(caller, failure)
-      } else if arrival.operation == .transaction || request.method == .backup, cp.leads(group),
+      } else if arrival.operation == .transaction
+        || arrival.operation == .admin && request.method == .backup, cp.leads(group),
         cp.version(of: group) < .second
       {
         outputs.fail(caller, Refusals.versionNotApplied(in: group))
@@ -378,6 +379,8 @@ struct Shard: Sendable {
     }
     logChanged()
   }
+
+  var hasAppliedMap: Bool { if case .some = appliedMap { true } else { false } }
 
   /// Returns the latest cluster map if one was applied since the previous call.
   mutating func takeAppliedMap() -> ClusterMap? { appliedMap.take() }
