@@ -186,7 +186,7 @@ enum SelfTestCatalogue {
     .leftEffectUnreported: "a step that was left in place is reported as compensated",
     .compensationErased: "restoring an earlier step's value erases a custom compensation",
     .unlockKeepsVersion: "a released lock publishes the value under an old version",
-    .sagaShortcutUnsafe: "a coordinator releases its own lock without publishing the value",
+    .ownLockNotPublished: "a coordinator releases its own lock without publishing the value",
     .stuckSagasBlockAll: "the saved values of stuck sagas block all other sagas",
     .lockShared: "a saga can add to a counter that another saga has locked",
     .abortForgetsLastStep:

@@ -299,6 +299,8 @@
   case compensationErased
   /// A released lock publishes the record under the log index of the step that wrote it.
   case unlockKeepsVersion
+  /// A coordinator releases its own lock without publishing the value.
+  case ownLockNotPublished
   /// Once stuck sagas hold the memory for saved values, even the smallest step is turned away.
   case stuckSagasBlockAll
   /// Other sagas can add to a locked record.
@@ -373,12 +375,10 @@
   /// The unanswered cp reads of one connection may exceed their memory limit.
   case heldReadsUnbounded
 
-  // Caches and deferred writes.
+  // The record cache and the write buffer.
 
   /// The record cache keeps a value that has been replaced or deleted.
   case recordCacheStale
-  /// A flush of the state store omits writes that were deferred.
+  /// A flush of the state store omits the writes that are still buffered.
   case flushSkipsDeferred
-  /// A saga's step or its end is reported before the log entry that it depends on is applied.
-  case sagaShortcutUnsafe
 }

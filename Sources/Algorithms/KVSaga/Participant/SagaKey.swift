@@ -172,7 +172,7 @@ package struct SagaKey: Hashable, Sendable {
   /// A lock's release publishes the pending value. The release of the last intent also puts the
   /// record back into the deadline index, unless the record is known to have no deadline.
   package func canReleaseWithoutRecord(_ run: SagaRun, _ row: SagaRow?) -> Bool {
-    guard intent(of: run) != nil, lock == nil || PlantedFault.sagaShortcutUnsafe.isPlanted else {
+    guard intent(of: run) != nil, lock == nil || PlantedFault.ownLockNotPublished.isPlanted else {
       return false
     }
     if intents.count > 1 { return true }

@@ -118,7 +118,7 @@ package enum Planting {
         .retentionByLogTime,
         .abortForgetsLastStep, .pivotTakenForRefused, .versionGivenAnew, .idStartsAnew,
         .fullKeyWaits, .leftEffectUnreported, .unlockKeepsVersion, .stuckSagasBlockAll,
-        .sagaShortcutUnsafe,
+        .ownLockNotPublished,
       ], SagaRulesRun.profile, [.sagas]
     ),
     ([.copyJudgedByStartCount, .positionsForgotten], "restored", [.admission]),
