@@ -13,7 +13,9 @@ extension ClientCore {
     calls.wait(call.slot, .queued, until: now.instant + wait)
   }
 
-  mutating func startQueued(_ slot: Int32) {
+  mutating func startQueued(_ slot: Int32, _ now: Now) {
+    // The time in the queue must not shorten the call's wait for an election.
+    calls[slot].began = now.instant
     countAsInFlight(slot)
     calls.makeReady(slot)
   }

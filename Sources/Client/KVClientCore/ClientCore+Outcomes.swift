@@ -22,8 +22,7 @@ extension ClientCore {
         let isFirst = calls[slot].attempts.count == 1
         latency = isFirst ? now.instant - calls[slot].attempts.lastSentAt : nil
       }
-      let isWrite = calls[slot].work.isMutation
-      concurrency.finished(after: latency, isWrite: isWrite, now: now.instant)
+      concurrency.finished(after: latency, now: now.instant)
     }
     calls.remove(slot)
     if let ticket { release(ticket) }

@@ -90,7 +90,9 @@ package struct ClientCore: Sendable {
   package var map: ClusterView? { routes.view }
 
   /// Returns the keyspace as calls would resolve it now, without fetching the cluster map.
-  package func keyspace(named name: String) -> KeyspaceDescriptor? { routes.keyspace(named: name) }
+  package mutating func keyspace(named name: String) -> KeyspaceDescriptor? {
+    routes.keyspace(named: name)
+  }
 
   /// For tests, which check that no call is leaked: the number of unfinished calls. The count
   /// includes the client's internal calls and the sub-calls of multi-gets and scans.
@@ -120,7 +122,9 @@ package struct ClientCore: Sendable {
       return
     }
     let work = operation.work
-    if work.isSingleKey, concurrency.rejects(timeout: options.timeout) {
+    // A get of pending values may wait for a saga, so its latency does not indicate overload.
+    let isLimited = work.isSingleKey && !options.includesPending
+    if isLimited, concurrency.rejects(timeout: options.timeout) {
       outputs.completions.append(.init(call: id, outcome: .rejected(ConcurrencyLimit.rejection)))
       return
     }
@@ -134,7 +138,7 @@ package struct ClientCore: Sendable {
     let deadline = now.instant + options.timeout
     let inserted = calls.insert(
       Call(id: id, work: work, options: options, began: now.instant, deadline: deadline))
-    if work.isSingleKey { startOrQueue(inserted, now) }
+    if isLimited { startOrQueue(inserted, now) }
     run(now, &outputs)
   }
 
@@ -373,7 +377,7 @@ package struct ClientCore: Sendable {
       if let slot = calls.popReady() {
         advance(slot, now, &outputs)
       } else if let call = concurrency.dequeue(now: now.instant) {
-        if calls.isLive(call) { startQueued(call.slot) }
+        if calls.isLive(call) { startQueued(call.slot, now) }
       } else if let verdict = comparison.conclude(&peers, now.instant, &outputs) {
         handle(verdict, now, &outputs)
       } else {

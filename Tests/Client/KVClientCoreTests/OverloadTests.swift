@@ -63,6 +63,37 @@ import Testing
     #expect(cluster.core.callsInProgress == 0)
   }
 
+  @Test func aBurstAfterASlowCallAndAPauseIsNotRejected() {
+    cluster.call(.get(key: "a"))
+    cluster.advance(milliseconds: 400)
+    cluster.releaseHeld()
+    _ = offer(1, steps: 3, timeout: .seconds(5))
+    cluster.advance(milliseconds: 60_000)
+    let ids = offer(1000, steps: 1, timeout: .seconds(5))
+    _ = offer(0, steps: 150, timeout: .seconds(5))
+    #expect(ids.allSatisfy(succeeded))
+  }
+
+  /// The cluster serves any number of calls in 300 ms, as if a majority were far away.
+  @Test func latencyWithoutQueueingDoesNotHoldTheLimitDown() {
+    var sent = 0
+    for _ in 0..<30 {
+      for _ in cluster.core.callsInProgress..<500 { cluster.call(.get(key: "a")) }
+      sent = cluster.held.count
+      cluster.advance(milliseconds: 300)
+      cluster.releaseHeld()
+    }
+    #expect(sent == 500)
+  }
+
+  @Test func timeoutsOfOnePartitionDoNotBlockTheOthers() {
+    for _ in 0..<2000 { cluster.call(.get(key: "a"), CallOptions(timeout: .seconds(20))) }
+    cluster.call(.get(key: "a"), CallOptions(timeout: .milliseconds(300)))
+    cluster.advance(milliseconds: 400)
+    let put = cluster.call(.mutate(key: "a", .put(value: "v")))
+    #expect(cluster.completions[put] != nil)
+  }
+
   /// An outage of some partitions must not delay the calls to the others.
   @Test func unansweredCallsDoNotLowerTheLimit() {
     for _ in 0..<500 { cluster.call(.get(key: "a")) }

@@ -7,28 +7,36 @@ internal import KVWire
 /// spend its time on requests that have already timed out. The excess therefore waits in the
 /// client, which can reject it at no cost to the cluster.
 ///
-/// The limit follows the queueing delay, which is a call's latency beyond twice the lowest latency
-/// seen. Only calls that succeed at their first attempt are measured, so a partial outage does not
-/// lower the limit. Timeouts lower it only while no call succeeds. It starts at its maximum.
+/// The limit follows the queueing delay, which is the mean latency beyond twice the `baseline`.
+/// Only calls that succeed at their first attempt are measured, so a partial outage does not lower
+/// the limit. Timeouts lower it only while no call succeeds. It starts at its maximum.
 struct ConcurrencyLimit: Sendable {
-  /// The limit falls if the mean delay is above this, and rises if it is below half of this.
+  /// The limit falls if the delay is above this, and rises if it is below half of this.
   private static let targetDelay = TimeAmount.milliseconds(100)
   private static let adjustmentInterval = TimeAmount.milliseconds(50)
   /// After this time without a measurement, the limit falls if calls have timed out. Otherwise it
   /// rises, because the calls in flight may all be waiting for one failed node.
   private static let stallInterval = TimeAmount.milliseconds(250)
+  /// The number of calls that may start in each stalled interval, regardless of the limit.
+  private static let probesPerStall = 16
   /// The time that a queued call reserves for its attempts, or half of its timeout if that is less.
   private static let reservedTime = TimeAmount.milliseconds(500)
 
   private var limit = ClientLimits.calls
   private var inFlight = 0
+  /// The highest value of `inFlight` since `adjustedAt`.
+  private var mostInFlight = 0
+  private var probes = 0
   private var queue = RingQueue<CallRef>(limit: ClientLimits.calls)
-  /// The lowest latencies seen, in nanoseconds.
-  private var fastest = (read: UInt64.max, write: UInt64.max)
-  /// The number and the sum of the delays since `adjustedAt`.
-  private var delays = (count: UInt64(0), nanoseconds: UInt64(0))
+  /// The latency without queueing, in nanoseconds: the lowest mean of an interval. If few calls are
+  /// in flight, this client causes no queueing, so their mean replaces it.
+  private var baseline = UInt64.max / 2
+  /// The number and the sum of the latencies since `adjustedAt`.
+  private var latencies = (count: UInt64(0), nanoseconds: UInt64(0))
   private var hasTimedOut = false
   private var adjustedAt = Instant.zero
+  /// Whether calls have been queued ever since `adjustedAt`.
+  private var wasQueuedThroughout = false
   /// A moving average of the time between two successes while calls are queued, or 0.
   private var nanosecondsPerCall: UInt64 = 0
 
@@ -56,16 +64,23 @@ struct ConcurrencyLimit: Sendable {
   }
 
   /// Queues a call that `rejects` has let through.
-  mutating func enqueue(_ call: CallRef) { _ = queue.append(call) }
+  mutating func enqueue(_ call: CallRef) {
+    if queue.isEmpty { (wasQueuedThroughout, nanosecondsPerCall) = (false, 0) }
+    _ = queue.append(call)
+  }
 
   /// Removes the oldest queued call if another call may start. That call may have finished.
   mutating func dequeue(now: Instant) -> CallRef? {
     guard queue.count > 0 else { return nil }
     adjust(now: now)
-    return inFlight < limit ? queue.popFirst() : nil
+    return inFlight < limit || probes > 0 ? queue.popFirst() : nil
   }
 
-  mutating func started() { inFlight += 1 }
+  mutating func started() {
+    if inFlight >= limit { probes -= 1 }
+    inFlight += 1
+    mostInFlight = max(mostInFlight, inFlight)
+  }
 
   /// Records that a call is about to finish because its deadline passed without a response.
   mutating func timedOut(now: Instant) {
@@ -74,30 +89,37 @@ struct ConcurrencyLimit: Sendable {
   }
 
   /// `latency` is `nil` unless the call succeeded at its first attempt.
-  mutating func finished(after latency: TimeAmount?, isWrite: Bool, now: Instant) {
+  mutating func finished(after latency: TimeAmount?, now: Instant) {
     inFlight -= 1
-    guard let time = latency?.nanoseconds else { return }
-    let lowest = min(time, isWrite ? fastest.write : fastest.read)
-    if isWrite { fastest.write = lowest } else { fastest.read = lowest }
-    delays.count += 1
-    delays.nanoseconds += time - min(time, 2 * lowest)
+    guard let latency else { return }
+    latencies.count += 1
+    latencies.nanoseconds += latency.nanoseconds
     adjust(now: now)
   }
 
   private mutating func adjust(now: Instant) {
-    let interval = delays.count > 0 ? Self.adjustmentInterval : Self.stallInterval
+    let interval = latencies.count > 0 ? Self.adjustmentInterval : Self.stallInterval
     guard now >= adjustedAt + interval else { return }
-    let target = Self.targetDelay.nanoseconds
-    if delays.count == 0 {
-      limit = hasTimedOut ? min(limit, inFlight) / 4 : limit + ClientLimits.callsUnderOverload
+    let isBusy = mostInFlight > ClientLimits.callsUnderOverload
+    probes = latencies.count == 0 ? Self.probesPerStall : 0
+    if latencies.count == 0 {
+      let isExcessive = hasTimedOut && isBusy
+      limit = isExcessive ? min(limit, inFlight) / 4 : limit + ClientLimits.callsUnderOverload
     } else {
-      let mean = delays.nanoseconds / delays.count
-      if mean > target { limit = min(limit, inFlight) * Int(target) / Int(min(mean, 2 * target)) }
-      if mean < target / 2 { limit += limit / 4 }
-      let spacing = (now - adjustedAt).nanoseconds / delays.count
-      nanosecondsPerCall = queue.count > 0 ? (7 * nanosecondsPerCall + spacing) / 8 : 0
+      let (mean, target) = (latencies.nanoseconds / latencies.count, Self.targetDelay.nanoseconds)
+      baseline = isBusy ? min(baseline, mean) : mean
+      let delay = mean - min(mean, 2 * baseline)
+      if delay > target {
+        limit = min(limit, mostInFlight) * Int(target) / Int(min(delay, 2 * target))
+      } else if delay < target / 2 {
+        limit = max(limit, inFlight) * 5 / 4
+      }
+      let spacing = (now - adjustedAt).nanoseconds / latencies.count
+      let isSaturated = wasQueuedThroughout && !queue.isEmpty
+      nanosecondsPerCall = isSaturated ? (7 * nanosecondsPerCall + spacing) / 8 : 0
     }
     limit = min(max(limit, ClientLimits.callsUnderOverload), ClientLimits.calls)
-    (delays, hasTimedOut, adjustedAt) = ((0, 0), false, now)
+    (latencies, hasTimedOut, adjustedAt) = ((0, 0), false, now)
+    (mostInFlight, wasQueuedThroughout) = (inFlight, !queue.isEmpty)
   }
 }
