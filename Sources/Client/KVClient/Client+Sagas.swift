@@ -169,6 +169,9 @@ extension Client {
     var outcome = Outcome.sessionsEnded
     let partitions = keyspaces.partitions
     var partition = isPlaced && id == nil ? keyspaces.partition(of: plan.steps[0]) : nil
+    if let first = partition, !sagaPlacement.withLock({ $0.admits(first, of: partitions) }) {
+      partition = nil
+    }
     func generate() -> String {
       let name = GeneratedSagaID.make(plan.title, createdMilliseconds: plan.createdMilliseconds)
       return partition.map { GeneratedSagaID.place(name, in: $0, of: partitions) } ?? name

@@ -36,6 +36,7 @@ package import KVLoop
 public final class Client: Sendable {
   let loop: EventLoop
   let front: ClientFront
+  let sagaPlacement = Locked(SagaPlacement())
 
   /// Creates a client. No connection is opened until the first call, which checks that the
   /// endpoints belong to one cluster.

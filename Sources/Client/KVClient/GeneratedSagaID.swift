@@ -7,7 +7,6 @@ internal import KVPlacement
 enum GeneratedSagaID {
   private static let timeDigits = 8
   private static let digits = 16
-  private static let placementDigits = 3
   private static let alphabet = Array("0123456789abcdefghijklmnopqrstuvwxyz".utf8)
   private static let sinceMilliseconds: UInt64 = 1_750_000_000_000
 
@@ -16,7 +15,8 @@ enum GeneratedSagaID {
   static func make(_ title: String, createdMilliseconds: UInt64) -> String {
     let time = text(createdMilliseconds, digits: timeDigits)
     let chance = text(UInt64.random(in: 0...UInt64.max), digits: digits - timeDigits - 1)
-    return "\(prefix(for: title))\(time)\(chance)\(checkDigit(of: time + chance))"
+    let check = Unicode.Scalar(checkDigit(of: (time + chance).utf8))
+    return "\(prefix(for: title))\(time)\(chance)\(check)"
   }
 
   /// Returns a new saga ID in the partition of `refused`, an earlier ID for `title`. A partition's
@@ -26,40 +26,35 @@ enum GeneratedSagaID {
   ) -> String {
     let partition = Ring.partition(of: Bytes(refused), partitions: partitions)
     while true {
-      var id = make(title, createdMilliseconds: createdMilliseconds)
-      if id.utf8.count < refused.utf8.count { id = place(id, in: partition, of: partitions) }
+      let id = place(
+        make(title, createdMilliseconds: createdMilliseconds), in: partition, of: partitions)
       if Ring.partition(of: Bytes(id), partitions: partitions) == partition { return id }
     }
   }
 
-  /// Appends three digits to a generated ID, so that it belongs to `partition`. Choosing among the
-  /// random digits instead would make it more likely that two clients generate the same ID.
-  ///
-  /// Returns `id` itself if it is too long, or if a hash tag in its title determines the partition.
+  /// Redraws the last random digits of a generated ID until it belongs to `partition`. Returns `id`
+  /// itself if that fails, as it does if a hash tag in the title determines the partition.
   static func place(_ id: String, in partition: PartitionID, of partitions: Int) -> String {
-    var bytes = Array(id.utf8) + repeatElement(0, count: placementDigits)
-    guard bytes.count <= Limits.sagaIDBytes else { return id }
-    for var number in 0..<32 * partitions {
-      for at in bytes.count - placementDigits..<bytes.count {
-        bytes[at] = alphabet[number % alphabet.count]
-        number /= alphabet.count
-      }
+    var bytes = Array(id.utf8)
+    let last = bytes.count - 1
+    var random = SeededRandom(seed: .random(in: 0 ... .max))
+    for _ in 0..<32 * partitions {
       if Ring.partition(of: Bytes(bytes), partitions: partitions) == partition {
         return String(decoding: bytes, as: UTF8.self)
       }
+      for at in last - 4..<last { bytes[at] = alphabet[Int(random.below(36))] }
+      bytes[last] = checkDigit(of: bytes[last + 1 - digits..<last])
     }
     return id
   }
 
   /// Returns the time at which `id` was generated, in milliseconds since 1970, or `nil` if `id` is
-  /// not an ID that `make` or `place` can return for `title`.
+  /// not an ID that `make` can return for `title`.
   static func createdMilliseconds(of id: String, title: String) -> UInt64? {
-    let start = prefix(for: title).utf8
-    let rest = id.utf8.dropFirst(start.count)
-    let last = String(decoding: rest.prefix(digits), as: UTF8.self)
-    guard id.utf8.starts(with: start), [digits, digits + placementDigits].contains(rest.count),
-      rest.allSatisfy(alphabet.contains),
-      last.last == checkDigit(of: String(last.dropLast())),
+    let last = String(decoding: id.utf8.suffix(digits), as: UTF8.self)
+    guard id.utf8.dropLast(digits).elementsEqual(prefix(for: title).utf8),
+      last.utf8.allSatisfy(alphabet.contains),
+      last.utf8.last == checkDigit(of: last.utf8.dropLast()),
       let time = UInt64(last.prefix(timeDigits), radix: 36), time >= sinceMilliseconds
     else { return nil }
     return time
@@ -78,8 +73,7 @@ enum GeneratedSagaID {
     return String(repeating: "0", count: max(0, digits - text.count)) + text.suffix(digits)
   }
 
-  private static func checkDigit(of text: String) -> Character {
-    let sum = text.utf8.reduce(UInt64(7)) { $0 &* 31 &+ UInt64($1) }
-    return Character(String(sum % 36, radix: 36))
+  private static func checkDigit(of text: some Sequence<UInt8>) -> UInt8 {
+    alphabet[Int(text.reduce(UInt64(7)) { $0 &* 31 &+ UInt64($1) } % 36)]
   }
 }

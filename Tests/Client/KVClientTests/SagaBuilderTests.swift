@@ -101,21 +101,30 @@ import Testing
     }
   }
 
-  @Test(arguments: [1, 32, 256]) func aPlacedIDKeepsItsTimeAndItsRandomPart(_ partitions: Int) {
+  @Test(arguments: [1, 32, 256]) func aPlacedIDKeepsItsTimeAndItsForm(_ partitions: Int) {
     let now: UInt64 = 1_780_000_000_000
     let id = GeneratedSagaID.make("order", createdMilliseconds: now)
     for partition in (0..<partitions).map({ PartitionID(UInt16($0)) }) {
       let placed = GeneratedSagaID.place(id, in: partition, of: partitions)
       let corrected = GeneratedSagaID.make(
         "order", createdMilliseconds: now, replacing: placed, partitions: partitions)
-      #expect(placed.dropLast(3) == id && corrected.count == placed.count)
+      #expect(placed.dropLast(5) == id.dropLast(5) && corrected.count == id.count)
       for name in [placed, corrected] {
         #expect(Ring.partition(of: Bytes(name), partitions: partitions) == partition)
         #expect(GeneratedSagaID.createdMilliseconds(of: name, title: "order") == now)
       }
     }
-    let long = GeneratedSagaID.make(String(repeating: "转", count: 60), createdMilliseconds: now)
-    #expect(GeneratedSagaID.place(long, in: PartitionID(0), of: partitions) == long)
+  }
+
+  @Test func onlyAnEvenShareOfSagasIsPlacedInOnePartition() {
+    var (hot, even) = (SagaPlacement(), SagaPlacement())
+    let placedHot = (0..<32_000).count { _ in hot.admits(PartitionID(3), of: 32) }
+    #expect((900...1300).contains(placedHot))
+    var random = SeededRandom(seed: 1)
+    let placedEven = (0..<32_000).count { _ in
+      even.admits(PartitionID(UInt16(random.below(32))), of: 32)
+    }
+    #expect(placedEven >= 31_000)
   }
 
   /// One of the 36 last digits is a correct check digit.
