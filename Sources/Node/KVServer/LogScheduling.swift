@@ -16,22 +16,23 @@ struct LogScheduling {
   /// `SCHED_BATCH`, which glibc defines only with `_GNU_SOURCE`.
   static let batchPolicy: Int32 = 3
 
-  /// A policy that the operator has chosen is never replaced.
-  private let isAdjustable = sched_getscheduler(0) == SCHED_OTHER
+  /// Whether this type has set `batchPolicy`.
   private var isLoaded = false
   private var batches = 0
   private var records = 0
 
   /// Counts one batch. Must be called on the thread that created this value.
   mutating func count(_ work: [LogWriter.Work]) {
-    guard isAdjustable else { return }
     for case .persist(let persist) in work { records += persist.records.count }
     batches += 1
     guard batches == Self.windowBatches else { return }
-    let wasLoaded = isLoaded
-    isLoaded = records >= Self.loadedRecords * batches
+    let hasChanged = isLoaded != (records >= Self.loadedRecords * batches)
     (batches, records) = (0, 0)
-    guard isLoaded != wasLoaded else { return }
+    // A policy that the operator has chosen is never replaced.
+    guard hasChanged, sched_getscheduler(0) == (isLoaded ? Self.batchPolicy : SCHED_OTHER) else {
+      return
+    }
+    isLoaded.toggle()
     // Neither direction needs privileges. If a sandbox refuses the call, only speed is lost.
     var parameters = sched_param()
     _ = unsafe sched_setscheduler(0, isLoaded ? Self.batchPolicy : SCHED_OTHER, &parameters)

@@ -63,10 +63,20 @@ package final class PosixDirectory: SegmentDirectory {
     return PosixFile(FileHandle(opened), path: "\(path)/\(name)")
   }
 
-  /// Fills the file by writing zeros instead of only reserving space, so that a later `fdatasync`
-  /// has no blocks to allocate. Each MiB is synced separately, so that a concurrent sync of the
-  /// active segment does not wait for the whole file.
   package func create(_ name: String, size: Int) throws(StorageError) -> PosixFile {
+    try create(name, size: size, syncsEachMiB: false)
+  }
+
+  /// Syncs each MiB, so that a concurrent sync of the active segment need not wait for all of them.
+  package func createGently(_ name: String, size: Int) throws(StorageError) -> PosixFile {
+    try create(name, size: size, syncsEachMiB: true)
+  }
+
+  /// Fills the file by writing zeros instead of only reserving space, so that a later `fdatasync`
+  /// has no blocks to allocate.
+  private func create(_ name: String, size: Int, syncsEachMiB: Bool) throws(StorageError)
+    -> PosixFile
+  {
     let opened = unsafe openat(
       handle.descriptor, name, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, fileMode)
     guard opened >= 0 else { throw systemError("cannot create \(path)/\(name)") }
@@ -77,7 +87,7 @@ package final class PosixDirectory: SegmentDirectory {
       let count = min(chunk.count, size - offset)
       try file.write(count == chunk.count ? chunk : Array(chunk.prefix(count)), at: offset)
       offset += count
-      if offset < size { try file.syncAll() }
+      if syncsEachMiB, offset < size { try file.syncAll() }
     }
     try file.syncAll()
     return file

@@ -25,6 +25,8 @@ package protocol SegmentDirectory: AnyObject, Sendable {
   func open(_ name: String) throws(StorageError) -> File
   /// Creates a file of `size` zero bytes and makes its contents durable.
   func create(_ name: String, size: Int) throws(StorageError) -> File
+  /// Like `create`, but may take longer in order to delay the syncs of other files less.
+  func createGently(_ name: String, size: Int) throws(StorageError) -> File
   func rename(_ name: String, to newName: String) throws(StorageError)
   func remove(_ name: String) throws(StorageError)
   /// Makes earlier file creations, renames and removals durable.
@@ -32,10 +34,15 @@ package protocol SegmentDirectory: AnyObject, Sendable {
 }
 
 extension SegmentDirectory {
+  package func createGently(_ name: String, size: Int) throws(StorageError) -> File {
+    try create(name, size: size)
+  }
+
   /// Like `create`, but returns `nil` and leaves no partial file if the disk is full.
-  func createIfSpace(_ name: String, size: Int) throws(StorageError) -> File? {
+  func createIfSpace(_ name: String, size: Int, gently: Bool = false) throws(StorageError) -> File?
+  {
     do throws(StorageError) {
-      return try create(name, size: size)
+      return try gently ? createGently(name, size: size) : create(name, size: size)
     } catch {
       guard error.isOutOfSpace else { throw error }
       try? remove(name)

@@ -116,7 +116,8 @@ package final class SegmentLog<Directory: SegmentDirectory>: LogStore, Sendable 
       return
     }
     do throws(StorageError) {
-      guard let file = try directory.createIfSpace(name, size: options.segmentBytes) else { return }
+      let size = options.segmentBytes
+      guard let file = try directory.createIfSpace(name, size: size, gently: true) else { return }
       writer.withLock { $0.spares.append(.init(name: name, file: file)) }
     } catch {
       index.fail(error)

@@ -55,7 +55,9 @@ package final class RocksStore: StateStore, Sendable {
     return found
   }
 
-  package func write(_ batch: inout MemoryBatch) throws(StorageError) { try writer.write(batch) }
+  package func write(_ batch: inout MemoryBatch) throws(StorageError) {
+    try writer.write(batch, mayBuffer: !pressure.cached)
+  }
 
   package func beginWrites() -> Bool { gate.beginWrites() }
   package func endWrites() { gate.endWrites() }
@@ -137,7 +139,13 @@ package final class RocksStore: StateStore, Sendable {
   /// The value is cached for a few milliseconds, so it is cheap enough to check before every
   /// proposal. It is not refreshed during an ingestion, which can hold RocksDB's lock for a sync.
   package var isUnderPressure: Bool {
-    gate.isIngesting ? pressure.cached : pressure.read(database)
+    let wasUnderPressure = pressure.cached
+    guard !gate.isIngesting else { return wasUnderPressure }
+    guard pressure.read(database) else { return false }
+    // A read that takes a view drains the buffer, and must not wait for a write stall. The buffer
+    // is therefore emptied while writes still proceed. If that fails, so does the next write.
+    if !wasUnderPressure, property("rocksdb.is-write-stopped") == 0 { _ = try? writer.drain() }
+    return true
   }
 
   /// Returns an integer property of RocksDB, such as "rocksdb.block-cache-usage", or 0 if the

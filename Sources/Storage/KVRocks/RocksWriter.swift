@@ -36,9 +36,9 @@ final class RocksWriter: @unchecked Sendable {
   /// RocksDB flushes its memtables when it closes. A failure only loses rows that the log has.
   deinit { _ = try? drain() }
 
-  func write(_ batch: MemoryBatch) throws(StorageError) {
+  func write(_ batch: MemoryBatch, mayBuffer: Bool) throws(StorageError) {
     try state.withLock { (state) throws(StorageError) in
-      let mayBuffer = !state.hasFailed && !batch.deletesRanges
+      let mayBuffer = mayBuffer && !state.hasFailed && !batch.deletesRanges
       if mayBuffer, buffer(batch) { return }
       try drain(&state)
       if mayBuffer, buffer(batch) { return }

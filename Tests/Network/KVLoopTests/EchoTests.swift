@@ -36,6 +36,18 @@ import Testing
     }
   }
 
+  @Test func readsRespectTheReadLimit() async throws {
+    try await withLoop { loop in
+      let worker = EchoWorker(loop)
+      let client = try await TestClient.open(loop, try await worker.listen())
+      await loop.on { client.connection.readLimit = 1000 }
+      let sent = payload(100_000, seed: 1)
+      await client.send([Frame(type: .request, stream: 1, payload: sent)])
+      #expect(try await client.nextFrame().payload == sent)
+      #expect(client.recorder.largestRead.withLock { $0 } == 1000)
+    }
+  }
+
   @Test func clientAndServerOnLoopsOfTheirOwn() async throws {
     try await withLoop { serverLoop in
       let worker = EchoWorker(serverLoop)

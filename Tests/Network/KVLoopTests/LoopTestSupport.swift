@@ -151,6 +151,7 @@ final class EventRecorder: ConnectionHandler, Sendable {
   let events: AsyncStream<ConnectionEvent>
   private let continuation: AsyncStream<ConnectionEvent>.Continuation
   private let decoder = Locked(FrameDecoder())
+  let largestRead = Locked(0)
 
   init() { (events, continuation) = AsyncStream.makeStream() }
 
@@ -158,6 +159,7 @@ final class EventRecorder: ConnectionHandler, Sendable {
   func connectionDidDrain(_ connection: Connection) { continuation.yield(.drained) }
 
   func connection(_ connection: Connection, didRead bytes: Bytes) {
+    largestRead.withLock { $0 = max($0, bytes.count) }
     decoder.withLock { decoder in
       decoder.feed(bytes)
       do throws(WireError) {
