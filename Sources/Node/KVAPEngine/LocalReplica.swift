@@ -16,6 +16,8 @@ struct LocalReplica: Sendable {
   /// Number of problems found that need an operator's attention.
   private(set) var alarms: UInt64 = 0
   private(set) var log: APLog
+  /// The latest version that was declined because of overload. Its hint may be dropped.
+  private(set) var declined = HybridTime.zero
   private var hints: HintDelivery
   private var longRecords = OversizedRecords()
 
@@ -204,6 +206,7 @@ struct LocalReplica: Sendable {
     else { return .refused }
     if record.holdsValue, host.declinesValues(sharedWith: set.replicas) { return .refused }
     guard !host.isLogFull, !host.isUnderPressure, !isBacklogFull(node, host) else {
+      declined = max(declined, latest)
       return .overloaded
     }
     hints.changed(record)

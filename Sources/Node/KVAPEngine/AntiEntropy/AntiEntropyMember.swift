@@ -163,7 +163,8 @@ struct AntiEntropyMember: Sendable {
 
   /// Whether an anti-entropy round is needed, for one of these reasons:
   ///
-  /// - There are writes that no round has covered (`latest` > `stable`).
+  /// - There are writes that no round has covered (`latest` > `stable`). They include the writes
+  ///   that this replica has declined, because no other replica asks for a round.
   /// - A peer has reconnected, so this replica may have missed writes.
   /// - The last round was long ago, and the replica has stored at least one write.
   /// - Values have expired, and only a commit can purge them.
@@ -174,7 +175,7 @@ struct AntiEntropyMember: Sendable {
     -> Bool
   {
     guard local.set.drivesAntiEntropy, local.set.canAdvanceStable else { return false }
-    let latest = local.status.latest
+    let latest = max(local.status.latest, local.declined)
     let idleTime = now.instant - driver.lastCommittedStart
     if idleTime > Self.expiryInterval {
       let wall = HybridTime(milliseconds: now.wallMilliseconds)

@@ -91,8 +91,10 @@ struct ReadOperation: Sendable {
   mutating func queryMore(
     _ count: Int, _ number: UInt64, _ set: QuorumSet, _ peers: borrowing PeerTable
   ) -> Multicast? {
-    // Vary the first replica between reads to spread the load.
-    let start = Int(truncatingIfNeeded: number & 0xFFFF)
+    // Most reads of a partition ask the same replicas, so that fewer nodes need its records in
+    // their caches. Every 16th read moves on, so that read repair reaches the other replicas too.
+    let turn = Int(number >> 16)
+    let start = turn.isMultiple(of: 16) ? turn / 16 : 0
     let replicas = queried.next(count, of: set, startingAt: start, peers)
     return query(number, to: replicas)
   }

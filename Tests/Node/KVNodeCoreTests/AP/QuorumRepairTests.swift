@@ -234,6 +234,19 @@ import Testing
     #expect(cluster.nodes[0].notes.contains("tombstone purging in ap keyspaces has resumed"))
   }
 
+  /// One of the three nodes drives the rounds, and it has no later write and no new connection.
+  @Test(arguments: 0..<3) func aRoundBringsWhatAnOverloadedReplicaDeclined(_ at: Int) throws {
+    let (cluster, carts) = try QuorumTests.cluster { $0.hintKeepBytes = 0 }
+    try cluster.run(milliseconds: 5000)
+    cluster.nodes[at].isUnderPressure = true
+    try cluster.run(milliseconds: 20)
+    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "new", at: (at + 1) % 3, .one))
+    try cluster.run(milliseconds: 3000)
+    cluster.nodes[at].isUnderPressure = false
+    try cluster.run(milliseconds: 10_000)
+    #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: at, .one)) == ["new"])
+  }
+
   @Test func whereNoHintsAreKeptARoundBringsWhatWasMissed() throws {
     let (cluster, carts) = try QuorumTests.cluster { $0.hintKeepBytes = 0 }
     try cluster.setDown(2)
