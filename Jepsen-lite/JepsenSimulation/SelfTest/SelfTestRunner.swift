@@ -154,7 +154,11 @@ struct SelfTestOutput {
   private func violated(_ lines: [String]) -> String {
     switch backend {
     case .simulation:
-      guard let line = lines.first(where: { $0.hasPrefix("seed ") }) else {
+      // Earlier seeds may have violated other checks than the one that caught the fault.
+      let verdict = lines.first { $0.hasPrefix(SimulationCommand.caught) }
+      let check = verdict.map { ": \($0.dropFirst(SimulationCommand.caught.count)):" } ?? ":"
+      let seeds = lines.filter { $0.hasPrefix("seed ") }
+      guard let line = seeds.first(where: { $0.contains(check) }) ?? seeds.first else {
         return lines.contains { $0.contains("internal assertion failed") }
           ? "internal assertion failed or process crashed" : "violated"
       }

@@ -77,23 +77,30 @@ package enum SimulationCommand: HarnessCommand {
   /// Returns a line that states whether the first violation came from a check that is expected to
   /// catch the planted fault.
   static func plantedFaultVerdict(of plant: String, _ report: SimulationReport) -> String {
-    let checks = Planting.all.first { $0.name == plant }?.checks ?? []
+    let checks = expectedChecks(of: plant)
     guard let found = report.violations.first?.check else { return "not caught" }
     if checks.contains(found) { return caught + found.rawValue }
     let expected = checks.map(\.rawValue).joined(separator: ", ")
     return "an unexpected check caught the planted fault: \(found.rawValue) (expected: \(expected))"
   }
 
+  private static func expectedChecks(of plant: String) -> [Check] {
+    Planting.all.first { $0.name == plant }?.checks ?? []
+  }
+
   private typealias Outcome = Result<SimulationReport, SimulationRunner.Failure>
 
   /// Runs the seeds; `--first` starts no more after a violation. Returns the summary and the report
-  /// of the lowest seed with a violation.
+  /// of the lowest seed with a violation. With a planted fault, a violation of an unexpected check
+  /// counts only if no seed violates an expected one.
   private static func runAll(
     _ runner: SimulationRunner
   ) async -> (SimulationSummary, SimulationReport?) {
     let arguments = runner.arguments
     var summary = SimulationSummary()
     var first: SimulationReport?
+    var unexpected: SimulationReport?
+    let expected = arguments.plant.map(expectedChecks)
     var next = arguments.seeds.lowerBound
     var hasMore = true
     var shown = ContinuousClock.now
@@ -119,7 +126,9 @@ package enum SimulationCommand: HarnessCommand {
         case .success(let report):
           summary.add(report)
           printReport(report, arguments)
-          if !report.violations.isEmpty {
+          if let found = report.violations.first?.check, expected?.contains(found) == false {
+            if report.seed < unexpected?.seed ?? .max { unexpected = report }
+          } else if !report.violations.isEmpty {
             if report.seed < first?.seed ?? .max { first = report }
             if arguments.endsAtFirst { hasMore = false }
           }
@@ -133,7 +142,7 @@ package enum SimulationCommand: HarnessCommand {
         }
       }
     }
-    return (summary, first)
+    return (summary, first ?? unexpected)
   }
 
   private static func shrink(_ report: SimulationReport, _ runner: SimulationRunner) async {
