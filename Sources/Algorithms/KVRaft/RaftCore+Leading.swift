@@ -36,9 +36,10 @@ extension RaftCore {
       becomeFollower(term: persistent.term, leader: nil, now: now, into: &outputs)
       return
     }
-    if leadership.beginHeartbeat(now: now, interval: settings.heartbeatInterval)
-      || now >= rounds.broadcastAt
-    {
+    let isReadOverdue = now >= rounds.broadcastAt
+    // Until a broadcast round shows which voters are prompt now, reads ask all of them.
+    if isReadOverdue { replication.notePromptPeers(round: 0) }
+    if leadership.beginHeartbeat(now: now, interval: settings.heartbeatInterval) || isReadOverdue {
       startHeartbeatRound(now: now, into: &outputs)
     }
   }

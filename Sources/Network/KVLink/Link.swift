@@ -118,11 +118,6 @@ package struct Link: Sendable {
     }
   }
 
-  /// Lowers `earliest` to `nextDeadline`. Being `mutating` spares the caller a copy of the link.
-  package mutating func mergeDeadline(into earliest: inout Instant?) {
-    if let due = nextDeadline { earliest = min(earliest ?? due, due) }
-  }
-
   private func silenceDeadline(_ ready: Ready) -> Instant {
     if PlantedFault.silentPeerUnnoticed.isPlanted, side != .accepted { return .distantFuture }
     return ready.silentSince + settings.silenceLimit

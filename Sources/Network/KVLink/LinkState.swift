@@ -28,3 +28,10 @@ extension Link {
     package var cause: LinkEnd.Cause
   }
 }
+
+extension Link {
+  /// Lowers `earliest` to `nextDeadline`. Being `mutating` spares the caller a copy of the link.
+  package mutating func mergeDeadline(into earliest: inout Instant?) {
+    if let due = nextDeadline { earliest = min(earliest ?? due, due) }
+  }
+}

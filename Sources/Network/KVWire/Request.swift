@@ -178,41 +178,39 @@ extension Request {
     guard let method = Method(rawValue: raw) else {
       throw .unknownValue(what: "method", value: UInt64(raw))
     }
-    // An initializer that assigns the properties of `self` copies the whole request at its end.
-    var request = Request(.map)
+    self.init(.map)
     var isPending = false
     for _ in 0..<(try reader.read(UInt8.self)) {
       let tag = try reader.read(UInt8.self)
       let limit = tag == Tag.context.rawValue ? LeaderlessLimits.contextBytes : Limits.metadataBytes
       let value = try reader.readShort(limit: limit, what: "metadata")
       if tag == Tag.pending.rawValue { isPending = true }
-      try request.setMetadata(tag, to: value)
+      try setMetadata(tag, to: value)
     }
     switch method {
     case .get, .multiGet, .scan:
       let command = try ReadCommand(from: &reader, method: method)
-      request.body = .read(isPending ? .pending(command) : command)
+      body = .read(isPending ? .pending(command) : command)
     case .mutate:
       let encoded = reader.readRest()
-      request.body = .mutate(try Command(decoding: encoded), encoded: encoded)
-    case .map: request.body = .map
-    case .status: request.body = .status
-    case .health: request.body = .health
-    case .upgrade: request.body = .upgrade(try UpgradeAction(from: &reader))
-    case .verify: request.body = .verify
-    case .repair: request.body = .repair(try RepairCommand(from: &reader))
-    case .compact: request.body = .compact(id: try reader.read(UInt64.self))
-    case .backup: request.body = .backup(try BackupRequest(from: &reader))
-    case .restore: request.body = .restore(try RestoreRequest(from: &reader))
-    case .access: request.body = .access(try AccessQuery(from: &reader))
-    case .watch: request.body = .watch(try WatchRequest(from: &reader))
+      body = .mutate(try Command(decoding: encoded), encoded: encoded)
+    case .map: body = .map
+    case .status: body = .status
+    case .health: body = .health
+    case .upgrade: body = .upgrade(try UpgradeAction(from: &reader))
+    case .verify: body = .verify
+    case .repair: body = .repair(try RepairCommand(from: &reader))
+    case .compact: body = .compact(id: try reader.read(UInt64.self))
+    case .backup: body = .backup(try BackupRequest(from: &reader))
+    case .restore: body = .restore(try RestoreRequest(from: &reader))
+    case .access: body = .access(try AccessQuery(from: &reader))
+    case .watch: body = .watch(try WatchRequest(from: &reader))
     case .readTransaction:
       let transaction = try Transaction(from: &reader)
       guard transaction.isReadOnly else { throw .invalid("read transaction: it has a write") }
-      request.body = .read(.transaction(transaction))
+      body = .read(.transaction(transaction))
     }
     try reader.finish()
-    self = request
   }
 
   private mutating func setMetadata(_ tag: UInt8, to value: Bytes) throws(WireError) {

@@ -6,9 +6,9 @@ internal import KVRaft
 /// linearizable read needs these two. Unlike a `PeerMessage`, this type holds no references and has
 /// a fixed size, so it is cheap to copy, to encode and to decode.
 ///
-/// After the kind, the group and the term, a heartbeat has four u64 fields: the capped commit index,
-/// the round, the leader's commit index and the echoed timestamp. A response has the round (u64),
-/// the follower's condition (u8) and its timestamp (u64). A timestamp of 0 means none.
+/// After the kind, the group and the term, a heartbeat has four u64 fields: the capped commit
+/// index, the round, the leader's commit index and the echoed timestamp. A response has the round
+/// (u64), the follower's condition (u8) and its timestamp (u64). A timestamp of 0 means none.
 struct HeartbeatMessage: PeerEncodable {
   enum Body {
     case request(RaftMessage.Heartbeat)
@@ -29,26 +29,20 @@ struct HeartbeatMessage: PeerEncodable {
   var envelope: PeerEnvelope { PeerEnvelope(service: .raft, from: from, to: to) }
 
   func encode(into writer: inout ByteWriter) {
-    let count = if case .request = body { Self.requestBytes } else { Self.responseBytes }
-    unsafe writer.append(fixed: count) { bytes in
-      func store<Field: FixedWidthInteger & BitwiseCopyable>(_ field: Field, at offset: Int) {
-        unsafe bytes.storeBytes(of: field.bigEndian, toByteOffset: offset, as: Field.self)
-      }
-      store(group.rawValue, at: 1)
-      store(term.rawValue, at: 5)
-      switch body {
-      case .request(let heartbeat):
-        store(Self.requestKind, at: 0)
-        store(heartbeat.commit.rawValue, at: 13)
-        store(heartbeat.round, at: 21)
-        store(heartbeat.leaderCommit.rawValue, at: 29)
-        store(heartbeat.echo?.rawValue ?? 0, at: 37)
-      case .response(let response):
-        store(Self.responseKind, at: 0)
-        store(response.round, at: 13)
-        store(response.condition.rawValue, at: 21)
-        store(response.stamp?.rawValue ?? 0, at: 22)
-      }
+    let kind = if case .request = body { Self.requestKind } else { Self.responseKind }
+    writer.append(kind)
+    writer.append(group.rawValue)
+    writer.append(term.rawValue)
+    switch body {
+    case .request(let heartbeat):
+      writer.append(heartbeat.commit.rawValue)
+      writer.append(heartbeat.round)
+      writer.append(heartbeat.leaderCommit.rawValue)
+      writer.append(heartbeat.echo?.rawValue ?? 0)
+    case .response(let response):
+      writer.append(response.round)
+      writer.append(response.condition.rawValue)
+      writer.append(response.stamp?.rawValue ?? 0)
     }
   }
 }

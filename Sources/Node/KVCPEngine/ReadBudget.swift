@@ -13,14 +13,13 @@ struct ReadBudget: Sendable {
   private static let overhead = 256
   /// Bytes charged for each comparison and operation of a transaction, in addition to its keys.
   private static let operationOverhead = 128
-  private static let fewestToSweep = 256
+  /// Up to this many connections keep their entries without a read, which saves most insertions.
+  private static let keptConnections = 256
 
   private let limits: MemoryLimits
   private var bytes = 0
-  /// Bytes held per connection. Nothing may depend on the order. An entry of 0 is removed only
-  /// when the dictionary has grown to `sweepAt` entries, which saves most insertions.
+  /// Bytes held per connection. Never iterated, because dictionary order is not deterministic.
   private var connections: [ConnectionID: Int] = [:]
-  private var sweepAt = ReadBudget.fewestToSweep
 
   init(_ limits: MemoryLimits = MemoryLimits()) { self.limits = limits }
 
@@ -49,10 +48,6 @@ struct ReadBudget: Sendable {
   /// connection's limit does not apply if the connection has no other pending read.
   mutating func reserve(_ cost: Int, for connection: ConnectionID) -> Bool {
     guard bytes + cost <= limits.heldReadBytes else { return false }
-    if connections.count >= sweepAt {
-      connections = connections.filter { $0.value > 0 }
-      sweepAt = max(Self.fewestToSweep, 2 * connections.count)
-    }
     let limit = limits.connectionReadBytes
     func charge(_ held: inout Int) -> Bool {
       let fits = held == 0 || held + cost <= limit || PlantedFault.heldReadsUnbounded.isPlanted
@@ -75,6 +70,8 @@ struct ReadBudget: Sendable {
       left >= 0 && bytes >= 0,
       "read budget underflow: released \(cost) bytes for connection \(connection), which had "
         + "reserved \(left + cost) bytes")
+    guard left == 0, connections.count > Self.keptConnections else { return }
+    if bytes == 0 { connections = [:] } else { connections[connection] = nil }
   }
 
   func isHeld(by connection: ConnectionID) -> Bool { connections[connection, default: 0] > 0 }

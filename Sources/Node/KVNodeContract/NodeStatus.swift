@@ -32,6 +32,12 @@ package struct NodeStatus: Sendable {
     memory = configuration.memory
   }
 
+  /// Sets `isLogFull` from the size of the log records that are not durable yet.
+  package mutating func update(undurableBytes bytes: Int) {
+    isLogFull =
+      bytes >= memory.undurableBytes || disk.isFull && bytes >= DiskStatus.undurableBytesWhenFull
+  }
+
   /// Returns the error for an overloaded component. `what` names the component, such as "state
   /// store".
   package func overloaded(_ what: String) -> Failure {

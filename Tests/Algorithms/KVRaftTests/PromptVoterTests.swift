@@ -42,6 +42,15 @@ import Testing
     #expect(solo.turn().heartbeats.map(\.to) == [r(2)])
   }
 
+  @Test func readsAskAllVotersWhileNoBroadcastIsConfirmed() throws {
+    var solo = leader(of: 1...3, confirmedBy: [3, 2])
+    _ = try solo.askToRead()
+    solo.turn()
+    solo.tick(at: solo.core.nextDeadline)
+    _ = try solo.askToRead()
+    #expect(solo.turn().heartbeats.map(\.to) == [r(2), r(3)])
+  }
+
   @Test func aNewConfigurationAsksAllVoters() throws {
     var solo = leader(of: 1...3, confirmedBy: [3, 2])
     _ = try solo.core.proposeConfiguration(

@@ -59,11 +59,6 @@ struct Shard: Sendable {
 
   // MARK: Requests
 
-  /// A request about the node as a whole, to which the caller of `request` must reply.
-  enum NodeQuery: Sendable {
-    case map, status, health, upgrade(UpgradeAction), compact(id: UInt64), access(AccessQuery)
-  }
-
   /// Returns a query if the request is about the node as a whole, and `nil` if it has been replied
   /// to or passed to an engine.
   @inline(never) mutating func request(
@@ -205,12 +200,7 @@ struct Shard: Sendable {
     }
   }
 
-  private mutating func logChanged() {
-    let bytes = log.bytes + inFlightLogBytes
-    status.isLogFull =
-      bytes >= status.memory.undurableBytes
-      || status.disk.isFull && bytes >= DiskStatus.undurableBytesWhenFull
-  }
+  private mutating func logChanged() { status.update(undurableBytes: log.bytes + inFlightLogBytes) }
 
   mutating func applied(_ results: [ApplyResult], now: Now, _ outputs: inout NodeOutputs) {
     for result in results {
