@@ -5,7 +5,7 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import count
 from pathlib import Path
 
@@ -14,6 +14,9 @@ from common import Nodes, note
 from front_end_loads import Figures
 
 WARMUP_SECONDS = 0.5
+# The load with which a cluster's caches are filled before its first measurement of gets.
+CACHE_WARMUP_CLIENTS = 1024
+CACHE_WARMUP_SECONDS = 3
 # A cluster has settled when no node uses more than this share of a core during one window.
 SETTLED_SHARE = 0.15
 SETTLE_WINDOW_SECONDS = 0.25
@@ -42,6 +45,13 @@ def cpu_shares(nodes: Nodes, seconds: float) -> list[float]:
     return [(end - start) / elapsed for start, end in zip(before, after)]
 
 
+def machine_ticks() -> dict[str, int]:
+    """Return the time that all cores have spent in user space, in the kernel, and idle."""
+    fields = Path("/proc/stat").read_text().split()[1:9]
+    user, nice, system, idle, iowait, irq, softirq, steal = map(int, fields)
+    return {"user": user + nice, "kernel": system + irq + softirq, "idle": idle + iowait + steal}
+
+
 def resident_mebibytes(nodes: Nodes) -> float:
     """Return the resident memory of the largest node."""
     pages = (int(Path(f"/proc/{p.pid}/statm").read_text().split()[1]) for p in nodes.processes)
@@ -58,6 +68,8 @@ class Run:
     failed: int = 0
     results: Results = field(default_factory=lambda: defaultdict(list))
     clusters: dict[System, Nodes] = field(default_factory=dict)
+    # The clusters and modes whose caches have been filled.
+    warmed: set[tuple[Nodes, str]] = field(default_factory=set)
 
     def store(self, size: int = 3, partitions: int | None = None) -> Store:
         store = Store("kvstore", self.programs, size)
@@ -87,9 +99,19 @@ class Run:
         os.sync()
 
     def measure(self, system: System, load: Load) -> Figures:
+        """Add the cores' microseconds per operation to the load's figures, as `machine_ticks`."""
+        nodes = self.clusters[system]
+        if load.op in ("get", "ap-get") and (nodes, load.mode) not in self.warmed:
+            self.warmed.add((nodes, load.mode))
+            warmup = replace(load, clients=CACHE_WARMUP_CLIENTS).using(seed=next(SEEDS))
+            system.measure(warmup, CACHE_WARMUP_SECONDS, WARMUP_SECONDS)
+        before = machine_ticks()
         result = system.measure(load.using(seed=next(SEEDS)), self.seconds, WARMUP_SECONDS)
-        self.clusters[system].check()
-        return result
+        spent = {name: ticks - before[name] for name, ticks in machine_ticks().items()}
+        nodes.check()
+        microseconds = 1e6 * (os.cpu_count() or 1) / max(1, result["ops_per_s"])
+        total = sum(spent.values())
+        return result | {name: microseconds * ticks / total for name, ticks in spent.items()}
 
     def record(self, system: System, loads: dict[str, Load]) -> None:
         """Let the clusters settle, run each load once, and add its figures to `results`."""

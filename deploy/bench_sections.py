@@ -157,12 +157,17 @@ def floors(run: Run) -> Output:
     ]
     heading = ["Measure", "Floor", "Goal", "Median", "Range", "Floor is", "Goal is"]
     summary = table(heading, (target.cells() for target in targets))
-    rows = ([name, title, *medians(results)] for (name, title), results in run.results.items())
+    parts = ("user", "kernel", "idle")
+    rows = (
+        [name, title, *medians(results), *(f"{median(r[p] for r in results):,.0f}" for p in parts)]
+        for (name, title), results in run.results.items()
+    )
     headline = (
         f"With 64 clients, a cp keyspace served {median(puts):.1f} times the puts and"
         f" {median(gets):.1f} times the linearizable gets\nof {etcd.name}."
     )
-    details = table(["System", "Load", *FIGURES], rows, labels=2)
+    times = (f"{part.capitalize()} µs" for part in parts)
+    details = table(["System", "Load", *FIGURES, *times], rows, labels=2)
     return Output(f"{summary}\n\n{details}", headline=headline)
 
 
