@@ -143,8 +143,12 @@ package final class RocksStore: StateStore, Sendable {
     guard !gate.isIngesting else { return wasUnderPressure }
     guard pressure.read(database) else { return false }
     // A read that takes a view drains the buffer, and must not wait for a write stall. The buffer
-    // is therefore emptied while writes still proceed. If that fails, so does the next write.
-    if !wasUnderPressure, property("rocksdb.is-write-stopped") == 0 { _ = try? writer.drain() }
+    // is therefore emptied if writes are still fast. If that fails, so does the next write.
+    if !wasUnderPressure, property("rocksdb.is-write-stopped") == 0,
+      property("rocksdb.actual-delayed-write-rate") == 0
+    {
+      _ = try? writer.drain()
+    }
     return true
   }
 

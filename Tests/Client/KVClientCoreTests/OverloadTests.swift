@@ -7,16 +7,17 @@ import Testing
 @Suite struct OverloadTests {
   private let cluster = FakeCluster()
 
-  /// Starts `offered` gets every 10 ms, while the cluster answers the 10 oldest requests in that
-  /// time. Returns the IDs of the calls.
-  private func offer(_ offered: Int, steps: Int, timeout: TimeAmount) -> [UInt64] {
+  /// Starts `offered` gets every 10 ms, while the cluster answers the `served` oldest requests
+  /// in that time. Returns the IDs of the calls.
+  private func offer(_ offered: Int, served: Int = 10, steps: Int, timeout: TimeAmount) -> [UInt64]
+  {
     var ids: [UInt64] = []
     for _ in 0..<steps {
       for _ in 0..<offered {
         ids.append(cluster.call(.get(key: "a"), CallOptions(timeout: timeout)))
       }
       cluster.advance(milliseconds: 10)
-      let later = Array(cluster.held.dropFirst(10))
+      let later = Array(cluster.held.dropFirst(served))
       cluster.held.removeLast(later.count)
       cluster.releaseHeld()
       cluster.held = later + cluster.held
@@ -45,6 +46,14 @@ import Testing
         return
       }
     }
+  }
+
+  /// One of many clients gets a small share of the cluster, so even the lowest limit queues.
+  @Test func goodputSurvivesWithASmallShareOfTheCapacity() {
+    _ = offer(9, served: 3, steps: 300, timeout: .seconds(1))
+    let ids = offer(9, served: 3, steps: 1000, timeout: .seconds(1))
+    _ = offer(9, served: 3, steps: 100, timeout: .seconds(1))
+    #expect(ids.count(where: succeeded) >= 1000 * 3 * 85 / 100)
   }
 
   /// The backlog is so long that no call succeeds, so there is no delay to measure.

@@ -112,7 +112,10 @@ struct ConcurrencyLimit: Sendable {
       if delay > target {
         limit = min(limit, mostInFlight) * Int(target) / Int(min(delay, 2 * target))
       } else if delay < target / 2 {
-        limit = max(limit, inFlight) * 5 / 4
+        // While calls are queued, the limit must not grow faster than its effect can be measured.
+        let elapsed = (now - adjustedAt).nanoseconds
+        let step = max(1, limit * Int(elapsed * 100 / max(mean, elapsed)) / 400)
+        limit = queue.isEmpty ? max(limit, inFlight) * 5 / 4 : limit + step
       }
       let spacing = (now - adjustedAt).nanoseconds / latencies.count
       let isSaturated = wasQueuedThroughout && !queue.isEmpty
