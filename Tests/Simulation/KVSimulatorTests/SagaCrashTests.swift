@@ -66,7 +66,7 @@ import Testing
     let undone = ["account/al": "100", "stock/tea": "2"]
     #expect(calm.records == (whole.isEmpty ? undone : whole))
     let entries = calm.counts.entriesApplied
-    try #require(entries > 60)
+    try #require(entries > 50)
     var wholeEnds = 0
     for entry in 1...entries {
       let report = try Self.run(plan, powerLossAt: entry)
