@@ -103,7 +103,9 @@ class Run:
         nodes = self.clusters[system]
         if load.op in ("get", "ap-get") and (nodes, load.mode) not in self.warmed:
             self.warmed.add((nodes, load.mode))
-            warmup = replace(load, clients=CACHE_WARMUP_CLIENTS).using(seed=next(SEEDS))
+            # Valkey's clients cannot share connections.
+            clients = load.clients if isinstance(system, Valkey) else CACHE_WARMUP_CLIENTS
+            warmup = replace(load, clients=clients).using(seed=next(SEEDS))
             system.measure(warmup, CACHE_WARMUP_SECONDS, WARMUP_SECONDS)
         before = machine_ticks()
         result = system.measure(load.using(seed=next(SEEDS)), self.seconds, WARMUP_SECONDS)
