@@ -1,4 +1,4 @@
-internal import KVBase
+package import KVBase
 package import KVClientCore
 internal import KVCommand
 package import KVLoop
@@ -17,19 +17,19 @@ package final class ClientDriver: @unchecked Sendable {
   package let loop: EventLoop
   /// If set, every connection uses TLS.
   let tls: TLSContext?
-  /// The core calls nothing outside itself, and `isDraining` guards `draining`. Accesses to these
-  /// three therefore cannot conflict, and need no run-time checks.
+  /// The core calls nothing outside itself, and `isDraining` guards `draining`. Accesses to the
+  /// unchecked properties therefore cannot conflict, and need no run-time checks.
   @safe @exclusivity(unchecked) private var core: ClientCore
   @safe @exclusivity(unchecked) private var outputs = ClientOutputs()
   @safe @exclusivity(unchecked) private var draining = ClientOutputs()
-  private var isDraining = false
+  @safe @exclusivity(unchecked) private var isDraining = false
   private var timer: LoopTimer?
-  private var timerDue = Instant.distantFuture
+  @safe @exclusivity(unchecked) private var timerDue = Instant.distantFuture
   /// The current connection to each peer, indexed by `PeerID`.
   private var connections: [PeerConnection?] = []
-  private var isShutDown = false
+  @safe @exclusivity(unchecked) private var isShutDown = false
   /// The callback passed to `close`. It is non-`nil` while the client is ending its sessions.
-  private var onClosed: (() -> Void)?
+  @safe @exclusivity(unchecked) private var onClosed: (() -> Void)?
   /// The ID of the internal `endSessions` call that `close` starts. No caller uses this ID.
   private static let endSessionsCallID = CallID(.max)
   /// Called exactly once for each call, with the call's outcome.
@@ -56,13 +56,16 @@ package final class ClientDriver: @unchecked Sendable {
 
   // MARK: Calls
 
-  package func call(_ id: CallID, _ operation: ClientOperation, options: CallOptions) {
+  /// A caller that has just read the clocks can pass `now`. It must not precede an earlier input.
+  package func call(
+    _ id: CallID, _ operation: ClientOperation, options: CallOptions, now: Now = SystemClock.now()
+  ) {
     guard !isShutDown, onClosed == nil else {
       let failure = Failure(.cancelled, .shuttingDown, notStarted: true, "the client was closed")
       onCompletion(id, .rejected(failure))
       return
     }
-    core.call(id, operation, options: options, now: SystemClock.now(), into: &outputs)
+    core.call(id, operation, options: options, now: now, into: &outputs)
     executeOutputs()
   }
 
@@ -163,7 +166,8 @@ package final class ClientDriver: @unchecked Sendable {
   /// because a timer that fires too early is cheap.
   private func armTimer() {
     guard !isShutDown, let next = core.nextDeadline, next < timerDue else { return }
-    let timer = self.timer ?? LoopTimer(loop: loop) { [weak self] in self?.timerFired() }
+    // `shutDown` breaks this cycle. A weak reference would slow down every retain of the driver.
+    let timer = self.timer ?? LoopTimer(loop: loop) { self.timerFired() }
     self.timer = timer
     timerDue = next
     // Timers have millisecond resolution. Add 1 ms so that the timer does not fire just before the

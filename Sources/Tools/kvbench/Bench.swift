@@ -141,10 +141,9 @@ enum Bench {
       Console.out(result.line(plan) + "\n")
       return result.histogram.count > 0 ? .ok : .unavailable
     }
-    let keys = KeyTable(count: plan.keys)
     var threads: [LoadThread] = []
     for index in 0..<plan.threads {
-      threads.append(try LoadThread(index: index, plan: plan, keys: keys))
+      threads.append(try LoadThread(index: index, plan: plan))
     }
     defer { for thread in threads { thread.stop() } }
     if let problem = try phase(Array(threads.prefix(1)), .prepare).firstProblem {

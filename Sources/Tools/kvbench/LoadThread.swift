@@ -20,28 +20,32 @@ final class LoadThread: @unchecked Sendable {
   private let zipfian: Zipfian?
   private let finished = Mailbox()
 
-  // The following properties are accessed only on the event loop's thread.
-  private var drivers: [ClientDriver] = []
+  // The following properties are accessed only on the event loop's thread. No access spans a call
+  // to a driver, so those that every call uses need no run-time exclusivity checks.
+  @safe @exclusivity(unchecked) private var drivers: [ClientDriver] = []
+  /// The time of the current completion or timer event. Reading the clocks only once for each saves
+  /// a tenth of the generator's time in an overload.
+  @safe @exclusivity(unchecked) private var now = SystemClock.now()
   /// The time from which the latency of each client's current call is measured.
-  private var startTimes: [Instant] = []
-  private var random: SeededRandom
-  private var phase = Phase.measure
-  private var measureFrom = Instant.zero
-  private var measureUntil = Instant.zero
+  @safe @exclusivity(unchecked) private var startTimes: [Instant] = []
+  @safe @exclusivity(unchecked) private var random: SeededRandom
+  @safe @exclusivity(unchecked) private var phase = Phase.measure
+  @safe @exclusivity(unchecked) private var measureFrom = Instant.zero
+  @safe @exclusivity(unchecked) private var measureUntil = Instant.zero
+  /// The schedule at which calls are started. `nil` without `--rate` and before the measure phase.
+  @safe @exclusivity(unchecked) private var pace: Pace?
+  /// With `--rate`, the clients that are waiting for their next call to become due.
+  @safe @exclusivity(unchecked) private var idle: [Int] = []
+  @safe @exclusivity(unchecked) private var result = LoadResult()
   private var nextToLoad = 0
   private var preparationStep = 0
   private var running = 0
-  /// The schedule at which calls are started. `nil` without `--rate` and before the measure phase.
-  private var pace: Pace?
   private var paceTimer: LoopTimer?
-  /// With `--rate`, the clients that are waiting for their next call to become due.
-  private var idle: [Int] = []
-  private var result = LoadResult()
 
-  init(index: Int, plan: Plan, keys: KeyTable) throws(LoopError) {
+  init(index: Int, plan: Plan) throws(LoopError) {
     self.index = index
     self.plan = plan
-    self.keys = keys
+    keys = KeyTable(count: plan.keys, threads: plan.threads)
     random = SeededRandom(seed: plan.seed &* 1_000_003 &+ UInt64(index))
     var filler = SeededRandom(seed: plan.seed)
     value = Bytes((0..<plan.valueSize).map { _ in UInt8(97 + filler.below(26)) })
@@ -79,6 +83,7 @@ final class LoadThread: @unchecked Sendable {
     self.phase = phase
     result = LoadResult()
     if drivers.isEmpty { makeDrivers() }
+    now = SystemClock.now()
     var clients = share(of: plan.clients)
     switch phase {
     case .prepare: clients = 1
@@ -87,12 +92,14 @@ final class LoadThread: @unchecked Sendable {
       clients = max(clients, min(256, (4 << 20) / max(1, plan.valueSize)))
       nextToLoad = index
     case .measure:
-      let now = SystemClock.instant()
-      measureFrom = now + TimeAmount(nanoseconds: UInt64(plan.warmup * 1e9))
+      measureFrom = now.instant + TimeAmount(nanoseconds: UInt64(plan.warmup * 1e9))
       measureUntil = measureFrom + TimeAmount(nanoseconds: UInt64(plan.seconds * 1e9))
       if let rate = plan.rate {
-        pace = Pace(callsPerSecond: Double(rate) / Double(plan.threads), from: now)
-        paceTimer = LoopTimer(loop: loop) { [unowned self] in beginDueCalls() }
+        pace = Pace(callsPerSecond: Double(rate) / Double(plan.threads), from: now.instant)
+        paceTimer = LoopTimer(loop: loop) { [unowned self] in
+          now = SystemClock.now()
+          beginDueCalls()
+        }
         paceTimer?.start(after: Pace.resolution, every: Pace.resolution)
       }
     }
@@ -117,33 +124,36 @@ final class LoadThread: @unchecked Sendable {
     case .prepare: prepareKeyspace()
     case .load: loadNext(client)
     case .measure:
-      let now = SystemClock.instant()
-      guard let pace else { return measureNext(client, at: now) }
+      guard let pace else { return measureNext(client, at: now.instant) }
       idle.append(client)
       // Waiting for the timer would leave clients idle in an overload, and lower the throughput.
-      if pace.hasBacklog(now: now) { beginDueCalls() }
+      if pace.hasBacklog(now: now.instant) { beginDueCalls() }
     }
   }
 
   private func beginDueCalls() {
-    let now = SystemClock.instant()
     while result.denial != nil || pace?.isPast(measureUntil) == true, idle.popLast() != nil {
       end()
     }
-    while let client = idle.last, let since = pace?.next(now: now) {
+    // Completions advance `now`. Following it could keep the event loop from reading responses.
+    let began = now.instant
+    while let client = idle.last, let since = pace?.next(now: began) {
       idle.removeLast()
       // A call that was due before the end of the run is normally started, however late it is. If
       // any call has failed, the backlog is dropped at the end of the run instead.
-      measureNext(client, at: result.failed == 0 ? since : now)
+      measureNext(client, at: result.failed == 0 ? since : began)
       startTimes[client] = since
     }
   }
 
   private func call(_ client: Int, _ operation: ClientOperation) {
-    startTimes[client] = SystemClock.instant()
-    let isWrite = if case .mutate = operation { true } else { false }
-    drivers[client % drivers.count].call(
-      CallID(UInt64(client)), operation, options: isWrite ? plan.writeOptions : plan.options)
+    startTimes[client] = now.instant
+    let (driver, id) = (drivers[client % drivers.count], CallID(UInt64(client)))
+    if case .mutate = operation {
+      driver.call(id, operation, options: plan.writeOptions, now: now)
+    } else {
+      driver.call(id, operation, options: plan.options, now: now)
+    }
   }
 
   /// Fetches the map first, because only an admin may ask to create a keyspace.
@@ -190,7 +200,8 @@ final class LoadThread: @unchecked Sendable {
   }
 
   private func completed(_ client: Int, _ outcome: Outcome) {
-    let now = SystemClock.instant()
+    self.now = SystemClock.now()
+    let now = self.now.instant
     // With a fixed rate, also measure calls that finish after the end of the run, so that a stall
     // at the end is not missed.
     let isMeasured = phase != .measure || now >= measureFrom && (now <= measureUntil || pace != nil)

@@ -148,16 +148,14 @@ struct Plan: Sendable {
   }
 }
 
-/// The keys of the workload. The first 2,000,000 are precomputed so that calls do not allocate
-/// them.
-final class KeyTable: Sendable {
+/// The keys of the workload, for one thread. Shared keys would make the threads contend for their
+/// reference counts. Up to 2,000,000 keys in total are precomputed, so that calls do not allocate.
+struct KeyTable: Sendable {
   private let precomputed: [Bytes]
-  let count: Int
   private static let precomputedLimit = 2_000_000
 
-  init(count: Int) {
-    self.count = count
-    precomputed = (0..<min(count, Self.precomputedLimit)).map { Self.key($0) }
+  init(count: Int, threads: Int) {
+    precomputed = (0..<min(count, Self.precomputedLimit / threads)).map { Self.key($0) }
   }
 
   subscript(index: Int) -> Bytes {
