@@ -14,12 +14,16 @@ from front_end_loads import KEYS, Figures
 PUT, GET = Load("put", 64, 8), Load("get", 64, 8)
 ONE_PUT = Load("put", 1, 1)
 FIGURES = ["ops/s", "p50 ms", "p99 ms"]
+TIMES = ["User µs", "Kernel µs", "Idle µs"]
 
 IDLE_PARTITIONS = 256
 # Enough keys to write to every partition, so that each group has been active before it is idle.
 IDLE_KEYS = 10_000
 # The time for leaderships to reach their preferred nodes, and for the log to be sealed.
 IDLE_DELAY_SECONDS = 3
+
+# The numbers of clients and of connections with which the loads of the floors are repeated.
+CLIENT_SHAPES = ((64, 8), (64, 1), (512, 8))
 
 OPEN_LOOP_CLIENTS = 512
 SHARES_OF_CAPACITY = (0.2, 0.5, 0.7, 0.9, 1.3)
@@ -60,6 +64,11 @@ def medians(results: list[Figures], rate: str = "ops_per_s") -> list[str]:
     latencies = (median(result[name] for result in results) for name in ("p50_us", "p99_us"))
     throughput = median(result[rate] for result in results)
     return [f"{throughput:,.0f}", *(f"{latency / 1000:,.2f}" for latency in latencies)]
+
+
+def core_times(results: list[Figures]) -> list[str]:
+    """Return the cells of the columns TIMES."""
+    return [f"{median(r[part] for r in results):,.0f}" for part in ("user", "kernel", "idle")]
 
 
 def comparison(run: Run, ours: System, theirs: System, titles: dict[str, str]) -> str:
@@ -157,18 +166,44 @@ def floors(run: Run) -> Output:
     ]
     heading = ["Measure", "Floor", "Goal", "Median", "Range", "Floor is", "Goal is"]
     summary = table(heading, (target.cells() for target in targets))
-    parts = ("user", "kernel", "idle")
     rows = (
-        [name, title, *medians(results), *(f"{median(r[p] for r in results):,.0f}" for p in parts)]
+        [name, title, *medians(results), *core_times(results)]
         for (name, title), results in run.results.items()
     )
     headline = (
         f"With 64 clients, a cp keyspace served {median(puts):.1f} times the puts and"
         f" {median(gets):.1f} times the linearizable gets\nof {etcd.name}."
     )
-    times = (f"{part.capitalize()} µs" for part in parts)
-    details = table(["System", "Load", *FIGURES, *times], rows, labels=2)
+    details = table(["System", "Load", *FIGURES, *TIMES], rows, labels=2)
     return Output(f"{summary}\n\n{details}", headline=headline)
+
+
+def bounds(run: Run) -> Output:
+    store, single, etcd = run.store(), run.store(partitions=1), run.etcd()
+    single.name += " with one partition"
+    shapes = {store: CLIENT_SHAPES, single: CLIENT_SHAPES[:1], etcd: CLIENT_SHAPES}
+    modes = (("put", "get"), ("ap-put", "ap-get"))
+    for system in run.turns([store, single, etcd]):
+        with run.cluster(system, KEYS):
+            for ops in modes[:1] if system is etcd else modes:
+                if ops != modes[0]:
+                    system.store_keys("ap", KEYS)
+                loads = {f"{op} {s}": Load(op, *s) for op in ops for s in shapes[system]}
+                run.record(system, loads)
+
+    def row(op: str, system: System, shape: tuple[int, int]) -> list[str]:
+        title, results = f"{op} {shape}", run.results[system.name, f"{op} {shape}"]
+        paired = ratios(run.values(system, title), run.values(etcd, title.removeprefix("ap-")))
+        setup = [op.replace("-", " "), "1" if system is single else "32", *map(str, shape)]
+        relative = [f"{median(paired):.2f} ×", spread(paired)]
+        return [*setup, medians(results)[0], *relative, *core_times(results)]
+
+    ops_in_order = (op for ops in modes for op in ops)
+    rows = [
+        row(op, s, shape) for op in ops_in_order for s in (store, single) for shape in shapes[s]
+    ]
+    heading = ["Load", "Partitions", "Clients", "Connections", "ops/s", "Relative to etcd", "Range"]
+    return Output(table([*heading, *TIMES], rows))
 
 
 # --- The other sections ---
@@ -281,9 +316,10 @@ class Section:
 
 SECTIONS = {
     "floors": Section(floors, rounds=5, seconds=3),
+    "bounds": Section(bounds, rounds=3, seconds=2),
     "valkey": Section(valkey, rounds=3, seconds=2),
     "ycsb": Section(ycsb, rounds=3, seconds=2),
     "latency": Section(latency, rounds=1, seconds=2),
     "cache": Section(cache, rounds=3, seconds=2),
-    "scaling": Section(scaling, rounds=1, seconds=2),
+    "scaling": Section(scaling, rounds=3, seconds=2),
 }
