@@ -21,7 +21,7 @@ def line(
 ) -> str:
     path = " ".join(f"{x:.0f},{y:.0f}" for x, y in points)
     style = f'stroke="{color}" stroke-width="{width}" stroke-dasharray="{dashes}"'
-    return f'<polyline points="{path}" fill="none" {style}/>'
+    return f'<polyline points="{path}" fill="none"\n  {style}/>'
 
 
 class Axes:
@@ -60,7 +60,8 @@ def plot(title: str, systems: dict[str, list[Figures]]) -> str:
     axes = Axes([result for results in systems.values() for result in results])
     size = f'width="{WIDTH}" height="{HEIGHT}" viewBox="0 0 {WIDTH} {HEIGHT}"'
     parts = [
-        f'<svg xmlns="http://www.w3.org/2000/svg" {size} font-family="sans-serif" font-size="13">',
+        f'<svg xmlns="http://www.w3.org/2000/svg" {size}',
+        '  font-family="sans-serif" font-size="13">',
         f"<title>{title}</title>",
         '<rect width="100%" height="100%" fill="white"/>',
         text(LEFT, 24, title, "start", ' font-size="16"'),

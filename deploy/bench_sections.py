@@ -319,7 +319,7 @@ SECTIONS = {
     "bounds": Section(bounds, rounds=3, seconds=2),
     "valkey": Section(valkey, rounds=3, seconds=2),
     "ycsb": Section(ycsb, rounds=3, seconds=2),
-    "latency": Section(latency, rounds=1, seconds=2),
+    "latency": Section(latency, rounds=3, seconds=2),
     "cache": Section(cache, rounds=3, seconds=2),
     "scaling": Section(scaling, rounds=3, seconds=2),
 }
