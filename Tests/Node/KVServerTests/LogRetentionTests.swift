@@ -95,6 +95,21 @@ import Testing
     #expect(target.node.retainedBytes >= 20 * Self.valueBytes)
   }
 
+  /// The log is too short to be flushed, so no old segment can become a spare.
+  @Test func theNextSegmentFileIsCreatedAheadOfTime() throws {
+    let temporary = try TemporaryDirectory()
+    var configuration = DataDirectoryTests.configuration(temporary.path + "/n1", partitions: 1)
+    configuration.segmentBytes = 64 << 10
+    let target = try serve(configuration, .cp)
+    defer { target.node.stop() }
+    try write(0..<16, target)
+    let hasSpare = try LiveNode.wait {
+      try FileManager.default.contentsOfDirectory(atPath: configuration.dataDirectory + "/log")
+        .contains { $0.hasPrefix("spare-") }
+    }
+    #expect(hasSpare)
+  }
+
   /// Returns when the node has formed its cluster.
   private func serve(
     _ configuration: ServerConfiguration, _ mode: KeyspaceMode

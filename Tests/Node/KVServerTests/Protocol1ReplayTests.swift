@@ -8,65 +8,15 @@ import Testing
 
 /// Sends the recorded frames of release e36daf3 to a running node.
 @Suite struct Protocol1ReplayTests {
-  /// A blocking connection to the node.
-  private final class Socket {
-    private let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-    private var decoder = FrameDecoder(requiresChecksums: true)
-
-    init(port: UInt16) throws {
-      var address = sockaddr_in()
-      address.sin_family = sa_family_t(AF_INET)
-      address.sin_addr.s_addr = INADDR_LOOPBACK.bigEndian
-      address.sin_port = port.bigEndian
-      let status = unsafe withUnsafePointer(to: address) {
-        let general = unsafe UnsafeRawPointer($0).assumingMemoryBound(to: sockaddr.self)
-        return unsafe connect(descriptor, general, socklen_t(MemoryLayout<sockaddr_in>.size))
-      }
-      try #require(status == 0)
-      var limit = timeval(tv_sec: 60, tv_usec: 0)
-      _ = unsafe setsockopt(
-        descriptor, SOL_SOCKET, SO_RCVTIMEO, &limit, socklen_t(MemoryLayout<timeval>.size))
-    }
-
-    deinit { close(descriptor) }
-
-    /// Sends a frame and returns the next frame from the node.
-    func exchange(_ type: FrameType, _ payload: Bytes) throws -> Frame {
-      var writer = ByteWriter()
-      FrameEncoder.append(Frame(type: type, stream: 0, payload: payload), into: &writer)
-      let sent = unsafe send(descriptor, writer.bytes, writer.count, Int32(MSG_NOSIGNAL))
-      try #require(sent == writer.count)
-      var buffer = [UInt8](repeating: 0, count: 4096)
-      while true {
-        if let frame = try decoder.next() { return frame }
-        let count = unsafe read(descriptor, &buffer, 4096)
-        try #require(count > 0)
-        decoder.feed(Bytes(Array(buffer[..<count])))
-      }
-    }
-  }
-
-  /// The node logs every request as slow, within its rate limit.
   private func withNode(
     log: @escaping @Sendable (String) -> Void = { _ in },
     _ body: (UInt16, Protocol1Recording) throws -> Void
   ) throws {
-    let temporary = try TemporaryDirectory()
-    let port = try StartTests.Occupant().port
-    var configuration = DataDirectoryTests.configuration(temporary.path + "/n1", partitions: 1)
-    configuration.listen = "127.0.0.1:\(port)"
-    configuration.tracing.slowThreshold = .zero
-    let server = try Server(configuration, log: log, onStop: { _ in })
-    defer {
-      server.beginShutdown()
-      server.join()
-      withExtendedLifetime(temporary) {}
-    }
-    try body(port, Protocol1Recording())
+    try NodeSocket.withNode(log: log) { try body($0, Protocol1Recording()) }
   }
 
   /// Sends a request until the node is available, and returns the reply.
-  private func call(_ request: Bytes, on socket: Socket) throws -> Bytes {
+  private func call(_ request: Bytes, on socket: NodeSocket) throws -> Bytes {
     var bytes = request.array
     if bytes.starts(with: [1, 4]) {
       // Replace the creation time of the client ID, which may be ahead of this machine's clock. It
@@ -108,7 +58,7 @@ import Testing
 
   @Test func theRecordedCallsGetTheRecordedReplies() throws {
     try withNode { port, recording in
-      let socket = try Socket(port: port)
+      let socket = try NodeSocket(port: port)
       let hello = try socket.exchange(.hello, recording.payload("hello-of-a-client"))
       #expect(hello.type == .hello && hello.payload.hasPrefix(Bytes([1, 0, 1, 0, 1])))
       #expect(recording.calls.count == 23)
@@ -131,7 +81,7 @@ import Testing
     let lines = Locked("")
     let log: @Sendable (String) -> Void = { line in lines.withLock { $0 += line } }
     try withNode(log: log) { port, recording in
-      let socket = try Socket(port: port)
+      let socket = try NodeSocket(port: port)
       _ = try socket.exchange(.hello, recording.payload("hello-of-a-client"))
       _ = try call(operation == "put" ? recording.payload("put-request") : "x", on: socket)
       let expected = "warning: slow request: operation=\(operation) "
@@ -141,7 +91,7 @@ import Testing
 
   @Test func aNodeThatUsesProtocol1IsRefused() throws {
     try withNode { port, recording in
-      let goaway = try Socket(port: port).exchange(.hello, recording.payload("hello-of-a-peer"))
+      let goaway = try NodeSocket(port: port).exchange(.hello, recording.payload("hello-of-a-peer"))
       #expect(goaway.type == .goaway)
       var reader = ByteReader(goaway.payload)
       #expect(try reader.read(UInt8.self) == StatusCode.unimplemented.rawValue)

@@ -1,0 +1,33 @@
+import KVBase
+import KVWire
+import Testing
+
+@testable import KVServer
+
+@Suite struct BacklogTests {
+  /// The node pauses the connection after each portion, so this fails if it does not resume.
+  @Test func everyRequestOfABacklogIsAnsweredOnce() throws {
+    try NodeSocket.withNode { port in
+      let socket = try NodeSocket(port: port)
+      var writer = ByteWriter()
+      Hello(
+        role: .client, clusterID: 0, creationDigest: 0, node: NodeID(0), directoryID: 0,
+        isEmptyNode: false, software: "test"
+      ).encode(into: &writer)
+      #expect(try socket.exchange(.hello, writer.take()).type == .hello)
+      Request(.health).encode(into: &writer)
+      let request = writer.take()
+      // Even without their frame headers, the requests fill several portions.
+      let streams = 1...UInt32(2 * ServerLimits.backlogReadBytes / request.count)
+      for _ in 1...2 {
+        try socket.write(streams.map { Frame(type: .request, stream: $0, payload: request) })
+        var answered: [UInt32] = []
+        while answered.count < streams.count {
+          let frame = try socket.nextFrame()
+          if frame.type == .response { answered.append(frame.stream) }
+        }
+        #expect(answered.elementsEqual(streams))
+      }
+    }
+  }
+}
