@@ -33,8 +33,9 @@ struct DigestQueue: Sendable {
   private var isReading = false
   /// The number of completed reads. It tells the leaders of waiting groups that the queue moves.
   private var reads: UInt64 = 0
-  /// The bytes that may be read until the next tick. It is negative after a large record.
+  /// The bytes that may be read until the next tick. It is negative after a larger read.
   private var credit = 0
+  private var stepBytes = 0
   private var droppedKeyspaces = 0
   private var urgentUntil = Instant.zero
 
@@ -97,6 +98,7 @@ struct DigestQueue: Sendable {
     var perTick = rate * Int(NodeConfiguration.tickInterval.milliseconds) / 1000
     if let transferBytes { perTick = min(perTick, transferBytes * VerificationLimits.moveSpeedup) }
     credit = min(credit + perTick, perTick)
+    stepBytes = min(perTick * VerificationLimits.ticksPerStep, VerificationLimits.stepBytes)
     readNext(&outputs)
   }
 
@@ -105,8 +107,7 @@ struct DigestQueue: Sendable {
     for view in views {
       guard case .requested = view.stage else { continue }
       isReading = true
-      let maxBytes = min(credit, VerificationLimits.stepBytes)
-      return outputs.digests.append(.read(view.group, view.index, maxBytes: maxBytes))
+      return outputs.digests.append(.read(view.group, view.index, maxBytes: stepBytes))
     }
   }
 

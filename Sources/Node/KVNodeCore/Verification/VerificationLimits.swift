@@ -10,7 +10,10 @@ enum VerificationLimits {
   /// keep up with the transfers, and slow down with them under load.
   static let moveSpeedup = 2
   /// Maximum bytes of one read. Snapshots use the same thread and wait for it.
-  static let stepBytes = 256 << 10
+  static let stepBytes = 1 << 20
+  /// One read takes the budget of this many ticks. Each read opens new iterators, which would cost
+  /// more than the records of one tick at a low rate.
+  static let ticksPerStep = 10
   /// A replica releases its view of the state if no leader has asked for the digest for this long.
   static let viewLifetime = TimeAmount.seconds(5)
   /// A leader concludes without a replica that has made no progress for this long.

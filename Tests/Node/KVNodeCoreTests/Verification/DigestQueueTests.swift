@@ -12,9 +12,9 @@ import Testing
   private var queue = DigestQueue()
   private var outputs = NodeOutputs()
 
-  private mutating func tick(at seconds: UInt64 = 0, transferBytes: Int? = nil) -> [NodeOutputs
-    .Digest]
-  {
+  private mutating func tick(
+    at seconds: UInt64 = 0, transferBytes: Int? = nil
+  ) -> [NodeOutputs.Digest] {
     queue.tick(transferBytes: transferBytes, now: .zero + .seconds(seconds), &outputs)
     defer { outputs.removeAll() }
     return outputs.digests
@@ -51,7 +51,11 @@ import Testing
   @Test mutating func theTransferRatePacesADigestDuringAMove() {
     queue.viewTaken(of: first, at: index, now: .zero)
     _ = query(first, isUrgent: true)
-    #expect(tick(transferBytes: 1000) == [.read(first, index, maxBytes: 2000)])
+    let read = [NodeOutputs.Digest.read(first, index, maxBytes: 20_000)]
+    #expect(tick(transferBytes: 1000) == read)
+    queue.digested(first, index, DigestStep(bytes: 20_000, digest: nil), &outputs)
+    for _ in 1..<10 { #expect(tick(transferBytes: 1000) == []) }
+    #expect(tick(transferBytes: 1000) == read)
   }
 
   @Test(arguments: [0, 1])
