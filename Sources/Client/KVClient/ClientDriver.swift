@@ -56,7 +56,7 @@ package final class ClientDriver: @unchecked Sendable {
 
   // MARK: Calls
 
-  /// A caller that has just read the clocks can pass `now`. It must not precede an earlier input.
+  /// A caller that has just read the clocks can pass `now`. The timeout counts from that time.
   package func call(
     _ id: CallID, _ operation: ClientOperation, options: CallOptions, now: Now = SystemClock.now()
   ) {

@@ -23,8 +23,8 @@ final class LoadThread: @unchecked Sendable {
   // The following properties are accessed only on the event loop's thread. No access spans a call
   // to a driver, so those that every call uses need no run-time exclusivity checks.
   @safe @exclusivity(unchecked) private var drivers: [ClientDriver] = []
-  /// The time of the current completion or timer event. Reading the clocks only once for each saves
-  /// a tenth of the generator's time in an overload.
+  /// The time of the current completion or timer event. The clocks are read once per event, because
+  /// they would otherwise take a tenth of the generator's time in an overload.
   @safe @exclusivity(unchecked) private var now = SystemClock.now()
   /// The time from which the latency of each client's current call is measured.
   @safe @exclusivity(unchecked) private var startTimes: [Instant] = []
@@ -124,7 +124,10 @@ final class LoadThread: @unchecked Sendable {
     case .prepare: prepareKeyspace()
     case .load: loadNext(client)
     case .measure:
-      guard let pace else { return measureNext(client, at: now.instant) }
+      guard let pace else {
+        startTimes[client] = now.instant
+        return measureNext(client, at: now.instant)
+      }
       idle.append(client)
       // Waiting for the timer would leave clients idle in an overload, and lower the throughput.
       if pace.hasBacklog(now: now.instant) { beginDueCalls() }
@@ -135,19 +138,19 @@ final class LoadThread: @unchecked Sendable {
     while result.denial != nil || pace?.isPast(measureUntil) == true, idle.popLast() != nil {
       end()
     }
-    // Completions advance `now`. Following it could keep the event loop from reading responses.
+    // Completions advance `now`, so this loop needs its own bound.
     let began = now.instant
     while let client = idle.last, let since = pace?.next(now: began) {
       idle.removeLast()
+      // Set this first, because a rejected call can free the client before `measureNext` returns.
+      startTimes[client] = since
       // A call that was due before the end of the run is normally started, however late it is. If
       // any call has failed, the backlog is dropped at the end of the run instead.
       measureNext(client, at: result.failed == 0 ? since : began)
-      startTimes[client] = since
     }
   }
 
   private func call(_ client: Int, _ operation: ClientOperation) {
-    startTimes[client] = now.instant
     let (driver, id) = (drivers[client % drivers.count], CallID(UInt64(client)))
     if case .mutate = operation {
       driver.call(id, operation, options: plan.writeOptions, now: now)
@@ -173,6 +176,7 @@ final class LoadThread: @unchecked Sendable {
     guard nextToLoad < plan.keys else { return end() }
     let key = nextToLoad
     nextToLoad += plan.threads
+    startTimes[client] = now.instant
     call(client, .mutate(key: keys[key], .put(value: value)))
   }
 
