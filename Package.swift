@@ -23,6 +23,8 @@ let fuzzing: [SwiftSetting] =
   ProcessInfo.processInfo.environment["KV_FUZZ"] != nil
   ? [.define("LIBFUZZER"), .enableExperimentalFeature("Extern")] : []
 
+let unoptimized: [SwiftSetting] = [.unsafeFlags(["-Onone", "-no-emit-module-separately-wmo"])]
+
 /// The folders that group the targets below `Sources` and `Tests`.
 enum Group: String {
   case base = "Base"
@@ -61,7 +63,7 @@ func tests(
   .testTarget(
     name: name, dependencies: dependencies, path: "Tests/\(group.rawValue)/\(name)",
     exclude: exclude,
-    swiftSettings: settings + [.unsafeFlags(["-Onone", "-no-emit-module-separately-wmo"])])
+    swiftSettings: settings + unoptimized)
 }
 
 /// The targets form layers. A target may import only its direct and indirect dependencies.
@@ -254,7 +256,8 @@ let package = Package(
 
 // With KV_PLANTED_TESTS, a test target consists only of its planted-fault tests and its `Support`
 // folder. A build with the trait `PlantedFaults` then does not compile the other tests again.
-if ProcessInfo.processInfo.environment["KV_PLANTED_TESTS"] != nil {
+let isForPlantedTests = ProcessInfo.processInfo.environment["KV_PLANTED_TESTS"] != nil
+if isForPlantedTests {
   let kept = ["PlantedFaultTests.swift", "Support"]
   for target in package.targets where target.isTest {
     let folder = "\(Context.packageDirectory)/\(target.path ?? target.name)"
@@ -281,4 +284,16 @@ for target in package.targets {
   var names: [String] = []
   allDependencies(of: target, &names)
   target.dependencies = names.map { .byName(name: $0) }
+}
+
+// The tests of planted faults spend their time in the simulator and in the stores. Optimizing the
+// other targets would only make their build longer.
+if isForPlantedTests {
+  var optimized = ["KVSimulator", "KVRocks", "KVFiles"]
+  for target in package.targets.filter({ optimized.contains($0.name) }) {
+    allDependencies(of: target, &optimized)
+  }
+  for target in package.targets where !target.isTest && !optimized.contains(target.name) {
+    target.swiftSettings? += unoptimized
+  }
 }

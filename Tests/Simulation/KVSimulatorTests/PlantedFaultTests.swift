@@ -4,20 +4,19 @@ import Testing
 
 @testable import KVSimulator
 
-/// The simulator catches each planted fault within 400 seeds of its profile. The check that fails
-/// first in a run must be one that is meant to detect the fault, or the next seed is tried.
+/// `jepsen-lite self-test --ways sim` verifies that the simulator catches every planted fault.
+/// These tests examine what the simulator reports about some of them.
 @Suite(.enabled(if: FaultPlanting.isAvailable)) struct PlantedFaultTests {
-  @Test(arguments: Planting.all.map(\.name))
-  func plantedFaultsAreCaught(name: String) throws {
+  /// If a check that is not meant for the fault fails first, the next seed is tried.
+  @Test(arguments: Planting.all.filter { $0.checks.contains(.linearizability) }.map(\.name))
+  func aViolationOfLinearizabilityHasAWitness(name: String) throws {
     let planting = try #require(Planting.all.first { $0.name == name })
     let profile = try #require(SimulationProfile.named(planting.profile))
     var unexpected: [String] = []
     for seed in Planting.firstSeed(of: name)..<Planting.firstSeed(of: name) + 400 {
       var options = SimulationOptions(seed: seed, profile: profile, seconds: 20)
       options.plant = name
-      let report =
-        planting.profile == SagaRulesRun.profile
-        ? SagaRulesRun.report(seed: seed, seconds: 20, plant: name) : try Simulation(options).run()
+      let report = try Simulation(options).run()
       guard let first = report.violations.first else { continue }
       guard planting.checks.contains(first.check) else {
         unexpected.append("seed \(seed): \(first.check)")
