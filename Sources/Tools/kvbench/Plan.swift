@@ -147,31 +147,3 @@ struct Plan: Sendable {
     return "'\(name)' is an ap keyspace; use --mode ap --level LEVEL"
   }
 }
-
-/// The keys of the workload, for one thread. Shared keys would make the threads contend for their
-/// reference counts. Up to 2,000,000 keys in total are precomputed, so that calls do not allocate.
-struct KeyTable: Sendable {
-  private let precomputed: [Bytes]
-  private static let precomputedLimit = 2_000_000
-
-  init(count: Int, threads: Int) {
-    precomputed = (0..<min(count, Self.precomputedLimit / threads)).map { Self.key($0) }
-  }
-
-  subscript(index: Int) -> Bytes {
-    index < precomputed.count ? precomputed[index] : Self.key(index)
-  }
-
-  /// Returns the key `key-%012d` for `index`.
-  static func key(_ index: Int) -> Bytes {
-    var bytes = Array("key-000000000000".utf8)
-    var remaining = index
-    var at = bytes.count - 1
-    while remaining > 0, at > 3 {
-      bytes[at] = UInt8(48 + remaining % 10)
-      remaining /= 10
-      at -= 1
-    }
-    return Bytes(bytes)
-  }
-}

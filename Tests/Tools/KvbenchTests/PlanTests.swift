@@ -43,6 +43,12 @@ import Testing
     }
   }
 
+  /// With this many threads, only the first 20 keys are precomputed.
+  @Test func theKeyTableContinuesAfterItsPrecomputedKeys() {
+    let table = KeyTable(count: 30, threads: 100_000)
+    for index in 10..<30 { #expect(table[index] == Bytes("key-0000000000\(index)")) }
+  }
+
   @Test func insertsUseNewKeys() {
     var random = SeededRandom(seed: 1)
     let keys = Set((0..<1000).map { _ in Mix.newKey(among: 1, &random) })
