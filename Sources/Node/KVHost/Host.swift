@@ -137,9 +137,9 @@ package struct Host: Sendable {
     }
     log.sealIfDue(now: now.instant, &outputs)
     let budget = transferRate.tick(
-      limit: map.transferBytesPerSecond, copiesAP: map.hasHadAPKeyspace,
-      oldestWrite: log.oldestWrite, fastestWrite: log.fastestWrite ?? .zero,
-      isUnderPressure: gauges.isUnderPressure, now: now.instant)
+      limit: map.transferBytesPerSecond, oldestWrite: log.oldestWrite,
+      fastestWrite: log.fastestWrite ?? .zero, isUnderPressure: gauges.isUnderPressure,
+      now: now.instant)
     shardInputs.append(.budget(budget))
     guard maintenance.isDue(now: now.instant) else { return }
     transferRate.observe(own: gauges.load, peers: members.loads(of: links.peers.nodes))

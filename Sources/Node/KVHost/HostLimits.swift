@@ -14,9 +14,9 @@ package enum HostLimits {
   /// Maximum number of peer data directories that a node remembers for rollback detection. At the
   /// limit, the node forgets the directory whose last HELLO is oldest.
   package static var rememberedDirectories: Int { 2 * Limits.nodes }
-  /// Lower bound for throttling a busy node's transfers, in bytes per second. The bound rises to an
-  /// eighth of the configured rate limit if that is higher, and never exceeds that limit.
-  package static var busyTransferBytesPerSecond: Int { 8 << 20 }
+  /// Lower bound for throttling a busy node's transfers, in bytes per second. The bound rises to a
+  /// tenth of the configured rate limit if that is higher, and never exceeds that limit.
+  package static var busyTransferBytesPerSecond: Int { 6 << 20 }
   /// Maximum number of log writes in flight per node. Further records wait until one completes.
   package static var persistsInFlight: Int { 64 }
   /// After this long without writes, the log is sealed once: empty batches are appended that record

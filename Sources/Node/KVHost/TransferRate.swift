@@ -20,9 +20,9 @@ struct TransferRate: Sendable {
   private static let tolerableDelay = TimeAmount.milliseconds(4)
   private static let lateTick = NodeConfiguration.tickInterval + tolerableDelay
   private static let ticksPerSecond = Int(1000 / NodeConfiguration.tickInterval.milliseconds)
-  /// Above this utilization, the rate is inversely proportional to the load. The value for ap
-  /// replicas is lower, because their copies also pass through the receiver's log and memtables.
-  private static let lightLoad = (cp: 0.10, ap: 0.07)
+  /// Above this utilization, the rate falls with the square of the load. A busier cluster has less
+  /// spare time for transfers, and each delay also affects more of its requests.
+  private static let lightLoad = 0.07
   /// The share of delayed ticks at which the rate would reach zero.
   private static let saturatedShare = 0.5
   /// The numbers of ticks and of load samples that the moving averages roughly cover.
@@ -43,19 +43,18 @@ struct TransferRate: Sendable {
 
   /// Updates the rate and returns the byte budget for this tick. `limit` is in bytes per second.
   mutating func tick(
-    limit: Int, copiesAP: Bool, oldestWrite: Instant?, fastestWrite: TimeAmount,
-    isUnderPressure: Bool, now: Instant
+    limit: Int, oldestWrite: Instant?, fastestWrite: TimeAmount, isUnderPressure: Bool, now: Instant
   ) -> Int {
     let isLate = lastTick.map { now - $0 > Self.lateTick } ?? false
     lastTick = now
     let waits = oldestWrite.map { now - $0 > fastestWrite * 2 + Self.tolerableDelay } ?? false
     let isDelayed = isLate || waits || isUnderPressure
     delayedShare += ((isDelayed ? 1 : 0) - delayedShare) / Self.averagedTicks
-    let light = copiesAP ? Self.lightLoad.ap : Self.lightLoad.cp
-    let share = light / max(light, load) * (1 - delayedShare / Self.saturatedShare)
+    let lightness = Self.lightLoad / max(Self.lightLoad, load)
+    let share = lightness * lightness * (1 - delayedShare / Self.saturatedShare)
     // The minimum rate grows with the configured limit, so that an operator can speed up transfers
     // on a node that is always busy.
-    let lowest = max(HostLimits.busyTransferBytesPerSecond, limit / 8)
+    let lowest = max(HostLimits.busyTransferBytesPerSecond, limit / 10)
     let wanted = isUnderPressure ? 0 : Int((Double(limit) * share).rounded())
     bytesPerSecond = min(limit, max(lowest, wanted))
     return bytesPerSecond / Self.ticksPerSecond

@@ -50,10 +50,10 @@ import Testing
     ])
   }
 
-  /// 3 GiB at 32 MiB/s, and the other steps of one batch of moves.
-  @Test func aPlanAddsTheFixedStepsToTheCopying() {
+  /// 3 GiB take 96 s at 32 MiB/s. Verification adds 24 s, and the steps of one batch add 0.5 s.
+  @Test func aPlanAddsVerificationAndFixedStepsToTheCopying() {
     let plan = PlanListing(status(map()), after: map([.addMember(Self.member(4))]))
-    #expect(plan.json().line.contains("96500"))
+    #expect(plan.json().line.contains("120500"))
   }
 
   @Test func aPlanHasBytesTimeAndRisk() {
@@ -65,7 +65,7 @@ import Testing
         n3  -       4      3     -      -      1   1.0G  2.0G
         n4  -       0      3     3   3.0G      -      -     -
 
-        3 of 4 partitions move (3.0 GiB), taking about 1 m 36 s at the current rate.
+        3 of 4 partitions move (3.0 GiB), taking about 2 m at the current rate.
         During the change, 4 partitions can survive 1 further failure.
 
         """)

@@ -11,6 +11,10 @@ package struct PlanListing: ClusterListing {
   /// applies if the cluster has had ap keyspaces, whose moves have extra stages.
   private static let moveMilliseconds: UInt64 = 500
   private static let stagedMoveMilliseconds: UInt64 = 3000
+  /// The time that the verification of cp replicas adds, in percent of the time to copy them. It
+  /// runs at twice the transfer rate, and about half of it overlaps with other moves' transfers.
+  /// Staged moves run in larger numbers, so their transfers hide it.
+  private static let verificationPercent: UInt64 = 25
 
   private let status: ClusterStatus
   private let map: ClusterMap
@@ -57,8 +61,8 @@ package struct PlanListing: ClusterListing {
   var milliseconds: UInt64 {
     let copying = map.members.map { bytes(gains($0.node)) * 1000 / rate }.max() ?? 0
     let batches = UInt64((moves.count + map.movesAtOnce - 1) / map.movesAtOnce)
-    return copying
-      + batches * (map.hasHadAPKeyspace ? Self.stagedMoveMilliseconds : Self.moveMilliseconds)
+    if map.hasHadAPKeyspace { return copying + batches * Self.stagedMoveMilliseconds }
+    return copying + copying * Self.verificationPercent / 100 + batches * Self.moveMilliseconds
   }
 
   /// The members that did not respond, except those that are expected to join. A node is expected

@@ -27,7 +27,7 @@ import Testing
       milliseconds += isLate ? 15 : 10
       let write = isBusy && reason == 1 ? Self.at(milliseconds - 25) : Self.at(milliseconds - 23)
       return rate.tick(
-        limit: MapLimits.transferBytesPerSecond, copiesAP: false, oldestWrite: write,
+        limit: MapLimits.transferBytesPerSecond, oldestWrite: write,
         fastestWrite: .milliseconds(10),
         isUnderPressure: isBusy && reason == 2, now: Self.at(milliseconds))
     }
@@ -42,19 +42,19 @@ import Testing
   }
 
   /// Otherwise the rate that the members report would not predict the rate of the join.
-  @Test(arguments: [false, true]) func anIdleJoinerHasTheRateOfTheLoadedMembers(copiesAP: Bool) {
+  @Test func anIdleJoinerHasTheRateOfTheLoadedMembers() {
     func budget(own: UInt16, peers: [UInt16]) -> Int {
       var rate = TransferRate()
       for _ in 0..<500 { rate.observe(own: own, peers: peers) }
       return rate.tick(
-        limit: MapLimits.transferBytesPerSecond, copiesAP: copiesAP, oldestWrite: nil,
+        limit: MapLimits.transferBytesPerSecond, oldestWrite: nil,
         fastestWrite: .zero, isUnderPressure: false, now: .zero)
     }
-    let member = budget(own: 200, peers: [200, 200])
-    #expect(abs(member - most * (copiesAP ? 35 : 50) / 100) <= 1)
-    #expect(budget(own: 10, peers: [200, 200, 200]) == member)
+    let member = budget(own: 140, peers: [140, 140])
+    #expect(abs(member - most / 4) <= 1)
+    #expect(budget(own: 10, peers: [140, 140, 140]) == member)
     #expect(budget(own: 400, peers: [30, 30, 30]) == most)
-    #expect(budget(own: 900, peers: [900, 900]) == least)
+    #expect(budget(own: 210, peers: [210, 210]) == least)
   }
 
   /// A chunk is larger than what a busy node may send in a tick.
