@@ -68,28 +68,35 @@ struct PressureMonitor: Sendable {
   private static let longestLimit = TimeAmount.seconds(10)
   private static let calmTime = TimeAmount.seconds(60)
 
-  private enum State: Sendable {
+  private enum State: Equatable, Sendable {
     case calm(since: Instant)
     case pressure(since: Instant)
+    case sustained
   }
 
   private var state = State.calm(since: .zero)
   private var limit = PressureMonitor.shortestLimit
 
-  mutating func tick(isUnderPressure: Bool, now: Instant) {
+  mutating func tick(isUnderPressure: Bool, now: Instant, _ outputs: inout NodeOutputs) {
     switch state {
     case .calm(let since):
       if now - since >= Self.calmTime { limit = Self.shortestLimit }
       if isUnderPressure { state = .pressure(since: now) }
-    case .pressure:
+    case .pressure(let since):
+      guard isUnderPressure else { return state = .calm(since: now) }
+      guard now - since >= limit else { return }
+      state = .sustained
+      outputs.events.append(
+        .note(
+          .warning,
+          "state store overloaded: RocksDB has been behind the writes for \(limit); transferring "
+            + "leaderships to any healthy followers"))
+    case .sustained:
       guard !isUnderPressure else { return }
-      if isSustained(now: now) { limit = min(limit * 2, Self.longestLimit) }
+      limit = min(limit * 2, Self.longestLimit)
       state = .calm(since: now)
     }
   }
 
-  func isSustained(now: Instant) -> Bool {
-    guard case .pressure(let since) = state else { return false }
-    return now - since >= limit
-  }
+  var isSustained: Bool { state == .sustained }
 }

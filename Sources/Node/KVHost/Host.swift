@@ -115,7 +115,7 @@ package struct Host: Sendable {
       shardInputs.append(.peersWithoutReserve(older))
     }
     self.gauges = gauges
-    maintenance.tick(isUnderPressure: gauges.isUnderPressure, now: now.instant)
+    maintenance.tick(isUnderPressure: gauges.isUnderPressure, now: now.instant, &outputs)
     for change in links.tick(hello: membership.hello, now: now.instant, &outputs) {
       apply(change, now: now.instant, &shardInputs, &outputs)
     }
@@ -142,6 +142,7 @@ package struct Host: Sendable {
       now: now.instant)
     shardInputs.append(.budget(budget))
     guard maintenance.isDue(now: now.instant) else { return }
+    transferRate.setMoves(map.replicaSets.compactMap { $0.move?.number }, now: now.instant)
     transferRate.observe(own: gauges.load, peers: members.loads(of: links.peers.nodes))
     shardInputs.append(.suspected(links.peers.nodes.filter { members.isSuspected($0) }))
     // A fenced node (one that is banned from the cluster) only gives up its leaderships. It skips

@@ -17,6 +17,8 @@ package enum HostLimits {
   /// Lower bound for throttling a busy node's transfers, in bytes per second. The bound rises to a
   /// tenth of the configured rate limit if that is higher, and never exceeds that limit.
   package static var busyTransferBytesPerSecond: Int { 6 << 20 }
+  /// While a move has been running for longer than this, the load does not throttle transfers.
+  package static var throttledMoveTime: TimeAmount { .seconds(1800) }
   /// Maximum number of log writes in flight per node. Further records wait until one completes.
   package static var persistsInFlight: Int { 64 }
   /// After this long without writes, the log is sealed once: empty batches are appended that record

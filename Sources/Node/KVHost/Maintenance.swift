@@ -21,8 +21,8 @@ struct Maintenance: Sendable {
     duties = MetaDuties(random: random)
   }
 
-  mutating func tick(isUnderPressure: Bool, now: Instant) {
-    pressure.tick(isUnderPressure: isUnderPressure, now: now)
+  mutating func tick(isUnderPressure: Bool, now: Instant, _ outputs: inout NodeOutputs) {
+    pressure.tick(isUnderPressure: isUnderPressure, now: now, &outputs)
   }
 
   /// Returns true if a pass should run, and schedules the next one.
@@ -41,7 +41,7 @@ struct Maintenance: Sendable {
     shardInputs.append(
       isShuttingDown ? .transferAllLeadership : .balance(transfers: Self.transfersPerPass))
     shardInputs.append(.checkProgress)
-    if pressure.isSustained(now: now), !isShuttingDown { shardInputs.append(.shedLeadership) }
+    if pressure.isSustained, !isShuttingDown { shardInputs.append(.shedLeadership) }
     if !meta.leads { duties.leadershipEnded() }
     if meta.leads, meta.isIdle, !isShuttingDown {
       let command = duties.next(

@@ -11,7 +11,9 @@ internal import KVNodeContract
 /// ticks in which this node was delayed, which protects a node with a slow disk or a busy CPU.
 ///
 /// The rate never drops to zero, because a snapshot transfer may have to start over if the leader's
-/// log advances by `NodeLimits.transferLogBytes` before the transfer finishes.
+/// log advances by `NodeLimits.transferLogBytes` before the transfer finishes. A large partition
+/// could still start over forever at a low rate. The load therefore stops reducing the rate while a
+/// move is overdue. That rule depends on time, because a joining node cannot see the leader's log.
 struct TransferRate: Sendable {
   /// A tick counts as delayed if it or a log write is late by more than this, because clients see
   /// the same delay. For a log write, the delay is counted beyond twice the fastest write seen,
@@ -20,8 +22,8 @@ struct TransferRate: Sendable {
   private static let tolerableDelay = TimeAmount.milliseconds(4)
   private static let lateTick = NodeConfiguration.tickInterval + tolerableDelay
   private static let ticksPerSecond = Int(1000 / NodeConfiguration.tickInterval.milliseconds)
-  /// Above this utilization, the rate falls with the square of the load. A busier cluster has less
-  /// spare time for transfers, and each delay also affects more of its requests.
+  /// Above this utilization, the rate is inversely proportional to the square of the load. A busier
+  /// cluster has less spare time for transfers, and each delay also affects more of its requests.
   private static let lightLoad = 0.07
   /// The share of delayed ticks at which the rate would reach zero.
   private static let saturatedShare = 0.5
@@ -34,6 +36,12 @@ struct TransferRate: Sendable {
   /// Moving averages, from 0 to 1.
   private var load = 0.0
   private var delayedShare = 0.0
+  /// The moves in the cluster map, with the times at which this node first saw them.
+  private var moves: [(number: UInt32, since: Instant)] = []
+
+  mutating func setMoves(_ numbers: [UInt32], now: Instant) {
+    moves = numbers.map { number in moves.first { $0.number == number } ?? (number, now) }
+  }
 
   /// Records the event loop utilizations of this node and of its live peers, from 0 to 1000.
   mutating func observe(own: UInt16, peers: [UInt16]) {
@@ -50,7 +58,8 @@ struct TransferRate: Sendable {
     let waits = oldestWrite.map { now - $0 > fastestWrite * 2 + Self.tolerableDelay } ?? false
     let isDelayed = isLate || waits || isUnderPressure
     delayedShare += ((isDelayed ? 1 : 0) - delayedShare) / Self.averagedTicks
-    let lightness = Self.lightLoad / max(Self.lightLoad, load)
+    let isOverdue = moves.contains { now - $0.since >= HostLimits.throttledMoveTime }
+    let lightness = isOverdue ? 1 : Self.lightLoad / max(Self.lightLoad, load)
     let share = lightness * lightness * (1 - delayedShare / Self.saturatedShare)
     // The minimum rate grows with the configured limit, so that an operator can speed up transfers
     // on a node that is always busy.

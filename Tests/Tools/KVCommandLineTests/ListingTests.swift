@@ -65,7 +65,7 @@ import Testing
         n3  -       4      3     -      -      1   1.0G  2.0G
         n4  -       0      3     3   3.0G      -      -     -
 
-        3 of 4 partitions move (3.0 GiB), taking about 2 m at the current rate.
+        3 of 4 partitions move (3.0 GiB), taking about 2 m 0 s at the current rate.
         During the change, 4 partitions can survive 1 further failure.
 
         """)
@@ -159,8 +159,8 @@ import Testing
         PARTITION  FROM  TO  STAGE  SIZE  COPIED
                 1  n3    n4  cp     1.0G  [#####               ]  25 %
 
-        Partitions: 1 moving and 2 queued, 3.0 GiB in total; the moves take about 1 m 36
-        s at the current rate.
+        Partitions: 1 moving and 2 queued, 3.0 GiB in total; the moves take about 2 m 0 s
+        at the current rate.
         Limits: 4 partitions at once, 50.0 MiB/s per node.
 
         """)

@@ -57,7 +57,7 @@ package struct PlanListing: ClusterListing {
 
   /// The estimated duration of all moves. The busiest receiver copies its data at the rate that the
   /// nodes report for their current load. Concurrent moves share that rate and finish copying
-  /// together, so each batch adds the time of one move's other steps.
+  /// together, so each batch adds the time of one move's other steps. Verification adds to that.
   var milliseconds: UInt64 {
     let copying = map.members.map { bytes(gains($0.node)) * 1000 / rate }.max() ?? 0
     let batches = UInt64((moves.count + map.movesAtOnce - 1) / map.movesAtOnce)

@@ -57,6 +57,25 @@ import Testing
     #expect(budget(own: 210, peers: [210, 210]) == least)
   }
 
+  /// At the minimum rate, the transfer of a large partition could start over forever.
+  @Test func theLoadDoesNotSlowDownAnOverdueMove() {
+    var rate = TransferRate()
+    for _ in 0..<500 { rate.observe(own: 900, peers: [900, 900]) }
+    func budget(moves: [UInt32], minute: UInt64) -> Int {
+      rate.setMoves(moves, now: Self.at(minute * 60_000))
+      // Only a copy ticks, because the long intervals would count as delays.
+      var copy = rate
+      return copy.tick(
+        limit: MapLimits.transferBytesPerSecond, oldestWrite: nil, fastestWrite: .zero,
+        isUnderPressure: false, now: Self.at(minute * 60_000))
+    }
+    #expect(budget(moves: [1], minute: 100) == least)
+    #expect(budget(moves: [1, 2], minute: 129) == least)
+    #expect(budget(moves: [1, 2], minute: 130) == most)
+    #expect(budget(moves: [2, 3], minute: 131) == least)
+    #expect(budget(moves: [2, 3], minute: 159) == most)
+  }
+
   /// A chunk is larger than what a busy node may send in a tick.
   @Test func aRateBelowAChunkInEachTickIsKept() {
     var budget = SnapshotBudget(firstTransfer: 1)
