@@ -5,7 +5,7 @@ import Testing
 @testable import KVSimulator
 
 /// `jepsen-lite self-test --ways sim` verifies that the simulator catches every planted fault.
-/// These tests examine what the simulator reports about some of them.
+/// These tests examine the reports for some of them.
 @Suite(.enabled(if: FaultPlanting.isAvailable)) struct PlantedFaultTests {
   /// If a check that is not meant for the fault fails first, the next seed is tried.
   @Test(arguments: Planting.all.filter { $0.checks.contains(.linearizability) }.map(\.name))

@@ -12,8 +12,8 @@ package struct PlanListing: ClusterListing {
   private static let moveMilliseconds: UInt64 = 500
   private static let stagedMoveMilliseconds: UInt64 = 3000
   /// The time that the verification of cp replicas adds, in percent of the time to copy them. It
-  /// runs at twice the transfer rate, and about half of it overlaps with other moves' transfers.
-  /// Staged moves run in larger numbers, so their transfers hide it.
+  /// runs at twice the transfer rate, so it adds between 0 and 50, depending on its overlap with
+  /// the transfers of other moves. Staged moves run in larger numbers, and hide it.
   private static let verificationPercent: UInt64 = 25
 
   private let status: ClusterStatus
