@@ -159,8 +159,8 @@ import Testing
         PARTITION  FROM  TO  STAGE  SIZE  COPIED
                 1  n3    n4  cp     1.0G  [#####               ]  25 %
 
-        Partitions: 1 moving and 2 queued, 3.0 GiB in total; the moves take about 2 m 0 s
-        at the current rate.
+        Partitions: 1 moving and 2 queued, 3.0 GiB in total; the moves take about 2 m 0
+        s at the current rate.
         Limits: 4 partitions at once, 50.0 MiB/s per node.
 
         """)
