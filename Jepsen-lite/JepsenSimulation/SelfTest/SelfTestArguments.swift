@@ -1,6 +1,7 @@
 internal import JepsenSupport
 internal import KVBase
 internal import KVCommandLine
+internal import KVSimulator
 
 /// The parsed arguments of `jepsen-lite self-test`.
 struct SelfTestArguments: Hashable, Sendable {
@@ -31,7 +32,7 @@ struct SelfTestArguments: Hashable, Sendable {
     let settings = try SelfTestCommand.spec.settings(arguments)
     bin = settings.text("bin")
     builds = settings.isOn("build")
-    only = settings.texts("only").map(PlantedFault.canonicalName)
+    only = settings.texts("only").map(Planting.canonicalName)
     backendFilter = try settings.choice("ways") ?? .all
     seconds = Int(try settings.duration("seconds", 5...600, isWhole: true))
     tries = try settings.number("tries", 1...100)

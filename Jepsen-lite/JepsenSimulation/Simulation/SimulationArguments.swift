@@ -48,7 +48,7 @@ struct SimulationArguments: Sendable {
     profile = try settings.word("profile", among: SimulationProfile.names)
     nodes = try settings.choice("nodes", [("3", 3), ("5", 5)])
     jobs = try settings.number("jobs", 1...65_536)
-    plant = settings.text("plant").map(PlantedFault.canonicalName)
+    plant = settings.text("plant").map(Planting.canonicalName)
     variant = try settings.number("variant", 0...UInt64.max)
     isTraced = settings.isOn("trace")
     continuesAfterViolation = settings.isOn("go-on")

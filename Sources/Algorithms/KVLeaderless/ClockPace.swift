@@ -16,7 +16,7 @@ struct ClockPace: Sendable {
       anchor = (milliseconds, now.instant)
     }
     time = HybridTime(milliseconds: milliseconds)
-    guard !time.isFarAhead(of: now.wallMilliseconds) || PlantedFault.versionTimeStalls.isPlanted
+    guard !time.isFarAhead(of: now.wallMilliseconds) || LeaderlessFault.versionTimeStalls.isPlanted
     else { return }
     self = ClockPace()
   }

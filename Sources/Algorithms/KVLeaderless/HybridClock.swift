@@ -52,7 +52,7 @@ package struct HybridClock: Sendable {
     time = max(ceiling, latest)
     self.ceiling = ceiling
     start = time
-    if PlantedFault.versionGivenAgain.isPlanted { time = .zero }
+    if LeaderlessFault.versionGivenAgain.isPlanted { time = .zero }
   }
 
   /// A time that all future timestamps from this clock will exceed, even after a crash. In an
@@ -84,7 +84,7 @@ package struct HybridClock: Sendable {
     guard
       other <= max(current, nearFuture(now.wallMilliseconds))
         || mayRunAhead && allowance.take(from: current, to: other, now: now.instant)
-        || PlantedFault.futureClockAccepted.isPlanted
+        || LeaderlessFault.futureClockAccepted.isPlanted
     else { return false }
     time = max(time, other)
     return true
@@ -112,7 +112,7 @@ package struct HybridClock: Sendable {
   ///   behind this node's. There is no wait while version time advances at the monotonic rate.
   package mutating func assignTimestamp(physical: UInt64) -> HybridTime? {
     let next = read(physical: physical).next
-    if PlantedFault.versionGivenAgain.isPlanted { return assign(next) }
+    if LeaderlessFault.versionGivenAgain.isPlanted { return assign(next) }
     if let start {
       let near = HybridTime(milliseconds: physical)
         .adding(milliseconds: LeaderlessLimits.clockAheadMilliseconds / 2)

@@ -32,7 +32,7 @@ struct EntryClock: Sendable {
   }
 
   mutating func leadershipBegan(now: Instant) {
-    if PlantedFault.elapsedCountedTwice.isPlanted { return }
+    if RaftFault.elapsedCountedTwice.isPlanted { return }
     countedThrough = now
   }
 

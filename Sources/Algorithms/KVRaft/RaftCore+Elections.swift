@@ -51,7 +51,7 @@ extension RaftCore {
   /// Whether the latest term and vote are durable. Until they are, this replica neither requests
   /// nor grants pre-votes.
   private var isVoteDurable: Bool {
-    if PlantedFault.campaignsBeforeDurable.isPlanted { return true }
+    if RaftFault.campaignsBeforeDurable.isPlanted { return true }
     return persistent.durability.outstandingHardState == nil
   }
 
@@ -109,7 +109,7 @@ extension RaftCore {
       handlePreVoteRequest(request, term: term, from: from, now: now, into: &outputs)
       return
     }
-    if PlantedFault.votesTwice.isPlanted { persistent.forgetVote() }
+    if RaftFault.votesTwice.isPlanted { persistent.forgetVote() }
     let isFree: Bool
     if let vote = persistent.hardState.vote {
       isFree = vote == from
@@ -132,7 +132,7 @@ extension RaftCore {
   }
 
   private var votePersistToken: PersistToken? {
-    if PlantedFault.voteBeforePersist.isPlanted { return nil }
+    if RaftFault.voteBeforePersist.isPlanted { return nil }
     return persistent.durability.outstanding
   }
 
@@ -159,7 +159,7 @@ extension RaftCore {
   /// Returns whether the candidate's log is at least as up to date as the local log, comparing the
   /// last term first and then the last index (Raft paper §5.4.1).
   private func isUpToDate(_ request: RaftMessage.VoteRequest) -> Bool {
-    if PlantedFault.voteWithoutComparingLogs.isPlanted { return true }
+    if RaftFault.voteWithoutComparingLogs.isPlanted { return true }
     return (request.lastTerm, request.lastIndex)
       >= (persistent.log.lastTerm, persistent.log.lastIndex)
   }
@@ -169,13 +169,13 @@ extension RaftCore {
   /// The configuration that determines the voters in an election: the latest one in the candidate's
   /// log, whether or not it is committed (Raft paper §6).
   private var electorate: GroupConfiguration {
-    if PlantedFault.configurationAtApply.isPlanted { return appliedConfiguration }
-    if PlantedFault.removedReplicaVotes.isPlanted, !configuration.isJoint { return allKnownVoters }
+    if RaftFault.configurationAtApply.isPlanted { return appliedConfiguration }
+    if RaftFault.removedReplicaVotes.isPlanted, !configuration.isJoint { return allKnownVoters }
     return configuration
   }
 
   private var electionOutcome: VoteTally.Outcome {
-    if PlantedFault.removedReplicaVotes.isPlanted, hasEnoughVotesFromAnyReplicas { return .won }
+    if RaftFault.removedReplicaVotes.isPlanted, hasEnoughVotesFromAnyReplicas { return .won }
     return election.outcome(in: electorate)
   }
 
@@ -216,7 +216,7 @@ extension RaftCore {
   }
 
   private mutating func decideElection(now: Instant, into outputs: inout RaftOutputs) {
-    switch PlantedFault.electionWithoutMajority.isPlanted ? .won : electionOutcome {
+    switch RaftFault.electionWithoutMajority.isPlanted ? .won : electionOutcome {
     case .won: becomeLeader(now: now, into: &outputs)
     case .lost: loseElection(now: now, into: &outputs)
     case .pending: break

@@ -40,7 +40,7 @@ extension RaftCore {
       reject(request, from: from, into: &outputs)
       return
     }
-    if PlantedFault.truncateOnEveryAppend.isPlanted { truncateOverlap(request, into: &outputs) }
+    if RaftFault.truncateOnEveryAppend.isPlanted { truncateOverlap(request, into: &outputs) }
     let acceptsEntries = !volatile.condition.contains(.refusesEntries)
     switch persistent.merge(
       acceptsEntries ? request.entries : [], commitIndex: volatile.commitIndex, into: &outputs)
@@ -66,7 +66,7 @@ extension RaftCore {
   }
 
   private var entriesPersistToken: PersistToken? {
-    if PlantedFault.acknowledgeBeforeDurable.isPlanted { return nil }
+    if RaftFault.acknowledgeBeforeDurable.isPlanted { return nil }
     return persistent.durability.outstanding
   }
 
@@ -160,7 +160,7 @@ extension RaftCore {
   }
 
   private func echoed(by heartbeat: RaftMessage.Heartbeat, now: Instant) -> FollowerStamp? {
-    if PlantedFault.ageFromArrival.isPlanted, heartbeat.echo != nil {
+    if RaftFault.ageFromArrival.isPlanted, heartbeat.echo != nil {
       return volatile.stamp(at: now)
     }
     return heartbeat.echo

@@ -73,11 +73,11 @@ extension RaftCore {
     recordResponse(fromPeerAt: position, round: response.round, now: now, into: &outputs)
     if let stamp = response.stamp {
       // The timestamp is echoed to the follower only after a majority has confirmed a later round.
-      let round = PlantedFault.echoBeforeConfirmation.isPlanted ? 0 : rounds.current
+      let round = RaftFault.echoBeforeConfirmation.isPlanted ? 0 : rounds.current
       replication.received(stamp, fromPeerAt: position, during: round, confirmed: rounds.confirmed)
     }
     replication.noteCondition(response.condition, ofPeerAt: position)
-    if PlantedFault.lostAppendNotRepeated.isPlanted, isReplicating(toPeerAt: position) { return }
+    if RaftFault.lostAppendNotRepeated.isPlanted, isReplicating(toPeerAt: position) { return }
     // A heartbeat response triggers the check for lost appends.
     replication.receiveHeartbeatResponse(
       fromPeerAt: position, log: persistent.log, header, now: now, into: &outputs)
@@ -126,14 +126,14 @@ extension RaftCore {
   mutating func advanceCommitByMajority(now: Instant, into outputs: inout RaftOutputs) {
     let held = heldByMajority
     guard held > volatile.commitIndex,
-      leadership.hasCommittedInOwnTerm(held) || PlantedFault.commitOldTermByCounting.isPlanted
+      leadership.hasCommittedInOwnTerm(held) || RaftFault.commitOldTermByCounting.isPlanted
     else { return }
     advanceCommit(to: held, into: &outputs)
     followUpCommit(now: now, into: &outputs)
   }
 
   private var heldByMajority: LogIndex {
-    if PlantedFault.commitAtHighestMatch.isPlanted { return highestMatch }
+    if RaftFault.commitAtHighestMatch.isPlanted { return highestMatch }
     return replication.majorityMatch(own: ownMatch)
   }
 
@@ -142,7 +142,7 @@ extension RaftCore {
   /// The last index at which the leader counts itself toward a majority. Only durable entries
   /// count, so the leader may trail its followers.
   private var ownMatch: LogIndex {
-    if PlantedFault.countLeaderBeforeDurable.isPlanted { return persistent.log.lastIndex }
+    if RaftFault.countLeaderBeforeDurable.isPlanted { return persistent.log.lastIndex }
     return persistent.stableIndex
   }
 

@@ -38,7 +38,7 @@ extension RaftCore {
     election.beginCount()
     election.record(true, from: id)
     election.rearmAfterFailure(now: now)
-    if PlantedFault.campaignsOnce.isPlanted { election.disableTimer() }
+    if RaftFault.campaignsOnce.isPlanted { election.disableTimer() }
   }
 
   /// Advances to the next term and votes for this replica. The vote counts only once it is durable,

@@ -51,7 +51,7 @@ extension RaftCore {
   /// an earlier leader may have committed more than this leader knows, even if a majority follows
   /// this leader.
   private var roundForEchoes: UInt64? {
-    if PlantedFault.echoBeforeConfirmation.isPlanted { return rounds.current }
+    if RaftFault.echoBeforeConfirmation.isPlanted { return rounds.current }
     return leadership.hasCommittedInOwnTerm(volatile.commitIndex) ? rounds.confirmed : nil
   }
 
@@ -67,7 +67,7 @@ extension RaftCore {
   }
 
   private var majorityRound: UInt64 {
-    if PlantedFault.readWithoutMajority.isPlanted { return rounds.current }
+    if RaftFault.readWithoutMajority.isPlanted { return rounds.current }
     return replication.majorityRound(own: rounds.current)
   }
 
@@ -75,7 +75,7 @@ extension RaftCore {
   /// current term is committed, the commit index may be lower than an index that an earlier leader
   /// acknowledged to clients (dissertation §6.4, step 1).
   private var readIndexForNewRound: LogIndex? {
-    if PlantedFault.readBeforeOwnTermCommit.isPlanted { return volatile.commitIndex }
+    if RaftFault.readBeforeOwnTermCommit.isPlanted { return volatile.commitIndex }
     return leadership.hasCommittedInOwnTerm(volatile.commitIndex) ? volatile.commitIndex : nil
   }
 }

@@ -271,7 +271,7 @@ package struct RaftCore: Sendable {
   /// round for the new reads, and sends appends for the new proposals.
   package mutating func flush(now: Instant, into outputs: inout RaftOutputs) {
     // A leader never rewrites an entry in its own log (Raft paper §5.3).
-    if PlantedFault.leaderRewritesEntry.isPlanted, roleState.isLeader { rewriteEntry() }
+    if RaftFault.leaderRewritesEntry.isPlanted, roleState.isLeader { rewriteEntry() }
     var batch = persistent.emitPersist(into: &outputs)
     guard roleState.isLeader else { return }
     startReadRound(now: now, into: &outputs)
@@ -317,7 +317,7 @@ package struct RaftCore: Sendable {
 
   /// Returns the next committed and locally durable entries to apply. Each is returned only once.
   package mutating func nextToApply(maxBytes: Int) -> NextToApply {
-    let stable = PlantedFault.appliedBeforeDurable.isPlanted ? lastIndex : stableIndex
+    let stable = RaftFault.appliedBeforeDurable.isPlanted ? lastIndex : stableIndex
     guard let (from, through) = volatile.readyToApply(stable: stable) else { return .nothing }
     guard from >= persistent.log.tailFirst else {
       let end = min(through, persistent.log.tailFirst.previous)

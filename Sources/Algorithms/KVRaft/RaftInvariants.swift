@@ -5,7 +5,7 @@ extension RaftCore {
   /// Crashes because another replica violated the Raft protocol. If a fault is planted, returns
   /// false instead, so that the fault is left for the checks to find.
   func protocolViolation(_ message: String) -> Bool {
-    if PlantedFault.isAnyPlanted { return false }
+    if FaultPlanting.isAnyPlanted { return false }
     preconditionFailure(describe(message))
   }
 

@@ -29,7 +29,7 @@ struct EndedSagaIndex: Sendable {
 
   /// Returns whether `id` is so old that a saga with this ID may have run and been purged.
   func isExpired(_ id: SagaID) -> Bool {
-    guard let floorMilliseconds, !PlantedFault.idStartsAnew.isPlanted else { return false }
+    guard let floorMilliseconds, !SagaFault.idStartsAnew.isPlanted else { return false }
     return id.createdMilliseconds <= floorMilliseconds
   }
 
@@ -46,7 +46,7 @@ struct EndedSagaIndex: Sendable {
   /// Age is measured in `elapsed` time or, before the version entry, in the log time
   /// `milliseconds`. One call purges at most `ReplicaLimits.sagasPurgedAtOnce` sagas.
   mutating func purge(at milliseconds: UInt64, elapsed: UInt64?) -> [SagaID] {
-    let elapsed = PlantedFault.retentionByLogTime.isPlanted ? nil : elapsed
+    let elapsed = SagaFault.retentionByLogTime.isPlanted ? nil : elapsed
     var forgotten: [SagaID] = []
     while first < sagas.count, forgotten.count < limits.sagasPurgedAtOnce {
       let oldest = sagas[first]

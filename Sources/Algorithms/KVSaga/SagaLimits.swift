@@ -25,6 +25,6 @@ package enum SagaLimits {
   /// requests always leave room for smaller ones. A request of up to 256 bytes always fits, because
   /// it is comparable to a step's bookkeeping, which the number of sagas bounds.
   static func fitsReserve(_ bytes: Int, used: Int, limit: Int) -> Bool {
-    !PlantedFault.stuckSagasBlockAll.isPlanted && (bytes <= 256 || 64 * bytes <= 2 * limit - used)
+    !SagaFault.stuckSagasBlockAll.isPlanted && (bytes <= 256 || 64 * bytes <= 2 * limit - used)
   }
 }

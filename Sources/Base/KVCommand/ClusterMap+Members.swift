@@ -16,7 +16,7 @@ extension ClusterMap {
   /// map admits it again.
   package func isBanned(_ directoryID: UInt64, of node: NodeID) -> Bool {
     member(node)?.lostDirectoryIDs.contains(directoryID) ?? false
-      || removedDirectoryIDs.contains(directoryID) && !PlantedFault.removedDiskAdmitted.isPlanted
+      || removedDirectoryIDs.contains(directoryID) && !ClusterMapFault.removedDiskAdmitted.isPlanted
   }
 
   /// Returns the number of partitions that may have no replica except the one on `node`. They could

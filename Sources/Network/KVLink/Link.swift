@@ -119,7 +119,7 @@ package struct Link: Sendable {
   }
 
   private func silenceDeadline(_ ready: Ready) -> Instant {
-    if PlantedFault.silentPeerUnnoticed.isPlanted, side != .accepted { return .distantFuture }
+    if LinkFault.silentPeerUnnoticed.isPlanted, side != .accepted { return .distantFuture }
     return ready.silentSince + settings.silenceLimit
   }
 
@@ -144,7 +144,7 @@ package struct Link: Sendable {
   /// Ends the back-off early, if `staysConnected`, because the other side showed a sign of life.
   package mutating func otherSideAppeared(now: Instant) -> LinkAction {
     switch state {
-    case .backingOff where settings.staysConnected && !PlantedFault.linkNeverReconnects.isPlanted:
+    case .backingOff where settings.staysConnected && !LinkFault.linkNeverReconnects.isPlanted:
       backoff.reset()
       return open(now)
     case .idle, .connecting, .greeting, .ready, .draining, .backingOff: return .none
@@ -162,7 +162,7 @@ package struct Link: Sendable {
   package mutating func opened(now: Instant) -> LinkAction {
     switch state {
     case .connecting:
-      let limit = settings.helloTimeout * (PlantedFault.helloAwaitedTooLong.isPlanted ? 100 : 1)
+      let limit = settings.helloTimeout * (LinkFault.helloAwaitedTooLong.isPlanted ? 100 : 1)
       state = .greeting(Greeting(giveUpAt: now + limit))
       return .sendHello
     case .idle, .greeting, .ready, .draining, .backingOff: return .none
@@ -384,9 +384,9 @@ package struct Link: Sendable {
       state = .idle
       return .end(end)
     }
-    if PlantedFault.linkNeverReconnects.isPlanted {
+    if LinkFault.linkNeverReconnects.isPlanted {
       state = .backingOff(until: .distantFuture)
-    } else if (isStable && cause.isNetworkFailure) || PlantedFault.linkWithoutBackoff.isPlanted {
+    } else if (isStable && cause.isNetworkFailure) || LinkFault.linkWithoutBackoff.isPlanted {
       state = .idle
       if settings.staysConnected {
         end.reopens = true

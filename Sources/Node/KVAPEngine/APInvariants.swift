@@ -32,7 +32,7 @@ enum APInvariants {
   /// Traps if `condition` is false, unless a fault is planted, which is left for the simulator's
   /// checks to find.
   static func require(_ condition: Bool, _ message: @autoclosure () -> String) {
-    precondition(condition || PlantedFault.isAnyPlanted, message())
+    precondition(condition || FaultPlanting.isAnyPlanted, message())
   }
 
   static func check(_ replicas: [APReplica], _ node: APSharedState) {

@@ -163,7 +163,7 @@ struct APReplica: Sendable {
       number, record, by: replica, stable: stable, clock: clock, purge: local.log.purge, set,
       host.peers, &node.reads)
     local.report(&reads.losses, now: now.instant, &outputs)
-    if PlantedFault.readWithoutWriteBack.isPlanted { reads.skipRepair(of: number, set, &next) }
+    if APEngineFault.readWithoutWriteBack.isPlanted { reads.skipRepair(of: number, set, &next) }
     if let next {
       for replica in next.replicas {
         local.send(next.body, to: replica, stable: next.stable, now: now, &node, host, &outputs)

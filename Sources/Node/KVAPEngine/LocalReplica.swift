@@ -41,7 +41,7 @@ struct LocalReplica: Sendable {
     let largest = body.largestRecordBytes
     let isFragmented = largest > node.fragments.size && log.version >= .second
     guard largest <= LeaderlessLimits.sentRecordBytes(at: log.version),
-      !(isFragmented && PlantedFault.oversizedRecordNotSent.isPlanted)
+      !(isFragmented && APEngineFault.oversizedRecordNotSent.isPlanted)
     else {
       alarms += longRecords.report(body, partition, now: now.instant, &outputs.events)
       return
@@ -117,7 +117,7 @@ struct LocalReplica: Sendable {
     _ node: inout APSharedState, _ outputs: inout NodeOutputs
   ) {
     // A read waits until all previously acknowledged writes are applied.
-    guard log.isReadable || PlantedFault.readBeforeApplied.isPlanted else {
+    guard log.isReadable || APEngineFault.readBeforeApplied.isPlanted else {
       return log.deferUntilReadable(.query(query, purpose, of: client))
     }
     node.submit(query, partition, for: purpose, of: client, &outputs)
@@ -163,7 +163,7 @@ struct LocalReplica: Sendable {
   ) -> Bool {
     // Ignore a sender's clock that is too far ahead. The message's records are checked separately.
     _ = node.clock.observe(message.clock, physical: now.wallMilliseconds)
-    guard message.stable > log.stable, !PlantedFault.commitNotTakenFirst.isPlanted else {
+    guard message.stable > log.stable, !APEngineFault.commitNotTakenFirst.isPlanted else {
       return true
     }
     // The sender knows a newer replica set. The move may have ended, and the sender's stable time
@@ -201,7 +201,7 @@ struct LocalReplica: Sendable {
     isPeriodic: Bool, now: Now, _ node: inout APSharedState, _ host: NodeStatus
   ) -> APMessage.UpdateResult? {
     let latest = record.record.latest
-    guard latest > (PlantedFault.fenceIgnored.isPlanted ? .zero : log.fence),
+    guard latest > (APEngineFault.fenceIgnored.isPlanted ? .zero : log.fence),
       node.clock.observe(latest, physical: now.wallMilliseconds)
     else { return .refused }
     if record.holdsValue, host.declinesValues(sharedWith: set.replicas) { return .refused }
@@ -249,9 +249,9 @@ struct LocalReplica: Sendable {
     for record in records { hints.changed(record) }
     if case .hint? = Transfer(transfer) { hints.lastBatchAt = now.instant }
     let records =
-      PlantedFault.pieceMergedAsWhole.isPlanted ? records.map(Self.lastSibling) : records
+      APEngineFault.pieceMergedAsWhole.isPlanted ? records.map(Self.lastSibling) : records
     // `floor` is the sender's stable time. The sender counts every version up to it as seen.
-    let floor = PlantedFault.floorNotSeen.isPlanted ? .zero : floor
+    let floor = APEngineFault.floorNotSeen.isPlanted ? .zero : floor
     log.append(
       .merge(records, floor: floor), then: .send(.mergeAnswer(transfer: transfer), to: from))
   }

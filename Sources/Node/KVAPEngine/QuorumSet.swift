@@ -49,7 +49,7 @@ final class QuorumSet: Sendable {
     others = replicas.filter { $0 != own }
     epoch = set.apEpoch
     quorumEpoch = isJoint ? epoch : set.epoch
-    if PlantedFault.jointQuorumIgnored.isPlanted, sides.count > 1 { sides[1] = sides[0] }
+    if APEngineFault.jointQuorumIgnored.isPlanted, sides.count > 1 { sides[1] = sides[0] }
     self.sides = sides
   }
 

@@ -110,7 +110,7 @@ package struct AccessGate: Sendable {
     nextExpiry = .max
     for connection in clients.keys.sorted() {
       guard var client = clients[connection], let before = client.permissions,
-        client.principal == nil || !PlantedFault.revocationIgnored.isPlanted
+        client.principal == nil || !AccessFault.revocationIgnored.isPlanted
       else { continue }
       client.evaluate(policy, now: now)
       clients[connection] = client

@@ -54,7 +54,7 @@ struct ClientAccess: Sendable {
   /// creation time stays, because partitions compare it with their clocks.
   mutating func bindSession(of request: inout Request, sha256: (Bytes) -> Bytes) {
     guard let credential, case .mutate(var command, let encoded) = request.body,
-      command.session.client != .none, !PlantedFault.sessionSharedByUsers.isPlanted
+      command.session.client != .none, !AccessFault.sessionSharedByUsers.isPlanted
     else { return }
     let sent = command.session.client
     if sent != session.sent {

@@ -116,7 +116,7 @@ struct Permissions: Hashable, Sendable {
     case .start(let plan):
       // A plan's keys are final. Templates only compute values, and a compensation changes the key
       // of its own step.
-      let steps = plan.steps.prefix(PlantedFault.sagaStepsUnchecked.isPlanted ? 1 : .max)
+      let steps = plan.steps.prefix(AccessFault.sagaStepsUnchecked.isPlanted ? 1 : .max)
       return !steps.isEmpty
         && steps.allSatisfy { has(.read, $0.keyspace, $0.key) && has(.write, $0.keyspace, $0.key) }
     case .command: return isAdmin

@@ -50,7 +50,7 @@ struct ReadBudget: Sendable {
     guard bytes + cost <= limits.heldReadBytes else { return false }
     let limit = limits.connectionReadBytes
     func charge(_ held: inout Int) -> Bool {
-      let fits = held == 0 || held + cost <= limit || PlantedFault.heldReadsUnbounded.isPlanted
+      let fits = held == 0 || held + cost <= limit || CPEngineFault.heldReadsUnbounded.isPlanted
       if fits { held += cost }
       return fits
     }

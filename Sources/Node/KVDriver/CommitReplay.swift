@@ -32,7 +32,7 @@ struct CommitReplay<Store: StateStore, Log: LogStore> {
     var committed = marks[replica.group].flatMap { mark in
       mark.index <= log.baseIndex || log.term(at: mark.index) == mark.term ? mark.index : nil
     }
-    if PlantedFault.uncommittedReplayed.isPlanted { committed = log.lastIndex }
+    if DriverFault.uncommittedReplayed.isPlanted { committed = log.lastIndex }
     while let committed, replica.status.appliedIndex < committed {
       try apply(to: &replica, through: committed)
     }
@@ -49,7 +49,7 @@ struct CommitReplay<Store: StateStore, Log: LogStore> {
   /// are therefore committed and in this log, even if the commit marks are older. Later entries may
   /// be uncommitted, so entries are applied one at a time.
   func replay(_ meta: inout NodeRecovery.Group, throughMap epoch: Epoch) throws(StorageError) {
-    guard !PlantedFault.joinedMapNotReplayed.isPlanted else { return }
+    guard !DriverFault.joinedMapNotReplayed.isPlanted else { return }
     while meta.status.meta?.epoch ?? Epoch(0) < epoch,
       meta.status.appliedIndex < meta.log.outline.lastIndex
     {

@@ -45,7 +45,7 @@ struct ReadQueue {
 
     /// Returns true if the read may start now. Otherwise queues it until another read ends.
     mutating func begin(_ read: Read) -> Bool {
-      guard running < limit || PlantedFault.diskReadsUnbounded.isPlanted else {
+      guard running < limit || DriverFault.diskReadsUnbounded.isPlanted else {
         waiting.append(read.detached)
         return false
       }

@@ -107,7 +107,7 @@ final class SnapshotIO<IO: NodeIO> {
     // from disk when it switches to the snapshot.
     runner.inBackground(.snapshot) { [machines] () throws(StorageError) in
       try loader?.ingest()
-      if !PlantedFault.installBeforeDurable.isPlanted { try machines.store.flush() }
+      if !DriverFault.installBeforeDurable.isPlanted { try machines.store.flush() }
       return try machines.prepareActivation(group, generation: generation)
     } then: { [self] (state) throws(StorageError) in
       try gate.run { [self] () throws(StorageError) in

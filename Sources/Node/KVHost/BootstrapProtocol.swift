@@ -105,7 +105,7 @@ struct BootstrapProtocol: Sendable {
     voters = Array(members.prefix(MapLimits.metaVoters))
     state =
       if !groups.isEmpty { .admitted } else if others.isEmpty { .forming } else {
-        PlantedFault.formsWithoutAsking.isPlanted ? .forming : .asking(Inquiry())
+        HostFault.formsWithoutAsking.isPlanted ? .forming : .asking(Inquiry())
       }
   }
 
@@ -231,7 +231,7 @@ struct BootstrapProtocol: Sendable {
       // Do not recreate replicas that were on a lost disk. A replica move restores them.
       guard let id = set.replica(on: configuration.node),
         map.member(configuration.node)?.hasLost(id) == false
-          || PlantedFault.lostReplicasMadeAnew.isPlanted
+          || HostFault.lostReplicasMadeAnew.isPlanted
       else { continue }
       shardInputs.append(.addReplica(GroupID(UInt32(group)), id, set))
     }

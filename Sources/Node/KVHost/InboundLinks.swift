@@ -107,7 +107,7 @@ struct InboundLinks: Sendable {
     compactMapNodeLinks { node, inbound -> ClusterVersion? in
       guard node == member else { return nil }
       let isHeld =
-        inbound.features & Hello.holdsUpgrade != 0 && !PlantedFault.upgradeHoldIgnored.isPlanted
+        inbound.features & Hello.holdsUpgrade != 0 && !HostFault.upgradeHoldIgnored.isPlanted
       return isHeld ? .first : inbound.newestVersion
     }.min()
   }

@@ -204,7 +204,7 @@ struct Membership: Sendable {
       return false
     }
     return member.directoryID != hello.directoryID && hello.creationDigest != clusterID
-      && !PlantedFault.removedDiskAdmitted.isPlanted
+      && !ClusterMapFault.removedDiskAdmitted.isPlanted
   }
 
   /// Rejects an active sender if the map has a different data directory for its node ID. The sender
@@ -212,8 +212,8 @@ struct Membership: Sendable {
   /// so only a current map can decide.
   private func problem(withUnregistered hello: Hello) -> Goaway? {
     guard let member = map.member(hello.node), member.directoryID != 0,
-      member.directoryID != hello.directoryID, !PlantedFault.lostDiskAdmitted.isPlanted,
-      !PlantedFault.removedDiskAdmitted.isPlanted
+      member.directoryID != hello.directoryID, !HostFault.lostDiskAdmitted.isPlanted,
+      !ClusterMapFault.removedDiskAdmitted.isPlanted
     else { return nil }
     return Self.removed(hello.node)
   }
@@ -268,7 +268,7 @@ struct Membership: Sendable {
     // admission. See `problem(withUnregistered:)`.
     if hello.bootstrapState != .active, let member = map.member(hello.node),
       member.directoryID != 0,
-      member.directoryID != hello.directoryID, !PlantedFault.lostDiskAdmitted.isPlanted
+      member.directoryID != hello.directoryID, !HostFault.lostDiskAdmitted.isPlanted
     {
       return Goaway(
         .wipedDisk,
@@ -327,7 +327,7 @@ struct Membership: Sendable {
   }
 
   private func isOfAnotherCluster(_ hello: Hello) -> Bool {
-    if PlantedFault.clustersMerged.isPlanted { return false }
+    if HostFault.clustersMerged.isPlanted { return false }
     return hello.clusterID != 0 && clusterID != 0 && hello.clusterID != clusterID
   }
 }

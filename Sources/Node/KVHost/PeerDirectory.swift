@@ -305,7 +305,7 @@ struct PeerDirectory: Sendable {
     case .open:
       open(at, &outputs)
       return .none
-    case .sendPing where PlantedFault.helloInsteadOfPing.isPlanted: fallthrough
+    case .sendPing where HostFault.helloInsteadOfPing.isPlanted: fallthrough
     case .sendHello:
       peers[at].sentFeatures = hello.features
       if let connection { outputs.send(hello, on: connection) }

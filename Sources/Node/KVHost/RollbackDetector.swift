@@ -53,7 +53,7 @@ struct RollbackDetector: Sendable {
 
   init(_ history: DirectoryHistory) {
     self.history = history
-    if PlantedFault.positionsForgotten.isPlanted { self.history.peers = [] }
+    if HostFault.positionsForgotten.isPlanted { self.history.peers = [] }
   }
 
   /// Checks whether the member that sent `hello` runs on a rolled-back or duplicated data
@@ -113,7 +113,7 @@ struct RollbackDetector: Sendable {
   }
 
   private func isOlder(_ starts: StartHistory, than seen: DirectoryHistory.Peer) -> Bool {
-    if PlantedFault.copyJudgedByStartCount.isPlanted { return starts.count < seen.start }
+    if HostFault.copyJudgedByStartCount.isPlanted { return starts.count < seen.start }
     return starts.lacks(start: seen.start, nonce: seen.nonce, position: seen.position)
   }
 

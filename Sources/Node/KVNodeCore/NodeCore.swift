@@ -69,7 +69,7 @@ package struct NodeCore: Sendable {
       updateMap(now: now, &outputs)
       gate.tick(now: now, &outputs)
       host.tick(gauges, meta: shard.metaStatus(now: now.instant), now: now, &shardInputs, &outputs)
-      if PlantedFault.gossipDecidesOwnership.isPlanted { disownMembersDown(now: now.instant) }
+      if NodeCoreFault.gossipDecidesOwnership.isPlanted { disownMembersDown(now: now.instant) }
       deliverShardInputs(now: now, &outputs)
       if host.isAdmitted { shard.tick(now: now, &outputs) }
     case .accepted(let connection, let remote):

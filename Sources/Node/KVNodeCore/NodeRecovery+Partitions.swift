@@ -23,7 +23,7 @@ extension NodeRecovery {
           if let batch = try Self.entries(record, of: partition, &records) { batches.append(batch) }
         }
         // The entries were validated when they were appended and must not be validated again.
-        if PlantedFault.fenceJudgedAtReplay.isPlanted { batches = Self.revalidated(batches) }
+        if NodeCoreFault.fenceJudgedAtReplay.isPlanted { batches = Self.revalidated(batches) }
         let request = APApplyRequest(partition: partition, batches: batches, end: next ?? log.end)
         status = try states.apply([request], tier: .all).results.last ?? status
       }

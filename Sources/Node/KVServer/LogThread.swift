@@ -68,7 +68,7 @@ final class LogThread: Sendable {
   ) throws(StorageError) {
     var writer = LogWriter(work)
     while let written = try writer.writeNext(to: log) {
-      if PlantedFault.persistedBeforeSync.isPlanted { durable(written) }
+      if DriverFault.persistedBeforeSync.isPlanted { durable(written) }
       try timedSync(log, syncs)
       durable(written)
     }

@@ -222,7 +222,7 @@ struct OpenedStores: Sendable {
         "the data directory \(directory.path) was fenced during an earlier run and is permanently "
           + "banned from the cluster: \(reason)")
     }
-    guard FaultPlanting.comparesStarts else { return }
+    guard NodeFaults.comparesStarts else { return }
     var random = SystemRandomNumberGenerator()
     history.starts.recordStart(nonce: random.next(), logEnd: log.end)
     try directory.save(history)

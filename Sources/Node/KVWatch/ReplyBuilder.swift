@@ -30,10 +30,10 @@ struct ReplyBuilder {
         cursor.partition, .ok, through: cursor.after, leader: replicas[at]?.leader)
       if replicas[at]?.isAvailable != true {
         part.status = .unavailable
-      } else if cursor.after < feed.partitions[at].floor, !PlantedFault.watchSkipsGap.isPlanted {
+      } else if cursor.after < feed.partitions[at].floor, !WatchFault.watchSkipsGap.isPlanted {
         part.status = .tooOld
       } else {
-        let after = PlantedFault.watchRepeatsChange.isPlanted ? cursor.after.previous : cursor.after
+        let after = WatchFault.watchRepeatsChange.isPlanted ? cursor.after.previous : cursor.after
         if let segment = Self.firstSegment(after: after, in: feed.partitions[at]) {
           unread.append((segment, parts.count, after))
         } else {

@@ -30,7 +30,7 @@ package struct BackupCut: Sendable {
       guard let hold = holds[group], let release = releases[group] else {
         throw Problem("\(name) did not confirm its hold and its release in time")
       }
-      guard release == hold.next || PlantedFault.lateReleaseAccepted.isPlanted else {
+      guard release == hold.next || BackupFault.lateReleaseAccepted.isPlanted else {
         throw Problem(
           "\(name) committed other entries between its hold (index \(hold)) and its release "
             + "(index \(release))")
@@ -58,7 +58,7 @@ package struct BackupCut: Sendable {
       let present = live.filter { apViews[$0]?.dropFirst(at).first == set.apEpoch }
       let missing = live.filter { !present.contains($0) }.map { "node \($0.rawValue)" }
       let names = missing.isEmpty ? "a lost disk" : missing.joined(separator: ", ")
-      if PlantedFault.tooFewViewsAccepted.isPlanted, !present.isEmpty { return present }
+      if BackupFault.tooFewViewsAccepted.isPlanted, !present.isEmpty { return present }
       guard present.count >= QuorumLevel.quorum.count(of: side.count) else {
         throw Problem("no read quorum for partition \(at): no current ap replica on \(names)")
       }

@@ -109,7 +109,7 @@ extension RecordIndex.State {
     guard let position else { return }
     let other = oldest ?? position
     oldest =
-      PlantedFault.neededSegmentRecycled.isPlanted ? max(other, position) : min(other, position)
+      LogFault.neededSegmentRecycled.isPlanted ? max(other, position) : min(other, position)
   }
 
   /// Returns the segment that contains `position`, or `nil` if that segment has been recycled.

@@ -44,7 +44,7 @@ extension SegmentLog {
     var recovery = LogRecovery(
       directory: directory, identity: identity, segmentBytes: options.segmentBytes)
     try recovery.run()
-    if PlantedFault.voteForgottenOnRestart.isPlanted { recovery.forgetVotes() }
+    if LogFault.voteForgottenOnRestart.isPlanted { recovery.forgetVotes() }
     guard let active = recovery.state.segments.last else {
       preconditionFailure("the recovered log has no segments")
     }

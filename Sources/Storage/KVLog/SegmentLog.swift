@@ -95,13 +95,13 @@ package final class SegmentLog<Directory: SegmentDirectory>: LogStore, Sendable 
   }
 
   package func sync() throws(StorageError) {
-    if PlantedFault.skippedSync.isPlanted { return }
-    if PlantedFault.failedSyncIgnored.isPlanted { return syncIgnoringFailure() }
+    if LogFault.skippedSync.isPlanted { return }
+    if LogFault.failedSyncIgnored.isPlanted { return syncIgnoringFailure() }
     try withWriter { (writer) throws(StorageError) in try writer.sync() }
   }
 
   package func seal() throws(StorageError) {
-    if PlantedFault.skippedSync.isPlanted || PlantedFault.failedSyncIgnored.isPlanted { return }
+    if LogFault.skippedSync.isPlanted || LogFault.failedSyncIgnored.isPlanted { return }
     try withWriter { (writer) throws(StorageError) in try writer.seal() }
   }
 
@@ -165,7 +165,7 @@ package final class SegmentLog<Directory: SegmentDirectory>: LogStore, Sendable 
       records += part.records.map(\.record)
       next = part.next
     }
-    if PlantedFault.rewriteCutShort.isPlanted { records = Array(records.prefix(1)) }
+    if LogFault.rewriteCutShort.isPlanted { records = Array(records.prefix(1)) }
     try append(records)
   }
 

@@ -70,7 +70,7 @@ struct RecordCache: Sendable {
   mutating func update(_ key: Bytes, hash: UInt64, to value: Bytes?) {
     ticket += 1
     changedAt[stripe(hash)] = ticket
-    guard let at = find(key, hash), !PlantedFault.recordCacheStale.isPlanted else { return }
+    guard let at = find(key, hash), !StateFault.recordCacheStale.isPlanted else { return }
     guard let value, key.count + value.count <= largestRow else { return evict(at) }
     guard slots[at].row.count == key.count + value.count else {
       return store(key, hash, value, at: at)

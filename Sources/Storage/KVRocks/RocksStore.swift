@@ -127,7 +127,7 @@ package final class RocksStore: StateStore, Sendable {
   }
 
   package func flush() throws(StorageError) {
-    if !PlantedFault.flushSkipsDeferred.isPlanted { try writer.drain() }
+    if !StateFault.flushSkipsDeferred.isPlanted { try writer.drain() }
     let options = unsafe rocksdb_flushoptions_create()
     defer { unsafe rocksdb_flushoptions_destroy(options) }
     unsafe rocksdb_flushoptions_set_wait(options, 1)

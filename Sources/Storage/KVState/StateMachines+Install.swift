@@ -96,7 +96,7 @@ extension StateMachines {
     var batch = Store.Batch()
     do throws(WireError) {
       var chunk = try SnapshotFormat.decode(bytes)
-      if PlantedFault.snapshotsMixed.isPlanted { install.disguise(&chunk) }
+      if StateFault.snapshotsMixed.isPlanted { install.disguise(&chunk) }
       guard try install.accept(chunk, group: group) else { return nil }
       let prefix = StateKey(group, generation).prefix
       install.bytes += bytes.count

@@ -56,7 +56,7 @@ extension StateMachines {
     _ group: GroupID, generation: Generation, log: (base: LogIndex, last: LogIndex),
     configuration: GroupConfiguration?
   ) throws(StorageError) -> GroupStatus {
-    if PlantedFault.deleteLostOnRestart.isPlanted { applier.replayedThrough[group] = log.last }
+    if StateFault.deleteLostOnRestart.isPlanted { applier.replayedThrough[group] = log.last }
     guard let status = try open(group, generation: generation) else {
       guard log.base == .zero, let configuration else {
         throw .damaged(
@@ -73,7 +73,7 @@ extension StateMachines {
           + "is at entry \(status.appliedIndex), but its log holds entries \(log.base.next) to "
           + "\(log.last)): \(DirectoryAdvice.mixed)")
     }
-    if PlantedFault.lastUseForgotten.isPlanted { forgetLastUses(of: group) }
+    if StateFault.lastUseForgotten.isPlanted { forgetLastUses(of: group) }
     return status
   }
 

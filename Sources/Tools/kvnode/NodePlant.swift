@@ -1,5 +1,8 @@
+import KVBackup
 import KVBase
 import KVCommandLine
+import KVCoordination
+import KVDriver
 
 /// Enables the planted fault (a deliberate bug) that an environment variable names. Only a build
 /// with the package trait `PlantedFaults` supports this. Any other build refuses to start if a
@@ -16,13 +19,20 @@ enum NodePlant {
         "\(variable) requests the planted fault '\(name)', but this build has no planted faults: "
           + "unset the variable, or build with --traits PlantedFaults")
     }
-    guard let fault = PlantedFault(rawValue: name) else {
-      let known = PlantedFault.allCases.map(\.rawValue).joined(separator: ", ")
-      throw UsageError("\(variable): unknown planted fault '\(name)'; choose one of \(known)")
-    }
-    guard fault.applies(to: node) else { return nil }
-    FaultPlanting.plantInProcess(fault)
-    return "A FAULT IS PLANTED IN THIS NODE: \(name). IT WILL VIOLATE ITS GUARANTEES AND MUST NOT "
+    let fault = try fault(named: name)
+    guard NodeFaults.applies(fault, to: node) else { return nil }
+    FaultPlanting.plantInProcess(FaultPlanting.Plant(name: fault))
+    return "A FAULT IS PLANTED IN THIS NODE: \(fault). IT WILL VIOLATE ITS GUARANTEES AND MUST NOT "
       + "HOLD REAL DATA."
+  }
+
+  /// Returns the name of a planted fault as it is declared, whatever the letter case of `name`.
+  static func fault(named name: String) throws(UsageError) -> String {
+    let known = NodeFaults.names + BackupFault.names + CoordinationFault.names
+    guard let fault = known.first(where: { $0.lowercased() == name.lowercased() }) else {
+      let names = known.joined(separator: ", ")
+      throw UsageError("\(variable): unknown planted fault '\(name)'; choose one of \(names)")
+    }
+    return fault
   }
 }

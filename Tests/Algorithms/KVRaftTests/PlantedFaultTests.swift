@@ -107,25 +107,25 @@ import Testing
 
   @Test(.enabled(if: FaultPlanting.isAvailable))
   func voteBeforePersistIsFound() {
-    let found = FaultPlanting.with(fault: .voteBeforePersist, crashBetweenTwoVotes)
+    let found = FaultPlanting.with(fault: RaftFault.voteBeforePersist, crashBetweenTwoVotes)
     #expect(found.findings.first == "election safety: r1 and r2 lead term 1")
   }
 
   @Test(.enabled(if: FaultPlanting.isAvailable))
   func countLeaderBeforeDurableIsFound() {
-    let found = FaultPlanting.with(fault: .countLeaderBeforeDurable, leaderLosesWhatItCounted)
+    let found = FaultPlanting.with(fault: RaftFault.countLeaderBeforeDurable, leaderLosesWhatItCounted)
     #expect(found.findings.first?.hasPrefix("leader completeness") ?? false)
   }
 
   @Test(.enabled(if: FaultPlanting.isAvailable))
   func commitOldTermByCountingIsFound() {
-    let found = FaultPlanting.with(fault: .commitOldTermByCounting, figure8)
+    let found = FaultPlanting.with(fault: RaftFault.commitOldTermByCounting, figure8)
     #expect(found.findings.first?.hasPrefix("leader completeness") ?? false)
   }
 
   @Test(.enabled(if: FaultPlanting.isAvailable))
   func leaseReadAfterLeaseIsFound() {
-    let found = FaultPlanting.with(fault: .leaseReadAfterLease, readAfterTheLease)
+    let found = FaultPlanting.with(fault: RaftFault.leaseReadAfterLease, readAfterTheLease)
     #expect(found.findings.first?.hasPrefix("stale lease read") ?? false)
   }
 }

@@ -42,7 +42,8 @@ import Testing
   }
 
   @Test func theCatalogueHasEachFaultThatCanBePlanted() {
-    #expect(PlantedFault.allCases.map(\.rawValue) == SelfTestCatalogue.all.map(\.name))
+    #expect(Planting.names.sorted() == SelfTestCatalogue.all.map(\.name).sorted())
+    #expect(Set(SelfTestCatalogue.runs.keys).isSubset(of: Planting.names))
   }
 
   @Test func theReadmeHasARowForEachFault() throws {

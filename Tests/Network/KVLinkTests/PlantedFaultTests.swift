@@ -23,7 +23,7 @@ import Testing
   }
 
   @Test func aLinkThatNeverReconnectsBreaksAnInvariant() {
-    FaultPlanting.with(fault: .linkNeverReconnects) {
+    FaultPlanting.with(fault: LinkFault.linkNeverReconnects) {
       var link = ready()
       _ = link.closed(isRefused: false, now: now)
       #expect(link.brokenInvariant(now: now)?.contains("back-off delay") ?? false)
@@ -31,19 +31,19 @@ import Testing
   }
 
   @Test func eachFaultDisablesItsRule() {
-    FaultPlanting.with(fault: .linkNeverReconnects) {
+    FaultPlanting.with(fault: LinkFault.linkNeverReconnects) {
       var link = ready()
       _ = link.closed(isRefused: false, now: now)
       #expect(link.tick(now: now + .seconds(3600)) == .none)
       #expect(link.otherSideAppeared(now: now) == .none)
     }
-    FaultPlanting.with(fault: .linkWithoutBackoff) {
+    FaultPlanting.with(fault: LinkFault.linkWithoutBackoff) {
       var link = dialed()
       let action = link.closed(isRefused: true, now: now)
       let reopens = if case .end(let end) = action { end.reopens } else { false }
       #expect(reopens)
     }
-    FaultPlanting.with(fault: .silentPeerUnnoticed) {
+    FaultPlanting.with(fault: LinkFault.silentPeerUnnoticed) {
       var link = ready()
       #expect(link.tick(now: now + .seconds(3600)) == .sendPing)
     }

@@ -4,7 +4,7 @@ import KVWire
 import Testing
 
 @Suite(.enabled(if: FaultPlanting.isAvailable)) struct PlantedFaultTests {
-  private func read(after: UInt64, with fault: PlantedFault?) throws -> WatchProgress {
+  private func read(after: UInt64, with fault: WatchFault?) throws -> WatchProgress {
     var bench = WatchBench()
     bench.skip(0, entries: 5)
     bench.put("a")

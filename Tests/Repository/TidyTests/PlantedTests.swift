@@ -134,7 +134,7 @@ import Testing
     ("Tests/Algorithms/KVRaftTests/Planted.swift", "print(1)"), (anywhere, "func f(_ a: any P)"),
     ("deploy/planted", "cd \"$root/build\""), (core, "let isUnsafe = 1"),
     ("Sources/Tools/kvctl/main.swift", "\"kvctl import data.jsonl\""),
-    (Banned.plantingFile, "#if PlantedFaults"), (core, "if PlantedFault.votesTwice.isPlanted {"),
+    (Banned.plantingFile, "#if PlantedFaults"), (core, "if RaftFault.votesTwice.isPlanted {"),
     (anywhere, "let flags = \"--traits PlantedFaults\""),
   ]
 

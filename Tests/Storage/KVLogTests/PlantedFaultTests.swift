@@ -19,12 +19,12 @@ import Testing
 
   @Test func theModelFindsASegmentThatIsRecycledTooEarly() {
     #expect(failingSeeds() == 0)
-    #expect(FaultPlanting.with(fault: .neededSegmentRecycled, failingSeeds) == 20)
+    #expect(FaultPlanting.with(fault: LogFault.neededSegmentRecycled, failingSeeds) == 20)
   }
 
   @Test(arguments: LogKind.allCases)
   func aReadAndAStartFindASegmentThatIsRecycledTooEarly(kind: LogKind) throws {
-    try FaultPlanting.with(fault: .neededSegmentRecycled) {
+    try FaultPlanting.with(fault: LogFault.neededSegmentRecycled) {
       let log = try TestLog.create(kind, segmentBytes: 1024)
       let quiet = GroupID(2)
       try log.append(.begin(quiet), .entries(quiet, [.test(1)]))

@@ -7,7 +7,7 @@ import Testing
 @Suite(.enabled(if: FaultPlanting.isAvailable)) struct PlantedFaultTests {
   /// Applies one put per element, as the client's first command, with room for two sessions.
   private func results(
-    _ fault: PlantedFault?, _ puts: [(clientCreated: UInt64, key: Bytes)]
+    _ fault: StateFault?, _ puts: [(clientCreated: UInt64, key: Bytes)]
   ) throws -> [CommandResult] {
     let machines = StateMachines(
       store: MemoryState(), limits: ReplicaLimits { $0.sessionsPerGroup = 2 })
@@ -35,14 +35,14 @@ import Testing
     #expect(try results(.fingerprintIgnored, puts)[1] == .written(version: LogIndex(1)))
   }
 
-  @Test(arguments: [PlantedFault.recordCacheStale, .flushSkipsDeferred])
-  func aFaultInFrontOfRocksDBChangesAResult(_ fault: PlantedFault) throws {
+  @Test(arguments: [StateFault.recordCacheStale, .flushSkipsDeferred])
+  func aFaultInFrontOfRocksDBChangesAResult(_ fault: StateFault) throws {
     var comparison = try StoreComparison(seed: 1)
     let step = try FaultPlanting.with(fault: fault) { try comparison.firstDifference(steps: 5_000) }
     #expect(step != nil)
   }
 
   @Test func aSnapshotWithoutSessionsExecutesARetry() throws {
-    #expect(try !FaultPlanting.with(fault: .forgetSessionsInSnapshot, retryCountsOnceAfterInstall))
+    #expect(try !FaultPlanting.with(fault: StateFault.forgetSessionsInSnapshot, retryCountsOnceAfterInstall))
   }
 }

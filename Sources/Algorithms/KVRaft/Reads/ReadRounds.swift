@@ -111,7 +111,7 @@ struct ReadRounds: Sendable {
   // MARK: Lease
 
   func hasLease(now: Instant) -> Bool {
-    !isLeaseRevoked && (now < leaseUntil || PlantedFault.leaseReadAfterLease.isPlanted)
+    !isLeaseRevoked && (now < leaseUntil || RaftFault.leaseReadAfterLease.isPlanted)
   }
 
   mutating func revokeLease() { isLeaseRevoked = true }

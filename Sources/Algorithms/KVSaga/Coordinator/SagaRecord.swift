@@ -126,8 +126,8 @@ package struct SagaRecord: Hashable, Sendable {
       note(.timedOut, number)
       cause = .timedOut(step: number)
       compensate(
-        mayHaveRun: !PlantedFault.silenceTakenForRefusal.isPlanted, restarts: false)
-    case .pivot where PlantedFault.pivotTakenForRefused.isPlanted:
+        mayHaveRun: !SagaFault.silenceTakenForRefusal.isPlanted, restarts: false)
+    case .pivot where SagaFault.pivotTakenForRefused.isPlanted:
       compensate(mayHaveRun: false, restarts: false)
     case .pivot:
       running.isCancelling = true
@@ -183,7 +183,7 @@ package struct SagaRecord: Hashable, Sendable {
   /// Records the version that an ap replica reserved for the step. Only the first one is kept.
   package mutating func handleVersion(_ number: Int, _ version: Version) {
     guard case .running(var running) = state, number == running.step,
-      running.version == nil || PlantedFault.versionGivenAnew.isPlanted, operations[number].isAP
+      running.version == nil || SagaFault.versionGivenAnew.isPlanted, operations[number].isAP
     else { return }
     running.version = version
     state = .running(running)
@@ -381,7 +381,7 @@ package struct SagaRecord: Hashable, Sendable {
         state = .running(running)
       } else {
         cause = .aborted(step: running.step)
-        compensate(mayHaveRun: !PlantedFault.abortForgetsLastStep.isPlanted, restarts: false)
+        compensate(mayHaveRun: !SagaFault.abortForgetsLastStep.isPlanted, restarts: false)
       }
     case .compensating(var undoing):
       note(.aborted, cause?.step ?? 0)

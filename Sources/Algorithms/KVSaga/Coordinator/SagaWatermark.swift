@@ -22,7 +22,7 @@ package struct SagaWatermark: Hashable, Sendable {
     live: [LogIndex], applied: LogIndex, limit: Int = SagaLimits.unfinishedSagasNamed
   ) {
     var rising = live.sorted()
-    if PlantedFault.watermarkPassesLive.isPlanted, !rising.isEmpty { rising.removeFirst() }
+    if SagaFault.watermarkPassesLive.isPlanted, !rising.isEmpty { rising.removeFirst() }
     unfinished = Array(rising.prefix(limit))
     through = rising.count > limit ? unfinished[limit - 1] : applied
   }

@@ -56,18 +56,18 @@ extension SagaRecord {
       return running.version.map { .write($0, attempt: running.attempt) }
         ?? .version(attempt: running.attempt)
     }
-    let age = PlantedFault.ageForgotten.isPlanted ? SagaAge(milliseconds: .max, first: run) : age
+    let age = SagaFault.ageForgotten.isPlanted ? SagaAge(milliseconds: .max, first: run) : age
     return running.isCancelling ? .fence : .step(age, attempt: running.attempt)
   }
 
   private func plantedMessages(_ running: Running) -> [SagaMessage] {
     let next = running.step + 1
-    if PlantedFault.pivotNotAwaited.isPlanted, operations[running.step].role == .pivot,
+    if SagaFault.pivotNotAwaited.isPlanted, operations[running.step].role == .pivot,
       next < operations.count, !operations[next].isAP
     {
       return [message(next, .step(age, attempt: 0))]
     }
-    guard PlantedFault.versionGivenAnew.isPlanted, running.version != nil else { return [] }
+    guard SagaFault.versionGivenAnew.isPlanted, running.version != nil else { return [] }
     return [message(running.step, .version(attempt: running.attempt))]
   }
 

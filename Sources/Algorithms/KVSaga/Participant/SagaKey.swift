@@ -102,10 +102,10 @@ package struct SagaKey: Hashable, Sendable {
     let isOpen = intents.allSatisfy {
       $0.run == step.run
         || step.operation.isShared
-          && ($0.isShared && !$0.isLock || PlantedFault.lockShared.isPlanted)
+          && ($0.isShared && !$0.isLock || SagaFault.lockShared.isPlanted)
     }
     guard isOpen, version == .first || hasSlot(for: step, limits) else {
-      if reservation.map({ step.age < $0.age }) ?? !PlantedFault.reservationForgotten.isPlanted {
+      if reservation.map({ step.age < $0.age }) ?? !SagaFault.reservationForgotten.isPlanted {
         reservation = Reservation(
           age: step.age, saga: step.saga, isShared: version >= .second && step.operation.isShared)
       }
@@ -160,8 +160,8 @@ package struct SagaKey: Hashable, Sendable {
   /// restart, so its reservation of the key is removed too.
   package mutating func end(_ run: SagaRun, of saga: SagaID, isFinal: Bool) {
     intents.removeAll {
-      ($0.run == run || $0.saga == saga && PlantedFault.markOfSaga.isPlanted)
-        && !($0.isLock && PlantedFault.lockLeftBehind.isPlanted)
+      ($0.run == run || $0.saga == saga && SagaFault.markOfSaga.isPlanted)
+        && !($0.isLock && SagaFault.lockLeftBehind.isPlanted)
     }
     if isFinal, reservation?.saga == saga { reservation = nil }
   }
@@ -172,7 +172,7 @@ package struct SagaKey: Hashable, Sendable {
   /// A lock's release publishes the pending value. The release of the last intent also puts the
   /// record back into the deadline index, unless the record is known to have no deadline.
   package func canReleaseWithoutRecord(_ run: SagaRun, _ row: SagaRow?) -> Bool {
-    guard intent(of: run) != nil, lock == nil || PlantedFault.ownLockNotPublished.isPlanted else {
+    guard intent(of: run) != nil, lock == nil || SagaFault.ownLockNotPublished.isPlanted else {
       return false
     }
     if intents.count > 1 { return true }

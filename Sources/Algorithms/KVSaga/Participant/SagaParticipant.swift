@@ -42,7 +42,7 @@ package struct SagaParticipant: Sendable {
     _ step: SagaStep, _ limits: ReplicaLimits, retainedBytes: Int
   ) -> SagaStepResponse {
     if let row, !isReopened(row, by: step),
-      !(row.isClosed && PlantedFault.rowRemovedEarly.isPlanted)
+      !(row.isClosed && SagaFault.rowRemovedEarly.isPlanted)
     {
       return response(row, to: step)
     }
@@ -53,7 +53,7 @@ package struct SagaParticipant: Sendable {
       && row == nil
     if version == .first, isOverLimit { return .busy }
     guard !isDropped else { return refuse(step, .keyspaceDropped) }
-    if version == .first || PlantedFault.fullKeyWaits.isPlanted, key.isFull(for: step, limits) {
+    if version == .first || SagaFault.fullKeyWaits.isPlanted, key.isFull(for: step, limits) {
       return .busy
     }
     if step.operation.role == .retriable {
@@ -87,7 +87,7 @@ package struct SagaParticipant: Sendable {
   /// Returns whether `step` is a new attempt at a step that was rejected, so that it must be
   /// executed again.
   private func isReopened(_ row: SagaRow, by step: SagaStep) -> Bool {
-    if case .cancelled = row.state, PlantedFault.fenceForgotten.isPlanted { return true }
+    if case .cancelled = row.state, SagaFault.fenceForgotten.isPlanted { return true }
     guard case .refused = row.state else { return false }
     return step.attempt > row.attempt && !row.isClosed
   }
@@ -102,7 +102,7 @@ package struct SagaParticipant: Sendable {
   }
 
   private mutating func conflict(_ step: SagaStep) -> SagaStepResponse {
-    if !PlantedFault.diedWithoutRow.isPlanted { row = SagaRow(.died, attempt: step.attempt) }
+    if !SagaFault.diedWithoutRow.isPlanted { row = SagaRow(.died, attempt: step.attempt) }
     return .died(isNext: key.reservation?.saga == step.saga)
   }
 
@@ -122,7 +122,7 @@ package struct SagaParticipant: Sendable {
 
   /// Makes the saga's record visible to readers, or keeps it pending if the key is locked.
   private mutating func updateVisibility() {
-    if key.lock == nil || PlantedFault.pendingShown.isPlanted {
+    if key.lock == nil || SagaFault.pendingShown.isPlanted {
       key.pending = nil
       visibleRecord = record
     } else {
@@ -148,7 +148,7 @@ package struct SagaParticipant: Sendable {
       // Use the maximum attempt number, so that a delayed retry of the step is not executed.
       self.row?.attempt = .max
       return .never
-    case .undone where !PlantedFault.undoneTwice.isPlanted: return Self.response(toUndone: row)
+    case .undone where !SagaFault.undoneTwice.isPlanted: return Self.response(toUndone: row)
     case .applied where row.isClosed: return .closed
     case .applied(let result), .undone(let result):
       if !isDropped {
@@ -174,7 +174,7 @@ package struct SagaParticipant: Sendable {
       guard case .effective = effect.result.conclusion else { return effect.result }
       change(effect.change, by: mutation)
       if version == .first || hasReversed(operation, row)
-        || PlantedFault.compensationErased.isPlanted
+        || SagaFault.compensationErased.isPlanted
       {
         key.stepCompensated(row, isAddition: mutation.kind == .add, at: index)
       } else {
@@ -182,7 +182,7 @@ package struct SagaParticipant: Sendable {
       }
       return nil
     }
-    if key.origin == row.origin || PlantedFault.undoOverwrites.isPlanted {
+    if key.origin == row.origin || SagaFault.undoOverwrites.isPlanted {
       // Restore the old value under a new version, so that a reader that saw the step's write never
       // sees the version go backwards. If readers still see the old record, keep its version.
       var restored = row.before
@@ -198,7 +198,7 @@ package struct SagaParticipant: Sendable {
       key.stepCompensated(row, isAddition: true, at: index)
     } else {
       // A later write may have built on the step's effect, and must not be overwritten.
-      row.isLeftInPlace = version >= .second && !PlantedFault.leftEffectUnreported.isPlanted
+      row.isLeftInPlace = version >= .second && !SagaFault.leftEffectUnreported.isPlanted
     }
     return nil
   }
@@ -241,7 +241,7 @@ package struct SagaParticipant: Sendable {
     // Readers saw the old record up to this entry, so the pending value gets this entry's index. A
     // client that looks for versions above the index of its last read would otherwise miss it.
     if version >= .second, key.lock == nil, record != visibleRecord,
-      !PlantedFault.unlockKeepsVersion.isPlanted
+      !SagaFault.unlockKeepsVersion.isPlanted
     {
       record?.version = index
     }

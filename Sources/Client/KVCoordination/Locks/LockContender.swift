@@ -192,7 +192,7 @@ package struct LockContender: CoordinationMachine {
       return
     }
     if own == nil {
-      guard PlantedFault.lockTakenWithoutKey.isPlanted else { return queueAgain() }
+      guard CoordinationFault.lockTakenWithoutKey.isPlanted else { return queueAgain() }
       keeper?.confirm(plan.timeToLive, sentAt: sentAt)
     }
     guard let predecessor = before.first?.key else {

@@ -39,7 +39,7 @@ package struct LockName: Hashable, Sendable {
         .invalidArgument, "cannot fence a key that is empty, or has a '}' but no hash tag")
     }
     let guardKey = Bytes(Array("fences/\(text)/{".utf8) + tag + "}".utf8)
-    let maximum = PlantedFault.fencingTokenIgnored.isPlanted ? .max : token
+    let maximum = CoordinationFault.fencingTokenIgnored.isPlanted ? .max : token
     let operations: [TransactionOperation] = [
       .mutate(guardKey, .add(delta: 0, minimum: .min, maximum: maximum), .standard),
       .mutate(guardKey, .put(value: Bytes("\(token)"), condition: .always), .standard),

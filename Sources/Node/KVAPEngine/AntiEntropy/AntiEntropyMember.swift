@@ -119,7 +119,7 @@ struct AntiEntropyMember: Sendable {
       if through > local.log.fence { local.append(.fence(through)) }
       // The response confirms the write fence, which must survive a crash.
       let response = APLog.DeferredAction.fenced(round: round, through: through, to: driver)
-      return PlantedFault.fencedBeforeDurable.isPlanted ? response : local.whenApplied(response)
+      return APEngineFault.fencedBeforeDurable.isPlanted ? response : local.whenApplied(response)
     case .list(let round, let slots):
       return .query(.outlines(slots), .outlines(round: round, to: driver))
     case .fetch(let round, let names):
@@ -145,7 +145,7 @@ struct AntiEntropyMember: Sendable {
   ) {
     guard let request = pendingMark else { return }
     let earliest = writes.earliestInFlight(now: now.instant)
-    let bound = PlantedFault.markAboveOpenWrite.isPlanted ? nil : earliest
+    let bound = APEngineFault.markAboveOpenWrite.isPlanted ? nil : earliest
     let mark = node.clock.mark
     APInvariants.require(
       mark >= reportedMark, "the clock's mark \(mark) is below the reported mark \(reportedMark)")
@@ -216,19 +216,19 @@ struct AntiEntropyMember: Sendable {
     _ actions: [AntiEntropyDriver.Action], now: Now, _ local: inout LocalReplica,
     _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
   ) {
-    let commitsEarly = PlantedFault.committedBeforeExchange.isPlanted
+    let commitsEarly = APEngineFault.committedBeforeExchange.isPlanted
     for action in commitsEarly ? actions.committingFirst(local.log.fence, local.set) : actions {
       if case .committed(let cost) = action { outputs.events.append(cost.event(local.partition)) }
       if case .request(.commit(let through), _) = action {
         unconfirmed = UnconfirmedCommit(local.set.others, now: now.instant)
         let time = driver.purgeTime.adding(
-          milliseconds: PlantedFault.purgedBeforeExpiry.isPlanted ? 60_000 : 0)
+          milliseconds: APEngineFault.purgedBeforeExpiry.isPlanted ? 60_000 : 0)
         if driver.purgeTime > .zero { local.add(PurgePoints(stable: through, wallTime: time)) }
       }
       for (body, replica) in action.messages {
         // The receiver deletes its versions up to this time if the sender's record lacks them.
         var stable = local.log.stable
-        if PlantedFault.exchangeDeletes.isPlanted, case .merge = body { stable = local.log.fence }
+        if APEngineFault.exchangeDeletes.isPlanted, case .merge = body { stable = local.log.fence }
         local.send(body, to: replica, stable: stable, now: now, &node, host, &outputs)
       }
     }

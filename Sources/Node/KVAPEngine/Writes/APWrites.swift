@@ -117,7 +117,7 @@ struct APWrites: Sendable {
       case .reserve(let version): reserve(number, version, now: now, set, &node, &outputs)
       case .send(let version):
         reserved.remove(version)
-        if PlantedFault.claimCoversUnseen.isPlanted { assigned = AssignedVersions(since: .zero) }
+        if APEngineFault.claimCoversUnseen.isPlanted { assigned = AssignedVersions(since: .zero) }
         open[number]?.send(
           number, as: version, &assigned, &siblings, now: now, &local, &node, host, &outputs)
       }

@@ -210,7 +210,7 @@ struct WriteOperation: Sendable {
     isDurable = true
     if addsSibling { siblings.applied(number, name) }
     if !stored.contains(own) { stored.prepend(own) }
-    if PlantedFault.hintCountedAsCopy.isPlanted { for replica in hinted { stored.append(replica) } }
+    if APEngineFault.hintCountedAsCopy.isPlanted { for replica in hinted { stored.append(replica) } }
   }
 
   /// Replies to the client if the consistency level is met or can no longer be met.
@@ -249,7 +249,7 @@ struct WriteOperation: Sendable {
   /// a hint.
   mutating func close(_ local: inout LocalReplica, _ node: inout APSharedState) {
     for replica in sentTo where !hasResponded(replica) {
-      if PlantedFault.updateCountedForever.isPlanted { break }
+      if APEngineFault.updateCountedForever.isPlanted { break }
       node.acknowledged(bytes, by: replica.node)
     }
     for replica in local.set.others where !stored.contains(replica) && !hinted.contains(replica) {

@@ -27,7 +27,7 @@ enum WriteReadiness {
   ) -> WriteOperation.Phase {
     if case .preassigned = request.versioning { return .awaitsTime }
     return clockLevel(request, node) == .one || set.count == 1
-      || PlantedFault.writeWithoutClocks.isPlanted
+      || APEngineFault.writeWithoutClocks.isPlanted
       ? .awaitsTime : .awaitsClocks(round: node.clockRounds.requestRound())
   }
 
@@ -36,7 +36,7 @@ enum WriteReadiness {
   @inline(__always)
   static func clockLevel(_ request: APRequest, _ node: borrowing APSharedState) -> Consistency {
     if let seen = request.terms.clock, seen > node.clock.time { return .all }
-    return request.level == .all && PlantedFault.allWithQuorumClocks.isPlanted
+    return request.level == .all && APEngineFault.allWithQuorumClocks.isPlanted
       ? .quorum : request.level
   }
 
@@ -130,7 +130,7 @@ enum WriteReadiness {
       throw clockAhead(seen, node, host)
     }
     // A write must supersede only the versions that its client has seen.
-    guard PlantedFault.contextCoversUnseen.isPlanted else { return decoded }
+    guard APEngineFault.contextCoversUnseen.isPlanted else { return decoded }
     return VersionContext(live: decoded.live, seen: decoded.seen, floor: node.clock.time)
   }
 }

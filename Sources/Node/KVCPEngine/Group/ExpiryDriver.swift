@@ -62,7 +62,7 @@ struct ExpiryDriver: Sendable {
     }
     var remaining = min(
       earliestExpiry - min(earliestExpiry, elapsed), Self.tickInterval.milliseconds)
-    if PlantedFault.overdueHiddenLocally.isPlanted { remaining = Self.tickInterval.milliseconds }
+    if CPEngineFault.overdueHiddenLocally.isPlanted { remaining = Self.tickInterval.milliseconds }
     nextDeadline = max(pausedUntil, now + .milliseconds(remaining))
   }
 

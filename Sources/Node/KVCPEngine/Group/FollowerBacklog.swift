@@ -27,7 +27,7 @@ struct FollowerBacklog: Sendable {
     let isNodeFull = shared.backlogBytes > NodeLimits.nodeBacklogBytes
     let bound = isFull ? limit / 2 : limit
     isFull = committed > bound || isNodeFull && committed >= small
-    if PlantedFault.backlogUnbounded.isPlanted { isFull = false }
+    if CPEngineFault.backlogUnbounded.isPlanted { isFull = false }
     var condition: FollowerCondition = isFull || space.isPaused ? .refusesEntries : []
     // Both flags together indicate a full disk. Either one keeps the replica from being chosen to
     // lead.

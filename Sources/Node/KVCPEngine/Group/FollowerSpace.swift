@@ -95,7 +95,7 @@ struct FollowerSpace: Sendable {
   }
 
   private mutating func reset() -> Bool {
-    if needsReset, !PlantedFault.fullDiskPausesForever.isPlanted { self = FollowerSpace() }
+    if needsReset, !CPEngineFault.fullDiskPausesForever.isPlanted { self = FollowerSpace() }
     return true
   }
 

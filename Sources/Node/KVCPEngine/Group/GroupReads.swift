@@ -55,7 +55,7 @@ struct GroupReads: Sendable {
         read.served = .lease
         return serve(read, own, raft, at: index, applied: applied, host, &shared, &outputs)
       }
-      if PlantedFault.readFromFollower.isPlanted, raft.role != .leader {
+      if CPEngineFault.readFromFollower.isPlanted, raft.role != .leader {
         return serve(read, own, raft, at: .zero, applied: applied, host, &shared, &outputs)
       }
       waitForRound(read, own, &raft, now: now, host, &shared, &outputs)
@@ -64,7 +64,7 @@ struct GroupReads: Sendable {
       fail(read, Refusals.incomplete(own.group, host.node), &shared, &outputs)
     case .session:
       read.served = .session
-      if PlantedFault.sessionReadTooEarly.isPlanted {
+      if CPEngineFault.sessionReadTooEarly.isPlanted {
         return serve(read, own, raft, at: .zero, applied: applied, host, &shared, &outputs)
       }
       read.required = constraints.after ?? .zero

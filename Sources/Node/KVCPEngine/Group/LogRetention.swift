@@ -13,7 +13,7 @@ enum LogRetention {
     _ raft: inout RaftCore, _ host: NodeStatus, now: Instant, _ outputs: inout NodeOutputs
   ) {
     var through = min(flushed.index, applied)
-    if PlantedFault.compactedPastFlush.isPlanted { through = applied }
+    if CPEngineFault.compactedPastFlush.isPlanted { through = applied }
     // A replica on a full disk needs the space, and will not lead if another one can.
     let keepsLog = raft.role == .leader || !flushed.isTrimming && !host.disk.isFull
     if let first = flushed.firstForFollowers, keepsLog {

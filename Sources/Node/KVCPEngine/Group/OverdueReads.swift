@@ -39,7 +39,7 @@ enum OverdueReads {
       if case .lease(let state?) = $0 { state.deadline <= limit } else { false }
     }
     guard !keys.isEmpty || hasOverdueLease else { return .reply }
-    if PlantedFault.overdueHiddenLocally.isPlanted {
+    if CPEngineFault.overdueHiddenLocally.isPlanted {
       hide(overdueAt: limit, in: &found.result)
       return .reply
     }

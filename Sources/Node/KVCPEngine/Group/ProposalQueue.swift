@@ -117,7 +117,7 @@ struct ProposalQueue: Sendable {
         .command, payload: command, wallMilliseconds: now.wallMilliseconds, now: now.instant,
         reservedBytes: usesReserve ? Self.reserve(of: raft) : 0, into: &raftOutputs)
       countUncommitted(raft.unappliedBytes, &shared)
-      if PlantedFault.acknowledgeBeforeCommit.isPlanted,
+      if CPEngineFault.acknowledgeBeforeCommit.isPlanted,
         acknowledgesEarly(command, caller, own, term: raft.term, index: index, &outputs)
       {
         return nil

@@ -74,7 +74,7 @@ extension Refusals {
     guard created > present, created - present > Limits.creationAheadMilliseconds else {
       return nil
     }
-    if PlantedFault.creationTimeUnchecked.isPlanted { return nil }
+    if CPEngineFault.creationTimeUnchecked.isPlanted { return nil }
     return Failure(
       .failedPrecondition, .createdAhead, notStarted: true,
       "client clock is ahead: the creation time in the client ID is \(created - present) ms ahead "

@@ -57,7 +57,7 @@ struct SagaDriver: Sendable {
     for response in updates.responses { outbox.append(SagaOutboxEntry(to: response)) }
     reminders.applied(updates, now: now)
     versionBase = updates.versionBase
-    if PlantedFault.sagasJudgedEarly.isPlanted, known == nil { known = [] }
+    if CPEngineFault.sagasJudgedEarly.isPlanted, known == nil { known = [] }
     guard var live = updates.isFullState ? [] : known else { return }
     // Drop the second reference so that `live` is mutated in place instead of copied.
     known = nil

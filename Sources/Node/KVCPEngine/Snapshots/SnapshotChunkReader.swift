@@ -83,7 +83,7 @@ struct SnapshotChunkReader: Sendable {
 
   private mutating func advance() -> Step {
     if let wantedChunk { return .send(wantedChunk) }
-    if PlantedFault.snapshotsMixed.isPlanted, next?.position.sequence == wanted.sequence {
+    if StateFault.snapshotsMixed.isPlanted, next?.position.sequence == wanted.sequence {
       next?.position = wanted
     }
     if let next, next.position == wanted || next.position.sequence < wanted.sequence {

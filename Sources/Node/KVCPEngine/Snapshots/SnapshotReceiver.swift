@@ -95,7 +95,7 @@ struct SnapshotReceiver: Sendable {
   mutating func resume(_ offer: Offer, now: Instant) -> Bool {
     guard let present = incoming, present.phase == .receiving else { return false }
     var taken = offer
-    if PlantedFault.snapshotsMixed.isPlanted {
+    if StateFault.snapshotsMixed.isPlanted {
       taken.index = present.offer.index
       taken.snapshotTerm = present.offer.snapshotTerm
     }

@@ -258,7 +258,7 @@ struct SnapshotTransfers: Sendable {
     // configuration. Without the learner entry, it could adopt the ID of an earlier replica on this
     // node.
     var configuration = status.configuration.adding(learner: own.identity.id)
-    if PlantedFault.replicaTakenForAnother.isPlanted { configuration = status.configuration }
+    if CPEngineFault.replicaTakenForAnother.isPlanted { configuration = status.configuration }
     log.append(
       .reset(
         own.group, generation: generation, index: status.appliedIndex, term: status.appliedTerm,

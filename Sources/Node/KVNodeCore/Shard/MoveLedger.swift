@@ -50,7 +50,7 @@ struct MoveLedger: Sendable {
       let group = GroupID(UInt32(at))
       let reported = entries.filter { $0.group == group }
       let next = Self.stage(after: move, of: set, map.members, reported)
-      if let stage = PlantedFault.joinerNotFilled.isPlanted ? .ready : next {
+      if let stage = NodeCoreFault.joinerNotFilled.isPlanted ? .ready : next {
         commands.append(.advanceMove(group, number: move.number, to: stage))
       }
     }

@@ -291,7 +291,7 @@ struct Shard: Sendable {
     case .shedLeadership: cp.perform(.shedLeadership, now: now, status, &outputs)
     case .reconcileWithMap(let isCurrent):
       guard router.map.isBootstrapped, !status.isShuttingDown else { return }
-      if isCurrent || PlantedFault.staleMapObeyed.isPlanted {
+      if isCurrent || NodeCoreFault.staleMapObeyed.isPlanted {
         MoveCoordinator.reconcile(router.map, now: now.instant, status, &cp, &log, &outputs)
         ap.clearMovedPartitions(router.map, own: status.node)
       }

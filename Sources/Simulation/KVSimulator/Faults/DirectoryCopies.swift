@@ -1,4 +1,5 @@
 import KVBase
+import KVDriver
 internal import KVNodeContract
 import KVNodeCore
 import KVWire
@@ -30,7 +31,7 @@ struct DirectoryCopies {
 /// requests may ever reach them.
 extension SimulatedNode {
   func recordStart(_ recovery: NodeRecovery) {
-    guard FaultPlanting.comparesStarts else { return }
+    guard NodeFaults.comparesStarts else { return }
     copies.add(.init(recovery: recovery, configuration: configuration, logEnd: log.endPosition))
     configuration.history.starts.recordStart(nonce: UInt64(process.life), logEnd: log.endPosition)
     copies.add(.init(recovery: recovery, configuration: configuration, logEnd: log.endPosition))

@@ -1,4 +1,8 @@
+import KVBackup
 import KVBase
+import KVCoordination
+import KVDriver
+import KVLink
 
 /// The planted faults: deliberate bugs that can be enabled to show that the checks catch them.
 package enum Planting {
@@ -11,180 +15,183 @@ package enum Planting {
 
   /// Every planted fault, whether or not this build can plant it.
   package static var table: [Row] {
-    PlantedFault.allCases.flatMap { fault in
-      groups.filter { $0.faults.contains(fault) }.map { (fault.rawValue, $0.profile, $0.checks) }
-    }
+    groups.flatMap { group in group.faults.map { ($0, group.profile, group.checks) } }
+  }
+
+  /// The names of the faults that the modules declare.
+  package static let names: [String] =
+    NodeFaults.names + BackupFault.names + CoordinationFault.names
+
+  /// Corrects the letter case of a planted fault's name. Returns any other text unchanged.
+  package static func canonicalName(_ text: String) -> String {
+    names.first { $0.lowercased() == text.lowercased() } ?? text
   }
 
   /// Returns the seed at which the search for a fault starts. For a fault that rarely shows, it is
   /// a seed at which the expected check has caught it.
-  package static func firstSeed(of name: String) -> UInt64 {
-    PlantedFault(rawValue: name).flatMap { knownSeeds[$0] } ?? 1
-  }
+  package static func firstSeed(of name: String) -> UInt64 { knownSeeds[name] ?? 1 }
 
-  private static let knownSeeds: [PlantedFault: UInt64] = [
-    .readWithoutMajority: 65, .leaseReadAfterLease: 117, .compactedPastFlush: 46,
-    .installBeforeDurable: 28, .allWithQuorumClocks: 26, .readWithoutWriteBack: 29,
-    .staleMapObeyed: 44, .joinedMapNotReplayed: 13, .sagasJudgedEarly: 36,
-    .rewriteCutShort: 8, .watchSkipsGap: 4,
+  private static let knownSeeds: [String: UInt64] = [
+    "readWithoutMajority": 65, "leaseReadAfterLease": 117, "compactedPastFlush": 46,
+    "installBeforeDurable": 28, "allWithQuorumClocks": 26, "readWithoutWriteBack": 29,
+    "staleMapObeyed": 44, "joinedMapNotReplayed": 13, "sagasJudgedEarly": 36,
+    "rewriteCutShort": 8, "watchSkipsGap": 4,
   ]
 
   /// Faults that share a profile and checks. A test verifies that each fault is listed once.
-  private static let groups: [(faults: [PlantedFault], profile: String, checks: [Check])] = [
-    ([.voteBeforePersist], "crash-votes", [.electionSafety, .sentBeforeDurable]),
-    ([.voteForgottenOnRestart], "crash-votes", [.durability]),
-    ([.fenceJudgedAtReplay], "ap-clocks", [.durability]),
-    ([.persistedBeforeSync], "crash-votes", [.durability, .sentBeforeDurable]),
-    ([.voteWithoutComparingLogs], "network", [.leaderCompleteness]),
-    ([.commitOldTermByCounting], "figure-8", [.leaderCompleteness]),
+  private static let groups: [(faults: [String], profile: String, checks: [Check])] = [
+    (["voteBeforePersist"], "crash-votes", [.electionSafety, .sentBeforeDurable]),
+    (["voteForgottenOnRestart"], "crash-votes", [.durability]),
+    (["fenceJudgedAtReplay"], "ap-clocks", [.durability]),
+    (["persistedBeforeSync"], "crash-votes", [.durability, .sentBeforeDurable]),
+    (["voteWithoutComparingLogs"], "network", [.leaderCompleteness]),
+    (["commitOldTermByCounting"], "figure-8", [.leaderCompleteness]),
     // The checks may see the two leaders' conflicting entries before the second election.
-    ([.electionWithoutMajority], "lease", [.electionSafety, .logMatching]),
-    ([.votesTwice], "crash-votes", [.oneVote]),
-    ([.campaignsOnce], "network", [.liveness]),
-    ([.campaignsBeforeDurable], "disk-queue", [.liveness]),
-    ([.leaderRewritesEntry], "crash-votes", [.leaderAppendOnly]),
-    ([.lostAppendNotRepeated], "network", [.convergence]),
-    ([.appliedBeforeDurable], "crash-votes", [.applyOrder]),
-    ([.backlogUnbounded], "pressure", [.applyBacklog]),
-    ([.fullDiskPausesForever], "full", [.convergence, .liveness]),
-    ([.diskReadsUnbounded, .batchesUnbounded], "cp", [.memory]),
-    ([.lookupsUnbounded, .heldReadsUnbounded], "pressure", [.memory]),
-    ([.snapshotLacksVoter], "snapshot", [.configuration]),
-    ([.countLeaderBeforeDurable], "crash-votes", [.durableMajority]),
-    ([.commitAtHighestMatch], "network", [.durableMajority]),
-    ([.acknowledgeBeforeDurable], "crash-votes", [.durableMajority, .sentBeforeDurable]),
-    ([.acknowledgeBeforeCommit], "network", [.realTime, .linearizability]),
+    (["electionWithoutMajority"], "lease", [.electionSafety, .logMatching]),
+    (["votesTwice"], "crash-votes", [.oneVote]),
+    (["campaignsOnce"], "network", [.liveness]),
+    (["campaignsBeforeDurable"], "disk-queue", [.liveness]),
+    (["leaderRewritesEntry"], "crash-votes", [.leaderAppendOnly]),
+    (["lostAppendNotRepeated"], "network", [.convergence]),
+    (["appliedBeforeDurable"], "crash-votes", [.applyOrder]),
+    (["backlogUnbounded"], "pressure", [.applyBacklog]),
+    (["fullDiskPausesForever"], "full", [.convergence, .liveness]),
+    (["diskReadsUnbounded", "batchesUnbounded"], "cp", [.memory]),
+    (["lookupsUnbounded", "heldReadsUnbounded"], "pressure", [.memory]),
+    (["snapshotLacksVoter"], "snapshot", [.configuration]),
+    (["countLeaderBeforeDurable"], "crash-votes", [.durableMajority]),
+    (["commitAtHighestMatch"], "network", [.durableMajority]),
+    (["acknowledgeBeforeDurable"], "crash-votes", [.durableMajority, .sentBeforeDurable]),
+    (["acknowledgeBeforeCommit"], "network", [.realTime, .linearizability]),
     (
-      [.truncateOnEveryAppend], "network",
+      ["truncateOnEveryAppend"], "network",
       [.leaderCompleteness, .durableMajority, .sentBeforeDurable]
     ),
     // Opening the log fails if it lacks entries that the state has already applied.
-    ([.skippedSync], "crash-votes", [.durability, .nodeStopped, .sentBeforeDurable]),
-    ([.failedSyncIgnored], "disk", [.durability, .nodeStopped, .sentBeforeDurable]),
-    ([.uncommittedReplayed], "crash-votes", [.stateMachineSafety]),
-    ([.rewriteCutShort], "snapshot", [.durability, .nodeStopped]),
+    (["skippedSync"], "crash-votes", [.durability, .nodeStopped, .sentBeforeDurable]),
+    (["failedSyncIgnored"], "disk", [.durability, .nodeStopped, .sentBeforeDurable]),
+    (["uncommittedReplayed"], "crash-votes", [.stateMachineSafety]),
+    (["rewriteCutShort"], "snapshot", [.durability, .nodeStopped]),
     (
-      [.leaseReadAfterLease, .readWithoutMajority, .readBeforeOwnTermCommit, .readFromFollower],
+      ["leaseReadAfterLease", "readWithoutMajority", "readBeforeOwnTermCommit", "readFromFollower"],
       "lease", [.realTime]
     ),
-    ([.sessionReadTooEarly], "cp", [.sessionOrder]),
-    ([.sessionsIgnored], "sessions", [.exactlyOnce, .commandIdentity]),
-    ([.evictedWithoutFloor], "sessions", [.exactlyOnce]),
+    (["sessionReadTooEarly"], "cp", [.sessionOrder]),
+    (["sessionsIgnored"], "sessions", [.exactlyOnce, .commandIdentity]),
+    (["evictedWithoutFloor"], "sessions", [.exactlyOnce]),
     // Replicas that evict different client sessions return different results.
-    ([.lastUseForgotten], "sessions", [.stateMachineSafety, .equalState]),
-    ([.forgetSessionsInSnapshot], "snapshot", [.stateMachineSafety, .equalState]),
-    ([.creationTimeUnchecked], "sessions", [.creationTime]),
-    ([.elapsedCountedTwice], "network", [.elapsedTime]),
-    ([.fingerprintIgnored], "sessions", [.commandIdentity]),
-    ([.ageFromArrival], "stale", [.staleness]),
-    ([.echoBeforeConfirmation], "succession", [.staleness]),
-    ([.conditionIgnored], "cp", [.stateMachineSafety]),
+    (["lastUseForgotten"], "sessions", [.stateMachineSafety, .equalState]),
+    (["forgetSessionsInSnapshot"], "snapshot", [.stateMachineSafety, .equalState]),
+    (["creationTimeUnchecked"], "sessions", [.creationTime]),
+    (["elapsedCountedTwice"], "network", [.elapsedTime]),
+    (["fingerprintIgnored"], "sessions", [.commandIdentity]),
+    (["ageFromArrival"], "stale", [.staleness]),
+    (["echoBeforeConfirmation"], "succession", [.staleness]),
+    (["conditionIgnored"], "cp", [.stateMachineSafety]),
     (
-      [.snapshotMissesRecords, .snapshotsMixed], "snapshot",
+      ["snapshotMissesRecords", "snapshotsMixed"], "snapshot",
       [.stateMachineSafety, .readContent, .equalState]
     ),
     (
-      [.entrySkippedOnOneReplica, .appliedTwice], "cp",
+      ["entrySkippedOnOneReplica", "appliedTwice"], "cp",
       [.stateMachineSafety, .readContent, .equalState]
     ),
-    ([.deleteLostOnRestart], "disk", [.stateMachineSafety, .readContent, .equalState]),
-    ([.oneEffectLost], "cp", [.equalState]),
-    ([.digestCoversGeneration], "cp", [.verification]),
-    ([.learnerNotVerified], "members", [.verification]),
+    (["deleteLostOnRestart"], "disk", [.stateMachineSafety, .readContent, .equalState]),
+    (["oneEffectLost"], "cp", [.equalState]),
+    (["digestCoversGeneration"], "cp", [.verification]),
+    (["learnerNotVerified"], "members", [.verification]),
     // These bugs leave a gap between the applied state and the first log entry after a crash.
-    ([.compactedPastFlush, .installBeforeDurable], "snapshot", [.nodeStopped]),
+    (["compactedPastFlush", "installBeforeDurable"], "snapshot", [.nodeStopped]),
     // `MemoryState` imitates these two faults of the real store.
-    ([.flushSkipsDeferred], "snapshot", [.nodeStopped, .durability]),
-    ([.recordCacheStale], "snapshot", [.readContent, .stateMachineSafety, .linearizability]),
-    ([.neededSegmentRecycled], "disk", [.nodeStopped]),
+    (["flushSkipsDeferred"], "snapshot", [.nodeStopped, .durability]),
+    (["recordCacheStale"], "snapshot", [.readContent, .stateMachineSafety, .linearizability]),
+    (["neededSegmentRecycled"], "disk", [.nodeStopped]),
     // The checks may first notice that entries the node once acknowledged are missing, and only
     // later that the node was wrongly admitted.
-    ([.lostDiskAdmitted, .formsWithoutAsking], "disk", [.admission, .stateMachineSafety]),
-    ([.linkNeverReconnects, .silentPeerUnnoticed], "links", [.connection]),
-    ([.linkWithoutBackoff], "links", [.backoff]),
-    ([.helloAwaitedTooLong], "links", [.linkInvariant]),
-    ([.helloInsteadOfPing], "links", [.peerProtocol]),
-    ([.hintCountedAsCopy], "ap-away", [.acknowledgedWrite]),
-    ([.jointQuorumIgnored], "ap-members", [.acknowledgedWrite]),
-    ([.joinedMapNotReplayed], "ap-members", [.liveness]),
-    ([.oversizedRecordNotSent], "ap-aborts", [.convergence, .liveness, .stableTime]),
-    ([.updateCountedForever], "ap-away", [.leftOver]),
-    ([.sagasJudgedEarly, .sagaStepRepeated, .compensationErased], "sagas", [.sagas]),
+    (["lostDiskAdmitted", "formsWithoutAsking"], "disk", [.admission, .stateMachineSafety]),
+    (["linkNeverReconnects", "silentPeerUnnoticed"], "links", [.connection]),
+    (["linkWithoutBackoff"], "links", [.backoff]),
+    (["helloAwaitedTooLong"], "links", [.linkInvariant]),
+    (["helloInsteadOfPing"], "links", [.peerProtocol]),
+    (["hintCountedAsCopy"], "ap-away", [.acknowledgedWrite]),
+    (["jointQuorumIgnored"], "ap-members", [.acknowledgedWrite]),
+    (["joinedMapNotReplayed"], "ap-members", [.liveness]),
+    (["oversizedRecordNotSent"], "ap-aborts", [.convergence, .liveness, .stableTime]),
+    (["updateCountedForever"], "ap-away", [.leftOver]),
+    (["sagasJudgedEarly", "sagaStepRepeated", "compensationErased"], "sagas", [.sagas]),
     (
       [
-        .undoneTwice, .fenceForgotten, .lockLeftBehind, .pivotNotAwaited, .rowRemovedEarly,
-        .silenceTakenForRefusal, .pendingShown, .watermarkPassesLive, .ageForgotten,
-        .reservationForgotten, .markOfSaga, .diedWithoutRow, .undoOverwrites, .lockShared,
-        .retentionByLogTime,
-        .abortForgetsLastStep, .pivotTakenForRefused, .versionGivenAnew, .idStartsAnew,
-        .fullKeyWaits, .leftEffectUnreported, .unlockKeepsVersion, .stuckSagasBlockAll,
-        .ownLockNotPublished,
+        "undoneTwice", "fenceForgotten", "lockLeftBehind", "pivotNotAwaited", "rowRemovedEarly",
+        "silenceTakenForRefusal", "pendingShown", "watermarkPassesLive", "ageForgotten",
+        "reservationForgotten", "markOfSaga", "diedWithoutRow", "undoOverwrites", "lockShared",
+        "retentionByLogTime",
+        "abortForgetsLastStep", "pivotTakenForRefused", "versionGivenAnew", "idStartsAnew",
+        "fullKeyWaits", "leftEffectUnreported", "unlockKeepsVersion", "stuckSagasBlockAll",
+        "ownLockNotPublished",
       ], SagaRulesRun.profile, [.sagas]
     ),
-    ([.copyJudgedByStartCount, .positionsForgotten], "restored", [.admission]),
-    ([.replicaTakenForAnother], "replaced", [.admission]),
-    ([.removedDiskAdmitted], "members", [.admission]),
-    ([.upgradeHoldIgnored], "upgrade", [.upgrade]),
-    ([.lateReleaseAccepted], "backup", [.backup]),
-    ([.tooFewViewsAccepted], "ap-backup", [.backup]),
-    ([.revocationIgnored, .sessionSharedByUsers, .sagaStepsUnchecked], "access", [.access]),
-    ([.clustersMerged], "addresses", [.admission]),
-    ([.configurationAtApply, .removedReplicaVotes], "members", [.electionQuorum]),
+    (["copyJudgedByStartCount", "positionsForgotten"], "restored", [.admission]),
+    (["replicaTakenForAnother"], "replaced", [.admission]),
+    (["removedDiskAdmitted"], "members", [.admission]),
+    (["upgradeHoldIgnored"], "upgrade", [.upgrade]),
+    (["lateReleaseAccepted"], "backup", [.backup]),
+    (["tooFewViewsAccepted"], "ap-backup", [.backup]),
+    (["revocationIgnored", "sessionSharedByUsers", "sagaStepsUnchecked"], "access", [.access]),
+    (["clustersMerged"], "addresses", [.admission]),
+    (["configurationAtApply", "removedReplicaVotes"], "members", [.electionQuorum]),
     (
-      [.epochIgnored, .joinerNotFilled], "ap-members",
+      ["epochIgnored", "joinerNotFilled"], "ap-members",
       [.admission, .acknowledgedWrite, .stableTime, .linearizability, .realTime]
     ),
     (
-      [.staleMapObeyed, .lostReplicasMadeAnew], "members",
+      ["staleMapObeyed", "lostReplicasMadeAnew"], "members",
       [.admission, .durability, .configuration]
     ),
     // This bug can also fail `.durability`, because log replay may purge different tombstones.
     (
-      [.deletionForgottenByAge], "ap-away",
+      ["deletionForgottenByAge"], "ap-away",
       [.acknowledgedWrite, .stableTime, .linearizability, .durability]
     ),
-    ([.committedBeforeExchange, .fenceIgnored, .commitNotTakenFirst], "ap-away", [.stableTime]),
-    ([.purgedBeforeExpiry], "ap", [.acknowledgedWrite]),
-    ([.markAboveOpenWrite], "ap", [.stableTime]),
-    ([.fencedBeforeDurable], "ap", [.sentBeforeDurable]),
-    ([.exchangeDeletes, .gossipDecidesOwnership], "ap-away", [.stableTime, .acknowledgedWrite]),
-    ([.versionGivenAgain], "ap", [.versions]),
-    ([.futureClockAccepted, .allWithQuorumClocks], "ap-clocks", [.versions]),
-    ([.versionTimeStalls], "ap-clocks", [.convergence, .liveness]),
-    ([.contextCoversUnseen, .claimCoversUnseen], "ap-siblings", [.acknowledgedWrite]),
-    ([.floorNotSeen, .pieceMergedAsWhole], "ap-siblings", [.acknowledgedWrite, .stableTime]),
-    ([.writeWithoutClocks], "ap", [.realTime, .linearizability]),
-    ([.readWithoutWriteBack], "ap", [.linearizability]),
-    ([.scanWithoutWriteBack], "ap-away", [.readContent, .linearizability]),
-    ([.readBeforeApplied], "ap-periodic", [.linearizability]),
+    (["committedBeforeExchange", "fenceIgnored", "commitNotTakenFirst"], "ap-away", [.stableTime]),
+    (["purgedBeforeExpiry"], "ap", [.acknowledgedWrite]),
+    (["markAboveOpenWrite"], "ap", [.stableTime]),
+    (["fencedBeforeDurable"], "ap", [.sentBeforeDurable]),
+    (["exchangeDeletes", "gossipDecidesOwnership"], "ap-away", [.stableTime, .acknowledgedWrite]),
+    (["versionGivenAgain"], "ap", [.versions]),
+    (["futureClockAccepted", "allWithQuorumClocks"], "ap-clocks", [.versions]),
+    (["versionTimeStalls"], "ap-clocks", [.convergence, .liveness]),
+    (["contextCoversUnseen", "claimCoversUnseen"], "ap-siblings", [.acknowledgedWrite]),
+    (["floorNotSeen", "pieceMergedAsWhole"], "ap-siblings", [.acknowledgedWrite, .stableTime]),
+    (["writeWithoutClocks"], "ap", [.realTime, .linearizability]),
+    (["readWithoutWriteBack"], "ap", [.linearizability]),
+    (["scanWithoutWriteBack"], "ap-away", [.readContent, .linearizability]),
+    (["readBeforeApplied"], "ap-periodic", [.linearizability]),
     (
-      [.transactionTorn, .comparisonsIgnored, .sagaNotToldOfWrite], "transactions", [.transactions]
+      ["transactionTorn", "comparisonsIgnored", "sagaNotToldOfWrite"], "transactions", [.transactions]
     ),
-    ([.expiryByLogTime], "transactions", [.elapsedTime, .expiry]),
+    (["expiryByLogTime"], "transactions", [.elapsedTime, .expiry]),
     // A wrong deadline or lease can show in a transaction's result before anything expires.
     (
-      [.overdueHiddenLocally, .oldDeadlineObeyed, .endedLeaseRenewed],
+      ["overdueHiddenLocally", "oldDeadlineObeyed", "endedLeaseRenewed"],
       "transactions", [.expiry, .transactions]
     ),
-    ([.watchSkipsGap, .watchRepeatsChange], "transactions", [.watches]),
-    ([.lockTakenWithoutKey, .fencingTokenIgnored], "transactions", [.locks]),
+    (["watchSkipsGap", "watchRepeatsChange"], "transactions", [.watches]),
+    (["lockTakenWithoutKey", "fencingTokenIgnored"], "transactions", [.locks]),
   ]
 }
 
 extension SimulationOptions {
-  private var plantedFault: PlantedFault? { plant.flatMap { PlantedFault(rawValue: $0) } }
-
   /// Returns the run's planted fault if it applies to `node`. A fault that targets a single log
   /// entry gets one that varies by seed and is written in the first seconds of the run.
   func plant(on node: NodeID) -> FaultPlanting.Plant? {
-    guard let fault = plantedFault, fault.applies(to: node) else { return nil }
+    guard let plant, NodeFaults.applies(plant, to: node) else { return nil }
     var random = SeededRandom(seed: seed &+ 0x0E11)
     return FaultPlanting.Plant(
-      fault, group: GroupID(1 + UInt32(random.below(UInt64(profile.partitions)))),
+      name: plant, group: GroupID(1 + UInt32(random.below(UInt64(profile.partitions)))),
       index: LogIndex(5 + random.below(150)))
   }
 
   /// Whether to check the internal invariants of the connection state machines. The check is off if
   /// a different check is meant to catch the run's planted fault.
-  var checksLinks: Bool { plant == nil || plant == PlantedFault.helloAwaitedTooLong.rawValue }
+  var checksLinks: Bool { plant == nil || plant == LinkFault.helloAwaitedTooLong.rawValue }
 }

@@ -7,6 +7,8 @@ import KVState
 /// A node's event loop. Each iteration ("turn") passes all queued inputs to the driver and then
 /// ends the driver's turn.
 extension SimulatedNode {
+  private var reportsBeforeSync: Bool { plant?.name == DriverFault.persistedBeforeSync.rawValue }
+
   private static let maximumRounds = 1000
   /// The cores' invariant checks scan all of their state, which is too slow to do in every event
   /// loop iteration.
@@ -56,7 +58,7 @@ extension SimulatedNode {
       world.record(4, UInt64(index), written.number, "\(id) wrote \(written.number) durably")
       if log.isSynced { world.observer.raft.synced(written.number, by: id) }
       startLogWork()
-      if plant?.fault != .persistedBeforeSync { receive(.core(written.persisted)) }
+      if !reportsBeforeSync { receive(.core(written.persisted)) }
     }
   }
 
@@ -176,7 +178,7 @@ extension SimulatedNode {
         try log.start(index, &machine.disk, &random, world)
       }
       guard let sync else { return }
-      if plant?.fault == .persistedBeforeSync { enqueue(.core(sync.written.persisted)) }
+      if reportsBeforeSync { enqueue(.core(sync.written.persisted)) }
       world.schedule(.syncDone(life), at: sync.endsAt)
       if let powerLossAt = sync.powerLossAt { world.schedule(.powerLoss(life), at: powerLossAt) }
     } catch {

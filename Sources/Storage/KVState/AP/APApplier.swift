@@ -38,7 +38,7 @@ struct APApplier<Store: StateStore> {
     _ entry: APEntry, to state: inout APState, _ store: Store
   ) throws(StorageError) -> Bool {
     guard !batch.isFull else { return false }
-    if PlantedFault.deletionForgottenByAge.isPlanted { forgetByAge(&state) }
+    if StateFault.deletionForgottenByAge.isPlanted { forgetByAge(&state) }
     switch entry {
     case .update(let record, let floor, let hints):
       guard !state.isDropped(record.name.keyspace) else { return true }

@@ -46,7 +46,7 @@ struct ApplyBatch<Row: BatchRow>: StateBatch {
 
   var isFull: Bool {
     max(writtenBytes, readBytes, replacedBytes / 16) >= byteLimit
-      && !PlantedFault.batchesUnbounded.isPlanted
+      && !StateFault.batchesUnbounded.isPlanted
   }
 
   /// Counts stored records that an entry has read. The batch may keep their buffers alive.

@@ -52,7 +52,7 @@ package struct ApplyLookups: Sendable {
     }
     let bytes = keys.first?.job == nil ? parts.count * Self.partBytes : Self.jobBytes
     let fits = reading.isEmpty || reading.reduce(bytes) { $0 + $1.bytes } <= byteLimit
-    guard fits || PlantedFault.lookupsUnbounded.isPlanted else { return nil }
+    guard fits || StateFault.lookupsUnbounded.isPlanted else { return nil }
     let request = waiting.remove(at: at).request
     reading.append(Reading(request: request, parts: parts.count, bytes: bytes))
     return (request, parts)

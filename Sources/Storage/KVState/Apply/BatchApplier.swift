@@ -104,7 +104,7 @@ struct BatchApplier {
       if prepared != nil { prepared = nil }
       if !isBlindPut, try !prepare(decoded, at, state, store) { break }
       advance(&state, to: entry, isOfSaga: decoded.isOfSaga, isImported: decoded.isImported)
-      if PlantedFault.appliedTwice.isPlanted, entry.index.rawValue % 8 == 0 {
+      if StateFault.appliedTwice.isPlanted, entry.index.rawValue % 8 == 0 {
         _ = try execute(decoded, at, on: &state)
       }
       results.append(try applyOnce(decoded, of: entry, at, to: &state))
@@ -191,7 +191,7 @@ struct BatchApplier {
   ) throws(StorageError) -> CommandResult {
     let index = entry.index
     let stamp = decoded.command.session
-    guard stamp.client != .none, !PlantedFault.sessionsIgnored.isPlanted else {
+    guard stamp.client != .none, !StateFault.sessionsIgnored.isPlanted else {
       return try execute(decoded, position, on: &state)
     }
     if case .endSession = decoded.command.body {
@@ -289,7 +289,7 @@ struct BatchApplier {
   ) -> CommandResult {
     commitEffects(to: &state)
     let (current, index) = (prepared?.record, state.progress.recordVersion)
-    let mutation = PlantedFault.conditionIgnored.isPlanted ? unconditional(mutation) : mutation
+    let mutation = StateFault.conditionIgnored.isPlanted ? unconditional(mutation) : mutation
     let effect = mutation.effect(on: current, at: index)
     guard effect.change != .none, !isLost(effect.change, state) else { return effect.result }
     var record: Record?
@@ -297,7 +297,7 @@ struct BatchApplier {
       record = mutation.record(value, replacing: current, at: index)
     }
     records.replace(current, by: record, name, of: &state)
-    if PlantedFault.appliedTwice.isPlanted { prepared?.record = record }
+    if StateFault.appliedTwice.isPlanted { prepared?.record = record }
     noteWrite(mutation, name.keyspace, name.key, on: &state)
     return effect.result
   }
@@ -340,14 +340,14 @@ struct BatchApplier {
     switch entry {
     case .message(let message, let watermark):
       let name = KeyName(message.operation.keyspace, message.operation.key)
-      if PlantedFault.sagaStepRepeated.isPlanted { state.sagas.forgetSteps() }
+      if StateFault.sagaStepRepeated.isPlanted { state.sagas.forgetSteps() }
       commitEffects(to: &state)
       let before = prepared?.record
       let after = state.sagas.execute(
         message, watermark, record: before, isDropped: state.isDropped(name.keyspace), at: index,
         milliseconds: milliseconds, version: state.progress.version)
       if after != before { records.replace(before, by: after, name, of: &state) }
-      if PlantedFault.appliedTwice.isPlanted { prepared?.record = after }
+      if StateFault.appliedTwice.isPlanted { prepared?.record = after }
       // The index drops a row that becomes due while its record has a write intent.
       if case .end = message.body, let after, !state.sagas.intents.contains(name) {
         records.reschedule(name, from: 0, to: after.deadline, of: &state)
@@ -376,12 +376,12 @@ struct BatchApplier {
   /// Whether a planted fault discards the change of the current entry.
   private func isLost(_ change: MutationEffect.Change, _ state: GroupState) -> Bool {
     let index = state.progress.recordVersion
-    if PlantedFault.oneEffectLost.targets(index, of: state.group) { return true }
+    if StateFault.oneEffectLost.targets(index, of: state.group) { return true }
     return switch change {
     case .none: false
-    case .put: PlantedFault.entrySkippedOnOneReplica.isPlanted && index.rawValue % 8 == 5
+    case .put: StateFault.entrySkippedOnOneReplica.isPlanted && index.rawValue % 8 == 5
     case .delete:
-      PlantedFault.deleteLostOnRestart.isPlanted && index <= replayedThrough[state.group] ?? .zero
+      StateFault.deleteLostOnRestart.isPlanted && index <= replayedThrough[state.group] ?? .zero
     }
   }
 

@@ -117,7 +117,7 @@ struct BatchRecords {
     _ name: KeyName, from old: UInt64, to new: UInt64, of state: inout GroupState
   ) {
     guard old != new else { return }
-    if old != 0, !PlantedFault.oldDeadlineObeyed.isPlanted {
+    if old != 0, !StateFault.oldDeadlineObeyed.isPlanted {
       let row = DeadlineRow(name, deadline: old)
       store(nil, .deadlines, row.encoded, of: state.key)
       state.deadlines.deleted(row)
@@ -168,7 +168,7 @@ struct BatchRecords {
         record != nil ? .put : slot.hasExpired ? .expire : .delete, keyspace, key,
         value: record?.value ?? Bytes(), at: state.progress, isFirst: true)
     }
-    for slot in effects.writes where !PlantedFault.sagaNotToldOfWrite.isPlanted {
+    for slot in effects.writes where !StateFault.sagaNotToldOfWrite.isPlanted {
       let (keyspace, key) = (slot.name.keyspace, slot.name.key)
       if slot.write == .lifetime {
         state.sagas.lifetimeSet(slot.name, at: version)

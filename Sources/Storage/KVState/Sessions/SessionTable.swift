@@ -122,7 +122,7 @@ struct SessionTable {
   }
 
   private func isSame(_ kept: CachedResult, _ use: SessionUse) -> Bool {
-    if PlantedFault.fingerprintIgnored.isPlanted { return true }
+    if StateFault.fingerprintIgnored.isPlanted { return true }
     // A migrated result has the fingerprint 0, and its retry may arrive after the migration.
     return kept.fingerprint == use.fingerprint || kept.fingerprint == 0
   }
@@ -206,7 +206,7 @@ struct SessionTable {
     resultCount -= sessions.remove(at: position).results.count
     ranks.remove(at: position)
     evicted.append(client)
-    if PlantedFault.evictedWithoutFloor.isPlanted { return }
+    if StateFault.evictedWithoutFloor.isPlanted { return }
     floorMilliseconds = max(floorMilliseconds, client.createdMilliseconds)
   }
 

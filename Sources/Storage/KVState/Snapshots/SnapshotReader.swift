@@ -18,7 +18,7 @@ package final class SnapshotReader<View: StateView> {
     status = state.status
     key = state.key
     self.view = view
-    sessions = PlantedFault.forgetSessionsInSnapshot.isPlanted ? SessionTable() : state.sessions
+    sessions = StateFault.forgetSessionsInSnapshot.isPlanted ? SessionTable() : state.sessions
     header = SnapshotHeader(
       progress: state.progress, configuration: state.configuration, dropped: state.dropped,
       meta: state.meta, sessionCount: UInt32(sessions.count))
@@ -38,7 +38,7 @@ package final class SnapshotReader<View: StateView> {
     } catch {
       throw .misuse("invalid cursor for a snapshot of \(group): \(error)")
     }
-    let header = PlantedFault.snapshotLacksVoter.isPlanted ? headerLackingVoter : header
+    let header = StateFault.snapshotLacksVoter.isPlanted ? headerLackingVoter : header
     var writer = SnapshotFormat.Writer(
       group: group, index: header.progress.index, term: header.progress.term,
       sequence: from.sequence, digestBefore: from.digest,
@@ -100,7 +100,7 @@ package final class SnapshotReader<View: StateView> {
   ) throws(StorageError) -> Bytes? {
     var following: Bytes?
     try scanRecords(from: suffix) { suffix, value in
-      if PlantedFault.snapshotMissesRecords.isPlanted, XXH3.hash(suffix) % 4 == 0 { return true }
+      if StateFault.snapshotMissesRecords.isPlanted, XXH3.hash(suffix) % 4 == 0 { return true }
       if writer.append(suffix: suffix, value: value, maxBytes: maxBytes) { return true }
       following = suffix
       return false

@@ -61,7 +61,7 @@ package final class StateDigester<View: StateView> {
       throw .damaged("the stored state of \(key.group) is missing (generation \(key.generation))")
     }
     var writer = ByteWriter()
-    if PlantedFault.digestCoversGeneration.isPlanted { writer.append(key.generation.rawValue) }
+    if StateFault.digestCoversGeneration.isPlanted { writer.append(key.generation.rawValue) }
     state.configuration.encode(into: &writer)
     state.dropped.encode(into: &writer)
     state.meta?.encode(into: &writer)

@@ -28,7 +28,7 @@ package final class MemoryState: StateStore, Sendable {
   package func get(_ key: Bytes, tier: ReadTier) throws(StorageError) -> StateLookup {
     contents.withLock { contents in
       if tier == .memory, contents.missesMemory { return .incomplete }
-      if PlantedFault.recordCacheStale.isPlanted, let old = contents.flushed[key] {
+      if StateFault.recordCacheStale.isPlanted, let old = contents.flushed[key] {
         return .value(old)
       }
       let map = tier == .persisted ? contents.flushed : contents.current
@@ -67,7 +67,7 @@ package final class MemoryState: StateStore, Sendable {
   package func flush() throws(StorageError) {
     try contents.withLock { (contents) throws(StorageError) in
       if let failure = contents.failure { throw failure }
-      if PlantedFault.flushSkipsDeferred.isPlanted { return }
+      if StateFault.flushSkipsDeferred.isPlanted { return }
       contents.flushed = contents.current
       contents.unflushed = []
     }

@@ -103,10 +103,10 @@ struct EntryJob: Sendable {
         let row = try overlay.source.decode(scanned.key, DeadlineRow.init(from:))
         guard row.deadline <= context.elapsedMilliseconds, !isExhausted(overlay) else { return row }
         let hasExpired = try overlay.remove(row.target, isExpiry: true) {
-          $0.deadline == row.deadline || PlantedFault.oldDeadlineObeyed.isPlanted
+          $0.deadline == row.deadline || StateFault.oldDeadlineObeyed.isPlanted
         }
         // The row of a record with a write intent is written again when the last intent ends.
-        if !hasExpired || PlantedFault.oldDeadlineObeyed.isPlanted { staleRows.append(row) }
+        if !hasExpired || StateFault.oldDeadlineObeyed.isPlanted { staleRows.append(row) }
       }
       guard !isComplete, let last = rows.last else { return nil }
       rest.advance(past: last.key, descending: false)
@@ -132,7 +132,7 @@ extension GroupProgress {
   /// The group's elapsed time once `entry`, its next entry, is applied.
   func elapsedMilliseconds(at entry: LogEntry) -> UInt64 {
     guard version >= .second else { return elapsedMilliseconds }
-    guard PlantedFault.expiryByLogTime.isPlanted else {
+    guard StateFault.expiryByLogTime.isPlanted else {
       return elapsedMilliseconds + UInt64(entry.elapsedDelta)
     }
     return elapsedMilliseconds + max(entry.logTimeMilliseconds, logTimeMilliseconds)

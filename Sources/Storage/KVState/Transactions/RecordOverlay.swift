@@ -120,7 +120,7 @@ struct RecordOverlay<Store: StateStore> {
 
   /// Returns the slots to commit. After a failure, these are only the expiries.
   mutating func takeWrites(hasFailed: Bool) -> [OverlaySlot] {
-    if hasFailed, !PlantedFault.transactionTorn.isPlanted {
+    if hasFailed, !StateFault.transactionTorn.isPlanted {
       slots.removeAll { !$0.hasExpired }
       for at in slots.indices { slots[at].record = nil }
     } else {

@@ -23,7 +23,7 @@ struct TransactionExecutor<Store: StateStore> {
   mutating func run(on overlay: inout Overlay) throws(Interruption) -> CommandResult {
     var succeeded = true
     // All comparisons are evaluated, so that their order does not decide which keys are touched.
-    for comparison in transaction.comparisons where !PlantedFault.comparisonsIgnored.isPlanted {
+    for comparison in transaction.comparisons where !StateFault.comparisonsIgnored.isPlanted {
       let at = try load(comparison.key, &overlay)
       if !comparison.holds(for: overlay.slots[at].record) { succeeded = false }
     }
@@ -190,7 +190,7 @@ struct TransactionExecutor<Store: StateStore> {
     _ id: LeaseID, _ overlay: inout Overlay
   ) throws(Interruption) -> LeaseState? {
     guard var lease = try lease(id, &overlay) else {
-      guard PlantedFault.endedLeaseRenewed.isPlanted else { return nil }
+      guard StateFault.endedLeaseRenewed.isPlanted else { return nil }
       return LeaseState(milliseconds: 1000, deadline: context.deadline(after: 1000))
     }
     lease.record.deadline = context.deadline(after: lease.row.milliseconds)

@@ -132,10 +132,10 @@ import Testing
   @Test(
     .enabled(if: FaultPlanting.isAvailable),
     arguments: [
-      PlantedFault.transactionTorn, .comparisonsIgnored, .expiryByLogTime, .oldDeadlineObeyed,
+      StateFault.transactionTorn, .comparisonsIgnored, .expiryByLogTime, .oldDeadlineObeyed,
       .endedLeaseRenewed,
     ])
-  func theModelCatches(_ fault: PlantedFault) throws {
+  func theModelCatches(_ fault: StateFault) throws {
     #expect(try FaultPlanting.with(fault: fault) { try disagreement(seed: 1) } != nil)
   }
 }

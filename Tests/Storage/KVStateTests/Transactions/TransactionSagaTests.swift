@@ -41,8 +41,8 @@ import Testing
     #expect(replica.changes.map(\.value) == ["7"])
   }
 
-  @Test(arguments: FaultPlanting.isAvailable ? [nil, PlantedFault.sagaNotToldOfWrite] : [nil])
-  func aCompensationKeepsALaterTransaction(fault: PlantedFault?) throws {
+  @Test(arguments: FaultPlanting.isAvailable ? [nil, StateFault.sagaNotToldOfWrite] : [nil])
+  func aCompensationKeepsALaterTransaction(fault: StateFault?) throws {
     try send()
     _ = try FaultPlanting.with(fault: fault) { try replica.run([.put("k", "client")]) }
     try send(.compensate)

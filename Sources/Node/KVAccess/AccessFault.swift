@@ -1,0 +1,11 @@
+package import KVBase
+
+/// The planted faults of access control.
+@usableFromInline package enum AccessFault: String, PlantedFault {
+  /// An open connection keeps the permissions that its user had when it was opened.
+  case revocationIgnored
+  /// Different users can use the same client session, and get its cached results.
+  case sessionSharedByUsers
+  /// Only the first step of a saga is authorized.
+  case sagaStepsUnchecked
+}

@@ -1,0 +1,40 @@
+internal import KVAPEngine
+internal import KVAccess
+package import KVBase
+internal import KVCPEngine
+internal import KVCommand
+internal import KVHost
+internal import KVLeaderless
+internal import KVLink
+internal import KVLog
+internal import KVNodeCore
+internal import KVRaft
+internal import KVSaga
+internal import KVState
+internal import KVWatch
+
+/// The planted faults of all modules that a node's driver runs.
+package enum NodeFaults {
+  package static let names: [String] = [
+    RaftFault.names, CPEngineFault.names, LogFault.names, StateFault.names, ClusterMapFault.names,
+    HostFault.names, LinkFault.names, LeaderlessFault.names, APEngineFault.names, SagaFault.names,
+    WatchFault.names, AccessFault.names, NodeCoreFault.names, DriverFault.names,
+  ].flatMap { $0 }
+
+  /// Whether rollback detection is enabled. Most faults disable it, so that their own checks catch
+  /// them. Otherwise a log that loses acknowledged writes would first be rejected as a rolled-back
+  /// data directory.
+  package static var comparesStarts: Bool {
+    !FaultPlanting.isAnyPlanted || HostFault.copyJudgedByStartCount.isPlanted
+      || HostFault.positionsForgotten.isPlanted
+  }
+
+  /// Whether a fault may be planted on `node`. The two faults that skip entries on one replica are
+  /// planted only on node 2, so that it differs from the others.
+  package static func applies(_ name: String, to node: NodeID) -> Bool {
+    switch StateFault(rawValue: name) {
+    case .entrySkippedOnOneReplica, .oneEffectLost: node.rawValue == 2
+    default: true
+    }
+  }
+}

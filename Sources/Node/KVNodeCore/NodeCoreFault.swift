@@ -1,0 +1,17 @@
+package import KVBase
+
+/// The planted faults of the node's core.
+@usableFromInline package enum NodeCoreFault: String, PlantedFault {
+  /// A move promotes a learner without comparing its state with that of the voters.
+  case learnerNotVerified
+  /// Log replay rejects updates that were valid when they were logged, because it checks them
+  /// against the latest write fence (the timestamp up to which new writes are rejected).
+  case fenceJudgedAtReplay
+  /// After a crash, a node creates and removes replicas according to a possibly stale cluster
+  /// map.
+  case staleMapObeyed
+  /// The old replicas leave before the new replica has copied their data.
+  case joinerNotFilled
+  /// Members that gossip reports as down are left out of the replica sets of ap partitions.
+  case gossipDecidesOwnership
+}

@@ -1,0 +1,9 @@
+package import KVBase
+
+/// The planted faults of watches.
+@usableFromInline package enum WatchFault: String, PlantedFault {
+  /// A watch continues from the oldest change that a node has, although its cursor is older.
+  case watchSkipsGap
+  /// A watch delivers the changes at its cursor again.
+  case watchRepeatsChange
+}

@@ -1,0 +1,11 @@
+import KVCommandLine
+import Testing
+
+@testable import kvnode
+
+@Suite struct NodePlantTests {
+  @Test func aFaultIsFoundInAnyLetterCase() throws {
+    #expect(try NodePlant.fault(named: "VOTESTWICE") == "votesTwice")
+    #expect(throws: UsageError.self) { try NodePlant.fault(named: "votesThrice") }
+  }
+}
