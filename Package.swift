@@ -32,6 +32,7 @@ enum Group: String {
   case network = "Network"
   case storage = "Storage"
   case node = "Node"
+  case frontEnds = "FrontEnds"
   case client = "Client"
   case tools = "Tools"
   case simulation = "Simulation"
@@ -135,7 +136,7 @@ let package = Package(
     library("KVAPEngine", in: .node, ["KVNodeContract"]),
     library("KVWatch", in: .node, ["KVNodeContract"]),
     library("KVNodeCore", in: .node, ["KVHost", "KVCPEngine", "KVAPEngine", "KVWatch"]),
-    library("KVRedisCommands", in: .node, ["KVRESP", "KVCommand"]),
+    library("KVRedisCommands", in: .frontEnds, ["KVRESP", "KVCommand"]),
     library("KVRocks", in: .storage, ["KVState", "CRocksDB"]),
     library("KVFiles", in: .storage, ["KVLog", "CStatx"]),
     library("KVBackup", in: .storage, ["KVState", "KVLog"]),
@@ -161,10 +162,10 @@ let package = Package(
     library("KVJSONForms", in: .tools, ["KVCommandLine"]),
     library("KVDashboard", in: .tools, ["KVCommandLine"]),
     library("KVRestore", in: .tools, ["KVCommandLine", "KVBackup", "KVFiles"]),
-    library("KVFrontEnd", in: .node, ["KVClient", "KVAccess"]),
-    library("KVRedisStore", in: .node, ["KVRedisCommands", "KVFrontEnd"]),
-    library("KVRedis", in: .node, ["KVRedisStore"]),
-    library("KVHTTPAPI", in: .node, ["KVFrontEnd", "KVHTTP", "KVJSONForms"]),
+    library("KVFrontEnd", in: .frontEnds, ["KVClient", "KVAccess"]),
+    library("KVRedisStore", in: .frontEnds, ["KVRedisCommands", "KVFrontEnd"]),
+    library("KVRedis", in: .frontEnds, ["KVRedisStore"]),
+    library("KVHTTPAPI", in: .frontEnds, ["KVFrontEnd", "KVHTTP", "KVJSONForms"]),
     tool("kvnode", ["KVServer", "KVRecovery", "KVRestore", "KVDashboard", "KVHTTPAPI", "KVRedis"]),
     tool("kvctl", ["KVClient", "KVJSONForms", "KVRestore", "KVCertificates"]),
     tool("kvbench", ["KVClient", "KVCommandLine"]),
@@ -234,11 +235,11 @@ let package = Package(
     tests("KVHTTPTests", in: .network, ["KVHTTP"]),
     tests("KVServerTests", in: .node, ["KVServer", "KVCertificates", "KVClient"]),
     tests("KVRESPTests", in: .network, ["KVRESP"]),
-    tests("KVRedisCommandsTests", in: .node, ["KVRedisCommands"]),
-    tests("KVFrontEndTests", in: .node, ["KVFrontEnd"]),
-    tests("KVRedisStoreTests", in: .node, ["KVRedisStore"]),
-    tests("KVRedisTests", in: .node, ["KVRedis"]),
-    tests("KVHTTPAPITests", in: .node, ["KVHTTPAPI"]),
+    tests("KVRedisCommandsTests", in: .frontEnds, ["KVRedisCommands"]),
+    tests("KVFrontEndTests", in: .frontEnds, ["KVFrontEnd"]),
+    tests("KVRedisStoreTests", in: .frontEnds, ["KVRedisStore"]),
+    tests("KVRedisTests", in: .frontEnds, ["KVRedis"]),
+    tests("KVHTTPAPITests", in: .frontEnds, ["KVHTTPAPI"]),
     tests("KVRecoveryTests", in: .node, ["KVRecovery"]),
     tests("KVNodeTests", in: .tools, ["kvnode"]),
     tests("AdviceTests", in: .node, ["KVServer", "JepsenFaults", "kvnode", "kvctl"]),
@@ -284,6 +285,17 @@ for target in package.targets {
   var names: [String] = []
   allDependencies(of: target, &names)
   target.dependencies = names.map { .byName(name: $0) }
+}
+
+// KV_TESTS, a list of test targets, limits the package to them and their dependencies. Without it,
+// `swift test --filter` still builds every target.
+if let list = ProcessInfo.processInfo.environment["KV_TESTS"] {
+  var names = list.split(separator: ",").map(String.init)
+  for target in package.targets.filter({ names.contains($0.name) }) {
+    allDependencies(of: target, &names)
+  }
+  package.targets.removeAll { !names.contains($0.name) }
+  package.products = []
 }
 
 // The tests of planted faults spend their time in the simulator and in the stores. Optimizing the

@@ -6,7 +6,7 @@ package import KVSaga
 package import KVState
 package import KVWire
 
-/// The ap side of a shard. It owns the shard's ap replicas and their shared state, including the
+/// The ap side of a worker. It owns the worker's ap replicas and their shared state, including the
 /// node's hybrid clock, and routes each input to the replica of its partition.
 package struct APEngine: Sendable {
   /// Indexed by partition. `nil` if this node has no replica of the partition.

@@ -28,7 +28,7 @@ enum QueryPurpose: Sendable {
   }
 }
 
-/// State shared by all ap replicas of a shard: the hybrid clock, the clock queries to other nodes,
+/// State shared by all ap replicas of a worker: the hybrid clock, the clock queries to other nodes,
 /// pending state queries and backpressure counters.
 struct APSharedState: Sendable {
   struct Query: Sendable {

@@ -7,7 +7,7 @@ internal import KVRaft
 package import KVState
 package import KVWire
 
-/// The cp side of a shard. It owns the shard's Raft groups, their timers and their shared limits,
+/// The cp side of a worker. It owns the worker's Raft groups, their timers and their shared limits,
 /// and routes each input to the replica of its group.
 ///
 /// A replica that receives an input is marked `dirty`. At the end of the event loop iteration,

@@ -1,6 +1,6 @@
 package import KVBase
 
-/// A maintenance task for every cp replica. `ShardInput` describes each.
+/// A maintenance task for every cp replica. `WorkerInput` describes each.
 package enum ReplicaDuty: Sendable {
   /// The node refuses connections.
   case nodeUnreachable(NodeID)

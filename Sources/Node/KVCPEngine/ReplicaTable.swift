@@ -1,7 +1,7 @@
 internal import KVBase
 internal import KVNodeContract
 
-/// The cp replicas of a shard, stored in an array whose indexes are called slots. The slot of a
+/// The cp replicas of a worker, stored in an array whose indexes are called slots. The slot of a
 /// removed replica is reused. Each slot has a reuse counter (its generation), so that late
 /// completions for the old replica can be recognized.
 struct ReplicaTable: Sendable {

@@ -9,13 +9,13 @@ internal import KVPlacement
 internal import KVRaft
 package import KVWire
 
-/// The part of a node's core that exists once, regardless of the number of shards. It routes inputs
-/// to its parts: the links to peers and clients, membership, readiness, gossip, the log and
+/// The part of a node's core that exists once, regardless of the number of workers. It routes
+/// inputs to its parts: the links to peers and clients, membership, readiness, gossip, the log and
 /// periodic maintenance.
 ///
 /// `NodeCore` calls the host for the inputs that concern these parts, such as ticks, connection
 /// events and completed log writes. The results of applies, reads and snapshot steps go directly to
-/// the shard. The host passes its decisions to the shard as `ShardInput`s.
+/// the worker. The host passes its decisions to the worker as `WorkerInput`s.
 package struct Host: Sendable {
   /// Time after the start of a shutdown at which clients are asked to disconnect, even if the
   /// replicas still have work. Other nodes can keep this node busy indefinitely, and clients should
@@ -92,80 +92,80 @@ package struct Host: Sendable {
   // MARK: Timers
 
   package mutating func tick(
-    _ gauges: NodeGauges, meta: MetaStatus, now: Now, _ shardInputs: inout [ShardInput],
+    _ gauges: NodeGauges, meta: MetaStatus, now: Now, _ workerInputs: inout [WorkerInput],
     _ outputs: inout NodeOutputs
   ) {
     if !hasStarted {
       hasStarted = true
-      setPeers(now: now.instant, &shardInputs, &outputs)
-      if isAdmitted { shardInputs.append(.admitted) }
+      setPeers(now: now.instant, &workerInputs, &outputs)
+      if isAdmitted { workerInputs.append(.admitted) }
     }
     if let reason = readiness.participation.exitReason(now: now.instant) { outputs.fatal = reason }
-    readiness.startIfReady(links.peers, now: now.instant, &shardInputs)
+    readiness.startIfReady(links.peers, now: now.instant, &workerInputs)
     if gauges.isUnderPressure != self.gauges.isUnderPressure {
-      shardInputs.append(.pressure(gauges.isUnderPressure))
+      workerInputs.append(.pressure(gauges.isUnderPressure))
     }
     if let level = space.measured(gauges.volumes, &outputs) {
-      shardInputs.append(.diskLevel(level))
+      workerInputs.append(.diskLevel(level))
     }
-    if let room = space.changedCatchUpRoom() { shardInputs.append(.catchUpRoom(room)) }
+    if let room = space.changedCatchUpRoom() { workerInputs.append(.catchUpRoom(room)) }
     let older = map.version == .first ? links.inbound.nodes(olderThan: .second) : []
     if older != peersWithoutReserve {
       peersWithoutReserve = older
-      shardInputs.append(.peersWithoutReserve(older))
+      workerInputs.append(.peersWithoutReserve(older))
     }
     self.gauges = gauges
     maintenance.tick(isUnderPressure: gauges.isUnderPressure, now: now.instant, &outputs)
     for change in links.tick(hello: membership.hello, now: now.instant, &outputs) {
-      apply(change, now: now.instant, &shardInputs, &outputs)
+      apply(change, now: now.instant, &workerInputs, &outputs)
     }
     if let verifiable = membership.unverifiedPeers.takeChange(mapAsOf: meta.currentAsOf) {
       links.inbound.hangUp(on: verifiable, now: now.instant, &outputs)
-      setPeers(now: now.instant, &shardInputs, &outputs)
+      setPeers(now: now.instant, &workerInputs, &outputs)
     }
     guard readiness.participation.runsReplicas else { return }
     let news = members.tick(load: gauges.load, now: now, links.peers, &outputs)
-    apply(news, now: now.instant, &shardInputs, &outputs)
+    apply(news, now: now.instant, &workerInputs, &outputs)
     if let peer = readiness.tick(
-      links.peers, isBootstrapped: map.isBootstrapped, now: now.instant, &shardInputs, &outputs)
+      links.peers, isBootstrapped: map.isBootstrapped, now: now.instant, &workerInputs, &outputs)
     {
-      links.dialAgain(peer, hello: membership.hello, now: now.instant, &shardInputs, &outputs)
+      links.dialAgain(peer, hello: membership.hello, now: now.instant, &workerInputs, &outputs)
     }
     guard readiness.bootstrap.isAdmitted else { return }
     if !links.peers.nodes.isEmpty, let isStalled = log.checkDisk(now: now.instant, &outputs) {
-      shardInputs.append(.diskStalled(isStalled))
+      workerInputs.append(.diskStalled(isStalled))
     }
     log.sealIfDue(now: now.instant, &outputs)
     let budget = transferRate.tick(
       limit: map.transferBytesPerSecond, oldestWrite: log.oldestWrite,
       fastestWrite: log.fastestWrite ?? .zero, isUnderPressure: gauges.isUnderPressure,
       now: now.instant)
-    shardInputs.append(.budget(budget))
+    workerInputs.append(.budget(budget))
     guard maintenance.isDue(now: now.instant) else { return }
     transferRate.setMoves(map.replicaSets.compactMap { $0.move?.number }, now: now.instant)
     transferRate.observe(own: gauges.load, peers: members.loads(of: links.peers.nodes))
-    shardInputs.append(.suspected(links.peers.nodes.filter { members.isSuspected($0) }))
+    workerInputs.append(.suspected(links.peers.nodes.filter { members.isSuspected($0) }))
     // A fenced node (one that is banned from the cluster) only gives up its leaderships. It skips
     // the remaining maintenance, because the contents of its data directory must not change.
     guard !readiness.participation.isFenced else {
-      return shardInputs.append(.transferAllLeadership)
+      return workerInputs.append(.transferAllLeadership)
     }
     membership.saveIdentity(&outputs)
     maintenance.run(
       meta, membership, links, &readiness, isShuttingDown: isShuttingDown, now: now.instant,
-      &shardInputs)
-    if space.level >= .full, !isShuttingDown { shardInputs.append(.shedLeadership) }
+      &workerInputs)
+    if space.level >= .full, !isShuttingDown { workerInputs.append(.shedLeadership) }
     log.flushIfDue(gauges, now: now.instant, &outputs)
   }
 
   /// Updates the set of peers from `Membership.others`. Addresses learned through gossip take
   /// precedence over those in the cluster map.
   private mutating func setPeers(
-    now: Instant, _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
+    now: Instant, _ workerInputs: inout [WorkerInput], _ outputs: inout NodeOutputs
   ) {
     members.set(membership, now: now)
     let gone = links.setPeers(
-      members.addressed(membership.others), hello: membership.hello, now: now, &shardInputs,
+      members.addressed(membership.others), hello: membership.hello, now: now, &workerInputs,
       &outputs)
     for node in gone { readiness.peerRemoved(node) }
   }
@@ -190,19 +190,21 @@ package struct Host: Sendable {
 
   package mutating func historySaved() { links.rollbacks.saved() }
 
-  package mutating func stateFlushed(_ groups: [FlushedGroup], _ shardInputs: inout [ShardInput]) {
-    log.stateFlushed(groups, gauges, &shardInputs)
+  package mutating func stateFlushed(_ groups: [FlushedGroup], _ workerInputs: inout [WorkerInput])
+  {
+    log.stateFlushed(groups, gauges, &workerInputs)
   }
 
   // MARK: Cluster map
 
   /// Called when the local meta group replica has applied a new version of the cluster map.
   package mutating func mapApplied(
-    _ map: ClusterMap, now: Instant, _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
+    _ map: ClusterMap, now: Instant, _ workerInputs: inout [WorkerInput],
+    _ outputs: inout NodeOutputs
   ) {
     let own = configuration.node
     if map.member(own)?.lostDirectoryIDs.contains(configuration.directoryID) ?? false {
-      fence((Membership.replaced(own).message, .declaredLost), now: now, &shardInputs)
+      fence((Membership.replaced(own).message, .declaredLost), now: now, &workerInputs)
     }
     guard !readiness.participation.isFenced else { return }
     let old = membership.map
@@ -210,12 +212,12 @@ package struct Host: Sendable {
     membership.update(map)
     membership.saveIdentity(&outputs)
     readiness.mapChanged()
-    shardInputs.append(.map(map))
-    setPeers(now: now, &shardInputs, &outputs)
+    workerInputs.append(.map(map))
+    setPeers(now: now, &workerInputs, &outputs)
     for member in map.members {
       let change = links.closeIfExcluded(
         member, was: old.member(member.node), membership, now: now, &outputs)
-      apply(change, now: now, &shardInputs, &outputs)
+      apply(change, now: now, &workerInputs, &outputs)
     }
   }
 
@@ -246,21 +248,21 @@ package struct Host: Sendable {
   /// Handles a gossip datagram. One that cannot be decoded is ignored, because it is foreign or was
   /// corrupted in transit.
   package mutating func receive(
-    datagram: Bytes, now: Now, _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
+    datagram: Bytes, now: Now, _ workerInputs: inout [WorkerInput], _ outputs: inout NodeOutputs
   ) {
-    try? receive(gossip: datagram, by: .datagram, now: now, &shardInputs, &outputs)
+    try? receive(gossip: datagram, by: .datagram, now: now, &workerInputs, &outputs)
   }
 
   package mutating func receive(
     gossip: Bytes, by transport: GossipOutputs.Transport, now: Now,
-    _ shardInputs: inout [ShardInput],
+    _ workerInputs: inout [WorkerInput],
     _ outputs: inout NodeOutputs
   ) throws(WireError) {
     // Do not gossip before peers have accepted this node. It may be running on a copy of a data
     // directory, and must not advertise its address in place of the original's.
     guard readiness.participation.runsReplicas else { return }
     let news = try members.receive(gossip, by: transport, now: now, links.peers, &outputs)
-    apply(news, now: now.instant, &shardInputs, &outputs)
+    apply(news, now: now.instant, &workerInputs, &outputs)
   }
 
   package mutating func gossipNumberSaved(_ number: UInt64) { members.gossipNumberSaved(number) }
@@ -268,10 +270,10 @@ package struct Host: Sendable {
   /// Acts on gossip changes: updates the addresses of peers that moved, and dials peers that came
   /// back up, subject to rate limits.
   private mutating func apply(
-    _ news: GossipChanges, now: Instant, _ shardInputs: inout [ShardInput],
+    _ news: GossipChanges, now: Instant, _ workerInputs: inout [WorkerInput],
     _ outputs: inout NodeOutputs
   ) {
-    if !news.moved.isEmpty { setPeers(now: now, &shardInputs, &outputs) }
+    if !news.moved.isEmpty { setPeers(now: now, &workerInputs, &outputs) }
     for node in news.appeared {
       links.peers.appeared(node, hello: membership.hello, now: now, &outputs)
     }
@@ -301,43 +303,44 @@ package struct Host: Sendable {
   /// Handles a received frame. Link-level frames are consumed. For other frames, the result is the
   /// delivery target.
   package mutating func receive(
-    _ frame: Frame, on connection: ConnectionID, now: Instant, _ shardInputs: inout [ShardInput],
+    _ frame: Frame, on connection: ConnectionID, now: Instant, _ workerInputs: inout [WorkerInput],
     _ outputs: inout NodeOutputs
   ) -> Delivery {
     guard links.peers.owns(connection) else {
-      return links.receive(frame, inbound: connection, now: now, &shardInputs, &outputs)
+      return links.receive(frame, inbound: connection, now: now, &workerInputs, &outputs)
     }
     let change = links.receive(
-      frame, outbound: connection, hello: membership.hello, now: now, &shardInputs, &outputs)
-    apply(change, now: now, &shardInputs, &outputs)
+      frame, outbound: connection, hello: membership.hello, now: now, &workerInputs, &outputs)
+    apply(change, now: now, &workerInputs, &outputs)
     return .none
   }
 
   package mutating func validate(
     _ hello: Hello, on connection: ConnectionID, _ gate: inout AccessGate, mapAsOf: Instant?,
-    now: Now, _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
+    now: Now, _ workerInputs: inout [WorkerInput], _ outputs: inout NodeOutputs
   ) {
     let change = links.validate(
       hello, on: connection, &gate, &membership, readiness.participation, mapAsOf: mapAsOf,
       now: now, &outputs)
-    apply(change, now: now.instant, &shardInputs, &outputs)
+    apply(change, now: now.instant, &workerInputs, &outputs)
   }
 
   package mutating func unreadable(
-    _ connection: ConnectionID, _ error: WireError, now: Instant, _ shardInputs: inout [ShardInput],
+    _ connection: ConnectionID, _ error: WireError, now: Instant,
+    _ workerInputs: inout [WorkerInput],
     _ outputs: inout NodeOutputs
   ) {
     let change = links.unreadable(connection, error, hello: membership.hello, now: now, &outputs)
-    apply(change, now: now, &shardInputs, &outputs)
+    apply(change, now: now, &workerInputs, &outputs)
   }
 
   package mutating func closed(
     _ connection: ConnectionID, isRefused: Bool, because: String?, now: Instant,
-    _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
+    _ workerInputs: inout [WorkerInput], _ outputs: inout NodeOutputs
   ) {
     let change = links.closed(
       connection, isRefused: isRefused, hello: membership.hello, now: now, &outputs)
-    apply(change, because: because, now: now, &shardInputs, &outputs)
+    apply(change, because: because, now: now, &workerInputs, &outputs)
   }
 
   package mutating func makeRoom(now: Instant, _ outputs: inout NodeOutputs) -> Bool {
@@ -346,31 +349,32 @@ package struct Host: Sendable {
 
   private mutating func apply(
     _ change: PeerDirectory.Change, because: String? = nil, now: Instant,
-    _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
+    _ workerInputs: inout [WorkerInput], _ outputs: inout NodeOutputs
   ) {
     switch change {
     case .none: return
     case .validate(let node, let hello):
       let decision = links.validate(hello, dialed: node, membership, now: now, &outputs)
-      apply(decision, now: now, &shardInputs, &outputs)
+      apply(decision, now: now, &workerInputs, &outputs)
     case .up(let node, let connection, let state):
-      shardInputs.append(.peer(node, connection, isRefusing: false))
+      workerInputs.append(.peer(node, connection, isRefusing: false))
       readiness.linkOpened(to: node, state, now: now, &outputs)
     case .down(let node, let end):
-      shardInputs.append(.peer(node, nil, isRefusing: end.cause == .refused))
+      workerInputs.append(.peer(node, nil, isRefusing: end.cause == .refused))
       let end = MutualRefusal.resolve(end, from: node, membership, links.rollbacks)
       let ban = readiness.linkEnded(
         to: node, at: links.peers.address(of: node), end, because: because, membership, &outputs)
-      if let ban { fence(ban, now: now, &shardInputs) }
+      if let ban { fence(ban, now: now, &workerInputs) }
     }
-    readiness.startIfReady(links.peers, now: now, &shardInputs)
+    readiness.startIfReady(links.peers, now: now, &workerInputs)
   }
 
   // MARK: Stopping
 
-  private mutating func fence(_ ban: Readiness.Ban, now: Instant, _ shardInputs: inout [ShardInput])
-  {
-    let reason = readiness.fence(ban, knowsCluster: clusterID != 0, now: now, &shardInputs)
+  private mutating func fence(
+    _ ban: Readiness.Ban, now: Instant, _ workerInputs: inout [WorkerInput]
+  ) {
+    let reason = readiness.fence(ban, knowsCluster: clusterID != 0, now: now, &workerInputs)
     if let reason { links.rollbacks.fence(because: reason, now: now) }
   }
 
@@ -388,13 +392,13 @@ package struct Host: Sendable {
   }
 
   package mutating func beginShutdown(
-    now: Instant, _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
+    now: Instant, _ workerInputs: inout [WorkerInput], _ outputs: inout NodeOutputs
   ) {
     guard !isShuttingDown else { return }
     members.stop(links.peers, &outputs)
     links.reportPosition(atOnce: true, now: now, &outputs)
     shutdownAt = now
-    shardInputs.append(.shutdown)
-    shardInputs.append(.transferAllLeadership)
+    workerInputs.append(.shutdown)
+    workerInputs.append(.transferAllLeadership)
   }
 }

@@ -2,7 +2,7 @@ package import KVBase
 internal import KVRaft
 package import KVWire
 
-/// An engine's view of its node. The shard keeps it up to date and lends it to the engines
+/// An engine's view of its node. The worker keeps it up to date and lends it to the engines
 /// with every input. Engines only read it.
 package struct NodeStatus: Sendable {
   package let node: NodeID

@@ -15,10 +15,10 @@ internal import KVWire
 /// simulator run this same code.
 ///
 /// A node has two parts. The `Host` owns everything that exists once per node: links, membership,
-/// log writes and maintenance. The `Shard` owns the per-worker state: the request router and the
-/// engines. The parts do not reference each other. This type routes each input to the right part,
-/// passes the host's decisions to the shard as `ShardInput`s, and passes the shard's status to the
-/// host. Every HELLO and every request first passes the `AccessGate`.
+/// log writes and maintenance. The `WorkerCore` owns the per-worker state: the request router and
+/// the engines. The parts do not reference each other. This type routes each input to the right
+/// part, passes the host's decisions to the worker as `WorkerInput`s, and passes the worker's
+/// status to the host. Every HELLO and every request first passes the `AccessGate`.
 ///
 /// The driver calls `step` with each input and the current time. At the end of every event loop
 /// iteration (a "turn") it calls `finishTurn`, executes the outputs, and clears them. It delivers
@@ -26,14 +26,14 @@ internal import KVWire
 /// (a vote, an acknowledgement, a reply) is held in the core until the driver reports `persisted`.
 package struct NodeCore: Sendable {
   private var host: Host
-  private var shard: Shard
+  private var worker: WorkerCore
   private var gate: AccessGate
   private let node: NodeID
   private let directoryID: UInt64
   private let software: String
   private let startedAt: Instant
-  /// The host's pending commands for the shard. The buffer is reused and is empty between inputs.
-  private var shardInputs: [ShardInput] = []
+  /// The host's pending commands for the worker. The buffer is reused and is empty between inputs.
+  private var workerInputs: [WorkerInput] = []
   private var compactions = CompactionRequests()
 
   package init(
@@ -47,12 +47,12 @@ package struct NodeCore: Sendable {
     let map =
       recovery.groups.first { $0.group == .meta }?.status.meta
       ?? .empty
-    shard = Shard(
+    worker = WorkerCore(
       configuration, recovery: recovery, map: map, random: random.fork(), now: now.instant)
     host = Host(
       configuration, recovery: recovery, map: map, random: random, now: now.instant)
     gate = AccessGate(configuration, map: map, holdsPartitions: host.holdsPartitions)
-    host.update(shard.cp.bootstrapState)
+    host.update(worker.cp.bootstrapState)
   }
 
   // MARK: Inputs
@@ -60,7 +60,7 @@ package struct NodeCore: Sendable {
   package mutating func step(_ input: NodeInput, now: Now, into outputs: inout NodeOutputs) {
     // Refresh the bootstrap state first, because this input may send a HELLO, which reports that
     // state.
-    if case .active = host.bootstrapState {} else { host.update(shard.cp.bootstrapState) }
+    if case .active = host.bootstrapState {} else { host.update(worker.cp.bootstrapState) }
     switch input {
     case .tick(let gauges):
       // Give the host the latest applied cluster map first. `metaStatus` tells the host how recent
@@ -68,10 +68,11 @@ package struct NodeCore: Sendable {
       // so that copy must be equally recent.
       updateMap(now: now, &outputs)
       gate.tick(now: now, &outputs)
-      host.tick(gauges, meta: shard.metaStatus(now: now.instant), now: now, &shardInputs, &outputs)
+      host.tick(
+        gauges, meta: worker.metaStatus(now: now.instant), now: now, &workerInputs, &outputs)
       if NodeCoreFault.gossipDecidesOwnership.isPlanted { disownMembersDown(now: now.instant) }
-      deliverShardInputs(now: now, &outputs)
-      if host.isAdmitted { shard.tick(now: now, &outputs) }
+      deliverWorkerInputs(now: now, &outputs)
+      if host.isAdmitted { worker.tick(now: now, &outputs) }
     case .accepted(let connection, let remote):
       host.accepted(connection, from: remote, now: now.instant)
     case .secured(let connection, let channel): host.secured(connection, channel)
@@ -79,57 +80,58 @@ package struct NodeCore: Sendable {
     case .frame(let connection, let frame):
       receive(frame, on: connection, now: now, &outputs)
     case .request(let request, let caller): serve(request, from: caller, now: now, &outputs)
-    case .cancel(let caller): shard.cancel(caller, &outputs)
+    case .cancel(let caller): worker.cancel(caller, &outputs)
     case .progressed(let connection): host.progressed(connection, now: now.instant)
     case .unreadable(let connection, let error):
-      host.unreadable(connection, error, now: now.instant, &shardInputs, &outputs)
+      host.unreadable(connection, error, now: now.instant, &workerInputs, &outputs)
     case .closed(let connection, let isRefused, let because):
       host.closed(
-        connection, isRefused: isRefused, because: because, now: now.instant, &shardInputs, &outputs
+        connection, isRefused: isRefused, because: because, now: now.instant, &workerInputs,
+        &outputs
       )
     case .persisted(let number, let end):
       host.logIsDurable(to: end, now: now.instant, &outputs)
       while let done = host.nextPersisted(through: number, now: now.instant) {
-        shard.persisted(done.completions, bytes: done.bytes, end: end, now: now, &outputs)
+        worker.persisted(done.completions, bytes: done.bytes, end: end, now: now, &outputs)
       }
-    case .apApplied(let results): shard.apApplied(results, now: now, &outputs)
+    case .apApplied(let results): worker.apApplied(results, now: now, &outputs)
     case .apRead(let number, let answer):
-      shard.apReadDone(number, answer, now: now, &outputs)
+      worker.apReadDone(number, answer, now: now, &outputs)
     case .applied(let results): applied(results, now: now, &outputs)
     case .readDone(let number, let result): readDone(number, result, now: now, &outputs)
-    case .logRead(let number, let entries): shard.logRead(number, entries, now: now, &outputs)
+    case .logRead(let number, let entries): worker.logRead(number, entries, now: now, &outputs)
     case .snapshot(let transfer, let step):
-      shard.snapshotStep(transfer, step, now: now, &outputs)
-    case .digested(let group, let index, let step): shard.digested(group, index, step, &outputs)
-    case .stateFlushed(let groups): host.stateFlushed(groups, &shardInputs)
+      worker.snapshotStep(transfer, step, now: now, &outputs)
+    case .digested(let group, let index, let step): worker.digested(group, index, step, &outputs)
+    case .stateFlushed(let groups): host.stateFlushed(groups, &workerInputs)
     case .datagram where !gate.acceptsDatagrams: break
-    case .datagram(let payload): host.receive(datagram: payload, now: now, &shardInputs, &outputs)
+    case .datagram(let payload): host.receive(datagram: payload, now: now, &workerInputs, &outputs)
     case .gossipNumberSaved(let number): host.gossipNumberSaved(number)
     case .historySaved: host.historySaved()
     case .identitySaved(let version): host.identitySaved(version)
     case .upgradeHoldSaved(let isHeld): host.upgradeHoldSaved(isHeld, &outputs)
-    case .shutdown: host.beginShutdown(now: now.instant, &shardInputs, &outputs)
+    case .shutdown: host.beginShutdown(now: now.instant, &workerInputs, &outputs)
     }
     while let client = host.nextEndedClient() {
-      shard.clientDisconnected(client)
+      worker.clientDisconnected(client)
       gate.remove(client)
       outputs.endedClients.append(client)
     }
-    deliverShardInputs(now: now, &outputs)
+    deliverWorkerInputs(now: now, &outputs)
   }
 
   private mutating func receive(
     _ frame: Frame, on connection: ConnectionID, now: Now, _ outputs: inout NodeOutputs
   ) {
-    switch host.receive(frame, on: connection, now: now.instant, &shardInputs, &outputs) {
+    switch host.receive(frame, on: connection, now: now.instant, &workerInputs, &outputs) {
     case .none, .report: return
     case .validate(let hello):
       // Give the host the latest applied cluster map first. `asOf` tells the host how recent the
       // applied map is. The host validates the HELLO against its own copy of the map, so that copy
       // must be equally recent.
       updateMap(now: now, &outputs)
-      let asOf = shard.metaStatus(now: now.instant).currentAsOf
-      host.validate(hello, on: connection, &gate, mapAsOf: asOf, now: now, &shardInputs, &outputs)
+      let asOf = worker.metaStatus(now: now.instant).currentAsOf
+      host.validate(hello, on: connection, &gate, mapAsOf: asOf, now: now, &workerInputs, &outputs)
     case .request:
       let caller = Caller(connection: connection, stream: frame.stream)
       do throws(Failure) {
@@ -137,19 +139,19 @@ package struct NodeCore: Sendable {
       } catch {
         outputs.reject(caller, error, now: now.instant)
       }
-    case .cancel: shard.cancel(Caller(connection: connection, stream: frame.stream), &outputs)
+    case .cancel: worker.cancel(Caller(connection: connection, stream: frame.stream), &outputs)
     case .gossip:
       do throws(WireError) {
-        try host.receive(gossip: frame.payload, by: .link, now: now, &shardInputs, &outputs)
+        try host.receive(gossip: frame.payload, by: .link, now: now, &workerInputs, &outputs)
       } catch {
-        host.unreadable(connection, error, now: now.instant, &shardInputs, &outputs)
+        host.unreadable(connection, error, now: now.instant, &workerInputs, &outputs)
       }
     case .peer(let node):
       guard host.isAdmitted else { return }
       do throws(WireError) {
-        try shard.peerFrame(from: node, frame.payload, now: now, &outputs)
+        try worker.peerFrame(from: node, frame.payload, now: now, &outputs)
       } catch {
-        host.unreadable(connection, error, now: now.instant, &shardInputs, &outputs)
+        host.unreadable(connection, error, now: now.instant, &workerInputs, &outputs)
       }
     }
   }
@@ -174,20 +176,20 @@ package struct NodeCore: Sendable {
   private mutating func route(
     _ request: Request, from caller: Caller, now: Now, _ outputs: inout NodeOutputs
   ) {
-    if shard.hasPinnedKeyspaces, host.newestVersion(of: caller.connection) == .first,
+    if worker.hasPinnedKeyspaces, host.newestVersion(of: caller.connection) == .first,
       let failure = FirstVersionClients.refusal(of: request, host.map)
     {
       outputs.arrivals.append(RequestArrival(request, from: caller, at: now.instant))
       return outputs.fail(caller, failure)
     }
-    guard let query = shard.request(request, caller: caller, now: now, &outputs) else { return }
+    guard let query = worker.request(request, caller: caller, now: now, &outputs) else { return }
     var reply: Reply =
       switch query {
       case .map: .map(clusterView)
       case .status: .status(report(now: now))
       case .health: .health(health)
       case .upgrade(let action):
-        .upgrade(host.upgrade(action, replicasAt: shard.cp.lowestVersion, &outputs))
+        .upgrade(host.upgrade(action, replicasAt: worker.cp.lowestVersion, &outputs))
       case .compact(let id): .compaction(compactions.request(id, host.gauges.compactions))
       case .access(let query): .access(gate.report(query, for: caller.connection))
       }
@@ -198,7 +200,7 @@ package struct NodeCore: Sendable {
 
   private mutating func applied(_ results: [ApplyResult], now: Now, _ outputs: inout NodeOutputs) {
     let earlier = outputs.replies.count
-    shard.applied(results, now: now, &outputs)
+    worker.applied(results, now: now, &outputs)
     guard results.contains(where: { $0.group == .meta }) else { return }
     for at in earlier..<outputs.replies.count
     where host.newestVersion(of: outputs.replies[at].caller.connection) == .first {
@@ -209,43 +211,43 @@ package struct NodeCore: Sendable {
   private mutating func readDone(
     _ number: UInt64, _ found: AppliedRead?, now: Now, _ outputs: inout NodeOutputs
   ) {
-    guard let client = shard.cp.sagaReader(number), var found else {
-      return shard.readDone(number, found, now: now, &outputs)
+    guard let client = worker.cp.sagaReader(number), var found else {
+      return worker.readDone(number, found, now: now, &outputs)
     }
     let denial = gate.authorize(sagaRecords: found.result, for: client, now: now, &outputs)
     if host.newestVersion(of: client) == .first {
       found.result.replaceValues(with: SagaRecord.inFirstFormat)
     }
-    shard.readDone(number, found, now: now, &outputs)
+    worker.readDone(number, found, now: now, &outputs)
     // The engine has appended exactly one reply, because saga records have no deadlines.
     if let denial { outputs.fail(outputs.replies.removeLast().caller, denial) }
   }
 
-  private mutating func deliverShardInputs(now: Now, _ outputs: inout NodeOutputs) {
-    guard !shardInputs.isEmpty else { return }
-    for shardInput in shardInputs { shard.step(shardInput, now: now, &outputs) }
-    shardInputs.removeAll(keepingCapacity: true)
+  private mutating func deliverWorkerInputs(now: Now, _ outputs: inout NodeOutputs) {
+    guard !workerInputs.isEmpty else { return }
+    for workerInput in workerInputs { worker.step(workerInput, now: now, &outputs) }
+    workerInputs.removeAll(keepingCapacity: true)
   }
 
   private mutating func updateMap(now: Now, _ outputs: inout NodeOutputs) {
-    guard shard.hasAppliedMap, let map = shard.takeAppliedMap() else { return }
-    host.mapApplied(map, now: now.instant, &shardInputs, &outputs)
+    guard worker.hasAppliedMap, let map = worker.takeAppliedMap() else { return }
+    host.mapApplied(map, now: now.instant, &workerInputs, &outputs)
     gate.update(host.map, now: now, &outputs)
-    deliverShardInputs(now: now, &outputs)
+    deliverWorkerInputs(now: now, &outputs)
   }
 
   /// Ends an event loop iteration. The output of all groups is combined into one log write and one
   /// frame per peer, or into several if it exceeds their size limits.
   package mutating func finishTurn(now: Now, into outputs: inout NodeOutputs) {
-    shard.finishTurn(now: now, &outputs)
+    worker.finishTurn(now: now, &outputs)
     updateMap(now: now, &outputs)
-    while host.mayWrite, let batch = shard.takeLogBatch() {
+    while host.mayWrite, let batch = worker.takeLogBatch() {
       host.write(batch, now: now.instant, &outputs)
     }
-    // Check the flag first, because `isDrained` copies the shard.
-    let isDrained = shard.status.isShuttingDown && shard.isDrained
+    // Check the flag first, because `isDrained` copies the worker.
+    let isDrained = worker.status.isShuttingDown && worker.isDrained
     host.dismissClientsIfDue(&gate, areReplicasDrained: isDrained, now: now.instant, &outputs)
-    shard.watchRouter.endPollsOfDismissedClients(&outputs)
+    worker.watchRouter.endPollsOfDismissedClients(&outputs)
     gate.finishTurn(&outputs)
   }
 
@@ -258,7 +260,7 @@ package struct NodeCore: Sendable {
   // MARK: Status
 
   /// Whether the node has finished all work after `shutdown` and can exit.
-  package var isDrained: Bool { shard.isDrained && host.haveClientsLeft }
+  package var isDrained: Bool { worker.isDrained && host.haveClientsLeft }
 
   /// Whether the node runs its replicas as a member of a bootstrapped cluster. It may still lack a
   /// quorum.
@@ -282,7 +284,7 @@ package struct NodeCore: Sendable {
   package var hasLeft: Bool { host.hasLeft }
 
   var clusterView: ClusterView {
-    ClusterView(map: host.map, leaders: shard.cp.leaders(of: host.map.replicaSets.count))
+    ClusterView(map: host.map, leaders: worker.cp.leaders(of: host.map.replicaSets.count))
   }
 
   /// Clients derive readiness from `groupsWithLeader` and ignore `waitsFor`, so a node that cannot
@@ -292,10 +294,10 @@ package struct NodeCore: Sendable {
     return HealthReport(
       node: node,
       groupsWithLeader: host.holdsPartitions && !isRestoring
-        ? UInt32(shard.cp.groupsWithLeader) : 0,
-      groups: UInt32(shard.cp.groupCount), isShuttingDown: host.isShuttingDown,
+        ? UInt32(worker.cp.groupsWithLeader) : 0,
+      groups: UInt32(worker.cp.groupCount), isShuttingDown: host.isShuttingDown,
       waitsFor: isRestoring ? RestoreRefusal.inProgress.text : host.waitsFor,
-      alarms: host.diskAlarms + host.gauges.compactions.alarms + shard.ap.clockAlarms
+      alarms: host.diskAlarms + host.gauges.compactions.alarms + worker.ap.clockAlarms
         + host.gauges.alarms + [divergenceAlarm].compactMap { $0 })
   }
 
@@ -306,12 +308,12 @@ package struct NodeCore: Sendable {
       logBytes: UInt64(max(0, host.gauges.logRetainedBytes)),
       stateBytes: UInt64(max(0, host.gauges.disk.stateBytes)),
       clientConnections: UInt32(clamping: host.clientCount), load: host.gauges.load,
-      groups: shard.cp.groupReports,
+      groups: worker.cp.groupReports,
       peers: host.peerReports(now: now.instant), waitsFor: host.waitsFor,
-      apReport: shard.ap.report,
+      apReport: worker.ap.report,
       replicas: ReplicaReport(
         partitionBytes: host.gauges.disk.partitionBytes, freeBytes: host.gauges.disk.freeBytes,
-        receivedBytes: shard.receiveBudget.receivedBytes,
+        receivedBytes: worker.receiveBudget.receivedBytes,
         bytesPerSecond: UInt64(host.transferBytesPerSecond)
       ))
   }
@@ -319,18 +321,18 @@ package struct NodeCore: Sendable {
   package func measurements(now: Now) -> NodeMeasurements {
     NodeMeasurements(
       report: report(now: now), health: health, gauges: host.gauges, map: host.map,
-      cp: shard.cp.statistics, isDiskStalled: shard.status.isDiskStalled,
+      cp: worker.cp.statistics, isDiskStalled: worker.status.isDiskStalled,
       watchPolls: watches.pollCount, watchHistoryBytes: watches.feedBytes)
   }
 
   /// Bytes of values that ap reads hold while they wait for other replicas. At
   /// `DriverLimits.apReadBytes`, the driver defers the reads that have `ReadingClient.isHeld` set.
-  package var heldReadBytes: Int { mutating get { shard.ap.heldReadBytes } }
+  package var heldReadBytes: Int { mutating get { worker.ap.heldReadBytes } }
 
   /// The driver reports congested connections to the watches, and saves and loads their feed.
   package var watches: Watches {
-    _read { yield shard.watchRouter.watches }
-    _modify { yield &shard.watchRouter.watches }
+    _read { yield worker.watchRouter.watches }
+    _modify { yield &worker.watchRouter.watches }
   }
 
   /// The node's current cluster map.
@@ -339,7 +341,7 @@ package struct NodeCore: Sendable {
   /// The driver reads these two in every event loop iteration. The getters are `mutating` only so
   /// that a caller in another module does not copy the core first.
   package var mapEpoch: Epoch { mutating get { gate.mapEpoch } }
-  package var hasReadyPolls: Bool { mutating get { shard.watchRouter.watches.hasReadyPolls } }
+  package var hasReadyPolls: Bool { mutating get { worker.watchRouter.watches.hasReadyPolls } }
 
   /// The cluster map, or an empty one if the connection may not learn about the cluster.
   package func map(visibleTo connection: ConnectionID) -> ClusterMap {
@@ -356,27 +358,27 @@ package struct NodeCore: Sendable {
 
   /// Proposes a command to the meta group if this node is its leader. For simulations.
   package mutating func propose(_ command: MetaCommand, now: Now, into outputs: inout NodeOutputs) {
-    shard.step(.propose(.meta(command)), now: now, &outputs)
+    worker.step(.propose(.meta(command)), now: now, &outputs)
   }
 
   /// Describes memory and counters that ap operations still hold, or `nil` if there are none.
   /// Simulations use it to find leaks: it must be `nil` when no operation is in progress.
-  package var heldAPResources: String? { shard.ap.leakedResources }
+  package var heldAPResources: String? { worker.ap.leakedResources }
 
   /// The alarm about replicas whose state has diverged, if any.
-  package var divergenceAlarm: Alarm? { shard.verifier.alarm }
+  package var divergenceAlarm: Alarm? { worker.verifier.alarm }
 
   /// The items that count against the node's memory bounds. For simulations.
   package var heldItems: HeldItems {
     var held = HeldItems()
-    shard.cp.measure(into: &held)
-    held.waitingWrites = shard.ap.waitingWriteSizes
+    worker.cp.measure(into: &held)
+    held.waitingWrites = worker.ap.waitingWriteSizes
     return held
   }
 
   /// Traps if any component's invariants are violated. Too expensive to run in every event loop
   /// iteration of a real node.
-  package mutating func checkInvariants() { shard.checkInvariants() }
+  package mutating func checkInvariants() { worker.checkInvariants() }
 
   /// Describes the first violated link invariant, or `nil` if all hold. For simulations.
   package mutating func brokenLinkInvariant(now: Instant, isAfterTick: Bool = false) -> String? {
@@ -390,6 +392,6 @@ package struct NodeCore: Sendable {
     for at in map.replicaSets.indices {
       map.replicaSets[at].voters.removeAll { down.contains($0.node) }
     }
-    shardInputs.append(.map(map))
+    workerInputs.append(.map(map))
   }
 }

@@ -113,7 +113,8 @@ import Testing
 
   @Test(.enabled(if: FaultPlanting.isAvailable))
   func countLeaderBeforeDurableIsFound() {
-    let found = FaultPlanting.with(fault: RaftFault.countLeaderBeforeDurable, leaderLosesWhatItCounted)
+    let found = FaultPlanting.with(
+      fault: RaftFault.countLeaderBeforeDurable, leaderLosesWhatItCounted)
     #expect(found.findings.first?.hasPrefix("leader completeness") ?? false)
   }
 

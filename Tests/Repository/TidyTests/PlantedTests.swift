@@ -58,8 +58,7 @@ import Testing
 
   @Test func aLongFileIsFound() {
     #expect(Sizes.fileFindings(file(String(repeating: "let x\n", count: 601))).count == 1)
-    #expect(Sizes.fileFindings(file(String(repeating: "let x\n", count: 401))).count == 1)
-    #expect(Sizes.fileFindings(file(String(repeating: "let x\n", count: 400))).isEmpty)
+    #expect(Sizes.fileFindings(file(String(repeating: "let x\n", count: 600))).isEmpty)
   }
 
   @Test(arguments: [

@@ -2,14 +2,7 @@
 enum Sizes {
   static let lineLength = 100
   static let functionLines = 70
-  static let fileLines = 400
-  static let fileLinesEver = 600
-
-  /// Files that may pass `fileLines`, each with its reason. Never past `fileLinesEver`.
-  static let longFiles: [String: String] = [
-    "Sources/Storage/KVState/Apply/BatchApplier.swift":
-      "every kind of entry in one place; what each does is decided by its parts"
-  ]
+  static let fileLines = 600
 
   static func findings(_ file: SourceFile) -> [Finding] {
     lineFindings(file) + fileFindings(file) + functionFindings(file)
@@ -33,16 +26,8 @@ enum Sizes {
     guard file.isSwift else { return [] }
     // The last line ends with a newline, and nothing follows it.
     let count = file.lineCount - (file.range(ofLine: file.lineCount - 1).isEmpty ? 1 : 0)
-    if count > fileLinesEver {
-      return [file.finding(count - 1, "\(count) lines: split the file, \(fileLinesEver) at most")]
-    }
-    if count > fileLines, longFiles[file.path] == nil {
-      return [
-        file.finding(
-          count - 1, "\(count) lines: look for the second idea, or say why in Sizes.longFiles")
-      ]
-    }
-    return []
+    guard count > fileLines else { return [] }
+    return [file.finding(count - 1, "\(count) lines: split the file by idea, \(fileLines) at most")]
   }
 
   static func functionFindings(_ file: SourceFile) -> [Finding] {

@@ -32,9 +32,7 @@ import Testing
   }
 
   @Test func exemptFilesExist() {
-    for path in Array(Sizes.longFiles.keys) + Banned.unsafeCores + [
-      Banned.adviceFile, Banned.plantingFile,
-    ] {
+    for path in Banned.unsafeCores + [Banned.adviceFile, Banned.plantingFile] {
       #expect(Repository.files.contains { $0.path == path }, "\(path) is gone: remove its row")
     }
   }

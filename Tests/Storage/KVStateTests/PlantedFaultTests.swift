@@ -43,6 +43,8 @@ import Testing
   }
 
   @Test func aSnapshotWithoutSessionsExecutesARetry() throws {
-    #expect(try !FaultPlanting.with(fault: StateFault.forgetSessionsInSnapshot, retryCountsOnceAfterInstall))
+    #expect(
+      try !FaultPlanting.with(
+        fault: StateFault.forgetSessionsInSnapshot, retryCountsOnceAfterInstall))
   }
 }

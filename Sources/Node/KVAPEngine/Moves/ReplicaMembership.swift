@@ -54,7 +54,8 @@ struct ReplicaMembership: Sendable {
   /// ignores requests after it has left the partition, and requests with an outdated epoch.
   func accepts(_ message: APMessage, _ status: APStatus) -> Bool {
     guard message.body.isRequest else { return !set.isCopying && !hasStaleMap(status) }
-    return serves(status) && (message.epoch >= status.joined || APEngineFault.epochIgnored.isPlanted)
+    return serves(status)
+      && (message.epoch >= status.joined || APEngineFault.epochIgnored.isPlanted)
   }
 
   /// Whether a replica move can explain that the sender completed an anti-entropy round without

@@ -122,7 +122,8 @@ struct ScanOperation: Sendable {
         replica: page.replica, record: wanted.record, stable: merged.stable, purge: merged.purge)
       return !answer.holds(all, isDamaged: !all.lost(by: answer).isEmpty)
     }
-    if lacking.isEmpty && page.clock >= merged.expiry || APEngineFault.scanWithoutWriteBack.isPlanted
+    if lacking.isEmpty && page.clock >= merged.expiry
+      || APEngineFault.scanWithoutWriteBack.isPlanted
     {
       holders.append(page.replica)
     } else {

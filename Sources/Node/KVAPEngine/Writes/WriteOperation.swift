@@ -210,7 +210,9 @@ struct WriteOperation: Sendable {
     isDurable = true
     if addsSibling { siblings.applied(number, name) }
     if !stored.contains(own) { stored.prepend(own) }
-    if APEngineFault.hintCountedAsCopy.isPlanted { for replica in hinted { stored.append(replica) } }
+    if APEngineFault.hintCountedAsCopy.isPlanted {
+      for replica in hinted { stored.append(replica) }
+    }
   }
 
   /// Replies to the client if the consistency level is met or can no longer be met.

@@ -1,7 +1,7 @@
 internal import KVBase
 internal import KVNodeContract
 
-/// Assigns IDs to the shard's snapshot transfers. It also limits the number of outgoing and of
+/// Assigns IDs to the worker's snapshot transfers. It also limits the number of outgoing and of
 /// paused transfers, and the bytes sent per tick.
 struct SnapshotBudget: Sendable {
   private enum Use: Sendable { case incoming, outgoing, paused }

@@ -73,7 +73,9 @@ package enum Planting {
     (["uncommittedReplayed"], "crash-votes", [.stateMachineSafety]),
     (["rewriteCutShort"], "snapshot", [.durability, .nodeStopped]),
     (
-      ["leaseReadAfterLease", "readWithoutMajority", "readBeforeOwnTermCommit", "readFromFollower"],
+      [
+        "leaseReadAfterLease", "readWithoutMajority", "readBeforeOwnTermCommit", "readFromFollower",
+      ],
       "lease", [.realTime]
     ),
     (["sessionReadTooEarly"], "cp", [.sessionOrder]),
@@ -167,7 +169,8 @@ package enum Planting {
     (["scanWithoutWriteBack"], "ap-away", [.readContent, .linearizability]),
     (["readBeforeApplied"], "ap-periodic", [.linearizability]),
     (
-      ["transactionTorn", "comparisonsIgnored", "sagaNotToldOfWrite"], "transactions", [.transactions]
+      ["transactionTorn", "comparisonsIgnored", "sagaNotToldOfWrite"], "transactions",
+      [.transactions]
     ),
     (["expiryByLogTime"], "transactions", [.elapsedTime, .expiry]),
     // A wrong deadline or lease can show in a transaction's result before anything expires.

@@ -81,7 +81,7 @@ private func apMessage(_ body: APMessage.Body, _ expiry: ExpiryHeader?) -> APMes
     var random = SeededRandom(seed: 1)
     var node = APSharedState(ceiling: .zero, latest: .zero, &random)
     node.expiryClock = ExpiryClock(hold: .seconds(30), hasOlderData: false)
-    var host = NodeStatus(ShardBench.configuration)
+    var host = NodeStatus(WorkerBench.configuration)
     host.peers.set(source.node, ConnectionID(1), isRefusing: false, now: .zero)
     // The copy draws its first operation number after the hints have drawn theirs.
     var replay = random

@@ -38,7 +38,7 @@ import Testing
   }
 
   @Test func onlyAFullDiskMakesAFollowerReportBothFlags() {
-    var host = NodeStatus(ShardBench.configuration)
+    var host = NodeStatus(WorkerBench.configuration)
     host.isUnderPressure = true
     var shared = CPSharedState(
       linearizableReads: .readIndex, snapshots: SnapshotBudget(firstTransfer: 1))
@@ -51,7 +51,7 @@ import Testing
   }
 
   @Test func theNodesBoundHoldsWhereNoGroupHasReachedItsOwn() {
-    let host = NodeStatus(ShardBench.configuration)
+    let host = NodeStatus(WorkerBench.configuration)
     var shared = CPSharedState(
       linearizableReads: .readIndex, snapshots: SnapshotBudget(firstTransfer: 1))
     let each: UInt64 = 6

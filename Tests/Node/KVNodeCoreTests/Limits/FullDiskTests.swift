@@ -169,12 +169,12 @@ import Testing
   /// The leader sends a put until the follower stores it. The put cannot commit without that.
   @Test(arguments: [CatchUpRoom.dropsOnly, .exhausted], [false, true])
   func aLeaderWithoutAReserveCannotFillAFollower(_ room: CatchUpRoom, isOlder: Bool) throws {
-    var bench = ShardBench()
-    let pair = ReplicaSet(epoch: Epoch(1), voters: [ShardBench.own, ShardBench.other])
-    bench.give(.addReplica(group, ShardBench.own, pair))
+    var bench = WorkerBench()
+    let pair = ReplicaSet(epoch: Epoch(1), voters: [WorkerBench.own, WorkerBench.other])
+    bench.give(.addReplica(group, WorkerBench.own, pair))
     bench.give(.diskLevel(.critical))
     bench.give(.catchUpRoom(room))
-    bench.give(.peersWithoutReserve(isOlder ? [ShardBench.other.node] : []))
+    bench.give(.peersWithoutReserve(isOlder ? [WorkerBench.other.node] : []))
     var writer = ByteWriter()
     Command(session: .none, body: .mutate(keyspace: .default, key: "k", .put(value: "1")))
       .encode(into: &writer)

@@ -17,8 +17,8 @@ import Testing
   }
 
   @Test func nothingIsAppliedUnderPressure() throws {
-    var bench = ShardBench()
-    bench.give(.addReplica(GroupID(1), ShardBench.own, ShardBench.alone))
+    var bench = WorkerBench()
+    bench.give(.addReplica(GroupID(1), WorkerBench.own, WorkerBench.alone))
     bench.lead()
     let waiting = bench.put()
     let (_, batch) = bench.endTurn()
@@ -37,7 +37,7 @@ import Testing
     bench.tick()
     let (asked, _) = bench.endTurn()
     #expect(asked.applies.count == 1)
-    bench.shard.applied(asked.applies.map(ShardBench.result), now: bench.now, &bench.outputs)
+    bench.worker.applied(asked.applies.map(WorkerBench.result), now: bench.now, &bench.outputs)
     guard case .applied? = bench.endTurn().asked.answers()[waiting] else {
       Issue.record("the put was not answered")
       return
@@ -45,7 +45,7 @@ import Testing
   }
 
   @Test func aChunkOfASnapshotIsNotInstalledUnderPressure() throws {
-    var bench = ShardBench()
+    var bench = WorkerBench()
     _ = try bench.beginInstall()
     bench.give(.pressure(true))
     #expect(try !bench.receiveChunk())

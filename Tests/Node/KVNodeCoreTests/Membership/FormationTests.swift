@@ -217,7 +217,7 @@ import Testing
     let configuration = TestCluster.configuration(node, of: count, partitions: 4)
     var formation = BootstrapProtocol(configuration, holds: [])
     var outputs = NodeOutputs()
-    var orders: [ShardInput] = []
+    var orders: [WorkerInput] = []
     for (at, peer) in peers.enumerated() {
       formation.peerAccepted(NodeID(peer.0), peer.1, now: .zero, &outputs)
       if formation.admitIfReady(&orders) { return at + 1 }

@@ -13,12 +13,12 @@ import Testing
   private let group = GroupID(1)
 
   /// A replica of node 1 in a group of two, which follows node 2.
-  private func follower() throws -> ShardBench {
-    var bench = ShardBench()
+  private func follower() throws -> WorkerBench {
+    var bench = WorkerBench()
     bench.give(
       .addReplica(
-        group, ShardBench.own,
-        ReplicaSet(epoch: Epoch(1), voters: [ShardBench.other, ShardBench.own])))
+        group, WorkerBench.own,
+        ReplicaSet(epoch: Epoch(1), voters: [WorkerBench.other, WorkerBench.own])))
     bench.persisted(bench.endTurn().batch)
     _ = bench.endTurn()
     return bench
@@ -37,10 +37,10 @@ import Testing
     var bench = try follower()
     let waiting = bench.get(.session, after: LogIndex(100))
     #expect(bench.endTurn().asked.answers().isEmpty)
-    let both = [ShardBench.own, ShardBench.other]
+    let both = [WorkerBench.own, WorkerBench.other]
     let entries = [
-      entry(1, GroupConfiguration(voters: [ShardBench.other], outgoing: both)),
-      entry(2, GroupConfiguration(voters: [ShardBench.other])),
+      entry(1, GroupConfiguration(voters: [WorkerBench.other], outgoing: both)),
+      entry(2, GroupConfiguration(voters: [WorkerBench.other])),
     ]
     let append = RaftMessage.AppendRequest(
       previousIndex: .zero, previousTerm: .zero, commit: LogIndex(1), round: 1, entries: entries)

@@ -80,7 +80,7 @@ import Testing
     var before = membership(successor: 3000)
     let after = membership(successor: 3001)
     var links = NodeLinks(Self.own, random: SeededRandom(seed: 1))
-    var (inputs, outputs) = ([ShardInput](), NodeOutputs())
+    var (inputs, outputs) = ([WorkerInput](), NodeOutputs())
     let (connection, old) = (ConnectionID(1), hello(3000))
     var writer = ByteWriter()
     old.encode(into: &writer)

@@ -15,7 +15,7 @@ import Testing
 
   /// Entry 2 names the lost replica as a voter; entry 5 adds the new one.
   private func recovered(through last: UInt64) -> NodeRecovery.Group {
-    let voters = [ShardBench.own, ShardBench.other]
+    let voters = [WorkerBench.own, WorkerBench.other]
     let empty = GroupConfiguration(voters: [], learners: [new])
     let configurations = [
       IndexedConfiguration(index: .zero, configuration: empty),
@@ -40,7 +40,7 @@ import Testing
   }
 
   @Test func compactionKeepsAConfigurationThatNamesIt() {
-    var bench = ShardBench([recovered(through: 6)])
+    var bench = WorkerBench([recovered(through: 6)])
     func compactions(flushed index: UInt64) -> Int {
       let flushed = FlushedGroup(
         group: group, index: LogIndex(index), firstForFollowers: nil, firstForTransfers: nil)

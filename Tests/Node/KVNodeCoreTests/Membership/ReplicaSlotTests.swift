@@ -11,7 +11,7 @@ import Testing
 @testable import KVNodeContract
 @testable import KVNodeCore
 
-/// Slots of a shard are handles with a generation: what comes late for a replica that has gone
+/// Slots of a worker are handles with a generation: what comes late for a replica that has gone
 /// changes nothing of the next one in its slot.
 @Suite struct ReplicaSlotTests {
   private let group = GroupID(1)
@@ -25,23 +25,23 @@ import Testing
   }
 
   @Test func aReplicaBeginsWithARecordAndAnEmptyState() throws {
-    var bench = ShardBench()
-    bench.give(.addReplica(group, ShardBench.own, ShardBench.alone))
+    var bench = WorkerBench()
+    bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     let (asked, batch) = bench.endTurn()
     let records = try #require(batch?.records)
     #expect(records.first.map { isRecord($0, "reset") } == true)
     #expect(asked.creations.map(\.group) == [group])
     #expect(asked.creations.map(\.generation) == [Generation(1)])
     // Once: it is there.
-    bench.give(.addReplica(group, ShardBench.own, ShardBench.alone))
+    bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     let (again, none) = bench.endTurn()
     #expect(again.creations.isEmpty && none == nil)
     bench.lead()
   }
 
   @Test func whoWaitsForARemovedReplicaIsAnswered() throws {
-    var bench = ShardBench()
-    bench.give(.addReplica(group, ShardBench.own, ShardBench.alone))
+    var bench = WorkerBench()
+    bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     bench.lead()
     let opened = bench.get(.stale)
     let (asked, _) = bench.endTurn()
@@ -61,7 +61,7 @@ import Testing
       #expect(failure.reason == (notStarted ? .notReplica : .leadershipLost))
     }
     // The state that this one was to be read from is about to go, or has gone.
-    bench.shard.readDone(
+    bench.worker.readDone(
       number, AppliedRead(.record(nil), at: LogIndex(1)), now: bench.now, &bench.outputs)
     answers = bench.endTurn().asked.answers()
     guard case .failed(let failure)? = answers[opened] else {
@@ -69,7 +69,7 @@ import Testing
       return
     }
     #expect(failure.reason == .notReplica && failure.notStarted)
-    #expect(bench.shard.cp.isDrained(hasPeers: true))
+    #expect(bench.worker.cp.isDrained(hasPeers: true))
     // Later ones are told where the group is.
     let late = bench.get(.stale)
     guard case .failed(let turn)? = bench.endTurn().asked.answers()[late] else {
@@ -80,8 +80,8 @@ import Testing
   }
 
   @Test func theStateGoesWhenTheRecordIsDurable() throws {
-    var bench = ShardBench()
-    bench.give(.addReplica(group, ShardBench.own, ShardBench.alone))
+    var bench = WorkerBench()
+    bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     bench.lead()
     bench.remove(group)
     let (asked, batch) = bench.endTurn()
@@ -95,12 +95,12 @@ import Testing
 
   /// The next replica's state was begun anew already, and must not go with the earlier one.
   @Test func theStateOfTheNextReplicaStays() throws {
-    var bench = ShardBench()
-    bench.give(.addReplica(group, ShardBench.own, ShardBench.alone))
+    var bench = WorkerBench()
+    bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     bench.lead()
     bench.remove(group)
     let (_, removal) = bench.endTurn()
-    bench.give(.addReplica(group, ShardBench.own, ShardBench.alone))
+    bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     let (asked, _) = bench.endTurn()
     // Told apart from what was applied for the earlier one.
     #expect(asked.creations.map(\.generation) == [Generation(2)])
@@ -109,8 +109,8 @@ import Testing
   }
 
   @Test func aLatePersistedOrAppliedIsNotTheNextReplicas() throws {
-    var bench = ShardBench()
-    bench.give(.addReplica(group, ShardBench.own, ShardBench.alone))
+    var bench = WorkerBench()
+    bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     bench.lead()
     // One write and one apply are on their way.
     _ = bench.put()
@@ -123,7 +123,7 @@ import Testing
     #expect(try #require(writing).records.count == 1)
 
     bench.remove(group)
-    bench.give(.addReplica(group, ShardBench.own, ShardBench.alone))
+    bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     let (made, own) = bench.endTurn()
     #expect(made.creations.count == 1)
     bench.tick()
@@ -131,7 +131,7 @@ import Testing
     let before = try #require(bench.report)
     #expect(before.role != .leader && before.applied == .zero)
     bench.persisted(writing)
-    bench.shard.applied(applying.applies.map(ShardBench.result), now: bench.now, &bench.outputs)
+    bench.worker.applied(applying.applies.map(WorkerBench.result), now: bench.now, &bench.outputs)
     let (late, batch) = bench.endTurn()
     let after = try #require(bench.report)
     #expect(after.role == before.role && after.term == before.term)
@@ -145,7 +145,7 @@ import Testing
 
   @Test func aLateReadOfTheLogIsNotTheNextReplicas() throws {
     // What a restart finds: entries that are durable and not applied, and none of them in memory.
-    let configuration = GroupConfiguration(voters: [ShardBench.own])
+    let configuration = GroupConfiguration(voters: [WorkerBench.own])
     var recovered = NodeRecovery.Group(
       new: group, generation: Generation(1), configuration: configuration, map: nil)
     recovered.log = RecoveredLog(
@@ -153,7 +153,7 @@ import Testing
       baseTerm: .zero, lastIndex: LogIndex(2),
       termRuns: [TermRun(term: Term(1), firstIndex: LogIndex(1))],
       configurations: [IndexedConfiguration(index: .zero, configuration: configuration)])
-    var bench = ShardBench([recovered])
+    var bench = WorkerBench([recovered])
     var order: NodeOutputs.LogRead?
     for _ in 0..<200 where order == nil {
       bench.tick()
@@ -163,53 +163,53 @@ import Testing
     }
     let read = try #require(order)
     bench.remove(group)
-    bench.give(.addReplica(group, ShardBench.own, ShardBench.alone))
+    bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     _ = bench.endTurn()
     let entries = (1...2).map {
       LogEntry(
         index: LogIndex($0), term: Term(1), kind: .noop, logTimeMilliseconds: 1, payload: Bytes())
     }
-    bench.shard.logRead(read.number, entries, now: bench.now, &bench.outputs)
+    bench.worker.logRead(read.number, entries, now: bench.now, &bench.outputs)
     #expect(bench.endTurn().asked.isEmpty)
     // Nor is its absence a reason to stop.
-    bench.shard.logRead(read.number, nil, now: bench.now, &bench.outputs)
+    bench.worker.logRead(read.number, nil, now: bench.now, &bench.outputs)
     #expect(bench.endTurn().asked.fatal == nil)
   }
 
   @Test func aMessageInAnothersNameIsRefused() throws {
-    var bench = ShardBench()
+    var bench = WorkerBench()
     var writer = ByteWriter()
     var envelope: PeerEnvelope?
     PeerMessage(
-      group: group, from: ReplicaID(node: NodeID(3)), to: ShardBench.own, term: Term(9),
+      group: group, from: ReplicaID(node: NodeID(3)), to: WorkerBench.own, term: Term(9),
       body: .raft(.timeoutNow)
     ).encode(after: &envelope, into: &writer)
     let payload = writer.take()
     #expect(
       throws: WireError.invalid("peer message: the sender ID does not match the connection's node")
     ) {
-      try bench.shard.peerFrame(from: NodeID(2), payload, now: bench.now, &bench.outputs)
+      try bench.worker.peerFrame(from: NodeID(2), payload, now: bench.now, &bench.outputs)
     }
   }
 
   /// Such as one that the node had before it was made anew.
   @Test func aMessageToAnotherReplicaIsPassedOver() throws {
-    var bench = ShardBench()
-    let pair = ReplicaSet(epoch: Epoch(1), voters: [ShardBench.other, ShardBench.own])
-    bench.give(.addReplica(group, ShardBench.own, pair))
+    var bench = WorkerBench()
+    let pair = ReplicaSet(epoch: Epoch(1), voters: [WorkerBench.other, WorkerBench.own])
+    bench.give(.addReplica(group, WorkerBench.own, pair))
     bench.persisted(bench.endTurn().batch)
     _ = bench.endTurn()
     let term = try #require(bench.report).term
     for (to, after) in [
-      (ReplicaID(node: NodeID(1), ordinal: 2), term), (ShardBench.own, Term(9)),
+      (ReplicaID(node: NodeID(1), ordinal: 2), term), (WorkerBench.own, Term(9)),
     ] {
       var writer = ByteWriter()
       var envelope: PeerEnvelope?
       PeerMessage(
-        group: group, from: ShardBench.other, to: to, term: Term(9),
+        group: group, from: WorkerBench.other, to: to, term: Term(9),
         body: .raft(.heartbeat(.init(commit: .zero, round: 1)))
       ).encode(after: &envelope, into: &writer)
-      try bench.shard.peerFrame(from: NodeID(2), writer.take(), now: bench.now, &bench.outputs)
+      try bench.worker.peerFrame(from: NodeID(2), writer.take(), now: bench.now, &bench.outputs)
       _ = bench.endTurn()
       #expect(try #require(bench.report).term == after)
     }
@@ -217,9 +217,9 @@ import Testing
 
   /// The sender would compact its log up to there, with fewer durable copies than it counts.
   @Test func anOfferForWhatIsCommittedAndNotDurableIsNotAcknowledged() throws {
-    var bench = ShardBench()
-    let pair = ReplicaSet(epoch: Epoch(1), voters: [ShardBench.other, ShardBench.own])
-    bench.give(.addReplica(group, ShardBench.own, pair))
+    var bench = WorkerBench()
+    let pair = ReplicaSet(epoch: Epoch(1), voters: [WorkerBench.other, WorkerBench.own])
+    bench.give(.addReplica(group, WorkerBench.own, pair))
     bench.persisted(bench.endTurn().batch)
     let entries = (1...3).map {
       LogEntry(
@@ -242,9 +242,9 @@ import Testing
   }
 
   @Test func aNewReplicaIgnoresSnapshotMessagesUntilItsCreationIsDurable() throws {
-    var bench = ShardBench()
-    let pair = ReplicaSet(epoch: Epoch(1), voters: [ShardBench.other, ShardBench.own])
-    bench.give(.addReplica(group, ShardBench.own, pair))
+    var bench = WorkerBench()
+    let pair = ReplicaSet(epoch: Epoch(1), voters: [WorkerBench.other, WorkerBench.own])
+    bench.give(.addReplica(group, WorkerBench.own, pair))
     let creation = bench.endTurn().batch
     for isDurable in [false, true] {
       if isDurable { bench.persisted(creation) }
@@ -260,9 +260,9 @@ import Testing
   }
 
   @Test func aLateStepOfASnapshotIsNotTheNextReplicas() throws {
-    var bench = ShardBench()
-    let pair = ReplicaSet(epoch: Epoch(1), voters: [ShardBench.other, ShardBench.own])
-    bench.give(.addReplica(group, ShardBench.own, pair))
+    var bench = WorkerBench()
+    let pair = ReplicaSet(epoch: Epoch(1), voters: [WorkerBench.other, WorkerBench.own])
+    bench.give(.addReplica(group, WorkerBench.own, pair))
     bench.persisted(bench.endTurn().batch)
     let offer = SnapshotMessage.offer(transfer: 4, index: LogIndex(50), term: Term(2))
     try bench.receive(.snapshot(offer), term: Term(2))
@@ -273,7 +273,7 @@ import Testing
       return
     }
     bench.remove(group)
-    bench.give(.addReplica(group, ShardBench.own, pair))
+    bench.give(.addReplica(group, WorkerBench.own, pair))
     let (made, _) = bench.endTurn()
     #expect(try #require(made.creations.first).generation > generation)
     var status = NodeRecovery.Group(
@@ -284,7 +284,7 @@ import Testing
     for step in [
       SnapshotStep.stepDone(problem: nil), .stepDone(problem: "bad"), .installed(status),
     ] {
-      bench.shard.snapshotStep(transfer, step, now: bench.now, &bench.outputs)
+      bench.worker.snapshotStep(transfer, step, now: bench.now, &bench.outputs)
       let (asked, batch) = bench.endTurn()
       #expect(asked.isEmpty && batch == nil, "\(step)")
     }
@@ -294,17 +294,17 @@ import Testing
   /// An image that is opened for a replica that has gone is released, and its share of the node's
   /// transfers is free again.
   @Test func imagesOfARemovedReplicaAreReleased() throws {
-    var bench = ShardBench()
+    var bench = WorkerBench()
     for round in 0..<(CPLimits.outgoingSnapshots * 2) {
       let transfer = try bench.openImage()
       let isOpen = round % 2 == 0
       var status = NodeRecovery.Group(
         new: group, generation: Generation(1),
-        configuration: GroupConfiguration(voters: [ShardBench.own]), map: nil
+        configuration: GroupConfiguration(voters: [WorkerBench.own]), map: nil
       ).status
       status.appliedIndex = LogIndex(3)
       if isOpen {
-        bench.shard.snapshotStep(transfer, .opened(status), now: bench.now, &bench.outputs)
+        bench.worker.snapshotStep(transfer, .opened(status), now: bench.now, &bench.outputs)
       }
       bench.remove(group)
       var closed = bench.endTurn().asked.snapshots.compactMap { order -> TransferID? in
@@ -312,7 +312,7 @@ import Testing
       }
       #expect(closed.contains(transfer))
       if !isOpen {
-        bench.shard.snapshotStep(transfer, .opened(status), now: bench.now, &bench.outputs)
+        bench.worker.snapshotStep(transfer, .opened(status), now: bench.now, &bench.outputs)
         closed = bench.endTurn().asked.snapshots.compactMap { order -> TransferID? in
           if case .close(let id) = order { id } else { nil }
         }
@@ -324,12 +324,12 @@ import Testing
   /// Entries may be applied between the moment when a read is handed over and the one when it is
   /// done. A session that has seen their effect must not find less elsewhere.
   @Test func aReadIsAnsweredAsOfTheStateThatItSaw() throws {
-    var bench = ShardBench()
-    bench.give(.addReplica(group, ShardBench.own, ShardBench.alone))
+    var bench = WorkerBench()
+    bench.give(.addReplica(group, WorkerBench.own, WorkerBench.alone))
     bench.lead()
     let stream = bench.get(.stale)
     let read = try #require(bench.endTurn().asked.reads.first)
-    bench.shard.readDone(
+    bench.worker.readDone(
       read.number, AppliedRead(.record(nil), at: LogIndex(77)), now: bench.now, &bench.outputs)
     guard case .read(_, let receipt)? = bench.endTurn().asked.answers()[stream] else {
       Issue.record("no answer")

@@ -97,10 +97,10 @@ import Testing
 
   /// The follower has a part of the image, up to which this one is read and not sent.
   @Test func whatIsReadAndNotSentIsPartOfTheBudget() throws {
-    var bench = ShardBench()
+    var bench = WorkerBench()
     let transfer = try bench.openImage()
     let report = try #require(bench.report)
-    bench.step(transfer, .opened(ShardBench.status(through: report.applied, term: report.term)))
+    bench.step(transfer, .opened(WorkerBench.status(through: report.applied, term: report.term)))
     _ = bench.endTurn()
     let place = SnapshotPosition(sequence: 30, digest: 7)
     try bench.receive(

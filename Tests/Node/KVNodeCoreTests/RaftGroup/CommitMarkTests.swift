@@ -111,9 +111,9 @@ import Testing
   }
 
   @Test func aNewLearnerDoesNotReportRecordsAsMissing() throws {
-    var bench = ShardBench()
-    let set = ReplicaSet(epoch: Epoch(1), voters: [ShardBench.other], learners: [ShardBench.own])
-    bench.give(.addReplica(GroupID(1), ShardBench.own, set))
+    var bench = WorkerBench()
+    let set = ReplicaSet(epoch: Epoch(1), voters: [WorkerBench.other], learners: [WorkerBench.own])
+    bench.give(.addReplica(GroupID(1), WorkerBench.own, set))
     let stream = bench.get(.stale)
     let failure = try QuorumTests.failure(bench.endTurn().asked.answers()[stream])
     #expect(failure.message.hasPrefix("replica is incomplete"))

@@ -43,10 +43,10 @@ import Testing
   /// A group refuses to note more ranges than it may have: the others are proposed all the same,
   /// and none again and again.
   @Test func dropsThatAreRefusedMakeRoomForOthers() throws {
-    var bench = ShardBench()
-    bench.give(.addReplica(GroupID(1), ShardBench.own, ShardBench.alone))
+    var bench = WorkerBench()
+    bench.give(.addReplica(GroupID(1), WorkerBench.own, WorkerBench.alone))
     bench.lead()
-    var map = Bootstrap.map(ShardBench.configuration, clusterID: 5) { _ in 1 }
+    var map = Bootstrap.map(WorkerBench.configuration, clusterID: 5) { _ in 1 }
     map.epoch = Epoch(map.epoch.rawValue + 1)
     let count = CPLimits.dropsInFlight * 2 + 2
     for id in 0..<count { map.dropped.insert(KeyspaceID(UInt32(2 + 2 * id))) }
@@ -59,7 +59,7 @@ import Testing
       for request in asked.applies {
         refused += request.entries.count
         // Nothing was noted.
-        bench.shard.applied([ShardBench.result(request)], now: bench.now, &bench.outputs)
+        bench.worker.applied([WorkerBench.result(request)], now: bench.now, &bench.outputs)
       }
       bench.tick()
     }

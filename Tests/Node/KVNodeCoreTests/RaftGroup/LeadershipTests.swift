@@ -90,9 +90,9 @@ import Testing
 
   /// The votes for it are on their way when its disk stalls.
   @Test func aCandidateWhoseDiskIsStalledDoesNotLead() throws {
-    var bench = ShardBench()
-    let voters = [ShardBench.own, ShardBench.other]
-    bench.give(.addReplica(group, ShardBench.own, ReplicaSet(epoch: Epoch(1), voters: voters)))
+    var bench = WorkerBench()
+    let voters = [WorkerBench.own, WorkerBench.other]
+    bench.give(.addReplica(group, WorkerBench.own, ReplicaSet(epoch: Epoch(1), voters: voters)))
     func role() -> RaftRole? { bench.report?.role }
     func term() -> Term { bench.report?.term ?? .zero }
     for _ in 0..<100 where role() != .preCandidate {

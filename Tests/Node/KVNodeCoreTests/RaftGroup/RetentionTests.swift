@@ -15,12 +15,12 @@ struct RetentionTests {
   private let group = GroupID(1)
 
   /// A leader with a learner that answers, and lacks everything.
-  private func leaderWithLearner() throws -> ShardBench {
-    var bench = ShardBench()
+  private func leaderWithLearner() throws -> WorkerBench {
+    var bench = WorkerBench()
     bench.give(
       .addReplica(
-        group, ShardBench.own,
-        ReplicaSet(epoch: Epoch(1), voters: [ShardBench.own], learners: [ShardBench.other])))
+        group, WorkerBench.own,
+        ReplicaSet(epoch: Epoch(1), voters: [WorkerBench.own], learners: [WorkerBench.other])))
     bench.lead()
     for _ in 0..<8 { _ = bench.put() }
     bench.lead()
@@ -29,7 +29,7 @@ struct RetentionTests {
   }
 
   /// The learner answers once.
-  private func hear(_ bench: inout ShardBench) throws {
+  private func hear(_ bench: inout WorkerBench) throws {
     let term = try #require(bench.report).term
     try bench.receive(.raft(.heartbeatResponse(.init(round: 0))), term: term)
     bench.persisted(bench.endTurn().batch)
@@ -37,7 +37,7 @@ struct RetentionTests {
 
   /// The first entry that the log still holds, when the state has been flushed.
   private func firstKept(
-    _ bench: inout ShardBench, followers: LogIndex?, transfers: LogIndex? = nil
+    _ bench: inout WorkerBench, followers: LogIndex?, transfers: LogIndex? = nil
   ) throws -> LogIndex {
     let report = try #require(bench.report)
     bench.give(
@@ -60,11 +60,11 @@ struct RetentionTests {
 
   /// It may lead next, and who is behind should then find what the last leader kept.
   @Test func aFollowerKeepsItsGroupsShare() throws {
-    var bench = ShardBench()
+    var bench = WorkerBench()
     bench.give(
       .addReplica(
-        group, ShardBench.own,
-        ReplicaSet(epoch: Epoch(1), voters: [ShardBench.other, ShardBench.own])))
+        group, WorkerBench.own,
+        ReplicaSet(epoch: Epoch(1), voters: [WorkerBench.other, WorkerBench.own])))
     bench.persisted(bench.endTurn().batch)
     let entries = (1...8 as ClosedRange<UInt64>).map {
       LogEntry(
@@ -77,7 +77,7 @@ struct RetentionTests {
       bench.tick()
       let (asked, batch) = bench.endTurn()
       bench.persisted(batch)
-      bench.shard.applied(asked.applies.map(ShardBench.result), now: bench.now, &bench.outputs)
+      bench.worker.applied(asked.applies.map(WorkerBench.result), now: bench.now, &bench.outputs)
     }
     let report = try #require(bench.report)
     #expect(report.role == .follower && report.applied == LogIndex(8))
@@ -133,10 +133,10 @@ struct RetentionTests {
 
   /// Else its follower would need the next snapshot as soon as this one has arrived.
   @Test func whatFollowsASnapshotOnItsWayIsKept() throws {
-    var bench = ShardBench()
+    var bench = WorkerBench()
     let transfer = try bench.openImage()
     let report = try #require(bench.report)
-    bench.step(transfer, .opened(ShardBench.status(through: report.applied, term: report.term)))
+    bench.step(transfer, .opened(WorkerBench.status(through: report.applied, term: report.term)))
     for _ in 0..<10 { _ = bench.put() }
     bench.lead()
     #expect(
@@ -148,10 +148,10 @@ struct RetentionTests {
 
   /// Until the follower has caught up with it, also in the next term of the same leader.
   @Test func whatFollowsAnInstalledSnapshotIsKeptOverATerm() throws {
-    var bench = ShardBench()
+    var bench = WorkerBench()
     let transfer = try bench.openImage()
     let report = try #require(bench.report)
-    bench.step(transfer, .opened(ShardBench.status(through: report.applied, term: report.term)))
+    bench.step(transfer, .opened(WorkerBench.status(through: report.applied, term: report.term)))
     let done = SnapshotMessage.done(transfer: transfer.rawValue, succeeded: true)
     try bench.receive(.snapshot(done), term: report.term)
     for _ in 0..<10 { _ = bench.put() }
@@ -176,7 +176,7 @@ struct RetentionTests {
 
   /// A transfer holds back no more than that, however long it takes.
   @Test func whatFollowsASnapshotIsKeptForOneGibibyte() {
-    var configuration = ShardBench.configuration
+    var configuration = WorkerBench.configuration
     let end = LogPosition(5 << 30)
     #expect(
       configuration.firstKept(before: end).forFollowers == LogPosition((5 << 30) - (64 << 20)))
@@ -222,7 +222,7 @@ struct RetentionTests {
       try log.append([
         .reset(
           group, generation: Generation(1), index: .zero, term: .zero,
-          configuration: GroupConfiguration(voters: [ShardBench.own]))
+          configuration: GroupConfiguration(voters: [WorkerBench.own]))
       ])
     }
     func write(_ group: GroupID, _ index: Int) throws {
@@ -237,7 +237,7 @@ struct RetentionTests {
     for index in 21...25 { try write(busy, index) }
     try log.sync()
 
-    var configuration = ShardBench.configuration
+    var configuration = WorkerBench.configuration
     configuration.logKeepBytes =
       log.end - (try #require(try log.position(of: busy, LogIndex(18))))
     guard

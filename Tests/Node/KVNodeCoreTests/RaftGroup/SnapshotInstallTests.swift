@@ -39,7 +39,7 @@ import Testing
 
   /// An image is committed state, whoever leads.
   @Test func anImageThatIsWholeIsInstalledWithoutALeader() throws {
-    var bench = ShardBench()
+    var bench = WorkerBench()
     let transfer = try bench.beginInstall()
     #expect(try bench.receiveChunk())
     bench.step(transfer, .stepDone(problem: nil))
@@ -49,8 +49,8 @@ import Testing
       bench.persisted(bench.endTurn().batch)
     }
     #expect(bench.report?.role == .preCandidate)
-    let (index, term) = ShardBench.snapshot
-    var status = ShardBench.status(through: index, term: term)
+    let (index, term) = WorkerBench.snapshot
+    var status = WorkerBench.status(through: index, term: term)
     status.generation = Generation(2)
     bench.step(transfer, .installed(status))
     bench.persisted(bench.endTurn().batch)
@@ -60,7 +60,7 @@ import Testing
   /// A chunk that was refused, and a sender that is gone for good.
   @Test(arguments: ["the chunk does not follow the last one", nil])
   func whatWasInstalledOfASnapshotGivenUpIsDeleted(_ problem: String?) throws {
-    var bench = ShardBench()
+    var bench = WorkerBench()
     let transfer = try bench.beginInstall()
     if let problem {
       #expect(try bench.receiveChunk())
@@ -79,12 +79,12 @@ import Testing
   }
 
   @Test func whatASnapshotHasDroppedIsNotDroppedAgain() throws {
-    var bench = ShardBench()
+    var bench = WorkerBench()
     let transfer = try bench.beginInstall()
     #expect(try bench.receiveChunk())
     bench.step(transfer, .stepDone(problem: nil))
-    let (index, term) = ShardBench.snapshot
-    var status = ShardBench.status(through: index, term: term)
+    let (index, term) = WorkerBench.snapshot
+    var status = WorkerBench.status(through: index, term: term)
     status.generation = Generation(2)
     status.droppedKeyspaces.insert(KeyspaceID(5))
     bench.step(transfer, .installed(status))
@@ -93,7 +93,7 @@ import Testing
     bench.lead()
     /// What the leader writes where the map has dropped these. Ap replicas write it for themselves.
     func written(_ dropped: [KeyspaceID]) -> Int {
-      var map = Bootstrap.map(ShardBench.configuration, clusterID: 5) { _ in 1 }
+      var map = Bootstrap.map(WorkerBench.configuration, clusterID: 5) { _ in 1 }
       map.dropped = KeyspaceIDSet()
       for keyspace in dropped { map.dropped.insert(keyspace) }
       bench.give(.map(map))

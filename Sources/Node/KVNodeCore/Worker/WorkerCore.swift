@@ -16,8 +16,8 @@ internal import KVWire
 /// (`MoveCoordinator`) and to comparisons of cp replicas (`Verifier`).
 ///
 /// The engines do not know each other. They read the node's status and append to one log batch,
-/// both of which the shard owns.
-struct Shard: Sendable {
+/// both of which the worker owns.
+struct WorkerCore: Sendable {
   private(set) var cp: CPEngine
   var ap: APEngine
   private var router: RequestRouter
@@ -252,7 +252,7 @@ struct Shard: Sendable {
 
   // MARK: Inputs from the host
 
-  mutating func step(_ input: ShardInput, now: Now, _ outputs: inout NodeOutputs) {
+  mutating func step(_ input: WorkerInput, now: Now, _ outputs: inout NodeOutputs) {
     switch input {
     case .admitted: router.admitted()
     case .fenced: router.fenced()

@@ -12,9 +12,9 @@ import Testing
 @testable import KVNodeContract
 @testable import KVNodeCore
 
-/// A shard of node 1 alone, whose replicas come and go as inputs. Nothing is carried out unless the
-/// test does so.
-struct ShardBench {
+/// A worker of node 1 alone, whose replicas come and go as inputs. Nothing is carried out unless
+/// the test does so.
+struct WorkerBench {
   static let configuration = TestCluster.configuration(1, of: 2, partitions: 2)
   static let own = ReplicaID(node: NodeID(1))
   static let other = ReplicaID(node: NodeID(2))
@@ -22,7 +22,7 @@ struct ShardBench {
   /// Keys of partition 0 and 1, that is of groups 1 and 2.
   static let key = keys(of: GroupID(1))
 
-  var shard: Shard
+  var worker: WorkerCore
   var outputs = NodeOutputs()
   private var milliseconds: UInt64 = 1_000
   private var nextStream: UInt32 = 0
@@ -33,7 +33,7 @@ struct ShardBench {
 
   init(_ groups: [NodeRecovery.Group] = []) {
     let map = Bootstrap.map(Self.configuration, clusterID: 5) { _ in 1 }
-    shard = Shard(
+    worker = WorkerCore(
       Self.configuration, recovery: NodeRecovery(groups: groups), map: map,
       random: SeededRandom(seed: 3), now: Instant(nanoseconds: 1_000_000_000))
     give(.admitted)
@@ -49,33 +49,33 @@ struct ShardBench {
     preconditionFailure("no key of \(group)")
   }
 
-  mutating func remove(_ group: GroupID) { shard.removeReplica(group, &outputs) }
+  mutating func remove(_ group: GroupID) { worker.removeReplica(group, &outputs) }
 
-  mutating func give(_ input: ShardInput) { shard.step(input, now: now, &outputs) }
+  mutating func give(_ input: WorkerInput) { worker.step(input, now: now, &outputs) }
 
   /// What the turn asked for, and its log batch.
   mutating func endTurn() -> (asked: NodeOutputs, batch: LogBatch?) {
-    shard.finishTurn(now: now, &outputs)
+    worker.finishTurn(now: now, &outputs)
     defer { outputs = NodeOutputs() }
-    return (outputs, shard.takeLogBatch())
+    return (outputs, worker.takeLogBatch())
   }
 
   mutating func persisted(_ batch: LogBatch?) {
-    shard.persisted(
+    worker.persisted(
       batch?.completions ?? [], bytes: batch?.bytes ?? 0, end: LogPosition(0), now: now,
       &outputs)
   }
 
   mutating func tick() {
     milliseconds += 10
-    shard.tick(now: now, &outputs)
+    worker.tick(now: now, &outputs)
   }
 
   /// Sends a request; its stream.
   mutating func request(_ request: Request) -> UInt32 {
     nextStream += 1
     let caller = Caller(connection: ConnectionID(1), stream: nextStream)
-    let question = shard.request(request, caller: caller, now: now, &outputs)
+    let question = worker.request(request, caller: caller, now: now, &outputs)
     #expect(question == nil)
     return nextStream
   }
@@ -105,10 +105,10 @@ struct ShardBench {
     var writer = ByteWriter()
     var envelope: PeerEnvelope?
     message.encode(after: &envelope, into: &writer)
-    try shard.peerFrame(from: NodeID(2), writer.take(), now: now, &outputs)
+    try worker.peerFrame(from: NodeID(2), writer.take(), now: now, &outputs)
   }
 
-  var report: NodeReport.Group? { shard.cp.groupReports.first { $0.group == GroupID(1) } }
+  var report: NodeReport.Group? { worker.cp.groupReports.first { $0.group == GroupID(1) } }
 
   /// Lets time pass until the only voter of group 1 leads and has applied what it has; everything
   /// is carried out as soon as it is asked for.
@@ -118,7 +118,7 @@ struct ShardBench {
       for _ in 0..<4 {
         let (asked, batch) = endTurn()
         persisted(batch)
-        shard.applied(asked.applies.map(Self.result), now: now, &outputs)
+        worker.applied(asked.applies.map(Self.result), now: now, &outputs)
       }
       if let report, report.role == .leader, report.commit > .zero, report.applied == report.last {
         return

@@ -25,28 +25,28 @@ struct Readiness: Sendable {
   mutating func mapChanged() { startup.mayHaveChanged() }
   mutating func peerRemoved(_ node: NodeID) { startup.clear(node) }
 
-  mutating func makeReplicas(_ map: ClusterMap, _ shardInputs: inout [ShardInput]) {
-    bootstrap.makeReplicas(map, &shardInputs)
+  mutating func makeReplicas(_ map: ClusterMap, _ workerInputs: inout [WorkerInput]) {
+    bootstrap.makeReplicas(map, &workerInputs)
   }
 
   mutating func startIfReady(
-    _ peers: borrowing PeerDirectory, now: Instant, _ shardInputs: inout [ShardInput]
+    _ peers: borrowing PeerDirectory, now: Instant, _ workerInputs: inout [WorkerInput]
   ) {
-    if participation.startIfReady(peers, now: now) { shardInputs.append(.admitted) }
+    if participation.startIfReady(peers, now: now) { workerInputs.append(.admitted) }
   }
 
   /// Advances admission and updates the wait reason. Returns the peer to ask for admission again,
   /// if one is due, because a peer may have joined a cluster since its last response.
   mutating func tick(
     _ peers: borrowing PeerDirectory, isBootstrapped: Bool, now: Instant,
-    _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
+    _ workerInputs: inout [WorkerInput], _ outputs: inout NodeOutputs
   ) -> NodeID? {
-    if bootstrap.admitIfReady(&shardInputs) { startup.mayHaveChanged() }
+    if bootstrap.admitIfReady(&workerInputs) { startup.mayHaveChanged() }
     if startup.isStale {
       let hasChanged = startup.update(
         isAdmitted: bootstrap.isAdmitted, isBootstrapped: isBootstrapped,
         unreachable: peers.unreachable, others: peers.nodes.count, now: now)
-      if hasChanged { shardInputs.append(.waiting(for: startup.text)) }
+      if hasChanged { workerInputs.append(.waiting(for: startup.text)) }
     }
     startup.tick(now: now, &outputs)
     bootstrap.tick(now: now, &outputs)
@@ -97,14 +97,14 @@ struct Readiness: Sendable {
   /// Fences this node, which serves no further requests and then exits. Returns the reason to
   /// record on disk, if any.
   mutating func fence(
-    _ ban: Ban, knowsCluster: Bool, now: Instant, _ shardInputs: inout [ShardInput]
+    _ ban: Ban, knowsCluster: Bool, now: Instant, _ workerInputs: inout [WorkerInput]
   ) -> String? {
     guard !participation.isFenced else { return nil }
     let reason =
       !knowsCluster || ban.cause == .left
       ? ban.reason : "\(ban.reason). \(DirectoryAdvice.setAside)"
     participation.fence(because: reason, ban.cause, now: now)
-    shardInputs.append(.fenced)
+    workerInputs.append(.fenced)
     // Record the ban only if the node knows its cluster ID. Otherwise it may merely have been
     // started with the wrong `--peers`.
     return knowsCluster ? reason : nil

@@ -48,23 +48,23 @@ struct NodeLinks: Sendable {
 
   mutating func receive(
     _ frame: Frame, inbound connection: ConnectionID, now: Instant,
-    _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
+    _ workerInputs: inout [WorkerInput], _ outputs: inout NodeOutputs
   ) -> Delivery {
     let delivery = inbound.receive(frame, on: connection, now: now, &outputs)
     if case .report(let node, let directoryID) = delivery {
       rollbacks.receive(frame, from: node, directoryID: directoryID, now: now)
-      shardInputs.append(.peerContact(node))
+      workerInputs.append(.peerContact(node))
     }
     return delivery
   }
 
   mutating func receive(
     _ frame: Frame, outbound connection: ConnectionID, hello: Hello, now: Instant,
-    _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
+    _ workerInputs: inout [WorkerInput], _ outputs: inout NodeOutputs
   ) -> Change {
     guard let node = peers.node(at: connection) else { return .none }
     if peers.channel(to: node).refusal(ofDialed: node, mode: tlsMode) == nil {
-      shardInputs.append(.peerContact(node))
+      workerInputs.append(.peerContact(node))
     } else if frame.type != .hello {
       // A GOAWAY can stop this node, so the link must not see one from an impostor. A HELLO is
       // rejected by `validate`.
@@ -178,26 +178,26 @@ struct NodeLinks: Sendable {
 
   /// Reconnects to `node` in order to exchange HELLO again, so no disconnect event is logged.
   mutating func dialAgain(
-    _ node: NodeID, hello: Hello, now: Instant, _ shardInputs: inout [ShardInput],
+    _ node: NodeID, hello: Hello, now: Instant, _ workerInputs: inout [WorkerInput],
     _ outputs: inout NodeOutputs
   ) {
     guard case .down = peers.dialAgain(node, hello: hello, now: now, &outputs) else { return }
-    shardInputs.append(.peer(node, nil, isRefusing: false))
+    workerInputs.append(.peer(node, nil, isRefusing: false))
   }
 
   /// Replaces the set of peers, and returns the removed ones.
   mutating func setPeers(
     _ others: [(node: NodeID, address: String)], hello: Hello, now: Instant,
-    _ shardInputs: inout [ShardInput], _ outputs: inout NodeOutputs
+    _ workerInputs: inout [WorkerInput], _ outputs: inout NodeOutputs
   ) -> [NodeID] {
     let before = peers.nodes
     let gone = peers.set(others, hello: hello, now: now, &outputs)
     // Close the connections from removed nodes. If such a node reconnects, its HELLO is rejected
     // once the local cluster map is known to be current.
     inbound.hangUp(on: gone, now: now, &outputs)
-    for node in gone { shardInputs.append(.peerRemoved(node)) }
+    for node in gone { workerInputs.append(.peerRemoved(node)) }
     for node in peers.nodes where !before.contains(node) {
-      shardInputs.append(.peer(node, nil, isRefusing: false))
+      workerInputs.append(.peer(node, nil, isRefusing: false))
     }
     return gone
   }

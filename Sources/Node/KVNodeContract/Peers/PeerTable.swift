@@ -1,7 +1,7 @@
 package import KVBase
 package import KVCommand
 
-/// The shard's view of the other nodes: which are reachable, and since when. The host keeps it up
+/// The worker's view of the other nodes: which are reachable, and since when. The host keeps it up
 /// to date.
 package struct PeerTable: Sendable {
   package struct Peer: Sendable {

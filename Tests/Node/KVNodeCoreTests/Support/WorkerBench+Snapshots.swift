@@ -10,7 +10,7 @@ import Testing
 @testable import KVNodeCore
 
 /// Snapshots of group 1, sent and received by hand.
-extension ShardBench {
+extension WorkerBench {
   /// A leader whose log begins after what its learner, node 2, has: it opens an image.
   mutating func openImage() throws -> TransferID {
     let group = GroupID(1)
@@ -83,7 +83,7 @@ extension ShardBench {
   }
 
   mutating func step(_ transfer: TransferID, _ step: SnapshotStep) {
-    shard.snapshotStep(transfer, step, now: now, &outputs)
+    worker.snapshotStep(transfer, step, now: now, &outputs)
   }
 
   /// What a state of one replica holds after these entries.

@@ -193,11 +193,11 @@ import Testing
 
   /// Such as one whose directory was set back: what it would forget by that time may be alive.
   @Test func aStableTimeThatAReplicaWasNotAskedForIsNotTakenOver() throws {
-    var bench = ShardBench()
+    var bench = WorkerBench()
     try bench.receive(
       .partition(
         APMessage(
-          partition: PartitionID(0), from: ShardBench.other, to: ShardBench.own,
+          partition: PartitionID(0), from: WorkerBench.other, to: WorkerBench.own,
           epoch: Epoch(1), stable: HybridTime(milliseconds: 900),
           clock: HybridTime(milliseconds: 900),
           body: .round(.prepare(round: 1)))))

@@ -91,7 +91,7 @@ import Testing
   @Test func aLookUpThatHasNoRoomIsBegunAnew() throws {
     var random = SeededRandom(seed: 1)
     var node = APSharedState(ceiling: .zero, latest: .zero, &random)
-    var host = NodeStatus(ShardBench.configuration)
+    var host = NodeStatus(WorkerBench.configuration)
     host.peers.set(replica.node, ConnectionID(1), isRefusing: false, now: time(0))
     var status = APStatus(partition: PartitionID(0))
     status.hints = [backlog]

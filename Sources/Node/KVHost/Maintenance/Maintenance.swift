@@ -35,24 +35,24 @@ struct Maintenance: Sendable {
   mutating func run(
     _ meta: MetaStatus, _ membership: borrowing Membership, _ links: borrowing NodeLinks,
     _ readiness: inout Readiness, isShuttingDown: Bool, now: Instant,
-    _ shardInputs: inout [ShardInput]
+    _ workerInputs: inout [WorkerInput]
   ) {
     let map = membership.map
-    shardInputs.append(
+    workerInputs.append(
       isShuttingDown ? .transferAllLeadership : .balance(transfers: Self.transfersPerPass))
-    shardInputs.append(.checkProgress)
-    if pressure.isSustained, !isShuttingDown { shardInputs.append(.shedLeadership) }
+    workerInputs.append(.checkProgress)
+    if pressure.isSustained, !isShuttingDown { workerInputs.append(.shedLeadership) }
     if !meta.leads { duties.leadershipEnded() }
     if meta.leads, meta.isIdle, !isShuttingDown {
       let command = duties.next(
         map, links, own: configuration, isHeld: membership.upgrade.isHeld, now: now)
-      if let command { shardInputs.append(.propose(command)) }
+      if let command { workerInputs.append(.propose(command)) }
     }
     // Act only on a cluster map that is known to be current since this process started. After a
     // crash, the map on disk may still list replicas that have since left this node.
     let isCurrent = meta.currentAsOf.map { $0 >= startedAt } ?? false
-    if isCurrent { readiness.makeReplicas(map, &shardInputs) }
-    shardInputs.append(.reconcileWithMap(isCurrent: isCurrent))
-    shardInputs.append(.dropRecords)
+    if isCurrent { readiness.makeReplicas(map, &workerInputs) }
+    workerInputs.append(.reconcileWithMap(isCurrent: isCurrent))
+    workerInputs.append(.dropRecords)
   }
 }

@@ -199,21 +199,21 @@ struct BootstrapProtocol: Sendable {
 
   /// Creates the node's meta group replica once the node may join. Returns true exactly once, when
   /// it does so.
-  mutating func admitIfReady(_ shardInputs: inout [ShardInput]) -> Bool {
+  mutating func admitIfReady(_ workerInputs: inout [WorkerInput]) -> Bool {
     guard case .forming = state else { return false }
     state = .admitted
-    shardInputs.append(.admitted)
+    workerInputs.append(.admitted)
     if let id = configuration.joining?.replica {
       // The replica starts empty. The meta group's leader sends it the contents and the list of
       // voters.
       let empty = ReplicaSet(epoch: Epoch(0), voters: [], learners: [id])
-      shardInputs.append(.addReplica(.meta, id, empty))
+      workerInputs.append(.addReplica(.meta, id, empty))
       return true
     }
     if let set = Bootstrap.replicaSets(configuration).first,
       let id = set.replica(on: configuration.node)
     {
-      shardInputs.append(.addReplica(.meta, id, set))
+      workerInputs.append(.addReplica(.meta, id, set))
     }
     return true
   }
@@ -222,7 +222,7 @@ struct BootstrapProtocol: Sendable {
   /// directory ID. The node thus cannot vote in a partition before its disk is registered, so a
   /// later loss of that disk is always detected. All replicas are created in one log batch, so a
   /// crash leaves all of them or none.
-  mutating func makeReplicas(_ map: ClusterMap, _ shardInputs: inout [ShardInput]) {
+  mutating func makeReplicas(_ map: ClusterMap, _ workerInputs: inout [WorkerInput]) {
     guard !holdsPartitions, map.isBootstrapped,
       map.member(configuration.node)?.directoryID == configuration.directoryID
     else { return }
@@ -233,7 +233,7 @@ struct BootstrapProtocol: Sendable {
         map.member(configuration.node)?.hasLost(id) == false
           || HostFault.lostReplicasMadeAnew.isPlanted
       else { continue }
-      shardInputs.append(.addReplica(GroupID(UInt32(group)), id, set))
+      workerInputs.append(.addReplica(GroupID(UInt32(group)), id, set))
     }
   }
 }

@@ -90,10 +90,10 @@ struct NodeLog: Sendable {
   }
 
   mutating func stateFlushed(
-    _ groups: [FlushedGroup], _ gauges: NodeGauges, _ shardInputs: inout [ShardInput]
+    _ groups: [FlushedGroup], _ gauges: NodeGauges, _ workerInputs: inout [WorkerInput]
   ) {
     let groups = trimming.flushEnded(groups)
-    if flushes.ended(gauges) { shardInputs.append(.flushed(groups)) }
+    if flushes.ended(gauges) { workerInputs.append(.flushed(groups)) }
   }
 }
 

@@ -1,9 +1,9 @@
 package import KVBase
 package import KVCommand
 
-/// An input from the host to a shard. A shard never reads the host's state, so everything that it
+/// An input from the host to a worker. A worker never reads the host's state, so everything that it
 /// knows about the node beyond its own replicas arrives through these inputs.
-package enum ShardInput: Sendable {
+package enum WorkerInput: Sendable {
   /// The node has been admitted to participate in the cluster.
   case admitted
   /// This data directory has been banned from the cluster, so the node must reject every request
@@ -59,7 +59,7 @@ package enum ShardInput: Sendable {
   case shutdown
 }
 
-/// The status of the local meta group replica, which the host requests from the shard.
+/// The status of the local meta group replica, which the host requests from the worker.
 package struct MetaStatus: Sendable {
   /// Whether the replica is the leader and all entries that it inherited from earlier leaders are
   /// committed.
