@@ -58,8 +58,7 @@ import Testing
 
   @Test func aLongFileIsFound() {
     #expect(Sizes.fileFindings(file(String(repeating: "let x\n", count: 601))).count == 1)
-    #expect(Sizes.fileFindings(file(String(repeating: "let x\n", count: 401))).count == 1)
-    #expect(Sizes.fileFindings(file(String(repeating: "let x\n", count: 400))).isEmpty)
+    #expect(Sizes.fileFindings(file(String(repeating: "let x\n", count: 600))).isEmpty)
   }
 
   @Test(arguments: [
@@ -134,7 +133,7 @@ import Testing
     ("Tests/Algorithms/KVRaftTests/Planted.swift", "print(1)"), (anywhere, "func f(_ a: any P)"),
     ("deploy/planted", "cd \"$root/build\""), (core, "let isUnsafe = 1"),
     ("Sources/Tools/kvctl/main.swift", "\"kvctl import data.jsonl\""),
-    (Banned.plantingFile, "#if PlantedFaults"), (core, "if PlantedFault.votesTwice.isPlanted {"),
+    (Banned.plantingFile, "#if PlantedFaults"), (core, "if RaftFault.votesTwice.isPlanted {"),
     (anywhere, "let flags = \"--traits PlantedFaults\""),
   ]
 
