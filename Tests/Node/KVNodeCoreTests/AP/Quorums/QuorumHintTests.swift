@@ -1,0 +1,248 @@
+import KVBase
+import KVCommand
+import KVLeaderless
+import KVState
+import KVWire
+import Testing
+
+@testable import KVAPEngine
+@testable import KVCPEngine
+@testable import KVNodeContract
+@testable import KVNodeCore
+
+/// What a replica that was away is owed. Another one is away when it comes back: so there is no
+/// round, and only a hint brings it anything.
+@Suite struct QuorumHintTests {
+  private static func owed(_ cluster: TestCluster) -> UInt64 {
+    cluster.nodes[0].core.report(now: cluster.now).apReport.hints.reduce(0) { $0 + $1.keys }
+  }
+
+  @Test func aNodeThatWasAwayGetsWhatItIsOwed() throws {
+    let (cluster, carts) = try QuorumTests.cluster()
+    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "old", at: 0, .all))
+    try cluster.setDown(2)
+    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "new", at: 0, .quorum))
+    let refused = try QuorumTests.failure(try QuorumTests.put(cluster, carts, "x", at: 0, .all))
+    #expect(refused.notStarted && refused.reason == .noQuorum, "\(refused)")
+    try cluster.setDown(1)
+    try cluster.setUp(2)
+    try cluster.run(milliseconds: 1000)
+    #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 2, .one)) == ["new"])
+    // What it answered while it had no connection of its own is asked for again.
+    try cluster.run(milliseconds: 5000)
+    #expect(Self.owed(cluster) == 0)
+  }
+
+  /// The keys are so long that they need several batches.
+  @Test func theBatchesOfAPassDoNotWaitForTicks() throws {
+    let (cluster, carts) = try QuorumTests.cluster(partitions: 1)
+    try cluster.setDown(2)
+    let puts = (0..<300).map {
+      (key: Bytes("\($0)" + String(repeating: "k", count: 4000)), value: Bytes("v"))
+    }
+    _ = try QuorumTests.sendPuts(cluster, carts, puts, at: 0, .quorum)
+    try cluster.run(milliseconds: 1000)
+    try cluster.setDown(1)
+    try cluster.setUp(2)
+    var counts: Set<UInt64> = []
+    for _ in 0..<600 {
+      counts.insert(Self.owed(cluster))
+      try cluster.run(milliseconds: 10)
+    }
+    #expect(counts.subtracting([300]) == [0], "\(counts)")
+  }
+
+  /// The record is read before a write that is not durable yet, and sent without it.
+  @Test func aWriteThatIsNotAppliedWhenAHintIsReadStaysOwed() throws {
+    let (cluster, carts) = try QuorumTests.cluster()
+    try cluster.setDown(1)
+    try cluster.setDown(2)
+    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "old", at: 0, .one))
+    cluster.nodes[0].isDiskStuck = true
+    #expect(try QuorumTests.put(cluster, carts, "new", at: 0, .one, timeout: 0) == nil)
+    // Until they have found each other, and longer.
+    try cluster.setUp(2)
+    try cluster.run(milliseconds: 5000)
+    try cluster.nodes[0].releaseDisk(cluster.now)
+    try cluster.run(milliseconds: 5000)
+    #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 0, .one)) == ["new"])
+    #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 2, .one)) == ["new"])
+  }
+
+  @Test func aReplicaUnderPressureTakesWhatItIsOwedLater() throws {
+    let (cluster, carts) = try QuorumTests.cluster()
+    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "old", at: 0, .all))
+    try cluster.setDown(2)
+    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "new", at: 0, .quorum))
+    try cluster.setDown(1)
+    cluster.nodes[2].isUnderPressure = true
+    try cluster.setUp(2)
+    try cluster.run(milliseconds: 5000)
+    #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 2, .one)) == ["old"])
+    // Who reads does not wait for that.
+    #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 0, .quorum)) == ["new"])
+    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "newer", at: 0, .one))
+    cluster.nodes[2].isUnderPressure = false
+    try cluster.run(milliseconds: 3000)
+    #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 2, .one)) == ["newer"])
+  }
+
+  /// Else nobody would look up what the replica is owed ever again.
+  @Test func aLookUpThatHasNoRoomIsBegunAnew() throws {
+    var random = SeededRandom(seed: 1)
+    var node = APSharedState(ceiling: .zero, latest: .zero, &random)
+    var host = NodeStatus(WorkerBench.configuration)
+    host.peers.set(replica.node, ConnectionID(1), isRefusing: false, now: time(0))
+    var status = APStatus(partition: PartitionID(0))
+    status.hints = [backlog]
+    let voters = [ReplicaID(node: NodeID(1)), replica]
+    let set = try #require(QuorumSet(ReplicaSet(epoch: Epoch(1), voters: voters), own: NodeID(1)))
+    var owing = APReplica(status, set, since: .zero, &random)
+    var outputs = NodeOutputs()
+    for _ in 0..<NodeLimits.queries {
+      node.submit(.records([]), status.partition, for: .records(round: 1, to: replica), &outputs)
+    }
+    let open = outputs.apReads.map(\.number)
+    outputs = NodeOutputs()
+    let now = Now(instant: time(10), wallMilliseconds: 1_700_000_000_000)
+    owing.tick(now: now, &node, host, &outputs)
+    #expect(outputs.apReads.isEmpty)
+    for number in open { _ = node.finish(number) }
+    owing.tick(now: now, &node, host, &outputs)
+    #expect(outputs.apReads.count == 1)
+  }
+
+  // MARK: One delivery
+
+  private let replica = ReplicaID(node: NodeID(3))
+  private let names = ["a", "b"].map { KeyName(KeyspaceID(2), $0) }
+  private var backlog: HintBacklog {
+    HintBacklog(replica: replica, keys: 2, bytes: 2, since: .zero)
+  }
+
+  private func record(_ name: Int, _ milliseconds: UInt64) -> KeyedRecord {
+    let version = Version(time: HybridTime(milliseconds: milliseconds), replica: replica)
+    return KeyedRecord(
+      names[name], APRecord(.lastWriteWins, live: [VersionedValue(version, "value")]))
+  }
+
+  private func makeDelivery() -> HintDelivery {
+    var random = SeededRandom(seed: 1)
+    return HintDelivery(&random)
+  }
+
+  private func time(_ milliseconds: UInt64) -> Instant {
+    Instant(nanoseconds: 1_000_000_000 + milliseconds * 1_000_000)
+  }
+
+  @Test func aKeyThatIsWrittenWhileOnItsWayStaysOwed() {
+    var delivery = makeDelivery()
+    delivery.changed(record(0, 1))
+    #expect(delivery.begin([backlog], { _ in false }, now: time(0)).isEmpty)
+    #expect(delivery.begin([backlog], { _ in true }, now: time(0)).map(\.0) == [replica])
+    #expect(delivery.begin([backlog], { _ in true }, now: time(10)).isEmpty)
+    delivery.changed(record(1, 1))
+    let transfer = delivery.send(names, [], to: replica, version: .first, now: time(20))
+    #expect(delivery.delivered(transfer + 1, to: replica).isEmpty)
+    #expect(delivery.delivered(transfer, to: replica) == [names[0]])
+    #expect(delivery.delivered(transfer, to: replica).isEmpty && !delivery.isDelivering)
+    // It has its turn again at once, and nothing is left of what was written before.
+    #expect(delivery.begin([backlog], { _ in true }, now: time(30)).map(\.0) == [replica])
+    let next = delivery.send(names, [], to: replica, version: .first, now: time(40))
+    #expect(delivery.delivered(next, to: replica) == names)
+  }
+
+  @Test func whatIsNotAnsweredIsSentAgainAndALateAnswerIsNone() {
+    var delivery = makeDelivery()
+    _ = delivery.begin([backlog], { _ in true }, now: time(0))
+    let lost = delivery.send(names, [], to: replica, version: .first, now: time(0))
+    #expect(delivery.begin([backlog], { _ in true }, now: time(1900)).isEmpty)
+    #expect(delivery.begin([backlog], { _ in true }, now: time(2100)).map(\.0) == [replica])
+    #expect(delivery.delivered(lost, to: replica).isEmpty)
+    let next = delivery.send(names, [], to: replica, version: .first, now: time(2200))
+    #expect(delivery.delivered(lost, to: replica).isEmpty)
+    #expect(delivery.delivered(next, to: replica) == names)
+  }
+
+  /// What is written while the look-up lasts is not in what it finds, however long it lasts.
+  @Test func aLookUpThatTakesLongIsNotBegunAnew() {
+    var delivery = makeDelivery()
+    _ = delivery.begin([backlog], { _ in true }, now: time(0))
+    delivery.changed(record(0, 1))
+    #expect(delivery.begin([backlog], { _ in true }, now: time(5000)).isEmpty)
+    let transfer = delivery.send(names, [], to: replica, version: .first, now: time(6000))
+    #expect(delivery.delivered(transfer, to: replica) == [names[1]])
+  }
+
+  /// Replicas that owe each other a key send it to each other at the same time, and would go on.
+  @Test func whatTheReplicaWasSentIsNoChangeWhenItComesFromElsewhere() {
+    var delivery = makeDelivery()
+    _ = delivery.begin([backlog], { _ in true }, now: time(0))
+    let records = [record(0, 1), record(1, 1)]
+    let transfer = delivery.send(names, records, to: replica, version: .first, now: time(0))
+    delivery.changed(record(0, 1))
+    delivery.changed(record(1, 2))
+    #expect(delivery.delivered(transfer, to: replica) == [names[0]])
+  }
+
+  /// Its siblings are more than a message may have: only a client can resolve them.
+  @Test func keysAfterOneThatIsTooLongAreDelivered() {
+    var delivery = makeDelivery()
+    let version = Version(time: HybridTime(milliseconds: 1), replica: replica)
+    let value = Bytes([UInt8](repeating: 1, count: LeaderlessLimits.recordBytes + 1))
+    let long = KeyedRecord(
+      names[0], APRecord(.siblings, live: [VersionedValue(version, value)]))
+    #expect(delivery.begin([backlog], { _ in true }, now: time(0)).first?.after == nil)
+    _ = delivery.send([names[0]], [long], to: replica, version: .first, now: time(0))
+    #expect(delivery.begin([backlog], { _ in true }, now: time(10)).first?.after == names[0])
+    let transfer = delivery.send(
+      [names[1]], [record(1, 1)], to: replica, version: .first, now: time(10))
+    #expect(delivery.delivered(transfer, to: replica) == [names[1]])
+    #expect(delivery.begin([backlog], { _ in true }, now: time(20)).first?.after == names[1])
+    delivery.found([], more: false, for: replica)
+    // Perhaps it is resolved by then.
+    #expect(delivery.begin([backlog], { _ in true }, now: time(30)).isEmpty)
+    let again = delivery.begin([backlog], { _ in true }, now: time(2100))
+    #expect(again.count == 1 && again.first?.after == nil)
+  }
+
+  /// The store visits the tombstones of delivered hints, too. Key 5 changes during its delivery.
+  @Test(arguments: [2_000, 20_000]) func deliveryVisitsEachRowOncePerPass(_ count: Int) throws {
+    let rows = (0..<count).map { KeyName(KeyspaceID(2), Bytes("\(100_000 + $0)")) }
+    let positions = Dictionary(uniqueKeysWithValues: zip(rows, 0...))
+    var pending = Set(rows)
+    var delivery = makeDelivery()
+    var (visited, lookups) = (0, 0)
+    while !pending.isEmpty, lookups < count {
+      let start = try #require(delivery.begin([backlog], { _ in true }, now: time(0)).first)
+      var next = start.after.flatMap { positions[$0] }.map { $0 + 1 } ?? 0
+      var page: [KeyName] = []
+      while next < count, page.count < ReplicaLimits().hintBatchKeys {
+        if pending.contains(rows[next]) { page.append(rows[next]) }
+        next += 1
+        visited += 1
+      }
+      delivery.found(page, more: next < count, for: replica)
+      let transfer = delivery.send(page, [], to: replica, version: .first, now: time(0))
+      if lookups == 0 { delivery.changed(KeyedRecord(rows[5], record(0, 1).record)) }
+      pending.subtract(delivery.delivered(transfer, to: replica))
+      lookups += 1
+    }
+    #expect(pending.isEmpty && visited == 2 * count, "\(visited) rows in \(lookups) lookups")
+    #expect(lookups <= count / 1000 + 1)
+  }
+
+  /// Keys are slices of what a connection read, values and all.
+  @Test func whatIsNotedOfWritesHoldsNoneOfTheirBuffers() {
+    var delivery = makeDelivery()
+    _ = delivery.begin([backlog], { _ in true }, now: time(0))
+    for number in 0..<64 as Range<UInt8> {
+      let buffer = Bytes([UInt8](repeating: number, count: 1 << 20))
+      var written = record(0, 1)
+      written.name.key = buffer[0..<8]
+      delivery.changed(written)
+    }
+    let held = HeldMemory.of(delivery)
+    #expect((64 * 8..<1 << 20).contains(held), "\(held) bytes")
+  }
+}

@@ -1,0 +1,335 @@
+import KVBase
+import KVCommand
+import KVLeaderless
+import KVState
+import KVWire
+import Testing
+
+@testable import KVAPEngine
+@testable import KVNodeContract
+@testable import KVNodeCore
+
+/// How replicas of ap keyspaces become equal where hints and rounds do not suffice, and what nodes
+/// say of it.
+@Suite struct QuorumRepairTests {
+  private static func repair(
+    _ cluster: TestCluster, _ keyspace: KeyspaceID, at node: Int, isDryRun: Bool
+  ) throws -> RepairStep {
+    var total = RepairStep()
+    for partition in 0..<2 {
+      let command = RepairCommand(keyspace: keyspace, after: nil, isDryRun: isDryRun)
+      let group = GroupID(partition: PartitionID(UInt16(partition)))
+      let reply = try cluster.ask(node, Request(.repair(command), group: group), timeout: 5000)
+      guard case .repair(let step) = reply else {
+        throw QuorumTests.TestFailure("\(String(describing: reply))")
+      }
+      #expect(step.next == nil)
+      total.compared += step.compared
+      total.differing += step.differing
+      total.repaired += step.repaired
+      for record in step.records { total.add(record) }
+      total.absent = step.absent
+    }
+    return total
+  }
+
+  private static func key(_ number: Int) -> Bytes { Bytes("key-\(number)") }
+
+  static func remove(_ cluster: TestCluster, _ keyspace: KeyspaceID, _ key: Bytes, at: Int)
+    throws
+  {
+    let partition = try #require(cluster.group(of: key).partition)
+    var batch = MemoryBatch()
+    batch.delete(key: StateKey(partition).record(keyspace, key))
+    try cluster.nodes[at].machines.store.write(&batch)
+  }
+
+  @Test func recordsThatWereRemovedByHandAreFoundAndAnAlarmNamesTheNode() throws {
+    let (cluster, carts) = try QuorumTests.cluster()
+    for number in 0..<100 {
+      _ = try QuorumTests.receipt(
+        try QuorumTests.put(cluster, carts, "value", at: 0, .all, key: Self.key(number)))
+    }
+    // Until the stable time has passed them.
+    try cluster.run(milliseconds: 5000)
+    for number in 0..<5 { try Self.remove(cluster, carts, Self.key(number), at: 1) }
+    for isDryRun in [true, false] {
+      let found = try Self.repair(cluster, carts, at: 0, isDryRun: isDryRun)
+      #expect(found.compared == 100 && found.differing == 5 && found.repaired == 0)
+      #expect(found.records.map(\.held.key).sorted() == (0..<5).map(Self.key))
+      #expect(found.records.allSatisfy { $0.others == [NodeID(2)] })
+    }
+    #expect(cluster.nodes[0].errors.contains { $0.contains("possible data loss on n2: records") })
+    #expect(cluster.nodes[0].core.report(now: cluster.now).apReport.alarms > 0)
+    // The others hold them still, and a new version is taken by all.
+    for number in 0..<5 {
+      let key = Self.key(number)
+      #expect(
+        try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 2, .one, key: key)) == [
+          "value"
+        ])
+      _ = try QuorumTests.receipt(
+        try QuorumTests.put(cluster, carts, "value", at: 0, .all, key: key))
+    }
+    #expect(try Self.repair(cluster, carts, at: 2, isDryRun: true).differing == 0)
+  }
+
+  /// What a replica has lost below the stable time is not there, as if it had been deleted.
+  @Test(arguments: ConflictPolicy.allCases, [true, false])
+  func aRecordThatOneReplicaHasLostIsReadAndNotDeleted(
+    _ policy: ConflictPolicy, isCoordinator: Bool
+  ) throws {
+    let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: policy))
+    for value: Bytes in ["old", "older"] {
+      _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, value, at: 0, .all))
+    }
+    let values = try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 0, .all))
+    try cluster.run(milliseconds: 5000)
+    try Self.remove(cluster, carts, QuorumTests.key, at: 1)
+    let reader = isCoordinator ? 1 : 0
+    for _ in 0..<4 {
+      let read = try QuorumTests.get(cluster, carts, at: reader, .all)
+      #expect(try QuorumTests.values(read) == values)
+      #expect(try QuorumTests.receipt(read).repaired.isEmpty)
+    }
+    for node in [0, 2] {
+      let copy = try QuorumTests.get(cluster, carts, at: node, .one)
+      #expect(try QuorumTests.values(copy) == values, "n\(node + 1)")
+    }
+    let partition = try #require(cluster.group(of: QuorumTests.key).partition)
+    let alarms = cluster.nodes[reader].errors
+    #expect(
+      alarms.count == 1 && alarms[0].hasPrefix("\(partition): possible data loss on n2: a record"),
+      "\(alarms)")
+    #expect(cluster.nodes[reader].core.report(now: cluster.now).apReport.alarms == 1)
+    let found = try Self.repair(cluster, carts, at: 0, isDryRun: false)
+    #expect(found.undecided == 1 && found.records.first?.others == [NodeID(2)])
+    // As 'kvctl repair --restore' does it.
+    let held = try #require(found.records.first?.held.found)
+    var context = held.context.isEmpty ? nil : held.context
+    for value in held.values {
+      let terms = APRequestOptions(context: context)
+      _ = try QuorumTests.receipt(
+        try QuorumTests.put(cluster, carts, value.value, at: 0, .all, terms: terms))
+      context = nil
+    }
+    #expect(try Self.repair(cluster, carts, at: 0, isDryRun: true).differing == 0)
+    #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 1, .one)) == values)
+  }
+
+  @Test func replicasAreMadeEqualWhileAThirdIsAway() throws {
+    let (cluster, carts) = try QuorumTests.cluster()
+    // Without all replicas the stable time stands still.
+    try cluster.setDown(1)
+    for number in 0..<50 {
+      _ = try QuorumTests.receipt(
+        try QuorumTests.put(cluster, carts, "value", at: 0, .quorum, key: Self.key(number)))
+    }
+    for number in 0..<7 { try Self.remove(cluster, carts, Self.key(number), at: 2) }
+    try cluster.restart(2)
+    try cluster.run(milliseconds: 2000)
+    let found = try Self.repair(cluster, carts, at: 0, isDryRun: false)
+    #expect(found.differing == 7 && found.repaired == 7 && found.absent == [NodeID(2)])
+    for number in 0..<50 {
+      let read = try QuorumTests.get(cluster, carts, at: 2, .one, key: Self.key(number))
+      #expect(try QuorumTests.values(read) == ["value"])
+    }
+  }
+
+  /// Replicas that have forgotten which keys were changed compare all of them, and the stable time
+  /// rises.
+  @Test func aRoundComparesEverythingWhereMoreHasChangedThanIsRemembered() throws {
+    let (cluster, carts) = try QuorumTests.cluster(recentKeys: 16)
+    try cluster.setDown(2)
+    for number in 0..<100 {
+      _ = try QuorumTests.receipt(
+        try QuorumTests.put(
+          cluster, carts, number < 50 ? "value" : nil, at: 0, .quorum, key: Self.key(number)))
+    }
+    cluster.milliseconds += ReplicaLimits().hintAgeMilliseconds
+    try cluster.run(milliseconds: 3000)
+    #expect(cluster.nodes[0].core.report(now: cluster.now).apReport.hints.isEmpty)
+    try cluster.setUp(2)
+    try cluster.run(milliseconds: 20_000)
+    for number in 0..<100 {
+      let read = try QuorumTests.get(cluster, carts, at: 2, .one, key: Self.key(number))
+      #expect(try QuorumTests.values(read) == (number < 50 ? ["value"] : []))
+    }
+    let report = cluster.nodes[2].core.report(now: cluster.now).apReport
+    #expect(report.tombstones == 0 && report.stableLagMilliseconds < 10_000)
+  }
+
+  /// The names of the keys that differ are too long for one message.
+  @Test func aRoundComparesMoreKeysThanAMessageMayName() throws {
+    let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: .siblings))
+    let keys = (0..<700).map { number in
+      Bytes([UInt8](repeating: 1, count: Limits.keyBytes - 4) + Array("\(1000 + number)".utf8))
+    }
+    // So that they are above the stable time of one partition, and in the slots of one second.
+    try cluster.setDown(2)
+    for key in keys {
+      _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "v", at: 0, .one, key: key))
+    }
+    cluster.milliseconds += ReplicaLimits().hintAgeMilliseconds
+    try cluster.run(milliseconds: 3000)
+    cluster.largestFrame = 0
+    try cluster.setUp(2)
+    try cluster.run(milliseconds: 30_000)
+    #expect(cluster.largestFrame <= Limits.pageBytes + (1 << 16))
+    for key in keys {
+      #expect(
+        try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 2, .one, key: key)) == ["v"])
+    }
+    let report = cluster.nodes[2].core.report(now: cluster.now).apReport
+    #expect(report.stableLagMilliseconds < 10_000)
+  }
+
+  @Test func aRepairOfACPKeyspaceIsRefused() throws {
+    let (cluster, _) = try QuorumTests.cluster()
+    let command = RepairCommand(keyspace: .default, after: nil, isDryRun: true)
+    let reply = try cluster.ask(0, Request(.repair(command), group: GroupID(1)))
+    #expect(try QuorumTests.failure(reply).reason == .wrongMode)
+  }
+
+  /// Such as one whose directory was set back: what it would forget by that time may be alive.
+  @Test func aStableTimeThatAReplicaWasNotAskedForIsNotTakenOver() throws {
+    var bench = WorkerBench()
+    try bench.receive(
+      .partition(
+        APMessage(
+          partition: PartitionID(0), from: WorkerBench.other, to: WorkerBench.own,
+          epoch: Epoch(1), stable: HybridTime(milliseconds: 900),
+          clock: HybridTime(milliseconds: 900),
+          body: .round(.prepare(round: 1)))))
+    let (asked, batch) = bench.endTurn()
+    let errors = asked.events.compactMap { event in
+      if case .note(.error, let text) = event { text } else { nil }
+    }
+    #expect(
+      errors.count == 1 && errors.allSatisfy { $0.contains("this replica did not take part") })
+    #expect(batch == nil, "\(String(describing: batch))")
+  }
+
+  // MARK: Hints
+
+  @Test func hintsThatAreTooOldAreLeftToARound() throws {
+    let (cluster, carts) = try QuorumTests.cluster()
+    try cluster.setDown(2)
+    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "new", at: 0, .quorum))
+    try cluster.run(milliseconds: 2000)
+    #expect(cluster.nodes[0].core.report(now: cluster.now).apReport.hints.first?.node == NodeID(3))
+    #expect(cluster.nodes[0].notes.contains { $0.hasPrefix("storing hints for node 3") })
+    cluster.milliseconds += ReplicaLimits().hintAgeMilliseconds
+    try cluster.run(milliseconds: 3000)
+    #expect(cluster.nodes[0].core.report(now: cluster.now).apReport.hints.isEmpty)
+    #expect(cluster.nodes[0].warnings.contains { $0.contains("anti-entropy will repair") })
+    #expect(cluster.nodes[0].notes.contains("no hints are pending for node 3 any more"))
+    #expect(
+      cluster.nodes[0].warnings.contains {
+        $0.hasPrefix("tombstones in ap keyspaces have not been purged") && $0.contains("n3")
+      })
+    try cluster.setUp(2)
+    try cluster.run(milliseconds: 10_000)
+    #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 2, .one)) == ["new"])
+    #expect(cluster.nodes[0].notes.contains("tombstone purging in ap keyspaces has resumed"))
+  }
+
+  /// One of the three nodes drives the rounds, and it has no later write and no new connection.
+  @Test(arguments: 0..<3) func aRoundBringsWhatAnOverloadedReplicaDeclined(_ at: Int) throws {
+    let (cluster, carts) = try QuorumTests.cluster { $0.hintKeepBytes = 0 }
+    try cluster.run(milliseconds: 5000)
+    cluster.nodes[at].isUnderPressure = true
+    try cluster.run(milliseconds: 20)
+    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "new", at: (at + 1) % 3, .one))
+    try cluster.run(milliseconds: 3000)
+    cluster.nodes[at].isUnderPressure = false
+    try cluster.run(milliseconds: 10_000)
+    #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: at, .one)) == ["new"])
+  }
+
+  @Test func whereNoHintsAreKeptARoundBringsWhatWasMissed() throws {
+    let (cluster, carts) = try QuorumTests.cluster { $0.hintKeepBytes = 0 }
+    try cluster.setDown(2)
+    _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, "new", at: 0, .quorum))
+    try cluster.run(milliseconds: 3000)
+    #expect(cluster.nodes[0].core.report(now: cluster.now).apReport.hints.isEmpty)
+    #expect(!cluster.nodes[0].warnings.contains { $0.contains("anti-entropy will repair") })
+    let rounds = cluster.nodes.flatMap(\.rounds).count
+    try cluster.setUp(2)
+    try cluster.run(milliseconds: 10_000)
+    #expect(try QuorumTests.values(try QuorumTests.get(cluster, carts, at: 2, .one)) == ["new"])
+    // Two of three list the key, one is given it.
+    let later = cluster.nodes.flatMap(\.rounds).dropFirst(rounds)
+    #expect(later.reduce(0) { $0 + $1.keys } == 2 && later.reduce(0) { $0 + $1.records } == 1)
+    #expect(later.contains { $0.records == 1 && $0.bytes > "new".utf8.count })
+  }
+
+  @Test func aNodeThatIsOwedTooMuchLosesTheHintsOfTheLargestPartitions() {
+    func owed(
+      _ partition: UInt16, _ node: UInt32, _ bytes: Int, keys: Int = 0, since: UInt64 = 900
+    ) -> HintBounds.Excess {
+      HintBounds.Excess(
+        partition: PartitionID(partition),
+        backlog: HintBacklog(
+          replica: ReplicaID(node: NodeID(node)), keys: keys, bytes: bytes,
+          since: HybridTime(milliseconds: since)))
+    }
+    let bounds = HintBounds(bytes: 100, ageMilliseconds: 500)
+    let now = HybridTime(milliseconds: 1000)
+    #expect(bounds.excess([owed(1, 2, 50), owed(2, 2, 50), owed(1, 3, 60)], now: now).isEmpty)
+    let all = [
+      owed(1, 2, 30), owed(2, 2, 60), owed(3, 2, 20), owed(1, 3, 100), owed(4, 3, 1, since: 400),
+    ]
+    #expect(bounds.excess(all, now: now) == [all[4], all[1]])
+    // Hints of little have a price, too.
+    #expect(bounds.excess([owed(1, 2, 0, keys: 1)], now: now).count == 1)
+  }
+
+  // MARK: Notes
+
+  @Test func whatAPersonShouldKnowIsNotedOnceWhenItBeginsAndOnceWhenItEnds() {
+    var watch = APMonitor()
+    var events: [NodeEvent] = []
+    var now = Instant(nanoseconds: 0)
+    func observe(_ report: APReport, lag: UInt64 = 0) {
+      now = now + .seconds(1)
+      let isDue = watch.isDue(now: now)
+      #expect(isDue)
+      let standing = APMonitor.PartitionLag(
+        partition: PartitionID(3), milliseconds: lag,
+        reachability: "2 of 3 replicas reachable; n3 down")
+      watch.observe(report, standing, now: now, &events)
+    }
+    func notes() -> [String] {
+      defer { events = [] }
+      return events.compactMap { if case .note(_, let text) = $0 { text } else { nil } }
+    }
+    // What was late before this node started has not had its round yet.
+    observe(APReport(), lag: 90_000)
+    #expect(notes().isEmpty)
+    let isDueAgain = watch.isDue(now: now)
+    #expect(!isDueAgain)
+    now = now + .seconds(61)
+    for _ in 0..<3 { observe(APReport(), lag: 90_000) }
+    let begun = notes()
+    #expect(begun.count == 1 && begun[0].contains("n3 down"))
+    for _ in 0..<3 { observe(APReport()) }
+    #expect(notes().count == 1)
+  }
+
+  @Test func aWrongClockIsLoggedOnceWhenItBeginsAndOnceWhenItEnds() throws {
+    let (cluster, _) = try QuorumTests.cluster()
+    let node = cluster.nodes[0]
+    func logged() -> [String] {
+      (node.errors + node.warnings + node.notes).filter { $0.hasPrefix("clock skew") }
+    }
+    node.wallAhead = 3_600_000
+    try cluster.run(milliseconds: 4000)
+    let begun = logged()
+    #expect(begun.count == 1 && node.errors == begun, "\(begun)")
+    #expect(begun.first?.contains("ms ahead of the clocks of the other nodes") == true)
+    node.wallAhead = 0
+    try cluster.run(milliseconds: 4000)
+    #expect(logged() == begun + ["clock skew resolved: coordinating ap writes again"])
+  }
+}
