@@ -22,7 +22,8 @@ struct SagaPlacement: Sendable {
     }
     total += 1
     let at = Int(partition.rawValue)
-    // The share may be exceeded by a quarter, which allows for chance.
+    // The share may be exceeded by a quarter, which allows for chance. A new client has no share
+    // yet, so its first few sagas are not placed.
     guard (placed[at] + 1) * partitions * 4 <= total * 5 else { return false }
     placed[at] += 1
     return true

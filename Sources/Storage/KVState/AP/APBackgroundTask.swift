@@ -96,6 +96,7 @@ struct APBackgroundTask: Sendable {
       guard let stored = try view.get(key.record(name.keyspace, name.key)) else { continue }
       let record = try APRecord(stored: stored, name)
       found[at].isGone = record.trimmed(through: stable, purge: progress.purge).isEmpty
+      // The row of an expiring value from the first cluster version moves to the wall time section.
       guard progress.version > .first, !found[at].isDeletion, let time = PurgeTime(record),
         !time.isDeletion
       else { continue }
