@@ -1,0 +1,399 @@
+internal import KVAPEngine
+internal import KVBase
+internal import KVCPEngine
+internal import KVCommand
+internal import KVLeaderless
+internal import KVLog
+internal import KVNodeContract
+internal import KVRaft
+internal import KVSaga
+internal import KVState
+internal import KVWatch
+internal import KVWire
+
+/// The part of a node that one worker runs: the two engines, and the parts that connect them to
+/// clients (`RequestRouter`), to sagas (`SagaRouter`), to watches (`WatchRouter`), to replica moves
+/// (`MoveCoordinator`) and to comparisons of cp replicas (`Verifier`).
+///
+/// The engines do not know each other. They read the node's status and append to one log batch,
+/// both of which the worker owns.
+struct WorkerCore: Sendable {
+  private(set) var cp: CPEngine
+  var ap: APEngine
+  private var router: RequestRouter
+  private var sagas = SagaRouter()
+  var watchRouter: WatchRouter
+  private var moves = MoveCoordinator()
+  private(set) var verifier: Verifier
+  private var backups = BackupRequests()
+  private var diskNotifier = DiskNotifier()
+  private(set) var status: NodeStatus
+  private(set) var receiveBudget = ReceiveBudget()
+  private var log = LogBatch()
+  /// Bytes submitted to the log but not yet durable. This excludes the records still in `log`.
+  private var inFlightLogBytes = 0
+  /// The cluster map that the meta group's replica last applied, until the host has taken it.
+  private var appliedMap: ClusterMap?
+  /// The requests that were cancelled in this turn. They are looked up together, because a lookup
+  /// visits every waiting read. Nothing may depend on the order of the set.
+  private var cancelled: Set<Caller> = []
+
+  init(
+    _ configuration: NodeConfiguration, recovery: NodeRecovery, map: ClusterMap,
+    random: SeededRandom, now: Instant
+  ) {
+    var random = random
+    let firstTransfer = random.next() >> 1
+    status = NodeStatus(configuration)
+    watchRouter = WatchRouter(configuration, recovery: recovery)
+    verifier = Verifier(interval: configuration.verifyInterval)
+    ap = APEngine(recovery.partitions, configuration, random: random.fork())
+    cp = CPEngine(
+      configuration, recovery: recovery,
+      partitions: map.isBootstrapped ? map.partitions : configuration.partitions,
+      firstTransfer: firstTransfer, random: random, now: now)
+    router = RequestRouter(
+      node: configuration.node, readTimeout: configuration.raft.electionTimeout * 4, map: map)
+    update(map)
+  }
+
+  // MARK: Requests
+
+  /// Returns a query if the request is about the node as a whole, and `nil` if it has been replied
+  /// to or passed to an engine.
+  @inline(never) mutating func request(
+    _ request: Request, caller: Caller, now: Now, _ outputs: inout NodeOutputs
+  ) -> NodeQuery? {
+    var arrival = RequestArrival(request, from: caller, at: now.instant)
+    defer { outputs.arrivals.append(arrival) }
+    return dispatch(request, caller: caller, &arrival, now: now, &outputs)
+  }
+
+  /// Neither method is inlined, so that a profile shows the cost of recording an arrival.
+  @inline(never) private mutating func dispatch(
+    _ request: Request, caller: Caller, _ arrival: inout RequestArrival, now: Now,
+    _ outputs: inout NodeOutputs
+  ) -> NodeQuery? {
+    // A client may reuse the stream of a request that was answered before its cancellation arrived.
+    if !cancelled.isEmpty { cancelled.remove(caller) }
+    switch router.route(request, now: now.instant) {
+    case .map: return .map
+    case .status: return .status
+    case .health: return .health
+    case .upgrade(let action): return .upgrade(action)
+    case .compact(let id): return .compact(id: id)
+    case .access(let query): return .access(query)
+    case .refused(let failure): outputs.fail(caller, failure)
+    case .watch(let watch):
+      let failure = watchRouter.poll(
+        watch, deadline: request.deadline, caller: caller, router, now: now.instant, status, &cp)
+      if let failure { outputs.fail(caller, failure) }
+    case .notServing: outputs.fail(caller, router.notServing)
+    case .verify(let group):
+      let failure = router.refusal(
+        of: group, request, successor: nil, isShuttingDown: status.isShuttingDown)
+      let reply =
+        failure.map(Reply.failed)
+        ?? verifier.serve(group, after: request.after, now: now.instant, status, cp)
+      outputs.reply(caller, reply ?? .failed(router.notReplica(of: group)))
+    case .backup(let backup): backups.serve(backup, caller: caller, ap, status, &outputs)
+    case .restore(let group, let step):
+      if let failure = router.refusal(
+        of: group, request, successor: nil, isShuttingDown: status.isShuttingDown)
+      {
+        outputs.fail(caller, failure)
+      } else if !step.start(in: group, caller: caller, now: now, status, &cp, &ap, &outputs) {
+        outputs.fail(caller, router.notReplica(of: group))
+      }
+    case .partition(let partition, let apRequest):
+      let group = GroupID(partition: partition)
+      (arrival.mode, arrival.group, arrival.level) = (.ap, group, apRequest.level)
+      if let failure = router.refusal(
+        of: group, request, successor: nil, isShuttingDown: status.isShuttingDown)
+      {
+        outputs.fail(caller, failure)
+      } else if !ap.request(apRequest, of: partition, caller: caller, now: now, status, &outputs) {
+        outputs.fail(caller, router.notReplica(of: group))
+      }
+    case .engine(let group, let cpRequest):
+      (arrival.mode, arrival.group, arrival.level) = (.cp, group, arrival.level ?? .linearizable)
+      let successor = status.isShuttingDown ? cp.leader(of: group) : nil
+      if let failure = router.refusal(
+        of: group, request, successor: successor, isShuttingDown: status.isShuttingDown)
+      {
+        outputs.fail(caller, failure)
+      } else if arrival.operation == .transaction
+        || arrival.operation == .admin && request.method == .backup, cp.leads(group),
+        cp.version(of: group) < .second
+      {
+        outputs.fail(caller, Refusals.versionNotApplied(in: group))
+      } else if sagas.waiters.hold(cpRequest, of: group, caller: caller, now: now.instant, cp) {
+        return nil
+      } else if !cp.request(cpRequest, of: group, caller: caller, now: now, status, &outputs) {
+        outputs.fail(caller, router.notReplica(of: group))
+      }
+    }
+    return nil
+  }
+
+  var hasPinnedKeyspaces: Bool { router.hasPinnedKeyspaces }
+
+  mutating func cancel(_ caller: Caller, _ outputs: inout NodeOutputs) {
+    cancelled.insert(caller)
+    watchRouter.watches.cancel(caller, &outputs)
+  }
+
+  mutating func clientDisconnected(_ client: ConnectionID) {
+    cp.clientDisconnected(client)
+    sagas.waiters.clientDisconnected(client)
+    watchRouter.watches.clientDisconnected(client)
+  }
+
+  // MARK: Inputs from the driver
+
+  /// Handles the payload of a PEER frame. An error closes the connection on which the frame
+  /// arrived.
+  mutating func peerFrame(
+    from peer: NodeID, _ payload: Bytes, now: Now, _ outputs: inout NodeOutputs
+  ) throws(WireError) {
+    status.peers.recordContact(peer, now: now.instant)
+    var reader = ByteReader(payload)
+    var last: PeerEnvelope?
+    while !reader.isAtEnd {
+      let envelope = try PeerEnvelope(from: &reader, after: last)
+      last = envelope
+      guard envelope.from.node == peer else {
+        throw .invalid("peer message: the sender ID does not match the connection's node")
+      }
+      guard envelope.service != .raft else {
+        try cp.receive(from: &reader, between: envelope, now: now, status, &receiveBudget, &outputs)
+        continue
+      }
+      switch try PeerPayload(from: &reader, between: envelope) {
+      case .group: preconditionFailure("the cp engine decodes its own messages")
+      case .partition(let message): ap.message(message, now: now, status, &receiveBudget, &outputs)
+      case .clock(let message): ap.message(message, now: now, status, &outputs)
+      case .saga(let post):
+        let entry = try SagaEntry(decoding: post.entry)
+        sagas.deliver(post, entry, router.map, now: now, status, &cp, &ap, &outputs)
+      case .move(let report): moves.receive(report, now: now, &cp)
+      case .verification(let message):
+        verifier.receive(message, now: now.instant, status, cp, &outputs)
+      case .disk(let notice): status.disk.noticed(peer, isFull: notice.isFull, now: now.instant)
+      }
+    }
+  }
+
+  /// Reports that a log batch is durable. `end` is the log position after the batch.
+  mutating func persisted(
+    _ completions: [LogBatch.Completion], bytes: Int, end: LogPosition, now: Now,
+    _ outputs: inout NodeOutputs
+  ) {
+    inFlightLogBytes -= bytes
+    logChanged()
+    for completion in completions {
+      if case .partition(let partition, let sequence) = completion.kind {
+        ap.persisted(partition, sequence, end: end, &outputs)
+      } else if let map = cp.persisted(completion, now: now, status, &outputs) {
+        appliedMap = map
+      }
+    }
+  }
+
+  private mutating func logChanged() { status.update(undurableBytes: log.bytes + inFlightLogBytes) }
+
+  mutating func applied(_ results: [ApplyResult], now: Now, _ outputs: inout NodeOutputs) {
+    for result in results {
+      if result.endsAtDigestEntry {
+        verifier.viewTaken(of: result.group, at: result.index, now: now.instant)
+      }
+      watchRouter.watches.applied(result)
+      if let map = cp.applied(result, now: now, status, &sagas.outbox, &outputs) {
+        appliedMap = map
+      }
+      sagas.waiters.applied(result, now: now, status, &cp, &outputs)
+    }
+  }
+
+  mutating func apApplied(_ results: [APStatus], now: Now, _ outputs: inout NodeOutputs) {
+    ap.applied(results, now: now, status, &outputs)
+  }
+
+  mutating func apReadDone(
+    _ number: UInt64, _ answer: APQueryResponse, now: Now, _ outputs: inout NodeOutputs
+  ) {
+    ap.queryCompleted(number, answer, now: now, status, &outputs)
+  }
+
+  mutating func readDone(
+    _ number: UInt64, _ found: AppliedRead?, now: Now, _ outputs: inout NodeOutputs
+  ) {
+    cp.readDone(number, found, now: now, status, &outputs)
+  }
+
+  mutating func logRead(
+    _ number: UInt64, _ entries: [LogEntry]?, now: Now, _ outputs: inout NodeOutputs
+  ) {
+    cp.logRead(number, entries, now: now, status, &outputs)
+  }
+
+  mutating func snapshotStep(
+    _ id: TransferID, _ step: SnapshotStep, now: Now, _ outputs: inout NodeOutputs
+  ) {
+    cp.snapshotStep(id, step, now: now, status, &log, &outputs)
+    logChanged()
+  }
+
+  mutating func digested(
+    _ group: GroupID, _ index: LogIndex, _ step: DigestStep, _ outputs: inout NodeOutputs
+  ) {
+    verifier.digested(group, index, step, &outputs)
+  }
+
+  // MARK: Inputs from the host
+
+  mutating func step(_ input: WorkerInput, now: Now, _ outputs: inout NodeOutputs) {
+    switch input {
+    case .admitted: router.admitted()
+    case .fenced: router.fenced()
+    case .waiting(let reason): router.setWaitReason(for: reason)
+    case .addReplica(let group, let id, let set):
+      if cp.replica(of: group) == nil {
+        cp.createReplica(group, id, set, router.map, now: now.instant, status, &log, &outputs)
+      }
+      if set.voters.first == id { cp.campaignIfNew(group, now: now.instant) }
+    case .map(let map): update(map)
+    case .peer(let node, let connection, let isRefusing):
+      status.peers.set(node, connection, isRefusing: isRefusing, now: now.instant)
+      guard isRefusing, router.isAdmitted else { return }
+      cp.perform(.nodeUnreachable(node), now: now, status, &outputs)
+    case .peerContact(let node): status.peers.recordContact(node, now: now.instant)
+    case .peerRemoved(let node): status.peers.remove(node)
+    case .suspected(let nodes):
+      guard nodes != status.peers.suspected else { return }
+      status.peers.suspected = nodes
+      cp.setPreferredLeaders(router.map, status)
+    case .diskStalled(let isStalled):
+      status.isDiskStalled = isStalled
+      if isStalled { cp.perform(.stepDown, now: now, status, &outputs) }
+    case .diskLevel(let level): status.disk.level = level
+    case .peersWithoutReserve(let nodes): status.disk.peersWithoutReserve = nodes
+    case .catchUpRoom(let room): status.disk.catchUpRoom = room
+    case .pressure(let isUnderPressure): status.isUnderPressure = isUnderPressure
+    case .budget(let bytes):
+      cp.refillSnapshotBudget(bytes)
+      verifier.transferBytesPerTick = bytes
+      receiveBudget.refill(bytes)
+      status.receiveBudget = receiveBudget
+    case .balance(let transfers): cp.balance(transfers, now: now, status, &outputs)
+    case .transferAllLeadership: cp.perform(.transferLeadership, now: now, status, &outputs)
+    case .checkProgress: cp.perform(.checkProgress, now: now, status, &outputs)
+    case .shedLeadership: cp.perform(.shedLeadership, now: now, status, &outputs)
+    case .reconcileWithMap(let isCurrent):
+      guard router.map.isBootstrapped, !status.isShuttingDown else { return }
+      if isCurrent || NodeCoreFault.staleMapObeyed.isPlanted {
+        MoveCoordinator.reconcile(router.map, now: now.instant, status, &cp, &log, &outputs)
+        ap.clearMovedPartitions(router.map, own: status.node)
+      }
+      moves.advance(router.map, now: now, status, &cp, &ap, &verifier, &outputs)
+    case .dropRecords:
+      guard !router.map.dropped.isEmpty, router.map.restore == nil, !status.isShuttingDown else {
+        return
+      }
+      cp.dropRecords(of: router.map.dropped, now: now)
+    case .propose(let command): cp.propose(command, to: .meta, now: now)
+    case .flushed(let groups): cp.compact(groups, now: now.instant, status, &outputs)
+    case .shutdown:
+      status.isShuttingDown = true
+      watchRouter.tick(now: now.instant, status, &cp)
+    }
+    logChanged()
+  }
+
+  /// For tests, which remove a replica at a chosen moment without a change to the cluster map.
+  mutating func removeReplica(_ group: GroupID, _ outputs: inout NodeOutputs) {
+    cp.removeReplica(group, status, &log, &outputs)
+  }
+
+  private mutating func update(_ map: ClusterMap) {
+    router.update(map)
+    status.peers.members = map.members
+    status.clusterVersion = map.version
+    status.isRestoring = map.restore != nil
+    status.disk.droppedKeyspaces = map.dropped.count
+    cp.setPreferredLeaders(map, status)
+    // A node with a replaced disk replays old cluster maps. Ignore their ap placements until the
+    // map includes the move that added this data directory. The replicas that older maps place on
+    // this node were on the previous disk, and empty replicas must not serve in their place.
+    let addedBy = cp.replica(of: .meta)?.ordinal ?? 0
+    if map.isBootstrapped, map.lastMove >= addedBy { ap.update(map, own: status.node) }
+  }
+
+  // MARK: Ticks and event loop iterations
+
+  mutating func tick(now: Now, _ outputs: inout NodeOutputs) {
+    status.disk.expireNotices(now: now.instant)
+    diskNotifier.tick(now: now.instant, status, &outputs)
+    cp.tick(now: now, status, &sagas.outbox, &outputs)
+    sagas.waiters.tick(now: now, status, &cp, &outputs)
+    ap.tick(now: now, status, &outputs)
+    watchRouter.tick(now: now.instant, status, &cp)
+    verifier.tick(router.map, now: now, status, &cp, &outputs)
+  }
+
+  /// Ends an event loop iteration, in which both engines emit their pending writes and messages.
+  mutating func finishTurn(now: Now, _ outputs: inout NodeOutputs) {
+    if !cancelled.isEmpty {
+      cp.cancel(cancelled, &outputs)
+      ap.cancel(cancelled, &outputs)
+      cancelled = []
+    }
+    finishGroups(now: now, &outputs)
+    ap.finishTurn(now: now, status, &log, &outputs)
+    logChanged()
+    // Local ap replicas may just have completed saga steps. Deliver the responses now, because the
+    // sagas' coordinators may be on this node.
+    if ap.hasFinishedSagaSteps { finishGroups(now: now, &outputs) }
+    backups.finishTurn(ap, &outputs)
+    watchRouter.finishTurn(router, now: now.instant, &outputs)
+    cp.turnEnded()
+  }
+
+  private mutating func finishGroups(now: Now, _ outputs: inout NodeOutputs) {
+    if ap.hasFinishedSagaSteps { sagas.outbox += ap.takeSagaResponses().map { .init(to: $0) } }
+    if !sagas.outbox.isEmpty { sagas.deliverOutbox(router, now: now, status, &cp, &ap, &outputs) }
+    cp.finishTurn(now: now, status, &log, &outputs)
+    // Only now has the engine counted the room that this iteration's applied entries have freed.
+    if sagas.proposeDeferred(now: now, status, &cp) {
+      cp.finishTurn(now: now, status, &log, &outputs)
+    }
+    logChanged()
+  }
+
+  var hasAppliedMap: Bool { if case .some = appliedMap { true } else { false } }
+
+  /// Returns the latest cluster map if one was applied since the previous call.
+  mutating func takeAppliedMap() -> ClusterMap? { appliedMap.take() }
+
+  /// Returns the next batch of log records and completions to write, or `nil` if there is none. One
+  /// event loop iteration may produce several batches.
+  mutating func takeLogBatch() -> LogBatch? {
+    guard let batch = log.take(maxBytes: LogLimits.writeBytes) else { return nil }
+    inFlightLogBytes += batch.bytes
+    return batch
+  }
+
+  // MARK: Status
+
+  mutating func metaStatus(now: Instant) -> MetaStatus { cp.metaStatus(now: now) }
+
+  mutating func checkInvariants() {
+    cp.checkInvariants()
+    ap.checkInvariants()
+  }
+
+  /// Whether the node is shutting down and has no work left.
+  var isDrained: Bool {
+    status.isShuttingDown && cp.isDrained(hasPeers: status.peers.hasAnyUp) && ap.isDrained
+  }
+}
