@@ -206,6 +206,9 @@ let package = Package(
       name: "Loopback", dependencies: ["KVLoop", "KVWire"], path: "Tests/Support/Loopback",
       swiftSettings: settings),
     tests("TidyTests", in: .repository, []),
+    tests(
+      "ManualTests", in: .repository,
+      ["kvnode", "kvctl", "kvbench", "JepsenRun", "JepsenCrash", "JepsenSimulation"]),
     tests("KVBaseTests", in: .base, ["KVBase"]),
     tests("KVTextTests", in: .base, ["KVText"]),
     tests("KVMetricsTests", in: .base, ["KVMetrics"]),
@@ -257,8 +260,7 @@ let package = Package(
 
 // With KV_PLANTED_TESTS, a test target consists only of its planted-fault tests and its `Support`
 // folder. A build with the trait `PlantedFaults` then does not compile the other tests again.
-let isForPlantedTests = ProcessInfo.processInfo.environment["KV_PLANTED_TESTS"] != nil
-if isForPlantedTests {
+if ProcessInfo.processInfo.environment["KV_PLANTED_TESTS"] != nil {
   let kept = ["PlantedFaultTests.swift", "Support"]
   for target in package.targets where target.isTest {
     let folder = "\(Context.packageDirectory)/\(target.path ?? target.name)"
@@ -269,42 +271,44 @@ if isForPlantedTests {
   package.targets.removeAll { $0.sources?.contains(kept[0]) == false }
 }
 
-/// Collects a target's transitive dependencies. An incremental build notices changes only in
-/// direct dependencies, so every module that a target may import has to be a direct one.
-@MainActor func allDependencies(of target: Target, _ found: inout [String]) {
-  for dependency in target.dependencies {
-    guard case .byNameItem(let name, _) = dependency, !found.contains(name) else { continue }
-    found.append(name)
-    if let next = package.targets.first(where: { $0.name == name }) {
-      allDependencies(of: next, &found)
+/// Returns the given targets and their transitive dependencies.
+@MainActor func withDependencies(_ names: [String]) -> [String] {
+  var found = names
+  var next = 0
+  while next < found.count {
+    for dependency in package.targets.first(where: { $0.name == found[next] })?.dependencies ?? [] {
+      if case .byNameItem(let name, _) = dependency, !found.contains(name) { found.append(name) }
     }
+    next += 1
   }
+  return found
 }
 
+/// Returns the targets in a comma-separated list, and their transitive dependencies.
+@MainActor func targets(in list: String) -> [String] {
+  withDependencies(list.split(separator: ",").map(String.init))
+}
+
+// An incremental build notices changes only in direct dependencies, so every module that a target
+// may import has to be a direct one.
 for target in package.targets {
-  var names: [String] = []
-  allDependencies(of: target, &names)
-  target.dependencies = names.map { .byName(name: $0) }
+  target.dependencies = withDependencies([target.name]).dropFirst().map { .byName(name: $0) }
 }
 
-// KV_TESTS, a list of test targets, limits the package to them and their dependencies. Without it,
-// `swift test --filter` still builds every target.
-if let list = ProcessInfo.processInfo.environment["KV_TESTS"] {
-  var names = list.split(separator: ",").map(String.init)
-  for target in package.targets.filter({ names.contains($0.name) }) {
-    allDependencies(of: target, &names)
-  }
-  package.targets.removeAll { !names.contains($0.name) }
+// KV_TARGETS limits the package to some targets. Two programs then build in one pass, and
+// `swift test --filter` does not build every other test.
+if let list = ProcessInfo.processInfo.environment["KV_TARGETS"]
+  ?? ProcessInfo.processInfo.environment["KV_TESTS"]
+{
+  let kept = targets(in: list)
+  package.targets.removeAll { !kept.contains($0.name) }
   package.products = []
 }
 
-// The tests of planted faults spend their time in the simulator and in the stores. Optimizing the
-// other targets would only make their build longer.
-if isForPlantedTests {
-  var optimized = ["KVSimulator", "KVRocks", "KVFiles"]
-  for target in package.targets.filter({ optimized.contains($0.name) }) {
-    allDependencies(of: target, &optimized)
-  }
+// KV_OPTIMIZE limits a release build's optimization to some targets. Any other target compiles
+// in about a third of the time.
+if let list = ProcessInfo.processInfo.environment["KV_OPTIMIZE"] {
+  let optimized = targets(in: list)
   for target in package.targets where !target.isTest && !optimized.contains(target.name) {
     target.swiftSettings? += unoptimized
   }

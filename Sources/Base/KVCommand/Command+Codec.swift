@@ -3,7 +3,7 @@ package import KVBase
 /// Command encoding: u8 version 1, u8 kind, session (u64 client created, u64 client random, u64
 /// sequence, u64 lowest unacknowledged), then the fields of the kind. For a key mutation these are
 /// u32 keyspace, key (u16 length, bytes) and the mutation's fields. docs/reference/protocol.md
-/// lists all kinds; the tests contain golden encodings.
+/// lists the kinds that clients send; the tests contain golden encodings.
 extension Command {
   package static let formatVersion: UInt8 = 1
 

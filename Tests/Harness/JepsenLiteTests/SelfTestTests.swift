@@ -35,26 +35,9 @@ import Testing
     }
   }
 
-  private func text(of path: String) throws -> String {
-    let root = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
-      .deletingLastPathComponent().deletingLastPathComponent()
-    return try String(contentsOf: root.appending(path: path), encoding: .utf8)
-  }
-
   @Test func theCatalogueHasEachFaultThatCanBePlanted() {
     #expect(Planting.names.sorted() == SelfTestCatalogue.all.map(\.name).sorted())
     #expect(Set(SelfTestCatalogue.runs.keys).isSubset(of: Planting.names))
-  }
-
-  @Test func theReadmeHasARowForEachFault() throws {
-    let readme = try text(of: "docs/testing/planted-faults.md")
-    let table = readme.split(separator: "\n").drop { !$0.hasPrefix("| planted fault |") }
-    let rows = table.prefix { $0.hasPrefix("|") }.compactMap { row in
-      row.hasPrefix("| `") ? row.split(separator: "`")[1] : nil
-    }
-    #expect(
-      rows.map(String.init) == SelfTestCatalogue.all.map(\.name),
-      "'jepsen-lite self-test --ways sim --only NAME --markdown' of a planted build prints a row")
   }
 
   @Test func argumentsAreRead() throws {

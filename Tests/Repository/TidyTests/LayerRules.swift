@@ -1,5 +1,4 @@
-/// The layers of docs/internals/architecture.md: what each module may import. A module may also
-/// import what those import.
+/// The layers: what each module may import. A module may also import what those import.
 enum Layers {
   static let table: [(module: String, imports: [String])] = [
     ("CRocksDB", []), ("CLibUV", []), ("CXXHash", []), ("CMalloc", []), ("CStatx", []),

@@ -16,10 +16,10 @@ import Testing
     #expect(files.flatMap { Links.referenceFindings($0, exists: exists) } == [])
   }
 
-  @Test func theReadmeLinksToEveryPage() throws {
-    let readme = try Repository.files { $0.path == "README.md" }[0]
+  @Test func theIndexLinksToEveryPage() throws {
+    let index = try Repository.files { $0.path == "docs/README.md" }[0]
     let pages = try Repository.files { $0.isPage && $0.path.hasPrefix("docs/") }
-    #expect(Set(pages.map(\.path)).subtracting(Links.links(in: readme).map(\.path)) == [])
+    #expect(Set(pages.map(\.path)).subtracting(Links.links(in: index).map(\.path)) == [index.path])
   }
 
   @Test func onlyThreePagesAreAtTheTopLevel() throws {
