@@ -1,4 +1,3 @@
-internal import Dispatch
 internal import KVBase
 package import KVFrontEnd
 package import KVLoop
@@ -26,17 +25,11 @@ package final class RedisServer: Sendable {
     let sessions = SessionTable(
       frontEnd: frontEnd, store: RedisStore(frontEnd: frontEnd, keyspace: keyspace, loop: loop),
       requiresTLS: requiresTLS, limits: limits)
-    let result = Locked(Result<UInt16, any Error>.success(0))
-    let started = DispatchSemaphore(value: 0)
-    _ = loop.post {
-      let port = Result { try sessions.listen(on: address, tls: tls, loop: loop) }
-      result.withLock { $0 = port }
-      started.signal()
+    let (thread, port) = loop.start(name: "kv-redis") {
+      try sessions.listen(on: address, tls: tls, loop: loop)
     }
-    thread = loop.start(name: "kv-redis")
-    started.wait()
+    self.thread = thread
     self.loop = loop
-    let port = result.withLock { $0 }
     self.address = HostPort(host: address.host, port: (try? port.get()) ?? 0)
     if case .failure(let error) = port {
       stop()

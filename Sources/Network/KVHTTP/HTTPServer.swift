@@ -1,5 +1,3 @@
-internal import Dispatch
-internal import KVBase
 package import KVLoop
 package import KVTLS
 
@@ -31,18 +29,12 @@ package final class HTTPServer: Sendable {
       routes, service: service.map { ServiceRunner($0, loop: loop, limits: limits) },
       limit: limits.handlersPerRoute, requiresTLS: requiresTLS)
     let acceptor = try Acceptor(router, limits)
-    let result = Locked(Result<UInt16, any Error>.success(0))
-    let started = DispatchSemaphore(value: 0)
-    _ = loop.post {
-      let port = Result { try acceptor.listen(on: address, tls: tls, loop: loop) }
-      result.withLock { $0 = port }
-      started.signal()
+    let (thread, port) = loop.start(name: "kv-http") {
+      try acceptor.listen(on: address, tls: tls, loop: loop)
     }
-    thread = loop.start(name: "kv-http")
-    started.wait()
+    self.thread = thread
     self.loop = loop
     self.acceptor = acceptor
-    let port = result.withLock { $0 }
     self.address = HostPort(host: address.host, port: (try? port.get()) ?? 0)
     if case .failure(let error) = port {
       stop()

@@ -1,4 +1,5 @@
 internal import CLibUV
+internal import Dispatch
 internal import Glibc
 internal import KVBase
 internal import Synchronization
@@ -88,6 +89,23 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
   /// Runs the loop on a new thread.
   package func start(name: String) -> NamedThread {
     NamedThread(name: name) { self.run() }
+  }
+
+  /// Runs the loop of a server on a new thread, and blocks until `listen` has run there. The loop
+  /// keeps running if `listen` fails.
+  package func start(name: String, listen: @escaping @Sendable () throws -> UInt16)
+    -> (thread: NamedThread, port: Result<UInt16, any Error>)
+  {
+    let result = Locked(Result<UInt16, any Error>.success(0))
+    let started = DispatchSemaphore(value: 0)
+    _ = post {
+      let port = Result { try listen() }
+      result.withLock { $0 = port }
+      started.signal()
+    }
+    let thread = start(name: name)
+    started.wait()
+    return (thread, result.withLock { $0 })
   }
 
   /// Closes all of the loop's handles and makes `run` return. May be called from any thread.
