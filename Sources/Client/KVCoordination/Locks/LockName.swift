@@ -20,7 +20,7 @@ package struct LockName: Hashable, Sendable {
   }
 
   /// The prefix of the waiters' keys. Its hash tag puts them into one partition.
-  var anchor: Bytes { Bytes("locks/{\(text)}/") }
+  package var anchor: Bytes { Bytes("locks/{\(text)}/") }
 
   /// Returns a transaction that has the effect of `transaction`, unless the guard of `key` has seen
   /// a higher token. It also raises the guard to `token`. Keys with one hash tag share a guard.

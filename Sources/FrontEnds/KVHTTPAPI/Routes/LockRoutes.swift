@@ -52,9 +52,8 @@ enum LockRoutes {
       let name = try name(call)
       let given = try call.arguments.integer(token, in: 1...Int64.max)
       let number = UInt64(try call.arguments.required(token, given))
-      // The anchor is that of `LockName`. The lock is lost if its key is gone, even if the lease
-      // still exists.
-      let lease = LeaseID(anchor: Bytes("locks/{\(name.text)}/"), number: number)
+      // The lock is lost if its key is gone, even if the lease still exists.
+      let lease = LeaseID(anchor: name.anchor, number: number)
       let transaction = Transaction(
         comparisons: [Comparison(lease.memberKey, .notEqual, .version(.zero))],
         then: [isRelease ? .revokeLease(lease) : .renewLease(lease)])
