@@ -19,6 +19,13 @@ public struct Fence: Hashable, Sendable {
     self.name = name
     self.token = token
   }
+
+  /// Parses `NAME=TOKEN`. The name may contain `=`.
+  package init?(parsing text: String) {
+    guard let equals = text.lastIndex(of: "="), let token = UInt64(text[equals...].dropFirst())
+    else { return nil }
+    self.init(name: String(text[..<equals]), token: token)
+  }
 }
 
 /// Fenced writes. Each call throws `conditionFailed` if the guard has seen a higher token, and can
@@ -56,6 +63,24 @@ extension Client {
     let count = (response.succeeded ? transaction.then : transaction.otherwise).count
     response.results = response.results.map { Array($0.prefix(count)) }
     return response
+  }
+
+  /// Performs a write with a lease or a fence, which takes a transaction. The outcome is that of
+  /// the write alone.
+  package func performGuarded(
+    _ mutation: KeyMutation, key: Bytes, lifetime: Lifetime, fence: Fence?, options: CallOptions
+  ) async throws(KVError) -> Outcome {
+    let transaction = Transaction(then: [.mutate(key, mutation, lifetime)])
+    let outcome: Outcome
+    if let fence {
+      outcome = try await perform(transaction, fence, key, options)
+    } else {
+      outcome = await perform(.transaction(transaction), options)
+    }
+    guard case .applied(.transaction(let whole), let receipt) = outcome,
+      case .mutated(let result)? = whole.results?.first
+    else { return outcome }
+    return .applied(result, receipt)
   }
 
   package func perform(

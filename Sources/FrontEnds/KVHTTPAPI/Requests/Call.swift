@@ -78,12 +78,7 @@ struct Call: Sendable {
   }
 
   func fence() throws(Problem) -> Fence? {
-    try arguments.value(.fence, expected: "NAME=TOKEN") { text in
-      guard let equals = text.lastIndex(of: "=") else { return nil }
-      return UInt64(text[equals...].dropFirst()).map {
-        Fence(name: String(text[..<equals]), token: $0)
-      }
-    }
+    try arguments.value(.fence, expected: "NAME=TOKEN") { Fence(parsing: $0) }
   }
 
   func lease(_ parameter: Parameter) throws(Problem) -> Lease? {

@@ -182,16 +182,7 @@ enum RecordRoutes {
       lifetime = .timeToLive(milliseconds: time)
       if case .add = mutation { lifetime = .timeToLiveIfNone(milliseconds: time) }
     }
-    let transaction = Transaction(then: [.mutate(call.key, mutation, lifetime)])
-    let outcome =
-      if let fence {
-        try await call.client.perform(transaction, fence, call.key, options)
-      } else {
-        await call.client.perform(.transaction(transaction), options)
-      }
-    guard case .applied(.transaction(let whole), let receipt) = outcome,
-      case .mutated(let result)? = whole.results?.first
-    else { return outcome }
-    return .applied(result, receipt)
+    return try await call.client.performGuarded(
+      mutation, key: call.key, lifetime: lifetime, fence: fence, options: options)
   }
 }

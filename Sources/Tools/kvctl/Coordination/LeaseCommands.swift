@@ -132,24 +132,15 @@ enum GuardedWrite {
     } else if let time = options.timeToLive {
       (lifetime, options.timeToLive) = (.timeToLive(milliseconds: time.milliseconds), nil)
     }
-    let transaction = Transaction(then: [.mutate(key, mutation, lifetime)])
-    let outcome =
-      if let text = flag("fence") {
-        try await context.client.perform(transaction, try fence(text), key, options)
-      } else {
-        await context.client.perform(.transaction(transaction), options)
-      }
-    guard case .applied(.transaction(let whole), let receipt) = outcome,
-      case .mutated(let result)? = whole.results?.first
-    else { return outcome }
-    return .applied(result, receipt)
+    let given = try flag("fence").map { try fence($0) }
+    return try await context.client.performGuarded(
+      mutation, key: key, lifetime: lifetime, fence: given, options: options)
   }
 
   static func fence(_ text: String) throws(UsageError) -> Fence {
-    guard let equals = text.lastIndex(of: "="), let token = UInt64(text[equals...].dropFirst())
-    else {
+    guard let parsed = Fence(parsing: text) else {
       throw UsageError("invalid fence '\(text)': expected NAME=TOKEN, as in job=$KV_FENCING_TOKEN")
     }
-    return Fence(name: String(text[..<equals]), token: token)
+    return parsed
   }
 }
