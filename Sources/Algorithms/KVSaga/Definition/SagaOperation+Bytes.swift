@@ -39,8 +39,7 @@ extension SagaOperation {
   package init(from reader: inout ByteReader) throws(WireError) {
     let name = try reader.readText(limit: Limits.metadataBytes, what: "step name")
     let keyspace = KeyspaceID(try reader.read(UInt32.self))
-    let key = try reader.readShort(limit: Limits.keyBytes, what: "key")
-    guard !key.isEmpty else { throw .invalid("key: must not be empty") }
+    let key = try reader.readKey()
     let mutation = try KeyMutation(withKindFrom: &reader)
     let rawRole = try reader.read(UInt8.self)
     guard let role = Role(rawValue: rawRole) else {
