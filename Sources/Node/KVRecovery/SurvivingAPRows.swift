@@ -47,7 +47,8 @@ struct SurvivingAPRows {
       }
       page.append(BackupPage.Row(keyspace: keyspace.id, key: key, value: keyed.record.encoded))
     }
-    if let last = page.rows.last { cursors[source].from = Bytes(last.key.array + [0]) }
-    merge.add(page, isLast: page.rows.isEmpty, from: source)
+    let next = page.rows.last.flatMap { KeyOrder.successor(of: $0.key) }
+    if let next { cursors[source].from = next }
+    merge.add(page, isLast: next == nil, from: source)
   }
 }

@@ -51,15 +51,19 @@ package struct UnstableRecords {
     let range = RecordRange(keyspace, from: from, to: nil, limit: Limits.pageRecords)
     let found = try stores.apStates.value.read(partition, .page(range), tier: .all)
     guard let found, case .page(let records, _) = found.result, let last = records.last else {
-      partitions.removeFirst()
-      from = Bytes()
+      finishPartition()
       return []
     }
-    from = Bytes(last.name.key.array + [0])
+    if let next = KeyOrder.successor(of: last.name.key) { from = next } else { finishPartition() }
     return records.compactMap {
       let values = $0.record.live.filter { $0.value != nil }
       let unstable = values.filter { $0.version.time > found.stable }
       return values.isEmpty || !unstable.isEmpty ? ($0.name.key, unstable) : nil
     }
+  }
+
+  private mutating func finishPartition() {
+    partitions.removeFirst()
+    from = Bytes()
   }
 }
