@@ -1,3 +1,4 @@
+internal import KVBase
 package import KVLoop
 package import KVTLS
 
