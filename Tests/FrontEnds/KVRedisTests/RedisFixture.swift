@@ -6,6 +6,7 @@ import KVFrontEnd
 import KVLoop
 import KVRedis
 import KVTLS
+import TestSupport
 import Testing
 
 /// A server whose front end has no cluster, so every command on stored data fails.
@@ -43,39 +44,26 @@ final class RedisFixture {
 
 /// A client that sends exactly the given text. It keeps its server running.
 final class RedisSocket {
-  private let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
+  private let socket: LoopbackSocket
   private let fixture: RedisFixture
   private var received: [UInt8] = []
-  private var hasEnded = false
 
   fileprivate init(_ fixture: RedisFixture, port: UInt16) throws {
     self.fixture = fixture
-    let address = sockaddr_in(
-      sin_family: sa_family_t(AF_INET), sin_port: port.bigEndian,
-      sin_addr: in_addr(s_addr: UInt32(0x7F00_0001).bigEndian), sin_zero: (0, 0, 0, 0, 0, 0, 0, 0))
-    let status = unsafe withUnsafeBytes(of: address) {
-      unsafe connect(
-        descriptor, $0.baseAddress?.assumingMemoryBound(to: sockaddr.self), socklen_t($0.count))
-    }
-    try #require(status == 0)
+    socket = try LoopbackSocket(connectingTo: port)
   }
-
-  deinit { close(descriptor) }
 
   /// Sends all of `text` without reading, unless the server closes the connection.
   func write(_ text: String) async throws {
     var rest = Array(text.utf8)[...]
     try await poll {
-      let count = unsafe rest.withUnsafeBytes {
-        unsafe send(descriptor, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL | MSG_DONTWAIT))
-      }
-      guard count >= 0 else { return errno != EAGAIN }
+      guard let count = socket.sendWithoutBlocking(rest) else { return true }
       rest = rest.dropFirst(count)
       return rest.isEmpty
     }
   }
 
-  func endInput() { shutdown(descriptor, Int32(SHUT_WR)) }
+  func endInput() { shutdown(socket.descriptor, Int32(SHUT_WR)) }
 
   /// Sends inline commands, and returns the next `count` lines or those before the end.
   func call(_ commands: String..., lines count: Int? = nil) async throws -> [String] {
@@ -97,21 +85,11 @@ final class RedisSocket {
   }
 
   /// Returns whether the connection has ended.
-  private func receive() -> Bool {
-    var buffer = [UInt8](repeating: 0, count: 1 << 16)
-    while !hasEnded {
-      let count = unsafe recv(descriptor, &buffer, 1 << 16, Int32(MSG_DONTWAIT))
-      if count < 0, errno == EAGAIN { break }
-      if count > 0 { received += buffer[..<count] } else { hasEnded = true }
-    }
-    return hasEnded
-  }
+  private func receive() -> Bool { socket.receiveWithoutBlocking(into: &received) }
 
   private func poll(_ isDone: () -> Bool) async throws {
-    let deadline = ContinuousClock.now + .seconds(60)
-    while !isDone() {
-      try #require(ContinuousClock.now < deadline, "timed out")
-      try await Task.sleep(for: .milliseconds(1))
-    }
+    let polling = Polling(for: .seconds(60), every: .milliseconds(1))
+    let isInTime = try await polling.suspend { isDone() }
+    try #require(isInTime, "timed out")
   }
 }

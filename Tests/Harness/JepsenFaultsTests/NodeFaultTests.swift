@@ -1,4 +1,5 @@
 import Foundation
+import TestSupport
 import Testing
 
 @testable import JepsenFaults
@@ -7,51 +8,30 @@ import Testing
 private final class Node {
   let rig: Rig
   private let port: UInt16
-  private var process = Process()
+  private var running: TestProcess?
+  private var process: Process { running?.process ?? Process() }
   private let log: String
 
   init() throws {
     // The journal must hold a whole log segment, which may be unsynced while syncs are stalled.
     rig = try Rig(journalBytes: 64 << 20)
-    port = try Self.freePort()
+    port = try LoopbackSocket.freePort()
     log = rig.folder + "/node.log"
     try start()
   }
 
   deinit { kill() }
 
-  private static func freePort() throws -> UInt16 {
-    let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-    defer { close(descriptor) }
-    var address = sockaddr_in()
-    address.sin_family = sa_family_t(AF_INET)
-    address.sin_addr.s_addr = in_addr_t(0x7f00_0001).bigEndian
-    var length = socklen_t(MemoryLayout<sockaddr_in>.size)
-    let status = unsafe withUnsafeMutablePointer(to: &address) {
-      unsafe $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-        unsafe bind(descriptor, $0, length) | getsockname(descriptor, $0, &length)
-      }
-    }
-    try #require(status == 0)
-    return UInt16(bigEndian: address.sin_port)
-  }
-
-  private func tool(_ name: String) -> URL {
-    URL(filePath: rig.handle.library).deletingLastPathComponent().appending(path: name)
+  private func tool(_ name: String) -> String {
+    URL(filePath: rig.handle.library).deletingLastPathComponent().appending(path: name).path
   }
 
   func start() throws {
-    try Data().write(to: URL(filePath: log))
-    process = Process()
-    process.executableURL = tool("kvnode")
-    process.arguments = ["--id", "1", "--data-dir", rig.root, "--listen", "127.0.0.1:\(port)"]
-    process.environment = ProcessInfo.processInfo.environment.merging(rig.handle.environment) { $1 }
-    process.standardOutput = try FileHandle(forWritingTo: URL(filePath: log))
-    process.standardError = process.standardOutput
-    try process.run()
-    for _ in 0..<100 {
-      if try ask("put", "hello", "1").code == 0 { break }
-      usleep(100_000)
+    let arguments = ["--id", "1", "--data-dir", rig.root, "--listen", "127.0.0.1:\(port)"]
+    let environment = ProcessInfo.processInfo.environment.merging(rig.handle.environment) { $1 }
+    running = try TestProgram(tool("kvnode"), arguments, environment: environment).start(log: log)
+    _ = try Polling(times: 100, every: .milliseconds(100)).block {
+      try ask("put", "hello", "1").code == 0
     }
     try #require(process.isRunning, "\(text)")
     #expect(rig.handle.process == process.processIdentifier)
@@ -60,16 +40,8 @@ private final class Node {
   var text: String { (try? String(contentsOfFile: log, encoding: .utf8)) ?? "" }
 
   func ask(_ words: String..., timeout: String = "3s") throws -> (code: Int32, text: String) {
-    let asking = Process()
-    let output = Pipe()
-    asking.executableURL = tool("kvctl")
-    asking.arguments = ["--endpoints", "127.0.0.1:\(port)", "--timeout", timeout] + words
-    asking.standardOutput = output
-    asking.standardError = FileHandle.nullDevice
-    try asking.run()
-    let data = output.fileHandleForReading.readDataToEndOfFile()
-    asking.waitUntilExit()
-    return (asking.terminationStatus, String(decoding: data, as: UTF8.self))
+    let flags = ["--endpoints", "127.0.0.1:\(port)", "--timeout", timeout]
+    return try TestProgram(tool("kvctl"), flags + words).run(errors: .discarded)
   }
 
   /// Puts that many values; the keys of those that were acknowledged.
@@ -81,11 +53,7 @@ private final class Node {
     try keys.filter { try !ask("get", $0).text.contains("v-\($0)") }
   }
 
-  func kill() {
-    guard process.isRunning else { return }
-    _ = Foundation.kill(process.processIdentifier, SIGKILL)
-    process.waitUntilExit()
-  }
+  func kill() { running?.kill() }
 
   /// In good order: what it holds is in files.
   func shutDown() throws {
@@ -105,8 +73,8 @@ private final class Node {
 
   /// Its exit code, where it ends by itself in a while.
   func end() -> Int32? {
-    for _ in 0..<100 where process.isRunning { usleep(50_000) }
-    return process.isRunning ? nil : process.terminationStatus
+    let hasEnded = Polling(times: 100, every: .milliseconds(50)).block { !process.isRunning }
+    return hasEnded ? process.terminationStatus : nil
   }
 }
 

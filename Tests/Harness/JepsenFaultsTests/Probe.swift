@@ -1,26 +1,27 @@
 import Foundation
+import TestSupport
 import Testing
 
 @testable import JepsenFaults
 
 /// A scratch folder with a handle for it, and the processes that were started under it.
 final class Rig {
-  let folder: String
+  private let temporary: TemporaryDirectory
+  var folder: String { temporary.path }
   let handle: FaultHandle
   private var probes: [Probe] = []
 
   init(journalBytes: Int = 8 << 20) throws {
-    folder = FileManager.default.temporaryDirectory.path + "/faults-\(UUID().uuidString)"
+    temporary = try TemporaryDirectory()
     let library = try #require(
       FaultLibrary.find(), "build it first: swift build --product jepsen-faults")
     handle = try FaultHandle(
-      folder: folder + "/faults", root: folder + "/data", library: library,
+      folder: temporary.path + "/faults", root: temporary.path + "/data", library: library,
       journalBytes: journalBytes)
   }
 
   deinit {
     for probe in probes { probe.kill() }
-    try? FileManager.default.removeItem(atPath: folder)
   }
 
   var root: String { handle.root }

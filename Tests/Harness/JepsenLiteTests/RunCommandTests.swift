@@ -3,6 +3,7 @@ import Glibc
 import JepsenHistory
 import KVBase
 import KVCommandLine
+import TestSupport
 import Testing
 
 @testable import JepsenCluster
@@ -133,8 +134,8 @@ import Testing
   }
 
   @Test func foldersOfOthersAreLeftAlone() throws {
-    let base = FileManager.default.temporaryDirectory.appending(path: "run-\(UUID().uuidString)")
-    defer { try? FileManager.default.removeItem(at: base) }
+    let temporary = try TemporaryDirectory()
+    let base = temporary.url.appending(path: "folder")
     let path = base.appending(path: "deep/er").path
     let folder = try RunFolder(path, command: "jepsen-lite run")
     #expect(folder.write("history.jsonl", "{}\n"))

@@ -1,4 +1,5 @@
 import Foundation
+import TestSupport
 import Testing
 
 @testable import JepsenRun
@@ -114,10 +115,7 @@ import Testing
     }
   }
 
-  private static let readme =
-    URL(filePath: #filePath).deletingLastPathComponent().appending(
-      path: "../../../docs/testing/schedules.md"
-    ).path
+  private static let readme = Repository.url(of: "docs/testing/schedules.md").path
 
   @Test func faultsThatCanNotBeAreRefused() throws {
     let three = ClusterCapabilities(nodes: 3, hasFramedLinks: false, usesFaultLibrary: false)

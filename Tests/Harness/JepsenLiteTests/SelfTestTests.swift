@@ -3,6 +3,7 @@ import JepsenSupport
 import KVBase
 import KVCommandLine
 import KVSimulator
+import TestSupport
 import Testing
 
 @testable import JepsenRun
@@ -35,19 +36,13 @@ import Testing
     }
   }
 
-  private func text(of path: String) throws -> String {
-    let root = URL(filePath: #filePath).deletingLastPathComponent().deletingLastPathComponent()
-      .deletingLastPathComponent().deletingLastPathComponent()
-    return try String(contentsOf: root.appending(path: path), encoding: .utf8)
-  }
-
   @Test func theCatalogueHasEachFaultThatCanBePlanted() {
     #expect(Planting.names.sorted() == SelfTestCatalogue.all.map(\.name).sorted())
     #expect(Set(SelfTestCatalogue.runs.keys).isSubset(of: Planting.names))
   }
 
   @Test func theReadmeHasARowForEachFault() throws {
-    let readme = try text(of: "docs/testing/planted-faults.md")
+    let readme = try Repository.text(of: "docs/testing/planted-faults.md")
     let table = readme.split(separator: "\n").drop { !$0.hasPrefix("| planted fault |") }
     let rows = table.prefix { $0.hasPrefix("|") }.compactMap { row in
       row.hasPrefix("| `") ? row.split(separator: "`")[1] : nil

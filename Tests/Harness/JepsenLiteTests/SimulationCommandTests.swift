@@ -2,6 +2,7 @@ import Foundation
 import JepsenSupport
 import KVCommandLine
 import KVSimulator
+import TestSupport
 import Testing
 
 @testable import JepsenSimulation
@@ -110,25 +111,12 @@ import Testing
 
   /// Hashes have another seed in every process: a run that depended on their order would differ.
   @Test func twoProcessesRunASeedAlike() throws {
-    let runner = URL(filePath: "/proc/self/exe").resolvingSymlinksInPath()
-    let folders = sequence(first: runner.deletingLastPathComponent()) {
-      $0.path == "/" ? nil : $0.deletingLastPathComponent()
-    }
-    let tool = try #require(
-      folders.lazy.map { $0.appending(path: "jepsen-lite") }
-        .first { FileManager.default.isExecutableFile(atPath: $0.path) })
+    let program = try TestProgram(
+      TestProgram.path(of: "jepsen-lite"), ["sim", "--replay", "21", "--seconds", "5", "--trace"])
     var outputs: [String] = []
     for _ in 0..<2 {
-      let process = Process()
-      process.executableURL = tool
-      process.arguments = ["sim", "--replay", "21", "--seconds", "5", "--trace"]
-      let pipe = Pipe()
-      process.standardOutput = pipe
-      try process.run()
-      let data = pipe.fileHandleForReading.readDataToEndOfFile()
-      process.waitUntilExit()
       // The last lines tell of real time.
-      let lines = String(decoding: data, as: UTF8.self).split(separator: "\n")
+      let lines = try program.run(errors: .inherited).text.split(separator: "\n")
       outputs.append(lines.prefix { !$0.hasPrefix("1 runs") }.joined(separator: "\n"))
     }
     #expect(outputs[0].count > 10_000)

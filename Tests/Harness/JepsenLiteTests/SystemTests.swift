@@ -2,6 +2,7 @@ import Foundation
 import KVBase
 import KVCommandLine
 import KVWire
+import TestSupport
 import Testing
 
 @testable import JepsenCluster
@@ -74,9 +75,9 @@ import Testing
 
   private func inspect(_ files: [String]) throws -> [Inspection] {
     var events = KVEvents()
+    let temporary = try TemporaryDirectory()
     for (position, text) in files.enumerated() {
-      let path = FileManager.default.temporaryDirectory.appending(path: UUID().uuidString).path
-      defer { try? FileManager.default.removeItem(atPath: path) }
+      let path = temporary.path + "/\(position)"
       try text.write(toFile: path, atomically: true, encoding: .utf8)
       events.read(path, node: position + 1)
     }

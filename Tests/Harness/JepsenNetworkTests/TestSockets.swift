@@ -1,4 +1,5 @@
 internal import Glibc
+import TestSupport
 import Testing
 
 @testable import JepsenNetwork
@@ -166,9 +167,5 @@ struct TestLink {
 
 /// Asks until it holds, for at most `timeoutSeconds` seconds.
 func eventually(_ holds: () -> Bool) -> Bool {
-  for _ in 0..<TestSocket.timeoutSeconds * 500 {
-    if holds() { return true }
-    usleep(2000)
-  }
-  return holds()
+  Polling(times: TestSocket.timeoutSeconds * 500, every: .milliseconds(2)).block(until: holds)
 }

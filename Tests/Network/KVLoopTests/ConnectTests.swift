@@ -2,6 +2,7 @@ import Glibc
 import KVBase
 import KVLoop
 import KVWire
+import TestSupport
 import Testing
 
 @Suite(.timeLimit(.minutes(1))) struct ConnectTests {
@@ -19,7 +20,7 @@ import Testing
       // A port that was just free.
       let worker = EchoWorker(loop)
       let target = try await worker.listen()
-      let port = RawListener()
+      let port = try LoopbackSocket(backlog: 0)
       port.close()
       #expect(await failureKind(loop, port.address, .seconds(10)) == .refused)
       // The loop serves on.
@@ -30,7 +31,7 @@ import Testing
   @Test func timedOut() async throws {
     try await withLoop { loop in
       // A queue of one, full: the system leaves further attempts without an answer.
-      let listener = RawListener()
+      let listener = try LoopbackSocket(backlog: 0)
       defer { listener.close() }
       var fillers: [TestClient] = []
       for _ in 0..<3 { fillers.append(await TestClient.start(loop, listener.address)) }
@@ -136,26 +137,6 @@ import Testing
   func notHostAndPort(text: String) { #expect(HostPort(parsing: text) == nil) }
 }
 
-/// A listening socket that nobody accepts from.
-struct RawListener {
-  let descriptor: Int32
-  let address: HostPort
-
-  init() {
-    descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-    let socket = descriptor
-    var bound = sockaddr_in()
-    bound.sin_family = sa_family_t(AF_INET)
-    bound.sin_addr.s_addr = UInt32(0x7f00_0001).bigEndian
-    var size = socklen_t(MemoryLayout<sockaddr_in>.size)
-    unsafe withUnsafeMutablePointer(to: &bound) {
-      let generic = unsafe UnsafeMutableRawPointer($0).assumingMemoryBound(to: sockaddr.self)
-      _ = unsafe bind(socket, generic, size)
-      _ = unsafe getsockname(socket, generic, &size)
-    }
-    listen(descriptor, 0)
-    self.address = HostPort(host: "127.0.0.1", port: UInt16(bigEndian: bound.sin_port))
-  }
-
-  func close() { _ = Glibc.close(descriptor) }
+extension LoopbackSocket {
+  var address: HostPort { HostPort(host: "127.0.0.1", port: port) }
 }

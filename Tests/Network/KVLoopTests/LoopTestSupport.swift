@@ -1,6 +1,7 @@
 import KVBase
 import KVLoop
 import KVWire
+import TestSupport
 import Testing
 
 /// Starts a loop, gives it to `body`, stops it and waits for its thread, whatever `body` does. The
@@ -258,9 +259,6 @@ func payload(_ count: Int, seed: UInt64) -> Bytes {
 
 /// Waits until `condition` holds, for at most ten seconds.
 func eventually(_ condition: () async -> Bool) async -> Bool {
-  for _ in 0..<1000 {
-    if await condition() { return true }
-    try? await Task.sleep(for: .milliseconds(10))
-  }
-  return false
+  let polling = Polling(times: 1000, every: .milliseconds(10))
+  return (try? await polling.suspend(until: condition)) ?? false
 }

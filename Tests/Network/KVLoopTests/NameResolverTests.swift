@@ -1,4 +1,5 @@
 import KVBase
+import TestSupport
 import Testing
 
 @testable import KVLoop
@@ -43,7 +44,7 @@ import Testing
   @Test func anUnresponsiveAddressGivesWayWithinOneAttempt() async throws {
     try await withLoop { loop in
       // The kernel ignores connection requests while the listener's queue is full.
-      let full = RawListener()
+      let full = try LoopbackSocket(backlog: 0)
       defer { full.close() }
       var fillers: [TestClient] = []
       for _ in 0..<3 { fillers.append(await TestClient.start(loop, full.address)) }

@@ -1,5 +1,6 @@
 import Foundation
 import KVBase
+import TestSupport
 import Testing
 
 /// Real nodes on a host that is badly prepared, or that changes while they run.
@@ -23,7 +24,7 @@ import Testing
 
     // A client that cannot print its result must fail, and must not write it to a socket.
     for (arguments, code) in [("put b v-b <&- 2>&-", 0), ("get a <&- >&- 2>&-", 1)] {
-      let client = "'\(try RealNodes.tool("kvctl").path)' --endpoints \(nodes.address(1))"
+      let client = "'\(try TestProgram.path(of: "kvctl"))' --endpoints \(nodes.address(1))"
       let shell = try Process.run(
         URL(filePath: "/bin/sh"), arguments: ["-c", "\(client) \(arguments)"])
       shell.waitUntilExit()

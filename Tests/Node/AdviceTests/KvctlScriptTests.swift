@@ -1,6 +1,7 @@
 import Foundation
 import KVBase
 import KVCommandLine
+import TestSupport
 import Testing
 
 @testable import KVClientCore
@@ -20,23 +21,13 @@ import Testing
   /// Runs `script` in the scratch folder, and returns its standard output. `terminal COMMAND` runs
   /// a command on a pseudo-terminal.
   private func run(_ script: String) throws -> String {
-    let examples = URL(filePath: #filePath).deletingLastPathComponent().path + "/../../../examples"
-    let process = Process()
-    let output = Pipe()
-    process.executableURL = URL(filePath: "/bin/bash")
-    process.arguments = [
-      "-c", #"terminal() { script -qec "$1" /dev/null | sed 's/\r$//'; }; "# + script,
+    let prelude = #"terminal() { script -qec "$1" /dev/null | sed 's/\r$//'; }; "#
+    let environment = [
+      "KVCTL_ENDPOINTS": nodes.address(1), "KVCTL_TIMEOUT": "1m",
+      "EXAMPLES": Repository.url(of: "examples").path,
     ]
-    process.environment = [
-      "PATH": try RealNodes.tool("kvctl").deletingLastPathComponent().path + ":/usr/bin:/bin",
-      "KVCTL_ENDPOINTS": nodes.address(1), "KVCTL_TIMEOUT": "1m", "EXAMPLES": examples,
-    ]
-    process.currentDirectoryURL = URL(filePath: nodes.folder)
-    process.standardInput = FileHandle.nullDevice
-    process.standardOutput = output
-    try process.run()
-    defer { process.waitUntilExit() }
-    return String(decoding: output.fileHandleForReading.readDataToEndOfFile(), as: UTF8.self)
+    let shell = try TestProgram.bash(["-c", prelude + script], environment: environment, in: nodes.folder)
+    return try shell.run(errors: .inherited).text
   }
 
   @Test func parallelCommandsKeepEachOthersWritesInASessionFile() throws {

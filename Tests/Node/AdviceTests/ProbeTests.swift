@@ -1,4 +1,5 @@
 import Foundation
+import TestSupport
 import Testing
 
 /// The probes and the service notifications of real nodes.
@@ -21,15 +22,11 @@ import Testing
   private func expect(_ path: String, of id: Int, _ status: Int, _ body: String) throws {
     let target = "/dev/tcp/" + http.address(id).replacing(":", with: "/")
     try nodes.wait("\(status) '\(body)' from \(path) of node \(id)") {
-      let (shell, output) = (Process(), Pipe())
-      shell.executableURL = URL(filePath: "/bin/bash")
-      shell.arguments = [
+      let arguments = [
         "-c", #"exec 3<>"$0" && printf 'GET %s HTTP/1.0\r\n\r\n' "$1" >&3 && cat <&3"#, target,
         path,
       ]
-      shell.standardOutput = output
-      try shell.run()
-      let text = String(decoding: output.fileHandleForReading.readDataToEndOfFile(), as: UTF8.self)
+      let text = try TestProgram("/bin/bash", arguments).run(errors: .inherited).text
       return text.hasPrefix("HTTP/1.1 \(status) ") && text.contains("\r\n\r\n" + body)
     }
   }

@@ -1,15 +1,17 @@
 import Foundation
+import TestSupport
 import Testing
 
 /// Real nodes on loopback: each a process with its data directory in one scratch folder.
 final class RealNodes {
   /// Far more than anything here takes, on a busy machine too.
-  private static let patience: TimeInterval = 120
+  private static let polling = Polling(for: .seconds(120), every: .milliseconds(20))
 
-  let folder: String
+  private let temporary: TemporaryDirectory
+  var folder: String { temporary.path }
   let ids: ClosedRange<Int>
   private let ports: [UInt16]
-  private var processes: [Int: Process] = [:]
+  private var processes: [Int: TestProcess] = [:]
   /// A shell command that runs before each start of a node, in the node's process.
   var prelude = ":"
   var extraFlags: [String] = []
@@ -18,18 +20,12 @@ final class RealNodes {
 
   init(_ ids: ClosedRange<Int> = 1...3) throws {
     self.ids = ids
-    folder = FileManager.default.temporaryDirectory.path + "/advice-\(UUID().uuidString)"
-    try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
-    ports = try Self.freePorts(ids.count)
+    temporary = try TemporaryDirectory()
+    ports = try LoopbackSocket.freePorts(ids.count)
   }
 
-  deinit {
-    for (_, process) in processes where process.isRunning {
-      kill(process.processIdentifier, SIGKILL)
-      process.waitUntilExit()
-    }
-    try? FileManager.default.removeItem(atPath: folder)
-  }
+  // The nodes must end before their folder is removed.
+  deinit { for node in processes.values { node.kill() } }
 
   func directory(_ id: Int) -> String { "\(folder)/n\(id)" }
   func address(_ id: Int) -> String { "127.0.0.1:\(ports[id - ids.lowerBound])" }
@@ -72,29 +68,23 @@ final class RealNodes {
     partitions: Int = 4,
     joining: Int? = nil
   ) throws -> Process {
-    #expect(processes[id]?.isRunning != true, "node \(id) runs already")
-    let log = logPath(id)
-    try Data().write(to: URL(filePath: log))
-    let process = Process()
-    process.executableURL = URL(filePath: "/bin/sh")
-    process.arguments = [
-      "-c", prelude + #"; exec "$0" "$@""#, try Self.tool("kvnode").path,
+    #expect(processes[id]?.process.isRunning != true, "node \(id) runs already")
+    var arguments: [String] = [
+      "-c", prelude + #"; exec "$0" "$@""#, try TestProgram.path(of: "kvnode"),
       "--id", "\(id)", "--peers",
       (members ?? ids).map(peer).joined(separator: ","), "--data-dir",
       directory ?? self.directory(id), "--partitions", "\(partitions)",
     ]
-    process.arguments? += extraFlags
-    if let joining { process.arguments? += ["--join", address(joining)] }
-    process.standardOutput = try FileHandle(forWritingTo: URL(filePath: log))
-    process.standardError = process.standardOutput
-    try process.run()
-    processes[id] = process
-    return process
+    arguments += extraFlags
+    if let joining { arguments += ["--join", address(joining)] }
+    let node = try TestProgram("/bin/sh", arguments).start(log: logPath(id))
+    processes[id] = node
+    return node.process
   }
 
   /// In good order.
   func stop(_ id: Int) throws {
-    let process = try #require(processes[id])
+    let process = try #require(processes[id]).process
     process.terminate()
     try wait("the stop of node \(id)") { !process.isRunning }
     #expect(process.terminationStatus == 0, "\(text(of: id))")
@@ -102,7 +92,7 @@ final class RealNodes {
 
   /// As a snapshot of its disk would be, whether it runs or not.
   func copyDirectory(of id: Int, as name: String) throws -> String {
-    let running = processes[id].flatMap { $0.isRunning ? $0.processIdentifier : nil }
+    let running = processes[id].flatMap { $0.process.isRunning ? $0.process.processIdentifier : nil }
     if let running { try suspend(running) }
     defer { if let running { kill(running, SIGCONT) } }
     try FileManager.default.copyItem(atPath: directory(id), toPath: "\(folder)/\(name)")
@@ -111,7 +101,7 @@ final class RealNodes {
 
   /// The node goes on by itself after so long.
   func stall(_ id: Int, seconds: TimeInterval) throws {
-    let process = try #require(processes[id]).processIdentifier
+    let process = try #require(processes[id]).process.processIdentifier
     try suspend(process)
     DispatchQueue.global().asyncAfter(deadline: .now() + seconds) { kill(process, SIGCONT) }
   }
@@ -128,11 +118,11 @@ final class RealNodes {
     }
   }
 
-  func stopAll() throws { for id in ids where processes[id]?.isRunning == true { try stop(id) } }
+  func stopAll() throws { for id in ids where processes[id]?.process.isRunning == true { try stop(id) } }
 
   func awaitText(_ part: String, of id: Int) throws {
     try wait("'\(part)' of node \(id)") {
-      text(of: id).contains(part) || processes[id]?.isRunning != true
+      text(of: id).contains(part) || processes[id]?.process.isRunning != true
     }
     try #require(text(of: id).contains(part), "\(text(of: id))")
   }
@@ -144,11 +134,8 @@ final class RealNodes {
   private func logPath(_ id: Int) -> String { "\(folder)/n\(id).txt" }
 
   func wait(_ what: String, until isTrue: () throws -> Bool) throws {
-    let end = Date() + Self.patience
-    while try !isTrue() {
-      try #require(Date() < end, "waited for \(what) in vain")
-      usleep(20_000)
-    }
+    let isInTime = try Self.polling.block(until: isTrue)
+    try #require(isInTime, "waited for \(what) in vain")
   }
 
   // MARK: kvctl
@@ -160,16 +147,7 @@ final class RealNodes {
 
   /// To its end: what it wrote to both outputs.
   static func run(_ name: String, _ words: [String]) throws -> (code: Int32, text: String) {
-    let asking = Process()
-    let output = Pipe()
-    asking.executableURL = try tool(name)
-    asking.arguments = words
-    asking.standardOutput = output
-    asking.standardError = output
-    try asking.run()
-    let data = output.fileHandleForReading.readDataToEndOfFile()
-    asking.waitUntilExit()
-    return (asking.terminationStatus, String(decoding: data, as: UTF8.self))
+    try TestProgram(TestProgram.path(of: name), words).run()
   }
 
   /// Until no replica is on its way.
@@ -211,40 +189,6 @@ final class RealNodes {
     for key in keys {
       let got = try ask("get", key)
       #expect(got.code == 0 && got.text.contains("v-\(key)"), "\(key): \(got.text)")
-    }
-  }
-
-  // MARK: The machine
-
-  /// Beside the program that runs the tests, or above it.
-  static func tool(_ name: String) throws -> URL {
-    var folder = URL(filePath: "/proc/self/exe").resolvingSymlinksInPath()
-    for _ in 0..<4 {
-      folder.deleteLastPathComponent()
-      let tool = folder.appending(path: name)
-      if FileManager.default.isExecutableFile(atPath: tool.path) { return tool }
-    }
-    throw CocoaError(.fileNoSuchFile)
-  }
-
-  /// All held at once, so that they differ.
-  private static func freePorts(_ count: Int) throws -> [UInt16] {
-    var descriptors: [Int32] = []
-    defer { for descriptor in descriptors { close(descriptor) } }
-    return try (0..<count).map { _ in
-      let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-      descriptors.append(descriptor)
-      var address = sockaddr_in()
-      address.sin_family = sa_family_t(AF_INET)
-      address.sin_addr.s_addr = in_addr_t(0x7f00_0001).bigEndian
-      var length = socklen_t(MemoryLayout<sockaddr_in>.size)
-      let status = unsafe withUnsafeMutablePointer(to: &address) {
-        unsafe $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-          unsafe bind(descriptor, $0, length) | getsockname(descriptor, $0, &length)
-        }
-      }
-      try #require(status == 0)
-      return UInt16(bigEndian: address.sin_port)
     }
   }
 }

@@ -1,5 +1,6 @@
 import Foundation
 import JepsenFaults
+import TestSupport
 import Testing
 
 /// Nodes of this build for the files that `deploy/record-release` wrote to `Tests/Releases`.
@@ -10,25 +11,19 @@ final class RecordedRelease {
   static let names = ["1ddabd9"]
 
   let nodes: RealNodes
-  private let files: URL
+  private let files: String
   private var clocks: [FaultHandle] = []
 
   init(_ name: String, nodes ids: ClosedRange<Int>) throws {
     nodes = try RealNodes(ids)
-    files =
-      URL(filePath: #filePath).deletingLastPathComponent()
-      .appending(path: "../../Releases/\(name)").standardized
+    files = "Tests/Releases/\(name)"
   }
 
-  func lines(of file: String) throws -> [String] { try Self.lines(files.appending(path: file)) }
+  func lines(of file: String) throws -> [String] { try Self.lines(Repository.url(of: "\(files)/\(file)")) }
 
   /// Unpacks the nodes' data directories and the expected output.
   func unpack(_ archive: String) throws {
-    let tar = try Process.run(
-      URL(filePath: "/usr/bin/env"),
-      arguments: ["tar", "-xzmf", files.appending(path: archive).path, "-C", nodes.folder])
-    tar.waitUntilExit()
-    try #require(tar.terminationStatus == 0)
+    try Repository.unpack("\(files)/\(archive)", into: nodes.folder)
   }
 
   /// The output of the release's `kvctl` before the nodes were ended.

@@ -1,4 +1,5 @@
 import Foundation
+import TestSupport
 import Testing
 
 /// A node of this build serves the bytes that the clients of earlier releases sent.
@@ -67,28 +68,14 @@ import Testing
     }
   }
 
-  private static func exchange(_ frame: [UInt8], on connection: FileHandle) throws -> [UInt8] {
-    try connection.write(contentsOf: frame)
-    let length = try #require(try connection.read(upToCount: 4))
-    return Array(length + (try #require(try connection.read(upToCount: number(length)))))
+  private static func exchange(_ frame: [UInt8], on connection: LoopbackSocket) throws -> [UInt8] {
+    try connection.send(frame)
+    let length = try connection.receive(exactly: 4)
+    return try length + connection.receive(exactly: number(length))
   }
 
-  private static func connect(to loopbackAddress: String) throws -> FileHandle {
-    let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
-    let connection = FileHandle(fileDescriptor: descriptor, closeOnDealloc: true)
-    var limit = timeval(tv_sec: 120, tv_usec: 0)
-    let limitSize = socklen_t(MemoryLayout<timeval>.size)
-    let limited = unsafe setsockopt(descriptor, SOL_SOCKET, SO_RCVTIMEO, &limit, limitSize)
-    var address = sockaddr_in()
-    address.sin_family = sa_family_t(AF_INET)
-    address.sin_addr.s_addr = in_addr_t(0x7f00_0001).bigEndian
-    address.sin_port = try #require(UInt16(loopbackAddress.split(separator: ":")[1])).bigEndian
-    let status = unsafe withUnsafePointer(to: &address) {
-      unsafe $0.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-        unsafe Glibc.connect(descriptor, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
-      }
-    }
-    try #require(limited == 0 && status == 0)
-    return connection
+  private static func connect(to loopbackAddress: String) throws -> LoopbackSocket {
+    let port = try #require(UInt16(loopbackAddress.split(separator: ":")[1]))
+    return try LoopbackSocket(connectingTo: port, timeoutSeconds: 120)
   }
 }

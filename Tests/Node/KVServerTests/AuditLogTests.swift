@@ -2,6 +2,7 @@ import Foundation
 import KVBase
 import KVMetrics
 import KVNodeContract
+import TestSupport
 import Testing
 
 @testable import KVServer

@@ -9,12 +9,8 @@ import Testing
   @Test func everyRequestOfABacklogIsAnsweredOnce() throws {
     try NodeSocket.withNode { port in
       let socket = try NodeSocket(port: port)
+      #expect(try socket.exchange(.hello, LiveNode.hello).type == .hello)
       var writer = ByteWriter()
-      Hello(
-        role: .client, clusterID: 0, creationDigest: 0, node: NodeID(0), directoryID: 0,
-        isEmptyNode: false, software: "test"
-      ).encode(into: &writer)
-      #expect(try socket.exchange(.hello, writer.take()).type == .hello)
       Request(.health).encode(into: &writer)
       let request = writer.take()
       // Even without their frame headers, the requests fill several portions.

@@ -6,22 +6,12 @@ import KVLog
 import KVNodeContract
 import KVNodeCore
 import KVState
+import TestSupport
 import Testing
 
 @testable import KVServer
 
-/// A directory of its own for a test, gone at its end.
-final class TemporaryDirectory {
-  let path: String
-
-  init() throws {
-    let base = FileManager.default.temporaryDirectory
-    path = base.appendingPathComponent("kvstore-\(UUID().uuidString)").path
-    try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: true)
-  }
-
-  deinit { try? FileManager.default.removeItem(atPath: path) }
-
+extension TemporaryDirectory {
   /// Every file and its bytes.
   func image(of name: String) throws -> [String: Data] {
     var image: [String: Data] = [:]

@@ -1,14 +1,14 @@
 import Foundation
 import KVBase
 import KVFiles
+import TestSupport
 import Testing
 
 @Suite struct EventsFileTests {
   /// Each line is JSON, whatever a note says.
   @Test func aNoteIsReadBackAsItWas() throws {
-    let path = FileManager.default.temporaryDirectory
-      .appending(path: "events-\(UInt64.random(in: 0...UInt64.max))").path
-    defer { try? FileManager.default.removeItem(atPath: path) }
+    let temporary = try TemporaryDirectory()
+    let path = temporary.path + "/file"
     let text = "a \"quoted\" path\\, a line\nand \u{1}"
     try EventsFile(path: path, node: NodeID(2)).append(
       .note(.warning, text), wallMilliseconds: 1000)
@@ -20,9 +20,8 @@ import Testing
   }
 
   @Test func aRoundSaysWhatItCost() throws {
-    let path = FileManager.default.temporaryDirectory
-      .appending(path: "events-\(UInt64.random(in: 0...UInt64.max))").path
-    defer { try? FileManager.default.removeItem(atPath: path) }
+    let temporary = try TemporaryDirectory()
+    let path = temporary.path + "/file"
     try EventsFile(path: path, node: NodeID(2)).append(
       .round(PartitionID(7), keys: 3, records: 1, bytes: 400, milliseconds: 12),
       wallMilliseconds: 1000)

@@ -5,6 +5,7 @@ import KVFiles
 import KVNodeContract
 import KVNodeCore
 import KVState
+import TestSupport
 import Testing
 
 @testable import KVServer

@@ -4,6 +4,7 @@ import KVCommand
 import KVFiles
 import KVNodeContract
 import KVState
+import TestSupport
 import Testing
 
 @testable import KVServer

@@ -7,6 +7,7 @@ import KVLoop
 import KVRocks
 import KVState
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVNodeContract
@@ -38,13 +39,18 @@ final class LiveNode: Sendable {
         do { try worker.start(listen) } catch { Issue.record("not started: \(error)") }
       }
     }
-    let hello = Hello(
-      role: .client, clusterID: 0, creationDigest: 0, node: NodeID(0), directoryID: 0,
-      isEmptyNode: false, software: "test")
-    var writer = ByteWriter()
-    hello.encode(into: &writer)
     give(.accepted(ConnectionID(1), from: "a client"))
-    give(.frame(ConnectionID(1), Frame(type: .hello, stream: 0, payload: writer.take())))
+    give(.frame(ConnectionID(1), Frame(type: .hello, stream: 0, payload: Self.hello)))
+  }
+
+  /// The payload of a client's HELLO.
+  static var hello: Bytes {
+    var writer = ByteWriter()
+    Hello(
+      role: .client, clusterID: 0, creationDigest: 0, node: NodeID(0), directoryID: 0,
+      isEmptyNode: false, software: "test"
+    ).encode(into: &writer)
+    return writer.take()
   }
 
   /// The thread that has stopped an earlier node of the directory holds its store a moment longer.
@@ -143,10 +149,6 @@ final class LiveNode: Sendable {
 
   /// Looks again and again, for 5 s at least.
   static func wait(until isTrue: () throws -> Bool) throws -> Bool {
-    for _ in 0..<5_000 {
-      if try isTrue() { return true }
-      usleep(1_000)
-    }
-    return false
+    try Polling(times: 5_000, every: .milliseconds(1)).block(until: isTrue)
   }
 }

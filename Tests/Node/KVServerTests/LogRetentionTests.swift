@@ -4,6 +4,7 @@ import KVCommand
 import KVLeaderless
 import KVNodeContract
 import KVNodeCore
+import TestSupport
 import Testing
 
 @testable import KVServer

@@ -6,6 +6,7 @@ import KVLog
 import KVLoop
 import KVNodeContract
 import KVNodeCore
+import TestSupport
 import Testing
 
 @testable import KVServer

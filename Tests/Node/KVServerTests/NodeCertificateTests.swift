@@ -10,6 +10,7 @@ import KVMetrics
 import KVNodeContract
 import KVTLS
 import KVWire
+import TestSupport
 import Testing
 
 @testable import KVServer
@@ -128,7 +129,7 @@ import Testing
 
   @Test func aSecureNodeIdentifiesClientsAndOpensNoUDPPort() async throws {
     var configuration = configuration()
-    configuration.listen = "127.0.0.1:\(try StartTests.Occupant().port)"
+    configuration.listen = "127.0.0.1:\(try LoopbackSocket.freePort())"
     configuration.node.address = configuration.listen
     configuration.node.members[0].address = configuration.listen
     try configuration.loadCertificates { _ in }

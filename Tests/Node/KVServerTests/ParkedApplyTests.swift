@@ -3,6 +3,7 @@ import KVCommand
 import KVLeaderless
 import KVPlacement
 import KVState
+import TestSupport
 import Testing
 
 @testable import KVServer

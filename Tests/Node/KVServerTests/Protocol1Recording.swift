@@ -1,6 +1,7 @@
 import Foundation
 import KVBase
 import KVWire
+import TestSupport
 import Testing
 
 /// The frames in `Tests/Golden/protocol-1.txt`. They were captured between the kvctl and a new
@@ -11,8 +12,7 @@ struct Protocol1Recording {
   private var frames: [String: Frame] = [:]
 
   init() throws {
-    let url = URL(filePath: #filePath).deletingLastPathComponent()
-      .appending(path: "../../Golden/protocol-1.txt")
+    let url = Repository.url(of: "Tests/Golden/protocol-1.txt")
     var calls: [String] = []
     for line in try String(contentsOf: url, encoding: .utf8).split(separator: "\n").dropFirst() {
       let words = line.split(separator: " ").map(String.init)

@@ -1,6 +1,7 @@
 import Foundation
 import KVBase
 import KVRocks
+import TestSupport
 import Testing
 
 @testable import KVServer

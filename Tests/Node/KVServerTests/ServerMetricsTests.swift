@@ -3,19 +3,12 @@ import KVBase
 import KVCommand
 import KVNodeContract
 import KVTracing
+import TestSupport
 import Testing
 
 @testable import KVServer
 
 @Suite struct ServerMetricsTests {
-  private static let root = URL(filePath: #filePath).resolvingSymlinksInPath()
-    .deletingLastPathComponent()
-    .deletingLastPathComponent().deletingLastPathComponent().deletingLastPathComponent()
-
-  private func file(_ path: String) throws -> String {
-    try String(contentsOf: Self.root.appending(path: path), encoding: .utf8)
-  }
-
   /// Returns the page of a single node once it leads all its groups and `isDone` holds.
   private func page(
     partitions: Int = 4, reserve: Int = 1 << 20, until isDone: (String) -> Bool = { _ in true }
@@ -25,7 +18,7 @@ import Testing
       temporary.path + "/n1", partitions: partitions)
     configuration.node.diskReserveBytes = reserve
     // A collector adds the metrics of the span exporter. No request is sampled.
-    let collector = try StartTests.Occupant()
+    let collector = try LoopbackSocket(backlog: 1)
     configuration.tracing.collector = CollectorURL(base: "http://127.0.0.1:\(collector.port)")
     let (stopped, signal) = AsyncStream<Void>.makeStream()
     let server = try Server(configuration, log: { _ in }, onStop: { _ in signal.finish() })
@@ -79,12 +72,12 @@ import Testing
       Set(
         text.matches(of: /kv_[a-z0-9_]+/).map { $0.0.replacing(/_(bucket|sum|count)$/, with: "") })
     }
-    let rules = try file("deploy/monitoring/alerts.yml")
-    let ruleTests = try file("deploy/monitoring/alerts-test.yml")
-    let dashboard = try file("deploy/monitoring/grafana-dashboard.json")
-    let manual = try file("docs/operating/monitoring.md")
+    let rules = try Repository.text(of: "deploy/monitoring/alerts.yml")
+    let ruleTests = try Repository.text(of: "deploy/monitoring/alerts-test.yml")
+    let dashboard = try Repository.text(of: "deploy/monitoring/grafana-dashboard.json")
+    let manual = try Repository.text(of: "docs/operating/monitoring.md")
     _ = try JSON(parsing: dashboard.utf8)
-    let tracing = try file("docs/operating/tracing.md")
+    let tracing = try Repository.text(of: "docs/operating/tracing.md")
     #expect(
       metrics(in: rules + ruleTests + dashboard + manual + tracing).subtracting(exported) == [])
     let listed = manual.matches(of: /\n\| `(kv_[a-z0-9_]+)/).map(\.1)
@@ -97,8 +90,8 @@ import Testing
       #expect(manual.contains("\n### \(name)\n") && ruleTests.contains("\"\(name)\""), "\(name)")
     }
     let source =
-      try file("Sources/Base/KVBase/Diagnostics/Alarm.swift")
-      + file("Sources/Node/KVServer/Security/SecurityWarnings.swift")
+      try Repository.text(of: "Sources/Base/KVBase/Diagnostics/Alarm.swift")
+      + Repository.text(of: "Sources/Node/KVServer/Security/SecurityWarnings.swift")
     let kinds = source.matches(of: /Kind\("(\w+)"\)/).map(\.1)
     #expect(kinds.sorted() == page.matches(of: /kv_alarm\{kind="(\w+)"/).map(\.1))
     for kind in kinds { #expect(rules.contains(kind), "no alert covers \(kind)") }

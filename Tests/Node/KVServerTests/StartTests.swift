@@ -3,6 +3,7 @@ import KVBase
 import KVCommand
 import KVNodeContract
 import KVNodeCore
+import TestSupport
 import Testing
 
 @testable import KVLoop
@@ -10,33 +11,6 @@ import Testing
 
 /// What a person is told where a node can't start, or starts otherwise than was meant.
 @Suite struct StartTests {
-  /// A socket that listens on a port of loopback, closed at the end of the test.
-  final class Occupant {
-    let descriptor: Int32
-    let port: UInt16
-
-    init() throws {
-      let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-      var address = sockaddr_in()
-      address.sin_family = sa_family_t(AF_INET)
-      address.sin_addr.s_addr = unsafe inet_addr("127.0.0.1")
-      var length = socklen_t(MemoryLayout<sockaddr_in>.size)
-      let status = unsafe withUnsafeMutablePointer(to: &address) { pointer in
-        let raw = UnsafeMutableRawPointer(pointer)
-        let general = unsafe raw.assumingMemoryBound(to: sockaddr.self)
-        guard unsafe bind(descriptor, general, length) == 0, listen(descriptor, 1) == 0 else {
-          return errno
-        }
-        return unsafe getsockname(descriptor, general, &length)
-      }
-      try #require(status == 0)
-      self.descriptor = descriptor
-      port = UInt16(bigEndian: address.sin_port)
-    }
-
-    deinit { close(descriptor) }
-  }
-
   private func refusal(listen: String) throws -> String {
     let temporary = try TemporaryDirectory()
     let path = temporary.path + "/n1"
@@ -51,7 +25,7 @@ import Testing
   }
 
   @Test func anAddressThatIsTakenIsSaidSo() throws {
-    let occupant = try Occupant()
+    let occupant = try LoopbackSocket(backlog: 1)
     let text = try refusal(listen: "127.0.0.1:\(occupant.port)")
     #expect(
       text.hasPrefix("127.0.0.1:\(occupant.port) is in use by another program"), "\(text)")

@@ -1,6 +1,7 @@
 import KVBase
 import KVFiles
 import KVLog
+import TestSupport
 import Testing
 
 @testable import KVServer

@@ -2,6 +2,7 @@ import Foundation
 import KVBase
 import KVLoop
 import KVMetrics
+import TestSupport
 import Testing
 
 @testable import KVTracing
@@ -11,31 +12,22 @@ private final class Collector: Sendable {
   /// With `nil`, the collector does not respond.
   let status = Locked<Int?>(200)
   let requests = Locked<[String]>([])
-  let port: UInt16
-  private let listener: Int32
+  private let listener: LoopbackSocket
+
+  var port: UInt16 { listener.port }
 
   init() throws {
-    let listener = socket(AF_INET, Int32(SOCK_STREAM.rawValue), 0)
-    var address = sockaddr_in()
-    address.sin_family = sa_family_t(AF_INET)
-    address.sin_addr.s_addr = UInt32(0x7F00_0001).bigEndian
-    var size = socklen_t(MemoryLayout<sockaddr_in>.size)
-    let result = unsafe withUnsafeMutableBytes(of: &address) {
-      let generic = unsafe $0.baseAddress?.assumingMemoryBound(to: sockaddr.self)
-      return unsafe bind(listener, generic, size) | getsockname(listener, generic, &size)
-    }
-    try #require(result == 0 && listen(listener, 8) == 0)
-    (self.listener, port) = (listener, address.sin_port.bigEndian)
+    listener = try LoopbackSocket(backlog: 8)
     _ = NamedThread(name: "collector") { [self] in
-      while case let connection = accept(listener, nil, nil), connection >= 0 {
+      while case let connection = accept(listener.descriptor, nil, nil), connection >= 0 {
         serve(connection)
         close(connection)
       }
-      close(listener)
+      listener.close()
     }
   }
 
-  func stop() { shutdown(listener, Int32(SHUT_RDWR)) }
+  func stop() { shutdown(listener.descriptor, Int32(SHUT_RDWR)) }
 
   private func serve(_ connection: Int32) {
     var (received, buffer) = ([UInt8](), [UInt8](repeating: 0, count: 65_536))
@@ -87,8 +79,7 @@ private final class Collector: Sendable {
   }
 
   private func eventually(_ isTrue: () -> Bool) -> Bool {
-    for _ in 0..<20_000 where !isTrue() { usleep(1_000) }
-    return isTrue()
+    Polling(times: 20_000, every: .milliseconds(1)).block(until: isTrue)
   }
 
   @Test func aFullBatchIsSentAtOnceAndTheRestAtShutdown() throws {

@@ -2,6 +2,7 @@ import Foundation
 import KVBase
 import KVCommand
 import KVSaga
+import TestSupport
 import Testing
 
 @testable import KVSimulator
@@ -10,8 +11,7 @@ import Testing
 /// applies: the one that leads the home, those that lead the partitions of the keys, and followers.
 @Suite struct SagaCrashTests {
   private static func plan(_ file: String, _ inputs: [String: String]) throws -> SagaPlan {
-    let path = URL(filePath: #filePath).deletingLastPathComponent()
-      .appending(path: "../../../examples/sagas/\(file).json")
+    let path = Repository.url(of: "examples/sagas/\(file).json")
     let definition = try SagaDefinition(parsing: Array(Data(contentsOf: path)))
     return try definition.plan(
       inputs: inputs, createdMilliseconds: SimulatedClock.wallStart

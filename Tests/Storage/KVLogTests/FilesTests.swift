@@ -1,5 +1,6 @@
 import Foundation
 import KVBase
+import TestSupport
 import Testing
 
 @testable import KVFiles
@@ -48,7 +49,7 @@ import Testing
 
   /// Directory entry not fsynced (etcd#6378): a new data directory could be lost as a whole.
   @Test func theNameOfEachNewDirectoryIsMadeDurable() throws {
-    let scratch = try ScratchDirectory()
+    let scratch = try TemporaryDirectory()
     var synced: [String] = []
     func make(_ path: String) throws {
       synced = []
@@ -72,7 +73,7 @@ import Testing
   }
 
   @Test func aReplacedFileHasTheNewBytesAndLeavesNothingBeside() throws {
-    let scratch = try ScratchDirectory()
+    let scratch = try TemporaryDirectory()
     #expect(try Files.read(scratch.path + "/identity", limit: 100) == nil)
     for bytes in [[1, 2, 3], [UInt8](repeating: 7, count: 70_000)] {
       try Files.replace("identity", in: scratch.path, with: bytes)

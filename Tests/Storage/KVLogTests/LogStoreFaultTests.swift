@@ -2,6 +2,7 @@ import KVBase
 import KVFiles
 import KVLog
 import Synchronization
+import TestSupport
 import Testing
 
 /// A real directory that tells what was asked of it, in order, and fails where it is told to.
@@ -108,7 +109,7 @@ final class WatchedDirectory: SegmentDirectory {
   let options = LogOptions(segmentBytes: 1024, saltSeed: 7)
 
   @Test func aLogOpensWithoutSpaceForASpareSegment() throws {
-    let scratch = try ScratchDirectory()
+    let scratch = try TemporaryDirectory()
     let directory = try WatchedDirectory(scratch.path)
     do {
       let log = try SegmentLog.create(in: directory, identity: identity, options: options)
@@ -126,7 +127,7 @@ final class WatchedDirectory: SegmentDirectory {
   }
 
   @Test func appendsCreateNoFileIfSparesArePrepared() throws {
-    let scratch = try ScratchDirectory()
+    let scratch = try TemporaryDirectory()
     let directory = try WatchedDirectory(scratch.path)
     let log = try SegmentLog.create(in: directory, identity: identity, options: options)
     try log.append([.begin(group)])
@@ -143,7 +144,7 @@ final class WatchedDirectory: SegmentDirectory {
   }
 
   @Test func onlyAFullDiskIsHarmlessWhenASpareIsPrepared() throws {
-    let scratch = try ScratchDirectory()
+    let scratch = try TemporaryDirectory()
     let directory = try WatchedDirectory(scratch.path)
     let log = try SegmentLog.create(in: directory, identity: identity, options: options)
     try log.append([.begin(group)])
@@ -161,7 +162,7 @@ final class WatchedDirectory: SegmentDirectory {
   /// Directory entry not fsynced (etcd#6378, etcd#6368): every name is durable before anything
   /// relies on it.
   @Test func namesAreDurableBeforeTheyAreReliedOn() throws {
-    let scratch = try ScratchDirectory()
+    let scratch = try TemporaryDirectory()
     let directory = try WatchedDirectory(scratch.path)
     let log = try SegmentLog.create(in: directory, identity: identity, options: options)
     try log.append([.begin(group)])
@@ -207,7 +208,7 @@ final class WatchedDirectory: SegmentDirectory {
   /// Failed fsync retried as success ("Can Applications Recover from fsync Failures?", ATC'20).
   @Test func anyFailureOfTheDiskIsFinalAndLosesNothingThatWasSynced() throws {
     for count in 0..<60 {
-      let scratch = try ScratchDirectory()
+      let scratch = try TemporaryDirectory()
       let log = try SegmentLog.create(
         in: try WatchedDirectory(scratch.path), identity: identity, options: options)
       try log.append([.begin(group)])

@@ -2,6 +2,7 @@ import KVBase
 import KVFiles
 import KVLog
 import Synchronization
+import TestSupport
 import Testing
 
 /// Positions, data records, and what holds log back.
@@ -270,7 +271,7 @@ import Testing
 @Suite struct ReadDuringRecycling {
   @Test func replacedEntriesAreReadAnewAndAreNoDamage() throws {
     let group = GroupID(1)
-    let scratch = try ScratchDirectory()
+    let scratch = try TemporaryDirectory()
     let directory = try WatchedDirectory(scratch.path)
     let log = try SegmentLog.create(
       in: directory, identity: LogIdentity(node: TestLog.node, creationDigest: TestLog.digest),

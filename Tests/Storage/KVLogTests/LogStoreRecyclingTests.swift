@@ -1,6 +1,7 @@
 import KVBase
 import KVFiles
 import KVLog
+import TestSupport
 import Testing
 
 @Suite struct LogStoreRecycling {
@@ -132,7 +133,7 @@ import Testing
   }
 
   @Test func aLogIsMadeOnceAndLockedWhileOpen() throws {
-    let scratch = try ScratchDirectory()
+    let scratch = try TemporaryDirectory()
     let path = scratch.path + "/log"
     #expect(try !FileLog.isPresent(directory: path))
     var log: FileLog? = try FileLog.create(

@@ -6,6 +6,7 @@ import KVLog
 import KVMigration
 import KVRocks
 import KVState
+import TestSupport
 import Testing
 
 /// A scratch copy of three data directories that release e36daf3 wrote.
@@ -30,19 +31,13 @@ final class OldCluster {
   static let members = (1...3).map { MemberRecord(node: NodeID($0), directoryID: 0, address: "") }
   private static let options = LogOptions(segmentBytes: 8192, saltSeed: 1)
   private let files = FileManager.default
-  private let folder = NSTemporaryDirectory() + "/migration-\(UUID().uuidString)"
+  private let temporary: TemporaryDirectory
+  private var folder: String { temporary.path }
 
   init(_ name: String) throws {
-    try files.createDirectory(atPath: folder, withIntermediateDirectories: true)
-    let archive = URL(filePath: #filePath).deletingLastPathComponent()
-      .appending(path: "../../Releases/e36daf3/\(name).tar.gz").standardized
-    let tar = try Process.run(
-      URL(filePath: "/usr/bin/env"), arguments: ["tar", "-xzmf", archive.path, "-C", folder])
-    tar.waitUntilExit()
-    try #require(tar.terminationStatus == 0)
+    temporary = try TemporaryDirectory()
+    try Repository.unpack("Tests/Releases/e36daf3/\(name).tar.gz", into: temporary.path)
   }
-
-  deinit { try? files.removeItem(atPath: folder) }
 
   func path(_ node: UInt32) -> String { "\(folder)/n\(node)" }
   func firstSegment(_ node: UInt32) -> URL {

@@ -3,6 +3,7 @@ import KVBase
 import KVCommand
 import KVSaga
 import KVState
+import TestSupport
 import Testing
 
 /// A group that is the home of sagas and has all of their keys.
@@ -104,8 +105,7 @@ struct SagaStage<F: StoreFixture> {
 /// Definitions as users write them, and what they are turned into.
 enum SagaExample {
   static func definition(_ file: String) throws -> SagaDefinition {
-    let path = URL(filePath: #filePath).deletingLastPathComponent()
-      .appending(path: "../../../examples/sagas/\(file)")
+    let path = Repository.url(of: "examples/sagas/\(file)")
     return try SagaDefinition(parsing: Array(Data(contentsOf: path)))
   }
 

@@ -2,6 +2,7 @@ import Foundation
 import KVBase
 import KVRocks
 import KVState
+import TestSupport
 import Testing
 
 /// What every state store does: the real one and its twin.
@@ -259,11 +260,8 @@ import Testing
     options.maximumMemtables = 12
     // Nothing is written to a file before there are so many.
     options.mergedMemtables = 11
-    let directory = FileManager.default.temporaryDirectory
-      .appendingPathComponent("state-\(UUID().uuidString)")
-    try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
-    defer { try? FileManager.default.removeItem(at: directory) }
-    let store = try RocksStore(path: directory.path, options: options)
+    let temporary = try TemporaryDirectory()
+    let store = try RocksStore(path: temporary.path, options: options)
     let value = Bytes([UInt8](repeating: 7, count: 1000))
     var waiting: UInt64 = 0
     var written = 0

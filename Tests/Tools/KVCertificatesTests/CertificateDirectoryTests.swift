@@ -2,19 +2,21 @@ import Foundation
 import KVBase
 import KVCertificates
 import KVTLS
+import TestSupport
 import Testing
 
 /// Each test starts with a new directory that has the certificates of two nodes and the admin.
 @Suite final class CertificateDirectoryTests {
-  private let path = FileManager.default.temporaryDirectory.appending(path: "certs-\(UUID())").path
+  private let temporary: TemporaryDirectory
+  private let path: String
   private let manager = FileManager.default
 
   init() throws {
+    temporary = try TemporaryDirectory()
+    path = temporary.path + "/certs"
     try CertificateDirectory.create(
       path, nodes: [node(1, "kv1", "10.0.0.1", "localhost"), node(2, "[fd00::2]")])
   }
-
-  deinit { try? manager.removeItem(atPath: path) }
 
   private func node(_ id: UInt32, _ hosts: String...) throws -> (NodeID, [CertificateHost]) {
     (NodeID(id), try hosts.map { try CertificateHost(parsing: $0) })
@@ -45,13 +47,7 @@ import Testing
   }
 
   private func openssl(_ arguments: [String]) throws -> Bool {
-    let process = Process()
-    process.executableURL = URL(filePath: "/usr/bin/openssl")
-    process.arguments = arguments
-    (process.standardOutput, process.standardError) = (FileHandle.nullDevice, FileHandle.nullDevice)
-    try process.run()
-    process.waitUntilExit()
-    return process.terminationStatus == 0
+    try TestProgram("/usr/bin/openssl", arguments).run().code == 0
   }
 
   /// Expects that an operation fails and leaves all files unchanged.

@@ -1,4 +1,5 @@
 import Foundation
+import TestSupport
 import Testing
 
 @testable import KVCommandLine
@@ -6,11 +7,8 @@ import Testing
 /// Files that are written whole or not at all, and what an import says of its failures.
 @Suite struct TransferTests {
   private func withFolder(_ body: (String) throws -> Void) throws {
-    let folder = FileManager.default.temporaryDirectory
-      .appendingPathComponent("transfer-\(UUID().uuidString)")
-    try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
-    defer { try? FileManager.default.removeItem(at: folder) }
-    try body(folder.path)
+    let temporary = try TemporaryDirectory()
+    try body(temporary.path)
   }
 
   private func text(_ path: String) -> String? {

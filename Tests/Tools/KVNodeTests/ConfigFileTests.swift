@@ -2,6 +2,7 @@ import Foundation
 import KVBase
 import KVCommandLine
 import KVNodeContract
+import TestSupport
 import Testing
 
 @testable import KVServer
@@ -9,13 +10,10 @@ import Testing
 
 /// Config files as editors save them, and the values that `kvnode config` refuses.
 @Suite final class ConfigFileTests {
-  private let folder = FileManager.default.temporaryDirectory.path + "/config-\(UUID())"
+  private let temporary: TemporaryDirectory
+  private var folder: String { temporary.path }
 
-  init() throws {
-    try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
-  }
-
-  deinit { try? FileManager.default.removeItem(atPath: folder) }
+  init() throws { temporary = try TemporaryDirectory() }
 
   private func settings(
     _ file: String, encoding: String.Encoding = .utf8, _ arguments: [String] = ["--id", "1"],

@@ -7,6 +7,7 @@ import KVNodeContract
 import KVNodeCore
 import KVRocks
 import KVState
+import TestSupport
 import Testing
 
 @testable import KVServer
@@ -90,8 +91,8 @@ import Testing
   }
 
   @Test func theStoreHasTheCacheThatTheFlagSays() throws {
-    let path = FileManager.default.temporaryDirectory.path + "/kvnode-\(UUID().uuidString)"
-    defer { try? FileManager.default.removeItem(atPath: path) }
+    let temporary = try TemporaryDirectory()
+    let path = temporary.path + "/data"
     var configuration = try server(["--id", "1", "--data-dir", path, "--cache", "5MiB"])
     let stores = try OpenedStores(&configuration, log: { _ in })
     defer { stores.directory.release() }

@@ -1,4 +1,5 @@
 import Foundation
+import TestSupport
 import Testing
 
 @testable import Loopback
@@ -9,22 +10,9 @@ import Testing
   private func run(_ script: String) async throws -> String {
     let server = try await LoopbackServer.start()
     defer { server.stop() }
-    let programs = URL(filePath: "/proc/self/exe").resolvingSymlinksInPath()
-      .deletingLastPathComponent()
-    let (process, output) = (Process(), Pipe())
-    process.executableURL = URL(filePath: "/bin/bash")
-    process.arguments = ["-c", "exec 2>&1; " + script]
-    process.environment = [
-      "PATH": programs.path + ":/usr/bin:/bin", "KVCTL_ENDPOINTS": server.endpoint,
-      "KVBENCH_ENDPOINTS": server.endpoint,
-    ]
-    process.standardInput = FileHandle.nullDevice
-    process.standardOutput = output
-    try await withCheckedThrowingContinuation { (done: CheckedContinuation<Void, any Error>) in
-      process.terminationHandler = { _ in done.resume() }
-      do { try process.run() } catch { done.resume(throwing: error) }
-    }
-    return String(decoding: try output.fileHandleForReading.readToEnd() ?? Data(), as: UTF8.self)
+    let environment = ["KVCTL_ENDPOINTS": server.endpoint, "KVBENCH_ENDPOINTS": server.endpoint]
+    let shell = try TestProgram.bash(["-c", script], environment: environment)
+    return try await shell.runOnOwnThread().text
   }
 
   @Test func keysAndValuesKeepTheirBytes() async throws {

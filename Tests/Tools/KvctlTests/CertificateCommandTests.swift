@@ -1,31 +1,18 @@
 import Foundation
+import TestSupport
 import Testing
 
 /// Runs `kvctl certs` with settings that name a certificate directory before it exists.
 @Suite final class CertificateCommandTests {
-  private let folder = FileManager.default.temporaryDirectory.appending(path: "certs-\(UUID())")
+  private let temporary: TemporaryDirectory
 
-  init() throws {
-    try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
-  }
-
-  deinit { try? FileManager.default.removeItem(at: folder) }
+  init() throws { temporary = try TemporaryDirectory() }
 
   /// Runs a shell script, expects its exit code, and returns its output.
   @discardableResult private func run(_ script: String, exits code: Int32 = 0) throws -> String {
-    let programs = URL(filePath: "/proc/self/exe").resolvingSymlinksInPath()
-      .deletingLastPathComponent()
-    let (process, pipe) = (Process(), Pipe())
-    process.executableURL = URL(filePath: "/bin/bash")
-    process.arguments = ["-ec", script]
-    process.currentDirectoryURL = folder
-    process.environment = ["PATH": "\(programs.path):/usr/bin:/bin", "KVCTL_CERTS_DIR": "d"]
-    (process.standardOutput, process.standardError) = (pipe, pipe)
-    try process.run()
-    let output = String(decoding: pipe.fileHandleForReading.readDataToEndOfFile(), as: UTF8.self)
-    process.waitUntilExit()
-    #expect(process.terminationStatus == code, "\(script): \(output)")
-    return output
+    let result = try TestProgram.bash(["-ec", script], environment: ["KVCTL_CERTS_DIR": "d"], in: temporary.path).run()
+    #expect(result.code == code, "\(script): \(result.text)")
+    return result.text
   }
 
   @Test func eachCommandNamesTheFilesToCopyAndTheNextStep() throws {

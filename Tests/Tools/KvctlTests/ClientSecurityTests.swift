@@ -5,6 +5,7 @@ import KVClient
 import KVCommandLine
 import KVTLS
 import KVWire
+import TestSupport
 import Testing
 
 @testable import Loopback
@@ -13,15 +14,15 @@ import Testing
 /// The client's certificates and tokens, with real TLS connections.
 @Suite(.timeLimit(.minutes(1))) final class ClientSecurityTests {
   private static let token = "kvt_" + String(repeating: "0123456789abcdef", count: 4)
-  private let folder = FileManager.default.temporaryDirectory.appending(path: "tls-\(UUID())")
+  private let temporary: TemporaryDirectory
+  private var folder: URL { temporary.url }
   private let certs: String
 
   init() throws {
-    certs = folder.path + "/certs"
+    temporary = try TemporaryDirectory()
+    certs = temporary.path + "/certs"
     try Self.createAuthority(certs)
   }
-
-  deinit { try? FileManager.default.removeItem(at: folder) }
 
   private static func createAuthority(_ path: String) throws {
     try CertificateDirectory.create(

@@ -1,6 +1,7 @@
 import Foundation
 import KVBase
 import KVCommandLine
+import TestSupport
 import Testing
 
 @testable import Loopback
@@ -10,15 +11,7 @@ import Testing
 @Suite(.timeLimit(.minutes(1))) struct CompatibilityTests {
   /// Runs the program itself, because the standard input of the tests may be a terminal.
   private func runWithoutTerminal(_ words: [String]) async throws -> Int32 {
-    let tests = URL(filePath: "/proc/self/exe").resolvingSymlinksInPath()
-    let process = Process()
-    process.executableURL = tests.deletingLastPathComponent().appending(path: "kvctl")
-    process.arguments = words
-    process.standardInput = FileHandle.nullDevice
-    return try await withCheckedThrowingContinuation { continuation in
-      process.terminationHandler = { continuation.resume(returning: $0.terminationStatus) }
-      do { try process.run() } catch { continuation.resume(throwing: error) }
-    }
+    try await TestProgram(TestProgram.path(of: "kvctl"), words).runOnOwnThread().code
   }
 
   @Test(arguments: [[], ["--yes"]])

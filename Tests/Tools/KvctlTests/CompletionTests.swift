@@ -1,5 +1,6 @@
 import Foundation
 import KVCommandLine
+import TestSupport
 import Testing
 
 @testable import kvctl
@@ -10,11 +11,8 @@ import Testing
   private func candidates(_ line: String) throws -> String {
     let words = line.replacing(/[=:]/) { " \($0.output) " }
       .split(separator: " ", omittingEmptySubsequences: false).map(String.init)
-    let tests = URL(filePath: "/proc/self/exe").resolvingSymlinksInPath()
-    let process = Process()
-    let output = Pipe()
-    process.executableURL = URL(filePath: "/bin/bash")
-    process.arguments =
+    let program = try TestProgram.path(of: "kvctl")
+    let arguments: [String] =
       [
         "-c",
         #"""
@@ -23,12 +21,9 @@ import Testing
         COMP_LINE=$1 COMP_WORDS=("${@:2}") COMP_CWORD=$(($# - 2))
         _kvctl kvctl "${COMP_WORDS[-1]}" "${COMP_WORDS[-2]}"
         printf %s "${COMPREPLY[*]}"
-        """#, tests.deletingLastPathComponent().appending(path: "kvctl").path, line,
+        """#, program, line,
       ] + words
-    (process.standardOutput, process.standardError) = (output, output)
-    try process.run()
-    defer { process.waitUntilExit() }
-    return String(decoding: output.fileHandleForReading.readDataToEndOfFile(), as: UTF8.self)
+    return try TestProgram("/bin/bash", arguments).run().text
   }
 
   @Test(arguments: [

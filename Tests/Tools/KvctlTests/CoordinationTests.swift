@@ -1,5 +1,6 @@
 import Foundation
 import KVClient
+import TestSupport
 import Testing
 
 /// Watches, leases, locks and elections against a real node.
@@ -89,18 +90,14 @@ import Testing
   }
 
   private func withClient(_ body: (Client) async throws -> Void) async throws {
-    let (shell, node) = (try NodeShell(), Process())
-    let address = "127.0.0.1:\(try shell.freePort())"
-    node.executableURL = shell.programs.appending(path: "kvnode")
-    node.arguments = [
-      "--id", "1", "--listen", address, "--partitions", "2", "--data-dir", shell.folder.path + "/d",
+    let temporary = try TemporaryDirectory()
+    let address = "127.0.0.1:\(try LoopbackSocket.freePort())"
+    let arguments = [
+      "--id", "1", "--listen", address, "--partitions", "2", "--data-dir", temporary.path + "/d",
     ]
-    node.standardError = FileHandle.nullDevice
-    try node.run()
-    defer {
-      kill(node.processIdentifier, SIGKILL)
-      withExtendedLifetime(shell) { node.waitUntilExit() }
-    }
+    let program = try TestProgram(TestProgram.path(of: "kvnode"), arguments)
+    let node = try program.start(log: temporary.path + "/log")
+    defer { withExtendedLifetime(temporary) { node.kill() } }
     let client = try Client(endpoints: [address])
     while (try? await client.put("ready", "")) == nil {
       try await Task.sleep(for: .milliseconds(20))

@@ -3,6 +3,7 @@ import KVBase
 import KVCommand
 import KVCommandLine
 import KVWire
+import TestSupport
 import Testing
 
 @testable import Loopback
@@ -80,10 +81,8 @@ import Testing
   @Test func aDeniedImportExitsWith7() async throws {
     let server = try await start()
     defer { server.stop() }
-    let folder = FileManager.default.temporaryDirectory.appending(path: "denied-\(UUID())")
-    try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
-    defer { try? FileManager.default.removeItem(at: folder) }
-    let file = folder.appending(path: "in.jsonl")
+    let temporary = try TemporaryDirectory()
+    let file = temporary.url.appending(path: "in.jsonl")
     try Data(#"{"key":"a","value":"1"}"#.utf8).write(to: file)
     #expect(await run("import \(file.path)", server) == .notAuthorised)
   }
@@ -91,8 +90,8 @@ import Testing
   @Test func aDenialAfterASagaHasStartedLeavesTheOutcomeUnknown() async throws {
     let server = try await start { if case .mutate = $0 { true } else { false } }
     defer { server.stop() }
-    let file = FileManager.default.temporaryDirectory.appending(path: "denied-\(UUID()).json")
-    defer { try? FileManager.default.removeItem(at: file) }
+    let temporary = try TemporaryDirectory()
+    let file = temporary.url.appending(path: "file.json")
     let step = #"{"name":"a","add":{"keyspace":"default","key":"a","delta":1}}"#
     try Data(#"{"name":"s","steps":[\#(step)]}"#.utf8).write(to: file)
     #expect(await run("saga start \(file.path)", server) == .ok)

@@ -3,6 +3,7 @@ import KVBase
 import KVClient
 import KVClientCore
 import KVCommandLine
+import TestSupport
 import Testing
 
 @testable import Loopback
@@ -10,14 +11,10 @@ import Testing
 
 /// The order of an import's writes, and the records that it saves for a retry.
 @Suite(.timeLimit(.minutes(1))) final class ImporterTests {
-  private let folder = FileManager.default.temporaryDirectory
-    .appendingPathComponent("import-\(UUID().uuidString)").path
+  private let temporary: TemporaryDirectory
+  private var folder: String { temporary.path }
 
-  init() throws {
-    try FileManager.default.createDirectory(atPath: folder, withIntermediateDirectories: true)
-  }
-
-  deinit { try? FileManager.default.removeItem(atPath: folder) }
+  init() throws { temporary = try TemporaryDirectory() }
 
   private func run(
     _ text: String, parallel: Int = 16, keepsSiblings: Bool = false,

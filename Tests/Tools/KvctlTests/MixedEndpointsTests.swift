@@ -1,23 +1,13 @@
 import Foundation
 import KVBase
+import TestSupport
 import Testing
 
 @testable import Loopback
 
 @Suite(.timeLimit(.minutes(1))) struct MixedEndpointsTests {
   private func run(_ words: [String]) async throws -> (status: Int32, output: String) {
-    let tests = URL(filePath: "/proc/self/exe").resolvingSymlinksInPath()
-    let (process, pipe) = (Process(), Pipe())
-    process.executableURL = tests.deletingLastPathComponent().appending(path: "kvctl")
-    process.arguments = words
-    process.standardOutput = pipe
-    process.standardError = pipe
-    let status = try await withCheckedThrowingContinuation { continuation in
-      process.terminationHandler = { continuation.resume(returning: $0.terminationStatus) }
-      do { try process.run() } catch { continuation.resume(throwing: error) }
-    }
-    let output = String(
-      decoding: try pipe.fileHandleForReading.readToEnd() ?? Data(), as: UTF8.self)
+    let (status, output) = try await TestProgram(TestProgram.path(of: "kvctl"), words).runOnOwnThread()
     return (status, output.split(whereSeparator: \.isWhitespace).joined(separator: " "))
   }
 

@@ -4,6 +4,7 @@ import KVCommand
 import KVCommandLine
 import KVJSONForms
 import KVSaga
+import TestSupport
 import Testing
 
 @testable import Loopback
@@ -60,7 +61,10 @@ import Testing
 }
 
 @Suite(.timeLimit(.minutes(1))) struct TransactionCommandTests {
-  private let file = FileManager.default.temporaryDirectory.appending(path: UUID().uuidString)
+  private let temporary: TemporaryDirectory
+  private var file: URL { temporary.url.appending(path: "file") }
+
+  init() throws { temporary = try TemporaryDirectory() }
 
   private static func result(_ results: [OperationResult], succeeded: Bool = true) -> CommandResult
   {
@@ -86,7 +90,6 @@ import Testing
     defer { server.stop() }
     try #"{"else": [{"delete": {"key": "a"}}]}"#.write(
       to: file, atomically: false, encoding: .utf16)
-    defer { try? FileManager.default.removeItem(at: file) }
     #expect(await run(["txn", file.path], server) == (succeeded ? .ok : .conflict))
     #expect(await run(["txn", file.path, "--max-age", "1s"], server) == .usage)
     #expect(await run(["txn", file.path, "--consistency", "stale"], server) == .usage)
@@ -120,7 +123,6 @@ import Testing
     defer { server.stop() }
     let input = ["expiring", "gone", "leased", "plain"].map { #"{"key":"\#($0)","value":"v"}"# }
     try input.joined(separator: "\n").write(to: file, atomically: false, encoding: .utf8)
-    defer { try? FileManager.default.removeItem(at: file) }
     #expect(await run(["import", file.path], server) == .ok)
     #expect(await run(["export", file.path], server) == .ok)
     let lines = try String(contentsOf: file, encoding: .utf8).split(separator: "\n")

@@ -4,6 +4,7 @@ import KVClient
 import KVClientCore
 import KVCommandLine
 import KVWire
+import TestSupport
 import Testing
 
 @testable import kvctl
@@ -72,9 +73,8 @@ import Testing
   }
 
   @Test func aSessionIsKeptInItsFileFromOneRunToTheNext() throws {
-    let folder = FileManager.default.temporaryDirectory.appending(path: "session-\(UUID())")
-    try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
-    defer { try? FileManager.default.removeItem(at: folder) }
+    let temporary = try TemporaryDirectory()
+    let folder = temporary.url
     let path = folder.appending(path: "token").path
     let version = Version(time: HybridTime(milliseconds: 5), replica: ReplicaID(node: NodeID(1)))
     let receipt = APReceipt(

@@ -7,6 +7,7 @@ import KVFiles
 import KVLeaderless
 import KVSaga
 import KVState
+import TestSupport
 import Testing
 
 @testable import KVRestore
@@ -18,9 +19,8 @@ import Testing
   /// Writes a backup of one partition with these cp rows, in which keyspace 2 was dropped.
   private func withBackup(_ rows: [BackupPage.Row], _ body: (VerifiedBackup) throws -> Void) throws
   {
-    let path = FileManager.default.temporaryDirectory.appending(path: "backup-\(UUID())").path
-    try Files.makeDirectory(path)
-    defer { try? FileManager.default.removeItem(atPath: path) }
+    let temporary = try TemporaryDirectory()
+    let path = temporary.path
     let set = ReplicaSet(epoch: Epoch(1), voters: [ReplicaID(node: NodeID(1))])
     var map = ClusterMap(forming: 1, members: [], replicaSets: [set, set], defaultMode: .cp)
     map.dropped = [KeyspaceID(2)]

@@ -1,6 +1,7 @@
 import Foundation
 import JepsenHistory
 import KVCommandLine
+import TestSupport
 import Testing
 
 @testable import JepsenCheck
@@ -9,10 +10,9 @@ import Testing
 @Suite struct CheckCommandTests {
   /// Judges a history that is in a file for as long.
   private func judge(_ history: String, _ flags: [String] = []) throws -> CheckReport {
-    let file = FileManager.default.temporaryDirectory
-      .appending(path: "check-\(UUID().uuidString).jsonl")
+    let temporary = try TemporaryDirectory()
+    let file = temporary.url.appending(path: "file.jsonl")
     try Data(history.utf8).write(to: file)
-    defer { try? FileManager.default.removeItem(at: file) }
     return try CheckCommand.makeReport(try CheckArguments([file.path] + flags))
   }
 

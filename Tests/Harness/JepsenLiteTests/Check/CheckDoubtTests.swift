@@ -2,6 +2,7 @@ import Foundation
 import JepsenHistory
 import JepsenSupport
 import KVCommandLine
+import TestSupport
 import Testing
 
 @testable import JepsenCheck
@@ -9,10 +10,9 @@ import Testing
 /// What `check` may not say of histories that show nothing, or that are odd.
 @Suite struct CheckDoubtTests {
   private func judge(_ lines: [String], _ flags: [String]) throws -> CheckReport {
-    let file = FileManager.default.temporaryDirectory
-      .appending(path: "doubt-\(UUID().uuidString).jsonl")
+    let temporary = try TemporaryDirectory()
+    let file = temporary.url.appending(path: "file.jsonl")
     try Data(lines.joined(separator: "\n").utf8).write(to: file)
-    defer { try? FileManager.default.removeItem(at: file) }
     return try CheckCommand.makeReport(try CheckArguments([file.path] + flags))
   }
 
@@ -100,10 +100,9 @@ import Testing
   }
 
   @Test func aWitnessThatCanNotBeWrittenLeavesTheVerdict() async throws {
-    let file = FileManager.default.temporaryDirectory
-      .appending(path: "doubt-\(UUID().uuidString).jsonl")
+    let temporary = try TemporaryDirectory()
+    let file = temporary.url.appending(path: "file.jsonl")
     try Data(line(#""key":"a","op":"read","value":1"#, 0).utf8).write(to: file)
-    defer { try? FileManager.default.removeItem(at: file) }
     #expect(await CheckCommand.run([file.path, "--witness", "no/such/folder/file"]) == .violated)
   }
 }

@@ -2,21 +2,25 @@ import Foundation
 import JepsenHistory
 import JepsenSupport
 import KVCommandLine
+import TestSupport
 import Testing
 
 @testable import JepsenCheck
 
 /// `jepsen-lite check` on the histories of other tools.
 @Suite struct CheckForeignHistoryTests {
+  private let temporary: TemporaryDirectory
+
+  init() throws { temporary = try TemporaryDirectory() }
+
   private func write(_ history: String) throws -> String {
-    let file = FileManager.default.temporaryDirectory.appending(path: "a  history \(UUID()).txt")
+    let file = temporary.url.appending(path: "a  history \(UUID()).txt")
     try Data(history.utf8).write(to: file)
     return file.path
   }
 
   private func check(_ history: String, _ flags: [String] = []) throws -> CheckReport {
     let path = try write(history)
-    defer { try? FileManager.default.removeItem(atPath: path) }
     return try CheckCommand.makeReport(try CheckArguments([path] + flags))
   }
 
@@ -132,7 +136,6 @@ import Testing
   @Test func readingStopsAtTheMemoryLimit() async throws {
     let value = "\"" + String(repeating: "v", count: 20_000) + "\""
     let path = try write(String(repeating: operation("write", value, at: 0), count: 1000))
-    defer { try? FileManager.default.removeItem(atPath: path) }
     let result = await #expect(processExitsWith: .exitCode(3), observing: [\.standardOutputContent])
     {
       [path = path as String] in

@@ -1,13 +1,14 @@
 import Foundation
 import JepsenHistory
+import TestSupport
 import Testing
 
 @testable import JepsenCheck
 
 @Suite struct CheckTransactionsTests {
   @Test(arguments: [[], ["--model", "list-append"]]) func findsWriteSkew(flags: [String]) throws {
-    let file = FileManager.default.temporaryDirectory.appendingPathComponent("\(UUID()).edn")
-    defer { try? FileManager.default.removeItem(at: file) }
+    let temporary = try TemporaryDirectory()
+    let file = temporary.url.appending(path: "file.edn")
     try """
     {:process 0, :type :ok, :value [[:r :x []] [:append :y 1]]}
     {:process 1, :type :ok, :value [[:r :y []] [:append :x 1]]}

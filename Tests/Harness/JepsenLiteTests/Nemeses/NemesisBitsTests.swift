@@ -1,5 +1,6 @@
 import Foundation
 import JepsenFaults
+import TestSupport
 import Testing
 
 @testable import JepsenRun
@@ -7,9 +8,9 @@ import Testing
 
 @Suite struct NemesisBitsTests {
   @Test func aBitIsSetRightUnlessThePlaceWasWrittenAnew() throws {
-    let folder = FileManager.default.temporaryDirectory.path + "/bits-\(UUID().uuidString)"
+    let temporary = try TemporaryDirectory()
+    let folder = temporary.path + "/folder"
     #expect(Scratch.makeDirectory(folder) && Scratch.makeDirectory(folder + "/data"))
-    defer { Scratch.remove(folder) }
     let path = folder + "/data/file"
     let before = String(repeating: "what stands in the file, line for line\n", count: 100)
     Scratch.append(before, to: path)

@@ -3,6 +3,7 @@ import Glibc
 import JepsenHistory
 import JepsenNetwork
 import KVBase
+import TestSupport
 import Testing
 
 @testable import JepsenCluster
@@ -55,8 +56,8 @@ private struct IdleControl: MemberControl {
   private func withStage(
     _ system: Sleepers, _ body: (LocalCluster) async throws -> Void
   ) async throws {
-    let folder = FileManager.default.temporaryDirectory.path + "/stage-\(UUID().uuidString)"
-    defer { Scratch.remove(folder) }
+    let temporary = try TemporaryDirectory()
+    let folder = temporary.path + "/folder"
     let stage = try LocalCluster.prepare(
       folder: folder, system: system.nodes, hasDirectedPorts: true, hasFramedLinks: false,
       hasSeparatePeerPorts: false, usesFaultLibrary: false)

@@ -1,6 +1,7 @@
 import Glibc
 import KVBase
 import KVTLS
+import TestSupport
 import Testing
 
 @testable import KVLoop
@@ -144,15 +145,15 @@ import Testing
       let session = try TLSSession(
         pki.context(nil), as: .client(host: "localhost", isAddress: false))
       _ = try session.handshake("")
-      let raw = try RawClient(port: server.address.port)
-      raw.write(session.takeOutput())
-      while try session.handshake(raw.read()) == nil {}
+      let raw = try LoopbackSocket(connectingTo: server.address.port)
+      try raw.send(session.takeOutput().array)
+      while try session.handshake(Bytes(raw.receive(atMost: 16384))) == nil {}
       try session.encrypt(Array("whole".utf8))
       if isTruncated { try session.encrypt(Array("partial".utf8)) } else { session.endOutput() }
       let wire = session.takeOutput()
-      raw.write(wire[0..<wire.count - (isTruncated ? 1 : 0)])
+      try raw.send(Array(wire.array.dropLast(isTruncated ? 1 : 0)))
       // The answer is sent even though `close_notify` arrived in the same read as the request.
-      #expect(try session.decrypt(bytes: raw.read()).plaintext == "whole")
+      #expect(try session.decrypt(bytes: Bytes(raw.receive(atMost: 16384))).plaintext == "whole")
       let accepted = try await server.accepted()
       if isTruncated {
         raw.close()
@@ -242,32 +243,5 @@ private final class SilentServer: ListenerHandler, Sendable {
     guard !closes else { return }
     connection.handler = Endpoint()
     connection.pauseReading()
-  }
-}
-
-/// A blocking socket, with which a test controls the bytes of each write.
-private struct RawClient {
-  private let descriptor = socket(AF_INET, Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue), 0)
-
-  init(port: UInt16) throws {
-    var address = sockaddr_in()
-    address.sin_family = sa_family_t(AF_INET)
-    address.sin_port = port.bigEndian
-    address.sin_addr.s_addr = INADDR_LOOPBACK.bigEndian
-    let status = unsafe withUnsafeBytes(of: address) {
-      unsafe connect(
-        descriptor, $0.baseAddress?.assumingMemoryBound(to: sockaddr.self), socklen_t($0.count))
-    }
-    try #require(status == 0)
-  }
-
-  func write(_ bytes: Bytes) { _ = unsafe Glibc.write(descriptor, bytes.array, bytes.count) }
-  func close() { Glibc.close(descriptor) }
-
-  func read() throws -> Bytes {
-    var buffer = [UInt8](repeating: 0, count: 16384)
-    let count = unsafe Glibc.read(descriptor, &buffer, 16384)
-    try #require(count > 0)
-    return Bytes(buffer)[0..<count]
   }
 }

@@ -1,5 +1,6 @@
 import Foundation
 import KVTLS
+import TestSupport
 
 /// A temporary directory with certificates that the `openssl` program generates once per process.
 final class TestPKI: Sendable {
@@ -60,8 +61,8 @@ final class TestPKI: Sendable {
     """#
 
   private static let contents = Result { () throws -> [String: Data] in
-    let directory = try makeDirectory()
-    defer { try? FileManager.default.removeItem(at: directory) }
+    let temporary = try TemporaryDirectory()
+    let directory = temporary.url
     let shell = try Program(["sh", "-c", script], in: directory)
     let (status, output) = shell.finish()
     guard status == 0 else { throw TestFailure("openssl failed: \(output.suffix(400))") }
@@ -72,20 +73,13 @@ final class TestPKI: Sendable {
       })
   }
 
-  private static func makeDirectory() throws -> URL {
-    let url = FileManager.default.temporaryDirectory.appendingPathComponent("kv-tls-\(UUID())")
-    try FileManager.default.createDirectory(at: url, withIntermediateDirectories: true)
-    return url
-  }
-
-  let directory: URL
+  private let temporary: TemporaryDirectory
+  private var directory: URL { temporary.url }
 
   init() throws {
-    directory = try Self.makeDirectory()
+    temporary = try TemporaryDirectory()
     for (name, data) in try Self.contents.get() { try write(data, to: name) }
   }
-
-  deinit { try? FileManager.default.removeItem(at: directory) }
 
   func path(_ name: String) -> String { directory.appendingPathComponent(name).path }
   func text(_ name: String) throws -> String {

@@ -2,6 +2,7 @@ import Foundation
 import KVBase
 import KVFiles
 import KVLog
+import TestSupport
 import Testing
 
 /// The two logs that the contract holds for.
@@ -10,19 +11,7 @@ enum LogKind: String, CaseIterable, Sendable, CustomTestStringConvertible {
   var testDescription: String { rawValue }
 }
 
-/// A directory that goes when its owner does.
-final class ScratchDirectory {
-  let path: String
-
-  init() throws {
-    path =
-      FileManager.default.temporaryDirectory
-      .appendingPathComponent("kvlog-\(UUID().uuidString)").path
-    try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: true)
-  }
-
-  deinit { try? FileManager.default.removeItem(atPath: path) }
-
+extension TemporaryDirectory {
   var contents: [String: [UInt8]] {
     get throws {
       var contents: [String: [UInt8]] = [:]
@@ -46,7 +35,7 @@ typealias LogImage = [String: [UInt8]]
 /// A log of either kind, its disk, and what a test does to them.
 final class TestLog {
   enum Store {
-    case real(FileLog, ScratchDirectory)
+    case real(FileLog, TemporaryDirectory)
     case memory(MemoryLog)
   }
 
@@ -67,7 +56,7 @@ final class TestLog {
     let options = LogOptions(segmentBytes: segmentBytes, saltSeed: 7)
     switch kind {
     case .real:
-      let directory = try ScratchDirectory()
+      let directory = try TemporaryDirectory()
       let log = try FileLog.create(
         directory: directory.path, nodeID: node, creationDigest: digest, options: options)
       return TestLog(kind, options: options, store: .real(log, directory))
@@ -92,7 +81,7 @@ final class TestLog {
   ) throws -> (Result<Store, StorageError>, after: LogImage) {
     switch kind {
     case .real:
-      let directory = try ScratchDirectory()
+      let directory = try TemporaryDirectory()
       try directory.write(image)
       let result = Result { () throws(StorageError) -> Store in
         .real(

@@ -2,6 +2,7 @@ import Foundation
 import KVBase
 import KVRocks
 import KVState
+import TestSupport
 import Testing
 
 /// A read that fails inside RocksDB must produce an error, never a result with missing rows.
@@ -12,10 +13,10 @@ import Testing
   /// The rows of a file in the middle of the level.
   private static let middle = 12 * rowsPerFile..<13 * rowsPerFile
 
-  private let directory = FileManager.default.temporaryDirectory
-    .appendingPathComponent("read-errors-\(UUID().uuidString)")
+  private let temporary: TemporaryDirectory
+  private var directory: URL { temporary.url }
 
-  deinit { try? FileManager.default.removeItem(at: directory) }
+  init() throws { temporary = try TemporaryDirectory() }
 
   private func key(_ row: Int) -> Bytes { Bytes("k\(1000 + row)") }
 

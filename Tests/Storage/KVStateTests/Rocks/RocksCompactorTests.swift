@@ -1,6 +1,7 @@
 import Foundation
 import KVBase
 import KVState
+import TestSupport
 import Testing
 
 @testable import KVRocks
@@ -11,11 +12,11 @@ import Testing
   private static let replica = StateKey(GroupID(1), Generation(1))
   private static let (kept, junk) = (KeyspaceID(1), KeyspaceID(2))
 
-  private let directory = FileManager.default.temporaryDirectory
-    .appendingPathComponent("compactor-\(UUID().uuidString)")
+  private let temporary: TemporaryDirectory
+  private var directory: URL { temporary.url }
   private var random = SeededRandom(seed: 1)
 
-  deinit { try? FileManager.default.removeItem(at: directory) }
+  init() throws { temporary = try TemporaryDirectory() }
 
   private func open() throws -> RocksStore { try RocksStore(path: directory.path) }
 

@@ -2,6 +2,7 @@ import Foundation
 import KVBase
 import KVRocks
 import KVState
+import TestSupport
 
 /// The stores that every test of the state runs over.
 enum StoreKind: CaseIterable, CustomStringConvertible {
@@ -47,32 +48,23 @@ final class RocksFixture: StoreFixture {
     return opened
   }
   private var opened: RocksStore?
-  let directory: URL
+  private let temporary: TemporaryDirectory
+  var directory: URL { temporary.url }
 
-  private static func newDirectory() -> URL {
-    FileManager.default.temporaryDirectory
-      .appendingPathComponent("state-\(UUID().uuidString)")
-  }
-
-  private init(_ directory: URL) throws {
-    self.directory = directory
+  private init(_ temporary: TemporaryDirectory) throws {
+    self.temporary = temporary
     var options = RocksOptions()
     options.memtableBytes = 64 << 10
     options.blockCacheBytes = 1 << 20
     options.recordCacheBytes = 16 << 10
-    opened = try RocksStore(path: directory.path, options: options)
+    opened = try RocksStore(path: temporary.path, options: options)
   }
 
-  convenience init() throws {
-    let directory = Self.newDirectory()
-    try FileManager.default.createDirectory(at: directory, withIntermediateDirectories: true)
-    try self.init(directory)
-  }
+  convenience init() throws { try self.init(TemporaryDirectory()) }
 
   deinit {
     // Closed first: RocksDB waits a second for each file that it can't write.
     opened = nil
-    try? FileManager.default.removeItem(at: directory)
   }
 
   func another() throws -> RocksFixture { try RocksFixture() }
@@ -85,8 +77,10 @@ final class RocksFixture: StoreFixture {
       "rocksdb.mem-table-flush-pending", "rocksdb.compaction-pending",
     ]
     while busy.contains(where: { store.property($0) > 0 }) { usleep(1_000) }
-    let copy = Self.newDirectory()
-    try FileManager.default.copyItem(at: directory, to: copy)
+    let copy = try TemporaryDirectory()
+    // `copyItem` creates the directory itself.
+    try FileManager.default.removeItem(atPath: copy.path)
+    try FileManager.default.copyItem(atPath: temporary.path, toPath: copy.path)
     return try RocksFixture(copy)
   }
 }
