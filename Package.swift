@@ -244,16 +244,21 @@ let package = Package(
     tests("KVHTTPAPITests", in: .frontEnds, ["KVHTTPAPI"]),
     tests("KVRecoveryTests", in: .node, ["KVRecovery"]),
     tests("KVNodeTests", in: .tools, ["kvnode", "TestSupport"]),
-    tests("AdviceTests", in: .node, ["KVServer", "JepsenFaults", "kvnode", "kvctl", "TestSupport"]),
+    tests(
+      "AdviceTests", in: .node, ["KVServer", "JepsenFaults", "kvnode", "kvctl", "TestSupport"]),
     tests("KvctlTests", in: .tools, ["kvctl", "kvnode", "kvbench", "Loopback", "TestSupport"]),
     tests("KvbenchTests", in: .tools, ["kvbench"]),
     tests("KVSimulatorTests", in: .simulation, ["KVSimulator", "TestSupport"]),
     tests("JepsenHistoryTests", in: .harness, ["JepsenHistory"]),
     tests("JepsenTransactionsTests", in: .harness, ["JepsenTransactions", "JepsenReport"]),
     tests("JepsenNetworkTests", in: .harness, ["JepsenNetwork", "TestSupport"]),
-    tests("JepsenFaultsTests", in: .harness, ["JepsenFaults", "fault-probe", "kvnode", "kvctl", "TestSupport"]),
+    tests(
+      "JepsenFaultsTests", in: .harness,
+      ["JepsenFaults", "fault-probe", "kvnode", "kvctl", "TestSupport"]),
     tests("JepsenReportTests", in: .harness, ["JepsenReport"]),
-    tests("JepsenLiteTests", in: .harness, ["JepsenRun", "JepsenCrash", "JepsenSimulation", "TestSupport"]),
+    tests(
+      "JepsenLiteTests", in: .harness,
+      ["JepsenRun", "JepsenCrash", "JepsenSimulation", "TestSupport"]),
   ]
 )
 

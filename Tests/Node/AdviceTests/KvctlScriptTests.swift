@@ -26,7 +26,8 @@ import Testing
       "KVCTL_ENDPOINTS": nodes.address(1), "KVCTL_TIMEOUT": "1m",
       "EXAMPLES": Repository.url(of: "examples").path,
     ]
-    let shell = try TestProgram.bash(["-c", prelude + script], environment: environment, in: nodes.folder)
+    let shell = try TestProgram.bash(
+      ["-c", prelude + script], environment: environment, in: nodes.folder)
     return try shell.run(errors: .inherited).text
   }
 

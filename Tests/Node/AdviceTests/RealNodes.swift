@@ -92,7 +92,9 @@ final class RealNodes {
 
   /// As a snapshot of its disk would be, whether it runs or not.
   func copyDirectory(of id: Int, as name: String) throws -> String {
-    let running = processes[id].flatMap { $0.process.isRunning ? $0.process.processIdentifier : nil }
+    let running = processes[id].flatMap {
+      $0.process.isRunning ? $0.process.processIdentifier : nil
+    }
     if let running { try suspend(running) }
     defer { if let running { kill(running, SIGCONT) } }
     try FileManager.default.copyItem(atPath: directory(id), toPath: "\(folder)/\(name)")
@@ -118,7 +120,9 @@ final class RealNodes {
     }
   }
 
-  func stopAll() throws { for id in ids where processes[id]?.process.isRunning == true { try stop(id) } }
+  func stopAll() throws {
+    for id in ids where processes[id]?.process.isRunning == true { try stop(id) }
+  }
 
   func awaitText(_ part: String, of id: Int) throws {
     try wait("'\(part)' of node \(id)") {

@@ -19,7 +19,9 @@ final class RecordedRelease {
     files = "Tests/Releases/\(name)"
   }
 
-  func lines(of file: String) throws -> [String] { try Self.lines(Repository.url(of: "\(files)/\(file)")) }
+  func lines(of file: String) throws -> [String] {
+    try Self.lines(Repository.url(of: "\(files)/\(file)"))
+  }
 
   /// Unpacks the nodes' data directories and the expected output.
   func unpack(_ archive: String) throws {

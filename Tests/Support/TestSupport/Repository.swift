@@ -15,7 +15,9 @@ package enum Repository {
 
   /// Unpacks an archive of the repository into `folder`.
   package static func unpack(_ archive: String, into folder: String) throws {
-    let result = try TestProgram("/usr/bin/env", ["tar", "-xzmf", url(of: archive).path, "-C", folder]).run()
+    let result = try TestProgram(
+      "/usr/bin/env", ["tar", "-xzmf", url(of: archive).path, "-C", folder]
+    ).run()
     guard result.code == 0 else { throw SupportError("cannot unpack \(archive): \(result.text)") }
   }
 }

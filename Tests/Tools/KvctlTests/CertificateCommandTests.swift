@@ -10,7 +10,9 @@ import Testing
 
   /// Runs a shell script, expects its exit code, and returns its output.
   @discardableResult private func run(_ script: String, exits code: Int32 = 0) throws -> String {
-    let result = try TestProgram.bash(["-ec", script], environment: ["KVCTL_CERTS_DIR": "d"], in: temporary.path).run()
+    let result = try TestProgram.bash(
+      ["-ec", script], environment: ["KVCTL_CERTS_DIR": "d"], in: temporary.path
+    ).run()
     #expect(result.code == code, "\(script): \(result.text)")
     return result.text
   }

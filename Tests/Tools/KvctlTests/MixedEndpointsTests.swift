@@ -7,7 +7,8 @@ import Testing
 
 @Suite(.timeLimit(.minutes(1))) struct MixedEndpointsTests {
   private func run(_ words: [String]) async throws -> (status: Int32, output: String) {
-    let (status, output) = try await TestProgram(TestProgram.path(of: "kvctl"), words).runOnOwnThread()
+    let (status, output) = try await TestProgram(TestProgram.path(of: "kvctl"), words)
+      .runOnOwnThread()
     return (status, output.split(whereSeparator: \.isWhitespace).joined(separator: " "))
   }
 

@@ -40,7 +40,9 @@ final class NodeShell: Sendable {
     let environment = [
       "KVCTL_TIMEOUT": "30s", "KVCTL_ENDPOINTS": "127.0.0.1:\(try LoopbackSocket.freePort())",
     ]
-    let result = try TestProgram.bash(["-c", Self.prelude + script], environment: environment, in: temporary.path).run()
+    let result = try TestProgram.bash(
+      ["-c", Self.prelude + script], environment: environment, in: temporary.path
+    ).run()
     #expect(result.code == 0, "\(result.text)")
   }
 }
