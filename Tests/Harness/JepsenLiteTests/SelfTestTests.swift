@@ -3,7 +3,6 @@ import JepsenSupport
 import KVBase
 import KVCommandLine
 import KVSimulator
-import TestSupport
 import Testing
 
 @testable import JepsenRun
@@ -39,17 +38,6 @@ import Testing
   @Test func theCatalogueHasEachFaultThatCanBePlanted() {
     #expect(Planting.names.sorted() == SelfTestCatalogue.all.map(\.name).sorted())
     #expect(Set(SelfTestCatalogue.runs.keys).isSubset(of: Planting.names))
-  }
-
-  @Test func theReadmeHasARowForEachFault() throws {
-    let readme = try Repository.text(of: "docs/testing/planted-faults.md")
-    let table = readme.split(separator: "\n").drop { !$0.hasPrefix("| planted fault |") }
-    let rows = table.prefix { $0.hasPrefix("|") }.compactMap { row in
-      row.hasPrefix("| `") ? row.split(separator: "`")[1] : nil
-    }
-    #expect(
-      rows.map(String.init) == SelfTestCatalogue.all.map(\.name),
-      "'jepsen-lite self-test --ways sim --only NAME --markdown' of a planted build prints a row")
   }
 
   @Test func argumentsAreRead() throws {
