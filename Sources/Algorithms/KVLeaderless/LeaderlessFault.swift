@@ -1,4 +1,4 @@
-package import KVBase
+internal import KVBase
 
 /// The planted faults of versions and mergeable records.
 package enum LeaderlessFault: String, PlantedFault {

@@ -1,4 +1,4 @@
-package import KVBase
+internal import KVBase
 
 /// The planted faults of the saga rules.
 package enum SagaFault: String, PlantedFault {

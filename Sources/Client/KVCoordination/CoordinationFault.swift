@@ -1,4 +1,4 @@
-package import KVBase
+internal import KVBase
 
 /// The planted faults of locks and fencing tokens.
 package enum CoordinationFault: String, PlantedFault {

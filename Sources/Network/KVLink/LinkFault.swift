@@ -1,4 +1,4 @@
-package import KVBase
+internal import KVBase
 
 /// The planted faults of links.
 package enum LinkFault: String, PlantedFault {

@@ -1,4 +1,4 @@
-package import KVBase
+internal import KVBase
 
 /// The planted faults of the ap engine.
 package enum APEngineFault: String, PlantedFault {

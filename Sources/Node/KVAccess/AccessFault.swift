@@ -1,4 +1,4 @@
-package import KVBase
+internal import KVBase
 
 /// The planted faults of access control.
 package enum AccessFault: String, PlantedFault {

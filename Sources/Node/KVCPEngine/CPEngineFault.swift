@@ -1,4 +1,4 @@
-package import KVBase
+internal import KVBase
 
 /// The planted faults of the cp engine.
 package enum CPEngineFault: String, PlantedFault {

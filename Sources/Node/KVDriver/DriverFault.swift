@@ -1,4 +1,4 @@
-package import KVBase
+internal import KVBase
 
 /// The planted faults of the node's driver.
 package enum DriverFault: String, PlantedFault {

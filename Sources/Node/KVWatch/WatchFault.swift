@@ -1,4 +1,4 @@
-package import KVBase
+internal import KVBase
 
 /// The planted faults of watches.
 package enum WatchFault: String, PlantedFault {

@@ -1,4 +1,4 @@
-package import KVBase
+internal import KVBase
 
 /// The planted faults of backups.
 package enum BackupFault: String, PlantedFault {

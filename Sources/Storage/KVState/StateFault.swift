@@ -1,4 +1,4 @@
-package import KVBase
+internal import KVBase
 
 /// The planted faults of the state machines.
 package enum StateFault: String, PlantedFault {

@@ -1,6 +1,7 @@
 import KVBase
 import KVCommand
 import KVWire
+import KVWatch
 import Testing
 
 @Suite(.enabled(if: FaultPlanting.isAvailable)) struct PlantedFaultTests {

@@ -1,4 +1,4 @@
-package import KVBase
+internal import KVBase
 
 /// The planted faults of the cluster map.
 package enum ClusterMapFault: String, PlantedFault {
