@@ -4,10 +4,12 @@ import ctypes
 import os
 import signal
 import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from common import Nodes, require, run
+from System.processes import Nodes, require, run
 
 CLONE_NEWNET = 0x40000000
 PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
@@ -62,17 +64,25 @@ class Container:
         return run(*self.command(*words))
 
 
-def leave_network() -> None:
-    """Move this script to a network namespace that has only a loopback interface and a bridge."""
-    if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) != 0:
-        raise OSError(ctypes.get_errno(), "cannot create a network namespace")
-    run("ip", "link", "set", "lo", "up")
-    run("ip", "link", "add", "name", "switch", "up", "type", "bridge")
-    run("ip", "address", "add", "192.0.2.254/24", "dev", "switch")
+@contextmanager
+def private_network() -> Iterator[None]:
+    """Move this thread to a network namespace that has only a loopback interface and a bridge."""
+    libc = ctypes.CDLL(None, use_errno=True)
+    with open("/proc/self/ns/net") as original:
+        if libc.unshare(CLONE_NEWNET) != 0:
+            raise OSError(ctypes.get_errno(), "cannot create a network namespace")
+        try:
+            run("ip", "link", "set", "lo", "up")
+            run("ip", "link", "add", "name", "switch", "up", "type", "bridge")
+            run("ip", "address", "add", "192.0.2.254/24", "dev", "switch")
+            yield
+        finally:
+            if libc.setns(original.fileno(), CLONE_NEWNET) != 0:
+                raise OSError(ctypes.get_errno(), "cannot return to the original network namespace")
 
 
 class Hosts(Nodes):
-    """Containers on the bridge of `leave_network`, which find each other through /etc/hosts."""
+    """Containers on the bridge of `private_network`, which find each other through /etc/hosts."""
 
     # An address is never reused, so that a restarted container gets a new one.
     last_address = 0

@@ -37,6 +37,10 @@ def require(condition: object, problem: str) -> None:
         raise Failure(problem)
 
 
+def expect(found: object, expected: object, what: str) -> None:
+    require(found == expected, f"{what}: expected {expected!r:.300}, found {found!r:.300}")
+
+
 def run_script(name: str, main: Callable[[], None], *expected: type[Exception]) -> None:
     # The exception unwinds the contexts, which kills the nodes and removes their data.
     for interrupt in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
@@ -118,6 +122,8 @@ def memory_mib(process: int, field: str = "VmRSS") -> float:
 class Nodes(ExitStack):
     """The processes and data of one cluster. Both are removed when the context exits."""
 
+    wait_seconds = STEP_SECONDS
+
     def __init__(self) -> None:
         super().__init__()
         self.processes: list[subprocess.Popen[bytes]] = []
@@ -155,14 +161,14 @@ class Nodes(ExitStack):
 
     def wait_until(self, probe: Callable[[], object]) -> None:
         """Repeat `probe` until it returns without an error."""
-        deadline = time.monotonic() + STEP_SECONDS
+        deadline = time.monotonic() + self.wait_seconds
         while True:
             self.check()
             try:
                 probe()
                 return
-            except (Failure, OSError) as error:
-                require(time.monotonic() < deadline, f"not ready after {STEP_SECONDS} s: {error}")
+            except (Failure, OSError, AssertionError) as error:
+                require(time.monotonic() < deadline, f"timed out: {error}")
             time.sleep(0.05)
 
     def __exit__(self, kind: type[BaseException] | None, *details: Any) -> bool:

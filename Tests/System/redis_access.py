@@ -3,8 +3,9 @@
 from contextlib import ExitStack
 from typing import Any
 
-from common import require
-from redis_cluster import Connection, ErrorReply, RedisCluster, expect
+from System.cluster import Cluster
+from System.processes import expect, require
+from System.resp import ErrorReply, RESPClient
 
 # The users that may run a command.
 EVERYONE = ("anonymous", "outsider", "monitor", "writer", "reader", "editor", "auditor", "owner")
@@ -73,18 +74,18 @@ def errors_in(reply: object) -> list[ErrorReply]:
 
 
 class AccessTable(ExitStack):
-    def __init__(self, cluster: RedisCluster) -> None:
+    def __init__(self, cluster: Cluster) -> None:
         super().__init__()
         self.cluster = cluster
         self.users = {"anonymous": cluster.anonymous}
         self.users["monitor"] = cluster.add_user("observer", "--role", "monitor")
         self.users |= {name: cluster.add_user(name) for name in GRANTS}
         for name, grant in GRANTS.items():
-            cluster.manage("grant", name, *grant)
-        self.owner = self.enter_context(cluster.connect(self.users["owner"]))
+            cluster.kvctl.run("grant", name, *grant)
+        self.owner = self.enter_context(cluster.redis(1, self.users["owner"]))
         expect(self.owner.call("flushall"), "OK", "FLUSHALL")
         expect(self.owner.call("set", "app/a", SECRET), "OK", "SET")
-        self.connections: dict[str, Connection] = {}
+        self.connections: dict[str, RESPClient] = {}
         self.problems: list[str] = []
 
     def check(self) -> None:
@@ -105,9 +106,9 @@ class AccessTable(ExitStack):
         expect(codes, ["OK", "NOPERM", "1", "NOPERM"], "a pipeline with denied commands")
         print(f"{len(listed)} commands in {len(key_rows + other_rows)} rows, {len(EVERYONE)} users")
 
-    def connection(self, name: str) -> Connection:
+    def connection(self, name: str) -> RESPClient:
         if name not in self.connections:
-            self.connections[name] = self.enter_context(self.cluster.connect(self.users[name]))
+            self.connections[name] = self.enter_context(self.cluster.redis(1, self.users[name]))
         return self.connections[name]
 
     def check_row(self, commands: list[str], allowed: tuple[str, ...], skipped: str = "") -> None:
@@ -153,7 +154,7 @@ class AccessTable(ExitStack):
             (f"auth owner {token}", False),
             ("hello 2 auth reader password", False),
         ):
-            with self.cluster.connect(self.cluster.anonymous) as connection:
+            with self.cluster.redis(1, self.cluster.anonymous) as connection:
                 replies = connection.pipeline(login, "get app/a", "reset", "get app/a")
             codes = [error.code for error in errors_in(replies)]
             wanted = ["NOAUTH"] if is_accepted else ["WRONGPASS", "NOAUTH", "NOAUTH"]

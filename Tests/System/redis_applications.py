@@ -12,13 +12,13 @@ import django
 import flask
 import flask_session
 import redis
-from common import Failure, run
 from django.conf import settings
 from django.core.cache import cache
 from django.http import HttpResponse
 from django.test import Client, override_settings
 from django.urls import path
-from redis_cluster import expect
+
+from System.processes import Failure, expect, run
 
 HOUR = 3600
 

@@ -1,5 +1,4 @@
-#!/usr/bin/env python3
-"""Checks that a flipped bit in a data directory never causes missing or wrong data.
+"""A flipped bit in a data directory never causes missing or wrong data.
 
 Builds the data directory of a single-node cluster, with three SST levels, deleted keys, range
 tombstones, cp and ap data, and writes that are only in the log. Each trial flips one bit in a fresh
@@ -7,11 +6,9 @@ copy, starts a node on it and scans every keyspace. Some flips in SST files are 
 or a compaction before the scan. The seed selects the flips, but the files differ from run to run.
 
 Verdicts: right (all data is correct), error (a node stopped with an error), gap (missing or wrong
-data), crash (a node was killed by a signal) and stall (no result in time).
-Exits with 0 if every verdict is right or error, with 1 if not, and with 2 if the setup failed.
+data), crash (a node was killed by a signal) and stall (no result in time). Only the first two pass.
 """
 
-import argparse
 import base64
 import io
 import json
@@ -31,6 +28,18 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+import pytest
+
+from System.builds import PROGRAMS, build_commit, executable
+from System.cluster import HTTP, REDIS, Cluster
+from System.credentials import PLAINTEXT, Credentials
+from System.http_client import JSON, HTTPClient, Reply, read_reply
+from System.kvctl import Kvctl
+from System.processes import (CACHE, HOST, ROOT, STEP_SECONDS, WAIT_SECONDS, Failure, attempt, note, require, run, seconds_until, started)
+from System.resp import ErrorReply, RawReply, RESPClient, encode
+from System.tools import VIRTUAL_ENVIRONMENT, skip_outside_ci, unpacked
+from System.wire import GOAWAY, HELLO, Link, Reader, short, sized
+
 # RocksOptions.levelZeroCompactionTrigger.
 COMPACTION_TRIGGER = 12
 # RocksDB adds a level when the last one exceeds 128 MiB. The keyspace "bulk" provides that volume.
@@ -39,10 +48,11 @@ BULK_VALUE_BYTES = 64 << 10
 KEYSPACES = {"default": "cp", "ap": "ap", "bulk": "cp"}
 LAST_VALUE = "only-in-the-log"
 DEADLINE_SECONDS = 120
+JOBS = 4
 VERDICTS = ["right", "error", "gap", "crash", "stall"]
 
 
-class Failure(Exception):
+class Verdict(Exception):
     """Ends a trial with a verdict other than "right"."""
 
     def __init__(self, verdict: str, detail: str) -> None:
@@ -51,7 +61,7 @@ class Failure(Exception):
 
 
 def read_levels(state: Path) -> dict[str, int]:
-    """Returns the level of each live SST file, from RocksDB's MANIFEST."""
+    """Return the level of each live SST file, from RocksDB's MANIFEST."""
     log = (state / (state / "CURRENT").read_text().strip()).read_bytes()
     # Each 32 KiB block holds fragments: a checksum, a 16-bit length, a type and the payload.
     edits = io.BytesIO()
@@ -83,89 +93,56 @@ def read_levels(state: Path) -> dict[str, int]:
     return levels
 
 
-class Cluster:
-    """Node 1 and an optional joining node 2, with their files in `root`."""
+class Specimen(Cluster):
+    """Node 1 and an optional joining node 2. Every wait ends with a `Verdict` if a node fails."""
 
-    def __init__(self, programs: Path, root: Path, port: int) -> None:
-        self.programs = programs
-        self.root = root
-        self.addresses = {1: f"127.0.0.1:{port}", 2: f"127.0.0.1:{port + 1}"}
-        self.nodes: dict[int, subprocess.Popen[bytes]] = {}
+    wait_seconds = DEADLINE_SECONDS
 
-    def start(self, node: int = 1) -> None:
-        own = self.addresses[node]
-        flags = ["--id", str(node), "--data-dir", str(self.root / str(node)), "--log-keep", "1MiB"]
-        if node == 1:
-            flags += ["--peers", f"1={own}", "--partitions", "4"]
-        else:
-            flags += ["--listen", own, "--join", self.addresses[1]]
-        with (self.root / f"{node}.log").open("ab") as log:
-            command = [str(self.programs / "kvnode"), *flags]
-            self.nodes[node] = subprocess.Popen(command, stdout=log, stderr=log)
-        self.wait("the start", lambda: self.attempt("health", "--timeout", "200ms")[0])
+    def __init__(self, programs: Path, port: int) -> None:
+        super().__init__(programs, port, size=1, flags=["--log-keep", "1MiB"])
 
-    def stop(self) -> None:
-        """Stops node 1 gracefully, which flushes its memtables to a new level 0 file."""
-        self.nodes[1].terminate()
-        self.wait("the shutdown", lambda: not self.nodes)
+    def check(self) -> None:
+        for process in self.processes:
+            if process.poll():
+                line = self.log.read_text(errors="replace").splitlines()[-1:]
+                assert "in use by another program" not in str(line), "choose another --port"
+                raise Verdict("error" if process.returncode > 0 else "crash", str(line))
 
-    def kill(self) -> None:
-        while self.nodes:
-            process = self.nodes.popitem()[1]
-            process.kill()
-            process.wait()
+    def open(self, node: int = 1, *flags: object) -> None:
+        self.start_node(node, *flags)
+        self.run("health", timeout="200ms")
 
-    def wait(self, what: str, is_done: Callable[[], bool]) -> None:
-        """Polls `is_done`. Raises a `Failure` if a node fails or the deadline passes first."""
-        deadline = time.monotonic() + DEADLINE_SECONDS
-        while not is_done():
-            for node, process in list(self.nodes.items()):
-                if process.poll() == 0:
-                    del self.nodes[node]
-                elif process.returncode is not None:
-                    lines = (self.root / f"{node}.log").read_text(errors="replace").splitlines()
-                    if "in use by another program" in str(lines[-1:]):
-                        raise OSError(f"choose other ports with --port: {lines[-1]}")
-                    raise Failure("error" if process.returncode > 0 else "crash", str(lines[-1:]))
-            if time.monotonic() > deadline:
-                raise Failure("stall", f"{what} did not finish in {DEADLINE_SECONDS} s")
-            time.sleep(0.02)
+    def run(self, *words: object, timeout: str = "30s") -> str:
+        """Repeat a kvctl command until it succeeds, and return its output."""
+        endpoints = ",".join(f"{node}={self.address(node)}" for node in self.running)
+        command = self.kvctl.using(endpoints=endpoints, timeout=timeout).command(*words)
+        output = self.folder / "output"
 
-    def attempt(self, *arguments: str) -> tuple[bool, str]:
-        """Runs kvctl once, and returns whether it succeeded and its output."""
-        endpoints = ",".join(f"{node}={self.addresses[node]}" for node in self.nodes)
-        command = [str(self.programs / "kvctl"), *arguments, "--endpoints", endpoints]
-        output = self.root / "output"
-        with output.open("wb") as file:
-            client = subprocess.Popen(command, stdout=file, stderr=subprocess.DEVNULL)
-        try:
-            self.wait(arguments[0], lambda: client.poll() is not None)
-        finally:
-            client.kill()
-        return client.wait() == 0, output.read_text(errors="replace")
+        def succeeds() -> None:
+            with (
+                output.open("wb") as file,
+                started(command, file.fileno(), subprocess.DEVNULL) as client,
+            ):
+                # kvctl would wait for a failed node until its timeout.
+                seconds_until(
+                    lambda: self.check() or client.poll() is not None, "kvctl", DEADLINE_SECONDS
+                )
+            assert client.returncode == 0, f"kvctl {words[0]} failed"
 
-    def run(self, *arguments: str) -> str:
-        """Repeats a kvctl command until it succeeds, and returns its output."""
-        output = ""
-
-        def succeeds() -> bool:
-            nonlocal output
-            is_success, output = self.attempt(*arguments)
-            return is_success
-
-        self.wait(" ".join(arguments[:2]), succeeds)
-        return output
+        self.wait_until(succeeds)
+        return output.read_text(errors="replace")
 
     def level_zero(self) -> set[str]:
-        return {name for name, level in read_levels(self.root / "1/state").items() if level == 0}
+        return {name for name, level in read_levels(self.data(1) / "state").items() if level == 0}
 
     def add_table(self) -> None:
         self.run("put", "-k", "scratch", "key", "value")
-        self.stop()
-        self.start()
+        # A graceful stop flushes the memtables to a new level 0 file.
+        self.stop_node(1)
+        self.open()
 
     def compact(self) -> None:
-        """Fills level 0 and waits until its present files have been compacted."""
+        """Fill level 0 and wait until its present files have been compacted."""
         inputs = self.level_zero()
         while inputs <= (files := self.level_zero()) and len(files) < COMPACTION_TRIGGER:
             self.add_table()
@@ -176,42 +153,33 @@ class Cluster:
             time.sleep(0.1)
             return not inputs <= self.level_zero()
 
-        self.wait("the compaction", is_compacted)
+        seconds_until(is_compacted, "the compaction", DEADLINE_SECONDS)
 
     def compact_all(self) -> None:
-        """Moves all data out of the memtables and level 0."""
+        """Move all data out of the memtables and level 0."""
         self.add_table()
         inputs = self.level_zero()
         while inputs & self.level_zero():
             self.compact()
 
     def move_to_new_node(self) -> None:
-        """Adds node 2 and removes node 1, so that later scans read only the copied data."""
-        self.start(2)
+        """Add node 2 and remove node 1, so that later scans read only the copied data."""
+        self.open(2, "--join", self.address(1))
         self.run("moves", "--wait", "10s")
         self.run("members", "remove", "1", "--force")
-        self.wait("the removal", lambda: 1 not in self.nodes)
-
-
-@contextmanager
-def temporary_cluster(programs: Path, parent: Path, port: int) -> Iterator[Cluster]:
-    with tempfile.TemporaryDirectory(dir=parent) as root:
-        cluster = Cluster(programs, Path(root), port)
-        try:
-            yield cluster
-        finally:
-            cluster.kill()
+        self.wait_until(lambda: require(self.running[1].poll() == 0, "node 1 is still running"))
+        del self.running[1]
 
 
 class Original:
     """The undamaged data directory, and the records that it must return."""
 
-    def __init__(self, cluster: Cluster, rng: random.Random) -> None:
+    def __init__(self, cluster: Specimen, rng: random.Random) -> None:
         self.cluster = cluster
         self.rng = rng
-        self.path = cluster.root / "1"
+        self.path = cluster.data(1)
         self.records: dict[str, dict[str, str]] = defaultdict(dict)
-        cluster.start()
+        cluster.open()
         dropped = {"dropped-cp": "cp", "dropped-ap": "ap"}
         for name, mode in (KEYSPACES | dropped | {"scratch": "cp"}).items():
             if name != "default":
@@ -236,13 +204,13 @@ class Original:
         self.change(LAST_VALUE)
         # An idle node seals its log after 0.5 s. Before that, damage looks like a torn write.
         time.sleep(2)
-        cluster.kill()
+        cluster.stop_node(1, signal.SIGKILL)
         self.levels = read_levels(self.path / "state")
-        if len(set(self.levels.values())) < 3 or len(cluster.level_zero()) >= COMPACTION_TRIGGER:
-            raise Failure("error", f"unexpected SST levels: {self.levels}")
+        assert len(set(self.levels.values())) >= 3, self.levels
+        assert len(cluster.level_zero()) < COMPACTION_TRIGGER, self.levels
 
     def write(self, keyspace: str, records: dict[str, str]) -> None:
-        file = self.cluster.root / "import.jsonl"
+        file = self.cluster.folder / "import.jsonl"
         with file.open("w") as lines:
             for key, value in records.items():
                 record = {"key": key, "value": value, "value_base64": keyspace == "bulk"}
@@ -255,7 +223,7 @@ class Original:
         self.write("bulk", {f"k{n:05}": value.decode() for n, value in zip(numbers, values)})
 
     def change(self, value: str, drop: str | None = None) -> None:
-        """Overwrites, adds and deletes keys. Dropping a keyspace writes range tombstones."""
+        """Overwrite, add and delete keys. Dropping a keyspace writes range tombstones."""
         for name in ["default", "ap"]:
             self.write(name, {f"k{n:05}": value for n in self.rng.sample(range(2500), 300)})
         for name in KEYSPACES:
@@ -266,14 +234,14 @@ class Original:
         if drop:
             self.cluster.run("keyspace", "drop", drop, "--yes")
 
-    def verify(self, cluster: Cluster, descending: bool) -> None:
+    def verify(self, cluster: Specimen, descending: bool) -> None:
         for name in KEYSPACES:
             flags = ["--keys-only"] * (name == "bulk") + ["--desc"] * descending
             output = cluster.run("scan", "-k", name, "--page-size", "1024", *flags)
             found = [line.split() for line in output.splitlines()]
             records = sorted(self.records[name].items(), reverse=descending)
             if found != [f"{key} {value}".split() for key, value in records]:
-                raise Failure("gap", f"wrong scan of {name}: {len(found)} of {len(records)} keys")
+                raise Verdict("gap", f"wrong scan of {name}: {len(found)} of {len(records)} keys")
 
 
 @dataclass(frozen=True)
@@ -286,7 +254,7 @@ class Trial:
 
 
 def plan(original: Original, rng: random.Random, flips: int, repeats: int) -> list[Trial]:
-    """Puts half of the flips in SST files, and spreads the rest over the other kinds of file."""
+    """Put half of the flips in SST files, and spread the rest over the other kinds of file."""
     files: dict[str, list[Path]] = defaultdict(list)
     for path in sorted(original.path.rglob("*")):
         if path.is_file() and path.stat().st_size > 0:
@@ -319,7 +287,7 @@ def plan(original: Original, rng: random.Random, flips: int, repeats: int) -> li
     return trials + [replace(trial, step="compaction") for trial in in_inputs[:repeats]]
 
 
-def run_trial(trial: Trial, original: Original, cluster: Cluster) -> str:
+def run_trial(trial: Trial, original: Original, cluster: Specimen) -> str:
     def copy(source: str, target: str) -> None:
         # RocksDB never modifies an SST file, so the undamaged ones can be shared.
         if source.endswith(".sst") and Path(source) != original.path / trial.file:
@@ -327,24 +295,25 @@ def run_trial(trial: Trial, original: Original, cluster: Cluster) -> str:
         else:
             shutil.copyfile(source, target)
 
-    shutil.copytree(original.path, cluster.root / "1", copy_function=copy)
+    shutil.copytree(original.path, cluster.data(1), copy_function=copy)
     if trial.bit is not None:
-        with (cluster.root / "1" / trial.file).open("r+b") as file:
+        with (cluster.data(1) / trial.file).open("r+b") as file:
             file.seek(trial.bit // 8)
             byte = file.read(1)[0]
             file.seek(trial.bit // 8)
             file.write(bytes([byte ^ 1 << trial.bit % 8]))
     try:
-        cluster.start()
+        cluster.open()
         if trial.step == "join":
             cluster.move_to_new_node()
         elif trial.step == "compaction":
             cluster.compact()
         original.verify(cluster, descending=(trial.bit or 0) % 4 == 3)
-    except Failure as failure:
-        if failure.verdict != "error" or trial.bit is None:
+    except (Verdict, Failure, subprocess.TimeoutExpired) as failure:
+        verdict = failure.verdict if isinstance(failure, Verdict) else "stall"
+        if verdict != "error" or trial.bit is None:
             print(f"{trial.file}, bit {trial.bit}, {trial.step}: {failure}", flush=True)
-        return failure.verdict
+        return verdict
     return "right"
 
 
@@ -357,57 +326,29 @@ def print_table(trials: list[Trial], verdicts: list[str]) -> None:
         print(f"{name:32}" + "".join(f"{counts[verdict]:7}" for verdict in VERDICTS))
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
-    parser.add_argument("bin", metavar="BIN", type=Path, help="directory of kvnode and kvctl")
-    for flag, default, text in [
-        ("--seed", 1, "seed of the data and the flips"),
-        ("--flips", 300, "number of flips"),
-        ("--repeats", 20, "number of flips to repeat with a join, and with a compaction"),
-        ("--jobs", 4, "number of concurrent trials"),
-        ("--port", 17400, "first loopback port; each job uses two"),
-    ]:
-        parser.add_argument(flag, type=int, default=default, help=f"{text} (default: {default})")
-    options = parser.parse_args()
-    programs = options.bin.resolve()
-    if not all((programs / name).is_file() for name in ["kvnode", "kvctl"]):
-        parser.error(f"{programs} does not contain kvnode and kvctl")
-    rng = random.Random(options.seed)
+def test_bit_flips(programs, port, is_short, seed):
+    # `repeats` flips are repeated with a join, and as many with a compaction.
+    flips, repeats = (24, 1) if is_short else (300, 20)
+    rng = random.Random(seed)
     ports: queue.Queue[int] = queue.Queue()
-    for job in range(options.jobs):
-        ports.put(options.port + 2 * job)
+    for job in range(JOBS):
+        ports.put(port + 2 * job)
 
-    with temporary_cluster(programs, Path(tempfile.gettempdir()), options.port) as source:
+    def judge(trial: Trial) -> str:
+        own = ports.get()
         try:
-            original = Original(source, rng)
-        except Failure as failure:
-            print(f"cannot build the data directory: {failure}", file=sys.stderr)
-            return 2
-        print("SST files by level:", dict(Counter(sorted(original.levels.values()))), flush=True)
+            with Specimen(programs, own) as cluster:
+                return run_trial(trial, original, cluster)
+        finally:
+            ports.put(own)
 
-        def run(trial: Trial) -> str:
-            port = ports.get()
-            try:
-                with temporary_cluster(programs, source.root, port) as cluster:
-                    return run_trial(trial, original, cluster)
-            finally:
-                ports.put(port)
-
-        with ThreadPoolExecutor(options.jobs) as pool:
-            # Without these controls, a node that always fails would pass the check.
-            controls = [Trial("", Path(), None, step) for step in ["scan", "join", "compaction"]]
-            if set(pool.map(run, controls)) != {"right"}:
-                print("the undamaged directory failed the check", file=sys.stderr)
-                return 2
-            trials = plan(original, rng, options.flips, options.repeats)
-            verdicts = list(pool.map(run, trials))
+    with Specimen(programs, port) as source, ThreadPoolExecutor(JOBS) as pool:
+        original = Original(source, rng)
+        print("SST files by level:", dict(Counter(sorted(original.levels.values()))))
+        # Without these controls, a node that always fails would pass the check.
+        controls = [Trial("", Path(), None, step) for step in ["scan", "join", "compaction"]]
+        assert set(pool.map(judge, controls)) == {"right"}, "the undamaged directory failed"
+        trials = plan(original, rng, flips, repeats)
+        verdicts = list(pool.map(judge, trials))
     print_table(trials, verdicts)
-    return 0 if set(verdicts) <= {"right", "error"} else 1
-
-
-if __name__ == "__main__":
-    # The exception unwinds the contexts, which kills the nodes and removes their data.
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    sys.exit(main())
+    assert set(verdicts) <= {"right", "error"}

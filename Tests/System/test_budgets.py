@@ -1,17 +1,26 @@
-#!/usr/bin/env python3
-"""Check the allocations and messages of each put and get against their budgets.
+"""The allocations and messages of each put and get stay within their budgets.
 
-BIN is the folder of an optimized build that includes cost-probe. The probe runs three nodes and
-their clients on one thread with a simulated clock, so its counts do not depend on the machine's
-speed. The exit code is 1 if a count exceeds its budget.
+cost-probe must be optimized. It runs three nodes and their clients on one thread with a simulated
+clock, so its counts do not depend on the machine's speed. If a change has a good reason to cost
+more, raise the budget in the same commit.
 """
 
-import argparse
 import tempfile
 from pathlib import Path
 from typing import NamedTuple
 
-from common import executable, require, run, run_script
+
+import pytest
+
+from System.builds import PROGRAMS, build_commit, executable
+from System.cluster import HTTP, REDIS, Cluster
+from System.credentials import PLAINTEXT, Credentials
+from System.http_client import JSON, HTTPClient, Reply, read_reply
+from System.kvctl import Kvctl
+from System.processes import (CACHE, HOST, ROOT, STEP_SECONDS, WAIT_SECONDS, Failure, attempt, note, require, run, seconds_until, started)
+from System.resp import ErrorReply, RawReply, RESPClient, encode
+from System.tools import VIRTUAL_ENVIRONMENT, skip_outside_ci, unpacked
+from System.wire import GOAWAY, HELLO, Link, Reader, short, sized
 
 
 class Budget(NamedTuple):
@@ -34,34 +43,12 @@ BUDGETS = (
 )
 
 
-def count(probe: Path, budget: Budget) -> dict[str, float]:
+@pytest.mark.parametrize("budget", BUDGETS, ids=lambda budget: f"{budget.load}-{budget.clients}")
+def test_budget(programs, budget):
+    probe = executable(programs / "cost-probe")
     with tempfile.TemporaryDirectory() as folder:
         output = run(probe, budget.load, budget.clients, budget.partitions, folder)
-    return {name: float(value) for name, value in map(str.split, output.splitlines())}
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(
-        "deploy/check-budgets",
-        description=__doc__,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
-    )
-    parser.add_argument("bin", type=Path, metavar="BIN")
-    probe = executable(parser.parse_args().bin / "cost-probe")
-    exceeded = []
-    print("| Load | Clients | Partitions | Allocations | Budget | Messages | Budget |")
-    print("| --- | ---: | ---: | ---: | ---: | ---: | ---: |")
-    for budget in BUDGETS:
-        counts = count(probe, budget)
-        cells = [budget.load, str(budget.clients), str(budget.partitions)]
-        for name, limit in (("allocations", budget.allocations), ("messages", budget.messages)):
-            require(counts[name] > 0, f"the probe counted no {name} for {budget.load}")
-            cells += [f"{counts[name]:.2f}", f"{limit:g}"]
-            if counts[name] > limit:
-                exceeded.append(f"{name} of {budget.load} with {budget.clients} clients")
-        print("|", " | ".join(cells), "|")
-    require(not exceeded, f"over budget: {'; '.join(exceeded)}")
-
-
-if __name__ == "__main__":
-    run_script("check-budgets", main)
+    counts = {name: float(value) for name, value in map(str.split, output.splitlines())}
+    print(budget, counts)
+    assert 0 < counts["allocations"] <= budget.allocations
+    assert 0 < counts["messages"] <= budget.messages

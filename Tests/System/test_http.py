@@ -1,13 +1,10 @@
-#!/usr/bin/env python3
-"""Checks the HTTP API on real nodes. Exits with 0 if the check passes, and with 1 otherwise.
+"""The HTTP API on real nodes.
 
 One node without TLS checks the guards against web pages, and the limits. Three nodes with TLS and
 authentication check the behavior of the routes, and the permissions of every route in
-/openapi.json. Finally schemathesis, which pip installs in .build-http, generates requests from that
-document.
+/openapi.json. Finally schemathesis generates requests from that document.
 """
 
-import argparse
 import base64
 import http.client
 import json
@@ -22,55 +19,35 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from common import Cluster, attempt, enter_environment, executable, note, require, run_script
-from secure_cluster import HOST, WAIT_SECONDS, Credentials, SecureCluster, seconds_until
 
-JSON = {"Content-Type": "application/json"}
+import pytest
+
+from System.builds import PROGRAMS, build_commit, executable
+from System.cluster import HTTP, REDIS, Cluster
+from System.credentials import PLAINTEXT, Credentials
+from System.http_client import JSON, HTTPClient, Reply, read_reply
+from System.kvctl import Kvctl
+from System.processes import (CACHE, HOST, ROOT, STEP_SECONDS, WAIT_SECONDS, Failure, attempt, note, require, run, seconds_until, started)
+from System.resp import ErrorReply, RawReply, RESPClient, encode
+from System.tools import VIRTUAL_ENVIRONMENT, skip_outside_ci, unpacked
+from System.wire import GOAWAY, HELLO, Link, Reader, short, sized
+
 MIB = 1 << 20
-tls_context = cache(Credentials.context)
 
 
-@dataclass
-class Reply:
-    headers: http.client.HTTPMessage
-    status: int
-    body: bytes
+class API(HTTPClient):
+    """One user's view of one node. A path without a leading slash is relative to /v1/."""
 
-    @property
-    def json(self) -> Any:
-        return json.loads(self.body)
+    def open(self, line, body=None, headers=None):
+        return super().open(line if " /" in line else line.replace(" ", " /v1/"), body, headers)
 
-
-@dataclass
-class API:
-    """One user's view of one node."""
-
-    port: int
-    user: Credentials
-
-    def open(self, line: str, body: Any, headers: dict[str, str]) -> http.client.HTTPConnection:
-        connection = http.client.HTTPConnection(HOST, self.port, WAIT_SECONDS)
-        if self.user.authority:
-            connection = http.client.HTTPSConnection(
-                HOST, self.port, timeout=WAIT_SECONDS, context=tls_context(self.user)
-            )
-        if self.user.token:
-            headers = {"Authorization": f"Bearer {self.user.token}", **headers}
-        if isinstance(body, dict):
-            body, headers = json.dumps(body).encode(), {**JSON, **headers}
-        method, path = line.split(" ")
-        connection.request(method, path if path[0] == "/" else f"/v1/{path}", body, headers)
-        return connection
-
-    def send(self, line: str, body: Any = None, headers: dict[str, str] | None = None) -> Reply:
-        with closing(self.open(line, body, headers or {})) as connection:
-            response = connection.getresponse()
-            reply = Reply(response.headers, response.status, response.read())
-        require("Access-Control" not in str(reply.headers), f"{line}: a CORS header")
+    def send(self, line, body=None, headers=None):
+        reply = super().send(line, body, headers)
+        assert ("Access-Control" not in str(reply.headers)), (f"{line}: a CORS header")
         if 400 <= reply.status < 500:
             is_problem = reply.headers["Content-Type"] == "application/problem+json"
-            require(is_problem, f"{line[:100]}: not a problem: {reply.body!r}")
-            same((reply.json["status"], reply.json["outcome"]), (reply.status, "rejected"))
+            assert (is_problem), (f"{line[:100]}: not a problem: {reply.body!r}")
+            assert ((reply.json["status"], reply.json["outcome"]) == (reply.status, "rejected"))
         return reply
 
     def __call__(
@@ -78,12 +55,8 @@ class API:
     ) -> Reply:
         reply = self.send(line, body, headers)
         found = f"found {reply.status} {reply.body[:300]!r}"
-        require(reply.status == status, f"{line[:100]}: expected status {status}, {found}")
+        assert (reply.status == status), (f"{line[:100]}: expected status {status}, {found}")
         return reply
-
-
-def same(found: object, expected: object) -> None:
-    require(found == expected, f"expected {expected!r:.300}, found {found!r:.300}")
 
 
 def saga(key: str, delta: int = 1) -> dict[str, Any]:
@@ -94,13 +67,20 @@ def saga(key: str, delta: int = 1) -> dict[str, Any]:
 # --- One node without TLS ---
 
 
-def check_browsers(api: API) -> None:
+@pytest.fixture(scope="module")
+def single(programs, port):
+    with Cluster(programs, port + 50, size=1, has_http=True) as cluster:
+        yield cluster.start_all("--http-api")
+
+
+def test_browsers(single):
+    api = API(single.port(1, HTTP))
     api(200, "PUT kv/default/page", b"<script>1</script>", {"Content-Type": "text/html"})
     headers = api(200, "GET kv/default/page", None, {"Accept": "text/html"}).headers
-    same(headers["Content-Type"], "application/octet-stream")
-    same(headers["X-Content-Type-Options"], "nosniff")
-    same(headers["Cross-Origin-Resource-Policy"], "same-origin")
-    require("sandbox" in headers["Content-Security-Policy"], "no sandbox policy")
+    assert (headers["Content-Type"] == "application/octet-stream")
+    assert (headers["X-Content-Type-Options"] == "nosniff")
+    assert (headers["Cross-Origin-Resource-Policy"] == "same-origin")
+    assert ("sandbox" in headers["Content-Security-Policy"]), ("no sandbox policy")
     # These names are only header values. Every request goes to the node on loopback.
     for name, value in (
         ("Origin", "http://page.example"),
@@ -115,15 +95,16 @@ def check_browsers(api: API) -> None:
     api(404, "GET kv/default/n")
 
 
-def check_limits(api: API, pid: int) -> None:
+def test_limits(single):
+    api = API(single.port(1, HTTP))
+    api(200, "PUT kv/default/page", b"1")
+
     def refuses_head(line: str, length: int) -> None:
         """The node must respond although no byte of the body follows."""
-        same(
-            api(413, line, None, {**JSON, "Content-Length": str(length)}).json["code"], "too_large"
-        )
+        assert (api(413, line, None, {**JSON, "Content-Length": str(length)}).json["code"] == "too_large")
 
     api(200, "PUT kv/default/large", b"x" * MIB)
-    same(len(api(200, "GET kv/default/large").body), MIB)
+    assert (len(api(200, "GET kv/default/large").body) == MIB)
     refuses_head("PUT kv/default/large", MIB + 1)
     refuses_head("POST txn/default", 1 << 40)
     refuses_head("POST sagas", MIB)
@@ -135,9 +116,9 @@ def check_limits(api: API, pid: int) -> None:
         api(413, f"POST {route}", b'{"then": [' + b"0," * 100_000 + b"0]}", JSON)
     api(413, "POST txn/default", b" " * MIB + b'{"then": [' + b"0," * 5000 + b"0]}", JSON)
     api(400, "POST txn/default", b'{"then": [{"get": {"key": "\xff"}}]}', JSON)
-    require(time.monotonic() < began + 10, "oversized JSON took more than 10 s to refuse")
+    assert (time.monotonic() < began + 10), ("oversized JSON took more than 10 s to refuse")
     batch = api(200, "POST batch-get/default", {"keys": ["large"] * 1024}).json
-    same((len(batch["records"]), batch["more"]), (4, True))
+    assert ((len(batch["records"]), batch["more"]) == (4, True))
 
     slow = [socket.create_connection((HOST, api.port), WAIT_SECONDS) for _ in range(100)]
     for connection in slow:
@@ -149,13 +130,13 @@ def check_limits(api: API, pid: int) -> None:
     for connection in slow:
         connection.close()
     api(404, "GET kv/default/slow")
-    peak = re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())[0]
-    require(int(peak) < 600 << 10, f"the node has used {peak} KiB of memory")
+    assert single.memory_mib(1, "VmHWM") < 600
 
 
-def check_slow_body(api: API) -> None:
+@pytest.mark.full
+def test_slow_body(single):
     """A body that trickles in must not extend the 30 s that a request may take."""
-    with socket.create_connection((HOST, api.port), 1) as connection:
+    with socket.create_connection((HOST, single.port(1, HTTP)), 1) as connection:
         connection.sendall(b"PUT /v1/kv/default/slow HTTP/1.1\r\nHost: localhost\r\n")
         connection.sendall(b"Content-Length: 1000\r\n\r\n")
         for _ in range(35):
@@ -167,44 +148,68 @@ def check_slow_body(api: API) -> None:
                 continue
             except ConnectionError:
                 return
-    require(False, "a slow request was still open after 35 s")
+    pytest.fail("a slow request was still open after 35 s")
 
 
 # --- Three nodes with TLS and authentication ---
 
 
-def check_records(api: API, other: API) -> None:
+@pytest.fixture(scope="module")
+def cluster(programs, port):
+    with Cluster(programs, port, is_secure=True, has_http=True, has_audit_log=True) as cluster:
+        yield cluster.start_all("--http-api")
+
+
+@pytest.fixture(scope="module")
+def api(cluster):
+    """An admin's view of node 1."""
+    root = cluster.add_user("root")
+    cluster.kvctl.run("role", "assign", "admin", "root")
+    api, other = (API(cluster.port(node, HTTP), root) for node in (1, 2))
+    seconds_until(lambda: {n.send("GET sagas").status for n in (api, other)} == {200}, "roles")
+    api(201, "POST keyspaces", {"name": "cp", "pinned": True})
+    other(201, "POST keyspaces", {"name": "ap", "mode": "ap", "conflict": "siblings"})
+    return api
+
+
+@pytest.fixture
+def other(cluster, api):
+    """The same admin's view of node 2."""
+    return API(cluster.port(2, HTTP), api.user)
+
+
+def test_records(api, other):
     key = "kv/cp/a/%00%ff+"
     first = api(200, f"PUT {key}", b"\xfe", {"If-None-Match": "*"}).headers["ETag"]
     failed = api(412, f"PUT {key}", b"x", {"If-None-Match": "*"})
-    same(f'"{failed.json["current_version"]}"', first)
+    assert (f'"{failed.json["current_version"]}"' == first)
     found = other(200, f"GET {key}")
-    same((found.body, found.headers["ETag"]), (b"\xfe", first))
-    same(api(200, f"HEAD {key}").headers["ETag"], first)
+    assert ((found.body, found.headers["ETag"]) == (b"\xfe", first))
+    assert (api(200, f"HEAD {key}").headers["ETag"] == first)
     api(304, f"GET {key}", None, {"If-None-Match": f'"0", W/{first}'})
     record = api(200, "GET kv/cp?prefix=a/").json["records"][0]
-    same((base64.b64decode(record["key"]), record["value_base64"]), (b"a/\0\xff+", True))
+    assert ((base64.b64decode(record["key"]), record["value_base64"]) == (b"a/\0\xff+", True))
     keys = [{"key": record["key"], "key_base64": True}, "none"]
     found = api(200, "POST batch-get/cp", {"keys": keys})
-    same(found.json, {"records": [record, {"key": "none", "value": None}], "more": False})
+    assert (found.json == {"records": [record, {"key": "none", "value": None}], "more": False})
     api(200, f"PUT {key}", b"", {"If-Match": first})
-    same(api(200, f"GET {key}").body, b"")
+    assert (api(200, f"GET {key}").body == b"")
     api(412, f"DELETE {key}", None, {"If-Match": first})
-    same(api(200, f"DELETE {key}", None, {"If-Match": "*"}).json["existed"], True)
-    same(api(404, f"GET {key}").json["code"], "key_not_found")
-    same(api(404, "GET kv/none/k").json["code"], "not_found")
+    assert (api(200, f"DELETE {key}", None, {"If-Match": "*"}).json["existed"] is True)
+    assert (api(404, f"GET {key}").json["code"] == "key_not_found")
+    assert (api(404, "GET kv/none/k").json["code"] == "not_found")
 
     session = api(200, "PUT kv/cp/s", b"1", {"KV-Session": "new"}).headers["KV-Session"]
-    same(other(200, "GET kv/cp/s?consistency=session", None, {"KV-Session": session}).body, b"1")
+    assert (other(200, "GET kv/cp/s?consistency=session", None, {"KV-Session": session}).body == b"1")
     api(200, "PUT kv/cp/short?ttl=50ms", b"1")
     seconds_until(lambda: api.send("GET kv/cp/short").status == 404, "the expiry")
-    same(api(200, "POST counters/cp/n?delta=5&ttl=1h").json["value"], 5)
+    assert (api(200, "POST counters/cp/n?delta=5&ttl=1h").json["value"] == 5)
     api(409, "POST counters/cp/n?delta=-6&minimum=0")
-    same(api(200, "POST append/cp/n", b"0").json["length"], 2)
+    assert (api(200, "POST append/cp/n", b"0").json["length"] == 2)
     transaction = {"compare": [{"key": "n", "number": 1}], "else": [{"get": {"key": "n"}}]}
     result = api(200, "POST txn/cp", transaction).json
-    same((result["succeeded"], result["results"][0]["value"]), (False, "50"))
-    require("expires_at_ms" in result["results"][0], "the counter does not expire")
+    assert ((result["succeeded"], result["results"][0]["value"]) == (False, "50"))
+    assert ("expires_at_ms" in result["results"][0]), ("the counter does not expire")
 
     names = [f"p/{number}" for number in range(7)]
     for keyspace in ("default", "ap"):
@@ -214,39 +219,39 @@ def check_records(api: API, other: API) -> None:
         pages = [api(200, scan).json]
         while pages[-1]["next"]:
             pages.append(other(200, f"{scan}&token={pages[-1]['next']}").json)
-        same([record["key"] for page in pages for record in page["records"]], names[::-1])
+        assert ([record["key"] for page in pages for record in page["records"]] == names[::-1])
 
 
-def check_siblings(api: API, other: API) -> None:
-    require(api(404, "GET kv/ap/cart").headers["KV-Context"], "no context for a missing key")
+def test_siblings(api, other):
+    assert (api(404, "GET kv/ap/cart").headers["KV-Context"]), ("no context for a missing key")
     api(200, "PUT kv/ap/cart", b"tea")
     other(200, "PUT kv/ap/cart", b"milk")
     found = api(300, "GET kv/ap/cart")
-    same(sorted(sibling["value"] for sibling in found.json["siblings"]), ["milk", "tea"])
-    same(api(200, "POST batch-get/ap", {"keys": ["cart"]}).json["records"], [found.json])
+    assert (sorted(sibling["value"] for sibling in found.json["siblings"]) == ["milk", "tea"])
+    assert (api(200, "POST batch-get/ap", {"keys": ["cart"]}).json["records"] == [found.json])
     api(422, "PUT kv/ap/cart", b"x", {"If-Match": "*"})
     api(200, "PUT kv/ap/cart", b"both", {"KV-Context": found.headers["KV-Context"]})
     found = other(200, "GET kv/ap/cart")
-    same(found.body, b"both")
+    assert (found.body == b"both")
     api(200, "DELETE kv/ap/cart", None, {"KV-Context": found.headers["KV-Context"]})
     api(404, "GET kv/ap/cart")
 
 
-def check_sagas(api: API, other: API) -> None:
+def test_sagas(api, other):
     once = {"Idempotency-Key": "once"}
-    same(api(202, "POST sagas", saga("sum"), once).json, {"id": "once"})
-    same(other(200, "POST sagas?wait=15s", saga("sum"), once).json["state"], "completed")
+    assert (api(202, "POST sagas", saga("sum"), once).json == {"id": "once"})
+    assert (other(200, "POST sagas?wait=15s", saga("sum"), once).json["state"] == "completed")
     api(409, "POST sagas", saga("sum", 2), once)
-    same(api(200, "POST sagas?wait=15s", saga("sum", -2)).json["state"], "compensated")
-    same(api(200, "GET kv/cp/sum").body, b"1")
-    require(api(200, "GET sagas/once").json in api(200, "GET sagas").json["sagas"], "not listed")
+    assert (api(200, "POST sagas?wait=15s", saga("sum", -2)).json["state"] == "compensated")
+    assert (api(200, "GET kv/cp/sum").body == b"1")
+    assert (api(200, "GET sagas/once").json in api(200, "GET sagas").json["sagas"]), ("not listed")
     api(409, "POST sagas/once/abort")
 
 
-def check_locks(api: API, other: API, cluster: SecureCluster) -> None:
+def test_locks(api, other, cluster):
     lease = api(200, "POST leases/cp?key=web/1&ttl=1h").json["lease"]
     api(200, f"PUT kv/cp/web/1?lease={lease}", b"up")
-    require(other(200, f"PUT leases/cp/{lease}").json["ttl_ms"] > 3_500_000, "not renewed")
+    assert (other(200, f"PUT leases/cp/{lease}").json["ttl_ms"] > 3_500_000), ("not renewed")
     other(200, f"DELETE leases/cp/{lease}")
     api(404, f"GET leases/cp/{lease}")
     api(404, "GET kv/cp/web/1")
@@ -258,16 +263,16 @@ def check_locks(api: API, other: API, cluster: SecureCluster) -> None:
     first = api(200, "POST locks/cp/job?ttl=1h").json["token"]
     other(409, "POST locks/cp/job?wait=50ms")
     # The endpoints and credentials must precede the `--`.
-    command = cluster.kvctl(cluster.programs, "lock", "job", "-k", "cp", "--wait", "50ms")
-    code, _, output = attempt(*command, *api.user.flags, "--", "true")
-    require(code != 0 and "not acquired" in output, f"kvctl ignores the lock: {output}")
-    with closing(other.open("POST locks/cp/job?ttl=1h&wait=15s", None, {})):
+    command = cluster.kvctl.using(user=api.user).command("lock", "job", "-k", "cp", "--wait", "50ms")
+    code, _, output = attempt(*command, "--", "true")
+    assert (code != 0 and "not acquired" in output), (f"kvctl ignores the lock: {output}")
+    with closing(other.open("POST locks/cp/job?ttl=1h&wait=15s")):
         queued(2)
     queued(1)
     with ThreadPoolExecutor() as pool:
         waiter = pool.submit(other, 200, "POST locks/cp/job?ttl=1h&wait=15s")
         queued(2)
-        same(other(200, "GET locks/cp/job").json["token"], first)
+        assert (other(200, "GET locks/cp/job").json["token"] == first)
         other(200, f"PUT locks/cp/job?token={first}")
         api(200, f"DELETE locks/cp/job?token={first}")
         second = waiter.result().json["token"]
@@ -276,7 +281,7 @@ def check_locks(api: API, other: API, cluster: SecureCluster) -> None:
     api(412, f"PUT kv/cp/out?fence=job={first}", b"old")
     write = {"then": [{"put": {"key": "out", "value": "x"}}]}
     api(412, f"POST txn/cp?fence=job={first}&fence_key=out", write)
-    same(len(api(200, f"POST txn/cp?fence=job={second}&fence_key=out", write).json["results"]), 1)
+    assert (len(api(200, f"POST txn/cp?fence=job={second}&fence_key=out", write).json["results"]) == 1)
     api(200, f"DELETE locks/cp/job?token={second}")
     api(404, "GET locks/cp/job")
 
@@ -288,32 +293,32 @@ def next_event(stream: http.client.HTTPResponse) -> tuple[str, Any]:
         while line := stream.readline().decode().strip():
             name, _, value = line.partition(": ")
             fields[name] = value
-        require(fields, "the stream has ended")
+        assert (fields), ("the stream has ended")
         if fields["event"] != "progress":
             return fields.get("id", ""), json.loads(fields["data"])
 
 
-def check_watches(api: API, other: API, cluster: SecureCluster) -> None:
+def test_watches(api, other, cluster):
     api(200, "PUT kv/cp/w/0", b"two\nlines")
     line = "GET watch/cp?prefix=w/&initial=true"
-    with closing(api.open(line, None, {})) as connection:
+    with closing(api.open(line)) as connection:
         stream = connection.getresponse()
-        same(stream.headers["Content-Type"], "text/event-stream")
-        same([next_event(stream)[1]["event"] for _ in range(3)], ["start", "existing", "listed"])
+        assert (stream.headers["Content-Type"] == "text/event-stream")
+        assert ([next_event(stream)[1]["event"] for _ in range(3)] == ["start", "existing", "listed"])
         api(200, "PUT kv/cp/w/1", b"1")
         position, event = next_event(stream)
-        same((event["event"], event["key"], event["value"]), ("put", "w/1", "1"))
+        assert ((event["event"], event["key"], event["value"]) == ("put", "w/1", "1"))
     api(200, "DELETE kv/cp/w/1")
     user = cluster.add_user("watcher")
-    cluster.manage("grant", "watcher", "read", "cp")
+    cluster.kvctl.run("grant", "watcher", "read", "cp")
     watcher = API(other.port, user)
     seconds_until(lambda: watcher.send("GET kv/cp/w/0").status == 200, "the grant")
     with closing(watcher.open(line, None, {"Last-Event-ID": position})) as connection:
         stream = connection.getresponse()
-        same([next_event(stream)[1]["event"] for _ in range(2)], ["start", "delete"])
+        assert ([next_event(stream)[1]["event"] for _ in range(2)] == ["start", "delete"])
         cluster.revoke_token("watcher", user)
-        same(next_event(stream)[1]["code"], "permission_denied")
-        same(stream.read(), b"")
+        assert (next_event(stream)[1]["code"] == "permission_denied")
+        assert (stream.read() == b"")
     watcher(401, line)
     api(422, "GET watch/cp?prefix=other", None, {"Last-Event-ID": position})
     api(422, "GET watch/ap")
@@ -359,42 +364,33 @@ ACCESS: dict[str, tuple[str, Any, set[str]]] = {
 }
 
 
-def check_access(admin: API, cluster: SecureCluster) -> None:
+def test_access(api, cluster):
+    admin = api
+    admin(200, "POST sagas?wait=15s", saga("sum"), {"Idempotency-Key": "once"})
     anonymous = API(admin.port, cluster.anonymous)
     paths = anonymous(200, "GET /openapi.json").json["paths"]
     names = {operation["operationId"] for path in paths.values() for operation in path.values()}
-    require(names == set(ACCESS), f"routes without a row, or the reverse: {names ^ set(ACCESS)}")
+    assert (names == set(ACCESS)), (f"routes without a row, or the reverse: {names ^ set(ACCESS)}")
     users = {name: API(admin.port, cluster.add_user(name)) for name in sorted(ANYONE)}
     for name in ("read", "write", "readwrite"):
-        cluster.manage("grant", name, name, "cp")
+        cluster.kvctl.run("grant", name, name, "cp")
     seconds_until(lambda: users["readwrite"].send("GET kv/cp").status == 200, "the grants")
     basic = base64.b64encode(f"root:{admin.user.token}".encode()).decode()
     for line, body, permitted in ACCESS.values():
         anonymous(401, line, body)
         for header in (f"Bearer {admin.user.token[:-4]}0000", f"Basic {basic}"):
             anonymous(401, line, body, {"Authorization": header})
-        for name, api in (*users.items(), ("admin", admin)):
-            reply = api.send(line, body)
+        for name, client in (*users.items(), ("admin", admin)):
+            reply = client.send(line, body)
             is_permitted = name in permitted or name == "admin"
             expected = (200, 201, 202, 204, 404, 409) if is_permitted else (403,)
-            require(reply.status in expected, f"{line} as {name}: {reply.status} {reply.body!r}")
+            assert (reply.status in expected), (f"{line} as {name}: {reply.status} {reply.body!r}")
     denied = [record for record in cluster.audit_records() if record.get("user") == "nothing"]
-    require(denied, "the audit log has no denial of the user 'nothing'")
+    assert (denied), ("the audit log has no denial of the user 'nothing'")
 
-    cluster.manage("user", "limit", "read", 1)
+    cluster.kvctl.run("user", "limit", "read", 1)
     limited = users["read"]
     seconds_until(lambda: limited.send("GET kv/cp/n?timeout=300ms").headers["Retry-After"], "429")
-
-
-def check_outage(api: API, cluster: SecureCluster) -> None:
-    # schemathesis may have dropped the keyspace.
-    api.send("POST keyspaces", {"name": "cp"})
-    cluster.stop_node(3)
-    api(200, "PUT kv/cp/k?timeout=10s", b"1")
-    cluster.stop_node(2)
-    reply = api.send("PUT kv/cp/k?timeout=300ms", b"2")
-    found = (reply.status, reply.json["outcome"])
-    require(found in ((503, "rejected"), (504, "unknown")), f"without a quorum: {reply.body!r}")
 
 
 # A schema cannot express the rules that depend on the keyspace or on several parameters, so a
@@ -410,7 +406,10 @@ expected-statuses = ["2xx", "3xx", "404", "409", "412", "422", "429"]
 """
 
 
-def check_schema(api: API, cluster: SecureCluster, examples: int) -> None:
+@pytest.mark.full
+@pytest.mark.pypi
+def test_schema(api, cluster):
+    examples = 10
     # The routes of keyspaces come last, because they can drop the others' keyspaces.
     for keyspace, selection in (
         ("cp", "--exclude-path-regex=^/v1/keyspaces"),
@@ -421,68 +420,23 @@ def check_schema(api: API, cluster: SecureCluster, examples: int) -> None:
         config.write_text(SCHEMATHESIS.format(keyspace=keyspace))
         code, output, errors = attempt(
             *("env", "-C", cluster.folder, f"NO_PROXY={HOST}", f"no_proxy={HOST}"),
-            *(Path(sys.prefix) / "bin/schemathesis", "--config-file", config, "run"),
+            *(VIRTUAL_ENVIRONMENT / "bin/schemathesis", "--config-file", config, "run"),
             *(f"https://{HOST}:{api.port}/openapi.json", "--tls-verify", api.user.authority),
             *("--header", f"Authorization: Bearer {api.user.token}", "--checks", "all"),
             *("--max-examples", examples, "--max-redirects", 0, "--no-color", selection),
             seconds=600 + 30 * examples,
         )
-        require(code == 0, f"schemathesis exited with {code}:\n{output}{errors}")
+        assert (code == 0), (f"schemathesis exited with {code}:\n{output}{errors}")
         note(f"  {keyspace}, {selection}: " + "".join(re.findall(r"\d+ generated.*", output)))
 
 
-def check_one_node(programs: Path, port: int, is_short: bool) -> None:
-    with Cluster(port, size=1) as cluster:
-        api = API(port + 11, Credentials())
-        cluster.start_node(1, programs, "--http", f"{HOST}:{api.port}", "--http-api")
-        cluster.wait_ready(programs)
-        note("browsers and limits")
-        check_browsers(api)
-        check_limits(api, cluster.running[1].pid)
-        if not is_short:
-            check_slow_body(api)
-        cluster.check()
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
-    add = parser.add_argument
-    add("bin", metavar="BIN", type=Path, help="directory of kvnode and kvctl")
-    add("--short", action="store_true", help="skip schemathesis and the slow request")
-    add("--examples", type=int, default=10, help="random cases per route (default: 10)")
-    add("--port", type=int, default=18100, metavar="N", help="use N+1 to N+13 (default: 18100)")
-    options = parser.parse_args()
-    programs = executable(options.bin / "kvnode").parent
-    if not options.short:
-        enter_environment(".build-http", "schemathesis==4.32.5")
-    check_one_node(programs, options.port, options.short)
-    with SecureCluster(programs, options.port) as cluster:
-        for node in cluster.ids:
-            cluster.launch(node, "--certs-dir", cluster.certs, "--http-api")
-        cluster.manage("health", "--wait", "1m")
-        root = cluster.add_user("root")
-        cluster.manage("role", "assign", "admin", "root")
-        api, other = (API(cluster.http_port(node), root) for node in (1, 2))
-        seconds_until(lambda: {n.send("GET sagas").status for n in (api, other)} == {200}, "roles")
-        api(201, "POST keyspaces", {"name": "cp", "pinned": True})
-        other(201, "POST keyspaces", {"name": "ap", "mode": "ap", "conflict": "siblings"})
-        note("records, siblings, sagas, locks and watches")
-        check_records(api, other)
-        check_siblings(api, other)
-        check_sagas(api, other)
-        check_locks(api, other, cluster)
-        check_watches(api, other, cluster)
-        note("access")
-        check_access(api, cluster)
-        if not options.short:
-            note("schemathesis")
-            check_schema(api, cluster, options.examples)
-        cluster.check()
-        check_outage(api, cluster)
-    print("passed")
-
-
-if __name__ == "__main__":
-    run_script("deploy/check-http", main, http.client.HTTPException)
+# This test comes last, because it stops two nodes.
+def test_outage(api, cluster):
+    # schemathesis may have dropped the keyspace.
+    api.send("POST keyspaces", {"name": "cp"})
+    cluster.stop_node(3)
+    api(200, "PUT kv/cp/k?timeout=10s", b"1")
+    cluster.stop_node(2)
+    reply = api.send("PUT kv/cp/k?timeout=300ms", b"2")
+    found = (reply.status, reply.json["outcome"])
+    assert (found in ((503, "rejected"), (504, "unknown"))), (f"without a quorum: {reply.body!r}")

@@ -1,11 +1,8 @@
-#!/usr/bin/env python3
-"""Checks the spans and the slow-request log of three real nodes, with a collector on loopback.
+"""The spans and the slow-request log of three nodes, with a collector on loopback.
 
-The collector parses the spans with opentelemetry-proto, which pip installs in .build-traces.
-Exits with 0 if the check passes, and with 1 otherwise.
+The collector parses the spans with the protocol's own schema, from opentelemetry-proto.
 """
 
-import argparse
 import importlib
 import re
 import threading
@@ -15,18 +12,21 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
-from common import (
-    ENVIRONMENT,
-    Cluster,
-    attempt,
-    enter_environment,
-    executable,
-    require,
-    run,
-    run_script,
-)
 
-PACKAGE = "opentelemetry-proto==1.45.2"
+import pytest
+
+from System.builds import PROGRAMS, build_commit, executable
+from System.cluster import HTTP, REDIS, Cluster
+from System.credentials import PLAINTEXT, Credentials
+from System.http_client import JSON, HTTPClient, Reply, read_reply
+from System.kvctl import Kvctl
+from System.processes import (CACHE, HOST, ROOT, STEP_SECONDS, WAIT_SECONDS, Failure, attempt, note, require, run, seconds_until, started)
+from System.resp import ErrorReply, RawReply, RESPClient, encode
+from System.tools import VIRTUAL_ENVIRONMENT, skip_outside_ci, unpacked
+from System.wire import GOAWAY, HELLO, Link, Reader, short, sized
+
+pytestmark = pytest.mark.pypi
+
 KEY, VALUE, PARENT = "private-key", "private-value", "00f067aa0ba902b7"
 # The words of a command, and the result and the stages of its request.
 CALLS = [
@@ -62,14 +62,14 @@ def parse_spans() -> list[Any]:
     schema = importlib.import_module("opentelemetry.proto.collector.trace.v1.trace_service_pb2")
     spans: list[Any] = []
     for path, content_type, body in posts:
-        require(path == "/v1/traces", f"a node posted to {path}")
-        require(content_type == "application/x-protobuf", f"the content type is {content_type}")
-        require(b"private" not in body, "a span contains a key or a value")
+        assert (path == "/v1/traces"), (f"a node posted to {path}")
+        assert (content_type == "application/x-protobuf"), (f"the content type is {content_type}")
+        assert (b"private" not in body), ("a span contains a key or a value")
         request = schema.ExportTraceServiceRequest.FromString(body)
         request.DiscardUnknownFields()
-        require(request.ByteSize() == len(body), "a post has fields that the schema lacks")
+        assert (request.ByteSize() == len(body)), ("a post has fields that the schema lacks")
         for entry in request.resource_spans:
-            require(attributes(entry.resource)["service.name"] == "kvnode", "no service name")
+            assert (attributes(entry.resource)["service.name"] == "kvnode"), ("no service name")
             spans += [span for scope in entry.scope_spans for span in scope.spans]
     return spans
 
@@ -78,27 +78,27 @@ def check_call(spans: list[Any], trace: int, began: int, ended: int) -> None:
     words, result, stages = CALLS[trace - 1]
     own = [span for span in spans if span.trace_id == trace.to_bytes(16, "big")]
     served = [s for s in own if s.name == words[0] and attributes(s).get("kv.result") == result]
-    require(len(served) == 1, f"{words} has {len(served)} spans with the result {result}")
+    assert (len(served) == 1), (f"{words} has {len(served)} spans with the result {result}")
     span = served[0]
-    require(span.kind == span.SPAN_KIND_SERVER, f"not a server span: {span}")
-    require(span.parent_span_id.hex() == PARENT, f"wrong parent: {span}")
+    assert (span.kind == span.SPAN_KIND_SERVER), (f"not a server span: {span}")
+    assert (span.parent_span_id.hex() == PARENT), (f"wrong parent: {span}")
     keyspace = "carts" if "carts" in words else "default"
-    require(attributes(span)["db.namespace"] == keyspace, f"wrong keyspace: {span}")
+    assert (attributes(span)["db.namespace"] == keyspace), (f"wrong keyspace: {span}")
     start, end = span.start_time_unix_nano, span.end_time_unix_nano
-    require(began < start < end < ended, f"the span is not within its call: {span}")
+    assert (began < start < end < ended), (f"the span is not within its call: {span}")
     children = [child for child in own if child.parent_span_id == span.span_id]
-    require([child.name for child in children] == stages, f"wrong stages: {children}")
+    assert ([child.name for child in children] == stages), (f"wrong stages: {children}")
     bounds = [start] + [child.end_time_unix_nano for child in children]
     times = [(child.start_time_unix_nano, child.end_time_unix_nano) for child in children]
-    require(times == list(pairwise(bounds)) and bounds[-1] == end, f"stages have gaps: {children}")
+    assert (times == list(pairwise(bounds)) and bounds[-1] == end), (f"stages have gaps: {children}")
     print(f"{words[0]} in {keyspace}, {result}: {(end - start) / 1e6:.2f} ms in", *stages)
 
 
-def call(cluster: Cluster, programs: Path, trace: int) -> tuple[int, int]:
+def call(cluster: Cluster, trace: int) -> tuple[int, int]:
     """Make one of the calls, and return the time before and after it."""
     words = ["get", KEY] if trace == UNSAMPLED else CALLS[trace - 1][0]
     parent = f"00-{trace:032x}-{PARENT}-{int(trace != UNSAMPLED):02x}"
-    command = cluster.kvctl(programs, *words)
+    command = cluster.kvctl.command(*words)
     if trace % 2:
         command += ["--traceparent", parent]
     else:
@@ -108,54 +108,38 @@ def call(cluster: Cluster, programs: Path, trace: int) -> tuple[int, int]:
     return began, time.time_ns()
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
-    parser.add_argument("bin", metavar="BIN", type=Path, help="directory of kvnode and kvctl")
-    parser.add_argument(
-        "--port", type=int, default=17700, help="first of four loopback ports (default: 17700)"
-    )
-    options = parser.parse_args()
-    programs = executable(options.bin / "kvnode").parent
-    enter_environment(".build-traces", PACKAGE)
-    ENVIRONMENT.pop("TRACEPARENT", None)
+def test_spans_and_slow_requests(programs, port):
     with (
-        ThreadingHTTPServer(("127.0.0.1", options.port), Collector) as server,
-        Cluster(options.port) as cluster,
+        ThreadingHTTPServer((HOST, port), Collector) as server,
+        Cluster(programs, port) as cluster,
     ):
         threading.Thread(target=server.serve_forever, daemon=True).start()
-        flags = ["--otlp-endpoint", f"http://127.0.0.1:{options.port}", "--trace-sample", 1]
-        for node in cluster.ids:
-            cluster.start_node(node, programs, *flags, "--slow-request", "1us")
-        cluster.wait_ready(programs)
-        cluster.ask(programs, "keyspace", "create", "carts", "--mode", "ap")
-        times = {trace: call(cluster, programs, trace) for trace in range(1, UNSAMPLED + 1)}
-        invalid = cluster.kvctl(programs, "get", KEY)
+        flags = ["--otlp-endpoint", f"http://{HOST}:{port}", "--trace-sample", 1]
+        cluster.start_all(*flags, "--slow-request", "1us")
+        cluster.kvctl.json("keyspace", "create", "carts", "--mode", "ap")
+        times = {trace: call(cluster, trace) for trace in range(1, UNSAMPLED + 1)}
+        invalid = cluster.kvctl.command("get", KEY)
         run("env", "TRACEPARENT=invalid", *invalid)
-        require(attempt(*invalid, "--traceparent", "invalid")[0] == 2, "an invalid flag passed")
+        assert (attempt(*invalid, "--traceparent", "invalid")[0] == 2), ("an invalid flag passed")
         # After the rate limit's interval, the next line counts the suppressed ones.
         time.sleep(1)
-        run(*cluster.kvctl(programs, "get", KEY))
+        cluster.kvctl.run("get", KEY)
         # The nodes send their last spans as they stop.
         for node in cluster.ids:
             cluster.stop_node(node)
-        log = (cluster.folder / "log").read_text()
+        log = cluster.log.read_text()
+        server.shutdown()
     spans = parse_spans()
     for trace in range(1, UNSAMPLED):
         check_call(spans, trace, *times[trace])
     unsampled = UNSAMPLED.to_bytes(16, "big")
-    require(all(span.trace_id != unsampled for span in spans), "an unsampled trace has spans")
+    assert (all(span.trace_id != unsampled for span in spans)), ("an unsampled trace has spans")
     roots = [span for span in spans if not span.parent_span_id]
-    require(any(span.name == "get" for span in roots), "--trace-sample started no trace")
-    require(len({span.span_id for span in spans}) == len(spans), "span IDs repeat")
+    assert (any(span.name == "get" for span in roots)), ("--trace-sample started no trace")
+    assert (len({span.span_id for span in spans}) == len(spans)), ("span IDs repeat")
     slow = re.findall(r"slow request: (.*)", log)
-    require(slow and "private" not in log, "no slow request was logged, or a key or value was")
+    assert (slow and "private" not in log), ("no slow request was logged, or a key or value was")
     for line in slow:
-        require(re.fullmatch(r"(\w+=\S+ )+suppressed=\d+", line), f"malformed line: {line}")
-    require(any(not line.endswith("=0") for line in slow), "no line counts suppressed ones")
+        assert (re.fullmatch(r"(\w+=\S+ )+suppressed=\d+", line)), (f"malformed line: {line}")
+    assert (any(not line.endswith("=0") for line in slow)), ("no line counts suppressed ones")
     print(f"parsed {len(spans)} spans in {len(posts)} posts; last slow request: {slow[-1]}")
-
-
-if __name__ == "__main__":
-    run_script("check-traces", main)

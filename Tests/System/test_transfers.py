@@ -1,109 +1,50 @@
-#!/usr/bin/env python3
-"""Checks that opposing saga transfers between two keys make steady progress on three real nodes.
+"""Opposing saga transfers between two keys make steady progress on three nodes.
 
 Half of the clients transfer in each direction. The check fails if an interval completes less than
 a quarter of the average number of transfers, if a balance differs from the completed transfers, or
-if a saga is stuck or does not end. Exits with 0 if the check passes, and with 1 otherwise.
+if a saga is stuck or does not end.
 """
 
-import argparse
 import json
 from pathlib import Path
 
-from common import (
-    PROGRAMS,
-    STEP_SECONDS,
-    Cluster,
-    attempt,
-    executable,
-    note,
-    require,
-    run,
-    run_script,
-)
+
+import pytest
+
+from System.builds import PROGRAMS, build_commit, executable
+from System.cluster import HTTP, REDIS, Cluster
+from System.credentials import PLAINTEXT, Credentials
+from System.http_client import JSON, HTTPClient, Reply, read_reply
+from System.kvctl import Kvctl
+from System.processes import (CACHE, HOST, ROOT, STEP_SECONDS, WAIT_SECONDS, Failure, attempt, note, require, run, seconds_until, started)
+from System.resp import ErrorReply, RawReply, RESPClient, encode
+from System.tools import VIRTUAL_ENVIRONMENT, skip_outside_ci, unpacked
+from System.wire import GOAWAY, HELLO, Link, Reader, short, sized
 
 INTERVAL_SECONDS = 5
 # The time for which a client waits for one transfer.
 TRANSFER_SECONDS = 60
 
 
-def parse_arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
-    parser.add_argument(
-        "bin", metavar="BIN", type=Path, help="directory of kvnode, kvctl and kvbench"
-    )
-    parser.add_argument("--clients", type=int, default=400, help="number of clients (default: 400)")
-    parser.add_argument("--seconds", type=int, default=60, help="duration (default: 60)")
-    parser.add_argument(
-        "--port", type=int, default=17600, help="first of three loopback ports (default: 17600)"
-    )
-    options = parser.parse_args()
-    if options.clients < 2:
-        parser.error("--clients must be at least 2, one for each direction")
-    if options.seconds < INTERVAL_SECONDS or options.seconds % INTERVAL_SECONDS != 0:
-        parser.error(f"--seconds must be a positive multiple of {INTERVAL_SECONDS}")
-    return options
-
-
-def check_progress(per_second: list[int], seconds: int) -> list[str]:
-    """Print the transfers that each interval completed, and return the problems."""
-    starts = range(0, seconds, INTERVAL_SECONDS)
-    counts = [sum(per_second[start : start + INTERVAL_SECONDS]) for start in starts]
-    for start, count in zip(starts, counts):
-        print(f"{start:4} to {start + INTERVAL_SECONDS:4} s: {count:7} completed")
-    print(f"after {seconds:6} s: {sum(per_second[seconds:]):7} completed")
-    average = sum(counts) / len(counts)
-    if min(counts) > 0 and min(counts) >= average / 4:
-        return []
-    return [f"an interval completed {min(counts)} transfers, and the average is {average:.0f}"]
-
-
-def check_balances(cluster: Cluster, programs: Path, net: int) -> list[str]:
-    found = [int(run(*cluster.kvctl(programs, "get", f"account-{number}"))) for number in (0, 1)]
-    print(f"balances: {found[0]} and {found[1]}")
-    if found == [-net, net]:
-        return []
-    return [f"the completed transfers add up to the balances {-net} and {net}"]
-
-
-def main() -> None:
-    options = parse_arguments()
-    programs = options.bin.resolve()
-    for name in PROGRAMS:
-        executable(programs / name)
-    with Cluster(options.port - 1) as cluster:
-        for node in cluster.ids:
-            cluster.start_node(node, programs)
-        cluster.wait_ready(programs)
+def test_opposing_transfers(programs, port, is_short):
+    clients, seconds = (100, 10) if is_short else (400, 60)
+    with Cluster(programs, port) as cluster:
+        cluster.start_all()
         for number in (0, 1):
-            cluster.ask(programs, "put", f"account-{number}", 0)
-        note(f"running {options.clients} clients for {options.seconds} s")
-        load = [programs / "kvbench", "--op", "transfer", "--clients", options.clients]
-        load += ["--seconds", options.seconds, "--warmup", 0, "--timeout", TRANSFER_SECONDS]
-        load += ["--endpoints", ",".join(map(cluster.address, cluster.ids))]
+            cluster.kvctl.run("put", f"account-{number}", 0)
+        load = ["--op", "transfer", "--clients", clients, "--seconds", seconds]
+        load += ["--warmup", 0, "--timeout", TRANSFER_SECONDS]
         # kvbench also prints its result if no transfer completed, but then exits with an error.
-        code, output, errors = attempt(*load, seconds=options.seconds + STEP_SECONDS)
+        result = cluster.kvbench(*load, seconds=seconds + STEP_SECONDS, may_fail=True)
         cluster.check()
-        require(output, f"kvbench exited with {code}: {errors}")
-        result = json.loads(output)
         transfers = result["transfers"]
-        problems = check_progress(transfers["completed_per_s"], options.seconds)
-        problems += check_balances(cluster, programs, transfers["net"])
-        stuck = len(cluster.ask(programs, "saga", "ls", "--stuck"))
-    print(
-        f"{sum(transfers['completed_per_s'])} completed, {transfers['compensated']} compensated, "
-        f"{transfers['unfinished']} unfinished, {stuck} stuck; "
-        f"median {result['p50_us'] / 1e6:.2f} s, slowest {result['max_us'] / 1e6:.2f} s"
-    )
-    if errors:
-        note(errors.strip())
-    if stuck or transfers["unfinished"]:
-        problems.append("some transfers are stuck or did not end")
-    require(not problems, "FAIL: " + "; ".join(problems))
-    print("PASS")
-
-
-if __name__ == "__main__":
-    run_script("deploy/check-transfers", main)
+        starts = range(0, seconds, INTERVAL_SECONDS)
+        counts = [sum(transfers["completed_per_s"][at : at + INTERVAL_SECONDS]) for at in starts]
+        print(f"completed in each {INTERVAL_SECONDS} s: {counts}")
+        print(f"{sum(transfers['completed_per_s'])} completed, {transfers['compensated']} compensated")
+        print(f"median {result['p50_us'] / 1e6:.2f} s, slowest {result['max_us'] / 1e6:.2f} s")
+        assert min(counts) > 0 and min(counts) >= sum(counts) / len(counts) / 4
+        balances = [int(cluster.kvctl.run("get", f"account-{number}")) for number in (0, 1)]
+        assert balances == [-transfers["net"], transfers["net"]]
+        assert not transfers["unfinished"]
+        assert not cluster.kvctl.json("saga", "ls", "--stuck")

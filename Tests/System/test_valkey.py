@@ -1,15 +1,11 @@
-#!/usr/bin/env python3
-"""Sends the same random commands to three kvstore nodes and to Valkey 9, and compares the replies.
+"""Three nodes and Valkey 9 give the same replies to the same random commands.
 
 Several connections take turns, in RESP2 and RESP3, with pipelines, MULTI and WATCH. Replies must be
 equal byte for byte, errors included. The exceptions are the order of keys and the result of
 RANDOMKEY, and times may differ by 5 s. The commands avoid the differences that
 docs/reference/redis-compatibility.md lists.
-
-To install Valkey, run: micromamba create -p DIR -c conda-forge 'valkey-server=9.1'
 """
 
-import argparse
 import random
 import shutil
 import socket
@@ -21,13 +17,23 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from common import STEP_SECONDS, Cluster, Failure, executable, note, require, run, run_script
+
+import pytest
+
+from System.builds import PROGRAMS, build_commit, executable
+from System.cluster import HTTP, REDIS, Cluster
+from System.credentials import PLAINTEXT, Credentials
+from System.http_client import JSON, HTTPClient, read_reply
+from System.kvctl import Kvctl
+from System.processes import (CACHE, HOST, ROOT, STEP_SECONDS, WAIT_SECONDS, Failure, attempt, note, require, run, seconds_until, started)
+from System.resp import ErrorReply, RawReply, RESPClient, encode
+from System.tools import VIRTUAL_ENVIRONMENT, skip_outside_ci, valkey_server
+from System.wire import GOAWAY, HELLO, Link, Reader, short, sized
+
+pytestmark = pytest.mark.valkey
 
 Request = list[bytes]
-# The type byte, and the payload or the list of elements.
-Reply = tuple[bytes, Any]
 
-REDIS_OFFSET = 10
 CONNECTIONS = 4
 TOLERANCE_SECONDS = 5
 TIME_UNITS = {b"ttl": 1, b"expiretime": 1, b"pttl": 1000, b"pexpiretime": 1000}
@@ -201,65 +207,35 @@ class Generator:
         return [self.command() for _ in range(self.random.choice([1, 1, 1, 2, 8]))]
 
 
-class Connection:
-    def __init__(self, port: int) -> None:
-        self.socket = socket.create_connection(("127.0.0.1", port), STEP_SECONDS)
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.input = self.socket.makefile("rb")
-
-    def close(self) -> None:
-        self.input.close()
-        self.socket.close()
-
-    def read(self) -> Reply:
-        line = self.input.readline()
-        require(line.endswith(b"\r\n"), f"the connection closed after {line!r}")
-        kind, text = line[:1], line[1:-2]
-        if kind in b"$=" and text != b"-1":
-            return kind, self.input.read(int(text) + 2)[:-2]
-        if kind in b"*~%" and text != b"-1":
-            return kind, [self.read() for _ in range(int(text) * (2 if kind == b"%" else 1))]
-        return b"", line[:-2]
-
-    def pipeline(self, requests: list[Request]) -> list[Reply]:
-        parts = []
-        for request in requests:
-            parts += [b"*%d\r\n" % len(request), *(b"$%d\r\n%s\r\n" % (len(a), a) for a in request)]
-        self.socket.sendall(b"".join(parts))
-        return [self.read() for _ in requests]
-
-    def call(self, *arguments: object) -> Reply:
-        return self.pipeline([words(*arguments)])[0]
-
-    def finish_scan(self, request: Request, reply: Reply) -> Reply:
-        """Follow the cursor to the end, and return all keys in the form of a reply to KEYS."""
-        keys = []
-        while reply[0] == b"*":
-            (_, cursor), (_, page) = reply[1]
-            keys += page
-            if cursor == b"0":
-                return b"*", list(set(keys))
-            reply = self.call("scan", cursor, *request[2:])
-        return reply
+def finish_scan(server: RESPClient, request: Request, reply: RawReply) -> RawReply:
+    """Follow the cursor to the end, and return all keys in the form of a reply to KEYS."""
+    keys = []
+    while reply[0] == b"*":
+        (_, cursor), (_, page) = reply[1]
+        keys += page
+        if cursor == b"0":
+            return b"*", list(set(keys))
+        (reply,) = server.exchange([["scan", cursor, *request[2:]]])
+    return reply
 
 
 class Session:
     """A connection to each server, with the state that both should have."""
 
-    def __init__(self, ours: Connection, valkey: Connection) -> None:
+    def __init__(self, ours: RESPClient, valkey: RESPClient) -> None:
         self.ours, self.valkey = ours, valkey
         self.plan: deque[Request] = deque()
         self.queued: list[Request] = []
         self.watched: set[bytes] = set()
         self.database = b"0"
 
-    def exchange(self, requests: list[Request]) -> list[Reply]:
-        replies = self.valkey.pipeline(requests)
-        for request, ours, theirs in zip(requests, self.ours.pipeline(requests), replies):
+    def exchange(self, requests: list[Request]) -> list[RawReply]:
+        replies = self.valkey.exchange(requests)
+        for request, ours, theirs in zip(requests, self.ours.exchange(requests), replies):
             name = request[0].lower()
             if name == b"scan":
-                ours = self.ours.finish_scan(request, ours)
-                theirs = self.valkey.finish_scan(request, theirs)
+                ours = finish_scan(self.ours, request, ours)
+                theirs = finish_scan(self.valkey, request, theirs)
             if not self.agree(name, ours, theirs):
                 raise Failure(f"{show(request)}\nkvstore: {show(ours)}\nValkey:  {show(theirs)}")
             if theirs == (b"", b"+QUEUED"):
@@ -272,7 +248,7 @@ class Session:
                 self.database = request[1]
         return replies
 
-    def agree(self, name: bytes, ours: Reply, theirs: Reply) -> bool:
+    def agree(self, name: bytes, ours: RawReply, theirs: RawReply) -> bool:
         if ours == theirs or ours[0] != theirs[0]:
             return ours == theirs
         if name == b"exec" and ours[0] == b"*" and len(ours[1]) == len(theirs[1]):
@@ -280,7 +256,7 @@ class Session:
         if name in (b"keys", b"scan") and ours[0] == b"*":
             return sorted(ours[1]) == sorted(theirs[1])
         if name == b"randomkey" and ours[0] == b"$":
-            return self.valkey.call("exists", ours[1]) == (b"", b":1")
+            return self.valkey.call("exists", ours[1]) == 1
         if name in TIME_UNITS and ours[1][:1] == theirs[1][:1] == b":":
             a, b = int(ours[1][1:]), int(theirs[1][1:])
             return min(a, b) >= 0 and abs(a - b) <= TOLERANCE_SECONDS * TIME_UNITS[name]
@@ -349,55 +325,33 @@ class Comparison:
                 raise Failure(f"after {self.counts['commands']} commands: {failure}") from None
 
 
-def connect(cluster: Cluster, programs: Path, valkey: Path) -> list[Session]:
+def connect(cluster: Cluster, valkey: Path) -> list[Session]:
     """Start the servers, and return the control session and the others."""
-    valkey_port = cluster.port + REDIS_OFFSET
-    cluster.start(
-        valkey, "--bind", "127.0.0.1", "--port", valkey_port, "--save", "", "--dir", cluster.folder
-    )
+    valkey_port = cluster.port(0, REDIS)
+    flags = ["--bind", HOST, "--port", valkey_port, "--save", "", "--dir", cluster.folder]
     # The log proves that the port is this server's, which matters because the run flushes it.
-    log = cluster.folder / "log"
-    cluster.wait_until(lambda: require(b"Ready to accept" in log.read_bytes(), "no listener"))
-    for node in cluster.ids:
-        cluster.start_node(node, programs, "--redis", f"127.0.0.1:{valkey_port + node}")
-    cluster.wait_ready(programs)
+    cluster.start(valkey, *flags, ready="Ready to accept")
+    cluster.start_all()
     sessions = []
     for number in range(CONNECTIONS + 1):
-        ports = (valkey_port + 1 + number % len(cluster.ids), valkey_port)
-        pair = [cluster.enter_context(closing(Connection(port))) for port in ports]
+        pair = [
+            cluster.enter_context(cluster.redis(1 + number % len(cluster.ids))),
+            cluster.enter_context(RESPClient(valkey_port)),
+        ]
         for connection in pair if number % 2 else []:
-            require(connection.call("hello", 3)[0] == b"%", "HELLO 3 failed")
+            assert connection.exchange([["hello", 3]])[0][0] == b"%"
         sessions.append(Session(*pair))
     return sessions
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
-    parser.add_argument("bin", metavar="BIN", type=Path, help="directory of kvnode and kvctl")
-    parser.add_argument("--valkey", metavar="FILE", help="valkey-server (default: from PATH)")
-    for name, default, text in (
-        ("--commands", 100_000, "number of commands"),
-        ("--seed", 1, "seed of the commands"),
-        ("--port", 18600, "node I uses the ports N + I and N + 10 + I, and Valkey N + 10"),
-    ):
-        parser.add_argument(
-            name, metavar="N", type=int, default=default, help=f"{text} (default: {default})"
-        )
-    options = parser.parse_args()
-    programs = executable(options.bin / "kvnode").parent
-    executable(programs / "kvctl")
-    valkey = executable(Path(options.valkey or shutil.which("valkey-server") or "valkey-server"))
+def test_same_replies(programs, port, is_short, seed):
+    valkey = valkey_server()
+    if not valkey:
+        skip_outside_ci("put valkey-server 9.1 or micromamba on the PATH")
     version = run(valkey, "--version").partition(" v=")[2].partition(" ")[0]
-    require(version.startswith("9."), f"{valkey} has version '{version}'; install Valkey 9.1")
-    with Cluster(options.port) as cluster:
-        comparison = Comparison(connect(cluster, programs, valkey), options.seed)
-        comparison.run(options.commands)
+    assert version.startswith("9."), f"{valkey} has version '{version}'; install Valkey 9.1"
+    with Cluster(programs, port, has_redis=True) as cluster:
+        comparison = Comparison(connect(cluster, valkey), seed)
+        comparison.run(3000 if is_short else 100_000)
         cluster.check()
-    counts = ", ".join(f"{count} {name}" for name, count in comparison.counts.items())
-    print(f"no differences from Valkey {version} with seed {options.seed}: {counts}")
-
-
-if __name__ == "__main__":
-    run_script("deploy/compare-valkey", main)
+    print(f"no differences from Valkey {version} with seed {seed}: {dict(comparison.counts)}")

@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-from common import require, run
+from System.processes import require, run
 
 
 def man_pages(program: Path, version: str, date: str) -> dict[str, str]:

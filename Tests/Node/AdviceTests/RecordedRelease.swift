@@ -2,12 +2,12 @@ import Foundation
 import JepsenFaults
 import Testing
 
-/// Nodes of this build for the files that `deploy/record-release` wrote to `Tests/Releases`.
+/// Nodes of this build for the files that `Tests/System/record-release` wrote to `Tests/Releases`.
 ///
 /// Hints, saga steps and values with a time to live expire. The nodes' wall clocks are therefore
 /// set relative to the time of the recording, so that a test has the same result on every date.
 final class RecordedRelease {
-  static let names = ["1ddabd9"]
+  static let names = ["1ddabd9", "b4924f01"]
 
   let nodes: RealNodes
   private let files: URL

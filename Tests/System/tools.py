@@ -1,0 +1,80 @@
+"""Installs the tools that the checks need. Each function does nothing if its tool is present."""
+
+import fcntl
+import os
+import shutil
+import sys
+import sysconfig
+import tempfile
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import NoReturn
+
+import pytest
+
+from System.processes import BUILD_SECONDS, ROOT, note, run, shell
+
+TOOLS = ROOT / ".build-system"
+VIRTUAL_ENVIRONMENT = TOOLS / "python"
+REQUIREMENTS = Path(__file__).with_name("requirements.txt")
+
+
+@contextmanager
+def installing() -> Iterator[None]:
+    """Keep concurrent runs from installing at the same time."""
+    TOOLS.mkdir(exist_ok=True)
+    with open(TOOLS / "lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+
+
+def install_debian(packages: Iterable[str]) -> None:
+    shell('install_packages "$@"', *(f"{name} needed by Tests/System" for name in packages))
+
+
+def unpacked(package: str) -> Path:
+    """Return the files of a Debian package whose installation would also start a service."""
+    folder = TOOLS / package
+    if not folder.exists():
+        note(f"unpacking Debian's package {package}")
+        with tempfile.TemporaryDirectory(dir=TOOLS) as scratch:
+            script = """cd "$1"
+                apt-get download "$2" || { apt_get update && apt-get download "$2"; }
+                dpkg-deb --extract ./*.deb files"""
+            shell(script, scratch, package)
+            Path(scratch, "files").rename(folder)
+    return folder
+
+
+def use_virtual_environment() -> None:
+    """Install the packages of requirements.txt, and let this process import them."""
+    marker, wanted = VIRTUAL_ENVIRONMENT / "installed", REQUIREMENTS.read_text()
+    if not marker.exists() or marker.read_text() != wanted:
+        note(f"installing Python packages in {VIRTUAL_ENVIRONMENT}")
+        install_debian(["python3-venv"])
+        run(sys.executable, "-m", "venv", "--clear", VIRTUAL_ENVIRONMENT)
+        options = ("--quiet", "--disable-pip-version-check", "--no-compile", "-r", REQUIREMENTS)
+        run(VIRTUAL_ENVIRONMENT / "bin/pip", "install", *options, seconds=BUILD_SECONDS)
+        marker.write_text(wanted)
+    sys.path.insert(0, sysconfig.get_path("purelib", "venv", {"base": str(VIRTUAL_ENVIRONMENT)}))
+
+
+def valkey_server() -> Path | None:
+    """Return the valkey-server on the PATH, or else that of conda-forge if micromamba exists."""
+    if found := shutil.which("valkey-server"):
+        return Path(found)
+    folder = TOOLS / "valkey"
+    if not (folder / "bin/valkey-server").exists():
+        if not shutil.which("micromamba"):
+            return None
+        note(f"installing Valkey in {folder}")
+        shutil.rmtree(folder, ignore_errors=True)
+        run("micromamba", "create", "-y", "-p", folder, "-c", "conda-forge", "valkey-server=9.1")
+    return folder / "bin/valkey-server"
+
+
+def skip_outside_ci(reason: str) -> NoReturn:
+    if "CI" in os.environ:
+        pytest.fail(reason)
+    pytest.skip(reason)
