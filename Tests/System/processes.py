@@ -11,7 +11,6 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import Any
 
 ROOT = Path(__file__).resolve().parents[2]
 CACHE = ROOT / ".build-bench"
@@ -171,7 +170,7 @@ class Nodes(ExitStack):
                 require(time.monotonic() < deadline, f"timed out: {error}")
             time.sleep(0.05)
 
-    def __exit__(self, kind: type[BaseException] | None, *details: Any) -> bool:
+    def __exit__(self, kind: type[BaseException] | None, *details: object) -> bool:
         """Kill the processes at once, and show their log after an error."""
         if kind and issubclass(kind, Exception):
             note(self.log_tail())

@@ -8,20 +8,8 @@ import json
 import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
-
-import pytest
-
-from System.builds import PROGRAMS, build_commit, executable
-from System.cluster import HTTP, REDIS, Cluster
-from System.credentials import PLAINTEXT, Credentials
-from System.http_client import JSON, HTTPClient, Reply, read_reply
-from System.kvctl import Kvctl
-from System.processes import (CACHE, HOST, ROOT, STEP_SECONDS, WAIT_SECONDS, Failure, attempt, note, require, run, seconds_until, started)
-from System.resp import ErrorReply, RawReply, RESPClient, encode
-from System.tools import VIRTUAL_ENVIRONMENT, skip_outside_ci, unpacked
-from System.wire import GOAWAY, HELLO, Link, Reader, short, sized
+from System.cluster import Cluster
 
 VALUE_BYTES = 4000
 # The time that the copy takes while a node is killed.
@@ -64,7 +52,7 @@ def check_node_failure(cluster: Cluster, records: int) -> None:
         cluster.stop_node(2, signal.SIGKILL)
         # Only a backup that started again could contain this record.
         cluster.kvctl.json("put", "after-the-cut", "v")
-        assert (backup.result() == 2 * records), ("the backup did not continue with the same cut")
+        assert backup.result() == 2 * records, "the backup did not continue with the same cut"
 
 
 def check_refusals(cluster: Cluster) -> None:

@@ -18,18 +18,14 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-
 import pytest
 
-from System.builds import PROGRAMS, build_commit, executable
-from System.cluster import HTTP, REDIS, Cluster
-from System.credentials import PLAINTEXT, Credentials
-from System.http_client import JSON, HTTPClient, Reply, read_reply
-from System.kvctl import Kvctl
-from System.processes import (CACHE, HOST, ROOT, STEP_SECONDS, WAIT_SECONDS, Failure, attempt, note, require, run, seconds_until, started)
-from System.resp import ErrorReply, RawReply, RESPClient, encode
-from System.tools import VIRTUAL_ENVIRONMENT, skip_outside_ci, unpacked
-from System.wire import GOAWAY, HELLO, Link, Reader, short, sized
+from System.cluster import Cluster
+from System.processes import (
+    require,
+    run,
+    started,
+)
 
 ACCOUNTS = [f"account/{number}" for number in range(8)]
 BALANCE = 1000
@@ -117,9 +113,9 @@ def check_damaged_copy(target: Cluster, backup: Path, truncates: bool) -> None:
     content[offset] ^= 1 << random.randrange(8)
     file.write_bytes(content[:offset] if truncates else content)
     code, _, errors = target.kvctl.attempt("backup", "restore", copy)
-    assert (code == 1), (f"damage at offset {offset} of {file.name} gave exit code {code}: {errors}")
+    assert code == 1, f"damage at offset {offset} of {file.name} gave exit code {code}: {errors}"
     is_new = len(target.kvctl.json("keyspace", "ls")) == 1 and not scan(target)
-    assert (is_new), ("a damaged backup changed the cluster")
+    assert is_new, "a damaged backup changed the cluster"
     target.kvctl.json("health")
 
 
@@ -131,7 +127,7 @@ def interrupt_restore(target: Cluster, backup: Path) -> None:
         target.wait_until(lambda: require(len(target.kvctl.json("keyspace", "ls")) > 1, "early"))
         time.sleep(0.3)
     code, _, errors = target.kvctl.using(timeout="1s").attempt("get", "unchanged")
-    assert (code == 5 and "being restored" in errors), (f"a read gave exit code {code}: {errors}")
+    assert code == 5 and "being restored" in errors, f"a read gave exit code {code}: {errors}"
     target.start_node(1)
 
 
@@ -144,27 +140,27 @@ def check_restored(target: Cluster, sent: Transfers, before: dict[str, Any]) -> 
 
     target.wait_until(lambda: require(not set(states().values()) - {*ENDED, "stuck"}, "running"))
     sagas, records = states(), scan(target)
-    assert (sagas and "stuck" not in sagas.values()), (f"sagas are missing or stuck: {sagas}")
+    assert sagas and "stuck" not in sagas.values(), f"sagas are missing or stuck: {sagas}"
     total = sum(int(records[key]["value"]) for key in ACCOUNTS)
-    assert (total == BALANCE * len(ACCOUNTS)), (f"the balances add up to {total}")
+    assert total == BALANCE * len(ACCOUNTS), f"the balances add up to {total}"
     completed = {name for name, state in sagas.items() if state == "completed"}
     expected = {"first", *(name for name in completed if name.startswith("ap-"))}
     receipts = scan(target, "receipts")
-    assert (set(receipts) == expected), (f"wrong receipts: {set(receipts) ^ expected}")
+    assert set(receipts) == expected, f"wrong receipts: {set(receipts) ^ expected}"
 
     for name in itertools.islice(sagas, 5):
         code, _, errors = target.kvctl.attempt("saga", "run", *sent[name])
-        assert (code == (0 if name in completed else 8)), (f"repeating {name} gave {code}: {errors}")
-    assert (scan(target) == records), ("a repeated saga ID ran again")
+        assert code == (0 if name in completed else 8), f"repeating {name} gave {code}: {errors}"
+    assert scan(target) == records, "a repeated saga ID ran again"
 
-    assert (records["unchanged"] == before["unchanged"]), ("a record's version was not kept")
+    assert records["unchanged"] == before["unchanged"], "a record's version was not kept"
     for key in ACCOUNTS:
-        assert (records[key]["version"] >= before[key]["version"]), (f"{key} has an older version")
+        assert records[key]["version"] >= before[key]["version"], f"{key} has an older version"
         target.kvctl.json("put", key, 0, "--if-version", records[key]["version"])
     highest = max(record["version"] for record in before.values())
     for key, record in scan(target).items():
         is_newer = record["version"] > max(highest, records[key]["version"])
-        assert (is_newer or key == "unchanged"), (f"a write to {key} got an old version")
+        assert is_newer or key == "unchanged", f"a write to {key} got an old version"
     return len(sagas)
 
 
@@ -186,6 +182,6 @@ def test_restore(programs, port, number):
         target.kvctl.json("backup", "restore", backup)
         sagas = check_restored(target, sent, before)
         code, _, errors = target.kvctl.attempt("backup", "restore", backup)
-        assert (code == 4), (f"a restore into a cluster with data gave exit code {code}: {errors}")
+        assert code == 4, f"a restore into a cluster with data gave exit code {code}: {errors}"
         target.check()
     print(f"{sagas} sagas, target size {size}")

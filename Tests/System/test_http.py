@@ -10,27 +10,23 @@ import http.client
 import json
 import re
 import socket
-import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from dataclasses import dataclass
-from functools import cache
-from pathlib import Path
 from typing import Any
-
 
 import pytest
 
-from System.builds import PROGRAMS, build_commit, executable
-from System.cluster import HTTP, REDIS, Cluster
-from System.credentials import PLAINTEXT, Credentials
-from System.http_client import JSON, HTTPClient, Reply, read_reply
-from System.kvctl import Kvctl
-from System.processes import (CACHE, HOST, ROOT, STEP_SECONDS, WAIT_SECONDS, Failure, attempt, note, require, run, seconds_until, started)
-from System.resp import ErrorReply, RawReply, RESPClient, encode
-from System.tools import VIRTUAL_ENVIRONMENT, skip_outside_ci, unpacked
-from System.wire import GOAWAY, HELLO, Link, Reader, short, sized
+from System.cluster import HTTP, Cluster
+from System.http_client import JSON, HTTPClient, Reply
+from System.processes import (
+    HOST,
+    WAIT_SECONDS,
+    attempt,
+    note,
+    seconds_until,
+)
+from System.tools import VIRTUAL_ENVIRONMENT
 
 MIB = 1 << 20
 
@@ -43,11 +39,11 @@ class API(HTTPClient):
 
     def send(self, line, body=None, headers=None):
         reply = super().send(line, body, headers)
-        assert ("Access-Control" not in str(reply.headers)), (f"{line}: a CORS header")
+        assert "Access-Control" not in str(reply.headers), f"{line}: a CORS header"
         if 400 <= reply.status < 500:
             is_problem = reply.headers["Content-Type"] == "application/problem+json"
-            assert (is_problem), (f"{line[:100]}: not a problem: {reply.body!r}")
-            assert ((reply.json["status"], reply.json["outcome"]) == (reply.status, "rejected"))
+            assert is_problem, f"{line[:100]}: not a problem: {reply.body!r}"
+            assert (reply.json["status"], reply.json["outcome"]) == (reply.status, "rejected")
         return reply
 
     def __call__(
@@ -55,7 +51,7 @@ class API(HTTPClient):
     ) -> Reply:
         reply = self.send(line, body, headers)
         found = f"found {reply.status} {reply.body[:300]!r}"
-        assert (reply.status == status), (f"{line[:100]}: expected status {status}, {found}")
+        assert reply.status == status, f"{line[:100]}: expected status {status}, {found}"
         return reply
 
 
@@ -77,10 +73,10 @@ def test_browsers(single):
     api = API(single.port(1, HTTP))
     api(200, "PUT kv/default/page", b"<script>1</script>", {"Content-Type": "text/html"})
     headers = api(200, "GET kv/default/page", None, {"Accept": "text/html"}).headers
-    assert (headers["Content-Type"] == "application/octet-stream")
-    assert (headers["X-Content-Type-Options"] == "nosniff")
-    assert (headers["Cross-Origin-Resource-Policy"] == "same-origin")
-    assert ("sandbox" in headers["Content-Security-Policy"]), ("no sandbox policy")
+    assert headers["Content-Type"] == "application/octet-stream"
+    assert headers["X-Content-Type-Options"] == "nosniff"
+    assert headers["Cross-Origin-Resource-Policy"] == "same-origin"
+    assert "sandbox" in headers["Content-Security-Policy"], "no sandbox policy"
     # These names are only header values. Every request goes to the node on loopback.
     for name, value in (
         ("Origin", "http://page.example"),
@@ -101,10 +97,13 @@ def test_limits(single):
 
     def refuses_head(line: str, length: int) -> None:
         """The node must respond although no byte of the body follows."""
-        assert (api(413, line, None, {**JSON, "Content-Length": str(length)}).json["code"] == "too_large")
+        assert (
+            api(413, line, None, {**JSON, "Content-Length": str(length)}).json["code"]
+            == "too_large"
+        )
 
     api(200, "PUT kv/default/large", b"x" * MIB)
-    assert (len(api(200, "GET kv/default/large").body) == MIB)
+    assert len(api(200, "GET kv/default/large").body) == MIB
     refuses_head("PUT kv/default/large", MIB + 1)
     refuses_head("POST txn/default", 1 << 40)
     refuses_head("POST sagas", MIB)
@@ -116,9 +115,9 @@ def test_limits(single):
         api(413, f"POST {route}", b'{"then": [' + b"0," * 100_000 + b"0]}", JSON)
     api(413, "POST txn/default", b" " * MIB + b'{"then": [' + b"0," * 5000 + b"0]}", JSON)
     api(400, "POST txn/default", b'{"then": [{"get": {"key": "\xff"}}]}', JSON)
-    assert (time.monotonic() < began + 10), ("oversized JSON took more than 10 s to refuse")
+    assert time.monotonic() < began + 10, "oversized JSON took more than 10 s to refuse"
     batch = api(200, "POST batch-get/default", {"keys": ["large"] * 1024}).json
-    assert ((len(batch["records"]), batch["more"]) == (4, True))
+    assert (len(batch["records"]), batch["more"]) == (4, True)
 
     slow = [socket.create_connection((HOST, api.port), WAIT_SECONDS) for _ in range(100)]
     for connection in slow:
@@ -182,34 +181,34 @@ def test_records(api, other):
     key = "kv/cp/a/%00%ff+"
     first = api(200, f"PUT {key}", b"\xfe", {"If-None-Match": "*"}).headers["ETag"]
     failed = api(412, f"PUT {key}", b"x", {"If-None-Match": "*"})
-    assert (f'"{failed.json["current_version"]}"' == first)
+    assert f'"{failed.json["current_version"]}"' == first
     found = other(200, f"GET {key}")
-    assert ((found.body, found.headers["ETag"]) == (b"\xfe", first))
-    assert (api(200, f"HEAD {key}").headers["ETag"] == first)
+    assert (found.body, found.headers["ETag"]) == (b"\xfe", first)
+    assert api(200, f"HEAD {key}").headers["ETag"] == first
     api(304, f"GET {key}", None, {"If-None-Match": f'"0", W/{first}'})
     record = api(200, "GET kv/cp?prefix=a/").json["records"][0]
-    assert ((base64.b64decode(record["key"]), record["value_base64"]) == (b"a/\0\xff+", True))
+    assert (base64.b64decode(record["key"]), record["value_base64"]) == (b"a/\0\xff+", True)
     keys = [{"key": record["key"], "key_base64": True}, "none"]
     found = api(200, "POST batch-get/cp", {"keys": keys})
-    assert (found.json == {"records": [record, {"key": "none", "value": None}], "more": False})
+    assert found.json == {"records": [record, {"key": "none", "value": None}], "more": False}
     api(200, f"PUT {key}", b"", {"If-Match": first})
-    assert (api(200, f"GET {key}").body == b"")
+    assert api(200, f"GET {key}").body == b""
     api(412, f"DELETE {key}", None, {"If-Match": first})
-    assert (api(200, f"DELETE {key}", None, {"If-Match": "*"}).json["existed"] is True)
-    assert (api(404, f"GET {key}").json["code"] == "key_not_found")
-    assert (api(404, "GET kv/none/k").json["code"] == "not_found")
+    assert api(200, f"DELETE {key}", None, {"If-Match": "*"}).json["existed"] is True
+    assert api(404, f"GET {key}").json["code"] == "key_not_found"
+    assert api(404, "GET kv/none/k").json["code"] == "not_found"
 
     session = api(200, "PUT kv/cp/s", b"1", {"KV-Session": "new"}).headers["KV-Session"]
-    assert (other(200, "GET kv/cp/s?consistency=session", None, {"KV-Session": session}).body == b"1")
+    assert other(200, "GET kv/cp/s?consistency=session", None, {"KV-Session": session}).body == b"1"
     api(200, "PUT kv/cp/short?ttl=50ms", b"1")
     seconds_until(lambda: api.send("GET kv/cp/short").status == 404, "the expiry")
-    assert (api(200, "POST counters/cp/n?delta=5&ttl=1h").json["value"] == 5)
+    assert api(200, "POST counters/cp/n?delta=5&ttl=1h").json["value"] == 5
     api(409, "POST counters/cp/n?delta=-6&minimum=0")
-    assert (api(200, "POST append/cp/n", b"0").json["length"] == 2)
+    assert api(200, "POST append/cp/n", b"0").json["length"] == 2
     transaction = {"compare": [{"key": "n", "number": 1}], "else": [{"get": {"key": "n"}}]}
     result = api(200, "POST txn/cp", transaction).json
-    assert ((result["succeeded"], result["results"][0]["value"]) == (False, "50"))
-    assert ("expires_at_ms" in result["results"][0]), ("the counter does not expire")
+    assert (result["succeeded"], result["results"][0]["value"]) == (False, "50")
+    assert "expires_at_ms" in result["results"][0], "the counter does not expire"
 
     names = [f"p/{number}" for number in range(7)]
     for keyspace in ("default", "ap"):
@@ -219,39 +218,39 @@ def test_records(api, other):
         pages = [api(200, scan).json]
         while pages[-1]["next"]:
             pages.append(other(200, f"{scan}&token={pages[-1]['next']}").json)
-        assert ([record["key"] for page in pages for record in page["records"]] == names[::-1])
+        assert [record["key"] for page in pages for record in page["records"]] == names[::-1]
 
 
 def test_siblings(api, other):
-    assert (api(404, "GET kv/ap/cart").headers["KV-Context"]), ("no context for a missing key")
+    assert api(404, "GET kv/ap/cart").headers["KV-Context"], "no context for a missing key"
     api(200, "PUT kv/ap/cart", b"tea")
     other(200, "PUT kv/ap/cart", b"milk")
     found = api(300, "GET kv/ap/cart")
-    assert (sorted(sibling["value"] for sibling in found.json["siblings"]) == ["milk", "tea"])
-    assert (api(200, "POST batch-get/ap", {"keys": ["cart"]}).json["records"] == [found.json])
+    assert sorted(sibling["value"] for sibling in found.json["siblings"]) == ["milk", "tea"]
+    assert api(200, "POST batch-get/ap", {"keys": ["cart"]}).json["records"] == [found.json]
     api(422, "PUT kv/ap/cart", b"x", {"If-Match": "*"})
     api(200, "PUT kv/ap/cart", b"both", {"KV-Context": found.headers["KV-Context"]})
     found = other(200, "GET kv/ap/cart")
-    assert (found.body == b"both")
+    assert found.body == b"both"
     api(200, "DELETE kv/ap/cart", None, {"KV-Context": found.headers["KV-Context"]})
     api(404, "GET kv/ap/cart")
 
 
 def test_sagas(api, other):
     once = {"Idempotency-Key": "once"}
-    assert (api(202, "POST sagas", saga("sum"), once).json == {"id": "once"})
-    assert (other(200, "POST sagas?wait=15s", saga("sum"), once).json["state"] == "completed")
+    assert api(202, "POST sagas", saga("sum"), once).json == {"id": "once"}
+    assert other(200, "POST sagas?wait=15s", saga("sum"), once).json["state"] == "completed"
     api(409, "POST sagas", saga("sum", 2), once)
-    assert (api(200, "POST sagas?wait=15s", saga("sum", -2)).json["state"] == "compensated")
-    assert (api(200, "GET kv/cp/sum").body == b"1")
-    assert (api(200, "GET sagas/once").json in api(200, "GET sagas").json["sagas"]), ("not listed")
+    assert api(200, "POST sagas?wait=15s", saga("sum", -2)).json["state"] == "compensated"
+    assert api(200, "GET kv/cp/sum").body == b"1"
+    assert api(200, "GET sagas/once").json in api(200, "GET sagas").json["sagas"], "not listed"
     api(409, "POST sagas/once/abort")
 
 
 def test_locks(api, other, cluster):
     lease = api(200, "POST leases/cp?key=web/1&ttl=1h").json["lease"]
     api(200, f"PUT kv/cp/web/1?lease={lease}", b"up")
-    assert (other(200, f"PUT leases/cp/{lease}").json["ttl_ms"] > 3_500_000), ("not renewed")
+    assert other(200, f"PUT leases/cp/{lease}").json["ttl_ms"] > 3_500_000, "not renewed"
     other(200, f"DELETE leases/cp/{lease}")
     api(404, f"GET leases/cp/{lease}")
     api(404, "GET kv/cp/web/1")
@@ -263,16 +262,18 @@ def test_locks(api, other, cluster):
     first = api(200, "POST locks/cp/job?ttl=1h").json["token"]
     other(409, "POST locks/cp/job?wait=50ms")
     # The endpoints and credentials must precede the `--`.
-    command = cluster.kvctl.using(user=api.user).command("lock", "job", "-k", "cp", "--wait", "50ms")
+    command = cluster.kvctl.using(user=api.user).command(
+        "lock", "job", "-k", "cp", "--wait", "50ms"
+    )
     code, _, output = attempt(*command, "--", "true")
-    assert (code != 0 and "not acquired" in output), (f"kvctl ignores the lock: {output}")
+    assert code != 0 and "not acquired" in output, f"kvctl ignores the lock: {output}"
     with closing(other.open("POST locks/cp/job?ttl=1h&wait=15s")):
         queued(2)
     queued(1)
     with ThreadPoolExecutor() as pool:
         waiter = pool.submit(other, 200, "POST locks/cp/job?ttl=1h&wait=15s")
         queued(2)
-        assert (other(200, "GET locks/cp/job").json["token"] == first)
+        assert other(200, "GET locks/cp/job").json["token"] == first
         other(200, f"PUT locks/cp/job?token={first}")
         api(200, f"DELETE locks/cp/job?token={first}")
         second = waiter.result().json["token"]
@@ -281,7 +282,9 @@ def test_locks(api, other, cluster):
     api(412, f"PUT kv/cp/out?fence=job={first}", b"old")
     write = {"then": [{"put": {"key": "out", "value": "x"}}]}
     api(412, f"POST txn/cp?fence=job={first}&fence_key=out", write)
-    assert (len(api(200, f"POST txn/cp?fence=job={second}&fence_key=out", write).json["results"]) == 1)
+    assert (
+        len(api(200, f"POST txn/cp?fence=job={second}&fence_key=out", write).json["results"]) == 1
+    )
     api(200, f"DELETE locks/cp/job?token={second}")
     api(404, "GET locks/cp/job")
 
@@ -293,7 +296,7 @@ def next_event(stream: http.client.HTTPResponse) -> tuple[str, Any]:
         while line := stream.readline().decode().strip():
             name, _, value = line.partition(": ")
             fields[name] = value
-        assert (fields), ("the stream has ended")
+        assert fields, "the stream has ended"
         if fields["event"] != "progress":
             return fields.get("id", ""), json.loads(fields["data"])
 
@@ -303,11 +306,11 @@ def test_watches(api, other, cluster):
     line = "GET watch/cp?prefix=w/&initial=true"
     with closing(api.open(line)) as connection:
         stream = connection.getresponse()
-        assert (stream.headers["Content-Type"] == "text/event-stream")
-        assert ([next_event(stream)[1]["event"] for _ in range(3)] == ["start", "existing", "listed"])
+        assert stream.headers["Content-Type"] == "text/event-stream"
+        assert [next_event(stream)[1]["event"] for _ in range(3)] == ["start", "existing", "listed"]
         api(200, "PUT kv/cp/w/1", b"1")
         position, event = next_event(stream)
-        assert ((event["event"], event["key"], event["value"]) == ("put", "w/1", "1"))
+        assert (event["event"], event["key"], event["value"]) == ("put", "w/1", "1")
     api(200, "DELETE kv/cp/w/1")
     user = cluster.add_user("watcher")
     cluster.kvctl.run("grant", "watcher", "read", "cp")
@@ -315,10 +318,10 @@ def test_watches(api, other, cluster):
     seconds_until(lambda: watcher.send("GET kv/cp/w/0").status == 200, "the grant")
     with closing(watcher.open(line, None, {"Last-Event-ID": position})) as connection:
         stream = connection.getresponse()
-        assert ([next_event(stream)[1]["event"] for _ in range(2)] == ["start", "delete"])
+        assert [next_event(stream)[1]["event"] for _ in range(2)] == ["start", "delete"]
         cluster.revoke_token("watcher", user)
-        assert (next_event(stream)[1]["code"] == "permission_denied")
-        assert (stream.read() == b"")
+        assert next_event(stream)[1]["code"] == "permission_denied"
+        assert stream.read() == b""
     watcher(401, line)
     api(422, "GET watch/cp?prefix=other", None, {"Last-Event-ID": position})
     api(422, "GET watch/ap")
@@ -370,7 +373,7 @@ def test_access(api, cluster):
     anonymous = API(admin.port, cluster.anonymous)
     paths = anonymous(200, "GET /openapi.json").json["paths"]
     names = {operation["operationId"] for path in paths.values() for operation in path.values()}
-    assert (names == set(ACCESS)), (f"routes without a row, or the reverse: {names ^ set(ACCESS)}")
+    assert names == set(ACCESS), f"routes without a row, or the reverse: {names ^ set(ACCESS)}"
     users = {name: API(admin.port, cluster.add_user(name)) for name in sorted(ANYONE)}
     for name in ("read", "write", "readwrite"):
         cluster.kvctl.run("grant", name, name, "cp")
@@ -384,9 +387,9 @@ def test_access(api, cluster):
             reply = client.send(line, body)
             is_permitted = name in permitted or name == "admin"
             expected = (200, 201, 202, 204, 404, 409) if is_permitted else (403,)
-            assert (reply.status in expected), (f"{line} as {name}: {reply.status} {reply.body!r}")
+            assert reply.status in expected, f"{line} as {name}: {reply.status} {reply.body!r}"
     denied = [record for record in cluster.audit_records() if record.get("user") == "nothing"]
-    assert (denied), ("the audit log has no denial of the user 'nothing'")
+    assert denied, "the audit log has no denial of the user 'nothing'"
 
     cluster.kvctl.run("user", "limit", "read", 1)
     limited = users["read"]
@@ -426,7 +429,7 @@ def test_schema(api, cluster):
             *("--max-examples", examples, "--max-redirects", 0, "--no-color", selection),
             seconds=600 + 30 * examples,
         )
-        assert (code == 0), (f"schemathesis exited with {code}:\n{output}{errors}")
+        assert code == 0, f"schemathesis exited with {code}:\n{output}{errors}"
         note(f"  {keyspace}, {selection}: " + "".join(re.findall(r"\d+ generated.*", output)))
 
 
@@ -439,4 +442,4 @@ def test_outage(api, cluster):
     cluster.stop_node(2)
     reply = api.send("PUT kv/cp/k?timeout=300ms", b"2")
     found = (reply.status, reply.json["outcome"])
-    assert (found in ((503, "rejected"), (504, "unknown"))), (f"without a quorum: {reply.body!r}")
+    assert found in ((503, "rejected"), (504, "unknown")), f"without a quorum: {reply.body!r}"

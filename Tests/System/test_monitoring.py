@@ -16,18 +16,17 @@ import urllib.parse
 from pathlib import Path
 from typing import Any
 
-
 import pytest
 
-from System.builds import PROGRAMS, build_commit, executable
-from System.cluster import HTTP, REDIS, Cluster
-from System.credentials import PLAINTEXT, Credentials
-from System.http_client import JSON, HTTPClient, Reply, read_reply
-from System.kvctl import Kvctl
-from System.processes import (CACHE, HOST, ROOT, STEP_SECONDS, WAIT_SECONDS, Failure, attempt, note, require, run, seconds_until, started)
-from System.resp import ErrorReply, RawReply, RESPClient, encode
-from System.tools import VIRTUAL_ENVIRONMENT, skip_outside_ci, unpacked
-from System.wire import GOAWAY, HELLO, Link, Reader, short, sized
+from System.cluster import HTTP, Cluster
+from System.http_client import HTTPClient, Reply
+from System.processes import (
+    ROOT,
+    STEP_SECONDS,
+    note,
+    run,
+)
+from System.tools import unpacked
 
 MONITORING = ROOT / "deploy/monitoring"
 pytestmark = pytest.mark.unpacked("prometheus")
@@ -49,7 +48,7 @@ class Prometheus:
         targets = [cluster.address(node, HTTP) for node in cluster.ids]
         example = (MONITORING / "prometheus.yml").read_text()
         head, found, _ = example.partition("targets: [")
-        assert (found), ("the example configuration has no list of targets")
+        assert found, "the example configuration has no list of targets"
         head = re.sub(r"^    # (?=[ a-z_]+:)", "    ", head, flags=re.MULTILINE)
         config = cluster.folder / "prometheus.yml"
         config.write_text(f"{head.replace('15s', '1s')}targets: {json.dumps(targets)}\n")
@@ -76,7 +75,7 @@ class Prometheus:
         deadline = time.monotonic() + SETTLE_SECONDS
         while (found := self.total(expression)) != expected:
             self.cluster.check()
-            assert (time.monotonic() < deadline), (f"{expression} is {found:g}, not {expected:g}")
+            assert time.monotonic() < deadline, f"{expression} is {found:g}, not {expected:g}"
             time.sleep(0.2)
         print(f"{expected:6g} = {expression}")
 
@@ -99,7 +98,9 @@ def check_requests(prometheus: Prometheus, bench: list[object], calls: int) -> N
     ]
     for operation, level, flags in loads:
         result = prometheus.cluster.kvbench(*bench, "--op", operation, *flags)
-        assert ((result["ops"], result["failed"]) == (calls, 0)), (f"kvbench completed {result['ops']} of {calls} calls, and {result['failed']} failed")
+        assert (result["ops"], result["failed"]) == (calls, 0), (
+            f"kvbench completed {result['ops']} of {calls} calls, and {result['failed']} failed"
+        )
         prometheus.wait_for_scrapes()
         labels = f'operation="{operation}",level="{level}"'
         redirects = prometheus.total(f'kv_request_results_total{{{labels},result="redirect"}}')
@@ -118,7 +119,7 @@ def check_dashboard(prometheus: Prometheus) -> None:
         for target in panel.get("targets", []):
             series = prometheus.query(target["expr"])
             may_be_empty = panel["title"] in ("Errors", "Raised alarms")
-            assert (series or may_be_empty), (f"the panel '{panel['title']}' has no data")
+            assert series or may_be_empty, f"the panel '{panel['title']}' has no data"
 
 
 def check_page(promtool: Path, page: Reply) -> None:
@@ -127,7 +128,7 @@ def check_page(promtool: Path, page: Reply) -> None:
     result = subprocess.run(
         command, check=False, input=page.body, capture_output=True, timeout=STEP_SECONDS
     )
-    assert (result.returncode == 0), ((result.stdout + result.stderr).decode())
+    assert result.returncode == 0, (result.stdout + result.stderr).decode()
 
 
 def test_configuration_and_rules(tools):

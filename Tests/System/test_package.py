@@ -18,7 +18,6 @@ import shutil
 import signal
 import socket
 import ssl
-import sys
 import tempfile
 from collections.abc import Callable
 from dataclasses import replace
@@ -26,19 +25,19 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-
 import pytest
 
-from System.builds import PROGRAMS, build_commit, executable
-from System.cluster import HTTP, REDIS, Cluster
-from System.credentials import PLAINTEXT, Credentials
-from System.http_client import JSON, HTTPClient, Reply, read_reply
-from System.kvctl import Kvctl
 from System.namespaces import Container, Hosts, private_network
-from System.processes import (CACHE, HOST, ROOT, STEP_SECONDS, WAIT_SECONDS, Failure, attempt, note, require, run, seconds_until, started)
-from System.resp import ErrorReply, RawReply, RESPClient, encode
-from System.tools import VIRTUAL_ENVIRONMENT, skip_outside_ci, unpacked
-from System.wire import GOAWAY, HELLO, Link, Reader, short, sized
+from System.processes import (
+    CACHE,
+    ROOT,
+    STEP_SECONDS,
+    attempt,
+    note,
+    require,
+    run,
+)
+from System.tools import VIRTUAL_ENVIRONMENT
 
 DOCKERFILE = ROOT / "deploy/docker/Dockerfile"
 COMPOSE_FILE = ROOT / "deploy/docker/compose.yaml"
@@ -60,7 +59,7 @@ def test_lint():
     run("docker-compose", "--file", COMPOSE_FILE, "config", "--quiet")
     # The validator only warns about a kind for which it has no schema.
     report = run(VIRTUAL_ENVIRONMENT / "bin/kubernetes-validate", "--strict", MANIFESTS)
-    assert ("WARN" not in report), (report)
+    assert "WARN" not in report, report
 
 
 def read_yaml(path: Path) -> Any:
@@ -72,7 +71,7 @@ def instruction(name: str) -> str:
     """Return the arguments of the only such instruction in the Dockerfile's last stage."""
     stage = DOCKERFILE.read_text().replace("\\\n", "").split("\nFROM ")[-1]
     found: list[str] = re.findall(rf"^{name} (.*)", stage, re.MULTILINE)
-    assert (len(found) == 1), (f"the Dockerfile's last stage must have one {name} instruction")
+    assert len(found) == 1, f"the Dockerfile's last stage must have one {name} instruction"
     return found[0]
 
 
@@ -80,13 +79,13 @@ def manual_block(text: str) -> str:
     """Return the only shell block of the installation page that contains `text`."""
     blocks: list[str] = re.findall(r"(?ms)^```sh\n(.*?)^```", MANUAL.read_text())
     found = [block for block in blocks if text in block]
-    assert (len(found) == 1), (f"{MANUAL} must have one shell block with '{text}'")
+    assert len(found) == 1, f"{MANUAL} must have one shell block with '{text}'"
     return found[0]
 
 
 def only(folder: Path, pattern: str) -> Path:
     found = list(folder.glob(pattern))
-    assert (len(found) == 1), (f"{folder} must hold one {pattern}, but it holds {len(found)}")
+    assert len(found) == 1, f"{folder} must hold one {pattern}, but it holds {len(found)}"
     return found[0]
 
 
@@ -98,7 +97,7 @@ def create_root(root: Path) -> None:
     release = run("sh", "-c", '. /etc/os-release && echo "$VERSION_CODENAME"').strip()
     query = ("--format", "$(REPO_URI)", "Origin: Debian", f"Codename: {release}")
     mirrors = run("apt-get", "indextargets", *query).split()
-    assert (mirrors), (f"apt has no mirror of Debian {release}: run 'apt-get update'")
+    assert mirrors, f"apt has no mirror of Debian {release}: run 'apt-get update'"
     note(f"creating a Debian system in {root}")
     bootstrap = ("debootstrap", "--variant=minbase", release, root, mirrors[0])
     run("unshare", "--mount", "nice", *bootstrap, seconds=4 * STEP_SECONDS)
@@ -106,7 +105,7 @@ def create_root(root: Path) -> None:
 
 def install(root: Path, packages: Path) -> None:
     note("installing the package")
-    assert (not any(root.rglob("libswiftCore*"))), ("the Debian system must not contain Swift")
+    assert not any(root.rglob("libswiftCore*")), "the Debian system must not contain Swift"
     shutil.copy("/etc/resolv.conf", root / "etc/resolv.conf")
     environment = {"DEBIAN_FRONTEND": "noninteractive"}
     system = Container(root, environment=environment, mounts={"/packages": packages})
@@ -114,15 +113,15 @@ def install(root: Path, packages: Path) -> None:
     deb = f"/packages/{only(packages, 'kvstore_*.deb').name}"
     system.run("apt-get", "install", "-y", "--no-install-recommends", deb)
     changed = system.run("dpkg", "--verify", "kvstore")
-    assert (not changed), (f"installed files differ from their checksums:\n{changed}")
-    assert (not any(root.glob("etc/systemd/system/*/kvnode.service"))), ("the service is enabled")
+    assert not changed, f"installed files differ from their checksums:\n{changed}"
+    assert not any(root.glob("etc/systemd/system/*/kvnode.service")), "the service is enabled"
     for page in ("kvnode", "kvctl", "kvctl-saga-run", "kvbench", "jepsen-lite-compare"):
-        assert ((root / f"usr/share/man/man1/{page}.1.gz").exists()), (f"no man page for {page}")
+        assert (root / f"usr/share/man/man1/{page}.1.gz").exists(), f"no man page for {page}"
     system.run("bash", "-ec", ". /usr/share/bash-completion/completions/kvctl; complete -p kvctl")
     # The root has none of the units of systemd itself.
     verify = ("verify", f"--root={root}", "--man=no", "--recursive-errors=no", "kvnode.service")
     code, output, errors = attempt("systemd-analyze", *verify)
-    assert (code == 0 and not output + errors), (f"systemd-analyze verify:\n{output}{errors}")
+    assert code == 0 and not output + errors, f"systemd-analyze verify:\n{output}{errors}"
 
 
 def check_purge(root: Path) -> None:
@@ -131,8 +130,8 @@ def check_purge(root: Path) -> None:
     data.touch()
     system = Container(root)
     system.run("dpkg", "--purge", "kvstore")
-    assert (data.exists()), ("the purge deleted data")
-    assert (not (root / "etc/kvstore").exists()), ("the purge left /etc/kvstore")
+    assert data.exists(), "the purge deleted data"
+    assert not (root / "etc/kvstore").exists(), "the purge left /etc/kvstore"
     system.run("sh", "-ec", f"userdel kvstore; rm -r {DATA}")
 
 
@@ -167,7 +166,7 @@ def check_secured(node: Container, endpoint: str) -> None:
     node.run("sh", "-ec", f"test -r {CERTIFICATES}/ca.crt; test ! -e {CERTIFICATES}/ca.key")
     get = ("env", "-i", "kvctl", "get", "greeting", "--endpoints", endpoint)
     code, _, errors = attempt(*node.command(*get, "--ca-file", f"{CERTIFICATES}/ca.crt"))
-    assert (code == 7), (f"a client without credentials exited with {code}:\n{errors}")
+    assert code == 7, f"a client without credentials exited with {code}:\n{errors}"
 
 
 def check_cluster(hosts: Hosts, client: Container, endpoint: str) -> None:
@@ -175,7 +174,7 @@ def check_cluster(hosts: Hosts, client: Container, endpoint: str) -> None:
     kvctl = ("env", f"KVCTL_ENDPOINTS={endpoint}", "KVCTL_TIMEOUT=30s", "kvctl")
     hosts.wait_until(lambda: client.run(*kvctl, "health"))
     client.run(*kvctl, "put", "greeting", "hello")
-    assert (client.run(*kvctl, "get", "greeting").strip() == "hello"), ("a put was lost")
+    assert client.run(*kvctl, "get", "greeting").strip() == "hello", "a put was lost"
 
 
 def check_service(root: Path) -> None:
@@ -184,10 +183,14 @@ def check_service(root: Path) -> None:
     start = shlex.split(unit["ExecStart"])
     user = ":".join(Container(root).run("id", flag, unit["User"]).strip() for flag in ("-u", "-g"))
     code, _, errors = attempt(*Container(root, user=user).command(*start), seconds=10)
-    assert (str(code) == unit["RestartPreventExitStatus"] and "--id is missing" in errors), (f"an unconfigured node exited with {code}:\n{errors}")
+    assert str(code) == unit["RestartPreventExitStatus"] and "--id is missing" in errors, (
+        f"an unconfigured node exited with {code}:\n{errors}"
+    )
     code, _, errors = attempt(*Container(root, user=user).command(*start, "--id", 1), seconds=10)
-    assert (code == 1 and f"{CERTIFICATES}/ca.crt" in errors), (f"a node without certificates exited with {code}:\n{errors}")
-    assert (not any((root / DATA[1:]).iterdir())), ("an unconfigured node created data")
+    assert code == 1 and f"{CERTIFICATES}/ca.crt" in errors, (
+        f"a node without certificates exited with {code}:\n{errors}"
+    )
+    assert not any((root / DATA[1:]).iterdir()), "an unconfigured node created data"
     peers = ",".join(f"{node}=host{node}:7401" for node in (1, 2, 3))
     shipped = (root / "etc/kvstore/kvnode.conf").read_text()
     with Hosts(root) as hosts:
@@ -252,7 +255,7 @@ def create_compose_certificates(hosts: Hosts, image: Container, service: Any) ->
     for _ in range(2):
         job.run("setpriv", f"--bounding-set={capabilities}", *command)
         authorities.add((job.mounts["/ca"] / "ca.crt").read_text())
-    assert (len(authorities) == 1), ("the second start replaced the CA")
+    assert len(authorities) == 1, "the second start replaced the CA"
 
 
 def check_compose(image: Container) -> None:
@@ -291,7 +294,7 @@ class StatefulSet:
         (source,) = self.container["envFrom"]
         self.settings = objects["ConfigMap", source["configMapRef"]["name"]]["data"]
         headless = objects["Service", self.spec["serviceName"]]["spec"]
-        assert (headless["publishNotReadyAddresses"]), ("the pods cannot resolve each other")
+        assert headless["publishNotReadyAddresses"], "the pods cannot resolve each other"
         self.pods: dict[int, Container] = {}
         self.secret = hosts.volume("secret", "0:0")
 
@@ -317,7 +320,7 @@ class StatefulSet:
         for variable in self.container["env"]:
             environment[variable["name"]] = fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
         user = "{runAsUser}:{runAsGroup}".format(**self.pod["securityContext"])
-        assert (user == self.image.user), ("the pods and the image have different users")
+        assert user == self.image.user, "the pods and the image have different users"
         # A volume belongs to root, and the pod writes to it through its group.
         volume = self.hosts.volume(f"{claim}-{name}", f"0:{self.pod['securityContext']['fsGroup']}")
         volume.chmod(0o2775)
@@ -339,7 +342,7 @@ class StatefulSet:
         ports = {port["name"]: port["containerPort"] for port in self.container["ports"]}
         address = (self.pods[ordinal].address, ports[probe["httpGet"]["port"]])
 
-        assert (probe["httpGet"].get("scheme") == "HTTPS"), (f"the {kind} does not use HTTPS")
+        assert probe["httpGet"].get("scheme") == "HTTPS", f"the {kind} does not use HTTPS"
         # The kubelet does not verify the certificate.
         tls = ssl.create_default_context()
         tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
@@ -350,7 +353,7 @@ class StatefulSet:
             connection.request("GET", probe["httpGet"]["path"])
             status = connection.getresponse().status
             connection.close()
-            assert (status == 200), (f"the {kind} of pod {ordinal} returned {status}")
+            assert status == 200, f"the {kind} of pod {ordinal} returned {status}"
 
         return send
 
@@ -405,7 +408,9 @@ def test_packages(pytestconfig):
     run("env", "-C", packages, "sha256sum", "--check", "SHA256SUMS")
     if not base.exists():
         create_root(base)
-    assert ((base / "var/log/bootstrap.log").exists() and not CACHE.is_relative_to(base)), (f"{base} is not a complete debootstrap root: choose a folder that does not exist")
+    assert (base / "var/log/bootstrap.log").exists() and not CACHE.is_relative_to(base), (
+        f"{base} is not a complete debootstrap root: choose a folder that does not exist"
+    )
     with tempfile.TemporaryDirectory(None, "package-", CACHE) as folder:
         host, container = Path(folder, "host"), Path(folder, "image")
         run("cp", "-a", "--one-file-system", base, host)

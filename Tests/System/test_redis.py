@@ -3,32 +3,31 @@
 import importlib
 import resource
 import select
-import shutil
 import signal
 import ssl
-import sys
 import threading
 import time
 from collections import Counter
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
-from functools import partial
 from pathlib import Path
-
 
 import pytest
 
-from System.builds import PROGRAMS, build_commit, executable
 from System.cluster import HTTP, REDIS, Cluster
 from System.credentials import PLAINTEXT, Credentials
-from System.http_client import JSON, HTTPClient, Reply, read_reply
-from System.kvctl import Kvctl
-from System.processes import (CACHE, HOST, ROOT, STEP_SECONDS, WAIT_SECONDS, Failure, attempt, note, require, run, seconds_until, started)
+from System.processes import (
+    HOST,
+    ROOT,
+    Failure,
+    attempt,
+    run,
+    seconds_until,
+)
 from System.redis_access import AccessTable
-from System.resp import ErrorReply, RawReply, RESPClient, encode
-from System.tools import VIRTUAL_ENVIRONMENT, skip_outside_ci, unpacked
-from System.wire import GOAWAY, HELLO, Link, Reader, short, sized
+from System.resp import ErrorReply, encode
+from System.tools import VIRTUAL_ENVIRONMENT
 
 pytestmark = [pytest.mark.pypi, pytest.mark.debian("redis-tools", "nodejs", "node-redis")]
 
@@ -95,9 +94,9 @@ def test_clients(cluster, applications):
     with cluster.redis() as connection:
         connection.call("set", "kept", "yes")
         applications.django_site(url_of(cluster, database=1), clears=True)
-        assert (connection.call("get", "kept") == "yes"), ("database 0 after a FLUSHDB in 1")
+        assert connection.call("get", "kept") == "yes", "database 0 after a FLUSHDB in 1"
     stored = cluster.kvctl.run("get", "kept", "--keyspace", "redis")
-    assert (stored.strip() == "yes"), ("kvctl get")
+    assert stored.strip() == "yes", "kvctl get"
 
 
 def test_examples(cluster):
@@ -110,7 +109,7 @@ def test_examples_with_tls(secure, user):
 
 def run_examples(cluster: Cluster, user: Credentials) -> None:
     files = (path for name in ("python", "node") for path in ROOT.glob(f"examples/{name}/*.*"))
-    assert ({f"{f.parent.name}/{f.name}" for f in files} == set(EXAMPLES)), ("the example programs")
+    assert {f"{f.parent.name}/{f.name}" for f in files} == set(EXAMPLES), "the example programs"
     settings = ["NODE_PATH=/usr/share/nodejs", "no_proxy=*", f"KV_TOKEN={user.token}"]
     if user.authority:
         settings += [f"{v}={user.authority}" for v in ("SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS")]
@@ -120,20 +119,20 @@ def run_examples(cluster: Cluster, user: Credentials) -> None:
             connection.call("del", "visits")
         program = VIRTUAL_ENVIRONMENT / "bin/python" if name.endswith(".py") else "node"
         url = http if output == HTTP_OUTPUT else url_of(cluster, user)
-        assert (run("env", *settings, program, ROOT / "examples" / name, url) == output), (name)
+        assert run("env", *settings, program, ROOT / "examples" / name, url) == output, name
 
 
 def test_limits(cluster, is_short):
     with cluster.redis() as connection:
-        assert (connection.call("set", "large", b"v" * MIB) == "OK"), ("the largest value")
+        assert connection.call("set", "large", b"v" * MIB) == "OK", "the largest value"
         for what, words in {
             "a large value": ("set", "large", b"v" * (MIB + 1)),
             "a large key": ("set", b"k" * 4097, 1),
             "an APPEND beyond the limit": ("append", "large", "v"),
             "a large offset": ("setrange", "large", 500 * MIB, "v"),
         }.items():
-            assert (type(connection.call(*words)) is ErrorReply), (what)
-        assert (connection.call("strlen", "large") == MIB), ("the value after the refusals")
+            assert type(connection.call(*words)) is ErrorReply, what
+        assert connection.call("strlen", "large") == MIB, "the value after the refusals"
     for what, request in {
         "a bulk string of 1 GiB": b"*2\r\n$3\r\nget\r\n$1073741824\r\n",
         "two billion arguments": b"*2000000000\r\n",
@@ -144,7 +143,7 @@ def test_limits(cluster, is_short):
     form = b"POST / HTTP/1.1\r\nHost: localhost\r\n\r\nset posted 1\r\n"
     expect_closed(cluster, PLAINTEXT, form, "an HTTP request", reply=b"")
     with cluster.redis() as connection:
-        assert (connection.call("get", "posted") is None), ("a command in an HTTP body")
+        assert connection.call("get", "posted") is None, "a command in an HTTP body"
     writes = 5 if is_short else 50
     expect_bounded(cluster, "unread replies", encode("get", "large") * 2000, 4, writes)
     partial_request = encode("set", "large", b"v" * 7 * MIB)[:-10]
@@ -158,9 +157,9 @@ def test_connection_limit(cluster):
         first = stack.enter_context(cluster.redis(2))
         for _ in range(int(first.call("config", "get", "maxclients")[1])):
             last = stack.enter_context(cluster.redis(2))
-        assert (last.read() == "ERR max number of clients reached"), ("a connection too many")
-        assert (first.call("set", "small", 2) == "OK"), ("a write at the connection limit")
-        assert (cluster.http(2).get("/livez").status == 200), ("a probe")
+        assert last.read() == "ERR max number of clients reached", "a connection too many"
+        assert first.call("set", "small", 2) == "OK", "a write at the connection limit"
+        assert cluster.http(2).get("/livez").status == 200, "a probe"
 
 
 @pytest.mark.full
@@ -169,22 +168,28 @@ def test_slow_request(cluster):
         connection.socket.sendall(b"*2\r\n$4\r\necho\r\n$1000\r\n")
         began = time.monotonic()
         while not select.select([connection.socket], [], [], 0.7)[0]:
-            assert (time.monotonic() < began + SLOW_SECONDS), ("a slow request was not refused")
+            assert time.monotonic() < began + SLOW_SECONDS, "a slow request was not refused"
             connection.socket.sendall(b"v")
-        assert (type(connection.read()) is ErrorReply), ("a slow request")
+        assert type(connection.read()) is ErrorReply, "a slow request"
 
 
 def expect_closed(
-    cluster: Cluster, user: Credentials, request: bytes, what: str, reply: bytes = b"-ERR Protocol error"
+    cluster: Cluster,
+    user: Credentials,
+    request: bytes,
+    what: str,
+    reply: bytes = b"-ERR Protocol error",
 ) -> None:
     with cluster.redis(1, user) as connection:
         began = time.monotonic()
         connection.socket.sendall(request)
-        assert (connection.read_until_closed()[: len(reply)] == reply), (what)
-        assert (time.monotonic() < began + REFUSAL_SECONDS), (f"{what} was refused too late")
+        assert connection.read_until_closed()[: len(reply)] == reply, what
+        assert time.monotonic() < began + REFUSAL_SECONDS, f"{what} was refused too late"
 
 
-def expect_bounded(cluster: Cluster, what: str, request: bytes, connections: int, writes: int) -> None:
+def expect_bounded(
+    cluster: Cluster, what: str, request: bytes, connections: int, writes: int
+) -> None:
     """Send `request` on connections that then stall. Other clients must still be served."""
     peak = before = cluster.memory_mib(1)
     with ExitStack() as stack:
@@ -197,10 +202,10 @@ def expect_bounded(cluster: Cluster, what: str, request: bytes, connections: int
         for _ in range(writes):
             time.sleep(0.1)
             with cluster.redis() as connection:
-                assert (connection.call("set", "small", 1) == "OK"), (f"a write beside {what}")
+                assert connection.call("set", "small", 1) == "OK", f"a write beside {what}"
             peak = max(peak, cluster.memory_mib(1))
     print(f"{what}: the node grew by {peak - before:.0f} MiB")
-    assert (peak - before < GROWTH_MIB), (f"the limit is {GROWTH_MIB} MiB")
+    assert peak - before < GROWTH_MIB, f"the limit is {GROWTH_MIB} MiB"
 
 
 def test_failover(cluster, applications, is_short):
@@ -210,7 +215,7 @@ def test_failover(cluster, applications, is_short):
             cluster.start_node(*set(cluster.ids) - set(cluster.running))
             cluster.kvctl.run("health", "--wait", "1m")
         with cluster.redis() as connection:
-            assert (connection.call("set", "counter", 0) == "OK"), ("SET")
+            assert connection.call("set", "counter", 0) == "OK", "SET"
         (receipt,) = cluster.kvctl.json("get", "counter", "-k", "redis", "--meta")
         leader = int(str(receipt["node"]).removeprefix("n"))
         kill_under_load(cluster, applications, leader, survivor=leader % 3 + 1)
@@ -236,7 +241,7 @@ def kill_under_load(cluster: Cluster, applications, leader: int, survivor: int) 
         )
 
     def count(_: str) -> None:
-        assert (counter.call("incr", "counter") == rounds["INCR"] + 1), ("INCR")
+        assert counter.call("incr", "counter") == rounds["INCR"] + 1, "INCR"
 
     loads = {**applications.APPLICATIONS, "INCR": count}
     with cluster.redis(survivor) as counter, ThreadPoolExecutor(len(loads)) as pool:
@@ -257,8 +262,8 @@ def test_tls(secure, user, applications):
         application(url_of(secure, user))
     cli = ["env", f"REDISCLI_AUTH={user.token}", "redis-cli", "-e", "-h", HOST]
     cli += ["-p", str(secure.port(1, REDIS))]
-    assert (run(*cli, "--tls", "--cacert", user.authority, "ping") == "PONG\n"), ("redis-cli")
-    assert (attempt(*cli, "ping")[0] != 0), ("the node served a plaintext connection")
+    assert run(*cli, "--tls", "--cacert", user.authority, "ping") == "PONG\n", "redis-cli"
+    assert attempt(*cli, "ping")[0] != 0, "the node served a plaintext connection"
     with pytest.raises(ssl.SSLCertVerificationError):
         secure.redis(1, Credentials(secure.create_authority("foreign") / "ca.crt"))
     expect_closed(secure, secure.anonymous, b"*2\r\n$4\r\nauth\r\n$100000\r\n", "a large AUTH")
@@ -270,18 +275,16 @@ def test_access(secure):
         table.check()
         reader, editor = table.connection("reader"), table.connection("editor")
         secure.revoke_token("reader", table.users["reader"])
-        assert (reader.call("get", "app/a")[:6] == "NOAUTH"), ("GET with a revoked token")
+        assert reader.call("get", "app/a")[:6] == "NOAUTH", "GET with a revoked token"
         secure.kvctl.run("revoke", "editor", "readwrite", "redis", "--prefix", "app/")
-        assert (editor.call("get", "app/a")[:6] == "NOPERM"), ("GET after a revoked grant")
+        assert editor.call("get", "app/a")[:6] == "NOPERM", "GET after a revoked grant"
         secure.kvctl.run("user", "limit", "auditor", 10)
         auditor, began = table.connection("auditor"), time.monotonic()
         replies = [auditor.call("get", "app/a") for _ in range(20)]
         served = sum(not isinstance(reply, ErrorReply) for reply in replies)
         allowed = 11 + 10 * (time.monotonic() - began)
-        assert (0 < served <= allowed), (f"{served} requests passed a limit of 10 per second")
+        assert 0 < served <= allowed, f"{served} requests passed a limit of 10 per second"
     denials = {r["user"] for r in secure.audit_records() if r["outcome"] == "denied"}
-    assert ("outsider" in denials), (f"the audit log has denials only for {denials}")
-    logs = "".join(
-        path.read_text() for path in (*secure.folder.glob("audit-*"), secure.log)
-    )
-    assert (table.users["reader"].token[:-1] not in logs), ("a log contains a token")
+    assert "outsider" in denials, f"the audit log has denials only for {denials}"
+    logs = "".join(path.read_text() for path in (*secure.folder.glob("audit-*"), secure.log))
+    assert table.users["reader"].token[:-1] not in logs, "a log contains a token"

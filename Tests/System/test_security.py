@@ -17,18 +17,26 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-
 import pytest
 
-from System.builds import PROGRAMS, build_commit, executable
-from System.cluster import HTTP, REDIS, Cluster
+from System.cluster import HTTP, Cluster
 from System.credentials import PLAINTEXT, Credentials
-from System.http_client import JSON, HTTPClient, Reply, read_reply
-from System.kvctl import Kvctl
-from System.processes import (CACHE, HOST, ROOT, STEP_SECONDS, WAIT_SECONDS, Failure, attempt, note, require, run, seconds_until, started)
-from System.resp import ErrorReply, RawReply, RESPClient, encode
-from System.tools import VIRTUAL_ENVIRONMENT, skip_outside_ci, unpacked
-from System.wire import GOAWAY, HELLO, Link, Reader, short, sized
+from System.http_client import read_reply
+from System.processes import (
+    HOST,
+    ROOT,
+    STEP_SECONDS,
+    WAIT_SECONDS,
+    Failure,
+    attempt,
+    note,
+    require,
+    run,
+    seconds_until,
+    started,
+)
+from System.tools import skip_outside_ci
+from System.wire import GOAWAY, Link
 
 PROBES = {"/livez": "live\n", "/readyz": "ready\n"}
 ROUTES = ("/", "/metrics", "/v1/status")
@@ -130,7 +138,7 @@ def test_access(cluster, users):
 
 def check_routes(cluster: Cluster, users: Users, invalid: dict[str, Credentials]) -> None:
     listed = fetch(cluster, 1, "/none", cluster.anonymous)[1].partition(" are ")[2].strip()
-    assert (set(listed.split(", ")) == {*ROUTES, *PROBES}), (f"unchecked routes in {listed}")
+    assert set(listed.split(", ")) == {*ROUTES, *PROBES}, f"unchecked routes in {listed}"
     cases = [(name, user, 401) for name, user in invalid.items()]
     cases += [("admin's certificate", cluster.admin, 401), ("monitor", users.monitor, 200)]
     cases += [("reader", users.reader, 403), ("writer", users.writer, 403)]
@@ -140,17 +148,17 @@ def check_routes(cluster: Cluster, users: Users, invalid: dict[str, Credentials]
             status, body = fetch(cluster, 1, path, user)
             is_open = path in PROBES and expected != 400
             is_right = (status, body) == (200, PROBES[path]) if is_open else status == expected
-            assert (is_right), (f"{name}: {path} responded with status {status}: {body}")
+            assert is_right, f"{name}: {path} responded with status {status}: {body}"
     cluster.kvctl.run("members", "drain", 3)
     seconds_until(lambda: "drained" in fetch(cluster, 3, "/readyz", users.monitor)[1], "a reason")
     probe = fetch(cluster, 3, "/readyz", cluster.anonymous)
-    assert (probe == (503, "not ready\n")), (f"the probe of a drained node returned {probe}")
+    assert probe == (503, "not ready\n"), f"the probe of a drained node returned {probe}"
     cluster.kvctl.run("members", "undrain", 3)
     admin = cluster.add_user("operator", "--role", "admin")
     seconds_until(lambda: SAGA in fetch(cluster, 1, "/v1/status", admin)[1], "the saga")
     page = fetch(cluster, 1, "/v1/status", users.monitor)[1]
-    assert (json.loads(page)["sagas"]["counts"]["completed"] == 1), (f"no saga counted: {page}")
-    assert ("secret" not in page and "account/" not in page), (f"a monitor sees data: {page}")
+    assert json.loads(page)["sagas"]["counts"]["completed"] == 1, f"no saga counted: {page}"
+    assert "secret" not in page and "account/" not in page, f"a monitor sees data: {page}"
     print(f"{len(ROUTES) + len(PROBES)} routes with {len(cases)} kinds of credentials")
 
 
@@ -201,7 +209,7 @@ def check_commands(cluster: Cluster, users: Users, invalid: dict[str, Credential
     with ThreadPoolExecutor(8) as pool:
         for job in [pool.submit(check, name, *each) for name in everyone for each in commands]:
             job.result()
-    assert (not problems), ("".join(problems[:10]))
+    assert not problems, "".join(problems[:10])
     print(f"{len(commands)} kvctl commands with {len(everyone)} kinds of credentials")
 
 
@@ -216,9 +224,9 @@ def check_connections(cluster: Cluster, users: Users, invalid: dict[str, Credent
     for name, user, peer in cases:
         try:
             with Link(port, user, peer) as link:
-                assert (link.receive(GOAWAY)[1].data[1] == UNAUTHENTICATED), (f"{name}: wrong reason")
+                assert link.receive(GOAWAY)[1].data[1] == UNAUTHENTICATED, f"{name}: wrong reason"
         except (ssl.SSLError, ConnectionError) as error:
-            assert (name in ("wrong CA", "expired certificate")), (f"{name}: {error}")
+            assert name in ("wrong CA", "expired certificate"), f"{name}: {error}"
     # No sample has a key to which these users have access.
     lines = (ROOT / "Tests/Golden/requests.txt").read_text().splitlines()[1:]
     samples = {name: bytes.fromhex(text) for name, text in map(str.split, lines)}
@@ -228,7 +236,7 @@ def check_connections(cluster: Cluster, users: Users, invalid: dict[str, Credent
             for name, request in samples.items():
                 response = link.call(request).data
                 expected = 0 if name == "map" else PERMISSION_DENIED
-                assert (response[0] == expected), (f"the request '{name}' got {response!r}")
+                assert response[0] == expected, f"the request '{name}' got {response!r}"
     print(f"{len(cases)} refused connections, and {len(samples)} requests of 2 users")
 
 
@@ -245,7 +253,7 @@ def check_audit_log(cluster: Cluster) -> None:
         f"the audit records {expected}",
     )
     text = json.dumps(records()) + cluster.log.read_text()
-    assert (not re.search(f"kvt_|{KEY}|{VALUE}", text)), ("a log has a token, key or value")
+    assert not re.search(f"kvt_|{KEY}|{VALUE}", text), "a log has a token, key or value"
 
 
 @pytest.mark.debian("curl")
@@ -258,9 +266,9 @@ def test_interop(cluster, users):
             output = run(*command, f"-tls{version.replace('.', '_')}")
             is_verified = f"New, TLSv{version}," in output and "Verification: OK" in output
             asks = "Requested Signature Algorithms" in output
-            assert (is_verified and asks == (port == cluster.port(1))), (output)
+            assert is_verified and asks == (port == cluster.port(1)), output
         code, _, errors = attempt(*command, "-tls1_1", "-cipher", "DEFAULT:@SECLEVEL=0")
-        assert (code != 0 and "alert protocol version" in errors), (f"TLS 1.1: {errors}")
+        assert code != 0 and "alert protocol version" in errors, f"TLS 1.1: {errors}"
     # A file keeps the token out of the process list.
     token, config = users.monitor.token, cluster.folder / "curlrc"
     for setting in (f'oauth2-bearer = "{token}"', f'basic\nuser = "any:{token}"'):
@@ -269,9 +277,9 @@ def test_interop(cluster, users):
             *("curl", "--disable", "--config", config, "--noproxy", "*", "--fail", "-sS"),
             *("--cacert", authority, f"https://{HOST}:{cluster.port(1, HTTP)}/metrics"),
         )
-        assert (page.startswith("# HELP kv_")), (page)
+        assert page.startswith("# HELP kv_"), page
     issued = replace(cluster.admin, certificate=sign(cluster, "issued", "reader", days=1))
-    assert (VALUE in cluster.kvctl.using(user=issued).run("get", KEY)), ("no value")
+    assert VALUE in cluster.kvctl.using(user=issued).run("get", KEY), "no value"
     print("s_client with TLS 1.2 and 1.3, curl with Bearer and Basic, a certificate by openssl")
 
 
@@ -281,7 +289,7 @@ def test_messages(cluster, users):
 
     def expect(name: str, pattern: str, code: int, text: str) -> None:
         lines = [line for line in text.splitlines() if re.search(pattern, line)]
-        assert (code != 0 and lines), (f"{name}: no '{pattern}' after exit code {code}: {text}")
+        assert code != 0 and lines, f"{name}: no '{pattern}' after exit code {code}: {text}"
         print(f"{name}: {lines[0].replace(str(cluster.folder), '')}")
 
     def client(name: str, pattern: str, user: Credentials, node: int = 1) -> None:
@@ -325,28 +333,28 @@ def test_revoke(cluster):
     with ExitStack() as stack:
         for node in cluster.ids:
             await_status(cluster, node, user, 200)
-        links = [
-            stack.enter_context(Link(cluster.port(n), user)) for n in cluster.ids
-        ]
+        links = [stack.enter_context(Link(cluster.port(n), user)) for n in cluster.ids]
         web = [stack.enter_context(closing(cluster.http(n, user).connect())) for n in cluster.ids]
         for link, connection in zip(links, web):
             link.greeted()
-            assert (status(connection) == 200), ("the token was refused")
+            assert status(connection) == 200, "the token was refused"
         sockets = [connection.sock for connection in web]
         began = time.monotonic()
         cluster.revoke_token("temporary", user)
         returned = time.monotonic()
         for link in links:
-            assert (link.receive(GOAWAY)[1].data[1] == UNAUTHENTICATED), ("the GOAWAY has a wrong reason")
+            assert link.receive(GOAWAY)[1].data[1] == UNAUTHENTICATED, (
+                "the GOAWAY has a wrong reason"
+            )
         closed = time.monotonic() - returned
         seconds_until(lambda: all(status(c) == 401 for c in web), "status 401")
         refused = time.monotonic() - returned
-        assert (sockets == [c.sock for c in web]), ("an HTTP connection was not kept alive")
+        assert sockets == [c.sock for c in web], "an HTTP connection was not kept alive"
     print(
         f"kvctl took {returned - began:.3f} s; after it, all connections were closed within"
         f" {closed:.3f} s, and all open HTTP connections were refused within {refused:.3f} s"
     )
-    assert (refused < 1), ("the revocation took more than one second")
+    assert refused < 1, "the revocation took more than one second"
 
 
 def test_flood(cluster, users):
@@ -355,7 +363,9 @@ def test_flood(cluster, users):
     context = cluster.anonymous.context
 
     def elections() -> list[float]:
-        return [cluster.http(n, users.monitor).metric("kv_raft_elections_total") for n in cluster.ids]
+        return [
+            cluster.http(n, users.monitor).metric("kv_raft_elections_total") for n in cluster.ids
+        ]
 
     def shake_hands(port: int, end: float) -> int:
         count = 0
@@ -369,7 +379,7 @@ def test_flood(cluster, users):
     # The leaders of a new cluster are balanced by transfers, which count as elections.
     cluster.kvctl.run("leader", "balance")
     before = elections()
-    assert (cluster.http(1, users.monitor).metric("kv_raft_groups_led")), ("node 1 leads no group")
+    assert cluster.http(1, users.monitor).metric("kv_raft_groups_led"), "node 1 leads no group"
     with ExitStack() as stack, ThreadPoolExecutor(FLOOD_THREADS + 1) as pool:
         for number in range(IDLE_CONNECTIONS):
             address = (HOST, ports[number % 6 == 0])
@@ -378,9 +388,7 @@ def test_flood(cluster, users):
             with suppress(ConnectionError):
                 idle.sendall(b"\x16\x03\x01\x02\x00\x01"[: number % 7])
         end = time.monotonic() + FLOOD_SECONDS
-        counts = [
-            pool.submit(shake_hands, ports[n == 0], end) for n in range(FLOOD_THREADS + 1)
-        ]
+        counts = [pool.submit(shake_hands, ports[n == 0], end) for n in range(FLOOD_THREADS + 1)]
         puts = 0
         while time.monotonic() < end:
             cluster.kvctl.run("put", f"flood/{puts}", VALUE)
@@ -388,8 +396,8 @@ def test_flood(cluster, users):
     after = elections()
     total = sum(count.result() for count in counts)
     print(f"{total} handshakes and {IDLE_CONNECTIONS} idle connections; {puts} puts succeeded")
-    assert (total), ("no handshake completed")
-    assert (after == before), (f"the nodes' elections rose from {before} to {after}")
+    assert total, "no handshake completed"
+    assert after == before, f"the nodes' elections rose from {before} to {after}"
 
 
 def liveness(link: Link, peer: int) -> str:
@@ -423,7 +431,7 @@ def test_detect(cluster, users):
         cluster.running[3].send_signal(how)
         seconds = seconds_until(partial(survivors_report, "down"), "node 3 to be down")
         print(f"both other nodes declared a {name} node down within {seconds:.2f} s")
-        assert (seconds < 2), ("the detection took more than two seconds")
+        assert seconds < 2, "the detection took more than two seconds"
         if how == signal.SIGSTOP:
             cluster.running[3].send_signal(signal.SIGCONT)
     cluster.stop_node(3, signal.SIGKILL)
@@ -443,14 +451,14 @@ def captured(cluster: Cluster, file: Path) -> Iterator[None]:
         started(command, output.fileno(), errors.fileno()) as process,
     ):
         seconds_until(lambda: "listening" in log.read_text() or process.poll(), "tcpdump")
-        assert (process.poll() is None), (f"tcpdump failed: {log.read_text()}")
+        assert process.poll() is None, f"tcpdump failed: {log.read_text()}"
         yield
         # Once this plaintext is in the file, so are all earlier packets.
         fetch(cluster, 1, "/end-of-capture", PLAINTEXT)
         seconds_until(lambda: b"/end-of-capture" in file.read_bytes(), "the last packet")
         process.send_signal(signal.SIGINT)
         process.wait(STEP_SECONDS)
-    assert ("\n0 packets dropped by kernel" in log.read_text()), (f"tcpdump: {log.read_text()}")
+    assert "\n0 packets dropped by kernel" in log.read_text(), f"tcpdump: {log.read_text()}"
 
 
 def udp_sockets(cluster: Cluster) -> int:
@@ -485,14 +493,14 @@ def test_capture(programs, port, is_secure):
             cluster.kvctl.using(user=user).run("auth", "enable")
             await_status(cluster, 1, replace(user, token_file=None), 401)
             page = fetch(cluster, 1, "/v1/status", user)[1]
-            assert ('"healthy"' in page), (f"the status is not healthy: {page}")
+            assert '"healthy"' in page, f"the status is not healthy: {page}"
         packets, udp = file.read_bytes(), udp_sockets(cluster)
         secrets = {"key": KEY, "value": VALUE, "token": user.token}
         found = {name: packets.count(text.encode()) for name, text in secrets.items()}
         title = "TLS" if is_secure else "plaintext"
         print(f"{title}: {len(packets)} bytes contain {found}; {udp} UDP sockets")
         is_as_expected = all(bool(n) != is_secure for n in (*found.values(), udp))
-        assert (is_as_expected), (f"expected {'only zeros' if is_secure else 'no zero'}")
+        assert is_as_expected, f"expected {'only zeros' if is_secure else 'no zero'}"
 
 
 class Migration:
@@ -520,7 +528,7 @@ class Migration:
                 self.stopped.set()
         for load in loads:
             load.result()
-        assert (not self.problems), ("\n".join(self.problems))
+        assert not self.problems, "\n".join(self.problems)
         print(f"no call failed: {self.calls['cp']} at linearizable, {self.calls['ap']} at quorum")
 
     def manage(self, *words: object) -> None:
@@ -544,7 +552,7 @@ class Migration:
     def switch_clients(self, client: Credentials) -> None:
         self.client = client
         seconds_until(lambda: self.problems or [*self.used.values()] == [client] * 2, "the clients")
-        assert (not self.problems), ("\n".join(self.problems))
+        assert not self.problems, "\n".join(self.problems)
 
     def restart_nodes(self, *flags: object) -> None:
         for node in self.cluster.ids:
@@ -553,7 +561,7 @@ class Migration:
             self.cluster.start_node(node, "--certs-dir", self.cluster.certs, *flags)
             self.manage("health", "--wait", "60s")
             self.manage("members", "undrain", node)
-            assert (not self.problems), ("\n".join(self.problems))
+            assert not self.problems, "\n".join(self.problems)
 
     def reload_nodes(self) -> None:
         def reloads() -> int:
@@ -598,7 +606,7 @@ class Migration:
         self.restart_nodes()
         former = Credentials(cluster.folder / "rotate-ca.crt", old / "user-admin.crt")
         code, text = call(cluster, former, "status")
-        assert (code == DENIED and "unknown CA" in text), (f"the old CA is still trusted: {text}")
+        assert code == DENIED and "unknown CA" in text, f"the old CA is still trusted: {text}"
 
 
 def test_migrate(programs, port):

@@ -5,29 +5,21 @@ import json
 import os
 import random
 import re
-import signal
 import struct
-import subprocess
-import sys
-import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from pathlib import Path
 
 import pytest
 
-from System.builds import PROGRAMS, build_commit, executable
-from System.cluster import HTTP, REDIS, Cluster
-from System.credentials import PLAINTEXT, Credentials
-from System.http_client import JSON, HTTPClient, Reply, read_reply
-from System.kvctl import Kvctl
-from System.processes import (CACHE, HOST, ROOT, STEP_SECONDS, WAIT_SECONDS, Failure, attempt, note, require, run, seconds_until, started)
-from System.resp import ErrorReply, RawReply, RESPClient, encode
-from System.tools import VIRTUAL_ENVIRONMENT, skip_outside_ci, unpacked
-from System.wire import GOAWAY, HELLO, Link, Reader, short, sized
+from System.cluster import Cluster
+from System.processes import (
+    STEP_SECONDS,
+    attempt,
+    seconds_until,
+)
 
 MIB = 1 << 20
 DROP_SECONDS = 120

@@ -9,21 +9,16 @@ import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from itertools import pairwise
-from pathlib import Path
 from typing import Any
-
 
 import pytest
 
-from System.builds import PROGRAMS, build_commit, executable
-from System.cluster import HTTP, REDIS, Cluster
-from System.credentials import PLAINTEXT, Credentials
-from System.http_client import JSON, HTTPClient, Reply, read_reply
-from System.kvctl import Kvctl
-from System.processes import (CACHE, HOST, ROOT, STEP_SECONDS, WAIT_SECONDS, Failure, attempt, note, require, run, seconds_until, started)
-from System.resp import ErrorReply, RawReply, RESPClient, encode
-from System.tools import VIRTUAL_ENVIRONMENT, skip_outside_ci, unpacked
-from System.wire import GOAWAY, HELLO, Link, Reader, short, sized
+from System.cluster import Cluster
+from System.processes import (
+    HOST,
+    attempt,
+    run,
+)
 
 pytestmark = pytest.mark.pypi
 
@@ -62,14 +57,14 @@ def parse_spans() -> list[Any]:
     schema = importlib.import_module("opentelemetry.proto.collector.trace.v1.trace_service_pb2")
     spans: list[Any] = []
     for path, content_type, body in posts:
-        assert (path == "/v1/traces"), (f"a node posted to {path}")
-        assert (content_type == "application/x-protobuf"), (f"the content type is {content_type}")
-        assert (b"private" not in body), ("a span contains a key or a value")
+        assert path == "/v1/traces", f"a node posted to {path}"
+        assert content_type == "application/x-protobuf", f"the content type is {content_type}"
+        assert b"private" not in body, "a span contains a key or a value"
         request = schema.ExportTraceServiceRequest.FromString(body)
         request.DiscardUnknownFields()
-        assert (request.ByteSize() == len(body)), ("a post has fields that the schema lacks")
+        assert request.ByteSize() == len(body), "a post has fields that the schema lacks"
         for entry in request.resource_spans:
-            assert (attributes(entry.resource)["service.name"] == "kvnode"), ("no service name")
+            assert attributes(entry.resource)["service.name"] == "kvnode", "no service name"
             spans += [span for scope in entry.scope_spans for span in scope.spans]
     return spans
 
@@ -78,19 +73,19 @@ def check_call(spans: list[Any], trace: int, began: int, ended: int) -> None:
     words, result, stages = CALLS[trace - 1]
     own = [span for span in spans if span.trace_id == trace.to_bytes(16, "big")]
     served = [s for s in own if s.name == words[0] and attributes(s).get("kv.result") == result]
-    assert (len(served) == 1), (f"{words} has {len(served)} spans with the result {result}")
+    assert len(served) == 1, f"{words} has {len(served)} spans with the result {result}"
     span = served[0]
-    assert (span.kind == span.SPAN_KIND_SERVER), (f"not a server span: {span}")
-    assert (span.parent_span_id.hex() == PARENT), (f"wrong parent: {span}")
+    assert span.kind == span.SPAN_KIND_SERVER, f"not a server span: {span}"
+    assert span.parent_span_id.hex() == PARENT, f"wrong parent: {span}"
     keyspace = "carts" if "carts" in words else "default"
-    assert (attributes(span)["db.namespace"] == keyspace), (f"wrong keyspace: {span}")
+    assert attributes(span)["db.namespace"] == keyspace, f"wrong keyspace: {span}"
     start, end = span.start_time_unix_nano, span.end_time_unix_nano
-    assert (began < start < end < ended), (f"the span is not within its call: {span}")
+    assert began < start < end < ended, f"the span is not within its call: {span}"
     children = [child for child in own if child.parent_span_id == span.span_id]
-    assert ([child.name for child in children] == stages), (f"wrong stages: {children}")
+    assert [child.name for child in children] == stages, f"wrong stages: {children}"
     bounds = [start] + [child.end_time_unix_nano for child in children]
     times = [(child.start_time_unix_nano, child.end_time_unix_nano) for child in children]
-    assert (times == list(pairwise(bounds)) and bounds[-1] == end), (f"stages have gaps: {children}")
+    assert times == list(pairwise(bounds)) and bounds[-1] == end, f"stages have gaps: {children}"
     print(f"{words[0]} in {keyspace}, {result}: {(end - start) / 1e6:.2f} ms in", *stages)
 
 
@@ -120,7 +115,7 @@ def test_spans_and_slow_requests(programs, port):
         times = {trace: call(cluster, trace) for trace in range(1, UNSAMPLED + 1)}
         invalid = cluster.kvctl.command("get", KEY)
         run("env", "TRACEPARENT=invalid", *invalid)
-        assert (attempt(*invalid, "--traceparent", "invalid")[0] == 2), ("an invalid flag passed")
+        assert attempt(*invalid, "--traceparent", "invalid")[0] == 2, "an invalid flag passed"
         # After the rate limit's interval, the next line counts the suppressed ones.
         time.sleep(1)
         cluster.kvctl.run("get", KEY)
@@ -133,13 +128,13 @@ def test_spans_and_slow_requests(programs, port):
     for trace in range(1, UNSAMPLED):
         check_call(spans, trace, *times[trace])
     unsampled = UNSAMPLED.to_bytes(16, "big")
-    assert (all(span.trace_id != unsampled for span in spans)), ("an unsampled trace has spans")
+    assert all(span.trace_id != unsampled for span in spans), "an unsampled trace has spans"
     roots = [span for span in spans if not span.parent_span_id]
-    assert (any(span.name == "get" for span in roots)), ("--trace-sample started no trace")
-    assert (len({span.span_id for span in spans}) == len(spans)), ("span IDs repeat")
+    assert any(span.name == "get" for span in roots), "--trace-sample started no trace"
+    assert len({span.span_id for span in spans}) == len(spans), "span IDs repeat"
     slow = re.findall(r"slow request: (.*)", log)
-    assert (slow and "private" not in log), ("no slow request was logged, or a key or value was")
+    assert slow and "private" not in log, "no slow request was logged, or a key or value was"
     for line in slow:
-        assert (re.fullmatch(r"(\w+=\S+ )+suppressed=\d+", line)), (f"malformed line: {line}")
-    assert (any(not line.endswith("=0") for line in slow)), ("no line counts suppressed ones")
+        assert re.fullmatch(r"(\w+=\S+ )+suppressed=\d+", line), f"malformed line: {line}"
+    assert any(not line.endswith("=0") for line in slow), "no line counts suppressed ones"
     print(f"parsed {len(spans)} spans in {len(posts)} posts; last slow request: {slow[-1]}")

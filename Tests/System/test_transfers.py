@@ -5,21 +5,10 @@ a quarter of the average number of transfers, if a balance differs from the comp
 if a saga is stuck or does not end.
 """
 
-import json
-from pathlib import Path
-
-
-import pytest
-
-from System.builds import PROGRAMS, build_commit, executable
-from System.cluster import HTTP, REDIS, Cluster
-from System.credentials import PLAINTEXT, Credentials
-from System.http_client import JSON, HTTPClient, Reply, read_reply
-from System.kvctl import Kvctl
-from System.processes import (CACHE, HOST, ROOT, STEP_SECONDS, WAIT_SECONDS, Failure, attempt, note, require, run, seconds_until, started)
-from System.resp import ErrorReply, RawReply, RESPClient, encode
-from System.tools import VIRTUAL_ENVIRONMENT, skip_outside_ci, unpacked
-from System.wire import GOAWAY, HELLO, Link, Reader, short, sized
+from System.cluster import Cluster
+from System.processes import (
+    STEP_SECONDS,
+)
 
 INTERVAL_SECONDS = 5
 # The time for which a client waits for one transfer.
@@ -41,7 +30,9 @@ def test_opposing_transfers(programs, port, is_short):
         starts = range(0, seconds, INTERVAL_SECONDS)
         counts = [sum(transfers["completed_per_s"][at : at + INTERVAL_SECONDS]) for at in starts]
         print(f"completed in each {INTERVAL_SECONDS} s: {counts}")
-        print(f"{sum(transfers['completed_per_s'])} completed, {transfers['compensated']} compensated")
+        print(
+            f"{sum(transfers['completed_per_s'])} completed, {transfers['compensated']} compensated"
+        )
         print(f"median {result['p50_us'] / 1e6:.2f} s, slowest {result['max_us'] / 1e6:.2f} s")
         assert min(counts) > 0 and min(counts) >= sum(counts) / len(counts) / 4
         balances = [int(cluster.kvctl.run("get", f"account-{number}")) for number in (0, 1)]

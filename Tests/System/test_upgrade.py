@@ -17,7 +17,6 @@ import itertools
 import json
 import random
 import shutil
-import socket
 import struct
 import subprocess
 import threading
@@ -29,18 +28,17 @@ from contextlib import contextmanager
 from functools import cache, partial
 from pathlib import Path
 
-
-import pytest
-
-from System.builds import PROGRAMS, build_commit, executable
-from System.cluster import HTTP, REDIS, Cluster
-from System.credentials import PLAINTEXT, Credentials
-from System.http_client import JSON, HTTPClient, Reply, read_reply
-from System.kvctl import Kvctl
-from System.processes import (CACHE, HOST, ROOT, STEP_SECONDS, WAIT_SECONDS, Failure, attempt, note, require, run, seconds_until, started)
-from System.resp import ErrorReply, RawReply, RESPClient, encode
-from System.tools import VIRTUAL_ENVIRONMENT, skip_outside_ci, unpacked
-from System.wire import GOAWAY, HELLO, Link, Reader, short, sized
+from System.cluster import Cluster
+from System.processes import (
+    CACHE,
+    ROOT,
+    STEP_SECONDS,
+    Failure,
+    attempt,
+    note,
+    run,
+)
+from System.wire import Link
 
 KEYSPACES = {"cp": "default", "ap": "registers-ap"}
 REGISTERS = 2
@@ -116,9 +114,13 @@ class Workload:
 
     def prepare(self, programs: Path) -> None:
         """Create the keyspace and the accounts that only a release with sagas can use."""
-        self.cluster.kvctl.using(programs=programs).json("keyspace", "create", KEYSPACES["ap"], "--mode", "ap")
+        self.cluster.kvctl.using(programs=programs).json(
+            "keyspace", "create", KEYSPACES["ap"], "--mode", "ap"
+        )
         for account in range(ACCOUNTS):
-            self.cluster.kvctl.using(programs=programs).json("put", f"account/{account}", OPENING_BALANCE)
+            self.cluster.kvctl.using(programs=programs).json(
+                "put", f"account/{account}", OPENING_BALANCE
+            )
 
     @contextmanager
     def running(self, builds: dict[str, Path]) -> Iterator[None]:
@@ -156,7 +158,9 @@ class Workload:
 
     def advance(self) -> None:
         """Wait until the clients have used the cluster in its present state."""
-        goals = {n: self.calls[n] + self.calls_per_stage for n in self.clients if "kvbench" not in n}
+        goals = {
+            n: self.calls[n] + self.calls_per_stage for n in self.clients if "kvbench" not in n
+        }
         while any(self.calls[name] < goal for name, goal in goals.items()):
             self.raise_failure()
             self.cluster.check()
@@ -178,7 +182,7 @@ class Workload:
         entry["end_ns"] = time.monotonic_ns()
         # An absent key and a failed comparison are results, not failures.
         is_result = code == 0 or (op, code) in (("read", 3), ("cas", 4))
-        assert (is_result), (f"{op} exited with {code}: {errors}")
+        assert is_result, f"{op} exited with {code}: {errors}"
         if op == "read":
             entry["value"] = json.loads(output)["value"] if code == 0 else None
         self.histories[mode].append({**entry, "ok": code != 4})
@@ -190,7 +194,7 @@ class Workload:
         words += [f"from={source}", f"to={target}", f"amount={amount}"]
         code, output, errors = self.cluster.kvctl.using(programs=programs).attempt(*words)
         # The code 8 reports a transfer that was compensated for lack of funds.
-        assert (code in (0, 8)), (f"saga run exited with {code}: {output}{errors}")
+        assert code in (0, 8), f"saga run exited with {code}: {output}{errors}"
         if code == 0:
             self.transfers.append((source, target, amount))
 
@@ -212,7 +216,7 @@ class Workload:
             expected[source] -= amount
             expected[target] += amount
         found = [int(line["value"]) for line in self.cluster.kvctl.json("scan", "account/")]
-        assert (found == expected), (f"the balances are {found} instead of {expected}")
+        assert found == expected, f"the balances are {found} instead of {expected}"
         print(f"sagas: {len(self.transfers)} transfers conserve the total of {sum(found)}")
 
 
@@ -235,11 +239,11 @@ class Sessions:
         self.execute(self.latest)
         goal, deadline = self.count + count, time.monotonic() + STEP_SECONDS
         while self.count < goal:
-            assert (time.monotonic() < deadline), ("the partition accepts no new client sessions")
+            assert time.monotonic() < deadline, "the partition accepts no new client sessions"
             self.latest = [self.request() for _ in range(SESSION_BATCH)]
             self.count += self.execute(self.latest)
         found = int(self.cluster.kvctl.json("get", self.KEY.decode())[0]["value"])
-        assert (found == self.count), (f"{self.count} client sessions added {found} to a counter")
+        assert found == self.count, f"{self.count} client sessions added {found} to a counter"
 
     def request(self) -> bytes:
         session = struct.pack(">4Q", time.time_ns() // 1_000_000, random.getrandbits(64), 1, 1)
@@ -252,14 +256,14 @@ class Sessions:
 
         def send_to_leader() -> None:
             leader = self.cluster.kvctl.json("where", self.KEY.decode())[0]["leader"]
-            assert (leader), ("the partition has no leader")
+            assert leader, "the partition has no leader"
             responses[:] = self.exchange(leader, requests)
-            assert (all(response[0] == 0 for response in responses)), ("a request failed")
+            assert all(response[0] == 0 for response in responses), "a request failed"
 
         self.cluster.wait_until(send_to_leader)
         # The result follows the receipt. It is "added" or "session expired".
         results = Counter(response[30] for response in responses)
-        assert (results.keys() <= {3, 8}), (f"unexpected kinds of result: {dict(results)}")
+        assert results.keys() <= {3, 8}, f"unexpected kinds of result: {dict(results)}"
         return results[3]
 
     def exchange(self, node: int, requests: list[bytes]) -> list[bytes]:
@@ -320,7 +324,7 @@ class Upgrade:
         changes_formats = self.status(self.new)["newest_version"] != before
         if changes_formats:
             code = self.cluster.kvctl.attempt("upgrade", "finalize")[0]
-            assert (code != 0), ("finalize succeeded although two nodes run the earlier release")
+            assert code != 0, "finalize succeeded although two nodes run the earlier release"
         self.cluster.kvctl.json("upgrade", "hold")
         for node in self.cluster.ids[1:]:
             self.restart(node, self.new)
@@ -333,14 +337,14 @@ class Upgrade:
     def expect_held(self, version: object) -> None:
         time.sleep(self.hold_seconds)
         status = self.status(self.new)
-        assert (status["held"] and status["cluster_version"] == version), (f"no hold: {status}")
+        assert status["held"] and status["cluster_version"] == version, f"no hold: {status}"
 
     def finalize(self) -> None:
         note("finalizing")
         self.cluster.kvctl.json("upgrade", "finalize")
         status = self.status(self.new)
         is_raised = status["cluster_version"] == status["newest_version"] and not status["held"]
-        assert (is_raised), (f"finalize did not raise the cluster version: {status}")
+        assert is_raised, f"finalize did not raise the cluster version: {status}"
         self.workload.advance()
 
     @contextmanager
@@ -366,7 +370,7 @@ class Upgrade:
         note("starting the old build on an upgraded data directory")
         with self.stopped(3, self.new):
             code, _, errors = attempt(*self.cluster.command(3, self.old), seconds=60)
-            assert (code == 1), (f"the old kvnode exited with {code} instead of 1: {errors}")
+            assert code == 1, f"the old kvnode exited with {code} instead of 1: {errors}"
             print("data directory refused:", errors.splitlines()[-1])
         if "--join" not in run(self.old / "kvnode", "--help"):
             return
@@ -377,12 +381,12 @@ class Upgrade:
         except subprocess.TimeoutExpired as expired:
             errors = (expired.stderr or b"").decode(errors="replace")
         refusals = [line for line in errors.splitlines() if "cluster version" in line]
-        assert (refusals), (f"the old build was not refused for its version: {errors}")
+        assert refusals, f"the old build was not refused for its version: {errors}"
         print("join refused:", refusals[0])
         # A join starts with the request of 'kvctl members add', which old clients may still send.
         # The ID can therefore be reserved, but no data directory may be registered for it.
         for member in self.cluster.kvctl.json("members")[len(self.cluster.ids) :]:
-            assert (member["incarnation"] is None), (f"the old build joined: {member}")
+            assert member["incarnation"] is None, f"the old build joined: {member}"
             self.cluster.kvctl.json("members", "remove", member["id"])
         self.cluster.wait_ready()
 

@@ -7,28 +7,23 @@ docs/reference/redis-compatibility.md lists.
 """
 
 import random
-import shutil
-import socket
 import time
 from collections import Counter, deque
 from collections.abc import Sequence
-from contextlib import closing
 from functools import cache
 from pathlib import Path
-from typing import Any
-
 
 import pytest
 
-from System.builds import PROGRAMS, build_commit, executable
-from System.cluster import HTTP, REDIS, Cluster
-from System.credentials import PLAINTEXT, Credentials
-from System.http_client import JSON, HTTPClient, read_reply
-from System.kvctl import Kvctl
-from System.processes import (CACHE, HOST, ROOT, STEP_SECONDS, WAIT_SECONDS, Failure, attempt, note, require, run, seconds_until, started)
-from System.resp import ErrorReply, RawReply, RESPClient, encode
-from System.tools import VIRTUAL_ENVIRONMENT, skip_outside_ci, valkey_server
-from System.wire import GOAWAY, HELLO, Link, Reader, short, sized
+from System.cluster import REDIS, Cluster
+from System.processes import (
+    HOST,
+    Failure,
+    note,
+    run,
+)
+from System.resp import RawReply, RESPClient
+from System.tools import skip_outside_ci, valkey_server
 
 pytestmark = pytest.mark.valkey
 

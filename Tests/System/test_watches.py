@@ -9,29 +9,23 @@ every key, and no election may occur.
 """
 
 import random
-import re
-import socket
 import struct
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack
 from dataclasses import dataclass, field
-from pathlib import Path
-from typing import Any
-
 
 import pytest
 
-from System.builds import PROGRAMS, build_commit, executable
-from System.cluster import HTTP, REDIS, Cluster
-from System.credentials import PLAINTEXT, Credentials
-from System.http_client import JSON, HTTPClient, Reply, read_reply
-from System.kvctl import Kvctl
-from System.processes import (CACHE, HOST, ROOT, STEP_SECONDS, WAIT_SECONDS, Failure, attempt, note, require, run, seconds_until, started)
-from System.resp import ErrorReply, RawReply, RESPClient, encode
-from System.tools import VIRTUAL_ENVIRONMENT, skip_outside_ci, unpacked
-from System.wire import GOAWAY, HELLO, Link, Reader, short, sized
+from System.cluster import Cluster
+from System.processes import (
+    STEP_SECONDS,
+    Failure,
+    note,
+    seconds_until,
+)
+from System.wire import Link, Reader, short, sized
 
 KEYSPACE = 1
 PARTITIONS = 4
@@ -54,10 +48,7 @@ class Writer(ExitStack):
 
     def __init__(self, cluster: Cluster) -> None:
         super().__init__()
-        self.nodes = {
-            node: self.enter_context(connect(cluster, node))
-            for node in cluster.ids
-        }
+        self.nodes = {node: self.enter_context(connect(cluster, node)) for node in cluster.ids}
         self.client = struct.pack(">QQ", int(time.time() * 1000), random.getrandbits(64))
         self.sequence = 0
         self.leader = 1
@@ -73,11 +64,11 @@ class Writer(ExitStack):
             status, _ = reply.take("BB")
             if status == 0:
                 _, _, _, group, _, index, _, _, result = reply.take("BBIIQQBBB")
-                assert (result == expected_result), (f"a write had the result {result}")
+                assert result == expected_result, f"a write had the result {result}"
                 return group - 1, index
             _, leader, delay, _ = reply.take("BIIQ")
             is_retryable = status in (4, 8, 10, 14) and time.monotonic() < deadline
-            assert (is_retryable), (f"a write failed: {reply.blob('H').decode()}")
+            assert is_retryable, f"a write failed: {reply.blob('H').decode()}"
             self.leader = leader or self.leader
             time.sleep(delay / 1000)
 
@@ -111,8 +102,8 @@ class Watcher:
             raise Failure(f"a poll failed: {reply.blob('H').decode()}")
         for _ in range(reply.take("BI")[1]):
             partition, state, through, _, count = reply.take("HBQII")
-            assert (state != 2), (f"a watcher fell behind the history of partition {partition}")
-            assert (through >= self.cursors[partition]), ("a cursor moved backward")
+            assert state != 2, f"a watcher fell behind the history of partition {partition}"
+            assert through >= self.cursors[partition], "a cursor moved backward"
             self.cursors[partition] = through
             for _ in range(count):
                 yield reply.take("BQQI")[0], reply.blob("H"), reply.blob("I")
@@ -123,19 +114,21 @@ def cluster(programs, port):
     with Cluster(programs, port, has_http=True) as cluster:
         cluster.start_all()
         for node in cluster.ids:
-            seconds_until(lambda n=node: cluster.http(n).metric("kv_cluster_version") >= 2, "version 2")
+            seconds_until(
+                lambda n=node: cluster.http(n).metric("kv_cluster_version") >= 2, "version 2"
+            )
         yield cluster
 
 
 def catch_up(connection: Link, watchers: list[Watcher], changes: int) -> None:
     deadline = time.monotonic() + STEP_SECONDS
     while any(watcher.seen < changes for watcher in watchers):
-        assert (time.monotonic() < deadline), (f"a watcher did not get change {changes}")
+        assert time.monotonic() < deadline, f"a watcher did not get change {changes}"
         stream, reply = connection.receive()
         watcher = watchers[stream - 1]
         for _, _, value in watcher.changes(reply):
             watcher.seen += 1
-            assert (int(value) == watcher.seen), (f"got change {int(value)}, not {watcher.seen}")
+            assert int(value) == watcher.seen, f"got change {int(value)}, not {watcher.seen}"
         connection.send(watcher.poll(), stream)
 
 
@@ -165,7 +158,7 @@ def test_watchers(cluster, is_short):
     print(f"{count - 1:,} watchers got {changes} changes each beside a stalled one")
     print(f"peak memory {own:.0f} MiB, {other:.0f} MiB without watchers")
     print(f"the history holds {history:.0f} MiB")
-    assert (own <= other + EXTRA_MEMORY_MIB), ("the node with the watchers used too much memory")
+    assert own <= other + EXTRA_MEMORY_MIB, "the node with the watchers used too much memory"
 
 
 def test_expiry(cluster, is_short):
@@ -180,7 +173,7 @@ def test_expiry(cluster, is_short):
         with Writer(cluster) as writer:
             for first in range(0, len(names), KEYS_PER_TRANSACTION):
                 remaining = int((deadline - time.monotonic()) * 1000)
-                assert (remaining > 1000), ("the writes were too slow")
+                assert remaining > 1000, "the writes were too slow"
                 batch = names[first : first + KEYS_PER_TRANSACTION]
                 position = writer.put_expiring(batch, remaining)
         return position
@@ -199,11 +192,11 @@ def test_expiry(cluster, is_short):
     expired = set()
     with connect(cluster) as connection:
         while watcher.seen < keys:
-            assert (time.monotonic() < deadline + STEP_SECONDS), (f"{watcher.seen:,} keys expired")
+            assert time.monotonic() < deadline + STEP_SECONDS, f"{watcher.seen:,} keys expired"
             connection.send(watcher.poll(), 1)
             for kind, key, _ in watcher.changes(connection.receive()[1]):
-                assert (kind == 3 and key not in expired), (f"unexpected change of {key!r}")
+                assert kind == 3 and key not in expired, f"unexpected change of {key!r}"
                 expired.add(key)
                 watcher.seen += 1
     print(f"{keys:,} keys expired within {time.monotonic() - deadline:.1f} s")
-    assert (count_elections() == before), ("an election occurred while the keys expired")
+    assert count_elections() == before, "an election occurred while the keys expired"
