@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from types import TracebackType
 
 ROOT = Path(__file__).resolve().parents[2]
 CACHE = ROOT / ".build-bench"
@@ -170,12 +171,17 @@ class Nodes(ExitStack):
                 require(time.monotonic() < deadline, f"timed out: {error}")
             time.sleep(0.05)
 
-    def __exit__(self, kind: type[BaseException] | None, *details: object) -> bool:
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> bool:
         """Kill the processes at once, and show their log after an error."""
-        if kind and issubclass(kind, Exception):
+        if isinstance(error, Exception):
             note(self.log_tail())
         for process in self.processes:
             if process.poll() is None:
                 os.killpg(process.pid, signal.SIGKILL)
                 process.wait()
-        return bool(super().__exit__(kind, *details))
+        return bool(super().__exit__(kind, error, traceback))

@@ -84,8 +84,8 @@ class FrontEnds:
 
     def http(self, node: int) -> list[int]:
         client = self.cluster.http(node)
-        added = client.send("POST /v1/counters/default/http?timeout=20s")
-        read = client.get("/v1/kv/default/http?timeout=20s")
+        added = client.send("POST /v1/counters/default/http?timeout=10s")
+        read = client.get("/v1/kv/default/http?timeout=10s")
         assert added.status == read.status == 200, f"node {node}: {added.text} {read.text}"
         return [added.json["value"], int(read.body)]
 
