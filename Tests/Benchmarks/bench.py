@@ -1,4 +1,3 @@
-#!/usr/bin/env python3
 """Compare the throughput and latency of kvstore with etcd or with an earlier build.
 
   deploy/bench                                 compare the working tree with Debian's etcd
@@ -21,58 +20,44 @@ ap-put, ap-get (both at quorum) or scan (100 records). etcd has only the first t
 
 The loads txn, watch and lock run on a pinned keyspace and on etcd, without the 100,000 keys. txn
 compares a version and puts two keys. watch measures the time from the start of a put to its event
-at another client. lock measures the time from the start of a release to the next acquisition.
+at another client. lock measures the time from the start of a release to the next acquisition, with
+pairs of clients that each hold the lock for 20 ms. etcd's lock has one lease per client, and
+kvstore's has one per acquisition.
 
 With --tls, both sides run the same build. On the first side, the nodes require TLS, and the load
 uses the token of a user whose role grants read and write access to the keyspaces.
 
 With --front-ends, all loads have 64 connections and use one pinned keyspace. redis-benchmark runs
 against the Redis front end, which is compared with the native protocol and with one Valkey server
-that syncs every write. wrk runs against the HTTP front end and against etcd's JSON gateway.
+that syncs every write. wrk runs against the HTTP front end and against etcd's JSON gateway, and
+rounds --seconds up to whole seconds.
 
---report runs the sections floors, bounds, valkey, ycsb, latency, cache and scaling, or the given
-ones, and saves each when it ends. docs/benchmarks.md describes them. --rounds and --seconds apply
-to every section. A missed floor is shown in the table and does not change the exit code.
+--report runs the sections throughput (also named floors), bounds, valkey, ycsb, latency, cache and
+scaling, or the given ones, and saves each when it ends. docs/benchmarks.md describes them. --rounds
+and --seconds apply to every section. Some results are only printed: the project's floors and goals,
+the table of bounds, and the details behind ratios and plots. A missed floor does not change the
+exit code.
 
 Builds, etcd and the nodes' data are kept in .build-bench. The exit code is 1 if a program or an
 operation failed, and 2 for a usage error.
 """
 
 import argparse
-import http.client
 import re
 import shutil
 from collections import defaultdict
 from pathlib import Path
 
-from bench_front_ends import compare_front_ends
-from bench_instructions import count_instructions, print_metrics_cost
-from bench_pairs import print_table, time_loads
-from bench_report import write_report
-from bench_sections import SECTIONS
-from bench_systems import (
-    COORDINATION_LOADS,
-    ETCD_OPS,
-    Etcd,
-    Load,
-    SecureStore,
-    Store,
-    build_etcdload,
-    debian_etcd,
-    in_folder,
-)
-from common import (
-    ROOT,
-    Failure,
-    build,
-    build_commit,
-    note,
-    run_script,
-    shell,
-)
-from front_end_loads import (
-    Figures,
-)
+from Benchmarks.front_ends import compare_front_ends
+from Benchmarks.instructions import count_instructions, print_metrics_cost
+from Benchmarks.loads import COORDINATION_LOADS, ETCD_OPS, Figures, Load
+from Benchmarks.other_systems import Etcd, build_etcdload, find_etcd
+from Benchmarks.pairs import print_table, time_loads
+from Benchmarks.report import write_report
+from Benchmarks.sections import FORMER_NAMES, SECTIONS
+from Benchmarks.store import Store
+from System.builds import build, build_commit
+from System.processes import ROOT, Failure, note, shell
 
 
 def duration(text: str) -> float:
@@ -92,7 +77,7 @@ def parse_loads(text: str) -> list[Load]:
 
 
 def parse_sections(text: str) -> list[str]:
-    names = list(dict.fromkeys(text.split(",")))
+    names = list(dict.fromkeys(FORMER_NAMES.get(name, name) for name in text.split(",")))
     for name in names:
         if name not in SECTIONS:
             raise argparse.ArgumentTypeError(
@@ -202,11 +187,10 @@ def main() -> None:
         return
     other: Store | Etcd
     if options.with_etcd:
-        etcd = in_folder(options.etcd or debian_etcd(), "etcd")
-        other = Etcd(etcd, options.etcdload or build_etcdload())
+        other = Etcd(find_etcd(options.etcd), options.etcdload or build_etcdload())
     elif options.tls:
         folder = options.bin or build(ROOT, "the working tree")
-        given, other = SecureStore("TLS", folder), Store("plaintext", folder)
+        given, other = Store("TLS", folder, is_secure=True), Store("plaintext", folder)
     elif options.against_bin:
         other = Store("baseline", options.against_bin)
     else:
@@ -231,7 +215,3 @@ def main() -> None:
                 failed += int(result["failed"])
     print_table([side.name for side in sides], results)
     report_failures(failed, options)
-
-
-if __name__ == "__main__":
-    run_script("deploy/bench", main, http.client.HTTPException)

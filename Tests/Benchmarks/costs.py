@@ -5,7 +5,8 @@ import time
 from pathlib import Path
 from typing import NamedTuple
 
-from common import Cluster, require, started
+from System.cluster import Cluster
+from System.processes import require, started
 
 MAXIMUM_TIME_GROWTH = 13
 MAXIMUM_MEMORY_GROWTH = 1.5
@@ -19,22 +20,22 @@ class Cost(NamedTuple):
     seconds: float
     mebibytes: float
 
-
-class Node(Cluster):
-    """One node with the default number of partitions, on which the memory of a scan depends."""
-
-    def command(self, node: int, programs: Path) -> list[object]:
-        own = ["--id", node, "--listen", self.address(node), "--data-dir", self.folder / "data"]
-        return [programs / "kvnode", *own]
+    def __str__(self) -> str:
+        return f"{self.seconds:.1f} s, {self.mebibytes:.0f} MiB"
 
 
-def measure_kvctl(node: Node, programs: Path, *words: object) -> Cost:
+def single_node(programs: Path, port: int | None) -> Cluster:
+    """The node has the default number of partitions, on which the memory of a scan depends."""
+    return Cluster(programs, port, size=1, partitions=None)
+
+
+def measure_kvctl(node: Cluster, *words: object) -> Cost:
     messages = node.folder / "messages"
     kibibytes = 0
     began = time.monotonic()
     with (
         open(messages, "wb") as log,
-        started(node.kvctl(programs, *words), log.fileno(), log.fileno()) as process,
+        started(node.kvctl.command(*words), log.fileno(), log.fileno()) as process,
     ):
         while process.poll() is None:
             # The peak in getrusage would include this script's memory from before the exec.
@@ -50,7 +51,7 @@ def measure_kvctl(node: Node, programs: Path, *words: object) -> Cost:
     return Cost(seconds, kibibytes / 1024)
 
 
-def require_linear(small: dict[str, Cost], large: dict[str, Cost]) -> None:
+def growth_problems(small: dict[str, Cost], large: dict[str, Cost]) -> list[str]:
     """Compare the costs of each command with those for ten times as much data."""
     problems = []
     for name, cost in small.items():
@@ -61,4 +62,4 @@ def require_linear(small: dict[str, Cost], large: dict[str, Cost]) -> None:
             problems.append(f"the {name} time grows more than {MAXIMUM_TIME_GROWTH} times")
         if memory > MAXIMUM_MEMORY_GROWTH:
             problems.append(f"the {name} memory grows more than {MAXIMUM_MEMORY_GROWTH} times")
-    require(not problems, "; ".join(problems))
+    return problems

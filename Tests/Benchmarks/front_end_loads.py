@@ -4,21 +4,18 @@ import base64
 import csv
 import json
 import math
-import socket
 from collections.abc import Callable
 from pathlib import Path
 
-from common import STEP_SECONDS, require, run
+from Benchmarks import sizes
+from Benchmarks.loads import Figures
+from System.processes import HOST, STEP_SECONDS, require, run
+from System.resp import RESPClient
 
-# These are the defaults of kvbench and etcdload.
-KEYS = 100_000
-VALUE_BYTES = 256
 CONNECTIONS = 64
-VALUE = "v" * VALUE_BYTES
+VALUE = "v" * sizes.VALUE_BYTES
 KEYS_PER_MSET = 100
 WARMUP_REQUESTS = 10_000
-
-Figures = dict[str, float]
 
 # The arguments are a file of keys, and the text of a request before and after its key.
 WRK_SCRIPT = """
@@ -44,29 +41,19 @@ end
 """
 
 
-def redis_command(address: str, *words: str) -> None:
-    """Run a command whose reply must be OK."""
-    host, port = address.split(":")
-    request = f"*{len(words)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in words)
-    with socket.create_connection((host, int(port)), timeout=30) as connection:
-        connection.sendall(request.encode())
-        reply = connection.makefile().readline().strip()
-    require(reply == "+OK", f"{words[0]} failed: {reply or 'the connection was closed'}")
-
-
-def fill_redis(address: str) -> None:
+def fill_redis(port: int) -> None:
     """Store every key that redis-benchmark uses, so that each GET returns a value."""
-    for first in range(0, KEYS, KEYS_PER_MSET):
-        keys = (f"key:{n:012}" for n in range(first, first + KEYS_PER_MSET))
-        redis_command(address, "MSET", *(word for key in keys for word in (key, VALUE)))
+    with RESPClient(port) as client:
+        for first in range(0, sizes.KEYS, KEYS_PER_MSET):
+            keys = (f"key:{n:012}" for n in range(first, first + KEYS_PER_MSET))
+            reply = client.call("MSET", *(word for key in keys for word in (key, VALUE)))
+            require(reply == "OK", f"MSET failed: {reply}")
 
 
-def measure_redis(address: str, op: str, seconds: float) -> Figures:
-    host, port = address.split(":")
-
+def measure_redis(port: int, op: str, seconds: float) -> Figures:
     def benchmark(requests: int) -> Figures:
-        flags = ["-t", "set" if op == "put" else "get", "-r", KEYS, "-d", VALUE_BYTES, "--csv"]
-        command = ["redis-benchmark", "-h", host, "-p", port, "-c", CONNECTIONS, "-n", requests]
+        flags = ["-t", "set" if op == "put" else "get", "-r", sizes.KEYS, "-d", len(VALUE), "--csv"]
+        command = ["redis-benchmark", "-h", HOST, "-p", port, "-c", CONNECTIONS, "-n", requests]
         output = run(*command, *flags, seconds=2 * seconds + STEP_SECONDS)
         [row] = csv.DictReader(line for line in output.splitlines() if line.startswith('"'))
         latencies = {f"{p}_us": float(row[f"{p}_latency_ms"]) * 1000 for p in ("p50", "p99")}
@@ -83,7 +70,7 @@ def measure_http(folder: Path, address: str, keyspace: str, op: str, seconds: fl
         line = f"{op.upper()} /v1/kv/{keyspace}/{key}"
         return http_request(line, address, "application/octet-stream", body)
 
-    return wrk(folder, address, [f"key-{n:012}" for n in range(KEYS)], request, seconds)
+    return wrk(folder, address, [f"key-{n:012}" for n in range(sizes.KEYS)], request, seconds)
 
 
 def measure_gateway(folder: Path, address: str, op: str, seconds: float) -> Figures:
@@ -95,7 +82,7 @@ def measure_gateway(folder: Path, address: str, op: str, seconds: float) -> Figu
         line = "POST /v3/kv/put" if op == "put" else "POST /v3/kv/range"
         return http_request(line, address, "application/json", json.dumps(body))
 
-    return wrk(folder, address, [encoded(f"key-{n:012}") for n in range(KEYS)], request, seconds)
+    return wrk(folder, address, [encoded(f"key-{n:012}") for n in range(sizes.KEYS)], request, seconds)
 
 
 def http_request(line: str, address: str, content_type: str, body: str) -> str:
@@ -117,7 +104,8 @@ def wrk(
         command = ["wrk", *flags, f"http://{address}", "--", key_file, before, after]
         return run(*command, seconds=duration + STEP_SECONDS)
 
-    load(1)
+    if sizes.WARMUP_SECONDS:
+        load(math.ceil(sizes.WARMUP_SECONDS))
     result: Figures = json.loads(load(math.ceil(seconds)).splitlines()[-1])
     require(result["ops_per_s"], f"{address} answered no HTTP request")
     return result

@@ -5,7 +5,7 @@ from collections import Counter, defaultdict
 from pathlib import Path
 from typing import NamedTuple
 
-from common import require
+from System.processes import require
 
 
 class Part(NamedTuple):
@@ -19,6 +19,9 @@ class Part(NamedTuple):
     callees: str = ""
 
 
+# The parts omit code that is inlined elsewhere: the assignments in `Shard.dispatch`, the call sites
+# in `NodeDriver`, and the check for ended sagas. The first two also serve the slow-request log and
+# traces.
 PARTS = (
     Part("`RequestTracker.observe`", r"\$s8KVDriver14RequestTrackerV7observe"),
     Part("`StageClock.writesDurable`", r"\$s8KVDriver10StageClockV13writesDurable"),
@@ -68,6 +71,6 @@ def count_parts(path: Path) -> dict[str, int]:
         require(
             counts[part.title],
             f"the profile lacks {part.title}; use a kvnode that is not stripped, or update PARTS"
-            " in deploy/metrics_cost.py if the function was renamed or inlined",
+            " in Tests/Benchmarks/metrics_cost.py if the function was renamed or inlined",
         )
     return counts

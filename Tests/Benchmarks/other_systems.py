@@ -1,330 +1,136 @@
-"""The systems that deploy/bench measures: how to install, start, fill and load each."""
+"""etcd and Valkey as sides of a comparison: how to install, start, fill and load them."""
 
-import argparse
 import base64
-import http.client
 import json
 import re
 import shutil
-import socket
 import tempfile
-from collections.abc import Callable
-from contextlib import ExitStack, closing
-from dataclasses import dataclass, replace
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
 
-from common import (
-    CACHE,
-    PROGRAMS,
-    ROOT,
-    STEP_SECONDS,
-    Command,
-    Failure,
-    Nodes,
-    executable,
-    note,
-    require,
-    run,
-    shell,
-)
-from front_end_loads import (
-    KEYS,
-    VALUE_BYTES,
-    Figures,
-)
+from Benchmarks import sizes
+from Benchmarks.loads import Figures, Load, figures
+from System.builds import executable
+from System.http_client import HTTPClient
+from System.processes import CACHE, HOST, STEP_SECONDS, Failure, Nodes, note, require, run, shell
+from System.resp import RESPClient
 
-COORDINATION_OPS = ("txn", "watch", "lock")
-COORDINATION_LOADS = "txn:64,watch:1,lock:1"
-PINNED_KEYSPACE = "bench-pinned"
-ETCD_OPS = ("put", "get", "get-lease", *COORDINATION_OPS)
-OPS = (*ETCD_OPS, "ap-put", "ap-get", "scan")
 VALKEY_DURABILITY = ("--appendonly", "yes", "--appendfsync", "always", "--save", "")
 
 
-@dataclass(frozen=True)
-class Load:
-    op: str
-    clients: int
-    connections: int
-    # Further flags without their dashes, and the values of these flags.
-    settings: tuple[tuple[str, object], ...] = ()
-    pinned: bool = False
-
-    def using(self, **settings: object) -> "Load":
-        added = tuple((name.replace("_", "-"), value) for name, value in settings.items())
-        return replace(self, settings=self.settings + added)
-
-    @staticmethod
-    def parse(text: str) -> "Load":
-        match = re.fullmatch(r"([a-z-]+)(?::([1-9]\d{0,3})(?::([1-9]\d{0,2}))?)?", text)
-        if not match or match[1] not in OPS:
-            raise argparse.ArgumentTypeError(
-                f"invalid load '{text}'; expected OP[:CLIENTS[:CONNECTIONS]], with at most 9999"
-                f" clients and 999 connections, and one of the operations {', '.join(OPS)}"
-            )
-        clients = int(match[2] or 64)
-        return Load(match[1], clients, min(clients, int(match[3] or 8)))
-
-    @property
-    def mode(self) -> str:
-        if self.pinned or self.op in COORDINATION_OPS:
-            return "pinned"
-        return "ap" if self.op.startswith("ap-") else "cp"
-
-    @property
-    def reads(self) -> str:
-        return "lease" if self.op.endswith("-lease") else "read-index"
-
-    def flags(self, dashes: str, seconds: object, warmup: float) -> list[object]:
-        """Return the flags that both load generators accept."""
-        op = self.op.removeprefix("ap-").removesuffix("-lease")
-        names = ("op", "clients", "conns", "seconds", "warmup")
-        values = (op, self.clients, self.connections, seconds, warmup)
-        pairs = [*zip(names, values), *self.settings]
-        return [word for name, value in pairs for word in (dashes + name, value)]
-
-
-# --- Processes ---
-
-
-def free_addresses(count: int) -> list[str]:
-    with ExitStack() as stack:
-        sockets = [
-            stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)
-        ]
-        return [f"127.0.0.1:{bound.getsockname()[1]}" for bound in sockets]
-
-
-def reserve_address(stack: ExitStack) -> str:
-    """Return an address that `free_addresses` avoids, and on which a server can still listen."""
-    bound = stack.enter_context(socket.socket())
-    bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    bound.bind(("127.0.0.1", 0))
-    return f"127.0.0.1:{bound.getsockname()[1]}"
-
-
-def in_folder(path: Path, name: str) -> Path:
-    """Return the program `path`, or the program `name` if `path` is a folder."""
-    return executable(path / name if path.is_dir() else path)
-
-
-def figures(line: str) -> Figures:
-    try:
-        result = json.loads(line)
-        names = ["ops_per_s", "p50_us", "p99_us", "failed"]
-        names += ["goodput_per_s"] if "goodput_per_s" in result else []
-        return {name: float(result[name]) for name in names}
-    except (ValueError, KeyError, TypeError):
-        raise Failure(f"the load generator printed '{line.strip()}' instead of a result") from None
-
-
-# --- The systems ---
-
-
-class Store:
-    """A build of kvstore, which is loaded by its own kvbench."""
-
-    def __init__(self, name: str, folder: Path, size: int = 3) -> None:
-        self.name, self.size = name, size
-        self.kvnode, self.kvctl, self.kvbench = (executable(folder / name) for name in PROGRAMS)
-        self.endpoints = self.http = ""
-        self.bench_flags: list[object] = []
-        self.certificates: Command = ()
-        self.node_flags: dict[int, Command] = {}
-
-    def start(
-        self, nodes: Nodes, reads: str, valgrind: Command = (), scraped: bool = False
-    ) -> None:
-        """Start the nodes, or one node with one partition under valgrind."""
-        self.nodes = nodes
-        self.http, *addresses = free_addresses(2 if valgrind else self.size + 1)
-        self.endpoints = ",".join(addresses)
-        peers = ",".join(f"{n}={address}" for n, address in enumerate(addresses, 1))
-        self.certificates = self.create_certificates(nodes, len(addresses))
-        command = [*valgrind, self.kvnode, "--peers", peers, "--linearizable-reads", reads]
-        command += self.certificates
-        if valgrind:
-            command += ["--partitions", 1, *(["--http", self.http] if scraped else [])]
-        for n in range(1, len(addresses) + 1):
-            own = ["--id", n, "--data-dir", nodes.folder / str(n), *self.node_flags.get(n, [])]
-            nodes.start(*command, *own)
-        nodes.wait_until(partial(self.ask, "health"))
-        self.bench_flags = self.create_user(nodes, self.ask)
-
-    def ask(self, *words: object) -> str:
-        return run(self.kvctl, *words, "--endpoints", self.endpoints, *self.certificates)
-
-    def create_certificates(self, nodes: Nodes, count: int) -> list[object]:
-        """Return the flags with which the nodes and the admin find their certificates."""
-        return []
-
-    def create_user(self, nodes: Nodes, kvctl: Callable[..., str]) -> list[object]:
-        """Return the flags with which the load authenticates."""
-        return []
-
-    def bench(self, mode: str, *flags: object, seconds: float = 0) -> str:
-        keyspace = ["--keyspace", PINNED_KEYSPACE] if mode == "pinned" else ["--mode", mode]
-        command = [self.kvbench, "--endpoints", self.endpoints, *keyspace, *flags]
-        return run(*command, *self.bench_flags, seconds=seconds + STEP_SECONDS)
-
-    def scrape(self) -> None:
-        with closing(http.client.HTTPConnection(self.http, timeout=30)) as connection:
-            connection.request("GET", "/metrics")
-            page = connection.getresponse().read()
-        require(b"\nkv_event_loop_responsive 1" in page, "a scrape lacks the event loop's metrics")
-
-    def fill(self, mode: str, keys: int = KEYS) -> None:
-        if mode == "pinned":
-            # A new cluster refuses the keyspace until it has reached the newest cluster version.
-            self.nodes.wait_until(
-                partial(self.ask, "keyspace", "create", PINNED_KEYSPACE, "--pinned")
-            )
-        else:
-            self.store_keys(mode, keys)
-
-    def store_keys(self, mode: str, keys: int, value_bytes: int = VALUE_BYTES) -> None:
-        # kvbench stores every key before a read workload.
-        flags = ["--keys", keys, "--seconds", "100ms", "--warmup", 0, "--rate", 100]
-        self.bench(mode, "--op", "get", "--value-size", value_bytes, "--timeout", "1m", *flags)
-
-    def measure(self, load: Load, seconds: float, warmup: float = 1) -> Figures:
-        flags = load.flags("--", f"{seconds:g}", warmup)
-        return figures(self.bench(load.mode, "--no-load", *flags, seconds=seconds))
-
-
-class SecureStore(Store):
-    """A build of kvstore that requires TLS, and is loaded by a user with a token and a role."""
-
-    def create_certificates(self, nodes: Nodes, count: int) -> list[object]:
-        hosts = ",".join(f"{n}=127.0.0.1" for n in range(1, count + 1))
-        run(self.kvctl, "certs", "init", nodes.folder / "certs", "--nodes", hosts)
-        return ["--certs-dir", nodes.folder / "certs"]
-
-    def create_user(self, nodes: Nodes, kvctl: Callable[..., str]) -> list[object]:
-        kvctl("role", "add", "load")
-        kvctl("grant", "load", "readwrite", "default")
-        token = nodes.folder / "token"
-        token.touch(0o600)
-        token.write_text(kvctl("user", "add", "bench", "--role", "load"))
-        return ["--ca-file", nodes.folder / "certs/ca.crt", "--token-file", token]
-
-    def fill(self, mode: str, keys: int = KEYS) -> None:
-        # The user may not create the keyspace. Like the other side, this side has it only for ap
-        # loads, because ap replicas do background work.
-        if mode == "ap":
-            self.ask("keyspace", "create", "bench-ap", "--mode", "ap")
-            self.ask("grant", "load", "readwrite", "bench-ap")
-        super().fill(mode, keys)
-
-
 class OtherSystem:
-    """A system that is loaded by deploy/etcdload."""
+    """A system that is loaded by etcdload."""
 
-    name: str
-    generator_flags: Command = ()
+    title: str
+    # A regular expression that finds the version in the output of --version.
+    version_pattern: str
+    generator_flags: tuple[str, ...] = ()
 
     def __init__(self, program: Path, generator: Path | None) -> None:
         self.program, self.generator = executable(program), generator and executable(generator)
-        self.endpoints: list[str] = []
+        version = re.search(self.version_pattern, run(self.program, "--version"))
+        if not version:
+            raise Failure(f"{program} is not {self.title}: its --version prints no such version")
+        self.name = f"{self.title} {version[1]}"
+        # The ports to which clients connect.
+        self.ports: list[int] = []
 
     def generate(self, *flags: object, seconds: float = 0) -> str:
-        command = [self.generator, *self.generator_flags, "-endpoints", ",".join(self.endpoints)]
+        endpoints = ",".join(f"{HOST}:{port}" for port in self.ports)
+        command = [self.generator, *self.generator_flags, "-endpoints", endpoints]
         return run(*command, *flags, seconds=seconds + STEP_SECONDS)
 
     def store_keys(self, mode: str, keys: int) -> None:
         self.generate(*Load("fill", 8, 8).using(keys=keys).flags("-", STEP_SECONDS, warmup=0))
 
-    def measure(self, load: Load, seconds: float, warmup: float = 1) -> Figures:
-        return figures(self.generate(*load.flags("-", f"{seconds:g}", warmup), seconds=seconds))
+    def measure(self, load: Load, seconds: float, warmup: float) -> Figures:
+        output = self.generate(*load.flags("-", f"{seconds:g}", warmup), seconds=seconds)
+        try:
+            return figures(json.loads(output))
+        except ValueError:
+            raise Failure(f"the load generator printed '{output.strip()}', not JSON") from None
 
 
 class Valkey(OtherSystem):
-    """A primary and two replicas, which all sync every write."""
+    """A primary and its replicas, which all sync every write."""
 
+    title, version_pattern = "Valkey", r" v=(\S+)"
     generator_flags = ("-system", "valkey")
 
-    def __init__(self, program: Path, generator: Path) -> None:
-        super().__init__(program, generator)
-        version = re.search(r" v=(\S+)", run(self.program, "--version"))
-        if not version:
-            raise Failure(f"{program} is not Valkey: its --version prints no Valkey version")
-        self.name = f"Valkey {version[1]}"
+    @contextmanager
+    def started(self, replicas: int = 2) -> Iterator[Nodes]:
+        with Nodes() as nodes:
+            ports = [nodes.reserve_port() for _ in range(1 + replicas)]
+            self.ports = ports[:1]
+            for n, port in enumerate(ports):
+                (folder := nodes.folder / str(n)).mkdir()
+                role = ["--replicaof", HOST, ports[0]] if n else ["--repl-diskless-sync-delay", 0]
+                own = ["--bind", HOST, "--port", port, "--dir", folder]
+                nodes.start(self.program, *own, *VALKEY_DURABILITY, *role)
+            nodes.wait_until(partial(self.require_synced_write, replicas))
+            yield nodes
 
-    def start(self, nodes: Nodes, reads: str) -> None:
-        addresses = [address.split(":") for address in free_addresses(3)]
-        self.endpoints = [":".join(addresses[0])]
-        for n, (host, port) in enumerate(addresses):
-            (folder := nodes.folder / str(n)).mkdir()
-            role = ["--replicaof", *addresses[0]] if n else ["--repl-diskless-sync-delay", "0"]
-            own = ["--bind", host, "--port", port, "--dir", folder]
-            nodes.start(self.program, *own, *VALKEY_DURABILITY, *role)
-        nodes.wait_until(self.require_replicas)
-
-    def require_replicas(self) -> None:
-        host, port = self.endpoints[0].split(":")
-        with socket.create_connection((host, int(port)), timeout=30) as connection:
-            connection.sendall(b"SET ready 1\r\nWAITAOF 1 2 500\r\n")
-            with connection.makefile() as replies:
-                for line in ("+OK", "*2", ":1", ":2"):
-                    require(replies.readline().strip() == line, "a replica has not synced a write")
+    def require_synced_write(self, replicas: int) -> None:
+        with RESPClient(self.ports[0]) as client:
+            replies = client.pipeline("SET ready 1", f"WAITAOF 1 {replicas} 500")
+        require(replies == ["OK", [1, replicas]], f"a write was not synced everywhere: {replies}")
 
 
 class Etcd(OtherSystem):
-    def __init__(self, program: Path, generator: Path | None) -> None:
-        super().__init__(program, generator)
-        version = re.search(r"etcd Version: (\S+)", run(self.program, "--version"))
-        if not version:
-            raise Failure(f"{program} is not etcd: its --version prints no etcd version")
-        self.name = f"etcd {version[1]}"
+    title, version_pattern = "etcd", r"etcd Version: (\S+)"
 
-    def start(self, nodes: Nodes, reads: str) -> None:
-        addresses = free_addresses(6)
-        self.endpoints, peers = addresses[:3], addresses[3:]
-        cluster = ",".join(f"e{n}=http://{peer}" for n, peer in enumerate(peers))
-        for n, (client, peer) in enumerate(zip(self.endpoints, peers)):
-            nodes.start(
-                *(self.program, f"--name=e{n}", f"--data-dir={nodes.folder / str(n)}"),
-                *(f"--{use}-client-urls=http://{client}" for use in ("listen", "advertise")),
-                *(f"--{use}-peer-urls=http://{peer}" for use in ("listen", "initial-advertise")),
-                *(f"--initial-cluster={cluster}", "--logger=zap", "--log-level=error"),
-            )
-        for endpoint in self.endpoints:
-            nodes.wait_until(partial(self.post, endpoint, "range", {"key": "AA=="}))
+    @contextmanager
+    def started(self, reads: str = "read-index") -> Iterator[Nodes]:
+        """etcd has no leader leases, so it ignores `reads`."""
+        with Nodes() as nodes:
+            self.ports = [nodes.reserve_port() for _ in range(3)]
+            peers = [f"http://{HOST}:{nodes.reserve_port()}" for _ in self.ports]
+            cluster = ",".join(f"e{n}={peer}" for n, peer in enumerate(peers))
+            for n, (port, peer) in enumerate(zip(self.ports, peers)):
+                client = f"http://{HOST}:{port}"
+                nodes.start(
+                    *(self.program, f"--name=e{n}", f"--data-dir={nodes.folder / str(n)}"),
+                    *(f"--{use}-client-urls={client}" for use in ("listen", "advertise")),
+                    *(f"--{use}-peer-urls={peer}" for use in ("listen", "initial-advertise")),
+                    *(f"--initial-cluster={cluster}", "--logger=zap", "--log-level=error"),
+                )
+            for port in self.ports:
+                nodes.wait_until(partial(self.post, port, "kv/range", {"key": "AA=="}))
+            yield nodes
 
-    def post(self, endpoint: str, method: str, body: object, api: str = "kv") -> Any:
-        connection = http.client.HTTPConnection(endpoint, timeout=30)
-        connection.request("POST", f"/v3/{api}/{method}", json.dumps(body))
-        response = connection.getresponse()
-        text = response.read().decode()
-        connection.close()
-        if response.status != 200:
-            raise Failure(f"etcd rejected a {method} request: {text}")
-        return json.loads(text)
+    def post(self, port: int, method: str, body: dict[str, Any]) -> Any:
+        reply = HTTPClient(port).send(f"POST /v3/{method}", body)
+        require(reply.status == 200, f"etcd rejected a {method} request: {reply.text}")
+        return reply.json
 
-    def leader(self) -> str:
-        for endpoint in self.endpoints:
-            status = self.post(endpoint, "status", {}, "maintenance")
+    def leader_port(self) -> int:
+        for port in self.ports:
+            status = self.post(port, "maintenance/status", {})
             if status.get("leader") == status["header"]["member_id"]:
-                return endpoint
+                return port
         raise Failure("etcd has no leader")
 
-    def fill(self, mode: str) -> None:
+    def fill(self, mode: str, keys: int) -> None:
         """Use the JSON gateway, because --front-ends has no generator and --etcdload can be any."""
         if mode == "pinned":
             return
-        value = base64.b64encode(b"v" * VALUE_BYTES).decode()
-        keys = [base64.b64encode(b"key-%012d" % n).decode() for n in range(KEYS)]
+        value = base64.b64encode(b"v" * sizes.VALUE_BYTES).decode()
+        names = [base64.b64encode(b"key-%012d" % n).decode() for n in range(keys)]
+        puts = [{"requestPut": {"key": name, "value": value}} for name in names]
         # etcd accepts at most 128 operations in a transaction.
-        for first in range(0, KEYS, 128):
-            puts = [
-                {"requestPut": {"key": key, "value": value}} for key in keys[first : first + 128]
-            ]
-            self.post(self.endpoints[0], "txn", {"success": puts})
+        for first in range(0, keys, 128):
+            self.post(self.ports[0], "kv/txn", {"success": puts[first : first + 128]})
 
 
 # --- Building and installing ---
+
+
+def in_folder(path: Path, name: str) -> Path:
+    """Return the program `path`, or the program `name` if `path` is a folder."""
+    return executable(path / name if path.is_dir() else path)
 
 
 def debian_etcd() -> Path:
@@ -341,6 +147,10 @@ def debian_etcd() -> Path:
     return program
 
 
+def find_etcd(path: Path | None) -> Path:
+    return in_folder(path or debian_etcd(), "etcd")
+
+
 def find_valkey(path: Path | None) -> Path:
     found = path or shutil.which("valkey-server")
     if not found:
@@ -349,8 +159,8 @@ def find_valkey(path: Path | None) -> Path:
 
 
 def build_etcdload() -> Path:
-    note("building deploy/etcdload")
+    note("building etcdload")
     script = """install_packages "golang-go builds etcdload" "golang-etcd-server-dev etcd's client"
         GO111MODULE=off GOPATH=/usr/share/gocode /usr/bin/go build -o "$1" "$2"/*.go """
-    shell(script, CACHE / "etcdload", ROOT / "deploy/etcdload")
+    shell(script, CACHE / "etcdload", Path(__file__).parent / "etcdload")
     return CACHE / "etcdload"

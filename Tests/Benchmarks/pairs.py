@@ -6,15 +6,12 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from statistics import median
 
-from bench_systems import Etcd, Load, Store
-from common import (
-    STEP_SECONDS,
-    Nodes,
-    started,
-)
-from front_end_loads import (
-    Figures,
-)
+from Benchmarks import sizes
+from Benchmarks.loads import Figures, Load
+from Benchmarks.other_systems import Etcd
+from Benchmarks.store import Store
+from Benchmarks.tables import median_and_range, ratios, table
+from System.processes import STEP_SECONDS, Nodes, started
 
 
 def count_syncs(nodes: Nodes, measure: Callable[[], Figures]) -> Figures:
@@ -36,12 +33,11 @@ def time_loads(
 ) -> Iterator[tuple[Load, Figures]]:
     for reads in dict.fromkeys(load.reads for load in loads):
         selected = [load for load in loads if load.reads == reads]
-        with Nodes() as nodes:
-            side.start(nodes, reads)
+        with side.started(reads) as nodes:
             for mode in dict.fromkeys(load.mode for load in selected):
-                side.fill(mode)
+                side.fill(mode, sizes.KEYS)
             for load in selected:
-                measure = partial(side.measure, load, seconds)
+                measure = partial(side.measure, load, seconds, sizes.WARMUP_SECONDS)
                 result = count_syncs(nodes, measure) if syncs and "put" in load.op else measure()
                 nodes.check()
                 yield load, result
@@ -55,8 +51,7 @@ def print_table(names: list[str], results: dict[Load, tuple[list[Figures], list[
         ("syncs", "fdatasync/s per node", 1, 0),
         ("instructions", "instructions/op", 1, 0),
     ]
-    print(f"| Load | Measure | {names[0]} | {names[1]} | Ratio | Range of the ratio |")
-    print("| --- | --- | ---: | ---: | ---: | ---: |")
+    rows = []
     for load, sides in results.items():
         for key, title, unit, decimals in measures:
             if not all(result.get(key) for side in sides for result in side):
@@ -65,8 +60,7 @@ def print_table(names: list[str], results: dict[Load, tuple[list[Figures], list[
             if key == "ops_per_s" and load.op in ("watch", "lock"):
                 continue
             values = [[result[key] / unit for result in side] for side in sides]
-            ratios = [ours / theirs for ours, theirs in zip(*values)]
             cells = [f"{load.op}:{load.clients}:{load.connections}", title]
             cells += [f"{median(side):,.{decimals}f}" for side in values]
-            cells += [f"{median(ratios):.3f}", f"{min(ratios):.3f} to {max(ratios):.3f}"]
-            print("|", " | ".join(cells), "|")
+            rows.append(cells + median_and_range(ratios(*values), decimals=3))
+    print(table(["Load", "Measure", *names, "Ratio", "Range of the ratio"], rows, labels=2))

@@ -3,7 +3,7 @@
 import math
 from collections.abc import Iterator
 
-from front_end_loads import Figures
+from Benchmarks.loads import Figures
 
 WIDTH, HEIGHT = 720, 400
 LEFT, RIGHT, TOP, BOTTOM = 70, 690, 70, 345

@@ -9,13 +9,15 @@ import time
 from functools import cache
 from pathlib import Path
 
-from bench_run import WARMUP_SECONDS, Run
-from bench_sections import SECTIONS
-from bench_systems import Etcd, Valkey, build_etcdload, debian_etcd, find_valkey, in_folder
-from common import ROOT, Failure, attempt, build, note, require, run
+from Benchmarks.other_systems import Etcd, Valkey, build_etcdload, find_etcd, find_valkey
+from Benchmarks.section_run import Run
+from Benchmarks.sections import SECTIONS
+from System.builds import build
+from System.processes import ROOT, Failure, note, require, run
 
 PAGE = ROOT / "docs/benchmarks.md"
 README = ROOT / "README.md"
+README_REGION = "floors"
 
 
 def around_region(page: Path, name: str) -> tuple[str, str]:
@@ -31,23 +33,12 @@ def write_region(page: Path, name: str, markdown: str) -> None:
     page.write_text(f"{before}\n{markdown}\n\n{after}")
 
 
-def describe_build(programs: Path, is_given: bool) -> str:
-    code, commit, _ = attempt("git", "-C", ROOT, "rev-parse", "--short", "HEAD")
-    checkout = f"commit `{commit.strip()}`" if code == 0 else "the working tree"
-    version = run(programs / "kvnode", "version").strip()
-    # The programs of --bin may come from any commit.
-    return (
-        f"{version} ({f'from `--bin`, with the scripts of {checkout}' if is_given else checkout})"
-    )
-
-
-def parameters(measured: Run, built: str) -> str:
-    memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 2**30
-    rounds = "once" if measured.rounds == 1 else f"in {measured.rounds} rounds,"
+def parameters(measured: Run) -> str:
+    version = run(measured.programs / "kvnode", "version").strip()
+    rounds = "1 round" if measured.rounds == 1 else f"{measured.rounds} rounds"
     text = (
-        f"Measured on {time.strftime('%Y-%m-%d')} with {built}, on"
-        f" {len(os.sched_getaffinity(0))} cores and {memory:.0f} GiB of memory. Each load ran"
-        f" {rounds} for {measured.seconds:g} s after a warm-up of {WARMUP_SECONDS:g} s."
+        f"Measured on {time.strftime('%Y-%m-%d')} with {version} on"
+        f" {len(os.sched_getaffinity(0))} cores, in {rounds} of {measured.seconds:g} s."
     )
     if measured.failed:
         text += f" **Failed operations: {measured.failed:,}.**"
@@ -63,7 +54,7 @@ def write_report(options: argparse.Namespace) -> int:
 
     @cache
     def etcd() -> Etcd:
-        return Etcd(in_folder(options.etcd or debian_etcd(), "etcd"), generator())
+        return Etcd(find_etcd(options.etcd), generator())
 
     @cache
     def valkey() -> Valkey:
@@ -71,14 +62,14 @@ def write_report(options: argparse.Namespace) -> int:
 
     # Report everything that is missing before the first measurement.
     for name in options.report:
-        around_region(PAGE, name)
+        if SECTIONS[name].is_published:
+            around_region(PAGE, name)
     if "valkey" in options.report:
         valkey()
     programs = options.bin or build(ROOT, "the working tree")
     usage = run(programs / "kvbench", "--help")
     require("--min-scan" in usage, f"{programs}/kvbench is too old for --report; build it again")
-    built = describe_build(programs, bool(options.bin))
-    if {"floors", "ycsb", "latency"} & set(options.report):
+    if {"throughput", "bounds", "ycsb", "latency"} & set(options.report):
         etcd()
 
     failed, unfinished = 0, []
@@ -93,13 +84,15 @@ def write_report(options: argparse.Namespace) -> int:
             note(f"the section {name} failed: {error}")
             unfinished.append(name)
             continue
-        print(output.markdown + "\n", flush=True)
+        for text in filter(None, (output.markdown, output.details)):
+            print(text + "\n", flush=True)
         for file, contents in output.files.items():
             (PAGE.parent / file).write_text(contents)
-        write_region(PAGE, name, f"{output.markdown}\n\n{parameters(measured, built)}")
+        if section.is_published:
+            write_region(PAGE, name, f"{output.markdown}\n\n{parameters(measured)}")
         if output.headline:
-            write_region(README, name, output.headline)
+            write_region(README, README_REGION, output.headline)
         failed += measured.failed
-        note(f"-- {name}: saved after {time.monotonic() - began:.0f} s")
+        note(f"-- {name}: finished after {time.monotonic() - began:.0f} s")
     require(not unfinished, f"these sections failed and were not saved: {', '.join(unfinished)}")
     return failed

@@ -9,11 +9,13 @@ from dataclasses import dataclass, field, replace
 from itertools import count
 from pathlib import Path
 
-from bench_systems import Etcd, Load, Store, Valkey
-from common import Nodes, note
-from front_end_loads import Figures
+from Benchmarks import sizes
+from Benchmarks.loads import Figures, Load
+from Benchmarks.other_systems import Etcd, Valkey
+from Benchmarks.store import Store
+from Benchmarks.tables import ratios
+from System.processes import Nodes, memory_mib, note
 
-WARMUP_SECONDS = 0.5
 # The load with which a cluster's caches are filled before its first measurement of gets.
 CACHE_WARMUP_CLIENTS = 1024
 CACHE_WARMUP_SECONDS = 3
@@ -22,7 +24,7 @@ SETTLED_SHARE = 0.15
 SETTLE_WINDOW_SECONDS = 0.25
 SETTLE_LIMIT_SECONDS = 20
 
-System = Store | Etcd | Valkey
+Side = Store | Etcd | Valkey
 # The figures of each round, by the name of the system and the title of the load.
 Results = dict[tuple[str, str], list[Figures]]
 
@@ -54,8 +56,7 @@ def machine_ticks() -> dict[str, int]:
 
 def resident_mebibytes(nodes: Nodes) -> float:
     """Return the resident memory of the largest node."""
-    pages = (int(Path(f"/proc/{p.pid}/statm").read_text().split()[1]) for p in nodes.processes)
-    return max(pages) * os.sysconf("SC_PAGE_SIZE") / 2**20
+    return max(memory_mib(process.pid) for process in nodes.processes)
 
 
 @dataclass
@@ -67,21 +68,17 @@ class Run:
     seconds: float
     failed: int = 0
     results: Results = field(default_factory=lambda: defaultdict(list))
-    clusters: dict[System, Nodes] = field(default_factory=dict)
+    clusters: dict[Side, Nodes] = field(default_factory=dict)
     # The clusters and modes whose caches have been filled.
     warmed: set[tuple[Nodes, str]] = field(default_factory=set)
 
     def store(self, size: int = 3, partitions: int | None = None) -> Store:
-        store = Store("kvstore", self.programs, size)
-        if partitions:
-            store.node_flags = {n: ["--partitions", partitions] for n in range(1, size + 1)}
-        return store
+        return Store("kvstore", self.programs, size, partitions)
 
     @contextmanager
-    def cluster(self, system: System, keys: int) -> Iterator[Nodes]:
+    def cluster(self, system: Side, keys: int) -> Iterator[Nodes]:
         """Start a system and store `keys` keys in it."""
-        with Nodes() as nodes:
-            system.start(nodes, "read-index")
+        with system.started() as nodes:
             if keys:
                 system.store_keys("cp", keys)
             self.clusters[system] = nodes
@@ -98,7 +95,7 @@ class Run:
                     break
         os.sync()
 
-    def measure(self, system: System, load: Load) -> Figures:
+    def measure(self, system: Side, load: Load) -> Figures:
         """Add the cores' microseconds per operation to the load's figures, as `machine_ticks`."""
         nodes = self.clusters[system]
         if load.op in ("get", "ap-get") and (nodes, load.mode) not in self.warmed:
@@ -106,16 +103,16 @@ class Run:
             # Valkey's clients cannot share connections.
             clients = load.clients if isinstance(system, Valkey) else CACHE_WARMUP_CLIENTS
             warmup = replace(load, clients=clients).using(seed=next(SEEDS))
-            system.measure(warmup, CACHE_WARMUP_SECONDS, WARMUP_SECONDS)
+            system.measure(warmup, CACHE_WARMUP_SECONDS, sizes.REPORT_WARMUP_SECONDS)
         before = machine_ticks()
-        result = system.measure(load.using(seed=next(SEEDS)), self.seconds, WARMUP_SECONDS)
+        result = system.measure(load.using(seed=next(SEEDS)), self.seconds, sizes.REPORT_WARMUP_SECONDS)
         spent = {name: ticks - before[name] for name, ticks in machine_ticks().items()}
         nodes.check()
         microseconds = 1e6 * (os.cpu_count() or 1) / max(1, result["ops_per_s"])
-        total = sum(spent.values())
+        total = max(1, sum(spent.values()))
         return result | {name: microseconds * ticks / total for name, ticks in spent.items()}
 
-    def record(self, system: System, loads: dict[str, Load]) -> None:
+    def record(self, system: Side, loads: dict[str, Load]) -> None:
         """Let the clusters settle, run each load once, and add its figures to `results`."""
         self.settle()
         for title, load in loads.items():
@@ -123,12 +120,18 @@ class Run:
             self.failed += int(result["failed"])
             self.results[system.name, title].append(result)
 
-    def turns(self, systems: Sequence[System]) -> Iterator[System]:
+    def turns(self, systems: Sequence[Side]) -> Iterator[Side]:
         """Yield each system once per round, in alternating order."""
         for number in range(1, self.rounds + 1):
             for system in systems if number % 2 else reversed(systems):
                 note(f"round {number} of {self.rounds}: {system.name}")
                 yield system
 
-    def values(self, system: System, title: str, figure: str = "ops_per_s") -> list[float]:
+    def values(self, system: Side, title: str, figure: str = "ops_per_s") -> list[float]:
         return [result[figure] for result in self.results[system.name, title]]
+
+    def ratios(
+        self, ours: tuple[Side, str], theirs: tuple[Side, str], figure: str = "ops_per_s"
+    ) -> list[float]:
+        """Divide the figures of each round. Both arguments are a system and a load's title."""
+        return ratios(self.values(*ours, figure), self.values(*theirs, figure))

@@ -1,15 +1,17 @@
 """The sections of deploy/bench --report. docs/benchmarks.md describes the method of each."""
 
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from statistics import median
 
-from bench_plot import plot
-from bench_run import Run, System, cpu_shares, resident_mebibytes
-from bench_systems import Load
-from common import note
-from front_end_loads import KEYS, Figures
+from Benchmarks import sizes
+from Benchmarks.loads import Figures, Load
+from Benchmarks.plot import plot
+from Benchmarks.section_run import Run, Side, cpu_shares, resident_mebibytes
+from Benchmarks.tables import median_and_range, ratios, table
+from Benchmarks.targets import Target, targets_table
+from System.processes import note
 
 PUT, GET = Load("put", 64, 8), Load("get", 64, 8)
 ONE_PUT = Load("put", 1, 1)
@@ -22,7 +24,7 @@ IDLE_KEYS = 10_000
 # The time for leaderships to reach their preferred nodes, and for the log to be sealed.
 IDLE_DELAY_SECONDS = 3
 
-# The numbers of clients and of connections with which the loads of the floors are repeated.
+# The numbers of clients and of connections with which `bounds` repeats the loads.
 CLIENT_SHAPES = ((64, 8), (64, 1), (512, 8))
 
 OPEN_LOOP_CLIENTS = 512
@@ -34,29 +36,18 @@ CACHED_KEYS = 8000
 
 # The numbers of nodes and of partitions.
 CLUSTER_SHAPES = ((3, 1), (3, 32), (3, 256), (5, 32), (5, 256))
+DEFAULT_SHAPE = (3, 32)
 
 
 @dataclass
 class Output:
     markdown: str
+    # Markdown that is printed, but not written into the page.
+    details: str = ""
     # The contents of files next to the page, by name.
     files: dict[str, str] = field(default_factory=dict)
     # Markdown for the README.
     headline: str = ""
-
-
-def table(heading: Sequence[str], rows: Iterable[Sequence[str]], labels: int = 1) -> str:
-    """The first `labels` columns are aligned to the left, and the others to the right."""
-    rule = ["---"] * labels + ["---:"] * (len(heading) - labels)
-    return "\n".join(f"| {' | '.join(cells)} |" for cells in (heading, rule, *rows))
-
-
-def ratios(ours: list[float], theirs: list[float]) -> list[float]:
-    return [one / other for one, other in zip(ours, theirs, strict=True)]
-
-
-def spread(values: list[float]) -> str:
-    return f"{min(values):.2f} to {max(values):.2f}"
 
 
 def medians(results: list[Figures], rate: str = "ops_per_s") -> list[str]:
@@ -71,151 +62,114 @@ def core_times(results: list[Figures]) -> list[str]:
     return [f"{median(r[part] for r in results):,.0f}" for part in ("user", "kernel", "idle")]
 
 
-def comparison(run: Run, ours: System, theirs: System, titles: dict[str, str]) -> str:
-    """`titles` maps each of our loads to the load of the other system that it is compared with."""
-    rows = []
-    for title, other in titles.items():
-        paired = ratios(run.values(ours, title), run.values(theirs, other))
-        cells = medians(run.results[ours.name, title]) + medians(run.results[theirs.name, other])
-        rows.append([title, *cells, f"{median(paired):.2f}", spread(paired)])
-    columns = [f"{theirs.name} {FIGURES[0]}", *(f"Its {figure}" for figure in FIGURES[1:])]
-    return table(["Load", *FIGURES, *columns, "Throughput ratio", "Range of the ratio"], rows)
+def all_figures(run: Run) -> str:
+    rows = (
+        [name, title, *medians(results), *core_times(results)]
+        for (name, title), results in run.results.items()
+    )
+    return table(["System", "Load", *FIGURES, *TIMES], rows, labels=2)
 
 
-# --- Floors and goals ---
-
-
-@dataclass(frozen=True)
-class Target:
-    """One row of the table of floors. It has the values of all rounds for each of its measures."""
-
-    title: str
-    floor: float
-    goal: float
-    measures: list[list[float]]
-    unit: str = "×"
-    # The name and the values of another measure, if the goal applies to that one.
-    goal_measures: tuple[str, list[list[float]]] | None = None
-    is_cost: bool = False
-
-    def cells(self) -> list[str]:
-        def verdicts(bound: float, measures: list[list[float]]) -> str:
-            met = (median(m) <= bound if self.is_cost else median(m) >= bound for m in measures)
-            return " and ".join("met" if each else "**missed**" for each in met)
-
-        def middle(measures: list[list[float]]) -> str:
-            return " and ".join(f"{median(values):.2f} {self.unit}" for values in measures)
-
-        base, for_goal = self.goal_measures or ("", self.measures)
-        return [
-            self.title,
-            f"{self.floor:g} {self.unit}",
-            f"{self.goal:g} {self.unit} {base}".strip(),
-            middle(self.measures) + (f" ({middle(for_goal)} {base})" if base else ""),
-            " and ".join(spread(values) for values in self.measures),
-            verdicts(self.floor, self.measures),
-            verdicts(self.goal, for_goal),
-        ]
-
-
-def idle_percent(run: Run, system: System, windows: int) -> list[float]:
+def idle_percent(run: Run, system: Side, windows: int) -> list[float]:
     """Return the CPU use of the busiest node in consecutive windows, in percent of one core."""
     run.settle()
     time.sleep(IDLE_DELAY_SECONDS)
     return [100 * max(cpu_shares(run.clusters[system], run.seconds)) for _ in range(windows)]
 
 
-def floors(run: Run) -> Output:
+def throughput(run: Run) -> Output:
     one, put, get = "put, 1 client", "put", "linearizable get"
     steps, saga = "two additions", "two-step saga"
     ap_put, ap_get = "ap put at `quorum`", "ap get at `quorum`"
     store, etcd = run.store(), run.etcd()
     for system in run.turns([store, etcd]):
-        with run.cluster(system, KEYS):
+        with run.cluster(system, sizes.KEYS):
             run.record(system, {one: ONE_PUT, put: PUT, get: GET})
             if system is store:
                 run.record(store, {steps: Load("steps", 64, 8), saga: Load("saga", 64, 8)})
                 # An ap keyspace adds background work, so it is created after the cp loads.
-                store.store_keys("ap", KEYS)
+                store.store_keys("ap", sizes.KEYS)
                 run.record(store, {ap_put: Load("ap-put", 64, 8), ap_get: Load("ap-get", 64, 8)})
     note(f"idle CPU with {IDLE_PARTITIONS} partitions")
     with run.cluster(idle_store := run.store(partitions=IDLE_PARTITIONS), IDLE_KEYS):
         idle = idle_percent(run, idle_store, run.rounds)
 
-    def over(title: str, system: System, other: str, figure: str = "ops_per_s") -> list[float]:
-        return ratios(run.values(store, title, figure), run.values(system, other, figure))
-
-    puts, gets, p50 = over(put, etcd, put), over(get, etcd, get), over(one, etcd, one, "p50_us")
-    ap = [over(ap_put, etcd, put), over(ap_get, etcd, get)]
-    ap_to_cp = [over(ap_put, store, put), over(ap_get, store, get)]
-    saga_cost = over(steps, store, saga)
+    puts, gets = run.ratios((store, put), (etcd, put)), run.ratios((store, get), (etcd, get))
+    p50 = run.ratios((store, one), (etcd, one), "p50_us")
+    ap, ap_to_cp = (
+        [run.ratios((store, ap_put), (other, put)), run.ratios((store, ap_get), (other, get))]
+        for other in (etcd, store)
+    )
+    saga_cost = run.ratios((store, steps), (store, saga))
+    compared = {
+        "Puts, relative to etcd": puts,
+        "Linearizable gets, relative to etcd": gets,
+        "Put p50 with one client, relative to etcd": p50,
+        "ap puts, relative to etcd": ap[0],
+        "ap gets, relative to etcd": ap[1],
+        "Cost of a two-step saga, relative to its writes": saga_cost,
+    }
     targets = [
         Target("Puts, relative to etcd", 5, 10, [puts]),
         Target("Linearizable gets, relative to etcd", 7, 12, [gets]),
         Target("Put p50 with one client, relative to etcd", 0.5, 0.4, [p50], is_cost=True),
         Target("ap puts and gets, relative to etcd", 4, 1, ap, goal_measures=("cp", ap_to_cp)),
         Target("Cost of a two-step saga, relative to its writes", 4, 3, [saga_cost], is_cost=True),
-        Target(
-            f"Idle CPU of a node with {IDLE_PARTITIONS} partitions",
-            2,
-            0.5,
-            [idle],
-            "%",
-            is_cost=True,
-        ),
+        Target(f"Idle CPU with {IDLE_PARTITIONS} partitions", 2, 0.5, [idle], "%", is_cost=True),
     ]
-    heading = ["Measure", "Floor", "Goal", "Median", "Range", "Floor is", "Goal is"]
-    summary = table(heading, (target.cells() for target in targets))
-    rows = (
-        [name, title, *medians(results), *core_times(results)]
-        for (name, title), results in run.results.items()
-    )
+    rates = ([name, title, *medians(results)] for (name, title), results in run.results.items())
+    paired = ([title, *median_and_range(values)] for title, values in compared.items())
+    tables = [
+        table(["System", "Load", *FIGURES], rates, labels=2),
+        table(["Comparison", "Ratio", "Range"], paired),
+    ]
     headline = (
         f"With 64 clients, a cp keyspace served {median(puts):.1f} times the puts and"
         f" {median(gets):.1f} times the linearizable gets\nof {etcd.name}."
     )
-    details = table(["System", "Load", *FIGURES, *TIMES], rows, labels=2)
-    return Output(f"{summary}\n\n{details}", headline=headline)
+    details = f"{targets_table(targets)}\n\n{all_figures(run)}"
+    return Output("\n\n".join(tables), details, headline=headline)
 
 
 def bounds(run: Run) -> Output:
+    """Repeat the loads of `throughput`, and change one condition at a time."""
     store, single, etcd = run.store(), run.store(partitions=1), run.etcd()
     single.name += " with one partition"
     shapes = {store: CLIENT_SHAPES, single: CLIENT_SHAPES[:1], etcd: CLIENT_SHAPES}
-    modes = (("put", "get"), ("ap-put", "ap-get"))
+    cp_ops, ap_ops = ("put", "get"), ("ap-put", "ap-get")
+
+    def loads(system: Side, ops: tuple[str, str]) -> dict[str, Load]:
+        return {f"{op} {shape}": Load(op, *shape) for op in ops for shape in shapes[system]}
+
     for system in run.turns([store, single, etcd]):
-        with run.cluster(system, KEYS):
-            for ops in modes[:1] if system is etcd else modes:
-                if ops != modes[0]:
-                    system.store_keys("ap", KEYS)
-                loads = {f"{op} {s}": Load(op, *s) for op in ops for s in shapes[system]}
-                run.record(system, loads)
+        with run.cluster(system, sizes.KEYS):
+            run.record(system, loads(system, cp_ops))
+            if system is not etcd:
+                system.store_keys("ap", sizes.KEYS)
+                run.record(system, loads(system, ap_ops))
 
-    def row(op: str, system: System, shape: tuple[int, int]) -> list[str]:
+    def row(op: str, system: Side, shape: tuple[int, int]) -> list[str]:
         title, results = f"{op} {shape}", run.results[system.name, f"{op} {shape}"]
-        paired = ratios(run.values(system, title), run.values(etcd, title.removeprefix("ap-")))
+        paired = run.ratios((system, title), (etcd, title.removeprefix("ap-")))
         setup = [op.replace("-", " "), "1" if system is single else "32", *map(str, shape)]
-        relative = [f"{median(paired):.2f} ×", spread(paired)]
-        return [*setup, medians(results)[0], *relative, *core_times(results)]
+        return [*setup, medians(results)[0], *median_and_range(paired), *core_times(results)]
 
-    ops_in_order = (op for ops in modes for op in ops)
     rows = [
-        row(op, s, shape) for op in ops_in_order for s in (store, single) for shape in shapes[s]
+        row(op, s, shape) for op in cp_ops + ap_ops for s in (store, single) for shape in shapes[s]
     ]
     heading = ["Load", "Partitions", "Clients", "Connections", "ops/s", "Relative to etcd", "Range"]
     return Output(table([*heading, *TIMES], rows))
 
 
-# --- The other sections ---
-
-
 def valkey(run: Run) -> Output:
     loads = {"put, 1 client": ONE_PUT, "put": Load("put", 64, 64), "get": Load("get", 64, 64)}
     store, other = run.store(), run.valkey()
-    with run.cluster(store, KEYS), run.cluster(other, KEYS):
+    with run.cluster(store, sizes.KEYS), run.cluster(other, sizes.KEYS):
         for system in run.turns([store, other]):
             run.record(system, loads)
-    return Output(comparison(run, store, other, {title: title for title in loads}))
+    rows = ([name, *median_and_range(run.ratios((store, name), (other, name)))] for name in loads)
+    heading = ["Load", f"Throughput relative to {other.name}", "Range"]
+    return Output(table(heading, rows), all_figures(run))
 
 
 def ycsb(run: Run) -> Output:
@@ -225,24 +179,29 @@ def ycsb(run: Run) -> Output:
     loads["E"] = scans
     pinned = {"E, pinned keyspace": replace(scans, pinned=True)}
     store, etcd = run.store(), run.etcd()
-    with run.cluster(store, KEYS), run.cluster(etcd, KEYS):
-        store.fill("pinned")
-        store.store_keys("pinned", KEYS)
+    with run.cluster(store, sizes.KEYS), run.cluster(etcd, sizes.KEYS):
+        store.fill("pinned", keys=0)
+        store.store_keys("pinned", sizes.KEYS)
         for system in run.turns([store, etcd]):
             run.record(system, loads | pinned if system is store else loads)
-    return Output(comparison(run, store, etcd, {title: title[0] for title in loads | pinned}))
+    rows = []
+    for title in loads | pinned:
+        paired = run.ratios((store, title), (etcd, title[0]))
+        rows.append([title, f"{median(run.values(store, title)):,.0f}", *median_and_range(paired)])
+    heading = ["Load", "ops/s", f"Throughput relative to {etcd.name}", "Range"]
+    return Output(table(heading, rows), all_figures(run))
 
 
 def latency(run: Run) -> Output:
-    systems: list[System] = [run.store(), run.etcd()]
+    systems: list[Side] = [run.store(), run.etcd()]
     ops = {"put": "Puts", "get": "Linearizable gets"}
     # The closed-loop throughput with the same clients, which is measured in the first round.
     capacities: dict[tuple[str, str], float] = {}
 
-    def rate(system: System, op: str, share: float) -> int:
+    def rate(system: Side, op: str, share: float) -> int:
         return max(1, round(capacities[system.name, op] * share))
 
-    with run.cluster(systems[0], KEYS), run.cluster(systems[1], KEYS):
+    with run.cluster(systems[0], sizes.KEYS), run.cluster(systems[1], sizes.KEYS):
         for system in run.turns(systems):
             for op in ops:
                 load = Load(op, OPEN_LOOP_CLIENTS, 8)
@@ -255,7 +214,7 @@ def latency(run: Run) -> Output:
                     result = run.measure(system, load.using(rate=rate(system, op, share)))
                     run.results[system.name, f"{op} {share}"].append(result)
                     run.failed += int(result["failed"]) if share < 1 else 0
-    blocks, files = [], {}
+    pictures, tables, files = [], [], {}
     for op, title in ops.items():
         rows, curves = [], {}
         for system in systems:
@@ -267,19 +226,21 @@ def latency(run: Run) -> Output:
                 rows.append([system.name, *offered, *medians(results, "goodput_per_s"), failed])
         files[name := f"latency-{op}.svg"] = plot(f"{title} at a fixed rate", curves)
         heading = [title, "Share of capacity", "Offered/s", "Completed/s", *FIGURES[1:], "Failed"]
-        blocks += [f"![{title}: latency against throughput]({name})", table(heading, rows)]
-    return Output("\n\n".join(blocks), files)
+        pictures.append(f"![{title}: latency against throughput]({name})")
+        tables.append(table(heading, rows))
+    return Output("\n\n".join(pictures), "\n\n".join(tables), files)
 
 
 def cache(run: Run) -> Output:
-    large, cached = (f"all {LARGE_KEYS:,}", LARGE_KEYS), (f"the first {CACHED_KEYS:,}", CACHED_KEYS)
-    cases = [(GET, cached, "uniform"), (GET, large, "zipfian"), (GET, large, "uniform")]
-    cases += [(PUT, cached, "uniform"), (PUT, large, "uniform")]
+    def over(load: Load, keys: int, distribution: str = "uniform") -> Load:
+        return load.using(keys=keys, distribution=distribution, value_size=LARGE_VALUE_BYTES)
+
     loads = {
-        f"{load.op}, {name} keys, {distribution}": load.using(
-            keys=keys, distribution=distribution, value_size=LARGE_VALUE_BYTES
-        )
-        for load, (name, keys), distribution in cases
+        "get, cached": over(GET, CACHED_KEYS),
+        "get, zipfian": over(GET, LARGE_KEYS, "zipfian"),
+        "get, uniform": over(GET, LARGE_KEYS),
+        "put, cached": over(PUT, CACHED_KEYS),
+        "put, uniform": over(PUT, LARGE_KEYS),
     }
     with run.cluster(store := run.store(), keys=0) as nodes:
         note(f"storing {LARGE_KEYS:,} keys")
@@ -287,24 +248,33 @@ def cache(run: Run) -> Output:
         for _ in run.turns([store]):
             run.record(store, loads)
         memory = f"After the loads, the largest node had {resident_mebibytes(nodes):,.0f} MiB"
-    rows = ([title, *medians(run.results[store.name, title])] for title in loads)
-    return Output(f"{table(['Load', *FIGURES], rows)}\n\n{memory} of resident memory.")
+    rates = {title: median(run.values(store, title)) for title in loads}
+    rows = (
+        [title, f"{rates[title] / rates[f'{load.op}, cached']:.2f}"]
+        for title, load in loads.items()
+        if not title.endswith("cached")
+    )
+    relative = table(["Load", "Throughput relative to cached keys"], rows)
+    return Output(f"{relative}\n\n{memory} of resident memory.", all_figures(run))
 
 
 def scaling(run: Run) -> Output:
-    rows = []
-    for size, partitions in CLUSTER_SHAPES:
-        note(f"{size} nodes, --partitions {partitions}")
-        loads = {f"{load.op} {size} {partitions}": load for load in (PUT, GET)}
-        with run.cluster(store := run.store(size, partitions), KEYS) as nodes:
+    rates, costs = {}, {}
+    for shape in CLUSTER_SHAPES:
+        note("{} nodes, --partitions {}".format(*shape))
+        loads = {f"{load.op} {shape}": load for load in (PUT, GET)}
+        with run.cluster(store := run.store(*shape), sizes.KEYS) as nodes:
             [idle] = idle_percent(run, store, windows=1)
             for _ in range(run.rounds):
                 run.record(store, loads)
-            memory = resident_mebibytes(nodes)
-        rates = (f"{median(run.values(store, title)):,.0f}" for title in loads)
-        rows.append([str(size), str(partitions), *rates, f"{idle:.2f} %", f"{memory:,.0f} MiB"])
-    heading = ["Nodes", "Partitions", "Puts/s", "Gets/s", "Idle CPU", "Resident memory"]
-    return Output(table(heading, rows, labels=0))
+            costs[shape] = [f"{idle:.2f}%", f"{resident_mebibytes(nodes):,.0f} MiB"]
+        rates[shape] = [median(run.values(store, title)) for title in loads]
+    rows = []
+    for shape in CLUSTER_SHAPES:
+        relative = (f"{ratio:.2f}" for ratio in ratios(rates[shape], rates[DEFAULT_SHAPE]))
+        rows.append([*map(str, shape), *relative, *costs[shape]])
+    heading = ["Nodes", "Partitions", "Puts", "Gets", "Idle CPU", "Resident memory"]
+    return Output(table(heading, rows, labels=0), all_figures(run))
 
 
 @dataclass(frozen=True)
@@ -312,14 +282,17 @@ class Section:
     measure: Callable[[Run], Output]
     rounds: int
     seconds: float
+    is_published: bool = True
 
 
 SECTIONS = {
-    "floors": Section(floors, rounds=5, seconds=3),
-    "bounds": Section(bounds, rounds=3, seconds=2),
+    "throughput": Section(throughput, rounds=5, seconds=3),
+    "bounds": Section(bounds, rounds=3, seconds=2, is_published=False),
     "valkey": Section(valkey, rounds=3, seconds=2),
     "ycsb": Section(ycsb, rounds=3, seconds=2),
     "latency": Section(latency, rounds=3, seconds=2),
     "cache": Section(cache, rounds=3, seconds=2),
     "scaling": Section(scaling, rounds=3, seconds=2),
 }
+# The names that release 0.3.0 accepts.
+FORMER_NAMES = {"floors": "throughput"}

@@ -1,0 +1,1 @@
+"""The benchmarks of docs/benchmarks.md. deploy/bench and Tests/Benchmarks/run start them."""

@@ -1,0 +1,72 @@
+"""Runs the benchmarks with tiny sizes. The tests check the form of each result, never a speed."""
+
+import sys
+
+import pytest
+
+from Benchmarks import bench as command
+from Benchmarks.other_systems import build_etcdload, find_valkey
+
+SHORT_SIZES = {
+    "sizes.KEYS": 200,
+    "sizes.WARMUP_SECONDS": 0,
+    "sizes.REPORT_WARMUP_SECONDS": 0,
+    "front_end_loads.WARMUP_REQUESTS": 200,
+    "instructions.COUNTED_KEYS": 20,
+    "instructions.COUNTED_OPERATIONS": 100,
+    "instructions.COUNTED_SCRAPES": 1,
+    "instructions.SEAL_SECONDS": 0,
+    "instructions.IDLE_SECONDS": 0.3,
+    "instructions.PUT_RATES": {"put:1": 1000},
+    "section_run.CACHE_WARMUP_CLIENTS": 8,
+    "section_run.CACHE_WARMUP_SECONDS": 0.2,
+    "section_run.SETTLE_WINDOW_SECONDS": 0.01,
+    "section_run.SETTLE_LIMIT_SECONDS": 0,
+    "sections.IDLE_PARTITIONS": 4,
+    "sections.IDLE_KEYS": 20,
+    "sections.IDLE_DELAY_SECONDS": 0,
+    "sections.CLIENT_SHAPES": ((4, 1),),
+    "sections.OPEN_LOOP_CLIENTS": 8,
+    "sections.SHARES_OF_CAPACITY": (0.5, 1.3),
+    "sections.LARGE_KEYS": 200,
+    "sections.CACHED_KEYS": 20,
+    "sections.CLUSTER_SHAPES": ((3, 32), (5, 4)),
+    "backup.IDLE_SECONDS": 0.1,
+    "backup.WRITE_SECONDS": 0.3,
+    "overload.KEYS": 200,
+    "overload.ROUNDS": 1,
+    "overload.PEAK_CLIENTS": (8,),
+    "overload.OVERLOAD_CLIENTS": 64,
+    "overload.TRIAL_SECONDS": 0.1,
+    "overload.TRIAL_WARMUP_SECONDS": 0,
+    "overload.SECONDS": 0.3,
+    "overload.WARMUP_SECONDS": 0,
+}
+
+
+@pytest.fixture(autouse=True)
+def short_sizes(monkeypatch):
+    for name, value in SHORT_SIZES.items():
+        monkeypatch.setattr(f"Benchmarks.{name}", value)
+
+
+@pytest.fixture
+def bench(programs, monkeypatch, capsys):
+    """Return a function that runs deploy/bench in this process, and returns its output."""
+
+    def run(*words):
+        monkeypatch.setattr(sys, "argv", [str(w) for w in ("bench", "--bin", programs, *words)])
+        command.main()
+        return capsys.readouterr().out
+
+    return run
+
+
+@pytest.fixture(scope="session")
+def etcdload():
+    return build_etcdload()
+
+
+@pytest.fixture(scope="session")
+def valkey():
+    return find_valkey(None)

@@ -1,0 +1,50 @@
+"""Measure one operation on real nodes, print a table, and check it against its limits.
+
+The exit code is 1 if a limit is exceeded or a step fails. deploy/bench has the other benchmarks.
+"""
+
+import argparse
+from pathlib import Path
+
+from Benchmarks import backup, hints, overload, transfer
+from System.builds import PROGRAMS, executable
+from System.processes import require
+
+# Each measurement's module, and the flag and the default of its smaller size.
+MEASUREMENTS = {
+    "backup": (backup, {"megabytes": 500}),
+    "hints": (hints, {"keys": 100_000}),
+    "overload": (overload, {}),
+    "transfer": (transfer, {"records": 1_000_000}),
+}
+
+
+def size(text: str) -> int:
+    if int(text) < 1:
+        raise argparse.ArgumentTypeError("the size must be at least 1")
+    return int(text)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser("Tests/Benchmarks/run", description=__doc__)
+    commands = parser.add_subparsers(required=True, metavar="MEASUREMENT")
+    for name, (module, sizes) in MEASUREMENTS.items():
+        text = module.__doc__ or ""
+        command = commands.add_parser(
+            name,
+            help=text.partition("\n")[0],
+            description=text,
+            formatter_class=argparse.RawDescriptionHelpFormatter,
+        )
+        command.set_defaults(report=module.report)
+        add = command.add_argument
+        add("programs", type=Path, metavar="BIN", help="the folder of the programs")
+        add("--port", type=int, help="use PORT + 1 to PORT + 13; default: any free ports")
+        for flag, n in sizes.items():
+            add(f"--{flag}", type=size, default=n, metavar="N", help=f"smaller size; default: {n}")
+    options = vars(parser.parse_args())
+    for program in PROGRAMS:
+        executable(options["programs"] / program)
+    options["programs"] = options["programs"].absolute()
+    problems = options.pop("report")(**options)
+    require(not problems, "; ".join(problems))

@@ -1,0 +1,28 @@
+"""For tests: reads the tables that the benchmarks print."""
+
+import re
+
+NUMBER = r"\d[\d,]*(?:\.\d+)?"
+QUANTITY = rf"{NUMBER}(?:%| (?:%|×|s|ms|MB|MiB))?"
+
+
+def read_tables(text):
+    """Return each table as a list of rows. Every column that is aligned right must have figures."""
+    tables = []
+    for block in re.findall(r"(?:^\|.*\n)+", text, re.MULTILINE):
+        heading, rule, *rows = (line[2:-2].split(" | ") for line in block.splitlines())
+        assert rows, block
+        for row in rows:
+            for _, alignment, cell in zip(heading, rule, row, strict=True):
+                if alignment == "---:" and "Goal" not in heading:
+                    assert re.fullmatch(rf"{QUANTITY}(?:(?: to|,) {QUANTITY})?", cell), block
+        tables.append([dict(zip(heading, row)) for row in rows])
+    return tables
+
+
+def column(table, title):
+    return [row[title] for row in table]
+
+
+def number(cell):
+    return float(re.match(NUMBER, cell)[0].replace(",", ""))

@@ -1,0 +1,51 @@
+"""The measurements of Tests/Benchmarks/run. Their limits do not apply to such small sizes."""
+
+import pytest
+
+from Benchmarks import backup, hints, overload, transfer
+from Benchmarks.costs import Cost, growth_problems
+from Benchmarks.printed import column, number, read_tables
+from System.processes import ROOT, attempt
+
+
+def test_backup(programs, capsys):
+    backup.report(programs, None, megabytes=1)
+    [table] = read_tables(capsys.readouterr().out)
+    assert column(table, "Data") == ["1 MB", "10 MB"]
+
+
+def test_hints(programs, capsys):
+    hints.report(programs, None, keys=20)
+    [table] = read_tables(capsys.readouterr().out)
+    assert column(table, "Missed keys") == ["20", "200"]
+    assert all(number(row["Hints delivered"]) <= number(row["Converged"]) for row in table)
+
+
+def test_overload(programs, capsys):
+    overload.report(programs, None)
+    [table] = read_tables(capsys.readouterr().out)
+    assert column(table, "Load") == ["cp put", "cp get", "ap put"]
+    assert all(number(cell) > 0 for cell in column(table, "Peak/s"))
+
+
+def test_transfer(programs, capsys):
+    transfer.report(programs, None, records=100)
+    [table] = read_tables(capsys.readouterr().out)
+    assert column(table, "Records") == ["100", "1,000"]
+
+
+def test_growth_limits():
+    small = {"import": Cost(1, 10)}
+    assert growth_problems(small, {"import": Cost(13, 15)}) == []
+    assert growth_problems(small, {"import": Cost(14, 16)}) == [
+        "the import time grows more than 13 times",
+        "the import memory grows more than 1.5 times",
+    ]
+
+
+@pytest.mark.parametrize(
+    "script, words", [("deploy/bench", ["--bin"]), ("Tests/Benchmarks/run", ["transfer"])]
+)
+def test_entry_points_report_missing_programs(script, words, tmp_path):
+    code, _, errors = attempt(ROOT / script, *words, tmp_path)
+    assert (code, errors) == (1, f"{script}: there is no program {tmp_path}/kvnode\n")
