@@ -1,11 +1,14 @@
 """Runs the benchmarks with tiny sizes. The tests check the form of each result, never a speed."""
 
 import sys
+from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 
 from Benchmarks import bench as command
-from Benchmarks.other_systems import build_etcdload, find_valkey
+from Benchmarks.other_systems import build_etcdload
+from System.tools import installing, skip_outside_ci, valkey_server
 
 SHORT_SIZES = {
     "sizes.KEYS": 200,
@@ -45,16 +48,18 @@ SHORT_SIZES = {
 
 
 @pytest.fixture(autouse=True)
-def short_sizes(monkeypatch):
+def short_sizes(monkeypatch: pytest.MonkeyPatch) -> None:
     for name, value in SHORT_SIZES.items():
         monkeypatch.setattr(f"Benchmarks.{name}", value)
 
 
 @pytest.fixture
-def bench(programs, monkeypatch, capsys):
+def bench(
+    programs: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> Callable[..., str]:
     """Return a function that runs deploy/bench in this process, and returns its output."""
 
-    def run(*words):
+    def run(*words: object) -> str:
         monkeypatch.setattr(sys, "argv", [str(w) for w in ("bench", "--bin", programs, *words)])
         command.main()
         return capsys.readouterr().out
@@ -63,10 +68,11 @@ def bench(programs, monkeypatch, capsys):
 
 
 @pytest.fixture(scope="session")
-def etcdload():
-    return build_etcdload()
+def etcdload() -> Path:
+    with installing():
+        return build_etcdload()
 
 
 @pytest.fixture(scope="session")
-def valkey():
-    return find_valkey(None)
+def valkey() -> Path:
+    return valkey_server() or skip_outside_ci("put valkey-server or micromamba on the PATH")

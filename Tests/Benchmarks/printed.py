@@ -5,8 +5,10 @@ import re
 NUMBER = r"\d[\d,]*(?:\.\d+)?"
 QUANTITY = rf"{NUMBER}(?:%| (?:%|×|s|ms|MB|MiB))?"
 
+Table = list[dict[str, str]]
 
-def read_tables(text):
+
+def read_tables(text: str) -> list[Table]:
     """Return each table as a list of rows. Every column that is aligned right must have figures."""
     tables = []
     for block in re.findall(r"(?:^\|.*\n)+", text, re.MULTILINE):
@@ -20,9 +22,9 @@ def read_tables(text):
     return tables
 
 
-def column(table, title):
+def column(table: Table, title: str) -> list[str]:
     return [row[title] for row in table]
 
 
-def number(cell):
-    return float(re.match(NUMBER, cell)[0].replace(",", ""))
+def number(cell: str) -> float:
+    return float(re.findall(NUMBER, cell)[0].replace(",", ""))

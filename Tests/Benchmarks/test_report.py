@@ -11,6 +11,7 @@ from Benchmarks import report
 from Benchmarks.printed import NUMBER, column, read_tables
 
 PAGE, README = report.PAGE, report.README
+pytestmark = pytest.mark.debian("golang-go", "golang-etcd-server-dev")
 
 
 @pytest.fixture
@@ -51,6 +52,7 @@ def test_bounds_is_only_printed(run_section):
     assert report.PAGE.read_text() == PAGE.read_text()
 
 
+@pytest.mark.valkey
 def test_valkey(run_section, valkey):
     assert len(run_section("valkey", "--valkey", valkey)) == 2
     assert_rewritten("valkey")
