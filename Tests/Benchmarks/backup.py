@@ -62,7 +62,9 @@ def slowest_write(node: Cluster) -> float:
     return float(node.kvbench(*flags, "--warmup", 0)["max_us"]) / 1000
 
 
-def measure(programs: Path, port: int | None, megabytes: int) -> tuple[dict[str, Cost], float, float]:
+def measure(
+    programs: Path, port: int | None, megabytes: int
+) -> tuple[dict[str, Cost], float, float]:
     """Return the costs, the slowest write before the backup, and the slowest one around the cut."""
     note(f"{megabytes:,} MB")
     keys = megabytes * 10**6 // VALUE_BYTES // len(KEYSPACES)
@@ -85,7 +87,7 @@ def measure(programs: Path, port: int | None, megabytes: int) -> tuple[dict[str,
         for name in KEYSPACES:
             found = int(target.kvctl.run("scan", "--count", "-k", name, seconds=LIMIT_SECONDS))
             require(found == keys, f"keyspace {name} has {found} of {keys} records")
-        return {"backup": create, "restore": restore}, before, writes.result()
+    return {"backup": create, "restore": restore}, before, writes.result()
 
 
 def report(programs: Path, port: int | None, megabytes: int) -> list[str]:

@@ -82,7 +82,9 @@ def measure_gateway(folder: Path, address: str, op: str, seconds: float) -> Figu
         line = "POST /v3/kv/put" if op == "put" else "POST /v3/kv/range"
         return http_request(line, address, "application/json", json.dumps(body))
 
-    return wrk(folder, address, [encoded(f"key-{n:012}") for n in range(sizes.KEYS)], request, seconds)
+    return wrk(
+        folder, address, [encoded(f"key-{n:012}") for n in range(sizes.KEYS)], request, seconds
+    )
 
 
 def http_request(line: str, address: str, content_type: str, body: str) -> str:

@@ -70,7 +70,7 @@ def measure(programs: Path, port: int | None, keys: int, has_hints: bool) -> Tim
             time.sleep(POLL_SECONDS)
         log = cluster.log.read_text(errors="replace")
         require("dropped hints" not in log, "hints were dropped, not delivered; use fewer keys")
-        return Times(delivered, seconds)
+    return Times(delivered, seconds)
 
 
 def report(programs: Path, port: int | None, keys: int) -> list[str]:

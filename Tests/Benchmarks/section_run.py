@@ -105,7 +105,9 @@ class Run:
             warmup = replace(load, clients=clients).using(seed=next(SEEDS))
             system.measure(warmup, CACHE_WARMUP_SECONDS, sizes.REPORT_WARMUP_SECONDS)
         before = machine_ticks()
-        result = system.measure(load.using(seed=next(SEEDS)), self.seconds, sizes.REPORT_WARMUP_SECONDS)
+        result = system.measure(
+            load.using(seed=next(SEEDS)), self.seconds, sizes.REPORT_WARMUP_SECONDS
+        )
         spent = {name: ticks - before[name] for name, ticks in machine_ticks().items()}
         nodes.check()
         microseconds = 1e6 * (os.cpu_count() or 1) / max(1, result["ops_per_s"])

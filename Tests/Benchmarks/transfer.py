@@ -25,7 +25,7 @@ def measure(programs: Path, port: int | None, records: int) -> dict[str, Cost]:
             "export": measure_kvctl(node, "export", copy),
         }
         require(filecmp.cmp(source, copy, shallow=False), "the export differs from the import")
-        return costs
+    return costs
 
 
 def report(programs: Path, port: int | None, records: int) -> list[str]:
