@@ -184,12 +184,7 @@ extension Grant {
   /// Whether a range that starts within the prefix also ends within it. `end` is exclusive, and
   /// `nil` stands for the end of the keyspace.
   fileprivate func extends(to end: Bytes?) -> Bool {
-    // The first key after the prefix has the prefix's last byte below 0xFF incremented.
-    var last = prefix.count - 1
-    while last >= 0, prefix[last] == 0xFF { last -= 1 }
-    guard let end else { return last < 0 }
-    return end.hasPrefix(prefix)
-      || last >= 0 && end.count == last + 1 && end[last] == prefix[last] + 1
-        && end.hasPrefix(prefix[0..<last])
+    if let end, end.hasPrefix(prefix) { return true }
+    return end == KeyOrder.end(ofPrefix: prefix)
   }
 }

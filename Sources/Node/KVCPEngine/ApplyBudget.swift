@@ -10,7 +10,7 @@ struct ApplyBudget: Sendable {
   /// Replicas that found the budget exhausted in this iteration.
   private var waiting: [ReplicaHandle] = []
 
-  init(_ limits: ReplicaLimits = ReplicaLimits()) {
+  init(_ limits: ReplicaLimits) {
     turnBytes = limits.applyTurnBytes
     bytesLeft = turnBytes
   }

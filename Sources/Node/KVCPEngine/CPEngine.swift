@@ -7,8 +7,8 @@ internal import KVRaft
 package import KVState
 package import KVWire
 
-/// The cp side of a worker. It owns the worker's Raft groups, their timers and their shared limits,
-/// and routes each input to the replica of its group.
+/// The cp side of a worker. It owns the worker's Raft groups and their timers, and routes each
+/// input to the replica of its group. The worker lends it the `CPTurn` with each input.
 ///
 /// A replica that receives an input is marked `dirty`. At the end of the event loop iteration,
 /// `finishTurn` lets each dirty replica write its entries, start its heartbeat round for reads and
@@ -16,27 +16,19 @@ package import KVWire
 /// frame per peer for all groups together.
 package struct CPEngine: Sendable {
   private var table = ReplicaTable()
-  private var shared: CPSharedState
   private var random: SeededRandom
   private let raftSettings: RaftSettings
   private var dirty = DirtySlots()
   private var timers = GroupTimers()
   private var totals = CPStatistics()
 
-  /// `firstTransfer` must be random; see `SnapshotBudget`.
   package init(
     _ configuration: NodeConfiguration, recovery: NodeRecovery, partitions: Int,
-    firstTransfer: UInt64, random: SeededRandom, now: Instant
+    random: SeededRandom, now: Instant
   ) {
     self.random = random
     raftSettings = configuration.raft.shared(by: partitions + 1)
-    shared = CPSharedState(
-      linearizableReads: configuration.linearizableReads,
-      uncommitted: UncommittedBytes(limit: configuration.memory.uncommittedBytes),
-      applyBudget: ApplyBudget(configuration.replicaLimits),
-      readBudget: ReadBudget(configuration.memory),
-      snapshots: SnapshotBudget(firstTransfer: firstTransfer))
-    for left in recovery.orphanedStates { table.note(left.generation, of: left.group) }
+    for orphan in recovery.orphanedStates { table.note(orphan.generation, of: orphan.group) }
     for recovered in recovery.groups {
       add(recovered, id: recovered.identity(on: configuration.node), now: now)
     }
@@ -72,48 +64,51 @@ package struct CPEngine: Sendable {
   /// Starts a client's request, which gets one reply, now or later. A waiting read gets no reply if
   /// its connection closes. Returns false if this node has no replica of the group.
   package mutating func request(
-    _ request: CPRequest, of group: GroupID, caller: Caller, now: Now, _ host: NodeStatus,
+    _ request: CPRequest, of group: GroupID, from caller: Caller, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) -> Bool {
     guard let slot = touch(table.slot(of: group)) else { return false }
-    table[slot].request(request, caller: caller, now: now, host, &shared, &outputs)
+    table[slot].request(request, from: caller, in: &turn, &outputs)
     return true
   }
 
   /// Fails the callers' reads that are waiting for a heartbeat round or an index.
-  package mutating func cancel(_ callers: Set<Caller>, _ outputs: inout NodeOutputs) {
-    guard callers.contains(where: { shared.readBudget.isHeld(by: $0.connection) }) else { return }
-    for slot in table.live { table[slot].reads.cancel(callers, &shared, &outputs) }
+  package mutating func cancel(
+_ callers: Set<Caller>, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+) {
+    guard callers.contains(where: { turn.shared.readBudget.isHeld(by: $0.connection) }) else { return }
+    for slot in table.live { table[slot].reads.cancel(callers, in: &turn, &outputs) }
   }
 
   /// Returns a replica's status for watches, and briefly makes it apply entries without delay.
   package mutating func watch(_ group: GroupID, now: Instant) -> WatchedReplica? {
     guard let slot = table.slot(of: group) else { return nil }
     table[slot].reads.watched(now: now)
-    return table[slot].reads.watchStatus(table[slot].raft, now: now)
+    return table[slot].reads.watchStatus(table[slot].replica.raft, now: now)
   }
 
   /// Discards the waiting reads of a closed client connection.
-  package mutating func clientDisconnected(_ connection: ConnectionID) {
-    guard shared.readBudget.isHeld(by: connection) else { return }
-    for slot in table.live { table[slot].reads.remove(of: connection, &shared) }
+  package mutating func clientDisconnected(_ connection: ConnectionID, in turn: inout CPTurn) {
+    guard turn.shared.readBudget.isHeld(by: connection) else { return }
+    for slot in table.live { table[slot].reads.remove(of: connection, in: &turn) }
   }
 
   /// Proposes an internal command if this node leads the group. The command may be dropped.
   @discardableResult
-  package mutating func propose(_ body: CommandBody, to group: GroupID, now: Now) -> LogIndex? {
+  package mutating func propose(
+_ body: CommandBody, to group: GroupID, in turn: inout CPTurn
+) -> LogIndex? {
     guard let slot = touch(table.slot(of: group)) else { return nil }
-    return table[slot].propose(body, now: now, &shared)
+    return table[slot].propose(body, in: &turn)
   }
 
   /// Decodes and handles a message from another replica. An error is a protocol violation.
   package mutating func receive(
-    from reader: inout ByteReader, between envelope: PeerEnvelope, now: Now, _ host: NodeStatus,
-    _ incoming: inout ReceiveBudget, _ outputs: inout NodeOutputs
+    from reader: inout ByteReader, between envelope: PeerEnvelope, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) throws(WireError) {
     let heartbeat = try HeartbeatMessage(from: &reader, between: envelope)
     if let heartbeat, let slot = table.slot(of: heartbeat.group) {
-      switch table[slot].heartbeat(heartbeat, now: now, host, &shared, &outputs) {
+      switch table[slot].heartbeat(heartbeat, in: &turn, &outputs) {
       case .done(let nextTick): return timers.rearm(slot, nextTick)
       case .needsTurn: return dirty.mark(slot)
       case .notHandled: break
@@ -126,97 +121,92 @@ package struct CPEngine: Sendable {
       message = try PeerMessage(from: &reader, between: envelope)
     }
     guard let slot = touch(table.slot(of: message.group)) else { return }
-    try table[slot].message(message, now: now, host, &shared, &incoming, &outputs)
+    try table[slot].message(message, in: &turn, &outputs)
   }
 
   // MARK: Completions
 
   /// Handles a durable log write. Returns the cluster map if the write installed a new one.
   package mutating func persisted(
-    _ completion: LogBatch.Completion, now: Now, _ host: NodeStatus, _ outputs: inout NodeOutputs
+    _ completion: LogBatch.Completion, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> ClusterMap? {
     // Delete a removed group's state, unless a new replica of the group has been added meanwhile.
     if case .removed(let group) = completion.kind, table.slot(of: group) == nil {
       outputs.removals.append(group)
     }
     guard let slot = touch(table.slot(of: completion.replica)) else { return nil }
-    return table[slot].persisted(completion.kind, now: now, host, &shared, &outputs)
+    return table[slot].persisted(completion.kind, in: &turn, &outputs)
   }
 
   /// Handles applied entries, and appends the saga messages that they cause to `outbox`. Returns
   /// the cluster map if the entries changed it.
   package mutating func applied(
-    _ result: ApplyResult, now: Now, _ host: NodeStatus, _ outbox: inout [SagaOutboxEntry],
+    _ result: ApplyResult, in turn: inout CPTurn, _ outbox: inout [SagaOutboxEntry],
     _ outputs: inout NodeOutputs
   ) -> ClusterMap? {
     guard let slot = touch(table.slot(of: result.group)) else { return nil }
     if let sagas = result.sagas, table[slot].isLeader { totals.countEnded(sagas) }
-    return table[slot].applied(result, now: now, host, &shared, &outbox, &outputs)
-  }
-
-  /// Returns the client of an open read, if it reads saga records.
-  package func sagaReader(_ number: UInt64) -> ConnectionID? {
-    shared.reads.client(of: number, reading: .sagas)
+    return table[slot].applied(result, in: &turn, &outbox, &outputs)
   }
 
   package mutating func readDone(
-    _ number: UInt64, _ found: AppliedRead?, now: Now, _ host: NodeStatus,
+    _ number: UInt64, _ found: AppliedRead?, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
-    guard let read = shared.reads.finish(number) else { return }
+    guard let read = turn.shared.reads.finish(number) else { return }
     // If the replica was removed during the read, the result may be empty or come from the state of
     // a newer replica of the group. Fail the read in that case.
     guard let found, let slot = table.slot(of: read.replica) else {
-      let failure = Refusals.removed(read.receipt.group, host.node)
-      return read.fail(failure, &shared.readBudget, &outputs)
+      let failure = Refusals.removed(read.receipt.group, turn.status.node)
+      return read.fail(failure, in: &turn.readBudget, &outputs)
     }
     if read.repeatable != nil { dirty.mark(slot) }
-    table[slot].readDone(read, found, now: now, host, &shared, &outputs)
+    table[slot].readDone(read, found, in: &turn, &outputs)
   }
 
   package mutating func logRead(
-    _ number: UInt64, _ entries: [LogEntry]?, now: Now, _ host: NodeStatus,
+    _ number: UInt64, _ entries: [LogEntry]?, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
-    guard let read = shared.logReads.finish(number), let slot = touch(table.slot(of: read.replica))
+    guard let read = turn.shared.logReads.finish(number), let slot = touch(table.slot(of: read.replica))
     else { return }
-    table[slot].logRead(number, read, entries, now: now, host, &shared, &outputs)
+    table[slot].logRead(number, read, entries, in: &turn, &outputs)
   }
 
   package mutating func snapshotStep(
-    _ id: TransferID, _ step: SnapshotStep, now: Now, _ host: NodeStatus, _ log: inout LogBatch,
+    _ id: TransferID, _ step: SnapshotStep, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
-    guard let owner = shared.snapshots.owner(of: id), let slot = touch(table.slot(of: owner)) else {
+    guard let owner = turn.shared.snapshots.owner(of: id), let slot = touch(table.slot(of: owner)) else {
       if case .opened = step { outputs.snapshots.append(.close(id)) }
       return
     }
-    table[slot].snapshotStep(id, step, now: now, host, &shared, &log, &outputs)
+    table[slot].snapshotStep(id, step, in: &turn, &outputs)
   }
 
   // MARK: Adding and removing replicas
 
   /// Creates an empty replica of a group of which this node has none.
   package mutating func createReplica(
-    _ group: GroupID, _ id: ReplicaID, _ set: ReplicaSet, _ map: ClusterMap, now: Instant,
-    _ host: NodeStatus, _ log: inout LogBatch, _ outputs: inout NodeOutputs
+    _ identity: ReplicaIdentity, among set: ReplicaSet, under map: ClusterMap, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
+    let group = identity.group
     let configuration = GroupConfiguration(voters: set.voters, learners: set.learners)
     let generation = table.nextGeneration(of: group)
     let meta = group == .meta ? map : nil
     // The record that initializes the replica's log must precede all of its other log records.
-    log.append(
+    turn.log.append(
       .reset(group, generation: generation, index: .zero, term: .zero, configuration: configuration)
     )
     outputs.creations.append(
       NodeOutputs.Creation(
         group: group, generation: generation, configuration: configuration, map: meta))
     let handle = table.nextHandle
-    log.append(LogBatch.Completion(replica: handle, kind: .created))
+    turn.log.append(LogBatch.Completion(replica: handle, kind: .created))
     let new = NodeRecovery.Group(
       new: group, generation: generation, configuration: configuration, map: meta)
-    add(new, id: id, isDurable: false, now: now)
-    setPreferredLeader(Int(handle.slot), map, host)
+    add(new, id: identity.id, isDurable: false, now: turn.now.instant)
+    setPreferredLeader(Int(handle.slot), map, turn.status)
   }
 
   package mutating func campaignIfNew(_ group: GroupID, now: Instant) {
@@ -224,56 +214,56 @@ package struct CPEngine: Sendable {
   }
 
   package mutating func removeReplica(
-    _ group: GroupID, _ host: NodeStatus, _ log: inout LogBatch, _ outputs: inout NodeOutputs
+    _ group: GroupID, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     guard let slot = table.slot(of: group) else { return }
     let handle = table[slot].handle
-    table[slot].close(host, &shared, &outputs)
-    shared.snapshots.closed(of: handle)
+    table[slot].close(in: &turn, &outputs)
+    turn.shared.snapshots.closed(of: handle)
     timers.remove(slot)
     table.remove(slot)
     // Drop pending compactions, because a future replica of this group will have a different log.
     outputs.compactions.removeAll { $0.group == group }
-    log.append(.removed(group))
-    log.append(LogBatch.Completion(replica: handle, kind: .removed(group)))
+    turn.log.append(.removed(group))
+    turn.log.append(LogBatch.Completion(replica: handle, kind: .removed(group)))
   }
 
   /// Advances the move of a group that this node leads. Only learners in `verified` become voters.
   package mutating func advanceMove(
-    _ move: ReplicaMove, of group: GroupID, verified: [ReplicaID], now: Now, _ host: NodeStatus,
+    _ move: ReplicaMove, of group: GroupID, verified: [ReplicaID], in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) -> MoveStep {
     guard let slot = touch(table.slot(of: group)) else { return .wait }
-    return table[slot].advanceMove(move, verified: verified, now: now, host, &shared, &outputs)
+    return table[slot].advanceMove(move, verified: verified, in: &turn, &outputs)
   }
 
   // MARK: Maintenance
 
   package mutating func perform(
-    _ duty: ReplicaDuty, now: Now, _ host: NodeStatus, _ outputs: inout NodeOutputs
+    _ duty: ReplicaDuty, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    for slot in table.live where table[slot].perform(duty, now: now, host, &shared, &outputs) {
+    for slot in table.live where table[slot].perform(duty, in: &turn, &outputs) {
       dirty.mark(slot)
     }
   }
 
-  package mutating func setPreferredLeaders(_ map: ClusterMap, _ host: NodeStatus) {
-    for slot in table.live { setPreferredLeader(slot, map, host) }
+  package mutating func setPreferredLeaders(_ map: ClusterMap, _ status: NodeStatus) {
+    for slot in table.live { setPreferredLeader(slot, map, status) }
   }
 
-  private mutating func setPreferredLeader(_ slot: Int, _ map: ClusterMap, _ host: NodeStatus) {
+  private mutating func setPreferredLeader(_ slot: Int, _ map: ClusterMap, _ status: NodeStatus) {
     let node = map.nextLeader(
-      of: table[slot].group, after: host.node, avoiding: host.peers.suspected)
+      of: table[slot].group, after: status.node, avoiding: status.peers.suspected)
     table[slot].duties.setPreferredLeader(node)
   }
 
   /// Transfers the leadership of at most `limit` groups to their preferred nodes.
   package mutating func balance(
-    _ limit: Int, now: Now, _ host: NodeStatus, _ outputs: inout NodeOutputs
+    _ limit: Int, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     var started = 0
     for slot in table.live where started < limit {
-      guard table[slot].balance(now: now, host, &shared, &outputs) else { continue }
+      guard table[slot].balance(in: &turn, &outputs) else { continue }
       dirty.mark(slot)
       started += 1
     }
@@ -284,88 +274,90 @@ package struct CPEngine: Sendable {
 
   package mutating func dropRecords(of dropped: KeyspaceIDSet, now: Now) {
     for slot in table.live where table[slot].group != .meta {
-      if table[slot].dropRecords(dropped, now: now) { dirty.mark(slot) }
+      if table[slot].dropRecords(of: dropped, now: now) { dirty.mark(slot) }
     }
   }
 
   package mutating func compact(
-    _ flushed: [FlushedGroup], now: Instant, _ host: NodeStatus, _ outputs: inout NodeOutputs
+    _ flushed: [FlushedGroup], in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     for flushed in flushed {
       guard let slot = table.slot(of: flushed.group) else { continue }
-      table[slot].compact(flushed, host, now: now, &outputs)
+      table[slot].compact(flushed, in: &turn, &outputs)
     }
   }
-
-  /// Allows `bytes` of snapshot data to be sent until the next refill.
-  package mutating func refillSnapshotBudget(_ bytes: Int) { shared.snapshots.refill(bytes) }
 
   // MARK: Ticks and event loop iterations
 
   /// Runs the timers that are due, and appends the saga messages to resend to `outbox`.
   package mutating func tick(
-    now: Now, _ host: NodeStatus, _ outbox: inout [SagaOutboxEntry], _ outputs: inout NodeOutputs
+    in turn: inout CPTurn, _ outbox: inout [SagaOutboxEntry], _ outputs: inout NodeOutputs
   ) {
     var next = 0
-    while let slot = touch(timers.popDue(now.instant, from: next)) {
+    while let slot = touch(timers.popDue(turn.now.instant, from: next)) {
       next = slot + 1
-      table[slot].tick(now: now, host, &shared, &outbox, &outputs)
+      table[slot].tick(in: &turn, &outbox, &outputs)
     }
   }
 
   /// Emits the pending writes and messages of the dirty replicas. It may run more than once in an
   /// event loop iteration.
   package mutating func finishTurn(
-    now: Now, _ host: NodeStatus, _ log: inout LogBatch, _ outputs: inout NodeOutputs
+    in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     // Finishing one replica marks no other replica dirty, so one pass is enough.
     for slot in dirty.slots {
       // The replica may have been removed during this iteration.
       guard table.isLive(slot) else { continue }
-      timers.rearm(slot, table[slot].finishTurn(now: now, host, &shared, &log, &outputs))
+      timers.rearm(slot, table[slot].finishTurn(in: &turn, &outputs))
     }
     dirty.removeAll()
   }
 
   /// Renews the apply budget for the next event loop iteration.
-  package mutating func turnEnded() {
-    for replica in shared.applyBudget.turnEnded() { _ = touch(table.slot(of: replica)) }
+  package mutating func turnEnded(_ turn: inout CPTurn) {
+    for replica in turn.shared.applyBudget.turnEnded() { _ = touch(table.slot(of: replica)) }
   }
 
   // MARK: Status
 
   /// Returns the ID of this node's replica of the group, or `nil` if it has none.
   package func replica(of group: GroupID) -> ReplicaID? {
-    table.slot(of: group).map { table[$0].identity.id }
+    table.slot(of: group).map { table[$0].replica.raft.id }
   }
+
   package func summary(of group: GroupID) -> ReplicaSummary? {
     table.slot(of: group).map { table[$0].summary }
   }
+
   /// Returns the error for a request that needs the leader, or `nil` if this node leads the group.
-  package func notLeader(of group: GroupID, now: Instant, _ host: NodeStatus) -> Failure? {
-    table.slot(of: group).flatMap { table[$0].notLeader(now: now, host) }
+  package func notLeader(of group: GroupID, now: Instant, _ status: NodeStatus) -> Failure? {
+    table.slot(of: group).flatMap { table[$0].notLeader(now: now, status) }
   }
+
   package func leader(of group: GroupID) -> NodeID? {
     table.slot(of: group).flatMap { table[$0].leader }
   }
+
   package func version(of group: GroupID) -> ClusterVersion {
     table.slot(of: group).map { table[$0].version } ?? .first
   }
+
   package func hasDropped(_ keyspace: KeyspaceID, in group: GroupID) -> Bool {
     table.slot(of: group).map { table[$0].duties.hasDropped(keyspace) } ?? false
   }
+
   package func leads(_ group: GroupID) -> Bool {
     table.slot(of: group).map { table[$0].isLeader } ?? false
   }
+
   package var ledGroups: [GroupID] {
     table.live.filter { table[$0].isLeader }.map { table[$0].group }
   }
-  /// Whether the entries that are proposed but not yet applied have reached the node's limit.
-  package var isUncommittedFull: Bool { shared.uncommitted.isFull }
 
   package mutating func metaStatus(now: Instant) -> MetaStatus {
     guard let slot = table.slot(of: .meta) else { return MetaStatus() }
-    return table[slot].status(now: now)
+    return table[slot].metaStatus(now: now)
   }
 
   /// How far this node's meta group replica has bootstrapped, as reported in the HELLO handshake.
@@ -374,8 +366,9 @@ package struct CPEngine: Sendable {
   }
 
   /// Whether no read or proposal is open, and no leadership is left that a peer could take over.
-  package func isDrained(hasPeers: Bool) -> Bool {
-    shared.reads.isEmpty
+  package func isDrained(in turn: borrowing CPTurn) -> Bool {
+    let hasPeers = turn.status.peers.hasAnyUp
+    return turn.shared.reads.isEmpty
       && !table.live.contains { table[$0].hasOpenProposals || table[$0].isLeader && hasPeers }
   }
 
@@ -387,10 +380,12 @@ package struct CPEngine: Sendable {
   package var groupsWithLeader: Int {
     table.live.reduce(0) { $0 + (table[$1].leader == nil ? 0 : 1) }
   }
-  package func measure(into held: inout HeldItems) {
+
+  package func measure(in turn: borrowing CPTurn, into held: inout HeldItems) {
     for slot in table.live { table[slot].measure(into: &held) }
-    held.reads += shared.reads.all.map { ($0.caller.connection, $0.bytes) }
+    held.reads += turn.shared.reads.all.map { ($0.caller.connection, $0.bytes) }
   }
+
   package mutating func checkInvariants() {
     for slot in table.live { table[slot].checkInvariants() }
   }

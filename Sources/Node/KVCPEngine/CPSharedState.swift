@@ -1,18 +1,37 @@
 internal import KVBase
-internal import KVNodeContract
+package import KVNodeContract
 
 /// State shared by the Raft groups of one engine: limits that apply to all of them together, and
 /// the tables of reads that the driver is executing.
-struct CPSharedState: Sendable {
+package struct CPSharedState: Sendable {
   let linearizableReads: NodeConfiguration.LinearizableReads
   /// Total bytes of entries received from leaders but not yet applied, over all local replicas.
   var backlogBytes = 0
-  var uncommitted = UncommittedBytes(limit: MemoryLimits().uncommittedBytes)
-  var applyBudget = ApplyBudget()
-  var readBudget = ReadBudget()
+  var uncommitted: UncommittedBytes
+  var applyBudget: ApplyBudget
+  var readBudget: ReadBudget
   var reads = OpenReads()
   var logReads = OpenLogReads()
   var snapshots: SnapshotBudget
+
+  init(_ configuration: NodeConfiguration, firstTransfer: UInt64) {
+    linearizableReads = configuration.linearizableReads
+    uncommitted = UncommittedBytes(limit: configuration.memory.uncommittedBytes)
+    applyBudget = ApplyBudget(configuration.replicaLimits)
+    readBudget = ReadBudget(configuration.memory)
+    snapshots = SnapshotBudget(firstTransfer: firstTransfer)
+  }
+
+  /// Whether the entries that are proposed but not yet applied have reached the node's limit.
+  package var isUncommittedFull: Bool { uncommitted.isFull }
+
+  /// Returns the client of an open read, if it reads saga records.
+  package func sagaReader(_ number: UInt64) -> ConnectionID? {
+    reads.client(of: number, reading: .sagas)
+  }
+
+  /// Allows `bytes` of snapshot data to be sent until the next refill.
+  package mutating func refillSnapshotBudget(_ bytes: Int) { snapshots.refill(bytes) }
 }
 
 /// The log reads that the driver is executing, by number.
@@ -35,14 +54,14 @@ struct OpenLogReads: Sendable {
 
   /// Asks the driver to read entries from the log. Returns the number of the read.
   mutating func begin(
-    _ purpose: Purpose, _ own: LocalReplica, from: LogIndex, through: LogIndex, maxBytes: Int,
+    _ read: Read, of group: GroupID, through: LogIndex, maxBytes: Int,
     _ outputs: inout NodeOutputs
   ) -> UInt64 {
     nextNumber += 1
-    open[nextNumber] = Read(replica: own.handle, from: from, purpose: purpose)
+    open[nextNumber] = read
     outputs.logReads.append(
       NodeOutputs.LogRead(
-        number: nextNumber, group: own.group, from: from, through: through, maxBytes: maxBytes))
+        number: nextNumber, group: group, from: read.from, through: through, maxBytes: maxBytes))
     return nextNumber
   }
 

@@ -36,8 +36,8 @@ package struct CPStatistics: Sendable {
     let sagas = leader.duties.sagas.counts
     runningSagas += sagas.unfinished - sagas.stuck
     stuckSagas += sagas.stuck
-    let commit = leader.raft.commitIndex.rawValue
-    for follower in leader.raft.progress {
+    let commit = leader.replica.raft.commitIndex.rawValue
+    for follower in leader.replica.raft.progress {
       let entries = commit - min(commit, follower.match.rawValue)
       if let at = followerLag.firstIndex(where: { $0.node == follower.replica.node }) {
         followerLag[at].entries += entries

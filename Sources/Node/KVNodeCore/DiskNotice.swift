@@ -39,14 +39,14 @@ struct DiskNotifier: Sendable {
   /// When to repeat the notice, or `nil` if the peers were last told that there is space.
   private var repeatAt: Instant?
 
-  mutating func tick(now: Instant, _ host: NodeStatus, _ outputs: inout NodeOutputs) {
-    let isFull = host.disk.isFull
-    guard host.hasDiskNotices, isFull ? now >= repeatAt ?? now : repeatAt != nil else { return }
+  mutating func tick(now: Instant, _ status: NodeStatus, _ outputs: inout NodeOutputs) {
+    let isFull = status.disk.isFull
+    guard status.hasDiskNotices, isFull ? now >= repeatAt ?? now : repeatAt != nil else { return }
     repeatAt = isFull ? now + Self.interval : nil
-    for peer in host.peers.peers {
+    for peer in status.peers.peers {
       guard let connection = peer.connection else { continue }
       outputs.peerFrames.append(
-        DiskNotice(from: host.node, to: peer.node, isFull: isFull), on: connection)
+        DiskNotice(from: status.node, to: peer.node, isFull: isFull), on: connection)
     }
   }
 }

@@ -44,9 +44,7 @@ package struct NodeCore: Sendable {
     directoryID = configuration.directoryID
     software = configuration.software
     startedAt = now.instant
-    let map =
-      recovery.groups.first { $0.group == .meta }?.status.meta
-      ?? .empty
+    let map = recovery.groups.first { $0.group == .meta }?.status.meta ?? .empty
     worker = WorkerCore(
       configuration, recovery: recovery, map: map, random: random.fork(), now: now.instant)
     host = Host(
@@ -62,17 +60,7 @@ package struct NodeCore: Sendable {
     // state.
     if case .active = host.bootstrapState {} else { host.update(worker.cp.bootstrapState) }
     switch input {
-    case .tick(let gauges):
-      // Give the host the latest applied cluster map first. `metaStatus` tells the host how recent
-      // the applied map is. The host creates and removes replicas based on its own copy of the map,
-      // so that copy must be equally recent.
-      updateMap(now: now, &outputs)
-      gate.tick(now: now, &outputs)
-      host.tick(
-        gauges, meta: worker.metaStatus(now: now.instant), now: now, &workerInputs, &outputs)
-      if NodeCoreFault.gossipDecidesOwnership.isPlanted { disownMembersDown(now: now.instant) }
-      deliverWorkerInputs(now: now, &outputs)
-      if host.isAdmitted { worker.tick(now: now, &outputs) }
+    case .tick(let gauges): tick(gauges, now: now, &outputs)
     case .accepted(let connection, let remote):
       host.accepted(connection, from: remote, now: now.instant)
     case .secured(let connection, let channel): host.secured(connection, channel)
@@ -120,6 +108,19 @@ package struct NodeCore: Sendable {
     deliverWorkerInputs(now: now, &outputs)
   }
 
+  private mutating func tick(_ gauges: NodeGauges, now: Now, _ outputs: inout NodeOutputs) {
+    // Give the host the latest applied cluster map first. `metaStatus` tells the host how recent
+    // the applied map is. The host creates and removes replicas based on its own copy of the map,
+    // so that copy must be equally recent.
+    updateMap(now: now, &outputs)
+    gate.tick(now: now, &outputs)
+    host.tick(
+      gauges, meta: worker.metaStatus(now: now.instant), now: now, &workerInputs, &outputs)
+    if NodeCoreFault.gossipDecidesOwnership.isPlanted { disownMembersDown(now: now.instant) }
+    deliverWorkerInputs(now: now, &outputs)
+    if host.isAdmitted { worker.tick(now: now, &outputs) }
+  }
+
   private mutating func receive(
     _ frame: Frame, on connection: ConnectionID, now: Now, _ outputs: inout NodeOutputs
   ) {
@@ -155,6 +156,8 @@ package struct NodeCore: Sendable {
       }
     }
   }
+
+  // MARK: Requests
 
   private mutating func serve(
     _ request: Request, from caller: Caller, now: Now, _ outputs: inout NodeOutputs
@@ -211,7 +214,7 @@ package struct NodeCore: Sendable {
   private mutating func readDone(
     _ number: UInt64, _ found: AppliedRead?, now: Now, _ outputs: inout NodeOutputs
   ) {
-    guard let client = worker.cp.sagaReader(number), var found else {
+    guard let client = worker.turn.shared.sagaReader(number), var found else {
       return worker.readDone(number, found, now: now, &outputs)
     }
     let denial = gate.authorize(sagaRecords: found.result, for: client, now: now, &outputs)
@@ -222,6 +225,8 @@ package struct NodeCore: Sendable {
     // The engine has appended exactly one reply, because saga records have no deadlines.
     if let denial { outputs.fail(outputs.replies.removeLast().caller, denial) }
   }
+
+  // MARK: Between the host and the worker
 
   private mutating func deliverWorkerInputs(now: Now, _ outputs: inout NodeOutputs) {
     guard !workerInputs.isEmpty else { return }
@@ -245,7 +250,7 @@ package struct NodeCore: Sendable {
       host.write(batch, now: now.instant, &outputs)
     }
     // Check the flag first, because `isDrained` copies the worker.
-    let isDrained = worker.status.isShuttingDown && worker.isDrained
+    let isDrained = worker.turn.status.isShuttingDown && worker.isDrained
     host.dismissClientsIfDue(&gate, areReplicasDrained: isDrained, now: now.instant, &outputs)
     worker.watchRouter.endPollsOfDismissedClients(&outputs)
     gate.finishTurn(&outputs)
@@ -313,7 +318,7 @@ package struct NodeCore: Sendable {
       apReport: worker.ap.report,
       replicas: ReplicaReport(
         partitionBytes: host.gauges.disk.partitionBytes, freeBytes: host.gauges.disk.freeBytes,
-        receivedBytes: worker.receiveBudget.receivedBytes,
+        receivedBytes: worker.turn.receiveBudget.receivedBytes,
         bytesPerSecond: UInt64(host.transferBytesPerSecond)
       ))
   }
@@ -321,7 +326,7 @@ package struct NodeCore: Sendable {
   package func measurements(now: Now) -> NodeMeasurements {
     NodeMeasurements(
       report: report(now: now), health: health, gauges: host.gauges, map: host.map,
-      cp: worker.cp.statistics, isDiskStalled: worker.status.isDiskStalled,
+      cp: worker.cp.statistics, isDiskStalled: worker.turn.status.isDiskStalled,
       watchPolls: watches.pollCount, watchHistoryBytes: watches.feedBytes)
   }
 
@@ -351,6 +356,11 @@ package struct NodeCore: Sendable {
   /// For front ends that authenticate their own clients, such as the HTTP port.
   package var accessPolicy: AccessPolicy { gate.policy }
 
+  /// The alarm about replicas whose state has diverged, if any.
+  package var divergenceAlarm: Alarm? { worker.verifier.alarm }
+
+  // MARK: Simulations and checks
+
   /// Returns the other members that gossip reports in the given state. For simulations.
   package func members(thatAre liveness: Liveness, now: Instant) -> [NodeID] {
     host.peerReports(now: now).filter { $0.member.liveness == liveness }.map(\.node)
@@ -365,13 +375,10 @@ package struct NodeCore: Sendable {
   /// Simulations use it to find leaks: it must be `nil` when no operation is in progress.
   package var heldAPResources: String? { worker.ap.leakedResources }
 
-  /// The alarm about replicas whose state has diverged, if any.
-  package var divergenceAlarm: Alarm? { worker.verifier.alarm }
-
   /// The items that count against the node's memory bounds. For simulations.
   package var heldItems: HeldItems {
     var held = HeldItems()
-    worker.cp.measure(into: &held)
+    worker.cp.measure(in: worker.turn, into: &held)
     held.waitingWrites = worker.ap.waitingWriteSizes
     return held
   }

@@ -18,11 +18,14 @@ package enum NodeInput: Sendable {
   indirect case secured(ConnectionID, ChannelSecurity)
   /// A frame arrived. The driver must not modify its payload afterward.
   case frame(ConnectionID, Frame)
-  /// A request from a protocol front end that manages its own connections. It gets exactly one
-  /// entry in `NodeOutputs.replies`. The case is indirect so that it does not enlarge every input.
+  /// For tests and the simulator's upgrade operator, which send a request without opening a link.
+  /// That also lets a test check access control for a caller that never sent a HELLO. The request
+  /// gets exactly one entry in `NodeOutputs.replies`. The case is indirect so that it does not
+  /// enlarge every input.
   indirect case request(Request, from: Caller)
-  /// Cancels a request. A read that is still waiting fails with the status `cancelled` when the
-  /// turn ends. Any other request continues and gets its normal reply.
+  /// For tests, which cancel a `request` that has no link to carry a CANCEL frame. A read that is
+  /// still waiting fails with the status `cancelled` when the turn ends. Any other request
+  /// continues and gets its normal reply.
   case cancel(Caller)
   /// Part of a frame arrived, or the other side consumed part of the data sent to it.
   case progressed(ConnectionID)

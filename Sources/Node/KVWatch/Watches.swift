@@ -97,7 +97,7 @@ package struct Watches: Sendable {
 
   /// Admits a poll, or returns the error for it. `update` must have been called for its partitions.
   package mutating func poll(
-    _ request: WatchRequest, deadline: TimeAmount?, caller: Caller, now: Instant, _ host: NodeStatus
+    _ request: WatchRequest, deadline: TimeAmount?, caller: Caller, now: Instant, _ status: NodeStatus
   ) -> Failure? {
     guard polls.slot(of: caller) == nil else {
       return Refusals.malformed("stream \(caller.stream) already has an unanswered watch request")
@@ -108,7 +108,7 @@ package struct Watches: Sendable {
     var request = request
     request.range = KeyRange(from: request.range.from.detached(), to: request.range.to?.detached())
     let poll = Poll(caller: caller, request: request, waitEnd: now + wait)
-    return polls.add(poll) ? nil : host.overloaded("too many watches")
+    return polls.add(poll) ? nil : status.overloaded("too many watches")
   }
 
   package mutating func cancel(_ caller: Caller, _ outputs: inout NodeOutputs) {

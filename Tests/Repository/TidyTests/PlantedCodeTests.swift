@@ -94,6 +94,20 @@ import Testing
     #expect(findings("protocol P { func f(a: Int) }\nstruct S: P { func f(a: Int) { g() } }") == [])
   }
 
+  // MARK: Sizes
+
+  @Test(arguments: ["KVCPEngine", "KVAPEngine"])
+  func aSixthParameterInAnEngineIsFound(_ engine: String) {
+    func findings(_ text: String, in module: String) -> [Int] {
+      Sizes.parameterFindings(index(("Sources/Node/\(module)/Planted.swift", text))).map(\.line)
+    }
+    let five = "_ a: (A, B), b: Map<A, B>, in c: inout C, d: D = D(1, 2),\n  e: (A, B) -> C"
+    let six = "struct S {\n  func f(\(five), _ g: G) {}\n}"
+    #expect(findings(six, in: engine) == [2])
+    #expect(findings("func f(\(five)) {}", in: engine) == [])
+    #expect(findings(six, in: "KVHost") == [])
+  }
+
   // MARK: Imports
 
   private static let base = (

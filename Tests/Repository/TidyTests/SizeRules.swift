@@ -1,8 +1,10 @@
-/// How long files, functions and lines may be.
+/// How long files, functions, parameter lists and lines may be.
 enum Sizes {
   static let lineLength = 100
   static let functionLines = 70
   static let fileLines = 600
+  static let engineParameters = 5
+  static let engines: Set = ["KVCPEngine", "KVAPEngine"]
 
   static func findings(_ file: SourceFile) -> [Finding] {
     lineFindings(file) + fileFindings(file) + functionFindings(file)
@@ -40,6 +42,17 @@ enum Sizes {
           "\(function.name) has \(function.lineCount) lines: at most \(functionLines)"))
     }
     return result
+  }
+
+  static func parameterFindings(_ index: CodeIndex) -> [Finding] {
+    index.files.filter { engines.contains($0.source.module) }.flatMap { file in
+      file.declarations.filter { $0.parameters.count > engineParameters }.map { function in
+        file.source.finding(
+          file.line(of: function.token),
+          "\(file.text(of: function.token)) has \(function.parameters.count) parameters: at most "
+            + "\(engineParameters); make one type of the values that travel together")
+      }
+    }
   }
 }
 

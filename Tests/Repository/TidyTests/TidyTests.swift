@@ -14,7 +14,7 @@ import Testing
 
   @Test func everyModuleThatARuleNamesHasFiles() {
     let named = Set(Layers.table.map(\.module)).union(Layers.cores).union(Layers.simulated)
-      .union(Layers.system).union(Banned.tools)
+      .union(Layers.system).union(Banned.tools).union(Sizes.engines)
     #expect(named.subtracting(Repository.files.map(\.module)).isEmpty)
   }
 
@@ -29,6 +29,10 @@ import Testing
   @Test func filesFunctionsAndLinesAreShort() throws {
     _ = try Repository.files(where: \.isSwift)
     expectNone(Repository.files.flatMap(Sizes.findings))
+  }
+
+  @Test func theEnginesFunctionsHaveFewParameters() throws {
+    expectNone(Sizes.parameterFindings(try index()))
   }
 
   @Test func exemptFilesExist() {

@@ -52,18 +52,17 @@ struct ApplyProgress: Sendable {
   /// Starts the next batch, or the log read that fetches it, if a batch may start now. `isUrgent`
   /// means that a read is waiting for the entries.
   mutating func applyNext(
-    _ own: LocalReplica, _ raft: inout RaftCore, isUrgent: Bool, _ shared: inout CPSharedState,
+    from raft: inout RaftCore, of replica: ReplicaHandle, isUrgent: Bool, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
-    guard let maxBytes = shared.applyBudget.room(for: own.handle) else { return }
+    guard let maxBytes = turn.shared.applyBudget.room(for: replica) else { return }
     switch next(from: &raft, isUrgent: isUrgent, maxBytes: maxBytes) {
     case .nothing: return
-    case .entries(let entries): apply(entries, of: own.group, &shared, &outputs)
+    case .entries(let entries): apply(entries, of: raft.group, in: &turn, &outputs)
     case .readLog(let from, let through):
-      logRead = shared.logReads.begin(
-        .apply(through: through), own, from: from, through: through,
-        maxBytes: NodeLimits.applyBytes,
-        &outputs)
+      let read = OpenLogReads.Read(replica: replica, from: from, purpose: .apply(through: through))
+      logRead = turn.shared.logReads.begin(
+ read, of: raft.group, through: through, maxBytes: NodeLimits.applyBytes, &outputs)
     }
   }
 
@@ -85,11 +84,11 @@ struct ApplyProgress: Sendable {
   }
 
   private mutating func apply(
-    _ entries: [LogEntry], of group: GroupID, _ shared: inout CPSharedState,
+    _ entries: [LogEntry], of group: GroupID, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
     isApplying = true
-    shared.applyBudget.spend(entries)
+    turn.shared.applyBudget.spend(entries)
     outputs.applies.append(ApplyRequest(group: group, generation: generation, entries: entries))
   }
 
@@ -103,14 +102,14 @@ struct ApplyProgress: Sendable {
 
   /// Starts a batch with the result of a log read. Stops the node if the entries are missing.
   mutating func applyFromLog(
-    _ entries: [LogEntry]?, from: LogIndex, of group: GroupID, _ shared: inout CPSharedState,
+    _ entries: [LogEntry]?, from: LogIndex, of group: GroupID, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
     guard let entries, !entries.isEmpty else {
       outputs.fatal = "group \(group) cannot apply entry \(from): the entry is no longer in the log"
       return
     }
-    apply(entries, of: group, &shared, &outputs)
+    apply(entries, of: group, in: &turn, &outputs)
   }
 
   /// Records that the driver applied a batch or a part of one. Returns the first index applied, or

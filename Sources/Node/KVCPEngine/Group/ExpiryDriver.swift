@@ -1,7 +1,6 @@
 internal import KVBase
 internal import KVCommand
 internal import KVNodeContract
-internal import KVRaft
 internal import KVState
 
 /// Decides when a group's leader proposes to expire records and leases. The apply rules decide
@@ -42,10 +41,11 @@ struct ExpiryDriver: Sendable {
   }
 
   /// Call this on the leader for results that end with an entry of its own term.
-  mutating func applied(_ result: ApplyResult, now: Instant, _ host: NodeStatus) {
+  mutating func applied(_ result: ApplyResult, in turn: inout CPTurn) {
+    let now = turn.now.instant
     // Keep the highest estimate, so that a slow commit does not extend a time to live. A restore
     // replaces the elapsed time.
-    if earliestExpiry == nil || host.isRestoring
+    if earliestExpiry == nil || turn.status.isRestoring
       || result.elapsedMilliseconds > elapsed(at: now) ?? 0
     {
       reference = (result.elapsedMilliseconds, now)
@@ -70,18 +70,16 @@ struct ExpiryDriver: Sendable {
   /// it cannot be proposed now.
   @discardableResult
   mutating func proposeBatch(
-    _ proposals: inout ProposalQueue, _ raft: inout RaftCore, now: Now,
-    _ raftOutputs: inout RaftOutputs, _ host: NodeStatus
+    through writes: inout GroupWrites, to replica: inout RaftReplica, in turn: inout CPTurn
   ) -> LogIndex? {
     if let inFlight { return inFlight.index }
-    guard !host.isRestoring, !host.isShuttingDown,
-      let index = proposals.proposeInternal(
-        .expireDue, usesReserve: true, &raft, now: now, &raftOutputs)
+    guard !turn.status.isRestoring, !turn.status.isShuttingDown,
+      let index = writes.proposeInternal(.expireDue, usesReserve: true, to: &replica, now: turn.now)
     else {
-      nextDeadline = now.instant + Self.retryInterval
+      nextDeadline = turn.now.instant + Self.retryInterval
       return nil
     }
-    inFlight = (index, now.instant)
+    inFlight = (index, turn.now.instant)
     nextDeadline = .distantFuture
     return index
   }

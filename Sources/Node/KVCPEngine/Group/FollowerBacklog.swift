@@ -13,33 +13,32 @@ struct FollowerBacklog: Sendable {
   private var isFull = false
   var space = FollowerSpace()
 
-  mutating func condition(
-    _ raft: borrowing RaftCore, _ host: NodeStatus, _ shared: inout CPSharedState
-  ) -> FollowerCondition {
+  mutating func condition(of raft: borrowing RaftCore, in turn: inout CPTurn) -> FollowerCondition {
     let bytes = raft.backlogBytes
-    shared.backlogBytes += bytes - counted
+    turn.shared.backlogBytes += bytes - counted
     counted = bytes
-    let limit = host.backlogLimit
+    let limit = turn.status.backlogLimit
     let small = min(NodeLimits.smallBacklogBytes, limit / 2)
     // Computing the committed part scans the whole backlog, so skip it if the backlog is small.
     let mayBeFull = bytes >= small
     let committed = mayBeFull ? raft.committedBacklogBytes : 0
-    let isNodeFull = shared.backlogBytes > NodeLimits.nodeBacklogBytes
+    let isNodeFull = turn.shared.backlogBytes > NodeLimits.nodeBacklogBytes
     let bound = isFull ? limit / 2 : limit
     isFull = committed > bound || isNodeFull && committed >= small
     if CPEngineFault.backlogUnbounded.isPlanted { isFull = false }
     var condition: FollowerCondition = isFull || space.isPaused ? .refusesEntries : []
+    let isSlow = turn.status.isDiskStalled || turn.status.isUnderPressure
     // Both flags together indicate a full disk. Either one keeps the replica from being chosen to
     // lead.
-    if host.disk.isFull || condition.isEmpty && (host.isDiskStalled || host.isUnderPressure) {
+    if turn.status.disk.isFull || condition.isEmpty && isSlow {
       condition.insert(.unhealthy)
     }
     return condition
   }
 
   /// Subtracts this replica's backlog from the node's total when the replica is removed.
-  mutating func close(_ shared: inout CPSharedState) {
-    shared.backlogBytes -= counted
+  mutating func close(in turn: inout CPTurn) {
+    turn.shared.backlogBytes -= counted
     counted = 0
   }
 }
@@ -54,10 +53,10 @@ enum Candidacy {
   /// Returns whether the Raft core's timers may run. They never run while the disk is stalled,
   /// because they could cause a log write. If committed entries are not yet durable or the state
   /// store is under pressure, they run only on the leader or after a long time without a leader.
-  static func mayTick(_ raft: RaftCore, _ host: NodeStatus, now: Instant) -> Bool {
-    guard !host.isDiskStalled else { return false }
-    guard raft.role != .leader, host.isUnderPressure || raft.stableIndex < raft.commitIndex
+  static func mayTick(_ raft: RaftCore, in turn: inout CPTurn) -> Bool {
+    guard !turn.status.isDiskStalled else { return false }
+    guard raft.role != .leader, turn.status.isUnderPressure || raft.stableIndex < raft.commitIndex
     else { return true }
-    return raft.timeWithoutQuorum(now: now) >= host.electionTimeout * campaignDelay
+    return raft.timeWithoutQuorum(now: turn.now.instant) >= turn.status.electionTimeout * campaignDelay
   }
 }

@@ -45,18 +45,19 @@ struct FollowerSpace: Sendable {
   /// Updates `isPaused` before a message is handled. Returns false for a part of a snapshot that is
   /// declined.
   mutating func admits(
-    _ message: PeerMessage, _ raft: RaftCore, _ duties: borrowing LeaderDuties,
-    _ now: Instant,
-    _ host: NodeStatus, _ outputs: inout NodeOutputs
+    _ message: PeerMessage, on replica: borrowing RaftReplica, _ duties: borrowing LeaderDuties,
+ in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> Bool {
-    guard host.disk.isFull, message.group != .meta else { return reset() }
-    let isVoter = raft.configuration.isVoter(raft.id)
-    let mayUseReserve = isVoter && host.disk.level < .critical
-    let isNeeded = mayUseReserve && !host.hasMajorityWithSpace(raft.configuration.voters)
-    if isNeeded, host.disk.catchUpRoom == .anyPurpose { return reset() }
+    guard turn.status.disk.isFull, message.group != .meta else { return reset() }
+    let now = turn.now.instant
+    let voters = replica.raft.configuration.voters
+    let isVoter = replica.raft.configuration.isVoter(replica.raft.id)
+    let mayUseReserve = isVoter && turn.status.disk.level < .critical
+    let isNeeded = mayUseReserve && !turn.status.hasMajorityWithSpace(voters)
+    if isNeeded, turn.status.disk.catchUpRoom == .anyPurpose { return reset() }
     needsReset = true
-    let awaitsDrop = host.disk.droppedKeyspaces > duties.dropped
-    let hasRoom = host.disk.catchUpRoom != .exhausted
+    let awaitsDrop = turn.status.disk.droppedKeyspaces > duties.dropped
+    let hasRoom = turn.status.disk.catchUpRoom != .exhausted
     dropSeenAt = isVoter && hasRoom && awaitsDrop ? dropSeenAt ?? now : nil
     if let dropSeenAt {
       let isSnapshot = if case .snapshot = message.body { true } else { false }
@@ -68,7 +69,7 @@ struct FollowerSpace: Sendable {
     if let pausedUntil, now >= pausedUntil { self.pausedUntil = nil }
     switch message.body {
     case .raft(.append(let append)) where !isPaused:
-      let last = raft.lastIndex
+      let last = replica.raft.lastIndex
       guard let entry = append.entries.first(where: { $0.index > last && Self.addsData($0) })
       else { return true }
       let isFarBehind = append.commit > last && append.commit - last > Self.shortLag
@@ -76,7 +77,7 @@ struct FollowerSpace: Sendable {
       // of its uncommitted entries.
       let blocksLog = isVoter && append.commit < min(declined, entry.index)
       // With a voter that keeps no reserve, the leader does not refuse further writes.
-      let mayUnblock = hasRoom || !host.disk.isAnyWithoutReserve(raft.configuration.voters)
+      let mayUnblock = hasRoom || !turn.status.disk.isAnyWithoutReserve(voters)
       if blocksLog && mayUnblock || isNeeded && !isFarBehind {
         nextPause = Self.shortestPause
       } else {
@@ -86,9 +87,8 @@ struct FollowerSpace: Sendable {
       return true
     case .snapshot(.offer(let transfer, _, _)), .snapshot(.chunk(let transfer, _, _, _)):
       if !isPaused { pause(now: now) }
-      host.send(
-        .snapshot(.done(transfer: transfer, succeeded: false)), term: raft.term,
-        from: ReplicaIdentity(group: message.group, id: raft.id), to: message.from, &outputs)
+      replica.send(
+.done(transfer: transfer, succeeded: false), to: message.from, in: &turn, &outputs)
       return false
     case .raft, .snapshot: return true
     }
@@ -117,23 +117,23 @@ struct FollowerSpace: Sendable {
 /// Decides whether a leader refuses a client's command for lack of disk space.
 enum LeaderSpace {
   static func refusal(
-    of encoded: Bytes, in group: GroupID, _ raft: RaftCore, now: Instant,
-    _ host: NodeStatus
+    of encoded: Bytes, by raft: RaftCore, now: Instant, _ status: NodeStatus
   ) -> Failure? {
     guard (try? Command(decoding: encoded))?.addsData ?? false else { return nil }
+    let group = raft.group
     let voters = raft.configuration.voters
-    if let failure = host.lackOfSpace(in: group, voters, needed: voters.count / 2 + 1) {
+    if let failure = status.lackOfSpace(in: group, voters, needed: voters.count / 2 + 1) {
       return failure
     }
-    guard host.disk.isFull else {
-      let isAmbiguous = host.disk.isAnyWithoutReserve(voters)
-      let mayBeFull = !host.hasDiskNotices && !isAmbiguous && raft.isMajorityStrained
+    guard status.disk.isFull else {
+      let isAmbiguous = status.disk.isAnyWithoutReserve(voters)
+      let mayBeFull = !status.hasDiskNotices && !isAmbiguous && raft.isMajorityStrained
       return mayBeFull ? Refusals.followersAreFull(of: group) : nil
     }
     // A new leader does not know its followers' conditions yet.
     let mayTransfer =
       !raft.hasCommittedInOwnTerm || raft.bestSuccessor(.afterCatchUp, now: now)?.isReady ?? false
-    return Refusals.diskFull(on: [host.node], in: group, retry: mayTransfer ? .shortly : .never)
+    return Refusals.diskFull(on: [status.node], in: group, retry: mayTransfer ? .shortly : .never)
   }
 }
 

@@ -35,53 +35,49 @@ struct GroupReads: Sendable {
   var nextDeadline: Instant { waiting.nextDeadline }
 
   mutating func request(
-    _ command: ReadCommand, _ constraints: ReadConstraints, caller: Caller, _ own: LocalReplica,
-    _ raft: inout RaftCore, applied: LogIndex, mayMeetOverdue: Bool = false, now: Instant,
-    _ host: NodeStatus, _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
+    _ request: consuming PendingRead, _ constraints: ReadConstraints,
+    on replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    let bytes = ReadBudget.cost(of: command)
-    guard shared.readBudget.reserve(bytes, for: caller.connection) else {
-      return outputs.fail(caller, host.overloaded("read queue"))
+    var read = request
+    guard turn.shared.readBudget.reserve(read.bytes, for: read.caller.connection) else {
+      return outputs.fail(read.caller, turn.status.overloaded("read queue"))
     }
-    var read = PendingRead(
-      caller: caller, command: command, served: .readIndex, deadline: constraints.deadline,
-      bytes: bytes)
     switch constraints.level {
     case .linearizable, .quorum:
-      read.checksExpiry = mayMeetOverdue
-      if constraints.level == .linearizable, shared.linearizableReads == .lease,
-        let index = raft.leaseRead(now: now)
+      if constraints.level == .linearizable, turn.shared.linearizableReads == .lease,
+        let index = replica.raft.leaseRead(now: turn.now.instant)
       {
         read.served = .lease
-        return serve(read, own, raft, at: index, applied: applied, host, &shared, &outputs)
+        return serve(read, at: index, on: replica, in: &turn, &outputs)
       }
-      if CPEngineFault.readFromFollower.isPlanted, raft.role != .leader {
-        return serve(read, own, raft, at: .zero, applied: applied, host, &shared, &outputs)
+      if CPEngineFault.readFromFollower.isPlanted, !replica.isLeader {
+        return serve(read, at: .zero, on: replica, in: &turn, &outputs)
       }
-      waitForRound(read, own, &raft, now: now, host, &shared, &outputs)
-    case .stale where isIncomplete(raft, applied: applied),
-      .session where constraints.after ?? .zero == .zero && isIncomplete(raft, applied: applied):
-      fail(read, Refusals.incomplete(own.group, host.node), &shared, &outputs)
+      waitForRound(read, on: &replica, in: &turn, &outputs)
+    case .stale where isIncomplete(replica.raft, applied: replica.appliedIndex),
+      .session where constraints.after ?? .zero == .zero
+        && isIncomplete(replica.raft, applied: replica.appliedIndex):
+      fail(read, with: Refusals.incomplete(replica.group, turn.status.node), in: &turn, &outputs)
     case .session:
       read.served = .session
       if CPEngineFault.sessionReadTooEarly.isPlanted {
-        return serve(read, own, raft, at: .zero, applied: applied, host, &shared, &outputs)
+        return serve(read, at: .zero, on: replica, in: &turn, &outputs)
       }
       read.required = constraints.after ?? .zero
-      if raft.role == .leader, read.required > raft.lastIndex {
-        waitForRound(read, own, &raft, now: now, host, &shared, &outputs)
+      if replica.isLeader, read.required > replica.raft.lastIndex {
+        waitForRound(read, on: &replica, in: &turn, &outputs)
       } else {
-        serve(read, own, raft, at: read.required, applied: applied, host, &shared, &outputs)
+        serve(read, at: read.required, on: replica, in: &turn, &outputs)
       }
     case .stale:
-      let age = raft.age(now: now)
+      let age = replica.raft.age(now: turn.now.instant)
       if let limit = constraints.maximumAge, age.map({ $0 > limit }) ?? true {
-        let failure = Refusals.tooOld(age: age, limit: limit, node: host.node)
-        return fail(read, failure, &shared, &outputs)
+        let failure = Refusals.tooOld(age: age, limit: limit, node: turn.status.node)
+        return fail(read, with: failure, in: &turn, &outputs)
       }
       read.served = .stale
-      serve(read, own, raft, at: .zero, applied: applied, host, &shared, &outputs)
-    case .one, .all: fail(read, Refusals.readLevel(constraints.level), &shared, &outputs)
+      serve(read, at: .zero, on: replica, in: &turn, &outputs)
+    case .one, .all: fail(read, with: Refusals.readLevel(constraints.level), in: &turn, &outputs)
     }
   }
 
@@ -110,162 +106,152 @@ struct GroupReads: Sendable {
   }
 
   private mutating func waitForRound(
-    _ read: PendingRead, _ own: LocalReplica, _ raft: inout RaftCore, now: Instant,
-    _ host: NodeStatus, _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
+    _ read: PendingRead, on replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    guard raft.role == .leader, !host.isShuttingDown || !raft.isTransferring,
-      let ticket = raft.requestRead()
+    guard replica.isLeader, !turn.status.isShuttingDown || !replica.raft.isTransferring,
+      let ticket = replica.raft.requestRead()
     else {
-      let failure = Refusals.notLeader(of: own.group, raft, now: now, host)
-      return fail(read, failure, &shared, &outputs)
+      let failure = Refusals.notLeader(replica.raft, now: turn.now.instant, turn.status)
+      return fail(read, with: failure, in: &turn, &outputs)
     }
-    if !waiting.wait(for: ticket, read, now: now) {
-      fail(read, overloaded(own, host), &shared, &outputs)
+    if !waiting.wait(for: ticket, read, now: turn.now.instant) {
+      fail(read, with: turn.status.overloaded("group \(replica.group.rawValue)"), in: &turn, &outputs)
     }
   }
 
   /// Handles the result of a heartbeat round. Confirmed reads now wait for their index to be
   /// applied, or fail if that index is beyond the log. If leadership was lost, the reads fail.
   mutating func advance(
-    _ round: RaftOutputs.Read, _ own: LocalReplica, _ raft: borrowing RaftCore, applied: LogIndex,
-    now: Instant, _ host: NodeStatus, _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
+    _ round: RaftOutputs.Read, on replica: borrowing RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     switch round {
     case .ready(let through, let index):
       while let read = waiting.popConfirmed(through: through) {
-        guard read.required <= raft.lastIndex else {
+        guard read.required <= replica.raft.lastIndex else {
           let failure = Refusals.beyondLog(
-            own.group, last: raft.lastIndex, required: read.required, host.node)
-          fail(read, failure, &shared, &outputs)
+            replica.group, last: replica.raft.lastIndex, required: read.required, turn.status.node)
+          fail(read, with: failure, in: &turn, &outputs)
           continue
         }
         let required = max(index, read.required)
-        serve(read, own, raft, at: required, applied: applied, host, &shared, &outputs)
+        serve(read, at: required, on: replica, in: &turn, &outputs)
       }
     case .aborted:
       while let read = waiting.popTicketed() {
-        let failure = Refusals.notLeader(of: own.group, raft, now: now, host)
-        fail(read, failure, &shared, &outputs)
+        let failure = Refusals.notLeader(replica.raft, now: turn.now.instant, turn.status)
+        fail(read, with: failure, in: &turn, &outputs)
       }
     }
   }
 
   /// Serves the waiting reads whose required index has now been applied.
   mutating func applied(
-    _ own: LocalReplica, _ raft: borrowing RaftCore, through index: LogIndex, _ host: NodeStatus,
-    _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
+    on replica: borrowing RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     guard waiting.waitsForIndex else { return }
+    let index = replica.appliedIndex
     for read in waiting.removeServable(applied: index) {
-      serve(read, own, raft, at: index, applied: index, host, &shared, &outputs)
+      serve(read, at: index, on: replica, in: &turn, &outputs)
     }
   }
 
   /// Executes the read as soon as the state machine has applied `index`, which may be immediately.
   /// Fails it if a queue is full, or if it would have to wait on a removed replica.
   mutating func serve(
-    _ read: PendingRead, _ own: LocalReplica, _ raft: borrowing RaftCore, at index: LogIndex,
-    applied: LogIndex, _ host: NodeStatus, _ shared: inout CPSharedState,
+    _ read: PendingRead, at index: LogIndex, on replica: borrowing RaftReplica, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
-    guard applied >= index else {
-      if raft.isRemoved {
-        return fail(read, removedFailure(own, raft, host), &shared, &outputs)
+    guard replica.appliedIndex >= index else {
+      if replica.raft.isRemoved {
+        return fail(read, with: removedFailure(of: replica), in: &turn, &outputs)
       }
       if !waiting.wait(for: index, read) {
-        fail(read, overloaded(own, host), &shared, &outputs)
+        fail(read, with: turn.status.overloaded("group \(replica.group.rawValue)"), in: &turn, &outputs)
       }
       return
     }
-    guard !shared.reads.isFull else {
-      return fail(read, host.overloaded("read thread pool"), &shared, &outputs)
+    guard !turn.shared.reads.isFull else {
+      return fail(read, with: turn.status.overloaded("read thread pool"), in: &turn, &outputs)
     }
     let receipt = Receipt(
-      served: read.served, node: host.node, group: own.group, term: raft.term,
-      index: applied, replicas: read.served == .readIndex ? raft.majority : 1)
+      served: read.served, node: turn.status.node, group: replica.group, term: replica.raft.term,
+      index: replica.appliedIndex, replicas: read.served == .readIndex ? replica.raft.majority : 1)
     var repeatable: PendingRead?
     if read.checksExpiry {
       repeatable = read
       repeatable?.command = read.command.detached()
     }
-    let number = shared.reads.begin(
+    let number = turn.shared.reads.begin(
       .init(
-        replica: own.handle, caller: read.caller, receipt: receipt, bytes: read.bytes,
+        replica: replica.handle, caller: read.caller, receipt: receipt, bytes: read.bytes,
         keyspace: read.command.keyspace, repeatable: repeatable))
     outputs.reads.append(
-      NodeOutputs.Read(number: number, group: own.group, command: read.command, caller: read.caller)
+      NodeOutputs.Read(number: number, group: replica.group, command: read.command, caller: read.caller)
     )
   }
 
   private func fail(
-    _ read: PendingRead, _ failure: Failure, _ shared: inout CPSharedState,
+    _ read: PendingRead, with failure: Failure, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
-    shared.readBudget.release(read.bytes, of: read.caller.connection)
+    turn.shared.readBudget.release(read.bytes, of: read.caller.connection)
     outputs.fail(read.caller, failure)
   }
 
   /// Fails the reads that wait for an index, after the group has removed this replica. The replica
   /// receives no more entries, so those indexes will never be applied.
   mutating func leftGroup(
-    _ own: LocalReplica, _ raft: borrowing RaftCore, _ host: NodeStatus,
-    _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
+    on replica: borrowing RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     while let read = waiting.popIndexed() {
-      fail(read, removedFailure(own, raft, host), &shared, &outputs)
+      fail(read, with: removedFailure(of: replica), in: &turn, &outputs)
     }
   }
 
-  private func removedFailure(_ own: LocalReplica, _ raft: borrowing RaftCore, _ host: NodeStatus)
-    -> Failure
-  {
-    let leader = raft.leader?.node
-    return Refusals.removed(
-      own.group, host.node, leader: leader == host.node ? nil : leader)
-  }
-
-  private func overloaded(_ own: LocalReplica, _ host: NodeStatus) -> Failure {
-    host.overloaded("group \(own.group.rawValue)")
+  private func removedFailure(of replica: borrowing RaftReplica) -> Failure {
+    let node = replica.raft.id.node
+    let leader = replica.raft.leader?.node
+    return Refusals.removed(replica.group, node, leader: leader == node ? nil : leader)
   }
 
   /// Fails the reads whose deadline has passed. None of them was executed.
   mutating func tick(
-    _ own: LocalReplica, applied: LogIndex, now: Instant, _ host: NodeStatus,
-    _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
+    on replica: borrowing RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
+    let now = turn.now.instant
     guard now >= waiting.nextDeadline else { return }
     waiting.detach(now: now)
     let expired = waiting.removeExpired(now: now)
     for read in expired.unconfirmed {
-      fail(read, Refusals.unconfirmed(own.group, host.node), &shared, &outputs)
+      fail(read, with: Refusals.unconfirmed(replica.group, turn.status.node), in: &turn, &outputs)
     }
     for (index, read) in expired.behind {
       let failure = Refusals.notApplied(
-        own.group, applied: applied, required: index, host.node)
-      fail(read, failure, &shared, &outputs)
+        replica.group, applied: replica.appliedIndex, required: index, turn.status.node)
+      fail(read, with: failure, in: &turn, &outputs)
     }
   }
 
   /// Discards the waiting reads of a closed connection.
-  mutating func remove(of connection: ConnectionID, _ shared: inout CPSharedState) {
+  mutating func remove(of connection: ConnectionID, in turn: inout CPTurn) {
     for read in waiting.removeAll(where: { $0.connection == connection }) {
-      shared.readBudget.release(read.bytes, of: connection)
+      turn.shared.readBudget.release(read.bytes, of: connection)
     }
   }
 
   /// Fails the callers' reads that are still waiting.
   mutating func cancel(
-    _ callers: Set<Caller>, _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
+    _ callers: Set<Caller>, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     for read in waiting.removeAll(where: callers.contains) {
-      fail(read, Refusals.cancelled, &shared, &outputs)
+      fail(read, with: Refusals.cancelled, in: &turn, &outputs)
     }
   }
 
   /// Fails all waiting reads, because the replica is being removed from this node.
   mutating func close(
-    _ failure: Failure, _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
+    with failure: Failure, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    for read in waiting.removeAll() { fail(read, failure, &shared, &outputs) }
+    for read in waiting.removeAll() { fail(read, with: failure, in: &turn, &outputs) }
   }
 }

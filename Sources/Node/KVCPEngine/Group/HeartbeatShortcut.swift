@@ -15,25 +15,27 @@ enum HeartbeatShortcut {
 
   /// The replica must be durable, and must not be switching to a snapshot.
   @inline(__always) static func handle(
-    _ message: HeartbeatMessage, _ own: ReplicaIdentity, _ raft: inout RaftCore,
-    _ backlog: inout FollowerBacklog, now: Instant, _ raftOutputs: inout RaftOutputs,
-    _ host: NodeStatus, _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
+    _ message: HeartbeatMessage, on replica: inout RaftReplica, _ backlog: inout FollowerBacklog,
+    in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> Outcome {
-    guard message.to == own.id, message.term == raft.term, !host.disk.isFull,
-      !backlog.space.needsReset
+    guard message.to == replica.raft.id, message.term == replica.raft.term,
+      !turn.status.disk.isFull, !backlog.space.needsReset
     else { return .notHandled }
+    let (peer, now) = (message.from, turn.now.instant)
     switch message.body {
     case .request(let heartbeat):
-      raft.report(as: backlog.condition(raft, host, &shared))
-      guard let response = raft.respondAtOnce(to: heartbeat, from: message.from, now: now) else {
+      replica.raft.report(as: backlog.condition(of: replica.raft, in: &turn))
+      guard let response = replica.raft.respondAtOnce(to: heartbeat, from: peer, now: now) else {
         return .notHandled
       }
-      host.send(.response(response), term: message.term, from: own, to: message.from, &outputs)
-      return .done(nextTick: raft.nextDeadline)
+      replica.identity.send(.response(response), to: peer, term: message.term, in: &turn, &outputs)
+      return .done(nextTick: replica.raft.nextDeadline)
     case .response(let response):
-      raft.handleHeartbeatResponse(response, from: message.from, now: now, into: &raftOutputs)
+      replica.raft.handleHeartbeatResponse(
+        response, from: peer, now: now, into: &replica.raftOutputs)
+      guard replica.raftOutputs.isEmpty, !replica.raft.needsFlush else { return .needsTurn }
       // A response makes none of the leader's deadlines earlier.
-      return raftOutputs.isEmpty && !raft.needsFlush ? .done(nextTick: .distantFuture) : .needsTurn
+      return .done(nextTick: .distantFuture)
     }
   }
 }

@@ -20,16 +20,16 @@ struct HeldMessages: Sendable {
   /// Sends the message if it may be sent now, and queues it otherwise. If the queue is full, the
   /// message is dropped, which is equivalent to a loss in the network.
   mutating func send(
-    _ send: RaftOutputs.Send, from own: ReplicaIdentity, _ host: NodeStatus,
+    _ send: RaftOutputs.Send, from own: ReplicaIdentity, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
     let (term, to) = (send.message.term, send.to)
     if !isReleased(send) {
       queue.append(send)
     } else if case .heartbeat(let heartbeat) = send.message.body {
-      host.send(.request(heartbeat), term: term, from: own, to: to, &outputs)
+      own.send(.request(heartbeat), to: to, term: term, in: &turn, &outputs)
     } else {
-      host.send(.raft(send.message.body), term: term, from: own, to: to, &outputs)
+      own.send(.raft(send.message.body), to: to, term: term, in: &turn, &outputs)
     }
   }
 
@@ -37,11 +37,12 @@ struct HeldMessages: Sendable {
   mutating func replicaIsDurable() { holdsAll = false }
 
   /// Sends held messages, oldest first, up to the first one that must still wait.
-  mutating func release(from own: ReplicaIdentity, _ host: NodeStatus, _ outputs: inout NodeOutputs)
-  {
+  mutating func release(
+from own: ReplicaIdentity, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+) {
     while let first = queue.first, isReleased(first) {
       _ = queue.popFirst()
-      send(first, from: own, host, &outputs)
+      send(first, from: own, in: &turn, &outputs)
     }
   }
 

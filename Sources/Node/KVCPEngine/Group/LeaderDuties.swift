@@ -52,50 +52,52 @@ struct LeaderDuties: Sendable {
 
   /// Performs a maintenance task. Returns false if the task gave no input to the Raft core.
   mutating func perform(
-    _ duty: ReplicaDuty, _ raft: inout RaftCore, applied: LogIndex, now: Instant,
-    _ raftOutputs: inout RaftOutputs, _ host: NodeStatus
+    _ duty: ReplicaDuty, on replica: inout RaftReplica, in turn: inout CPTurn
   ) -> Bool {
+    let now = turn.now.instant
     switch duty {
     case .nodeUnreachable(let node):
-      guard raft.role != .leader else { return false }
-      raft.nodeUnreachable(node, now: now)
-    case .stepDown: raft.stepDown(now: now, into: &raftOutputs)
+      guard !replica.isLeader else { return false }
+      replica.raft.nodeUnreachable(node, now: now)
+    case .stepDown: replica.raft.stepDown(now: now, into: &replica.raftOutputs)
     case .checkProgress:
       // The monitor must be consulted in every role.
-      let isReady = raft.bestSuccessor(.immediate, now: now)?.isReady ?? false
-      guard progress.mustStepDown(raft, applied: applied, hasHealthySuccessor: isReady, now: now)
-      else { return false }
-      raft.stepDown(now: now, into: &raftOutputs)
+      let isReady = replica.raft.bestSuccessor(.immediate, now: now)?.isReady ?? false
+      let mustStepDown = progress.mustStepDown(
+        replica.raft, applied: replica.appliedIndex, hasHealthySuccessor: isReady, now: now)
+      guard mustStepDown else { return false }
+      replica.raft.stepDown(now: now, into: &replica.raftOutputs)
     case .transferLeadership:
-      guard let best = successor(in: raft, host, now: now) else { return false }
-      _ = raft.transferLeadership(to: best.replica, now: now, into: &raftOutputs)
+      guard let best = successor(in: replica.raft, turn.status, now: now) else { return false }
+      _ = replica.raft.transferLeadership(to: best.replica, now: now, into: &replica.raftOutputs)
     case .shedLeadership:
       // Only a healthy, nearly caught-up follower would do better than this node.
-      guard now >= nextTransferAttempt, let best = successor(in: raft, host, now: now), best.isReady
+      guard now >= nextTransferAttempt,
+        let best = successor(in: replica.raft, turn.status, now: now), best.isReady
       else { return false }
       nextTransferAttempt = now + Self.transferRetryInterval
-      _ = raft.transferLeadership(to: best.replica, now: now, into: &raftOutputs)
+      _ = replica.raft.transferLeadership(to: best.replica, now: now, into: &replica.raftOutputs)
     }
     return true
   }
 
   /// Returns the best successor among the connected peers, assuming that it may catch up first.
   /// Returns `nil` unless this replica leads and no transfer is in progress.
-  private func successor(in raft: borrowing RaftCore, _ host: NodeStatus, now: Instant)
+  private func successor(in raft: borrowing RaftCore, _ status: NodeStatus, now: Instant)
     -> Successor?
   {
     guard raft.role == .leader, !raft.isTransferring else { return nil }
-    return raft.bestSuccessor(.afterCatchUp, now: now) { host.peers.connection(to: $0) != nil }
+    return raft.bestSuccessor(.afterCatchUp, now: now) { status.peers.connection(to: $0) != nil }
   }
 
   /// Returns the replica on the preferred node, if it should take over leadership now.
-  mutating func preferredSuccessor(in raft: borrowing RaftCore, _ host: NodeStatus, now: Instant)
+  mutating func preferredSuccessor(in raft: borrowing RaftCore, _ status: NodeStatus, now: Instant)
     -> ReplicaID?
   {
     guard raft.role == .leader, !raft.isTransferring,
-      let preferredLeader, preferredLeader != host.node,
-      !host.peers.suspected.contains(preferredLeader),
-      host.peers.isUp(preferredLeader, for: LeaderBalance.minimumUptime, now: now),
+      let preferredLeader, preferredLeader != status.node,
+      !status.peers.suspected.contains(preferredLeader),
+      status.peers.isUp(preferredLeader, for: LeaderBalance.minimumUptime, now: now),
       let target = raft.progress.first(where: { $0.replica.node == preferredLeader }),
       balance.beginAttempt(target, lastIndex: raft.lastIndex, now: now)
     else { return nil }
@@ -107,40 +109,36 @@ struct LeaderDuties: Sendable {
   }
 
   mutating func applied(
-    _ result: ApplyResult, _ raft: borrowing RaftCore, now: Instant, _ host: NodeStatus,
+    _ result: ApplyResult, on replica: borrowing RaftReplica, in turn: inout CPTurn,
     _ outbox: inout [SagaOutboxEntry]
   ) {
     applied(through: result.index, dropped: result.droppedKeyspaces)
-    guard raft.role == .leader else { return }
+    guard replica.isLeader else { return }
     if let updates = result.sagas {
-      sagas.applied(updates, of: result.group, through: result.index, now: now, &outbox)
+      sagas.applied(updates, of: result.group, through: result.index, now: turn.now.instant, &outbox)
     }
-    if result.term == raft.term { expiry.applied(result, now: now, host) }
+    if result.term == replica.raft.term { expiry.applied(result, in: &turn) }
   }
 
   /// Proposes a version entry, once in each leadership. Call it while the group's applied version
   /// is below the cluster's.
   mutating func raiseVersion(
-    to version: ClusterVersion, _ proposals: inout ProposalQueue, _ raft: inout RaftCore, now: Now,
-    _ raftOutputs: inout RaftOutputs
+    to version: ClusterVersion, through writes: inout GroupWrites, on replica: inout RaftReplica, now: Now
   ) {
     guard version > proposedVersion,
-      proposals.proposeInternal(.version(version), &raft, now: now, &raftOutputs) != nil
+      writes.proposeInternal(.version(version), to: &replica, now: now) != nil
     else { return }
     proposedVersion = version
   }
 
   /// Proposes to delete the records of dropped keyspaces. Returns true if it proposed anything.
   mutating func dropRecords(
-    _ dropped: KeyspaceIDSet, _ proposals: inout ProposalQueue, _ raft: inout RaftCore, now: Now,
-    _ raftOutputs: inout RaftOutputs
+    of dropped: KeyspaceIDSet, through writes: inout GroupWrites, on replica: inout RaftReplica, now: Now
   ) -> Bool {
     var hasProposed = false
     for keyspace in drops.due(dropped) {
       let body = CommandBody.dropKeyspaceRecords(keyspace)
-      guard let index = proposals.proposeInternal(body, &raft, now: now, &raftOutputs) else {
-        break
-      }
+      guard let index = writes.proposeInternal(body, to: &replica, now: now) else { break }
       drops.noteProposed(keyspace, at: index)
       hasProposed = true
     }

@@ -26,42 +26,42 @@ struct MoveDriver: Sendable {
   private var previousLastIndex = LogIndex.zero
 
   mutating func advance(
-    _ move: ReplicaMove, verified: [ReplicaID], _ raft: inout RaftCore, now: Now,
-    _ raftOutputs: inout RaftOutputs, _ host: NodeStatus
+    _ move: ReplicaMove, verified: [ReplicaID], on leader: inout RaftReplica, in turn: inout CPTurn
   ) -> MoveStep {
+    let now = turn.now
     func propose(voters: [ReplicaID], learners: [ReplicaID]) -> MoveStep {
-      _ = try? raft.proposeConfiguration(
+      _ = try? leader.raft.proposeConfiguration(
         voters: voters, learners: learners, move: move.number,
-        wallMilliseconds: now.wallMilliseconds, now: now.instant, into: &raftOutputs)
+        wallMilliseconds: now.wallMilliseconds, now: now.instant, into: &leader.raftOutputs)
       return .proposed
     }
     let through = previousLastIndex
-    previousLastIndex = raft.lastIndex
-    let present = raft.configuration
-    guard !present.isJoint, raft.isConfigurationCommitted else { return .wait }
+    previousLastIndex = leader.raft.lastIndex
+    let current = leader.raft.configuration
+    guard !current.isJoint, leader.raft.isConfigurationCommitted else { return .wait }
     // The local cluster map is stale: the group has already started a later move.
-    guard present.move <= move.number else { return .wait }
-    let wished = GroupConfiguration(
+    guard current.move <= move.number else { return .wait }
+    let target = GroupConfiguration(
       voters: move.voters, learners: move.learners, move: move.number)
-    if present == wished { return .done }
-    let missing = wished.members.filter { !present.contains($0) }
+    if current == target { return .done }
+    let missing = target.members.filter { !current.contains($0) }
     if !missing.isEmpty {
-      return propose(voters: present.voters, learners: present.learners + missing)
+      return propose(voters: current.voters, learners: current.learners + missing)
     }
-    let peers = raft.progress
+    let peers = leader.raft.progress
     func hasCaughtUp(_ replica: ReplicaID, holding index: LogIndex) -> Bool {
-      guard replica != raft.id else { return true }
+      guard replica != leader.raft.id else { return true }
       guard let peer = peers.first(where: { $0.replica == replica }), peer.state == .replicate,
         let contact = peer.lastContact
       else { return false }
-      return peer.match >= index && now.instant - contact < host.electionTimeout
+      return peer.match >= index && now.instant - contact < turn.status.electionTimeout
     }
-    let joining = wished.voters.filter { !present.voters.contains($0) }
+    let joining = target.voters.filter { !current.voters.contains($0) }
     guard through > .zero, joining.allSatisfy({ hasCaughtUp($0, holding: through) }),
-      wished.voters.count(where: { hasCaughtUp($0, holding: .zero) }) > wished.voters.count / 2
+      target.voters.count(where: { hasCaughtUp($0, holding: .zero) }) > target.voters.count / 2
     else { return .wait }
     let unverified = joining.filter { !verified.contains($0) }
     guard unverified.isEmpty else { return .verify(unverified) }
-    return propose(voters: wished.voters, learners: wished.learners)
+    return propose(voters: target.voters, learners: target.learners)
   }
 }

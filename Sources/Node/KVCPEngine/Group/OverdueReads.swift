@@ -1,7 +1,6 @@
 internal import KVBase
 internal import KVCommand
 internal import KVNodeContract
-internal import KVRaft
 internal import KVState
 
 /// Keeps overdue records and leases out of the results of linearizable reads. The read waits for an
@@ -13,25 +12,25 @@ internal import KVState
 enum OverdueReads {
   enum Decision: Sendable {
     case reply
-    case readAgain(PendingRead, at: LogIndex)
-    /// The entry cannot be proposed now, or the read's deadline has passed.
+    /// Expire the records with these keys, or the leases if there are none, and then read again.
+    case expire(keys: [Bytes], thenRepeat: PendingRead)
+    /// The node is overloaded, or the read's deadline has passed.
     case refuse
   }
 
+  /// `elapsed` is the leader's estimate of the elapsed time; see `ExpiryDriver.elapsed`.
   static func decide(
-    _ found: inout AppliedRead, of read: PendingRead?, _ expiry: inout ExpiryDriver,
-    _ proposals: inout ProposalQueue, _ raft: inout RaftCore, now: Now,
-    _ raftOutputs: inout RaftOutputs, _ host: NodeStatus, isLogFull: Bool
+    _ found: inout AppliedRead, of read: PendingRead?, elapsed: UInt64?, in turn: inout CPTurn
   ) -> Decision {
     // A former leader replies with the state that it has read, in which nothing was hidden.
-    guard let elapsed = expiry.elapsed(at: now.instant) else { return .reply }
+    guard let elapsed else { return .reply }
     var results: [OperationResult] = []
     if case .transaction(.transaction(var result)) = found.result {
       result.elapsedMilliseconds = max(result.elapsedMilliseconds, elapsed)
       found.result = .transaction(.transaction(result))
       results = result.results ?? []
     }
-    guard var read, !host.isRestoring else { return .reply }
+    guard var read, !turn.status.isRestoring else { return .reply }
     let limit = read.overdueAt ?? elapsed
     read.overdueAt = limit
     let keys = found.overdueKeys(at: limit)
@@ -43,13 +42,10 @@ enum OverdueReads {
       hide(overdueAt: limit, in: &found.result)
       return .reply
     }
-    guard now.instant < read.deadline, !isLogFull, !host.isUnderPressure else { return .refuse }
-    let index =
-      keys.isEmpty
-      ? expiry.proposeBatch(&proposals, &raft, now: now, &raftOutputs, host)
-      : proposals.proposeInternal(
-        .expire(read.command.keyspace, keys: keys), &raft, now: now, &raftOutputs)
-    return index.map { .readAgain(read, at: $0) } ?? .refuse
+    guard turn.now.instant < read.deadline, !turn.shared.uncommitted.isFull,
+      !turn.status.isUnderPressure
+    else { return .refuse }
+    return .expire(keys: keys, thenRepeat: read)
   }
 
   /// Planted fault: removes the overdue records from a result.

@@ -1,30 +1,24 @@
 internal import KVBase
 internal import KVCommand
-internal import KVLog
 internal import KVNodeContract
 internal import KVRaft
 internal import KVState
 internal import KVWire
 
-/// One replica of a group: a `RaftCore` and the requests that wait for it.
+/// One replica of a group and the requests that wait for it.
 ///
-/// A mutation waits in `proposals` until its entry is applied locally, or until leadership is lost
-/// and its outcome is unknown. A linearizable read waits in `reads` for a heartbeat round (or uses
-/// a lease) and then for its index to be applied. `transfers` sends and receives snapshots. While
-/// the log record that installs a snapshot is being written, no messages reach the core.
+/// A mutation waits in `writes` until its entry is applied locally, or until leadership is lost and
+/// its outcome is unknown. A linearizable read waits in `reads` for a heartbeat round (or uses a
+/// lease) and then for its index to be applied. `transfers` sends and receives snapshots. While the
+/// log record that installs a snapshot is being written, no messages reach the Raft core.
 ///
 /// `execute` runs the core's outputs. Messages are sent immediately, or `held` until the write that
 /// they depend on is durable. `finishTurn` adds the core's writes to the log batch, and passes
-/// committed, durable entries to the driver one batch at a time (`applying`).
+/// committed, durable entries to the driver one batch at a time (`ApplyProgress`).
 struct RaftGroup: Sendable {
-  let identity: ReplicaIdentity
-  let handle: ReplicaHandle
-  private(set) var raft: RaftCore
-  /// The outputs of `raft` that `execute` has not run yet. The buffer is reused.
-  private var raftOutputs = RaftOutputs()
+  private(set) var replica: RaftReplica
   private var held: HeldMessages
-  private var applying: ApplyProgress
-  private var proposals = ProposalQueue()
+  private var writes = GroupWrites()
   var reads: GroupReads
   private var transfers: SnapshotTransfers
   var duties: LeaderDuties
@@ -33,304 +27,294 @@ struct RaftGroup: Sendable {
   /// Pass `isDurable: false` for a new replica whose creation is not yet durable in the log. The
   /// replica then holds its Raft messages until it is.
   init(_ recovered: NodeRecovery.Group, raft: RaftCore, handle: ReplicaHandle, isDurable: Bool) {
+    let generation = recovered.log.generation
+    replica = RaftReplica(
+      handle: handle, raft: raft, applying: ApplyProgress(recovered.status, generation: generation))
     held = HeldMessages(holdsAll: !isDurable)
-    identity = ReplicaIdentity(group: recovered.group, id: raft.id)
-    (self.handle, self.raft) = (handle, raft)
     reads = GroupReads(unconfirmedTail: recovered.unconfirmedTail)
-    applying = ApplyProgress(recovered.status, generation: recovered.log.generation)
-    transfers = SnapshotTransfers(generation: recovered.log.generation)
+    transfers = SnapshotTransfers(of: replica.identity, generation: generation)
     duties = LeaderDuties(dropped: recovered.status.droppedKeyspaces)
   }
 
   // MARK: Status
 
-  var group: GroupID { identity.group }
-  private var own: LocalReplica { LocalReplica(identity: identity, handle: handle) }
-  var isLeader: Bool { raft.role == .leader }
-  var leader: NodeID? { raft.leader?.node }
-  var version: ClusterVersion { applying.version }
+  var group: GroupID { replica.group }
+  var handle: ReplicaHandle { replica.handle }
+  var isLeader: Bool { replica.isLeader }
+  var leader: NodeID? { replica.raft.leader?.node }
+  var version: ClusterVersion { replica.applying.version }
+  var hasOpenProposals: Bool { !writes.isEmpty }
+  var summary: ReplicaSummary { ReplicaSummary(replica.raft, replica.applying) }
+
+  /// The highest number given to a copy of this replica's state, even to a half-installed snapshot.
+  var highestGeneration: Generation { transfers.highestGeneration }
+
   /// How far this replica has bootstrapped, which the HELLO handshake reports for the meta group.
   /// Terms change in memory first, so the reported state is never behind the state on disk.
   var bootstrapState: Hello.BootstrapState {
-    held.holdsAll ? .empty : raft.term > .zero || raft.lastIndex > .zero ? .active : .initialized
+    guard !held.holdsAll else { return .empty }
+    return replica.raft.term > .zero || replica.raft.lastIndex > .zero ? .active : .initialized
   }
-  /// The highest number given to a copy of this replica's state, even to a half-installed snapshot.
-  var highestGeneration: Generation { transfers.highestGeneration }
-  var hasOpenProposals: Bool { !proposals.isEmpty }
 
   /// Returns the status of the meta group's replica. This runs on each tick and is `mutating` only
   /// for speed: a non-mutating call would copy the replica out of its table.
-  mutating func status(now: Instant) -> MetaStatus {
-    let asOf = applying.currentAsOf(raft, now: now)
-    return MetaStatus(
-      leads: raft.hasCommittedInOwnTerm, isIdle: proposals.isEmpty, currentAsOf: asOf)
+  mutating func metaStatus(now: Instant) -> MetaStatus {
+    MetaStatus(
+      leads: replica.raft.hasCommittedInOwnTerm, isIdle: writes.isEmpty,
+      currentAsOf: replica.applying.currentAsOf(replica.raft, now: now))
   }
 
   /// A follower applies committed entries on the next tick. This is `mutating` only for speed.
   private mutating func nextDeadline() -> Instant {
-    guard raft.commitIndex <= applying.index else { return .zero }
+    guard replica.raft.commitIndex <= replica.appliedIndex else { return .zero }
     let others = min(reads.nextDeadline, transfers.nextDeadline, duties.nextDeadline)
-    return min(raft.nextDeadline, proposals.nextDeadline, others)
+    return min(replica.raft.nextDeadline, writes.nextDeadline, others)
   }
 
-  var summary: ReplicaSummary { ReplicaSummary(raft, applying) }
-
-  func notLeader(now: Instant, _ host: NodeStatus) -> Failure? {
-    isLeader ? nil : Refusals.notLeader(of: group, raft, now: now, host)
+  func notLeader(now: Instant, _ status: NodeStatus) -> Failure? {
+    isLeader ? nil : Refusals.notLeader(replica.raft, now: now, status)
   }
 
   func measure(into held: inout HeldItems) {
-    held.groups.append((group, raft.heldEntries))
+    held.groups.append((group, replica.raft.heldEntries))
     held.reads += reads.all.map { ($0.caller.connection, ReadBudget.cost(of: $0.command)) }
   }
 
   mutating func checkInvariants() {
-    raft.checkInvariants()
-    if !transfers.isResetting { applying.checkInvariants(of: group, raft) }
+    replica.raft.checkInvariants()
+    if !transfers.isResetting { replica.applying.checkInvariants(of: group, replica.raft) }
     precondition(
-      isLeader || proposals.isEmpty && reads.waitingForRound == 0,
-      "\(group): \(raft.role) with \(proposals.count) proposals, \(reads.waitingForRound) reads")
+      isLeader || writes.isEmpty && reads.waitingForRound == 0,
+      "\(group): \(replica.raft.role) with \(writes.proposalCount) proposals, "
+        + "\(reads.waitingForRound) reads")
   }
 
-  // MARK: Requests and messages
+  // MARK: Requests
 
   mutating func request(
-    _ request: CPRequest, caller: Caller, now: Now, _ host: NodeStatus,
-    _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
+    _ request: CPRequest, from caller: Caller, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     switch request {
     case .mutate(let command):
-      proposals.submit(
-        command, caller: caller, own, &raft, now: now, &raftOutputs, host, &shared, &outputs)
-    case .read(let command, let limits):
-      reads.request(
-        command, limits, caller: caller, own, &raft, applied: applying.index,
-        mayMeetOverdue: duties.expiry.mayHaveOverdue(at: now.instant), now: now.instant, host,
-        &shared, &outputs)
+      writes.submit(command, from: caller, to: &replica, in: &turn, &outputs)
+    case .read(let command, let constraints):
+      let mayMeetOverdue = duties.expiry.mayHaveOverdue(at: turn.now.instant)
+      let read = PendingRead(command, from: caller, constraints, mayMeetOverdue: mayMeetOverdue)
+      reads.request(read, constraints, on: &replica, in: &turn, &outputs)
     }
   }
 
   mutating func readDone(
-    _ read: OpenReads.Read, _ found: AppliedRead, now: Now, _ host: NodeStatus,
-    _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
+    _ read: OpenReads.Read, _ found: AppliedRead, in turn: inout CPTurn,
+    _ outputs: inout NodeOutputs
   ) {
     var found = found
-    switch OverdueReads.decide(
-      &found, of: read.repeatable, &duties.expiry, &proposals, &raft, now: now, &raftOutputs, host,
-      isLogFull: shared.uncommitted.isFull)
-    {
-    case .reply: read.reply(found, &shared.readBudget, &outputs)
-    case .refuse: read.fail(Refusals.notExpired(in: group), &shared.readBudget, &outputs)
-    case .readAgain(let read, let index):
-      reads.serve(read, own, raft, at: index, applied: applying.index, host, &shared, &outputs)
+    let elapsed = duties.expiry.elapsed(at: turn.now.instant)
+    switch OverdueReads.decide(&found, of: read.repeatable, elapsed: elapsed, in: &turn) {
+    case .reply: read.reply(found, &turn.shared.readBudget, &outputs)
+    case .expire(let keys, let repeated):
+      let index =
+        keys.isEmpty
+        ? duties.expiry.proposeBatch(through: &writes, to: &replica, in: &turn)
+        : writes.proposeInternal(.expire(read.keyspace, keys: keys), to: &replica, now: turn.now)
+      guard let index else { fallthrough }
+      reads.serve(repeated, at: index, on: replica, in: &turn, &outputs)
+    case .refuse: read.fail(Refusals.notExpired(in: group), &turn.shared.readBudget, &outputs)
     }
   }
 
-  mutating func propose(_ body: CommandBody, now: Now, _ shared: inout CPSharedState) -> LogIndex? {
-    defer { proposals.countUncommitted(raft.unappliedBytes, &shared) }
-    return proposals.proposeInternal(body, &raft, now: now, &raftOutputs)
+  mutating func propose(_ body: CommandBody, in turn: inout CPTurn) -> LogIndex? {
+    let index = writes.proposeInternal(body, to: &replica, now: turn.now)
+    writes.countUncommitted(replica.raft.unappliedBytes, in: &turn)
+    return index
   }
+
+  // MARK: Messages
 
   mutating func message(
-    _ message: PeerMessage, now: Now, _ host: NodeStatus, _ shared: inout CPSharedState,
-    _ incoming: inout ReceiveBudget, _ outputs: inout NodeOutputs
+    _ message: PeerMessage, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) throws(WireError) {
-    guard raft.admits(message.term) else {
+    guard replica.raft.admits(message.term) else {
       throw .invalid("peer message: its Raft term is too far above the group's current term")
     }
-    guard message.to == identity.id, !transfers.isResetting else { return }
-    guard backlog.space.admits(message, raft, duties, now.instant, host, &outputs) else { return }
+    guard message.to == replica.raft.id, !transfers.isResetting else { return }
+    guard backlog.space.admits(message, on: replica, duties, in: &turn, &outputs) else { return }
     switch message.body {
     // A node with a stalled disk cannot lead, so it ignores requests to campaign.
-    case .raft(.timeoutNow) where host.isDiskStalled: return
+    case .raft(.timeoutNow) where turn.status.isDiskStalled: return
     case .raft(let body):
-      raft.report(as: backlog.condition(raft, host, &shared))
-      raft.receive(
-        RaftMessage(term: message.term, body: host.isLogFull ? body.withoutEntries : body),
-        from: message.from, now: now.instant, into: &raftOutputs)
+      replica.raft.report(as: backlog.condition(of: replica.raft, in: &turn))
+      replica.raft.receive(
+        RaftMessage(term: message.term, body: turn.status.isLogFull ? body.withoutEntries : body),
+        from: message.from, now: turn.now.instant, into: &replica.raftOutputs)
     // Replies to snapshot messages bypass `held`. The sender repeats an offer that is ignored.
     case .snapshot where held.holdsAll: return
     case .snapshot(let body):
-      transfers.message(
-        body, from: message.from, term: message.term, own, &raft, now: now.instant, &raftOutputs,
-        host, &shared.snapshots, &incoming, &outputs)
+      let sender = SnapshotTransfers.Sender(id: message.from, term: message.term)
+      transfers.receive(body, from: sender, on: &replica, in: &turn, &outputs)
     }
-    execute(now: now, host, &shared, &outputs)
+    execute(in: &turn, &outputs)
   }
 
   mutating func heartbeat(
-    _ message: HeartbeatMessage, now: Now, _ host: NodeStatus, _ shared: inout CPSharedState,
-    _ outputs: inout NodeOutputs
+    _ message: HeartbeatMessage, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> HeartbeatShortcut.Outcome {
     guard !transfers.isResetting, !held.holdsAll else { return .notHandled }
-    let outcome = HeartbeatShortcut.handle(
-      message, identity, &raft, &backlog, now: now.instant, &raftOutputs, host, &shared, &outputs)
-    if case .needsTurn = outcome { execute(now: now, host, &shared, &outputs) }
+    let outcome = HeartbeatShortcut.handle(message, on: &replica, &backlog, in: &turn, &outputs)
+    if case .needsTurn = outcome { execute(in: &turn, &outputs) }
     return outcome
   }
 
+  // MARK: Completions
+
   /// Handles the completion of a step of one of this replica's snapshot transfers.
   mutating func snapshotStep(
-    _ id: TransferID, _ step: SnapshotStep, now: Now, _ host: NodeStatus,
-    _ shared: inout CPSharedState, _ log: inout LogBatch, _ outputs: inout NodeOutputs
+    _ id: TransferID, _ step: SnapshotStep, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    let status = transfers.step(
-      id, step, own, &raft, now: now.instant, host, &shared.snapshots, &outputs)
-    execute(now: now, host, &shared, &outputs)
-    guard let status else { return }
+    let installed = transfers.completed(step, of: id, on: replica, in: &turn, &outputs)
+    execute(in: &turn, &outputs)
+    guard let installed else { return }
     // Flush first, so that pending Raft writes reach the log before the switch to the snapshot.
-    flush(now: now, &log)
-    execute(now: now, host, &shared, &outputs)
-    transfers.reset(to: status, own, &raft, now: now.instant, &raftOutputs, host, &log, &outputs)
-    execute(now: now, host, &shared, &outputs)
+    replica.flush(in: &turn)
+    execute(in: &turn, &outputs)
+    transfers.reset(&replica, to: installed, in: &turn, &outputs)
+    execute(in: &turn, &outputs)
   }
-
-  // MARK: Log completions
 
   /// Returns the cluster map if the write has installed a snapshot of the meta group.
   mutating func persisted(
-    _ completion: LogBatch.Completion.Kind, now: Now, _ host: NodeStatus,
-    _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
+    _ completion: LogBatch.Completion.Kind, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> ClusterMap? {
-    defer { execute(now: now, host, &shared, &outputs) }
+    defer { execute(in: &turn, &outputs) }
     switch completion {
     case .removed, .partition: break
     case .created:
       held.replicaIsDurable()
-      held.release(from: identity, host, &outputs)
+      held.release(from: replica.identity, in: &turn, &outputs)
     case .reset:
-      let new = transfers.finishReset(own, &raft, now: now.instant, &raftOutputs, host, &outputs)
-      guard let status = new else { return nil }
-      applying.replace(by: status)
-      duties.applied(through: status.appliedIndex, dropped: status.droppedKeyspaces)
+      guard let state = transfers.finishReset(of: &replica, in: &turn, &outputs) else { return nil }
+      replica.applying.replace(by: state)
+      duties.applied(through: state.appliedIndex, dropped: state.droppedKeyspaces)
       outputs.events.append(
-        .snapshotInstalled(group: group, index: status.appliedIndex, term: status.appliedTerm))
-      reads.applied(own, raft, through: applying.index, host, &shared, &outputs)
-      return status.meta
+        .snapshotInstalled(group: group, index: state.appliedIndex, term: state.appliedTerm))
+      reads.applied(on: replica, in: &turn, &outputs)
+      return state.meta
     case .raft(let token):
       held.persisted(token)
-      raft.persisted(token, now: now.instant, into: &raftOutputs)
-      held.release(from: identity, host, &outputs)
+      replica.raft.persisted(token, now: turn.now.instant, into: &replica.raftOutputs)
+      held.release(from: replica.identity, in: &turn, &outputs)
     }
     return nil
   }
 
   mutating func logRead(
-    _ number: UInt64, _ read: OpenLogReads.Read, _ entries: [LogEntry]?, now: Now,
-    _ host: NodeStatus, _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
+    _ number: UInt64, _ read: OpenLogReads.Read, _ entries: [LogEntry]?, in turn: inout CPTurn,
+    _ outputs: inout NodeOutputs
   ) {
     switch read.purpose {
     case .replicate:
-      raft.logRead(from: read.from, entries: entries, now: now.instant, into: &raftOutputs)
-      execute(now: now, host, &shared, &outputs)
+      replica.raft.logRead(
+        from: read.from, entries: entries, now: turn.now.instant, into: &replica.raftOutputs)
+      execute(in: &turn, &outputs)
     case .apply(let through):
-      guard applying.finishLogRead(number, through: through), !transfers.isResetting else { return }
-      applying.applyFromLog(entries, from: read.from, of: group, &shared, &outputs)
+      let isWanted = replica.applying.finishLogRead(number, through: through)
+      guard isWanted, !transfers.isResetting else { return }
+      replica.applying.applyFromLog(entries, from: read.from, of: group, in: &turn, &outputs)
     }
+  }
+
+  /// Returns the cluster map if the entries have changed it.
+  mutating func applied(
+    _ result: ApplyResult, in turn: inout CPTurn, _ outbox: inout [SagaOutboxEntry],
+    _ outputs: inout NodeOutputs
+  ) -> ClusterMap? {
+    guard let first = replica.applying.applied(result) else { return nil }
+    replica.raft.applied(through: result.index)
+    replica.raft.noteLogTime(result.logTimeMilliseconds, version: result.version)
+    _ = backlog.condition(of: replica.raft, in: &turn)
+    duties.applied(result, on: replica, in: &turn, &outbox)
+    writes.applied(result, from: first, on: replica, &outputs)
+    reads.applied(on: replica, in: &turn, &outputs)
+    return result.meta
   }
 
   // MARK: Executing the core's outputs
 
-  /// Adds the core's writes to the log batch. The core requests writes only when it is flushed.
-  private mutating func flush(now: Now, _ log: inout LogBatch) {
-    raft.flush(now: now.instant, into: &raftOutputs)
-    own.appendWrites(of: raftOutputs, to: &log)
-  }
-
-  private mutating func execute(
-    now: Now, _ host: NodeStatus, _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
-  ) {
+  private mutating func execute(in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
     // Executing outputs can produce more, for example if a snapshot transfer cannot be started.
-    while !raftOutputs.isEmpty {
-      for at in raftOutputs.sends.indices {
-        held.send(raftOutputs.sends[at], from: identity, host, &outputs)
+    while !replica.raftOutputs.isEmpty {
+      for at in replica.raftOutputs.sends.indices {
+        held.send(replica.raftOutputs.sends[at], from: replica.identity, in: &turn, &outputs)
       }
-      for read in raftOutputs.reads {
-        reads.advance(
-          read, own, raft, applied: applying.index, now: now.instant, host, &shared, &outputs)
+      for round in replica.raftOutputs.reads {
+        reads.advance(round, on: replica, in: &turn, &outputs)
       }
-      for read in raftOutputs.readLogs {
-        _ = shared.logReads.begin(
-          .replicate, own, from: read.from, through: read.through, maxBytes: read.maxBytes, &outputs
-        )
+      for wanted in replica.raftOutputs.readLogs {
+        let read = OpenLogReads.Read(replica: handle, from: wanted.from, purpose: .replicate)
+        _ = turn.shared.logReads.begin(
+          read, of: group, through: wanted.through, maxBytes: wanted.maxBytes, &outputs)
       }
-      if raftOutputs.leadershipLost {
-        proposals.failAll(Refusals.leadershipLost(of: group, raft, host), into: &outputs)
+      if replica.raftOutputs.leadershipLost {
+        writes.failAll(with: Refusals.leadershipLost(replica.raft, turn.status), into: &outputs)
       }
-      if raftOutputs.roleChanged {
-        duties.roleChanged(isLeader: isLeader, leader: leader, now: now.instant)
+      if replica.raftOutputs.roleChanged {
+        duties.roleChanged(isLeader: isLeader, leader: leader, now: turn.now.instant)
       }
-      own.reportEvents(of: raftOutputs, raft, &outputs)
-      let mayHaveLeft = raftOutputs.commitAdvanced || raftOutputs.configurationChanged
-      if mayHaveLeft, reads.waitsForIndex, raft.isRemoved {
-        reads.leftGroup(own, raft, host, &shared, &outputs)
+      replica.reportEvents(into: &outputs)
+      let mayHaveLeft =
+        replica.raftOutputs.commitAdvanced || replica.raftOutputs.configurationChanged
+      if mayHaveLeft, reads.waitsForIndex, replica.raft.isRemoved {
+        reads.leftGroup(on: replica, in: &turn, &outputs)
       }
-      let followers = raftOutputs.snapshotsNeeded
-      raftOutputs.removeAll()
+      let followers = replica.raftOutputs.snapshotsNeeded
+      replica.raftOutputs.removeAll()
       for follower in followers {
-        transfers.begin(
-          to: follower, own, &raft, now: now.instant, &raftOutputs, host, &shared.snapshots,
-          &outputs)
+        transfers.begin(to: follower, from: &replica, in: &turn, &outputs)
       }
     }
   }
 
-  // MARK: Applying, ticks and flushing
-
-  /// Returns the cluster map if the entries have changed it.
-  mutating func applied(
-    _ result: ApplyResult, now: Now, _ host: NodeStatus, _ shared: inout CPSharedState,
-    _ outbox: inout [SagaOutboxEntry], _ outputs: inout NodeOutputs
-  ) -> ClusterMap? {
-    guard let first = applying.applied(result) else { return nil }
-    raft.applied(through: result.index)
-    raft.noteLogTime(result.logTimeMilliseconds, version: result.version)
-    _ = backlog.condition(raft, host, &shared)
-    duties.applied(result, raft, now: now.instant, host, &outbox)
-    let receipt = own.receipt(forCommitOf: result.index, raft)
-    proposals.replyToApplied(result, from: first, receipt: receipt, into: &outputs)
-    reads.applied(own, raft, through: applying.index, host, &shared, &outputs)
-    return result.meta
-  }
+  // MARK: Ticks and event loop iterations
 
   mutating func tick(
-    now: Now, _ host: NodeStatus, _ shared: inout CPSharedState, _ outbox: inout [SagaOutboxEntry],
-    _ outputs: inout NodeOutputs
+    in turn: inout CPTurn, _ outbox: inout [SagaOutboxEntry], _ outputs: inout NodeOutputs
   ) {
-    applying.ticked()
-    if !transfers.isResetting, now.instant >= raft.nextDeadline,
-      Candidacy.mayTick(raft, host, now: now.instant)
+    let now = turn.now.instant
+    replica.applying.ticked()
+    if !transfers.isResetting, now >= replica.raft.nextDeadline,
+      Candidacy.mayTick(replica.raft, in: &turn)
     {
-      raft.tick(now: now.instant, into: &raftOutputs)
+      replica.raft.tick(now: now, into: &replica.raftOutputs)
     }
-    if now.instant >= proposals.nextDeadline {
-      proposals.endHold(own, &raft, now: now, &raftOutputs, host, &shared, &outputs)
+    if now >= writes.nextDeadline { writes.endHold(on: &replica, in: &turn, &outputs) }
+    transfers.tick(on: &replica, in: &turn, &outputs)
+    reads.tick(on: replica, in: &turn, &outputs)
+    if now >= duties.sagas.nextDeadline {
+      duties.sagas.send(of: group, applied: replica.appliedIndex, now: now, &outbox)
     }
-    transfers.tick(own, &raft, now: now.instant, &raftOutputs, host, &shared.snapshots, &outputs)
-    reads.tick(own, applied: applying.index, now: now.instant, host, &shared, &outputs)
-    if now.instant >= duties.sagas.nextDeadline {
-      duties.sagas.send(of: group, applied: applying.index, now: now.instant, &outbox)
-    }
-    execute(now: now, host, &shared, &outputs)
+    execute(in: &turn, &outputs)
   }
 
-  mutating func finishTurn(
-    now: Now, _ host: NodeStatus, _ shared: inout CPSharedState, _ log: inout LogBatch,
-    _ outputs: inout NodeOutputs
-  ) -> Instant {
-    if version < host.clusterVersion {
-      duties.raiseVersion(to: host.clusterVersion, &proposals, &raft, now: now, &raftOutputs)
+  /// Returns the time at which the replica needs its next tick.
+  mutating func finishTurn(in turn: inout CPTurn, _ outputs: inout NodeOutputs) -> Instant {
+    let now = turn.now
+    if version < turn.status.clusterVersion {
+      duties.raiseVersion(to: turn.status.clusterVersion, through: &writes, on: &replica, now: now)
     }
     if now.instant >= duties.expiry.nextDeadline {
-      duties.expiry.proposeBatch(&proposals, &raft, now: now, &raftOutputs, host)
+      duties.expiry.proposeBatch(through: &writes, to: &replica, in: &turn)
     }
-    if raft.needsFlush, !transfers.isResetting { flush(now: now, &log) }
-    execute(now: now, host, &shared, &outputs)
+    if replica.raft.needsFlush, !transfers.isResetting { replica.flush(in: &turn) }
+    execute(in: &turn, &outputs)
     // A write to a state store that is under pressure would block the whole node.
-    if raft.commitIndex > applying.index, !host.isUnderPressure, !transfers.isResetting {
-      applying.applyNext(own, &raft, isUrgent: reads.isUrgent(now.instant), &shared, &outputs)
+    if replica.raft.commitIndex > replica.appliedIndex, !turn.status.isUnderPressure,
+      !transfers.isResetting
+    {
+      let isUrgent = reads.isUrgent(now.instant)
+      replica.applying.applyNext(
+        from: &replica.raft, of: replica.handle, isUrgent: isUrgent, in: &turn, &outputs)
     }
-    proposals.countUncommitted(raft.unappliedBytes, &shared)
+    writes.countUncommitted(replica.raft.unappliedBytes, in: &turn)
     return nextDeadline()
   }
 
@@ -338,63 +322,61 @@ struct RaftGroup: Sendable {
 
   /// Campaigns at once if the group never had a leader. Called on a new group's preferred leader.
   mutating func campaignIfNew(now: Instant) {
-    if raft.term == .zero { raft.campaignSoon(now: now) }
+    if replica.raft.term == .zero { replica.raft.campaignSoon(now: now) }
   }
 
   /// Returns false if the duty changed nothing in the Raft core.
   mutating func perform(
-    _ duty: ReplicaDuty, now: Now, _ host: NodeStatus, _ shared: inout CPSharedState,
-    _ outputs: inout NodeOutputs
+    _ duty: ReplicaDuty, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> Bool {
-    defer { execute(now: now, host, &shared, &outputs) }
-    return duties.perform(
-      duty, &raft, applied: applying.index, now: now.instant, &raftOutputs, host)
+    defer { execute(in: &turn, &outputs) }
+    return duties.perform(duty, on: &replica, in: &turn)
   }
 
   /// Transfers leadership to the preferred node, if due. Returns true if a transfer started.
-  mutating func balance(
-    now: Now, _ host: NodeStatus, _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
-  ) -> Bool {
-    guard let to = duties.preferredSuccessor(in: raft, host, now: now.instant) else { return false }
-    defer { execute(now: now, host, &shared, &outputs) }
-    return raft.transferLeadership(to: to, now: now.instant, into: &raftOutputs)
+  mutating func balance(in turn: inout CPTurn, _ outputs: inout NodeOutputs) -> Bool {
+    let now = turn.now.instant
+    guard let successor = duties.preferredSuccessor(in: replica.raft, turn.status, now: now) else {
+      return false
+    }
+    defer { execute(in: &turn, &outputs) }
+    return replica.raft.transferLeadership(to: successor, now: now, into: &replica.raftOutputs)
   }
 
   /// Advances a replica move; leader only. Only learners in `verified` may become voters.
   mutating func advanceMove(
-    _ move: ReplicaMove, verified: [ReplicaID], now: Now, _ host: NodeStatus,
-    _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
+    _ move: ReplicaMove, verified: [ReplicaID], in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> MoveStep {
-    guard raft.hasCommittedInOwnTerm, !raft.isTransferring, !proposals.isHeld else { return .wait }
-    let step = duties.moves.advance(move, verified: verified, &raft, now: now, &raftOutputs, host)
-    if step == .proposed { execute(now: now, host, &shared, &outputs) }
+    guard replica.raft.hasCommittedInOwnTerm, !replica.raft.isTransferring, !writes.isHeld else {
+      return .wait
+    }
+    let step = duties.moves.advance(move, verified: verified, on: &replica, in: &turn)
+    if step == .proposed { execute(in: &turn, &outputs) }
     return step
   }
 
   /// Returns true if the deletion of a dropped keyspace's records was proposed.
-  mutating func dropRecords(_ dropped: KeyspaceIDSet, now: Now) -> Bool {
-    raft.hasCommittedInOwnTerm
-      && duties.dropRecords(dropped, &proposals, &raft, now: now, &raftOutputs)
+  mutating func dropRecords(of dropped: KeyspaceIDSet, now: Now) -> Bool {
+    replica.raft.hasCommittedInOwnTerm
+      && duties.dropRecords(of: dropped, through: &writes, on: &replica, now: now)
   }
 
   mutating func compact(
-    _ flushed: FlushedGroup, _ host: NodeStatus, now: Instant, _ outputs: inout NodeOutputs
+    _ flushed: FlushedGroup, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     guard !transfers.isResetting else { return }
     // Keep the entries after a snapshot until the follower that receives it has caught up.
-    let needed = transfers.lowestIndexNeeded(raft, share: flushed.firstForFollowers, now: now)
-    LogRetention.compact(
-      flushed, applied: applying.index, forTransfers: needed, &raft, host, now: now, &outputs)
+    let needed = transfers.lowestIndexNeeded(
+      replica.raft, share: flushed.firstForFollowers, now: turn.now.instant)
+    LogRetention.compact(flushed, keepingAfter: needed, on: &replica, in: &turn, &outputs)
   }
 
   /// Fails all waiting requests when the replica is removed. Its proposals may still take effect.
-  mutating func close(
-    _ host: NodeStatus, _ shared: inout CPSharedState, _ outputs: inout NodeOutputs
-  ) {
-    backlog.close(&shared)
-    proposals.failAll(Refusals.leadershipLost(of: group, raft, host), into: &outputs)
-    reads.close(Refusals.removed(group, host.node), &shared, &outputs)
-    proposals.countUncommitted(0, &shared)
+  mutating func close(in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
+    backlog.close(in: &turn)
+    writes.failAll(with: Refusals.leadershipLost(replica.raft, turn.status), into: &outputs)
+    reads.close(with: Refusals.removed(group, turn.status.node), in: &turn, &outputs)
+    writes.countUncommitted(0, in: &turn)
     for id in transfers.openSnapshots { outputs.snapshots.append(.close(id)) }
   }
 }

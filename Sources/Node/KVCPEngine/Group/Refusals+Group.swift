@@ -13,18 +13,17 @@ extension Refusals {
   /// A long election alone is not reported as "no quorum", because clients give up early if all
   /// replicas report that. Under load, an election may be slow just because votes queue behind
   /// other log writes.
-  static func notLeader(
-    of group: GroupID, _ raft: borrowing RaftCore, now: Instant, _ host: NodeStatus
-  ) -> Failure {
+  static func notLeader(_ raft: borrowing RaftCore, now: Instant, _ status: NodeStatus) -> Failure {
+    let group = raft.group
     let name = name(of: group)
-    if let leader = raft.leader, leader.node != host.node {
+    if let leader = raft.leader, leader.node != status.node {
       return Failure(
         .unavailable, .notLeader, notStarted: true,
         "not the leader: node \(leader.node.rawValue) leads \(name)", leader: leader.node)
     }
-    if host.isShuttingDown { return shuttingDown(host.node) }
-    if raft.isRemoved { return removed(group, host.node) }
-    let timeout = host.electionTimeout * 2
+    if status.isShuttingDown { return shuttingDown(status.node) }
+    if raft.isRemoved { return removed(group, status.node) }
+    let timeout = status.electionTimeout * 2
     guard raft.timeWithoutQuorum(now: now) >= timeout else {
       return Failure(
         .unavailable, .noLeader, notStarted: true, "\(name) is electing a leader; retry",
@@ -33,10 +32,10 @@ extension Refusals {
     let configuration = raft.configuration
     let sets = [configuration.voters] + (configuration.isJoint ? [configuration.outgoing] : [])
     let lacking = sets.first {
-      !host.peers.reachesMajority(of: $0, own: host.node, after: now.earlier(by: timeout))
+      !status.peers.reachesMajority(of: $0, own: status.node, after: now.earlier(by: timeout))
     }
-    let reachable = host.peers.describe(
-      lacking ?? configuration.voters, own: host.node, now: now)
+    let reachable = status.peers.describe(
+      lacking ?? configuration.voters, own: status.node, now: now)
     guard lacking != nil else {
       return Failure(
         .unavailable, .noLeader, notStarted: true,
@@ -66,9 +65,7 @@ extension Refusals {
   /// clock and stamped the log entry with at least that time. The current leader uses that
   /// timestamp if its own clock is behind. However, after a restart it may not know the timestamp
   /// until it has applied that entry.
-  static func createdAhead(
-    _ command: Bytes, in raft: borrowing RaftCore, now: Now, _ host: NodeStatus
-  ) -> Failure? {
+  static func createdAhead(_ command: Bytes, in raft: borrowing RaftCore, now: Now) -> Failure? {
     let created = Command.createdMilliseconds(inEncoded: command)
     let present = max(now.wallMilliseconds, raft.logTimeMilliseconds)
     guard created > present, created - present > Limits.creationAheadMilliseconds else {
@@ -78,19 +75,18 @@ extension Refusals {
     return Failure(
       .failedPrecondition, .createdAhead, notStarted: true,
       "client clock is ahead: the creation time in the client ID is \(created - present) ms ahead "
-        + "of the time on node \(host.node.rawValue); correct the clock on the client's machine",
+        + "of the time on node \(raft.id.node.rawValue); correct the clock on the client's machine",
       renewAt: present)
   }
 
-  static func leadershipLost(of group: GroupID, _ raft: borrowing RaftCore, _ host: NodeStatus)
-    -> Failure
-  {
+  static func leadershipLost(_ raft: borrowing RaftCore, _ status: NodeStatus) -> Failure {
+    let group = raft.group
     let leader = raft.leader?.node
     return Failure(
       .unavailable, .leadershipLost, notStarted: false,
-      "node \(host.node.rawValue) lost leadership of \(name(of: group)) before the command was "
+      "node \(status.node.rawValue) lost leadership of \(name(of: group)) before the command was "
         + "committed; the command may still take effect",
-      leader: leader == host.node ? nil : leader)
+      leader: leader == status.node ? nil : leader)
   }
 
   static func tooOld(age: TimeAmount?, limit: TimeAmount, node: NodeID) -> Failure {

@@ -8,7 +8,7 @@ internal import KVWire
 struct PendingRead: Sendable {
   var caller: Caller
   var command: ReadCommand
-  var served: Receipt.Served
+  var served = Receipt.Served.readIndex
   /// The read fails if it is still waiting at this time.
   var deadline: Instant
   /// The minimum index that must be applied, regardless of the read index from the heartbeat round.
@@ -19,6 +19,22 @@ struct PendingRead: Sendable {
   var checksExpiry = false
   /// The elapsed time at which the read first met an overdue record.
   var overdueAt: UInt64?
+}
+
+extension PendingRead {
+  /// `mayMeetOverdue` is whether the group may have an overdue record or lease.
+  init(
+    _ command: ReadCommand, from caller: Caller, _ constraints: ReadConstraints,
+    mayMeetOverdue: Bool
+  ) {
+    self.init(
+      caller: caller, command: command, deadline: constraints.deadline,
+      bytes: ReadBudget.cost(of: command))
+    switch constraints.level {
+    case .linearizable, .quorum: checksExpiry = mayMeetOverdue
+    case .session, .stale, .one, .all: break
+    }
+  }
 }
 
 /// The reads of one group that cannot be served yet. A linearizable read without a lease first

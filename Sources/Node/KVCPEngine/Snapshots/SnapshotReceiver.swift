@@ -59,6 +59,14 @@ struct SnapshotReceiver: Sendable {
     var snapshotTerm: Term
   }
 
+  struct Chunk: Sendable {
+    /// The sender's ID for the transfer.
+    var remote: UInt64
+    var sequence: UInt64
+    var isLast: Bool
+    var bytes: Bytes
+  }
+
   enum OfferAction: Sendable {
     /// Ignore the offer, because this snapshot or another one is being written.
     case none
@@ -70,11 +78,15 @@ struct SnapshotReceiver: Sendable {
 
   private static let keepLimit = TimeAmount.seconds(60)
 
+  private let group: GroupID
   private var incoming: Incoming?
   /// The highest number given to a copy of this replica's state, even to a half-installed snapshot.
   private(set) var highestGeneration: Generation
 
-  init(generation: Generation) { highestGeneration = generation }
+  init(group: GroupID, generation: Generation) {
+    self.group = group
+    highestGeneration = generation
+  }
 
   var isResetting: Bool { incoming?.phase == .resetting }
   var isReceiving: Bool { incoming?.phase != nil }
@@ -110,7 +122,7 @@ struct SnapshotReceiver: Sendable {
   /// Starts to install a snapshot into a new, empty copy of the group's state. Called after the
   /// Raft core has accepted the offer.
   mutating func begin(
-    _ offer: Offer, _ id: TransferID, group: GroupID, now: Instant, _ outputs: inout NodeOutputs
+    _ offer: Offer, _ id: TransferID,  now: Instant, _ outputs: inout NodeOutputs
   ) {
     highestGeneration = highestGeneration.next
     incoming = Incoming(id: id, offer: offer, generation: highestGeneration, lastContact: now)
@@ -143,21 +155,18 @@ struct SnapshotReceiver: Sendable {
   /// Installs a chunk, after the Raft core has confirmed that the snapshot is still needed. If a
   /// resumed transfer starts over at chunk 0, restarts the install instead. Returns false for any
   /// other unexpected chunk; the caller then requests the expected one.
-  mutating func install(
-    _ sequence: UInt64, isLast: Bool, _ bytes: Bytes, group: GroupID, now: Instant,
-    _ outputs: inout NodeOutputs
-  ) -> Bool {
+  mutating func install(_ chunk: Chunk, now: Instant, _ outputs: inout NodeOutputs) -> Bool {
     guard let present = incoming else { return false }
-    if present.isResuming, sequence == 0, present.next != .start {
+    if present.isResuming, chunk.sequence == 0, present.next != .start {
       // The sender's snapshot does not start with the data received so far, so start over.
-      begin(present.offer, present.id, group: group, now: now, &outputs)
+      begin(present.offer, present.id,  now: now, &outputs)
       return true
     }
-    guard sequence == present.next.sequence else { return false }
+    guard chunk.sequence == present.next.sequence else { return false }
     incoming?.isResuming = false
-    incoming?.installing = bytes
-    incoming?.phase = .installing(isLast: isLast)
-    outputs.snapshots.append(.installChunk(present.id, group, present.generation, bytes))
+    incoming?.installing = chunk.bytes
+    incoming?.phase = .installing(isLast: chunk.isLast)
+    outputs.snapshots.append(.installChunk(present.id, group, present.generation, chunk.bytes))
     return true
   }
 
@@ -170,7 +179,7 @@ struct SnapshotReceiver: Sendable {
   // MARK: Install steps
 
   /// Handles an install step that succeeded. Returns true if the next chunk should be requested.
-  mutating func stepDone(group: GroupID, _ outputs: inout NodeOutputs) -> Bool {
+  mutating func stepDone(_ outputs: inout NodeOutputs) -> Bool {
     guard let present = incoming else { return false }
     switch present.phase {
     case .beginning:
@@ -208,20 +217,18 @@ struct SnapshotReceiver: Sendable {
 
   /// Abandons the install and discards the received data, leaving the replica unchanged. Returns
   /// the message for the sender.
-  mutating func abandon(
-    group: GroupID, _ outputs: inout NodeOutputs
-  ) -> (to: ReplicaID, message: SnapshotMessage)? {
+  mutating func abandon(_ outputs: inout NodeOutputs) -> (to: ReplicaID, message: SnapshotMessage)? {
     guard let present = incoming else { return nil }
     incoming = nil
     outputs.snapshots.append(.abandonInstall(group, present.generation))
     return (present.offer.from, .done(transfer: present.offer.remote, succeeded: false))
   }
 
-  mutating func tick(group: GroupID, now: Instant, _ outputs: inout NodeOutputs) {
+  mutating func tick(now: Instant, _ outputs: inout NodeOutputs) {
     guard let incoming, incoming.phase == .receiving,
       now - incoming.lastContact > Self.keepLimit
     else { return }
     // The sender is gone, so do not send the failure message that `abandon` returns.
-    _ = abandon(group: group, &outputs)
+    _ = abandon(&outputs)
   }
 }

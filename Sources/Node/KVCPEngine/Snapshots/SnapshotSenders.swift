@@ -58,7 +58,10 @@ struct SnapshotSenders: Sendable {
   private static let silenceLimit = TimeAmount.seconds(10)
   static let pauseLimit = TimeAmount.seconds(30)
 
+  private let own: ReplicaIdentity
   private var transfers: [Transfer] = []
+
+  init(from own: ReplicaIdentity) { self.own = own }
 
   var isEmpty: Bool { transfers.isEmpty }
   var ids: [TransferID] { transfers.map(\.id) }
@@ -82,130 +85,124 @@ struct SnapshotSenders: Sendable {
   /// through which the log has been compacted. If the snapshot ends before `base`, the follower
   /// could not catch up from the log, so this closes the snapshot and also returns false.
   mutating func resume(
-    to follower: ReplicaID, term: Term, base: LogIndex, from own: ReplicaIdentity, now: Instant,
-    _ host: NodeStatus, _ budget: inout SnapshotBudget, _ outputs: inout NodeOutputs
+    to follower: ReplicaID, term: Term, base: LogIndex, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> Bool {
     guard let at = transfers.firstIndex(where: { $0.to == follower }) else { return false }
     let isOpening = transfers[at].phase == .opening
     guard isOpening || transfers[at].index >= base else {
-      _ = end(at, succeeded: false, &budget, &outputs)
+      _ = end(at, succeeded: false, in: &turn, &outputs)
       return false
     }
-    budget.resumed(transfers[at].id)
+    turn.shared.snapshots.resumed(transfers[at].id)
     transfers[at].pausedAt = nil
     transfers[at].term = term
-    transfers[at].lastContact = now
-    if !isOpening { offer(at, from: own, now: now, host, &outputs) }
+    transfers[at].lastContact = turn.now.instant
+    if !isOpening { offer(at, in: &turn, &outputs) }
     return true
   }
 
   /// Handles a snapshot that the driver has opened. Returns false if the transfer has already
   /// ended.
   mutating func opened(
-    _ id: TransferID, _ status: GroupStatus, from own: ReplicaIdentity, now: Instant,
-    _ host: NodeStatus, _ outputs: inout NodeOutputs
+    _ id: TransferID, _ snapshot: GroupStatus, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> Bool {
     guard let at = transfers.firstIndex(where: { $0.id == id }) else { return false }
     transfers[at].phase = .offered
-    transfers[at].index = status.appliedIndex
-    transfers[at].snapshotTerm = status.appliedTerm
-    if transfers[at].pausedAt == nil { offer(at, from: own, now: now, host, &outputs) }
+    transfers[at].index = snapshot.appliedIndex
+    transfers[at].snapshotTerm = snapshot.appliedTerm
+    if transfers[at].pausedAt == nil { offer(at, in: &turn, &outputs) }
     return true
   }
 
   private mutating func offer(
-    _ at: Int, from own: ReplicaIdentity, now: Instant, _ host: NodeStatus,
+    _ at: Int, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
     transfers[at].phase = .offered
-    transfers[at].lastSent = now
+    transfers[at].lastSent = turn.now.instant
     let transfer = transfers[at]
-    host.send(
+    own.send(
       .snapshot(
         .offer(
           transfer: transfer.id.rawValue, index: transfer.index, term: transfer.snapshotTerm)),
-      term: transfer.term, from: own, to: transfer.to, &outputs)
+      to: transfer.to, term: transfer.term, in: &turn, &outputs)
   }
 
   /// Handles the follower's request for the chunk at `position`.
   mutating func requested(
-    _ id: UInt64, _ position: SnapshotPosition, by follower: ReplicaID, from own: ReplicaIdentity,
-    now: Instant, _ host: NodeStatus, _ budget: inout SnapshotBudget, _ outputs: inout NodeOutputs
+    _ id: UInt64, _ position: SnapshotPosition, by follower: ReplicaID, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     guard let at = find(id, follower), transfers[at].pausedAt == nil else { return }
-    transfers[at].lastContact = now
+    transfers[at].lastContact = turn.now.instant
     let isFirst = transfers[at].phase == .offered
     transfers[at].phase = .sending
     let step =
       isFirst
       ? transfers[at].reader.begin(at: position) : transfers[at].reader.request(position)
-    execute(step, at, from: own, now: now, host, &budget, &outputs)
+    execute(step, at, in: &turn, &outputs)
   }
 
   /// Handles a chunk that the driver has read.
   mutating func read(
-    _ id: TransferID, _ bytes: Bytes, next: Bytes?, from own: ReplicaIdentity, now: Instant,
-    _ host: NodeStatus, _ budget: inout SnapshotBudget, _ outputs: inout NodeOutputs
+    _ id: TransferID, _ bytes: Bytes, next: Bytes?, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     guard let at = transfers.firstIndex(where: { $0.id == id }) else { return }
     let step = transfers[at].reader.read(bytes, next: next)
     // The chunk was read only to reach the point at which the follower resumes, and is not sent.
     // Charge it to the rate limit anyway, because there may be thousands of such chunks.
-    if case .read(let cursor) = step, !budget.trySpend(bytes.count) {
+    if case .read(let cursor) = step, !turn.shared.snapshots.trySpend(bytes.count) {
       transfers[at].delayedRead = (cursor, bytes.count)
       return
     }
-    execute(step, at, from: own, now: now, host, &budget, &outputs)
+    execute(step, at, in: &turn, &outputs)
   }
 
   private mutating func execute(
-    _ step: SnapshotChunkReader.Step, _ at: Int, from own: ReplicaIdentity, now: Instant,
-    _ host: NodeStatus, _ budget: inout SnapshotBudget, _ outputs: inout NodeOutputs
+    _ step: SnapshotChunkReader.Step, _ at: Int, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     switch step {
     case .none: return
     case .read(let cursor):
       outputs.snapshots.append(
         .read(transfers[at].id, cursor: cursor, maxBytes: NodeLimits.snapshotChunkBytes))
-    case .send(let chunk): send(chunk, at, from: own, now: now, host, &budget, &outputs)
+    case .send(let chunk): send(chunk, at, in: &turn, &outputs)
     }
   }
 
   /// Sends a chunk if this tick's byte budget allows it. Otherwise `tick` sends it later.
   private mutating func send(
-    _ chunk: SnapshotChunkReader.Chunk, _ at: Int, from own: ReplicaIdentity, now: Instant,
-    _ host: NodeStatus, _ budget: inout SnapshotBudget, _ outputs: inout NodeOutputs
+    _ chunk: SnapshotChunkReader.Chunk, _ at: Int, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     guard transfers[at].phase == .sending, transfers[at].pausedAt == nil else { return }
-    transfers[at].isDelayed = !budget.trySpend(chunk.bytes.count)
+    transfers[at].isDelayed = !turn.shared.snapshots.trySpend(chunk.bytes.count)
     guard !transfers[at].isDelayed else { return }
-    transfers[at].lastSent = now
+    transfers[at].lastSent = turn.now.instant
     let transfer = transfers[at]
-    host.send(
+    own.send(
       .snapshot(
         .chunk(
           transfer: transfer.id.rawValue, sequence: chunk.position.sequence, isLast: chunk.isLast,
-          bytes: chunk.bytes)), term: transfer.term, from: own, to: transfer.to, &outputs)
+          bytes: chunk.bytes)), to: transfer.to, term: transfer.term, in: &turn, &outputs)
   }
 
   /// Ends a transfer after the follower has reported that it installed or abandoned the snapshot.
   mutating func finished(
-    _ id: UInt64, succeeded: Bool, by follower: ReplicaID, _ budget: inout SnapshotBudget,
+    _ id: UInt64, succeeded: Bool, by follower: ReplicaID, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) -> Ended? {
     guard let at = find(id, follower) else { return nil }
-    return end(at, succeeded: succeeded, &budget, &outputs)
+    return end(at, succeeded: succeeded, in: &turn, &outputs)
   }
 
   /// Pauses the transfers that belong to an earlier leadership. `term` is the term in which this
   /// replica is now the leader. If it is `nil`, the replica is not the leader and all transfers are
   /// paused.
   mutating func updateLeaderTerm(
-    in term: Term?, now: Instant, _ budget: inout SnapshotBudget, _ outputs: inout NodeOutputs
+    to term: Term?, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     for at in transfers.indices.reversed()
     where transfers[at].pausedAt == nil && transfers[at].term != term {
-      pause(at, now: now, &budget, &outputs)
+      pause(at, in: &turn, &outputs)
     }
   }
 
@@ -213,57 +210,58 @@ struct SnapshotSenders: Sendable {
   /// that have been paused for too long. Also pauses or ends the transfers to silent followers, and
   /// returns those followers.
   mutating func tick(
-    from own: ReplicaIdentity, now: Instant, _ host: NodeStatus, _ budget: inout SnapshotBudget,
+    in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) -> [ReplicaID] {
+    let now = turn.now.instant
     var silent: [ReplicaID] = []
     for at in transfers.indices.reversed() {
       if let pausedAt = transfers[at].pausedAt {
         if now - pausedAt > Self.pauseLimit {
-          _ = end(at, succeeded: false, &budget, &outputs)
+          _ = end(at, succeeded: false, in: &turn, &outputs)
         }
         continue
       }
       if now - transfers[at].lastContact > Self.silenceLimit {
         silent.append(transfers[at].to)
-        pause(at, now: now, &budget, &outputs)
+        pause(at, in: &turn, &outputs)
         continue
       }
-      if let (cursor, bytes) = transfers[at].delayedRead, budget.trySpend(bytes) {
+      if let (cursor, bytes) = transfers[at].delayedRead, turn.shared.snapshots.trySpend(bytes) {
         transfers[at].delayedRead = nil
-        execute(.read(cursor: cursor), at, from: own, now: now, host, &budget, &outputs)
+        execute(.read(cursor: cursor), at, in: &turn, &outputs)
       }
       if transfers[at].isDelayed, let chunk = transfers[at].reader.wantedChunk {
-        send(chunk, at, from: own, now: now, host, &budget, &outputs)
+        send(chunk, at, in: &turn, &outputs)
       } else if transfers[at].phase != .opening,
         now - transfers[at].lastSent > Self.resendInterval
       {
         // Nothing was sent for a while, perhaps because a message was lost or the requested chunk
         // is still being read. Repeat the offer. The follower then requests the chunk that it needs
         // now, even if it has restarted the transfer.
-        offer(at, from: own, now: now, host, &outputs)
+        offer(at, in: &turn, &outputs)
       }
     }
     return silent
   }
 
   private mutating func pause(
-    _ at: Int, now: Instant, _ budget: inout SnapshotBudget, _ outputs: inout NodeOutputs
+    _ at: Int, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    guard budget.tryPause(transfers[at].id) else {
-      _ = end(at, succeeded: false, &budget, &outputs)
+    guard turn.shared.snapshots.tryPause(transfers[at].id) else {
+      _ = end(at, succeeded: false, in: &turn, &outputs)
       return
     }
-    transfers[at].pausedAt = now
+    transfers[at].pausedAt = turn.now.instant
     transfers[at].isDelayed = false
   }
 
   private mutating func end(
-    _ at: Int, succeeded: Bool, _ budget: inout SnapshotBudget, _ outputs: inout NodeOutputs
+    _ at: Int, succeeded: Bool, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> Ended {
     let transfer = transfers.remove(at: at)
     outputs.snapshots.append(.close(transfer.id))
-    budget.closed(transfer.id)
+    turn.shared.snapshots.closed(transfer.id)
     return Ended(to: transfer.to, index: succeeded ? transfer.index : nil)
   }
 

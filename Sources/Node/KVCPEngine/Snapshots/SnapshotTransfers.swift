@@ -14,7 +14,13 @@ internal import KVState
 /// chunks into a new copy of the group's state and makes them durable. One log record then switches
 /// to that copy, and the core continues from the snapshot.
 struct SnapshotTransfers: Sendable {
-  private var senders = SnapshotSenders()
+  /// The replica that sent a message, and its term.
+  struct Sender {
+    var id: ReplicaID
+    var term: Term
+  }
+
+  private var senders: SnapshotSenders
   private var receiver: SnapshotReceiver
   private var catchUps = CatchUps()
   /// The receive budget's ticket for the last incoming chunk. The request for the next chunk is
@@ -22,7 +28,10 @@ struct SnapshotTransfers: Sendable {
   private var ticket = ReceiveBudget.Ticket()
   private var isRequestDelayed = false
 
-  init(generation: Generation) { receiver = SnapshotReceiver(generation: generation) }
+  init(of own: ReplicaIdentity, generation: Generation) {
+    senders = SnapshotSenders(from: own)
+    receiver = SnapshotReceiver(group: own.group, generation: generation)
+  }
 
   /// Whether a snapshot is replacing the log. Messages about the old log must not reach the Raft
   /// core.
@@ -52,190 +61,171 @@ struct SnapshotTransfers: Sendable {
   /// Starts or resumes a snapshot transfer to a follower that needs compacted entries. Reports a
   /// failure to the core instead if the node already has too many outgoing transfers.
   mutating func begin(
-    to follower: ReplicaID, _ own: LocalReplica, _ raft: inout RaftCore, now: Instant,
-    _ raftOutputs: inout RaftOutputs, _ host: NodeStatus, _ budget: inout SnapshotBudget,
+    to follower: ReplicaID, from replica: inout RaftReplica, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
     // Leadership may have been lost since the Raft core requested the snapshot, earlier in this
     // event loop iteration. An offer in the new term would falsely present this node as that term's
     // leader.
-    guard raft.role == .leader else { return }
-    senders.updateLeaderTerm(in: raft.term, now: now, &budget, &outputs)
+    guard replica.isLeader else { return }
+    let term = replica.raft.term
+    senders.updateLeaderTerm(to: term, in: &turn, &outputs)
     guard !senders.isSending(to: follower) else { return }
-    guard budget.maySend else {
-      raft.snapshotFinished(to: follower, index: nil, now: now, into: &raftOutputs)
-      return
+    guard turn.shared.snapshots.maySend else {
+      return report(.init(to: follower, index: nil), to: &replica, now: turn.now.instant)
     }
     let isResumed = senders.resume(
-      to: follower, term: raft.term, base: raft.baseIndex, from: own.identity, now: now, host,
-      &budget, &outputs)
+      to: follower, term: term, base: replica.raft.baseIndex, in: &turn, &outputs)
     guard !isResumed else { return }
-    let id = budget.open(own.handle, isOutgoing: true)
-    senders.begin(id, to: follower, term: raft.term, now: now)
-    outputs.snapshots.append(.open(id, own.group))
+    let id = turn.shared.snapshots.open(replica.handle, isOutgoing: true)
+    senders.begin(id, to: follower, term: term, now: turn.now.instant)
+    outputs.snapshots.append(.open(id, replica.group))
   }
 
   mutating func tick(
-    _ own: LocalReplica, _ raft: inout RaftCore, now: Instant, _ raftOutputs: inout RaftOutputs,
-    _ host: NodeStatus, _ budget: inout SnapshotBudget, _ outputs: inout NodeOutputs
+    on replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    receiver.tick(group: own.group, now: now, &outputs)
-    if isRequestDelayed { requestChunk(own, raft, host, &outputs) }
+    receiver.tick(now: turn.now.instant, &outputs)
+    if isRequestDelayed { requestChunk(for: replica, in: &turn, &outputs) }
     guard !senders.isEmpty else { return }
-    senders.updateLeaderTerm(
-      in: raft.role == .leader ? raft.term : nil, now: now, &budget, &outputs)
-    for follower in senders.tick(from: own.identity, now: now, host, &budget, &outputs) {
-      raft.snapshotFinished(to: follower, index: nil, now: now, into: &raftOutputs)
+    senders.updateLeaderTerm(to: replica.isLeader ? replica.raft.term : nil, in: &turn, &outputs)
+    for follower in senders.tick(in: &turn, &outputs) {
+      report(.init(to: follower, index: nil), to: &replica, now: turn.now.instant)
     }
   }
 
   private mutating func report(
-    _ ended: SnapshotSenders.Ended, to raft: inout RaftCore, now: Instant,
-    _ raftOutputs: inout RaftOutputs
+    _ ended: SnapshotSenders.Ended, to replica: inout RaftReplica, now: Instant
   ) {
     if let index = ended.index { catchUps.installed(ended.to, through: index, now: now) }
-    raft.snapshotFinished(to: ended.to, index: ended.index, now: now, into: &raftOutputs)
+    replica.raft.snapshotFinished(
+      to: ended.to, index: ended.index, now: now, into: &replica.raftOutputs)
   }
 
   // MARK: Messages
 
-  mutating func message(
-    _ body: SnapshotMessage, from: ReplicaID, term: Term, _ own: LocalReplica,
-    _ raft: inout RaftCore, now: Instant, _ raftOutputs: inout RaftOutputs, _ host: NodeStatus,
-    _ budget: inout SnapshotBudget, _ incoming: inout ReceiveBudget, _ outputs: inout NodeOutputs
+  mutating func receive(
+    _ message: SnapshotMessage, from sender: Sender, on replica: inout RaftReplica,
+    in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    switch body {
+    switch message {
     case .offer(let transfer, let index, let snapshotTerm):
       let offer = SnapshotReceiver.Offer(
-        remote: transfer, from: from, term: term, index: index, snapshotTerm: snapshotTerm)
-      offered(offer, own, &raft, now: now, &raftOutputs, host, &budget, &outputs)
+        remote: transfer, from: sender.id, term: sender.term, index: index,
+        snapshotTerm: snapshotTerm)
+      offered(offer, to: &replica, in: &turn, &outputs)
     case .chunk(let transfer, let sequence, let isLast, let bytes):
-      let chunk = Chunk(sequence: sequence, isLast: isLast, bytes: bytes)
-      received(
-        chunk, of: transfer, from: from, own, &raft, now: now, &raftOutputs, host, &incoming,
-        &outputs)
+      let chunk = SnapshotReceiver.Chunk(
+        remote: transfer, sequence: sequence, isLast: isLast, bytes: bytes)
+      received(chunk, from: sender.id, on: &replica, in: &turn, &outputs)
     case .request(let transfer, let position):
-      senders.requested(
-        transfer, position, by: from, from: own.identity, now: now, host, &budget, &outputs)
+      senders.requested(transfer, position, by: sender.id, in: &turn, &outputs)
     case .done(let transfer, let succeeded):
-      let ended = senders.finished(transfer, succeeded: succeeded, by: from, &budget, &outputs)
-      if let ended { report(ended, to: &raft, now: now, &raftOutputs) }
+      let ended = senders.finished(
+        transfer, succeeded: succeeded, by: sender.id, in: &turn, &outputs)
+      if let ended { report(ended, to: &replica, now: turn.now.instant) }
     }
   }
 
   private mutating func offered(
-    _ offer: SnapshotReceiver.Offer, _ own: LocalReplica, _ raft: inout RaftCore, now: Instant,
-    _ raftOutputs: inout RaftOutputs, _ host: NodeStatus, _ budget: inout SnapshotBudget,
+    _ offer: SnapshotReceiver.Offer, to replica: inout RaftReplica, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
+    let now = turn.now.instant
     switch receiver.offered(offer, now: now) {
     case .none: return
-    case .requestNext: return requestChunk(own, raft, host, &outputs)
+    case .requestNext: return requestChunk(for: replica, in: &turn, &outputs)
     case .forwardToCore: break
     }
-    guard Self.isWanted(offer, &raft, now: now, &raftOutputs) else {
+    guard Self.isWanted(offer, by: &replica, now: now) else {
       // If the snapshot's entries are committed locally but not yet durable, do not acknowledge
       // them yet. The sender repeats the offer.
-      let isCommitted = raft.commitIndex >= offer.index
-      guard !isCommitted || raft.stableIndex >= offer.index else { return }
+      let isCommitted = replica.raft.commitIndex >= offer.index
+      guard !isCommitted || replica.raft.stableIndex >= offer.index else { return }
       let done = SnapshotMessage.done(transfer: offer.remote, succeeded: isCommitted)
-      return host.send(
-        .snapshot(done), term: raft.term, from: own.identity, to: offer.from, &outputs)
+      return replica.send(done, to: offer.from, in: &turn, &outputs)
     }
     guard !receiver.resume(offer, now: now) else {
-      return requestChunk(own, raft, host, &outputs)
+      return requestChunk(for: replica, in: &turn, &outputs)
     }
-    let id = budget.open(own.handle, isOutgoing: false)
-    receiver.begin(offer, id, group: own.group, now: now, &outputs)
+    let id = turn.shared.snapshots.open(replica.handle, isOutgoing: false)
+    receiver.begin(offer, id, now: now, &outputs)
   }
 
   private static func isWanted(
-    _ offer: SnapshotReceiver.Offer, _ raft: inout RaftCore, now: Instant,
-    _ raftOutputs: inout RaftOutputs
+    _ offer: SnapshotReceiver.Offer, by replica: inout RaftReplica, now: Instant
   ) -> Bool {
-    raft.offeredSnapshot(
+    replica.raft.offeredSnapshot(
       from: offer.from, term: offer.term, index: offer.index, snapshotTerm: offer.snapshotTerm,
-      now: now, into: &raftOutputs)
-  }
-
-  private struct Chunk {
-    var sequence: UInt64
-    var isLast: Bool
-    var bytes: Bytes
+      now: now, into: &replica.raftOutputs)
   }
 
   private mutating func received(
-    _ chunk: Chunk, of remote: UInt64, from: ReplicaID, _ own: LocalReplica, _ raft: inout RaftCore,
-    now: Instant, _ raftOutputs: inout RaftOutputs, _ host: NodeStatus,
-    _ incoming: inout ReceiveBudget, _ outputs: inout NodeOutputs
+    _ chunk: SnapshotReceiver.Chunk, from sender: ReplicaID, on replica: inout RaftReplica,
+    in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
+    let now = turn.now.instant
     switch receiver.receivedChunk(
-      remote, from: from, isUnderPressure: host.isUnderPressure, now: now)
+      chunk.remote, from: sender, isUnderPressure: turn.status.isUnderPressure, now: now)
     {
     case .unknownTransfer:
       // The transfer was completed, abandoned, or lost in a restart, and the sender does not know.
       // Report a failure, so that the sender ends the transfer.
-      host.send(
-        .snapshot(.done(transfer: remote, succeeded: false)), term: raft.term,
-        from: own.identity, to: from, &outputs)
+      replica.send(.done(transfer: chunk.remote, succeeded: false), to: sender, in: &turn, &outputs)
     case .none: return
     case .confirm(let offer):
-      guard Self.isWanted(offer, &raft, now: now, &raftOutputs) else {
+      guard Self.isWanted(offer, by: &replica, now: now) else {
         // If the offer is from an earlier term, keep the data so that the next leader can resume.
-        guard offer.term >= raft.term else { return }
-        return abandon(own, raft, host, &outputs)
+        guard offer.term >= replica.raft.term else { return }
+        return abandon(on: replica, in: &turn, &outputs)
       }
-      ticket = incoming.received(chunk.bytes.count)
-      let isNext = receiver.install(
-        chunk.sequence, isLast: chunk.isLast, chunk.bytes, group: own.group, now: now, &outputs)
-      if !isNext { requestChunk(own, raft, host, &outputs) }
+      ticket = turn.receiveBudget.received(chunk.bytes.count)
+      let isNext = receiver.install(chunk, now: now, &outputs)
+      if !isNext { requestChunk(for: replica, in: &turn, &outputs) }
     }
   }
 
   private mutating func requestChunk(
-    _ own: LocalReplica, _ raft: borrowing RaftCore, _ host: NodeStatus,
-    _ outputs: inout NodeOutputs
+    for replica: borrowing RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    isRequestDelayed = !host.receiveBudget.isDue(ticket)
+    isRequestDelayed = !turn.status.receiveBudget.isDue(ticket)
     guard !isRequestDelayed, let (to, message) = receiver.nextRequest else { return }
-    host.send(.snapshot(message), term: raft.term, from: own.identity, to: to, &outputs)
+    replica.send(message, to: to, in: &turn, &outputs)
   }
 
   private mutating func abandon(
-    _ own: LocalReplica, _ raft: borrowing RaftCore, _ host: NodeStatus,
-    _ outputs: inout NodeOutputs
+    on replica: borrowing RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    guard let (to, message) = receiver.abandon(group: own.group, &outputs) else { return }
-    host.send(.snapshot(message), term: raft.term, from: own.identity, to: to, &outputs)
+    guard let (to, message) = receiver.abandon(&outputs) else { return }
+    replica.send(message, to: to, in: &turn, &outputs)
   }
 
   // MARK: Driver completions
 
   /// Handles the completion of a snapshot operation (open, read or write). If a received snapshot
   /// is now fully installed, returns its status; the caller must then reset the log to it.
-  mutating func step(
-    _ id: TransferID, _ step: SnapshotStep, _ own: LocalReplica, _ raft: inout RaftCore,
-    now: Instant, _ host: NodeStatus, _ budget: inout SnapshotBudget, _ outputs: inout NodeOutputs
+  mutating func completed(
+    _ step: SnapshotStep, of id: TransferID, on replica: borrowing RaftReplica,
+    in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> GroupStatus? {
     switch step {
-    case .opened(let status):
-      let isWanted = senders.opened(id, status, from: own.identity, now: now, host, &outputs)
+    case .opened(let snapshot):
+      let isWanted = senders.opened(id, snapshot, in: &turn, &outputs)
       if !isWanted { outputs.snapshots.append(.close(id)) }
-    case .chunk(let bytes, let next):
-      senders.read(id, bytes, next: next, from: own.identity, now: now, host, &budget, &outputs)
+    case .chunk(let bytes, let next): senders.read(id, bytes, next: next, in: &turn, &outputs)
     case .stepDone(let problem):
       guard receiver.isReceiving(id) else { return nil }
       if let problem {
         outputs.events.append(
-          .note(.warning, "rejected a snapshot for group \(own.group): \(problem)"))
-        abandon(own, raft, host, &outputs)
-      } else if receiver.stepDone(group: own.group, &outputs) {
-        requestChunk(own, raft, host, &outputs)
+          .note(.warning, "rejected a snapshot for group \(replica.group): \(problem)"))
+        abandon(on: replica, in: &turn, &outputs)
+      } else if receiver.stepDone(&outputs) {
+        requestChunk(for: replica, in: &turn, &outputs)
       }
-    case .installed(let status):
+    case .installed(let snapshot):
       guard receiver.isReceiving(id) else { return nil }
-      if let status, receiver.matches(status) { return status }
-      abandon(own, raft, host, &outputs)
+      if let snapshot, receiver.matches(snapshot) { return snapshot }
+      abandon(on: replica, in: &turn, &outputs)
     }
     return nil
   }
@@ -244,41 +234,41 @@ struct SnapshotTransfers: Sendable {
   /// instead if the snapshot is no longer needed, because the reset could then discard entries that
   /// this replica has acknowledged since the offer.
   mutating func reset(
-    to status: GroupStatus, _ own: LocalReplica, _ raft: inout RaftCore, now: Instant,
-    _ raftOutputs: inout RaftOutputs, _ host: NodeStatus, _ log: inout LogBatch,
+    _ replica: inout RaftReplica, to snapshot: GroupStatus, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
-    guard
-      raft.beginInstall(
-        index: status.appliedIndex, term: status.appliedTerm, now: now, into: &raftOutputs),
-      let generation = receiver.reset(to: status)
-    else { return abandon(own, raft, host, &outputs) }
+    let (index, term) = (snapshot.appliedIndex, snapshot.appliedTerm)
+    let isNeeded = replica.raft.beginInstall(
+      index: index, term: term, now: turn.now.instant, into: &replica.raftOutputs)
+    guard isNeeded, let generation = receiver.reset(to: snapshot) else {
+      return abandon(on: replica, in: &turn, &outputs)
+    }
     // The snapshot may have been taken before this replica joined the group, so add the replica as
     // a learner. After a restart, the replica finds its ID by looking for its node in this
     // configuration. Without the learner entry, it could adopt the ID of an earlier replica on this
     // node.
-    var configuration = status.configuration.adding(learner: own.identity.id)
-    if CPEngineFault.replicaTakenForAnother.isPlanted { configuration = status.configuration }
-    log.append(
+    var configuration = snapshot.configuration.adding(learner: replica.raft.id)
+    if CPEngineFault.replicaTakenForAnother.isPlanted { configuration = snapshot.configuration }
+    turn.log.append(
       .reset(
-        own.group, generation: generation, index: status.appliedIndex, term: status.appliedTerm,
+        replica.group, generation: generation, index: index, term: term,
         configuration: configuration))
-    log.append(LogBatch.Completion(replica: own.handle, kind: .reset))
+    turn.log.append(LogBatch.Completion(replica: replica.handle, kind: .reset))
   }
 
   /// Completes the install, once the log record that switches the replica to the snapshot is
   /// durable.
   mutating func finishReset(
-    _ own: LocalReplica, _ raft: inout RaftCore, now: Instant, _ raftOutputs: inout RaftOutputs,
-    _ host: NodeStatus, _ outputs: inout NodeOutputs
+    of replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> GroupStatus? {
-    guard let (status, from, done) = receiver.finishReset() else { return nil }
-    outputs.snapshots.append(.activate(own.group, status.generation))
-    raft.installed(
-      index: status.appliedIndex, term: status.appliedTerm, configuration: status.configuration,
-      from: from, now: now, into: &raftOutputs)
-    raft.noteLogTime(status.logTimeMilliseconds, version: status.version)
-    host.send(.snapshot(done), term: raft.term, from: own.identity, to: from, &outputs)
-    return status
+    guard let (snapshot, sender, done) = receiver.finishReset() else { return nil }
+    outputs.snapshots.append(.activate(replica.group, snapshot.generation))
+    replica.raft.installed(
+      index: snapshot.appliedIndex, term: snapshot.appliedTerm,
+      configuration: snapshot.configuration, from: sender, now: turn.now.instant,
+      into: &replica.raftOutputs)
+    replica.raft.noteLogTime(snapshot.logTimeMilliseconds, version: snapshot.version)
+    replica.send(done, to: sender, in: &turn, &outputs)
+    return snapshot
   }
 }

@@ -30,22 +30,22 @@ struct ComparisonRound: Sendable {
   var isComplete: Bool { awaited.isEmpty }
 
   /// Returns the replicas to query now. The interval grows with the duration of the round.
-  mutating func poll(_ host: NodeStatus, now: Instant) -> [ReplicaID] {
+  mutating func poll(_ status: NodeStatus, now: Instant) -> [ReplicaID] {
     guard now >= nextPoll else { return [] }
     let interval = TimeAmount(nanoseconds: (now - startedAt).nanoseconds / 4)
     nextPoll = now + min(interval, VerificationLimits.longestPollInterval)
     awaited.removeAll {
       now - $0.progressedAt >= VerificationLimits.stallTimeout
-        || $0.id.node != host.node && host.peers.connection(to: $0.id.node) == nil
+        || $0.id.node != status.node && status.peers.connection(to: $0.id.node) == nil
     }
     return awaited.map(\.id)
   }
 
   mutating func receive(
-    _ status: VerificationMessage.DigestStatus, from replica: ReplicaID, now: Instant
+    _ digest: VerificationMessage.DigestStatus, from replica: ReplicaID, now: Instant
   ) {
     guard let at = awaited.firstIndex(where: { $0.id == replica }) else { return }
-    switch status {
+    switch digest {
     case .pending(let progress):
       if awaited[at].progress != progress { awaited[at].progressedAt = now }
       awaited[at].progress = progress

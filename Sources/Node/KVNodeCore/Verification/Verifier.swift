@@ -37,13 +37,13 @@ struct Verifier: Sendable {
   /// Replies to an operator, who waits for a comparison at an index above `after`. Returns `nil` if
   /// this node has no replica of the group.
   mutating func serve(
-    _ group: GroupID, after: LogIndex?, now: Instant, _ host: NodeStatus, _ cp: borrowing CPEngine
+    _ group: GroupID, after: LogIndex?, now: Instant, _ status: NodeStatus, _ cp: borrowing CPEngine
   ) -> Reply? {
     guard let replica = cp.summary(of: group) else { return nil }
     if let after, let latest = results.latest(of: group), latest.index > after {
       return .verify(.done(latest))
     }
-    if let failure = cp.notLeader(of: group, now: now, host) { return .failed(failure) }
+    if let failure = cp.notLeader(of: group, now: now, status) { return .failed(failure) }
     request(group, isUrgent: true)
     return .verify(.running(after: after ?? replica.report.applied))
   }
@@ -82,20 +82,20 @@ struct Verifier: Sendable {
   }
 
   mutating func receive(
-    _ message: VerificationMessage, now: Instant, _ host: NodeStatus, _ cp: borrowing CPEngine,
+    _ message: VerificationMessage, now: Instant, _ status: NodeStatus, _ cp: borrowing CPEngine,
     _ outputs: inout NodeOutputs
   ) {
     switch message.body {
     case .query(let group, let index, let isUrgent):
-      var status = VerificationMessage.DigestStatus.unavailable
+      var digest = VerificationMessage.DigestStatus.unavailable
       if let replica = cp.summary(of: group), replica.id == message.to {
-        status = digests.query(
+        digest = digests.query(
           group, index, isUrgent: isUrgent, applied: replica.report.applied, now: now)
       }
       let response = VerificationMessage(
-        from: message.to, to: message.from, body: .response(group, index, status))
-      send(response, now: now, host, cp, &outputs)
-    case .response(let group, let index, let status):
+        from: message.to, to: message.from, body: .response(group, index, digest))
+      send(response, now: now, status, cp, &outputs)
+    case .response(let group, let index, let digest):
       guard round?.comparison.group == group, round?.comparison.index == index else { return }
       round?.receive(status, from: message.from, now: now)
     case .concluded(let comparison):
@@ -105,12 +105,12 @@ struct Verifier: Sendable {
   }
 
   private mutating func send(
-    _ message: VerificationMessage, now: Instant, _ host: NodeStatus, _ cp: borrowing CPEngine,
+    _ message: VerificationMessage, now: Instant, _ status: NodeStatus, _ cp: borrowing CPEngine,
     _ outputs: inout NodeOutputs
   ) {
-    if message.to.node == host.node {
-      receive(message, now: now, host, cp, &outputs)
-    } else if let connection = host.peers.connection(to: message.to.node) {
+    if message.to.node == status.node {
+      receive(message, now: now, status, cp, &outputs)
+    } else if let connection = status.peers.connection(to: message.to.node) {
       outputs.peerFrames.append(message, on: connection)
     }
   }
@@ -118,19 +118,19 @@ struct Verifier: Sendable {
   // MARK: Ticks
 
   mutating func tick(
-    _ map: ClusterMap, now: Now, _ host: NodeStatus, _ cp: inout CPEngine,
-    _ outputs: inout NodeOutputs
+    _ map: ClusterMap, _ cp: inout CPEngine, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
+    let now = turn.now
     for found in results.divergences where cp.replica(of: found.group) == nil {
       results.forget(found.group)
     }
-    if map.version >= .second, !host.isShuttingDown {
+    if map.version >= .second, !turn.status.isShuttingDown {
       schedule(map, now: now, cp)
-      advanceRound(now: now.instant, host, cp, &outputs)
-      refreshAlarms(now: now.instant, host, cp, &outputs)
-      while round == nil, !waiting.isEmpty, !cp.isUncommittedFull {
+      advanceRound(now: now.instant, turn.status, cp, &outputs)
+      refreshAlarms(now: now.instant, turn.status, cp, &outputs)
+      while round == nil, !waiting.isEmpty, !turn.shared.isUncommittedFull {
         let next = waiting.removeFirst()
-        beginRound(next.group, isUrgent: next.isUrgent, now: now, host, &cp)
+        beginRound(next.group, isUrgent: next.isUrgent, &cp, in: &turn)
       }
     }
     digests.setDroppedKeyspaces(map.dropped.count, now: now.instant)
@@ -163,14 +163,14 @@ struct Verifier: Sendable {
   /// comparison while an alarm is open. Other replicas resend theirs only while they have an alarm,
   /// which informs a leader that has restarted.
   private mutating func refreshAlarms(
-    now: Instant, _ host: NodeStatus, _ cp: borrowing CPEngine, _ outputs: inout NodeOutputs
+    now: Instant, _ status: NodeStatus, _ cp: borrowing CPEngine, _ outputs: inout NodeOutputs
   ) {
     guard now >= nextResend else { return }
     nextResend = now + VerificationLimits.resendInterval
-    for group in cp.ledGroups { announce(group, now: now, host, cp, &outputs) }
+    for group in cp.ledGroups { announce(group, now: now, status, cp, &outputs) }
     for group in results.divergences.map(\.group) {
       if !cp.leads(group) {
-        announce(group, now: now, host, cp, &outputs)
+        announce(group, now: now, status, cp, &outputs)
       } else if results.isRecheckDue(of: group, now: now) {
         request(group, isUrgent: false)
       }
@@ -179,36 +179,36 @@ struct Verifier: Sendable {
 
   /// Sends the group's results to its other replicas.
   private mutating func announce(
-    _ group: GroupID, now: Instant, _ host: NodeStatus, _ cp: borrowing CPEngine,
+    _ group: GroupID, now: Instant, _ status: NodeStatus, _ cp: borrowing CPEngine,
     _ outputs: inout NodeOutputs
   ) {
     guard let own = cp.summary(of: group) else { return }
-    let members = host.peers.members.live(of: own.configuration.members)
+    let members = status.peers.members.live(of: own.configuration.members)
     for comparison in results.history(of: group) {
-      for to in members where to.node != host.node {
+      for to in members where to.node != status.node {
         let message = VerificationMessage(from: own.id, to: to, body: .concluded(comparison))
-        send(message, now: now, host, cp, &outputs)
+        send(message, now: now, status, cp, &outputs)
       }
     }
   }
 
   /// Drops the request if the entry cannot be proposed now.
   private mutating func beginRound(
-    _ group: GroupID, isUrgent: Bool, now: Now, _ host: NodeStatus, _ cp: inout CPEngine
+    _ group: GroupID, isUrgent: Bool, _ cp: inout CPEngine, in turn: inout CPTurn
   ) {
     guard let replica = cp.summary(of: group), replica.version >= .second,
-      let index = cp.propose(.digestState, to: group, now: now)
+      let index = cp.propose(.digestState, to: group, in: &turn)
     else { return }
-    let replicas = host.peers.members.live(of: replica.configuration.members).map {
+    let replicas = turn.status.peers.members.live(of: replica.configuration.members).map {
       StateComparison.Replica($0, isVoter: replica.configuration.isVoter($0))
     }
     round = ComparisonRound(
       StateComparison(group: group, index: index, replicas: replicas), term: replica.report.term,
-      isUrgent: isUrgent, now: now.instant)
+      isUrgent: isUrgent, now: turn.now.instant)
   }
 
   private mutating func advanceRound(
-    now: Instant, _ host: NodeStatus, _ cp: borrowing CPEngine, _ outputs: inout NodeOutputs
+    now: Instant, _ status: NodeStatus, _ cp: borrowing CPEngine, _ outputs: inout NodeOutputs
   ) {
     guard var current = round.take() else { return }
     let (group, index) = (current.comparison.group, current.comparison.index)
@@ -217,15 +217,15 @@ struct Verifier: Sendable {
     }
     if current.isComplete {
       results.record(current.comparison, isOwn: true, now: now, &outputs)
-      return announce(group, now: now, host, cp, &outputs)
+      return announce(group, now: now, status, cp, &outputs)
     }
     // A background comparison must not delay an urgent one that waits behind it.
     let isUrgent = current.isUrgent || waiting.contains { $0.isUrgent }
     let body = VerificationMessage.Body.query(group, index, isUrgent: isUrgent)
-    let recipients = current.poll(host, now: now)
+    let recipients = current.poll(status, now: now)
     round = current
     for to in recipients {
-      send(VerificationMessage(from: own.id, to: to, body: body), now: now, host, cp, &outputs)
+      send(VerificationMessage(from: own.id, to: to, body: body), now: now, status, cp, &outputs)
     }
   }
 }

@@ -14,13 +14,13 @@ struct BackupRequests: Sendable {
   private var waiting: [(request: BackupRequest, caller: Caller, asOf: [APBackupStatus?])] = []
 
   mutating func serve(
-    _ request: BackupRequest, caller: Caller, _ ap: APEngine, _ host: NodeStatus,
+    _ request: BackupRequest, caller: Caller, _ ap: APEngine, _ status: NodeStatus,
     _ outputs: inout NodeOutputs
   ) {
     switch request.action {
     case .open:
       guard waiting.count < Self.waitingLimit else {
-        return outputs.fail(caller, host.overloaded("backups"))
+        return outputs.fail(caller, status.overloaded("backups"))
       }
       waiting.append((request, caller, ap.backupStatuses))
     case .renew:

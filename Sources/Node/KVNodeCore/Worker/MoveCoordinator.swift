@@ -15,20 +15,21 @@ struct MoveCoordinator: Sendable {
   /// replica set is removed. The meta group's replica is never removed, because the node needs it
   /// to learn the cluster map.
   static func reconcile(
-    _ map: ClusterMap, now: Instant, _ host: NodeStatus, _ cp: inout CPEngine,
-    _ log: inout LogBatch, _ outputs: inout NodeOutputs
+    _ map: ClusterMap, _ cp: inout CPEngine, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
+    let node = turn.status.node
     for at in map.replicaSets.indices {
       let group = GroupID(UInt32(at))
       if let id = cp.replica(of: group) {
         guard group != .meta, !map.replicaSets[at].includes(id) else { continue }
-        cp.removeReplica(group, host, &log, &outputs)
-      } else if let id = map.replicaSets[at].move?.replica(on: host.node), id.ordinal > 0,
+        cp.removeReplica(group, in: &turn, &outputs)
+      } else if let id = map.replicaSets[at].move?.replica(on: node), id.ordinal > 0,
         // Skip a replica that was lost with this node's previous disk; another move will follow.
-        map.member(host.node)?.hasLost(id) == false
+        map.member(node)?.hasLost(id) == false
       {
         let empty = ReplicaSet(epoch: map.replicaSets[at].epoch, voters: [], learners: [id])
-        cp.createReplica(group, id, empty, map, now: now, host, &log, &outputs)
+        let identity = ReplicaIdentity(group: group, id: id)
+        cp.createReplica(identity, among: empty, under: map, in: &turn, &outputs)
       }
     }
   }
@@ -36,16 +37,17 @@ struct MoveCoordinator: Sendable {
   /// Advances the moves of the groups that this node leads, and reports the progress of its
   /// replicas. Each call repeats a report until the cluster map reflects it.
   mutating func advance(
-    _ map: ClusterMap, now: Now, _ host: NodeStatus, _ cp: inout CPEngine, _ ap: inout APEngine,
-    _ verifier: inout Verifier, _ outputs: inout NodeOutputs
+    _ map: ClusterMap, _ cp: inout CPEngine, _ ap: inout APEngine, _ verifier: inout Verifier,
+in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
+    let now = turn.now
     func send(_ fact: MoveReport.Fact, of group: GroupID, _ move: ReplicaMove, from: ReplicaID) {
       guard let leader = cp.leader(of: .meta) else { return }
       let report = MoveReport(
         from: from, to: ReplicaID(node: leader), group: group, number: move.number, fact)
       if cp.leads(.meta) {
-        receive(report, now: now, &cp)
-      } else if let connection = host.peers.connection(to: leader) {
+        receive(report, &cp, in: &turn)
+      } else if let connection = turn.status.peers.connection(to: leader) {
         outputs.peerFrames.append(report, on: connection)
       }
     }
@@ -54,10 +56,10 @@ struct MoveCoordinator: Sendable {
       guard let move = map.replicaSets[at].move, cp.leads(group) else { continue }
       let verifies = map.version >= .second && !NodeCoreFault.learnerNotVerified.isPlanted
       let verified = verifies ? verifier.verifiedReplicas(of: group, now: now.instant) : move.voters
-      switch cp.advanceMove(move, of: group, verified: verified, now: now, host, &outputs) {
+      switch cp.advanceMove(move, of: group, verified: verified, in: &turn, &outputs) {
       case .wait, .proposed: continue
       case .verify(let learners): verifier.verify(learners, of: group, now: now.instant)
-      case .done: send(.concluded, of: group, move, from: ReplicaID(node: host.node))
+      case .done: send(.concluded, of: group, move, from: ReplicaID(node: turn.status.node))
       }
     }
     for (partition, replica, progress) in ap.moveProgress(now: now) {
@@ -66,11 +68,11 @@ struct MoveCoordinator: Sendable {
       send(.apProgress(progress), of: group, move, from: replica)
     }
     guard cp.leads(.meta) else { return }
-    for command in ledger.next(map) { cp.propose(.meta(command), to: .meta, now: now) }
+    for command in ledger.next(map) { cp.propose(.meta(command), to: .meta, in: &turn) }
   }
 
-  mutating func receive(_ report: MoveReport, now: Now, _ cp: inout CPEngine) {
+  mutating func receive(_ report: MoveReport, _ cp: inout CPEngine, in turn: inout CPTurn) {
     guard cp.leads(.meta), let command = ledger.receive(report) else { return }
-    cp.propose(.meta(command), to: .meta, now: now)
+    cp.propose(.meta(command), to: .meta, in: &turn)
   }
 }

@@ -60,6 +60,7 @@ struct RequestRouter: Sendable {
     let candidates = map.isBootstrapped && map.restore == nil ? map.keyspaces : []
     plainKeyspaces = candidates.filter { $0.mode == .cp && $0.pinnedPartition == nil }.map(\.id)
   }
+
   mutating func admitted() { isAdmitted = true }
   mutating func fenced() { isFenced = true }
   mutating func setWaitReason(for reason: String) { waitReason = reason }
@@ -68,9 +69,11 @@ struct RequestRouter: Sendable {
     Ring.partition(of: key, partitions: partitions)
   }
 
-  private func group(of key: Bytes, in keyspace: KeyspaceID) -> GroupID {
-    let pinned = hasPinnedKeyspaces ? map.keyspace(keyspace)?.pinnedPartition : nil
-    return GroupID(partition: pinned ?? partition(of: key))
+  private func group(of key: Bytes, in id: KeyspaceID) -> GroupID {
+    guard hasPinnedKeyspaces, let keyspace = map.keyspace(id) else {
+      return GroupID(partition: partition(of: key))
+    }
+    return GroupID(partition: keyspace.partition(of: key, partitions: partitions))
   }
 
   private var apRoute: APRoute { APRoute(readTimeout: readTimeout) }
@@ -159,38 +162,16 @@ struct RequestRouter: Sendable {
     }
     switch command.body {
     case .transaction(let transaction): return route(transaction, as: .mutate(encoded))
-    case .meta(.createPinnedKeyspace(let name)):
-      guard map.version >= .second else { return .refused(Self.oldVersion) }
-      if let problem = KeyspaceDescriptor.problem(withName: name) {
-        return .refused(Refusals.malformed(problem))
-      }
-    case .meta(.createKeyspace(let name, _, let quorum)):
-      if let problem = KeyspaceDescriptor.problem(withName: name) ?? quorum.problem {
-        return .refused(Refusals.malformed(problem))
-      }
-    case .meta(.addMember(let new)):
-      // A migrated member has no address until it registers, which must not prevent joins.
-      let known = map.members.filter { $0.directoryID != 0 || !$0.address.isEmpty }
-      for member in known + [new] where !MemberRecord.isConnectable(member.address) {
-        return .refused(Self.unreachable(member))
-      }
-    case .meta(.access) where map.version < .second:
-      // A build of the first version could not decode the log entry.
-      return .refused(
-        Failure(.failedPrecondition, .none, notStarted: true, AccessRefusal.oldVersion.text))
-    case .meta(let command) where !command.isInternal: break
+    case .meta(let change):
+      return MetaValidation.problem(with: change, map).map(Route.refused)
+        ?? .engine(.meta, .mutate(encoded))
     case .endSession:
       guard let group = request.group else {
         return .refused(Refusals.malformed("an end-session request must specify its group"))
       }
       return .engine(group, .mutate(encoded))
-    default:
-      return .refused(
-        Failure(
-          .permissionDenied, .malformed, notStarted: true,
-          "clients may not send this command: it is for the cluster's internal use"))
+    default: return .refused(Self.internalCommand)
     }
-    return .engine(.meta, .mutate(encoded))
   }
 
   private func problem(withKeyspace id: KeyspaceID) -> Failure? {
@@ -319,7 +300,7 @@ struct RequestRouter: Sendable {
   /// Returns an error if the node cannot start the request, for reasons that apply to any group.
   /// `successor` is the group's current leader, which is reported if this node is shutting down.
   func refusal(
-    of group: GroupID, _ request: Request, successor: NodeID?, isShuttingDown: Bool
+    of group: GroupID, _ request: Request, successor: NodeID? = nil, isShuttingDown: Bool
   ) -> Failure? {
     if request.deadline == .zero {
       return Failure(
@@ -351,17 +332,14 @@ struct RequestRouter: Sendable {
   }
 
   /// The client library checks the version itself, so this node's map is the older one.
-  private static var oldVersion: Failure {
+  static var oldVersion: Failure {
     Failure(.unavailable, .mapBehind, notStarted: true, TransactionRefusal.oldVersion.text)
   }
 
-  private static func unreachable(_ member: MemberRecord) -> Failure {
-    let id = member.node.rawValue
-    let address =
-      member.address.isEmpty ? "only a wildcard address" : "the wildcard address \(member.address)"
-    return Refusals.malformed(
-      "node \(id) has \(address), which other nodes can't connect to: "
-        + "start node \(id) with --peers \(id)=HOST:PORT, and keep the wildcard in --listen")
+  static var internalCommand: Failure {
+    Failure(
+      .permissionDenied, .malformed, notStarted: true,
+      "clients may not send this command: it is for the cluster's internal use")
   }
 
   private var mapBehind: Failure {

@@ -130,8 +130,8 @@ enum RoutedRestore: Sendable {
 
   /// Passes the step to its engine. Returns false if this node has no replica of the group.
   func start(
-    in group: GroupID, caller: Caller, now: Now, _ host: NodeStatus, _ cp: inout CPEngine,
-    _ ap: inout APEngine, _ outputs: inout NodeOutputs
+    in group: GroupID, caller: Caller, _ cp: inout CPEngine, _ ap: inout APEngine,
+in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> Bool {
     switch self {
     case .entry(let command):
@@ -142,10 +142,10 @@ enum RoutedRestore: Sendable {
         outputs.fail(caller, Failure(.unavailable, .starting, notStarted: true, message))
         return true
       }
-      return cp.request(.mutate(command), of: group, caller: caller, now: now, host, &outputs)
+      return cp.request(.mutate(command), of: group, from: caller, in: &turn, &outputs)
     case .ap(let step):
       guard let partition = group.partition else { return false }
-      return ap.restore(step, of: partition, caller: caller, now: now, host, &outputs)
+      return ap.restore(step, of: partition, caller: caller, now: turn.now, turn.status, &outputs)
     }
   }
 }

@@ -20,12 +20,12 @@ struct SagaRouter: Sendable {
 
   /// Proposes the entries that found their group's log full, as far as there is room by now. Drops
   /// the entries of groups that this node no longer leads. Returns whether any entry was removed.
-  mutating func proposeDeferred(now: Now, _ host: NodeStatus, _ cp: inout CPEngine) -> Bool {
+  mutating func proposeDeferred(_ cp: inout CPEngine, in turn: inout CPTurn) -> Bool {
     guard !deferred.isEmpty else { return false }
     var hasRemoved = false
     for group in deferred.groups {
       while let entry = deferred.first(for: group),
-        !cp.leads(group) || Self.propose(entry, to: group, now: now, host, &cp)
+        !cp.leads(group) || Self.propose(entry, to: group, &cp, in: &turn)
       {
         deferred.removeFirst(for: group)
         hasRemoved = true
@@ -36,17 +36,18 @@ struct SagaRouter: Sendable {
 
   /// Returns false if the log has no room for the entry.
   private static func propose(
-    _ entry: Bytes, to group: GroupID, now: Now, _ host: NodeStatus, _ cp: inout CPEngine
+    _ entry: Bytes, to group: GroupID, _ cp: inout CPEngine, in turn: inout CPTurn
   ) -> Bool {
-    !host.isUnderPressure && !cp.isUncommittedFull
-      && cp.propose(.saga(entry), to: group, now: now) != nil
+    !turn.status.isUnderPressure && !turn.shared.isUncommittedFull
+      && cp.propose(.saga(entry), to: group, in: &turn) != nil
   }
 
   /// Routes each entry in the outbox to its destination group.
   mutating func deliverOutbox(
-    _ router: RequestRouter, now: Now, _ host: NodeStatus, _ cp: inout CPEngine,
-    _ ap: inout APEngine, _ outputs: inout NodeOutputs
+    _ router: RequestRouter, _ cp: inout CPEngine, _ ap: inout APEngine,
+in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
+    let node = turn.status.node
     let items = outbox
     outbox = []
     for item in items {
@@ -57,8 +58,8 @@ struct SagaRouter: Sendable {
         }
       guard let group else { continue }
       let post = SagaEnvelope(
-        from: host.node, to: host.node, group: group, hops: 0, entry: item.entry.encoded)
-      deliver(post, item.entry, router.map, now: now, host, &cp, &ap, &outputs)
+        from: node, to: node, group: group, hops: 0, entry: item.entry.encoded)
+      deliver(post, item.entry, router.map, &cp, &ap, in: &turn, &outputs)
     }
   }
 
@@ -86,25 +87,27 @@ struct SagaRouter: Sendable {
   /// Delivers a saga entry on this node or forwards it to another. The entry is dropped if neither
   /// is possible. `entry` is the decoded content of the envelope `post`.
   mutating func deliver(
-    _ post: SagaEnvelope, _ entry: SagaEntry, _ map: ClusterMap, now: Now, _ host: NodeStatus,
-    _ cp: inout CPEngine, _ ap: inout APEngine, _ outputs: inout NodeOutputs
+    _ post: SagaEnvelope, _ entry: SagaEntry, _ map: ClusterMap, _ cp: inout CPEngine, _ ap: inout APEngine,
+in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     // A step must not time out only because a restore has not unlocked its participant yet.
     if map.restore != nil, case .timedOut = entry { return }
     // Rotate among the candidate nodes every few seconds, because a reachable node may still be
     // unable to handle the message.
-    let turn = Int(now.instant.nanoseconds / Self.rotationInterval.nanoseconds % 1024)
+    let now = turn.now
+    let rotation = Int(now.instant.nanoseconds / Self.rotationInterval.nanoseconds % 1024)
     if case .message(let message, _) = entry, let attempt = message.apAttempt {
       // The local replica skips its turn only if another replica can take it.
       if cp.replica(of: post.group) == nil
-        || post.hops == 0 && turn % 2 == 1 && !Self.reachable(post.group, map, host).isEmpty
+        || post.hops == 0 && rotation % 2 == 1 
+          && !Self.reachable(post.group, map, turn.status).isEmpty
       {
-        Self.forward(post, to: nil, turn: turn / 2, map, host, &outputs)
+        Self.forward(post, to: nil, rotation: rotation / 2, map, turn.status, &outputs)
       } else {
-        write(message, attempt: attempt, in: post.group, map, now: now, host, &ap, &outputs)
+        write(message, attempt: attempt, in: post.group, map, now: now, turn.status, &ap, &outputs)
       }
     } else if !cp.leads(post.group) {
-      Self.forward(post, to: cp.leader(of: post.group), turn: turn, map, host, &outputs)
+      Self.forward(post, to: cp.leader(of: post.group), rotation: rotation, map, turn.status, &outputs)
     } else {
       // The sender's group may have raised its version first. The coordinator then asks again.
       guard cp.version(of: post.group) >= entry.requiredVersion else { return }
@@ -113,7 +116,7 @@ struct SagaRouter: Sendable {
       {
         return
       }
-      if !Self.propose(post.entry, to: post.group, now: now, host, &cp) {
+      if !Self.propose(post.entry, to: post.group, &cp, in: &turn) {
         deferred.append(post.entry, for: post.group)
       }
     }
@@ -121,33 +124,33 @@ struct SagaRouter: Sendable {
 
   /// Returns the other nodes that have a replica of `group` and a connection to this node.
   private static func reachable(
-    _ group: GroupID, _ map: ClusterMap, _ host: NodeStatus
+    _ group: GroupID, _ map: ClusterMap, _ status: NodeStatus
   ) -> [NodeID] {
-    (map.replicaSet(of: group)?.nodes ?? []).filter { host.peers.connection(to: $0) != nil }
+    (map.replicaSet(of: group)?.nodes ?? []).filter { status.peers.connection(to: $0) != nil }
   }
 
   /// Forwards an envelope to the group's `leader` or, if that is `nil`, to any reachable replica.
   private static func forward(
-    _ post: SagaEnvelope, to leader: NodeID?, turn: Int, _ map: ClusterMap,
-    _ host: NodeStatus, _ outputs: inout NodeOutputs
+    _ post: SagaEnvelope, to leader: NodeID?, rotation: Int, _ map: ClusterMap,
+    _ status: NodeStatus, _ outputs: inout NodeOutputs
   ) {
-    let reached = reachable(post.group, map, host)
+    let reached = reachable(post.group, map, status)
     guard post.hops < SagaEnvelope.maximumHops, !reached.isEmpty else { return }
-    let node = leader ?? reached[turn % reached.count]
-    guard let connection = host.peers.connection(to: node) else { return }
+    let node = leader ?? reached[rotation % reached.count]
+    guard let connection = status.peers.connection(to: node) else { return }
     let next = SagaEnvelope(
-      from: host.node, to: node, group: post.group, hops: post.hops + 1, entry: post.entry)
+      from: status.node, to: node, group: post.group, hops: post.hops + 1, entry: post.entry)
     outputs.peerFrames.append(next, on: connection)
   }
 
   /// Executes a saga step in an ap keyspace through the local ap replica.
   private mutating func write(
     _ message: SagaMessage, attempt: UInt32, in group: GroupID, _ map: ClusterMap, now: Now,
-    _ host: NodeStatus, _ ap: inout APEngine, _ outputs: inout NodeOutputs
+    _ status: NodeStatus, _ ap: inout APEngine, _ outputs: inout NodeOutputs
   ) {
     let keyspace = message.operation.keyspace
     if let descriptor = map.keyspace(keyspace), let partition = group.partition,
-      ap.execute(message, in: descriptor, of: partition, now: now, host, &outputs)
+      ap.execute(message, in: descriptor, of: partition, now: now, status, &outputs)
     {
       return
     }

@@ -44,7 +44,7 @@ struct SagaWaiters: Sendable {
 
   /// Executes the reads whose sagas the applied entries have ended or left stuck.
   mutating func applied(
-    _ result: ApplyResult, now: Now, _ host: NodeStatus, _ cp: inout CPEngine,
+    _ result: ApplyResult, _ cp: inout CPEngine, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
     guard !waiters.isEmpty, let records = result.sagas?.records else { return }
@@ -56,17 +56,18 @@ struct SagaWaiters: Sendable {
             level: .session, deadline: waiter.constraints.deadline, after: result.index,
             maximumAge: nil)
         }
-        Self.execute(waiter, now: now, host, &cp, &outputs)
+        Self.execute(waiter, &cp, in: &turn, &outputs)
       }
     }
   }
 
   /// Executes the reads whose hold has expired, and those that this node can no longer serve.
   mutating func tick(
-    now: Now, _ host: NodeStatus, _ cp: inout CPEngine, _ outputs: inout NodeOutputs
+    _ cp: inout CPEngine, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    let due = take { $0.until <= now.instant || host.isShuttingDown || !cp.leads($0.group) }
-    for waiter in due { Self.execute(waiter, now: now, host, &cp, &outputs) }
+    let (now, isShuttingDown) = (turn.now.instant, turn.status.isShuttingDown)
+    let due = take { $0.until <= now || isShuttingDown || !cp.leads($0.group) }
+    for waiter in due { Self.execute(waiter, &cp, in: &turn, &outputs) }
   }
 
   mutating func clientDisconnected(_ connection: ConnectionID) {
@@ -83,12 +84,12 @@ struct SagaWaiters: Sendable {
   }
 
   private static func execute(
-    _ waiter: Waiter, now: Now, _ host: NodeStatus, _ cp: inout CPEngine,
+    _ waiter: Waiter, _ cp: inout CPEngine, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
     let read = CPRequest.read(.get(keyspace: .sagas, key: waiter.saga), waiter.constraints)
-    if !cp.request(read, of: waiter.group, caller: waiter.caller, now: now, host, &outputs) {
-      let message = "the saga's coordinator partition has left node \(host.node.rawValue)"
+    if !cp.request(read, of: waiter.group, from: waiter.caller, in: &turn, &outputs) {
+      let message = "the saga's coordinator partition has left node \(turn.status.node.rawValue)"
       outputs.fail(waiter.caller, Failure(.unavailable, .notReplica, notStarted: true, message))
     }
   }

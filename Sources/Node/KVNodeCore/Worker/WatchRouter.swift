@@ -18,7 +18,7 @@ struct WatchRouter: Sendable {
   /// Admits a poll, or returns the error for it.
   mutating func poll(
     _ watch: WatchRequest, deadline: TimeAmount?, caller: Caller, _ router: borrowing RequestRouter,
-    now: Instant, _ host: NodeStatus, _ cp: inout CPEngine
+    now: Instant, _ status: NodeStatus, _ cp: inout CPEngine
   ) -> Failure? {
     guard router.isAdmitted else { return router.notServing }
     let partitions = router.map.partitions
@@ -26,21 +26,21 @@ struct WatchRouter: Sendable {
       return Refusals.malformed(
         "there is no partition \(unknown.partition.rawValue): the cluster has \(partitions)")
     }
-    for cursor in watch.cursors { refresh(cursor.partition, now: now, host, &cp) }
-    return watches.poll(watch, deadline: deadline, caller: caller, now: now, host)
+    for cursor in watch.cursors { refresh(cursor.partition, now: now, status, &cp) }
+    return watches.poll(watch, deadline: deadline, caller: caller, now: now, status)
   }
 
-  mutating func tick(now: Instant, _ host: NodeStatus, _ cp: inout CPEngine) {
+  mutating func tick(now: Instant, _ status: NodeStatus, _ cp: inout CPEngine) {
     guard watches.pollCount > 0 else { return }
-    for partition in watches.watchedPartitions { refresh(partition, now: now, host, &cp) }
+    for partition in watches.watchedPartitions { refresh(partition, now: now, status, &cp) }
     watches.tick(now: now)
   }
 
   private mutating func refresh(
-    _ partition: PartitionID, now: Instant, _ host: NodeStatus, _ cp: inout CPEngine
+    _ partition: PartitionID, now: Instant, _ status: NodeStatus, _ cp: inout CPEngine
   ) {
     var replica = cp.watch(GroupID(partition: partition), now: now)
-    if host.isShuttingDown { replica?.isAvailable = false }
+    if status.isShuttingDown { replica?.isAvailable = false }
     watches.update(partition, replica)
   }
 

@@ -16,7 +16,8 @@ internal import KVWire
 /// (`MoveCoordinator`) and to comparisons of cp replicas (`Verifier`).
 ///
 /// The engines do not know each other. They read the node's status and append to one log batch,
-/// both of which the worker owns.
+/// both of which the worker keeps in `turn`. An input that reaches the cp engine first sets
+/// `turn.now`.
 struct WorkerCore: Sendable {
   private(set) var cp: CPEngine
   var ap: APEngine
@@ -27,10 +28,8 @@ struct WorkerCore: Sendable {
   private(set) var verifier: Verifier
   private var backups = BackupRequests()
   private var diskNotifier = DiskNotifier()
-  private(set) var status: NodeStatus
-  private(set) var receiveBudget = ReceiveBudget()
-  private var log = LogBatch()
-  /// Bytes submitted to the log but not yet durable. This excludes the records still in `log`.
+  private(set) var turn: CPTurn
+  /// Bytes submitted to the log but not yet durable. This excludes the records in `turn.log`.
   private var inFlightLogBytes = 0
   /// The cluster map that the meta group's replica last applied, until the host has taken it.
   private var appliedMap: ClusterMap?
@@ -43,15 +42,15 @@ struct WorkerCore: Sendable {
     random: SeededRandom, now: Instant
   ) {
     var random = random
-    let firstTransfer = random.next() >> 1
-    status = NodeStatus(configuration)
+    turn = CPTurn(
+      configuration, firstTransfer: random.next() >> 1, now: Now(instant: now, wallMilliseconds: 0))
     watchRouter = WatchRouter(configuration, recovery: recovery)
     verifier = Verifier(interval: configuration.verifyInterval)
     ap = APEngine(recovery.partitions, configuration, random: random.fork())
     cp = CPEngine(
       configuration, recovery: recovery,
       partitions: map.isBootstrapped ? map.partitions : configuration.partitions,
-      firstTransfer: firstTransfer, random: random, now: now)
+      random: random, now: now)
     router = RequestRouter(
       node: configuration.node, readTimeout: configuration.raft.electionTimeout * 4, map: map)
     update(map)
@@ -64,6 +63,7 @@ struct WorkerCore: Sendable {
   @inline(never) mutating func request(
     _ request: Request, caller: Caller, now: Now, _ outputs: inout NodeOutputs
   ) -> NodeQuery? {
+    turn.now = now
     var arrival = RequestArrival(request, from: caller, at: now.instant)
     defer { outputs.arrivals.append(arrival) }
     return dispatch(request, caller: caller, &arrival, now: now, &outputs)
@@ -86,50 +86,50 @@ struct WorkerCore: Sendable {
     case .refused(let failure): outputs.fail(caller, failure)
     case .watch(let watch):
       let failure = watchRouter.poll(
-        watch, deadline: request.deadline, caller: caller, router, now: now.instant, status, &cp)
+        watch, deadline: request.deadline, caller: caller, router, now: now.instant, turn.status, &cp)
       if let failure { outputs.fail(caller, failure) }
     case .notServing: outputs.fail(caller, router.notServing)
     case .verify(let group):
       let failure = router.refusal(
-        of: group, request, successor: nil, isShuttingDown: status.isShuttingDown)
+        of: group, request, isShuttingDown: turn.status.isShuttingDown)
       let reply =
         failure.map(Reply.failed)
-        ?? verifier.serve(group, after: request.after, now: now.instant, status, cp)
+        ?? verifier.serve(group, after: request.after, now: now.instant, turn.status, cp)
       outputs.reply(caller, reply ?? .failed(router.notReplica(of: group)))
-    case .backup(let backup): backups.serve(backup, caller: caller, ap, status, &outputs)
+    case .backup(let backup): backups.serve(backup, caller: caller, ap, turn.status, &outputs)
     case .restore(let group, let step):
       if let failure = router.refusal(
-        of: group, request, successor: nil, isShuttingDown: status.isShuttingDown)
+        of: group, request, isShuttingDown: turn.status.isShuttingDown)
       {
         outputs.fail(caller, failure)
-      } else if !step.start(in: group, caller: caller, now: now, status, &cp, &ap, &outputs) {
+      } else if !step.start(in: group, caller: caller, &cp, &ap, in: &turn, &outputs) {
         outputs.fail(caller, router.notReplica(of: group))
       }
     case .partition(let partition, let apRequest):
       let group = GroupID(partition: partition)
       (arrival.mode, arrival.group, arrival.level) = (.ap, group, apRequest.level)
       if let failure = router.refusal(
-        of: group, request, successor: nil, isShuttingDown: status.isShuttingDown)
+        of: group, request, isShuttingDown: turn.status.isShuttingDown)
       {
         outputs.fail(caller, failure)
-      } else if !ap.request(apRequest, of: partition, caller: caller, now: now, status, &outputs) {
+      } else if !ap.request(apRequest, of: partition, caller: caller, now: now, turn.status, &outputs) {
         outputs.fail(caller, router.notReplica(of: group))
       }
     case .engine(let group, let cpRequest):
       (arrival.mode, arrival.group, arrival.level) = (.cp, group, arrival.level ?? .linearizable)
-      let successor = status.isShuttingDown ? cp.leader(of: group) : nil
+      let needsSecondVersion =
+        arrival.operation == .transaction
+        || arrival.operation == .admin && request.method == .backup
+      let successor = turn.status.isShuttingDown ? cp.leader(of: group) : nil
       if let failure = router.refusal(
-        of: group, request, successor: successor, isShuttingDown: status.isShuttingDown)
+        of: group, request, successor: successor, isShuttingDown: turn.status.isShuttingDown)
       {
         outputs.fail(caller, failure)
-      } else if arrival.operation == .transaction
-        || arrival.operation == .admin && request.method == .backup, cp.leads(group),
-        cp.version(of: group) < .second
-      {
+      } else if needsSecondVersion, cp.leads(group), cp.version(of: group) < .second {
         outputs.fail(caller, Refusals.versionNotApplied(in: group))
       } else if sagas.waiters.hold(cpRequest, of: group, caller: caller, now: now.instant, cp) {
         return nil
-      } else if !cp.request(cpRequest, of: group, caller: caller, now: now, status, &outputs) {
+      } else if !cp.request(cpRequest, of: group, from: caller, in: &turn, &outputs) {
         outputs.fail(caller, router.notReplica(of: group))
       }
     }
@@ -144,7 +144,7 @@ struct WorkerCore: Sendable {
   }
 
   mutating func clientDisconnected(_ client: ConnectionID) {
-    cp.clientDisconnected(client)
+    cp.clientDisconnected(client, in: &turn)
     sagas.waiters.clientDisconnected(client)
     watchRouter.watches.clientDisconnected(client)
   }
@@ -156,7 +156,8 @@ struct WorkerCore: Sendable {
   mutating func peerFrame(
     from peer: NodeID, _ payload: Bytes, now: Now, _ outputs: inout NodeOutputs
   ) throws(WireError) {
-    status.peers.recordContact(peer, now: now.instant)
+    turn.now = now
+    turn.status.peers.recordContact(peer, now: now.instant)
     var reader = ByteReader(payload)
     var last: PeerEnvelope?
     while !reader.isAtEnd {
@@ -166,20 +167,20 @@ struct WorkerCore: Sendable {
         throw .invalid("peer message: the sender ID does not match the connection's node")
       }
       guard envelope.service != .raft else {
-        try cp.receive(from: &reader, between: envelope, now: now, status, &receiveBudget, &outputs)
+        try cp.receive(from: &reader, between: envelope, in: &turn, &outputs)
         continue
       }
       switch try PeerPayload(from: &reader, between: envelope) {
       case .group: preconditionFailure("the cp engine decodes its own messages")
-      case .partition(let message): ap.message(message, now: now, status, &receiveBudget, &outputs)
-      case .clock(let message): ap.message(message, now: now, status, &outputs)
+      case .partition(let message): ap.message(message, now: now, turn.status, &turn.receiveBudget, &outputs)
+      case .clock(let message): ap.message(message, now: now, turn.status, &outputs)
       case .saga(let post):
         let entry = try SagaEntry(decoding: post.entry)
-        sagas.deliver(post, entry, router.map, now: now, status, &cp, &ap, &outputs)
-      case .move(let report): moves.receive(report, now: now, &cp)
+        sagas.deliver(post, entry, router.map, &cp, &ap, in: &turn, &outputs)
+      case .move(let report): moves.receive(report, &cp, in: &turn)
       case .verification(let message):
-        verifier.receive(message, now: now.instant, status, cp, &outputs)
-      case .disk(let notice): status.disk.noticed(peer, isFull: notice.isFull, now: now.instant)
+        verifier.receive(message, now: now.instant, turn.status, cp, &outputs)
+      case .disk(let notice): turn.status.disk.noticed(peer, isFull: notice.isFull, now: now.instant)
       }
     }
   }
@@ -189,58 +190,65 @@ struct WorkerCore: Sendable {
     _ completions: [LogBatch.Completion], bytes: Int, end: LogPosition, now: Now,
     _ outputs: inout NodeOutputs
   ) {
+    turn.now = now
     inFlightLogBytes -= bytes
     logChanged()
     for completion in completions {
       if case .partition(let partition, let sequence) = completion.kind {
         ap.persisted(partition, sequence, end: end, &outputs)
-      } else if let map = cp.persisted(completion, now: now, status, &outputs) {
+      } else if let map = cp.persisted(completion, in: &turn, &outputs) {
         appliedMap = map
       }
     }
   }
 
-  private mutating func logChanged() { status.update(undurableBytes: log.bytes + inFlightLogBytes) }
+  private mutating func logChanged() {
+    turn.status.update(undurableBytes: turn.log.bytes + inFlightLogBytes)
+  }
 
   mutating func applied(_ results: [ApplyResult], now: Now, _ outputs: inout NodeOutputs) {
+    turn.now = now
     for result in results {
       if result.endsAtDigestEntry {
         verifier.viewTaken(of: result.group, at: result.index, now: now.instant)
       }
       watchRouter.watches.applied(result)
-      if let map = cp.applied(result, now: now, status, &sagas.outbox, &outputs) {
+      if let map = cp.applied(result, in: &turn, &sagas.outbox, &outputs) {
         appliedMap = map
       }
-      sagas.waiters.applied(result, now: now, status, &cp, &outputs)
+      sagas.waiters.applied(result, &cp, in: &turn, &outputs)
     }
   }
 
   mutating func apApplied(_ results: [APStatus], now: Now, _ outputs: inout NodeOutputs) {
-    ap.applied(results, now: now, status, &outputs)
+    ap.applied(results, now: now, turn.status, &outputs)
   }
 
   mutating func apReadDone(
     _ number: UInt64, _ answer: APQueryResponse, now: Now, _ outputs: inout NodeOutputs
   ) {
-    ap.queryCompleted(number, answer, now: now, status, &outputs)
+    ap.queryCompleted(number, answer, now: now, turn.status, &outputs)
   }
 
   mutating func readDone(
     _ number: UInt64, _ found: AppliedRead?, now: Now, _ outputs: inout NodeOutputs
   ) {
-    cp.readDone(number, found, now: now, status, &outputs)
+    turn.now = now
+    cp.readDone(number, found, in: &turn, &outputs)
   }
 
   mutating func logRead(
     _ number: UInt64, _ entries: [LogEntry]?, now: Now, _ outputs: inout NodeOutputs
   ) {
-    cp.logRead(number, entries, now: now, status, &outputs)
+    turn.now = now
+    cp.logRead(number, entries, in: &turn, &outputs)
   }
 
   mutating func snapshotStep(
     _ id: TransferID, _ step: SnapshotStep, now: Now, _ outputs: inout NodeOutputs
   ) {
-    cp.snapshotStep(id, step, now: now, status, &log, &outputs)
+    turn.now = now
+    cp.snapshotStep(id, step, in: &turn, &outputs)
     logChanged()
   }
 
@@ -253,119 +261,123 @@ struct WorkerCore: Sendable {
   // MARK: Inputs from the host
 
   mutating func step(_ input: WorkerInput, now: Now, _ outputs: inout NodeOutputs) {
+    turn.now = now
     switch input {
     case .admitted: router.admitted()
     case .fenced: router.fenced()
     case .waiting(let reason): router.setWaitReason(for: reason)
     case .addReplica(let group, let id, let set):
       if cp.replica(of: group) == nil {
-        cp.createReplica(group, id, set, router.map, now: now.instant, status, &log, &outputs)
+        let identity = ReplicaIdentity(group: group, id: id)
+        cp.createReplica(identity, among: set, under: router.map, in: &turn, &outputs)
       }
       if set.voters.first == id { cp.campaignIfNew(group, now: now.instant) }
     case .map(let map): update(map)
     case .peer(let node, let connection, let isRefusing):
-      status.peers.set(node, connection, isRefusing: isRefusing, now: now.instant)
+      turn.status.peers.set(node, connection, isRefusing: isRefusing, now: now.instant)
       guard isRefusing, router.isAdmitted else { return }
-      cp.perform(.nodeUnreachable(node), now: now, status, &outputs)
-    case .peerContact(let node): status.peers.recordContact(node, now: now.instant)
-    case .peerRemoved(let node): status.peers.remove(node)
+      cp.perform(.nodeUnreachable(node), in: &turn, &outputs)
+    case .peerContact(let node): turn.status.peers.recordContact(node, now: now.instant)
+    case .peerRemoved(let node): turn.status.peers.remove(node)
     case .suspected(let nodes):
-      guard nodes != status.peers.suspected else { return }
-      status.peers.suspected = nodes
-      cp.setPreferredLeaders(router.map, status)
+      guard nodes != turn.status.peers.suspected else { return }
+      turn.status.peers.suspected = nodes
+      cp.setPreferredLeaders(router.map, turn.status)
     case .diskStalled(let isStalled):
-      status.isDiskStalled = isStalled
-      if isStalled { cp.perform(.stepDown, now: now, status, &outputs) }
-    case .diskLevel(let level): status.disk.level = level
-    case .peersWithoutReserve(let nodes): status.disk.peersWithoutReserve = nodes
-    case .catchUpRoom(let room): status.disk.catchUpRoom = room
-    case .pressure(let isUnderPressure): status.isUnderPressure = isUnderPressure
+      turn.status.isDiskStalled = isStalled
+      if isStalled { cp.perform(.stepDown, in: &turn, &outputs) }
+    case .diskLevel(let level): turn.status.disk.level = level
+    case .peersWithoutReserve(let nodes): turn.status.disk.peersWithoutReserve = nodes
+    case .catchUpRoom(let room): turn.status.disk.catchUpRoom = room
+    case .pressure(let isUnderPressure): turn.status.isUnderPressure = isUnderPressure
     case .budget(let bytes):
-      cp.refillSnapshotBudget(bytes)
+      turn.shared.refillSnapshotBudget(bytes)
       verifier.transferBytesPerTick = bytes
-      receiveBudget.refill(bytes)
-      status.receiveBudget = receiveBudget
-    case .balance(let transfers): cp.balance(transfers, now: now, status, &outputs)
-    case .transferAllLeadership: cp.perform(.transferLeadership, now: now, status, &outputs)
-    case .checkProgress: cp.perform(.checkProgress, now: now, status, &outputs)
-    case .shedLeadership: cp.perform(.shedLeadership, now: now, status, &outputs)
+      turn.receiveBudget.refill(bytes)
+      turn.status.receiveBudget = turn.receiveBudget
+    case .balance(let transfers): cp.balance(transfers, in: &turn, &outputs)
+    case .transferAllLeadership: cp.perform(.transferLeadership, in: &turn, &outputs)
+    case .checkProgress: cp.perform(.checkProgress, in: &turn, &outputs)
+    case .shedLeadership: cp.perform(.shedLeadership, in: &turn, &outputs)
     case .reconcileWithMap(let isCurrent):
-      guard router.map.isBootstrapped, !status.isShuttingDown else { return }
+      guard router.map.isBootstrapped, !turn.status.isShuttingDown else { return }
       if isCurrent || NodeCoreFault.staleMapObeyed.isPlanted {
-        MoveCoordinator.reconcile(router.map, now: now.instant, status, &cp, &log, &outputs)
-        ap.clearMovedPartitions(router.map, own: status.node)
+        MoveCoordinator.reconcile(router.map, &cp, in: &turn, &outputs)
+        ap.clearMovedPartitions(router.map, own: turn.status.node)
       }
-      moves.advance(router.map, now: now, status, &cp, &ap, &verifier, &outputs)
+      moves.advance(router.map, &cp, &ap, &verifier, in: &turn, &outputs)
     case .dropRecords:
-      guard !router.map.dropped.isEmpty, router.map.restore == nil, !status.isShuttingDown else {
+      guard !router.map.dropped.isEmpty, router.map.restore == nil, !turn.status.isShuttingDown else {
         return
       }
       cp.dropRecords(of: router.map.dropped, now: now)
-    case .propose(let command): cp.propose(command, to: .meta, now: now)
-    case .flushed(let groups): cp.compact(groups, now: now.instant, status, &outputs)
+    case .propose(let command): cp.propose(command, to: .meta, in: &turn)
+    case .flushed(let groups): cp.compact(groups, in: &turn, &outputs)
     case .shutdown:
-      status.isShuttingDown = true
-      watchRouter.tick(now: now.instant, status, &cp)
+      turn.status.isShuttingDown = true
+      watchRouter.tick(now: now.instant, turn.status, &cp)
     }
     logChanged()
   }
 
   /// For tests, which remove a replica at a chosen moment without a change to the cluster map.
   mutating func removeReplica(_ group: GroupID, _ outputs: inout NodeOutputs) {
-    cp.removeReplica(group, status, &log, &outputs)
+    cp.removeReplica(group, in: &turn, &outputs)
   }
 
   private mutating func update(_ map: ClusterMap) {
     router.update(map)
-    status.peers.members = map.members
-    status.clusterVersion = map.version
-    status.isRestoring = map.restore != nil
-    status.disk.droppedKeyspaces = map.dropped.count
-    cp.setPreferredLeaders(map, status)
+    turn.status.peers.members = map.members
+    turn.status.clusterVersion = map.version
+    turn.status.isRestoring = map.restore != nil
+    turn.status.disk.droppedKeyspaces = map.dropped.count
+    cp.setPreferredLeaders(map, turn.status)
     // A node with a replaced disk replays old cluster maps. Ignore their ap placements until the
     // map includes the move that added this data directory. The replicas that older maps place on
     // this node were on the previous disk, and empty replicas must not serve in their place.
     let addedBy = cp.replica(of: .meta)?.ordinal ?? 0
-    if map.isBootstrapped, map.lastMove >= addedBy { ap.update(map, own: status.node) }
+    if map.isBootstrapped, map.lastMove >= addedBy { ap.update(map, own: turn.status.node) }
   }
 
   // MARK: Ticks and event loop iterations
 
   mutating func tick(now: Now, _ outputs: inout NodeOutputs) {
-    status.disk.expireNotices(now: now.instant)
-    diskNotifier.tick(now: now.instant, status, &outputs)
-    cp.tick(now: now, status, &sagas.outbox, &outputs)
-    sagas.waiters.tick(now: now, status, &cp, &outputs)
-    ap.tick(now: now, status, &outputs)
-    watchRouter.tick(now: now.instant, status, &cp)
-    verifier.tick(router.map, now: now, status, &cp, &outputs)
+    turn.now = now
+    turn.status.disk.expireNotices(now: now.instant)
+    diskNotifier.tick(now: now.instant, turn.status, &outputs)
+    cp.tick(in: &turn, &sagas.outbox, &outputs)
+    sagas.waiters.tick(&cp, in: &turn, &outputs)
+    ap.tick(now: now, turn.status, &outputs)
+    watchRouter.tick(now: now.instant, turn.status, &cp)
+    verifier.tick(router.map, &cp, in: &turn, &outputs)
   }
 
   /// Ends an event loop iteration, in which both engines emit their pending writes and messages.
   mutating func finishTurn(now: Now, _ outputs: inout NodeOutputs) {
+    turn.now = now
     if !cancelled.isEmpty {
-      cp.cancel(cancelled, &outputs)
+      cp.cancel(cancelled, in: &turn, &outputs)
       ap.cancel(cancelled, &outputs)
       cancelled = []
     }
-    finishGroups(now: now, &outputs)
-    ap.finishTurn(now: now, status, &log, &outputs)
+    finishGroups(&outputs)
+    ap.finishTurn(now: now, turn.status, &turn.log, &outputs)
     logChanged()
     // Local ap replicas may just have completed saga steps. Deliver the responses now, because the
     // sagas' coordinators may be on this node.
-    if ap.hasFinishedSagaSteps { finishGroups(now: now, &outputs) }
+    if ap.hasFinishedSagaSteps { finishGroups(&outputs) }
     backups.finishTurn(ap, &outputs)
     watchRouter.finishTurn(router, now: now.instant, &outputs)
-    cp.turnEnded()
+    cp.turnEnded(&turn)
   }
 
-  private mutating func finishGroups(now: Now, _ outputs: inout NodeOutputs) {
+  private mutating func finishGroups(_ outputs: inout NodeOutputs) {
     if ap.hasFinishedSagaSteps { sagas.outbox += ap.takeSagaResponses().map { .init(to: $0) } }
-    if !sagas.outbox.isEmpty { sagas.deliverOutbox(router, now: now, status, &cp, &ap, &outputs) }
-    cp.finishTurn(now: now, status, &log, &outputs)
+    if !sagas.outbox.isEmpty { sagas.deliverOutbox(router, &cp, &ap, in: &turn, &outputs) }
+    cp.finishTurn(in: &turn, &outputs)
     // Only now has the engine counted the room that this iteration's applied entries have freed.
-    if sagas.proposeDeferred(now: now, status, &cp) {
-      cp.finishTurn(now: now, status, &log, &outputs)
+    if sagas.proposeDeferred(&cp, in: &turn) {
+      cp.finishTurn(in: &turn, &outputs)
     }
     logChanged()
   }
@@ -378,7 +390,7 @@ struct WorkerCore: Sendable {
   /// Returns the next batch of log records and completions to write, or `nil` if there is none. One
   /// event loop iteration may produce several batches.
   mutating func takeLogBatch() -> LogBatch? {
-    guard let batch = log.take(maxBytes: LogLimits.writeBytes) else { return nil }
+    guard let batch = turn.log.take(maxBytes: LogLimits.writeBytes) else { return nil }
     inFlightLogBytes += batch.bytes
     return batch
   }
@@ -394,6 +406,6 @@ struct WorkerCore: Sendable {
 
   /// Whether the node is shutting down and has no work left.
   var isDrained: Bool {
-    status.isShuttingDown && cp.isDrained(hasPeers: status.peers.hasAnyUp) && ap.isDrained
+    turn.status.isShuttingDown && cp.isDrained(in: turn) && ap.isDrained
   }
 }

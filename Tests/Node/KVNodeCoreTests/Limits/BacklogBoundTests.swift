@@ -37,30 +37,31 @@ import Testing
     return core
   }
 
+  private static var turn: CPTurn {
+    CPTurn(
+      WorkerBench.configuration, firstTransfer: 1, now: Now(instant: .zero, wallMilliseconds: 0))
+  }
+
   @Test func onlyAFullDiskMakesAFollowerReportBothFlags() {
-    var host = NodeStatus(WorkerBench.configuration)
-    host.isUnderPressure = true
-    var shared = CPSharedState(
-      linearizableReads: .readIndex, snapshots: SnapshotBudget(firstTransfer: 1))
+    var turn = Self.turn
+    turn.status.isUnderPressure = true
     var backlog = FollowerBacklog()
-    let behind = follower(1, holding: UInt64(host.backlogLimit >> 20) + 1)
-    #expect(backlog.condition(behind, host, &shared) == .refusesEntries)
-    #expect(backlog.condition(follower(1, holding: 0), host, &shared) == .unhealthy)
-    host.disk.level = .full
-    #expect(backlog.condition(behind, host, &shared) == .all)
+    let behind = follower(1, holding: UInt64(turn.status.backlogLimit >> 20) + 1)
+    #expect(backlog.condition(of: behind, in: &turn) == .refusesEntries)
+    #expect(backlog.condition(of: follower(1, holding: 0), in: &turn) == .unhealthy)
+    turn.status.disk.level = .full
+    #expect(backlog.condition(of: behind, in: &turn) == .all)
   }
 
   @Test func theNodesBoundHoldsWhereNoGroupHasReachedItsOwn() {
-    let host = NodeStatus(WorkerBench.configuration)
-    var shared = CPSharedState(
-      linearizableReads: .readIndex, snapshots: SnapshotBudget(firstTransfer: 1))
+    var turn = Self.turn
     let each: UInt64 = 6
     let groups = UInt32(NodeLimits.nodeBacklogBytes >> 20) / UInt32(each) + 1
     var full: [UInt32] = []
     var backlogs: [FollowerBacklog] = []
     for group in 1...groups {
       var backlog = FollowerBacklog()
-      if backlog.condition(follower(group, holding: each), host, &shared).contains(.refusesEntries)
+      if backlog.condition(of: follower(group, holding: each), in: &turn).contains(.refusesEntries)
       {
         full.append(group)
       }
@@ -69,12 +70,12 @@ import Testing
     #expect(full == [groups])
     // One that holds little goes on.
     var idle = FollowerBacklog()
-    #expect(idle.condition(follower(groups + 1, holding: 0), host, &shared).isEmpty)
+    #expect(idle.condition(of: follower(groups + 1, holding: 0), in: &turn).isEmpty)
     // Another one leaves: there is room again.
-    backlogs[0].close(&shared)
+    backlogs[0].close(in: &turn)
     let last = backlogs.count - 1
     #expect(
-      backlogs[last].condition(follower(groups, holding: each), host, &shared) == .refusesEntries)
-    #expect(backlogs[last].condition(follower(groups, holding: 1), host, &shared).isEmpty)
+      backlogs[last].condition(of: follower(groups, holding: each), in: &turn) == .refusesEntries)
+    #expect(backlogs[last].condition(of: follower(groups, holding: 1), in: &turn).isEmpty)
   }
 }

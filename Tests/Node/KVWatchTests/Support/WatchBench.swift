@@ -15,7 +15,7 @@ struct WatchBench {
   private(set) var logs: [[Change]]
   private(set) var applied: [LogIndex]
   private var nextStream: UInt32 = 1
-  private let host = NodeStatus(NodeConfiguration(node: NodeID(1), members: [], directoryID: 1))
+  private let status = NodeStatus(NodeConfiguration(node: NodeID(1), members: [], directoryID: 1))
 
   init(
     partitions: Int = 1, history: Int = 1 << 20, _ adjust: (inout WatchLimits) -> Void = { _ in }
@@ -69,7 +69,7 @@ struct WatchBench {
       keyspace: .default, range: range, cursors: cursors, waitMilliseconds: wait)
     let caller = Caller(connection: ConnectionID(connection), stream: nextStream)
     nextStream += 1
-    if let failure = watches.poll(request, deadline: deadline, caller: caller, now: now, host) {
+    if let failure = watches.poll(request, deadline: deadline, caller: caller, now: now, status) {
       throw failure
     }
     return caller

@@ -1,0 +1,26 @@
+internal import KVBase
+internal import KVCommand
+internal import KVRaft
+
+/// The room above the limits on proposals that keeps leases alive while a group is overloaded. See
+/// `CPLimits.reservedProposals`.
+enum LeaseReserve {
+  /// The uncommitted bytes by which a proposal may exceed its group's limit.
+  static func bytes(of raft: borrowing RaftCore) -> Int {
+    CPLimits.reservedBytes(above: raft.settings.uncommittedBytes)
+  }
+
+  /// Whether a client's command may use the reserve: it must be small and only maintain leases.
+  static func admits(_ encoded: Bytes) -> Bool {
+    guard encoded.count <= CPLimits.reservedBytes / 16,
+      case .transaction(let transaction)? = (try? Command(decoding: encoded))?.body,
+      !transaction.isReadOnly
+    else { return false }
+    return [transaction.then, transaction.otherwise].joined().allSatisfy {
+      switch $0 {
+      case .renewLease, .revokeLease, .readLease: true
+      case .get, .range, .mutate, .deleteRange, .setLifetime, .grantLease: false
+      }
+    }
+  }
+}

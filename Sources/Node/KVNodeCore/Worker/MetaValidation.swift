@@ -1,0 +1,34 @@
+internal import KVBase
+internal import KVCommand
+internal import KVNodeContract
+internal import KVWire
+
+/// Validates a client's change to the cluster map before it is proposed to the meta group.
+enum MetaValidation {
+  static func problem(with command: MetaCommand, _ map: ClusterMap) -> Failure? {
+    switch command {
+    case .createPinnedKeyspace(let name):
+      guard map.version >= .second else { return RequestRouter.oldVersion }
+      return KeyspaceDescriptor.problem(withName: name).map(Refusals.malformed)
+    case .createKeyspace(let name, _, let quorum):
+      return (KeyspaceDescriptor.problem(withName: name) ?? quorum.problem).map(Refusals.malformed)
+    case .addMember(let new):
+      // A migrated member has no address until it registers, which must not prevent joins.
+      let known = map.members.filter { $0.directoryID != 0 || !$0.address.isEmpty }
+      return (known + [new]).first { !MemberRecord.isConnectable($0.address) }.map(unreachable)
+    case .access where map.version < .second:
+      // A build of the first version could not decode the log entry.
+      return Failure(.failedPrecondition, .none, notStarted: true, AccessRefusal.oldVersion.text)
+    default: return command.isInternal ? RequestRouter.internalCommand : nil
+    }
+  }
+
+  private static func unreachable(_ member: MemberRecord) -> Failure {
+    let id = member.node.rawValue
+    let address =
+      member.address.isEmpty ? "only a wildcard address" : "the wildcard address \(member.address)"
+    return Refusals.malformed(
+      "node \(id) has \(address), which other nodes can't connect to: "
+        + "start node \(id) with --peers \(id)=HOST:PORT, and keep the wildcard in --listen")
+  }
+}
