@@ -74,9 +74,10 @@ package struct CPEngine: Sendable {
 
   /// Fails the callers' reads that are waiting for a heartbeat round or an index.
   package mutating func cancel(
-_ callers: Set<Caller>, in turn: inout CPTurn, _ outputs: inout NodeOutputs
-) {
-    guard callers.contains(where: { turn.shared.readBudget.isHeld(by: $0.connection) }) else { return }
+    _ callers: Set<Caller>, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
+    let hasReads = callers.contains { turn.shared.readBudget.isHeld(by: $0.connection) }
+    guard hasReads else { return }
     for slot in table.live { table[slot].reads.cancel(callers, in: &turn, &outputs) }
   }
 
@@ -96,15 +97,16 @@ _ callers: Set<Caller>, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   /// Proposes an internal command if this node leads the group. The command may be dropped.
   @discardableResult
   package mutating func propose(
-_ body: CommandBody, to group: GroupID, in turn: inout CPTurn
-) -> LogIndex? {
+    _ body: CommandBody, to group: GroupID, in turn: inout CPTurn
+  ) -> LogIndex? {
     guard let slot = touch(table.slot(of: group)) else { return nil }
     return table[slot].propose(body, in: &turn)
   }
 
   /// Decodes and handles a message from another replica. An error is a protocol violation.
   package mutating func receive(
-    from reader: inout ByteReader, between envelope: PeerEnvelope, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+    from reader: inout ByteReader, between envelope: PeerEnvelope, in turn: inout CPTurn,
+    _ outputs: inout NodeOutputs
   ) throws(WireError) {
     let heartbeat = try HeartbeatMessage(from: &reader, between: envelope)
     if let heartbeat, let slot = table.slot(of: heartbeat.group) {
@@ -150,34 +152,33 @@ _ body: CommandBody, to group: GroupID, in turn: inout CPTurn
   }
 
   package mutating func readDone(
-    _ number: UInt64, _ found: AppliedRead?, in turn: inout CPTurn,
-    _ outputs: inout NodeOutputs
+    _ number: UInt64, _ found: AppliedRead?, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     guard let read = turn.shared.reads.finish(number) else { return }
     // If the replica was removed during the read, the result may be empty or come from the state of
     // a newer replica of the group. Fail the read in that case.
     guard let found, let slot = table.slot(of: read.replica) else {
       let failure = Refusals.removed(read.receipt.group, turn.status.node)
-      return read.fail(failure, in: &turn.readBudget, &outputs)
+      return read.fail(failure, &turn.shared.readBudget, &outputs)
     }
     if read.repeatable != nil { dirty.mark(slot) }
     table[slot].readDone(read, found, in: &turn, &outputs)
   }
 
   package mutating func logRead(
-    _ number: UInt64, _ entries: [LogEntry]?, in turn: inout CPTurn,
-    _ outputs: inout NodeOutputs
+    _ number: UInt64, _ entries: [LogEntry]?, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    guard let read = turn.shared.logReads.finish(number), let slot = touch(table.slot(of: read.replica))
+    guard let read = turn.shared.logReads.finish(number),
+      let slot = touch(table.slot(of: read.replica))
     else { return }
     table[slot].logRead(number, read, entries, in: &turn, &outputs)
   }
 
   package mutating func snapshotStep(
-    _ id: TransferID, _ step: SnapshotStep, in turn: inout CPTurn,
-    _ outputs: inout NodeOutputs
+    _ id: TransferID, _ step: SnapshotStep, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    guard let owner = turn.shared.snapshots.owner(of: id), let slot = touch(table.slot(of: owner)) else {
+    guard let owner = turn.shared.snapshots.owner(of: id), let slot = touch(table.slot(of: owner))
+    else {
       if case .opened = step { outputs.snapshots.append(.close(id)) }
       return
     }
@@ -188,7 +189,8 @@ _ body: CommandBody, to group: GroupID, in turn: inout CPTurn
 
   /// Creates an empty replica of a group of which this node has none.
   package mutating func createReplica(
-    _ identity: ReplicaIdentity, among set: ReplicaSet, under map: ClusterMap, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+    _ identity: ReplicaIdentity, among set: ReplicaSet, under map: ClusterMap,
+    in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     let group = identity.group
     let configuration = GroupConfiguration(voters: set.voters, learners: set.learners)
@@ -258,9 +260,7 @@ _ body: CommandBody, to group: GroupID, in turn: inout CPTurn
   }
 
   /// Transfers the leadership of at most `limit` groups to their preferred nodes.
-  package mutating func balance(
-    _ limit: Int, in turn: inout CPTurn, _ outputs: inout NodeOutputs
-  ) {
+  package mutating func balance(_ limit: Int, in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
     var started = 0
     for slot in table.live where started < limit {
       guard table[slot].balance(in: &turn, &outputs) else { continue }
@@ -302,9 +302,7 @@ _ body: CommandBody, to group: GroupID, in turn: inout CPTurn
 
   /// Emits the pending writes and messages of the dirty replicas. It may run more than once in an
   /// event loop iteration.
-  package mutating func finishTurn(
-    in turn: inout CPTurn, _ outputs: inout NodeOutputs
-  ) {
+  package mutating func finishTurn(in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
     // Finishing one replica marks no other replica dirty, so one pass is enough.
     for slot in dirty.slots {
       // The replica may have been removed during this iteration.

@@ -47,8 +47,7 @@ package struct NodeCore: Sendable {
     let map = recovery.groups.first { $0.group == .meta }?.status.meta ?? .empty
     worker = WorkerCore(
       configuration, recovery: recovery, map: map, random: random.fork(), now: now.instant)
-    host = Host(
-      configuration, recovery: recovery, map: map, random: random, now: now.instant)
+    host = Host(configuration, recovery: recovery, map: map, random: random, now: now.instant)
     gate = AccessGate(configuration, map: map, holdsPartitions: host.holdsPartitions)
     host.update(worker.cp.bootstrapState)
   }

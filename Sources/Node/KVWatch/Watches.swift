@@ -97,7 +97,8 @@ package struct Watches: Sendable {
 
   /// Admits a poll, or returns the error for it. `update` must have been called for its partitions.
   package mutating func poll(
-    _ request: WatchRequest, deadline: TimeAmount?, caller: Caller, now: Instant, _ status: NodeStatus
+    _ request: WatchRequest, deadline: TimeAmount?, caller: Caller, now: Instant,
+    _ status: NodeStatus
   ) -> Failure? {
     guard polls.slot(of: caller) == nil else {
       return Refusals.malformed("stream \(caller.stream) already has an unanswered watch request")

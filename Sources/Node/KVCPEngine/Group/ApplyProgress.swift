@@ -62,7 +62,7 @@ struct ApplyProgress: Sendable {
     case .readLog(let from, let through):
       let read = OpenLogReads.Read(replica: replica, from: from, purpose: .apply(through: through))
       logRead = turn.shared.logReads.begin(
- read, of: raft.group, through: through, maxBytes: NodeLimits.applyBytes, &outputs)
+        read, of: raft.group, through: through, maxBytes: NodeLimits.applyBytes, &outputs)
     }
   }
 
@@ -84,8 +84,7 @@ struct ApplyProgress: Sendable {
   }
 
   private mutating func apply(
-    _ entries: [LogEntry], of group: GroupID, in turn: inout CPTurn,
-    _ outputs: inout NodeOutputs
+    _ entries: [LogEntry], of group: GroupID, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     isApplying = true
     turn.shared.applyBudget.spend(entries)

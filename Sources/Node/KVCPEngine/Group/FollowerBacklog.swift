@@ -57,6 +57,7 @@ enum Candidacy {
     guard !turn.status.isDiskStalled else { return false }
     guard raft.role != .leader, turn.status.isUnderPressure || raft.stableIndex < raft.commitIndex
     else { return true }
-    return raft.timeWithoutQuorum(now: turn.now.instant) >= turn.status.electionTimeout * campaignDelay
+    return raft.timeWithoutQuorum(now: turn.now.instant) >= turn.status.electionTimeout
+      * campaignDelay
   }
 }

@@ -46,7 +46,7 @@ struct FollowerSpace: Sendable {
   /// declined.
   mutating func admits(
     _ message: PeerMessage, on replica: borrowing RaftReplica, _ duties: borrowing LeaderDuties,
- in turn: inout CPTurn, _ outputs: inout NodeOutputs
+    in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> Bool {
     guard turn.status.disk.isFull, message.group != .meta else { return reset() }
     let now = turn.now.instant
@@ -88,7 +88,7 @@ struct FollowerSpace: Sendable {
     case .snapshot(.offer(let transfer, _, _)), .snapshot(.chunk(let transfer, _, _, _)):
       if !isPaused { pause(now: now) }
       replica.send(
-.done(transfer: transfer, succeeded: false), to: message.from, in: &turn, &outputs)
+        .done(transfer: transfer, succeeded: false), to: message.from, in: &turn, &outputs)
       return false
     case .raft, .snapshot: return true
     }

@@ -35,13 +35,14 @@ struct GroupReads: Sendable {
   var nextDeadline: Instant { waiting.nextDeadline }
 
   mutating func request(
-    _ request: consuming PendingRead, _ constraints: ReadConstraints,
-    on replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+    _ request: consuming PendingRead, _ constraints: ReadConstraints, on replica: inout RaftReplica,
+    in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     var read = request
     guard turn.shared.readBudget.reserve(read.bytes, for: read.caller.connection) else {
       return outputs.fail(read.caller, turn.status.overloaded("read queue"))
     }
+    let applied = replica.appliedIndex
     switch constraints.level {
     case .linearizable, .quorum:
       if constraints.level == .linearizable, turn.shared.linearizableReads == .lease,
@@ -54,9 +55,10 @@ struct GroupReads: Sendable {
         return serve(read, at: .zero, on: replica, in: &turn, &outputs)
       }
       waitForRound(read, on: &replica, in: &turn, &outputs)
-    case .stale where isIncomplete(replica.raft, applied: replica.appliedIndex),
-      .session where constraints.after ?? .zero == .zero
-        && isIncomplete(replica.raft, applied: replica.appliedIndex):
+    case .stale where isIncomplete(replica.raft, applied: applied),
+      .session
+    where constraints.after ?? .zero == .zero
+      && isIncomplete(replica.raft, applied: applied):
       fail(read, with: Refusals.incomplete(replica.group, turn.status.node), in: &turn, &outputs)
     case .session:
       read.served = .session
@@ -106,7 +108,8 @@ struct GroupReads: Sendable {
   }
 
   private mutating func waitForRound(
-    _ read: PendingRead, on replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+    _ read: PendingRead, on replica: inout RaftReplica, in turn: inout CPTurn,
+    _ outputs: inout NodeOutputs
   ) {
     guard replica.isLeader, !turn.status.isShuttingDown || !replica.raft.isTransferring,
       let ticket = replica.raft.requestRead()
@@ -115,14 +118,15 @@ struct GroupReads: Sendable {
       return fail(read, with: failure, in: &turn, &outputs)
     }
     if !waiting.wait(for: ticket, read, now: turn.now.instant) {
-      fail(read, with: turn.status.overloaded("group \(replica.group.rawValue)"), in: &turn, &outputs)
+      fail(read, with: Refusals.overloaded(replica.group, turn.status), in: &turn, &outputs)
     }
   }
 
   /// Handles the result of a heartbeat round. Confirmed reads now wait for their index to be
   /// applied, or fail if that index is beyond the log. If leadership was lost, the reads fail.
   mutating func advance(
-    _ round: RaftOutputs.Read, on replica: borrowing RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+    _ round: RaftOutputs.Read, on replica: borrowing RaftReplica, in turn: inout CPTurn,
+    _ outputs: inout NodeOutputs
   ) {
     switch round {
     case .ready(let through, let index):
@@ -158,15 +162,15 @@ struct GroupReads: Sendable {
   /// Executes the read as soon as the state machine has applied `index`, which may be immediately.
   /// Fails it if a queue is full, or if it would have to wait on a removed replica.
   mutating func serve(
-    _ read: PendingRead, at index: LogIndex, on replica: borrowing RaftReplica, in turn: inout CPTurn,
-    _ outputs: inout NodeOutputs
+    _ read: PendingRead, at index: LogIndex, on replica: borrowing RaftReplica,
+    in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     guard replica.appliedIndex >= index else {
       if replica.raft.isRemoved {
         return fail(read, with: removedFailure(of: replica), in: &turn, &outputs)
       }
       if !waiting.wait(for: index, read) {
-        fail(read, with: turn.status.overloaded("group \(replica.group.rawValue)"), in: &turn, &outputs)
+        fail(read, with: Refusals.overloaded(replica.group, turn.status), in: &turn, &outputs)
       }
       return
     }
@@ -186,13 +190,13 @@ struct GroupReads: Sendable {
         replica: replica.handle, caller: read.caller, receipt: receipt, bytes: read.bytes,
         keyspace: read.command.keyspace, repeatable: repeatable))
     outputs.reads.append(
-      NodeOutputs.Read(number: number, group: replica.group, command: read.command, caller: read.caller)
+      NodeOutputs.Read(
+        number: number, group: replica.group, command: read.command, caller: read.caller)
     )
   }
 
   private func fail(
-    _ read: PendingRead, with failure: Failure, in turn: inout CPTurn,
-    _ outputs: inout NodeOutputs
+    _ read: PendingRead, with failure: Failure, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     turn.shared.readBudget.release(read.bytes, of: read.caller.connection)
     outputs.fail(read.caller, failure)
@@ -249,9 +253,7 @@ struct GroupReads: Sendable {
   }
 
   /// Fails all waiting reads, because the replica is being removed from this node.
-  mutating func close(
-    with failure: Failure, in turn: inout CPTurn, _ outputs: inout NodeOutputs
-  ) {
+  mutating func close(with failure: Failure, in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
     for read in waiting.removeAll() { fail(read, with: failure, in: &turn, &outputs) }
   }
 }

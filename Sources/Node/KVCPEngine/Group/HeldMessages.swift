@@ -38,8 +38,8 @@ struct HeldMessages: Sendable {
 
   /// Sends held messages, oldest first, up to the first one that must still wait.
   mutating func release(
-from own: ReplicaIdentity, in turn: inout CPTurn, _ outputs: inout NodeOutputs
-) {
+    from own: ReplicaIdentity, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
     while let first = queue.first, isReleased(first) {
       _ = queue.popFirst()
       send(first, from: own, in: &turn, &outputs)

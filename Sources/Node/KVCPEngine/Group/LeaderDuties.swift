@@ -83,17 +83,17 @@ struct LeaderDuties: Sendable {
 
   /// Returns the best successor among the connected peers, assuming that it may catch up first.
   /// Returns `nil` unless this replica leads and no transfer is in progress.
-  private func successor(in raft: borrowing RaftCore, _ status: NodeStatus, now: Instant)
-    -> Successor?
-  {
+  private func successor(
+    in raft: borrowing RaftCore, _ status: NodeStatus, now: Instant
+  ) -> Successor? {
     guard raft.role == .leader, !raft.isTransferring else { return nil }
     return raft.bestSuccessor(.afterCatchUp, now: now) { status.peers.connection(to: $0) != nil }
   }
 
   /// Returns the replica on the preferred node, if it should take over leadership now.
-  mutating func preferredSuccessor(in raft: borrowing RaftCore, _ status: NodeStatus, now: Instant)
-    -> ReplicaID?
-  {
+  mutating func preferredSuccessor(
+    in raft: borrowing RaftCore, _ status: NodeStatus, now: Instant
+  ) -> ReplicaID? {
     guard raft.role == .leader, !raft.isTransferring,
       let preferredLeader, preferredLeader != status.node,
       !status.peers.suspected.contains(preferredLeader),
@@ -115,7 +115,8 @@ struct LeaderDuties: Sendable {
     applied(through: result.index, dropped: result.droppedKeyspaces)
     guard replica.isLeader else { return }
     if let updates = result.sagas {
-      sagas.applied(updates, of: result.group, through: result.index, now: turn.now.instant, &outbox)
+      sagas.applied(
+        updates, of: result.group, through: result.index, now: turn.now.instant, &outbox)
     }
     if result.term == replica.raft.term { expiry.applied(result, in: &turn) }
   }
@@ -123,7 +124,8 @@ struct LeaderDuties: Sendable {
   /// Proposes a version entry, once in each leadership. Call it while the group's applied version
   /// is below the cluster's.
   mutating func raiseVersion(
-    to version: ClusterVersion, through writes: inout GroupWrites, on replica: inout RaftReplica, now: Now
+    to version: ClusterVersion, through writes: inout GroupWrites, on replica: inout RaftReplica,
+    now: Now
   ) {
     guard version > proposedVersion,
       writes.proposeInternal(.version(version), to: &replica, now: now) != nil
@@ -133,7 +135,8 @@ struct LeaderDuties: Sendable {
 
   /// Proposes to delete the records of dropped keyspaces. Returns true if it proposed anything.
   mutating func dropRecords(
-    of dropped: KeyspaceIDSet, through writes: inout GroupWrites, on replica: inout RaftReplica, now: Now
+    of dropped: KeyspaceIDSet, through writes: inout GroupWrites, on replica: inout RaftReplica,
+    now: Now
   ) -> Bool {
     var hasProposed = false
     for keyspace in drops.due(dropped) {

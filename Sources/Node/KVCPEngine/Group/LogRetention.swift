@@ -11,7 +11,7 @@ enum LogRetention {
   /// transfers need the entries after `needed`.
   static func compact(
     _ flushed: FlushedGroup, keepingAfter needed: LogIndex?, on replica: inout RaftReplica,
-in turn: inout CPTurn, _ outputs: inout NodeOutputs
+    in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     let (applied, now) = (replica.appliedIndex, turn.now.instant)
     var through = min(flushed.index, applied)
@@ -32,7 +32,9 @@ in turn: inout CPTurn, _ outputs: inout NodeOutputs
       replica.raft.compacted(through: through)
       outputs.compactions.append((flushed.group, through))
     }
-    if isStranded(flushed, replica.raft, turn.status, now: now) { outputs.rewrites.append(flushed.group) }
+    if isStranded(flushed, replica.raft, turn.status, now: now) {
+      outputs.rewrites.append(flushed.group)
+    }
   }
 
   /// Returns whether the group holds old entries that it cannot compact, because it has no leader

@@ -25,8 +25,8 @@ struct ProposalQueue: Sendable {
 
   /// Proposes a client's command. Returns the failure if the command is rejected.
   mutating func propose(
-    _ command: Bytes, from caller: Caller, usesReserve: Bool = false,
-    to replica: inout RaftReplica, in turn: inout CPTurn
+    _ command: Bytes, from caller: Caller, usesReserve: Bool = false, to replica: inout RaftReplica,
+    in turn: inout CPTurn
   ) -> Failure? {
     let now = turn.now
     guard replica.isLeader else {
@@ -60,7 +60,7 @@ struct ProposalQueue: Sendable {
       switch error {
       case .notLeader, .transferring:
         return Refusals.notLeader(replica.raft, now: now.instant, turn.status)
-      case .tooMuchUncommitted: return turn.status.overloaded("group \(replica.group.rawValue)")
+      case .tooMuchUncommitted: return Refusals.overloaded(replica.group, turn.status)
       case .followersAreFull: return Refusals.followersAreFull(of: replica.group)
       }
     }
@@ -79,7 +79,8 @@ struct ProposalQueue: Sendable {
     precondition((try? Command(decoding: payload)) != nil, "proposal cannot be decoded: \(body)")
     let index = try? replica.raft.propose(
       .command, payload: payload, wallMilliseconds: now.wallMilliseconds, now: now.instant,
-      reservedBytes: usesReserve ? LeaseReserve.bytes(of: replica.raft) : 0, into: &replica.raftOutputs)
+      reservedBytes: usesReserve ? LeaseReserve.bytes(of: replica.raft) : 0,
+      into: &replica.raftOutputs)
     if let index { pending.append(Pending(index: index, caller: nil)) }
     return index
   }

@@ -48,6 +48,10 @@ extension Refusals {
       retryAfter: .milliseconds(200))
   }
 
+  static func overloaded(_ group: GroupID, _ status: NodeStatus) -> Failure {
+    status.overloaded("group \(group.rawValue)")
+  }
+
   static func followersAreFull(of group: GroupID) -> Failure {
     Failure(
       .resourceExhausted, .overloaded, notStarted: true,

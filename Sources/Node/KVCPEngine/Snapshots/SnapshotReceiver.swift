@@ -122,7 +122,7 @@ struct SnapshotReceiver: Sendable {
   /// Starts to install a snapshot into a new, empty copy of the group's state. Called after the
   /// Raft core has accepted the offer.
   mutating func begin(
-    _ offer: Offer, _ id: TransferID,  now: Instant, _ outputs: inout NodeOutputs
+    _ offer: Offer, _ id: TransferID, now: Instant, _ outputs: inout NodeOutputs
   ) {
     highestGeneration = highestGeneration.next
     incoming = Incoming(id: id, offer: offer, generation: highestGeneration, lastContact: now)
@@ -159,7 +159,7 @@ struct SnapshotReceiver: Sendable {
     guard let present = incoming else { return false }
     if present.isResuming, chunk.sequence == 0, present.next != .start {
       // The sender's snapshot does not start with the data received so far, so start over.
-      begin(present.offer, present.id,  now: now, &outputs)
+      begin(present.offer, present.id, now: now, &outputs)
       return true
     }
     guard chunk.sequence == present.next.sequence else { return false }
@@ -217,7 +217,8 @@ struct SnapshotReceiver: Sendable {
 
   /// Abandons the install and discards the received data, leaving the replica unchanged. Returns
   /// the message for the sender.
-  mutating func abandon(_ outputs: inout NodeOutputs) -> (to: ReplicaID, message: SnapshotMessage)? {
+  mutating func abandon(_ outputs: inout NodeOutputs) -> (to: ReplicaID, message: SnapshotMessage)?
+  {
     guard let present = incoming else { return nil }
     incoming = nil
     outputs.snapshots.append(.abandonInstall(group, present.generation))

@@ -85,7 +85,8 @@ struct SnapshotSenders: Sendable {
   /// through which the log has been compacted. If the snapshot ends before `base`, the follower
   /// could not catch up from the log, so this closes the snapshot and also returns false.
   mutating func resume(
-    to follower: ReplicaID, term: Term, base: LogIndex, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+    to follower: ReplicaID, term: Term, base: LogIndex, in turn: inout CPTurn,
+    _ outputs: inout NodeOutputs
   ) -> Bool {
     guard let at = transfers.firstIndex(where: { $0.to == follower }) else { return false }
     let isOpening = transfers[at].phase == .opening
@@ -114,10 +115,7 @@ struct SnapshotSenders: Sendable {
     return true
   }
 
-  private mutating func offer(
-    _ at: Int, in turn: inout CPTurn,
-    _ outputs: inout NodeOutputs
-  ) {
+  private mutating func offer(_ at: Int, in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
     transfers[at].phase = .offered
     transfers[at].lastSent = turn.now.instant
     let transfer = transfers[at]
@@ -130,7 +128,8 @@ struct SnapshotSenders: Sendable {
 
   /// Handles the follower's request for the chunk at `position`.
   mutating func requested(
-    _ id: UInt64, _ position: SnapshotPosition, by follower: ReplicaID, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+    _ id: UInt64, _ position: SnapshotPosition, by follower: ReplicaID, in turn: inout CPTurn,
+    _ outputs: inout NodeOutputs
   ) {
     guard let at = find(id, follower), transfers[at].pausedAt == nil else { return }
     transfers[at].lastContact = turn.now.instant
@@ -144,7 +143,8 @@ struct SnapshotSenders: Sendable {
 
   /// Handles a chunk that the driver has read.
   mutating func read(
-    _ id: TransferID, _ bytes: Bytes, next: Bytes?, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+    _ id: TransferID, _ bytes: Bytes, next: Bytes?, in turn: inout CPTurn,
+    _ outputs: inout NodeOutputs
   ) {
     guard let at = transfers.firstIndex(where: { $0.id == id }) else { return }
     let step = transfers[at].reader.read(bytes, next: next)
@@ -171,7 +171,8 @@ struct SnapshotSenders: Sendable {
 
   /// Sends a chunk if this tick's byte budget allows it. Otherwise `tick` sends it later.
   private mutating func send(
-    _ chunk: SnapshotChunkReader.Chunk, _ at: Int, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+    _ chunk: SnapshotChunkReader.Chunk, _ at: Int, in turn: inout CPTurn,
+    _ outputs: inout NodeOutputs
   ) {
     guard transfers[at].phase == .sending, transfers[at].pausedAt == nil else { return }
     transfers[at].isDelayed = !turn.shared.snapshots.trySpend(chunk.bytes.count)
@@ -209,10 +210,7 @@ struct SnapshotSenders: Sendable {
   /// Continues rate-limited transfers, repeats offers that got no response, and closes snapshots
   /// that have been paused for too long. Also pauses or ends the transfers to silent followers, and
   /// returns those followers.
-  mutating func tick(
-    in turn: inout CPTurn,
-    _ outputs: inout NodeOutputs
-  ) -> [ReplicaID] {
+  mutating func tick(in turn: inout CPTurn, _ outputs: inout NodeOutputs) -> [ReplicaID] {
     let now = turn.now.instant
     var silent: [ReplicaID] = []
     for at in transfers.indices.reversed() {
@@ -245,9 +243,7 @@ struct SnapshotSenders: Sendable {
     return silent
   }
 
-  private mutating func pause(
-    _ at: Int, in turn: inout CPTurn, _ outputs: inout NodeOutputs
-  ) {
+  private mutating func pause(_ at: Int, in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
     guard turn.shared.snapshots.tryPause(transfers[at].id) else {
       _ = end(at, succeeded: false, in: &turn, &outputs)
       return

@@ -38,7 +38,7 @@ struct MoveCoordinator: Sendable {
   /// replicas. Each call repeats a report until the cluster map reflects it.
   mutating func advance(
     _ map: ClusterMap, _ cp: inout CPEngine, _ ap: inout APEngine, _ verifier: inout Verifier,
-in turn: inout CPTurn, _ outputs: inout NodeOutputs
+    in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     let now = turn.now
     func send(_ fact: MoveReport.Fact, of group: GroupID, _ move: ReplicaMove, from: ReplicaID) {

@@ -131,7 +131,7 @@ enum RoutedRestore: Sendable {
   /// Passes the step to its engine. Returns false if this node has no replica of the group.
   func start(
     in group: GroupID, caller: Caller, _ cp: inout CPEngine, _ ap: inout APEngine,
-in turn: inout CPTurn, _ outputs: inout NodeOutputs
+    in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> Bool {
     switch self {
     case .entry(let command):

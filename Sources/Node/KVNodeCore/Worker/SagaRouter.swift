@@ -44,8 +44,8 @@ struct SagaRouter: Sendable {
 
   /// Routes each entry in the outbox to its destination group.
   mutating func deliverOutbox(
-    _ router: RequestRouter, _ cp: inout CPEngine, _ ap: inout APEngine,
-in turn: inout CPTurn, _ outputs: inout NodeOutputs
+    _ router: RequestRouter, _ cp: inout CPEngine, _ ap: inout APEngine, in turn: inout CPTurn,
+    _ outputs: inout NodeOutputs
   ) {
     let node = turn.status.node
     let items = outbox
@@ -87,8 +87,8 @@ in turn: inout CPTurn, _ outputs: inout NodeOutputs
   /// Delivers a saga entry on this node or forwards it to another. The entry is dropped if neither
   /// is possible. `entry` is the decoded content of the envelope `post`.
   mutating func deliver(
-    _ post: SagaEnvelope, _ entry: SagaEntry, _ map: ClusterMap, _ cp: inout CPEngine, _ ap: inout APEngine,
-in turn: inout CPTurn, _ outputs: inout NodeOutputs
+    _ post: SagaEnvelope, _ entry: SagaEntry, _ map: ClusterMap, _ cp: inout CPEngine,
+    _ ap: inout APEngine, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     // A step must not time out only because a restore has not unlocked its participant yet.
     if map.restore != nil, case .timedOut = entry { return }
@@ -99,7 +99,7 @@ in turn: inout CPTurn, _ outputs: inout NodeOutputs
     if case .message(let message, _) = entry, let attempt = message.apAttempt {
       // The local replica skips its turn only if another replica can take it.
       if cp.replica(of: post.group) == nil
-        || post.hops == 0 && rotation % 2 == 1 
+        || post.hops == 0 && rotation % 2 == 1
           && !Self.reachable(post.group, map, turn.status).isEmpty
       {
         Self.forward(post, to: nil, rotation: rotation / 2, map, turn.status, &outputs)
@@ -107,7 +107,8 @@ in turn: inout CPTurn, _ outputs: inout NodeOutputs
         write(message, attempt: attempt, in: post.group, map, now: now, turn.status, &ap, &outputs)
       }
     } else if !cp.leads(post.group) {
-      Self.forward(post, to: cp.leader(of: post.group), rotation: rotation, map, turn.status, &outputs)
+      Self.forward(
+        post, to: cp.leader(of: post.group), rotation: rotation, map, turn.status, &outputs)
     } else {
       // The sender's group may have raised its version first. The coordinator then asks again.
       guard cp.version(of: post.group) >= entry.requiredVersion else { return }

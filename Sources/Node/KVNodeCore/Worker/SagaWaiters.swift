@@ -44,8 +44,7 @@ struct SagaWaiters: Sendable {
 
   /// Executes the reads whose sagas the applied entries have ended or left stuck.
   mutating func applied(
-    _ result: ApplyResult, _ cp: inout CPEngine, in turn: inout CPTurn,
-    _ outputs: inout NodeOutputs
+    _ result: ApplyResult, _ cp: inout CPEngine, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     guard !waiters.isEmpty, let records = result.sagas?.records else { return }
     for record in records where record.outcome != nil || record.isStuck {
@@ -62,9 +61,7 @@ struct SagaWaiters: Sendable {
   }
 
   /// Executes the reads whose hold has expired, and those that this node can no longer serve.
-  mutating func tick(
-    _ cp: inout CPEngine, in turn: inout CPTurn, _ outputs: inout NodeOutputs
-  ) {
+  mutating func tick(_ cp: inout CPEngine, in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
     let (now, isShuttingDown) = (turn.now.instant, turn.status.isShuttingDown)
     let due = take { $0.until <= now || isShuttingDown || !cp.leads($0.group) }
     for waiter in due { Self.execute(waiter, &cp, in: &turn, &outputs) }
@@ -84,8 +81,7 @@ struct SagaWaiters: Sendable {
   }
 
   private static func execute(
-    _ waiter: Waiter, _ cp: inout CPEngine, in turn: inout CPTurn,
-    _ outputs: inout NodeOutputs
+    _ waiter: Waiter, _ cp: inout CPEngine, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     let read = CPRequest.read(.get(keyspace: .sagas, key: waiter.saga), waiter.constraints)
     if !cp.request(read, of: waiter.group, from: waiter.caller, in: &turn, &outputs) {

@@ -49,8 +49,8 @@ struct WorkerCore: Sendable {
     ap = APEngine(recovery.partitions, configuration, random: random.fork())
     cp = CPEngine(
       configuration, recovery: recovery,
-      partitions: map.isBootstrapped ? map.partitions : configuration.partitions,
-      random: random, now: now)
+      partitions: map.isBootstrapped ? map.partitions : configuration.partitions, random: random,
+      now: now)
     router = RequestRouter(
       node: configuration.node, readTimeout: configuration.raft.electionTimeout * 4, map: map)
     update(map)
@@ -86,12 +86,12 @@ struct WorkerCore: Sendable {
     case .refused(let failure): outputs.fail(caller, failure)
     case .watch(let watch):
       let failure = watchRouter.poll(
-        watch, deadline: request.deadline, caller: caller, router, now: now.instant, turn.status, &cp)
+        watch, deadline: request.deadline, caller: caller, router, now: now.instant, turn.status,
+        &cp)
       if let failure { outputs.fail(caller, failure) }
     case .notServing: outputs.fail(caller, router.notServing)
     case .verify(let group):
-      let failure = router.refusal(
-        of: group, request, isShuttingDown: turn.status.isShuttingDown)
+      let failure = router.refusal(of: group, request, isShuttingDown: turn.status.isShuttingDown)
       let reply =
         failure.map(Reply.failed)
         ?? verifier.serve(group, after: request.after, now: now.instant, turn.status, cp)
@@ -112,7 +112,9 @@ struct WorkerCore: Sendable {
         of: group, request, isShuttingDown: turn.status.isShuttingDown)
       {
         outputs.fail(caller, failure)
-      } else if !ap.request(apRequest, of: partition, caller: caller, now: now, turn.status, &outputs) {
+      } else if !ap.request(
+        apRequest, of: partition, caller: caller, now: now, turn.status, &outputs)
+      {
         outputs.fail(caller, router.notReplica(of: group))
       }
     case .engine(let group, let cpRequest):
@@ -172,7 +174,8 @@ struct WorkerCore: Sendable {
       }
       switch try PeerPayload(from: &reader, between: envelope) {
       case .group: preconditionFailure("the cp engine decodes its own messages")
-      case .partition(let message): ap.message(message, now: now, turn.status, &turn.receiveBudget, &outputs)
+      case .partition(let message):
+        ap.message(message, now: now, turn.status, &turn.receiveBudget, &outputs)
       case .clock(let message): ap.message(message, now: now, turn.status, &outputs)
       case .saga(let post):
         let entry = try SagaEntry(decoding: post.entry)
@@ -180,7 +183,8 @@ struct WorkerCore: Sendable {
       case .move(let report): moves.receive(report, &cp, in: &turn)
       case .verification(let message):
         verifier.receive(message, now: now.instant, turn.status, cp, &outputs)
-      case .disk(let notice): turn.status.disk.noticed(peer, isFull: notice.isFull, now: now.instant)
+      case .disk(let notice):
+        turn.status.disk.noticed(peer, isFull: notice.isFull, now: now.instant)
       }
     }
   }
@@ -307,7 +311,8 @@ struct WorkerCore: Sendable {
       }
       moves.advance(router.map, &cp, &ap, &verifier, in: &turn, &outputs)
     case .dropRecords:
-      guard !router.map.dropped.isEmpty, router.map.restore == nil, !turn.status.isShuttingDown else {
+      guard !router.map.dropped.isEmpty, router.map.restore == nil, !turn.status.isShuttingDown
+      else {
         return
       }
       cp.dropRecords(of: router.map.dropped, now: now)
