@@ -11,9 +11,9 @@ package struct APBackupStatus: Sendable {
   package let applied: UInt64
 
   init?(_ replica: APReplica) {
-    guard replica.local.membership.serves(replica.status) else { return nil }
+    guard replica.local.serves else { return nil }
     epoch = replica.set.epoch
     acknowledged = replica.local.log.acknowledgedEarly
-    applied = replica.status.sequence
+    applied = replica.appliedStatus.sequence
   }
 }

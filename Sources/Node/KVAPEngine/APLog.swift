@@ -107,6 +107,12 @@ struct APLog: Sendable {
     guard awaited == awaited.sorted(), awaited.allSatisfy({ $0 > applied && $0 <= last }) else {
       return "actions wait for records \(awaited), with \(applied) applied and \(last) appended"
     }
+    guard deferred.count == awaited.count else {
+      return "\(deferred.count) actions are deferred, but \(awaited.count) records are awaited"
+    }
+    guard acknowledgedEarly <= last else {
+      return "reads wait for record \(acknowledgedEarly), but the last one is \(last)"
+    }
     let bytes = backlog.reduce(0) { $0 + $1.bytes }
     return bytes == backlogBytes ? nil : "the backlog has \(bytes) bytes, not \(backlogBytes)"
   }
@@ -131,7 +137,9 @@ struct APLog: Sendable {
       stable = max(stable, through)
       if version == .first { purge = PurgePoints(impliedBy: stable) }
     case .purge(let points): purge = purge.union(points)
-    case .version(let new): version = max(version, new)
+    case .version(let new):
+      APInvariants.require(new > version, "\(partition): cluster version \(new) follows \(version)")
+      version = max(version, new)
     case .clear: (stable, fence, purge) = (.zero, .zero, PurgePoints())
     default: break
     }
@@ -152,6 +160,8 @@ struct APLog: Sendable {
 
   @inline(__always)
   private mutating func postpone(_ action: DeferredAction, until sequence: UInt64) {
+    let last = awaited.last ?? 0
+    APInvariants.require(sequence >= last, "an action for record \(sequence) follows one for record \(last)")
     deferred.append(action)
     awaited.append(sequence)
   }
@@ -178,6 +188,7 @@ struct APLog: Sendable {
 
   /// Defers a read until all acknowledged writes are applied. `isReadable` must be false.
   mutating func deferUntilReadable(_ deferredAction: DeferredAction) {
+    APInvariants.require(!isReadable, "\(partition): deferring a read for record \(acknowledgedEarly), with \(applied) applied")
     postpone(deferredAction, until: max(acknowledgedEarly, awaited.last ?? 0))
     buffer.isAwaited = true
   }

@@ -76,12 +76,12 @@ enum APRefusals {
     "invalid context: the causal context of this write was not returned by a read of this key; "
       + "read the key again and use the returned context")
 
-  /// `limit` is the maximum total size of a key's siblings, in bytes.
-  static func tooManySiblings(_ count: Int, _ limit: Int, _ node: APSharedState) -> Failure {
+  /// `limits` are the maximum number and the maximum total size of a key's siblings.
+  static func tooManySiblings(_ count: Int, limits: (count: Int, bytes: Int)) -> Failure {
     Failure(
       .resourceExhausted, .none, notStarted: true,
       "sibling limit reached: this write would add sibling number \(count + 1) to the key "
-        + "(limits: \(node.limits.siblings) siblings, \(size(limit)) in total); read the key and "
+        + "(limits: \(limits.count) siblings, \(size(limits.bytes)) in total); read the key and "
         + "write with the returned context")
   }
 

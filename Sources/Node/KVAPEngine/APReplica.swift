@@ -7,32 +7,55 @@ internal import KVWire
 /// One replica of an ap partition. All replicas are peers; there is no leader.
 ///
 /// A replica routes its inputs to its parts. `APWrites` and `APReads` coordinate client requests,
-/// `LocalReplica` stores updates and hands off hints, and `AntiEntropyMember` repairs the peers. A
-/// replica also sends messages to itself, which `APEngine` delivers in the same event loop
-/// iteration.
+/// `LocalReplica` stores updates, `HintedHandoff` delivers hints, and `AntiEntropyMember` repairs
+/// the peers. A replica also sends messages to itself, which `APEngine` delivers in the same event
+/// loop iteration.
 struct APReplica: Sendable {
-  var local: LocalReplica
-  var writes: APWrites
+  private(set) var local: LocalReplica
+  private(set) var writes: APWrites
   private(set) var reads: APReads
   private(set) var antiEntropy: AntiEntropyMember
   private var lag: StableLag
 
   /// `since` is the node's current clock. Versions assigned before that time are not tracked.
-  init(_ status: APStatus, _ set: QuorumSet, since: HybridTime, _ random: inout SeededRandom) {
-    lag = StableLag(status)
-    writes = APWrites(status.partition, since: since, &random)
+  init(_ recovered: APStatus, in set: QuorumSet, since: HybridTime, random: inout SeededRandom) {
+    lag = StableLag(recovered)
+    writes = APWrites(recovered.partition, since: since, &random)
     reads = APReads(&random)
-    local = LocalReplica(status, set, &random)
-    antiEntropy = AntiEntropyMember(status.partition)
+    local = LocalReplica(recovered, set, &random)
+    antiEntropy = AntiEntropyMember(recovered.partition)
     reads.quorumEpoch = set.quorumEpoch
   }
 
   var partition: PartitionID { local.partition }
-  var status: APStatus { local.status }
+  var appliedStatus: APStatus { local.appliedStatus }
   var set: QuorumSet { local.set }
+  var stable: HybridTime { local.log.stable }
   var hasLeft: Bool { local.membership.hasLeft }
 
-  mutating func update(_ set: QuorumSet, _ random: inout SeededRandom) {
+  /// Whether this node has no data or unapplied log entries for the partition. Only then does
+  /// `appliedStatus` have the last sequence number, from which a later replica must continue.
+  var isCleared: Bool { appliedStatus.isBlank && local.log.isApplied }
+
+  /// Whether no write, read, log append or scrub is in progress.
+  var isDrained: Bool {
+    writes.isEmpty && reads.isEmpty && local.log.isApplied && !antiEntropy.isScrubbing
+  }
+
+  /// This replica's share of `APSharedState.usage`. It visits every open operation.
+  var usage: ResourceUsage {
+    var usage = reads.usage
+    usage.waitingWriteBytes.add(writes.waitingSizes.reduce(0, +))
+    usage.unappliedBytes.add(local.log.backlogBytes)
+    return usage
+  }
+
+  /// Approximate age in milliseconds of the oldest write that anti-entropy has not confirmed.
+  func lag(now: HybridTime) -> UInt64 { lag.milliseconds(now: now) }
+
+  // MARK: Replica set
+
+  mutating func update(_ set: QuorumSet, random: inout SeededRandom) {
     // An anti-entropy round is valid only for the replica set that it started with.
     if local.update(set, &random) { antiEntropy.abandonRound() }
     reads.quorumEpoch = set.quorumEpoch
@@ -46,272 +69,178 @@ struct APReplica: Sendable {
   /// Deletes the data after the partition has moved away and all operations have ended. Also stores
   /// `epoch`, so that after a crash an older cluster map cannot put this replica back in service.
   mutating func clear(asOf epoch: Epoch) {
+    APInvariants.require(hasLeft, "\(partition): clearing a replica of epoch \(set.epoch) as of \(epoch)")
     guard !isCleared, isDrained else { return }
     local.append(.clear)
     local.append(.join(epoch))
   }
 
-  /// Whether this node has no data or unapplied log entries for the partition. Only then does
-  /// `status` have the last sequence number, from which a later replica must continue.
-  var isCleared: Bool { status.isBlank && local.log.isApplied }
-
-  /// Whether no write, read, log append or scrub is in progress.
-  var isDrained: Bool {
-    writes.isEmpty && reads.isEmpty && local.log.isApplied && !antiEntropy.isScrubbing
-  }
-
-  var stable: HybridTime { local.log.stable }
-  /// Whether a count of pending siblings has leaked. See `APSharedState.leakedResources`.
-  var hasLeakedSiblings: Bool { writes.hasLeakedSiblings }
-
-  /// Subtracts this replica's usage from the node's shared resource counters.
-  func releaseResources(_ node: inout APSharedState) {
-    node.backlogBytes -= local.log.backlogBytes
-    node.waitingBytes -= writes.waitingSizes.reduce(0, +)
-    node.reads.unrequestedKeys -= reads.usage.unrequestedKeys
-    node.reads.heldBytes -= reads.usage.heldBytes
-  }
-
-  /// Approximate age in milliseconds of the oldest write that anti-entropy has not confirmed.
-  func lag(now: HybridTime) -> UInt64 { lag.milliseconds(now: now) }
-
   // MARK: Requests
 
   /// Starts a client request. Returns false if the client must use another replica.
-  mutating func request(
-    _ request: APRequest, caller: Requester, now: Now, _ node: inout APSharedState,
-    _ host: NodeStatus, _ outputs: inout NodeOutputs
-  ) -> Bool {
-    guard local.membership.serves(local.status) else { return false }
-    begin(request, caller: caller, now: now, &node, host, &outputs)
+  mutating func request(_ request: APRequest, from caller: Requester, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) -> Bool {
+    guard local.serves else { return false }
+    writes.renew(request.versioning, fence: local.log.fence, now: shared.now.instant)
+    if let failure = refusal(of: request, using: &shared, given: status) {
+      shared.fail(caller, with: failure, into: &outputs)
+      return true
+    }
+    switch request.body {
+    case .write:
+      let next = writes.begin(request, for: caller, on: &local, using: &shared, given: status)
+      if let next { local.execute(next, using: &shared, given: status, into: &outputs) }
+    case .repair(let command):
+      let actions = antiEntropy.repair(command, for: caller, in: set, using: &shared, given: status)
+      local.execute(actions, using: &shared, given: status, into: &outputs)
+    case .read, .multiGet, .scan:
+      if reads.isFull || !shared.hasRoomForReads {
+        shared.fail(caller, with: status.overloaded("reads"), into: &outputs)
+      } else {
+        reads.begin(request, for: caller, on: &local, using: &shared, into: &outputs)
+      }
+    }
     return true
   }
 
-  private mutating func begin(
-    _ request: APRequest, caller: Requester, now: Now, _ node: inout APSharedState,
-    _ host: NodeStatus, _ outputs: inout NodeOutputs
-  ) {
-    writes.renew(request.versioning, fence: local.log.fence, now: now.instant)
-    guard node.clock.followsPhysical else {
-      return node.fail(caller, APRefusals.clockNotValidated(host.node), &outputs)
+  /// Checks the clocks and the reachable replicas, which every kind of request depends on.
+  @inline(__always)
+  private mutating func refusal(of request: APRequest, using shared: inout APSharedState, given status: NodeStatus) -> Failure? {
+    guard shared.clocks.hybrid.followsPhysical else {
+      return APRefusals.clockNotValidated(status.node)
     }
-    let needed = set.needed(request.level)
     let isRead = if case .write = request.body { false } else { true }
-    guard isRead && needed == 1 || set.isReachable(request.level, host.peers) else {
-      let state = host.peers.describe(set.replicas, own: host.node, now: now.instant)
-      return node.fail(caller, APRefusals.tooFewReplicas(partition, state, request.level), &outputs)
-    }
-    if let failure = WriteReadiness.observeClientClock(of: request, now: now, set, &node, host) {
-      return node.fail(caller, failure, &outputs)
-    }
-    switch request.body {
-    case .write(let name, let value):
-      let failure = write(
-        name, value, request, caller, needed: needed, now: now, &node, host, &outputs)
-      if let failure { node.fail(caller, failure, &outputs) }
-    case .repair(let command):
-      antiEntropy.repair(command, caller: caller, now: now, &local, &node, host, &outputs)
-    case .read, .multiGet, .scan:
-      guard !reads.isFull, node.hasRoomForReads else {
-        return node.fail(caller, host.overloaded("reads"), &outputs)
-      }
-      let client = caller.readingClient(isHeld: needed > 1)
-      var room = node.reads
-      reads.begin(request, set.own, caller: caller, needed: needed, now: now.instant, &room) {
-        local.submit($0, for: $1, of: client, &node, &outputs)
-      }
-      node.reads = room
-    }
-  }
-
-  // MARK: Writes
-
-  private mutating func write(
-    _ name: KeyName, _ value: Bytes?, _ request: APRequest, _ caller: Requester, needed: Int,
-    now: Now, _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
-  ) -> Failure? {
-    let failure = WriteReadiness.refusal(value, by: caller, partition, set, needed, node, host)
-    if let failure { return failure }
-    guard !writes.isFull, node.waitingBytes < host.memory.waitingWriteBytes, !host.isUnderPressure,
-      !host.isLogFull, !local.isBacklogFull(node, host)
+    guard isRead && set.needed(request.level) == 1 || set.isReachable(request.level, status.peers)
     else {
-      return host.overloaded("the log or the state store")
+      let state = status.peers.describe(set.replicas, own: status.node, now: shared.now.instant)
+      return APRefusals.tooFewReplicas(partition, state, request.level)
     }
-    if let failure = WriteReadiness.refusal(ofSibling: value, request, set, node, host) {
-      return failure
-    }
-    let seen: VersionContext?
-    do throws(Failure) {
-      seen = try WriteReadiness.context(of: request, name, now: now, &node, host)
-    } catch {
-      return error
-    }
-    writes.begin(
-      name, value, request, seen: seen, needed: needed, caller: caller,
-      now: now.instant, set, &node, &outputs)
-    return nil
-  }
-
-  // MARK: Reads
-
-  private mutating func readResponded(
-    _ number: UInt64, _ record: APRecord?, by replica: ReplicaID, stable: HybridTime,
-    clock: HybridTime, now: Now, _ node: inout APSharedState, _ host: NodeStatus,
-    _ outputs: inout NodeOutputs
-  ) {
-    var next = reads.responded(
-      number, record, by: replica, stable: stable, clock: clock, purge: local.log.purge, set,
-      host.peers, &node.reads)
-    local.report(&reads.losses, now: now.instant, &outputs)
-    if APEngineFault.readWithoutWriteBack.isPlanted { reads.skipRepair(of: number, set, &next) }
-    if let next {
-      for replica in next.replicas {
-        local.send(next.body, to: replica, stable: next.stable, now: now, &node, host, &outputs)
-      }
-    }
-    finishRead(number, now: now, &node, host, &outputs)
-  }
-
-  private mutating func finishRead(
-    _ number: UInt64, now: Now, _ node: inout APSharedState, _ host: NodeStatus,
-    _ outputs: inout NodeOutputs
-  ) {
-    let clock = node.clock.read(physical: now.wallMilliseconds)
-    let end = reads.finish(
-      number, partition, set, clock: clock, expiryTime: node.expiryTime(now), now: now.instant,
-      &node.reads)
-    switch end {
-    case .reply(let caller, let reply): node.reply(caller, reply, &outputs)
-    case .query(let query, let purpose, let caller):
-      // The next key of a multi-get reuses the capacity that the previous key released.
-      local.submit(query, for: purpose, of: caller.readingClient(isHeld: false), &node, &outputs)
-    case .repair(let actions): local.execute(actions, now: now, &node, host, &outputs)
-    case nil: break
-    }
+    return WriteReadiness.observeClientClock(of: request, in: set, using: &shared, given: status)
   }
 
   /// Drops the callers' reads on this replica, and returns the callers that had one.
-  mutating func cancelReads(of callers: Set<Caller>, _ node: inout APSharedState) -> [Caller] {
-    reads.isEmpty ? [] : reads.cancel(callers, &node.reads)
+  mutating func cancelReads(of callers: Set<Caller>, using shared: inout APSharedState) -> [Caller] {
+    reads.isEmpty ? [] : reads.cancel(callers, counting: &shared.usage)
   }
 
-  private mutating func tickReads(
-    now: Now, _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
-  ) {
-    let (actions, failures) = reads.tick(partition, set, host.peers, now: now.instant, &node.reads)
-    local.execute(actions, now: now, &node, host, &outputs)
-    for (caller, failure) in failures { node.fail(caller, failure, &outputs) }
+  /// Appends the entries of a restore step. Call `acknowledgeRestore` next, unless this throws.
+  mutating func restore(_ step: APRestoreStep, using shared: inout APSharedState, given status: NodeStatus, random: inout SeededRandom) throws(Failure) {
+    for entry in try step.admit(to: local, using: &shared, given: status) { local.append(entry) }
+    // A replica of the source cluster may have had this replica's ID. Its versions are unknown to
+    // `writes`, which must therefore track only later ones, as it does after a restart.
+    if case .end = step, writes.isEmpty {
+      writes = APWrites(partition, since: shared.clocks.hybrid.time, &random)
+    }
+  }
+
+  /// Replies to `caller` once all appended entries are applied.
+  mutating func acknowledgeRestore(to caller: Caller, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+    guard let action = local.whenApplied(.restored(caller)) else { return }
+    local.run(action, using: &shared, given: status, into: &outputs)
   }
 
   // MARK: Messages
 
-  mutating func receivePage(
-    _ message: APMessage, now: Now, _ node: inout APSharedState, _ host: NodeStatus,
-    _ incoming: inout ReceiveBudget, _ outputs: inout NodeOutputs
-  ) -> Bool {
-    local.receivePage(message, now: now, &node, host, &incoming, &outputs)
+  /// See `LocalReplica.receivePage`.
+  mutating func receivePage(_ message: APMessage, charging budget: inout ReceiveBudget, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) -> Bool {
+    local.receivePage(message, charging: &budget, using: &shared, given: status, into: &outputs)
   }
 
-  mutating func message(
-    _ message: APMessage, now: Now, _ node: inout APSharedState, _ host: NodeStatus,
-    _ outputs: inout NodeOutputs
-  ) {
-    guard local.accept(message, now: now, &node, &outputs) else { return }
+  mutating func receive(_ message: APMessage, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+    guard local.accept(message, using: &shared, into: &outputs) else { return }
     let from = message.from
     switch message.body {
     case .update(let operation, let record, let floor, let isPeriodic):
-      let answer = local.store(
-        record, floor, operation, from, isPeriodic: isPeriodic, now: now, &node, host)
-      if let answer {
-        local.send(
-          .updateAnswer(operation: operation, answer), to: from, now: now, &node, host, &outputs)
-      }
-    case .updateAnswer(let operation, let answer):
-      writes.responded(operation, answer, by: from, now: now, &local, &node, &outputs)
+      let update = ReplicaUpdate(operation: operation, record: record, floor: floor, isPeriodic: isPeriodic)
+      guard let result = local.store(update, from: from, using: &shared, given: status) else { return }
+      let answer = APMessage.Body.updateAnswer(operation: operation, result)
+      local.send(answer, to: from, using: &shared, given: status, into: &outputs)
+    case .updateAnswer(let operation, let result):
+      let response = UpdateResponse(operation: operation, replica: from, result: result)
+      writes.responded(response, on: &local, using: &shared, into: &outputs)
     case .read(let operation, let name, let policy, let known):
       let purpose = QueryPurpose.read(operation: operation, to: from, known: known)
-      local.submit(.record(name, policy), for: purpose, &node, &outputs)
+      local.submit(.record(name, policy), for: purpose, using: &shared, into: &outputs)
     case .readAnswer(let operation, let record):
-      readResponded(
-        operation, record, by: from, stable: message.stable, clock: message.expiryTime, now: now,
-        &node, host, &outputs)
+      let answer = ReadOperation.Answer(operation: operation, replica: from, record: record, stable: message.stable, clock: message.expiryTime, purge: local.log.purge)
+      reads.responded(answer, on: &local, using: &shared, given: status, into: &outputs)
     case .page(let operation, let range):
-      local.submit(.page(range), for: .page(operation: operation, to: from), &node, &outputs)
+      let purpose = QueryPurpose.page(operation: operation, to: from)
+      local.submit(.page(range), for: purpose, using: &shared, into: &outputs)
     case .pageAnswer(let operation, let records, let more):
-      let page = ScanOperation.Page(
-        replica: from, records: records, more: more, stable: message.stable,
-        clock: message.expiryTime, purge: local.log.purge)
-      for (body, replica) in reads.responded(operation, page, set, host.peers, &node.reads) {
-        local.send(body, to: replica, now: now, &node, host, &outputs)
+      let page = ScanOperation.Page(replica: from, records: records, more: more, stable: message.stable, clock: message.expiryTime, purge: local.log.purge)
+      let requests = reads.add(page, to: operation, in: set, peers: status.peers, counting: &shared.usage)
+      for (body, replica) in requests {
+        local.send(body, to: replica, using: &shared, given: status, into: &outputs)
       }
-      finishRead(operation, now: now, &node, host, &outputs)
+      reads.finish(operation, on: &local, using: &shared, given: status, into: &outputs)
     case .merge(let transfer, let records):
-      local.merge(records, floor: message.stable, transfer, from, now: now, &node, host)
+      local.merge(records, as: transfer, in: message, using: &shared, given: status)
     case .mergeAnswer(let number):
-      switch Transfer(number) {
-      case .read(let operation):
-        reads.repairAcknowledged(operation, from, clock: message.expiryTime)
-        finishRead(operation, now: now, &node, host, &outputs)
-      case .hint(let id): local.hintsDelivered(id, to: from, now: now, &node, host, &outputs)
-      case let transfer?:
-        antiEntropy.acknowledged(transfer, by: from, now: now, &local, &node, host, &outputs)
-      case nil: break
-      }
-    case .fragment: break  // `APEngine` delivers only reassembled messages.
+      guard let transfer = Transfer(number) else { return }
+      acknowledged(transfer, in: message, using: &shared, given: status, into: &outputs)
     case .sum(let scrub, let range):
-      node.submit(.digests(range), partition, for: .digests(scrub: scrub, to: from), &outputs)
-    case .summed(let scrub, let sums):
-      antiEntropy.summed(scrub, sums, by: from, now: now, &local, &node, host, &outputs)
-    case .round(let round):
-      antiEntropy.receive(round, in: message, now: now, &local, &node, host, &outputs)
+      let purpose = QueryPurpose.digests(scrub: scrub, to: from)
+      shared.queries.submit(.digests(range), to: partition, for: purpose, into: &outputs)
+    case .summed, .round:
+      antiEntropy.receive(message, on: &local, using: &shared, given: status, into: &outputs)
+    case .fragment: break  // `APEngine` delivers only reassembled messages.
+    }
+  }
+
+  /// Passes the acknowledgement of transferred records to the part that sent them.
+  private mutating func acknowledged(_ transfer: Transfer, in message: APMessage, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+    switch transfer {
+    case .read(let operation):
+      reads.repairAcknowledged(for: operation, by: message.from, clock: message.expiryTime)
+      reads.finish(operation, on: &local, using: &shared, given: status, into: &outputs)
+    case .hint(let number):
+      guard HintedHandoff.delivered(number, to: message.from, on: &local) else { return }
+      HintedHandoff.startBatches(on: &local, using: &shared, given: status, into: &outputs)
+    case .round, .scrub:
+      antiEntropy.receive(message, on: &local, using: &shared, given: status, into: &outputs)
     }
   }
 
   // MARK: Log and state machine results
 
-  mutating func persisted(
-    _ sequence: UInt64, end: LogPosition, _ node: inout APSharedState, _ outputs: inout NodeOutputs
-  ) {
-    local.persisted(sequence, end: end, &node, &outputs)
+  mutating func persisted(through sequence: UInt64, end: LogPosition, using shared: inout APSharedState, into outputs: inout NodeOutputs) {
+    local.persisted(through: sequence, end: end, using: &shared, into: &outputs)
   }
 
-  mutating func applied(
-    _ status: APStatus, now: Now, _ node: inout APSharedState, _ host: NodeStatus,
-    _ outputs: inout NodeOutputs
-  ) {
-    lag.update(status)
-    local.applied(status, &node)
+  mutating func applied(_ result: APStatus, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+    lag.update(result)
+    local.applied(result, using: &shared)
     while let deferredAction = local.nextDueAction() {
       if case .stored(let operation) = deferredAction {
-        writes.storedLocally(operation, now: now, &local, &node, &outputs)
+        writes.storedLocally(operation, on: &local, using: &shared, into: &outputs)
       } else {
-        local.run(deferredAction, now: now, &node, host, &outputs)
+        local.run(deferredAction, using: &shared, given: status, into: &outputs)
       }
     }
   }
 
   /// Handles the result of a state query that this replica issued.
-  mutating func queryCompleted(
-    _ purpose: QueryPurpose, _ answer: APQueryResponse, now: Now, _ node: inout APSharedState,
-    _ host: NodeStatus, _ outputs: inout NodeOutputs
-  ) {
-    let stable = answer.stable
-    switch (purpose, answer.result) {
+  mutating func queryCompleted(for purpose: QueryPurpose, with response: APQueryResponse, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+    let stable = response.stable
+    switch (purpose, response.result) {
     case (.siblings(let operation), .record(let record)):
-      writes.siblingsCounted(operation, record, stable: stable, now: now, set, &node, &outputs)
+      let stored = ReadResponse(replica: set.own, record: record, stable: stable)
+      writes.siblingsCounted(for: operation, from: stored, in: set, using: &shared, into: &outputs)
     case (.read(let operation, let replica, _), .record(let record)) where replica == set.own:
-      readResponded(
-        operation, record, by: replica, stable: stable, clock: node.expiryTime(now), now: now,
-        &node, host, &outputs)
+      let answer = ReadOperation.Answer(operation: operation, replica: replica, record: record, stable: stable, clock: shared.clocks.expiryTime(), purge: local.log.purge)
+      reads.responded(answer, on: &local, using: &shared, given: status, into: &outputs)
     case (.hints(let replica), .hints(let names, let more)):
-      local.hintsFound(names, more: more, for: replica, now: now, &node, host, &outputs)
+      guard let read = HintedHandoff.found(names, more: more, for: replica, on: &local) else { return }
+      local.run(read, using: &shared, given: status, into: &outputs)
     case (.hintRecords(let replica, let names), .records(let records, let count)):
       // Send even an empty batch, because the response shows that the target is still reachable.
-      let body = local.handoff(Array(names.prefix(count)), records, to: replica, now: now.instant)
-      local.send(body, to: replica, stable: stable, now: now, &node, host, &outputs)
+      let body = HintedHandoff.batch(of: records, named: Array(names.prefix(count)), to: replica, on: &local, now: shared.now.instant)
+      let recipient = Recipient(replica, dataAsOf: stable)
+      local.send(body, to: recipient, using: &shared, given: status, into: &outputs)
     default:
-      guard let (body, replica) = APMessage.Body.response(purpose, answer.result) else { return }
-      local.send(body, to: replica, stable: stable, now: now, &node, host, &outputs)
+      guard let (body, replica) = APMessage.Body.response(purpose, response.result) else { return }
+      let recipient = Recipient(replica, dataAsOf: stable)
+      local.send(body, to: recipient, using: &shared, given: status, into: &outputs)
     }
   }
 
@@ -330,24 +259,20 @@ struct APReplica: Sendable {
 
   /// Advances pending requests and flushes writes that were acknowledged before their sync. Runs
   /// even if the node knows of no ap keyspace yet, or the last one was dropped.
-  mutating func tickPending(
-    now: Now, _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
-  ) {
+  mutating func tickPending(using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
     local.requestFlush()
-    if !writes.isEmpty { writes.tick(now: now, &local, &node, host, &outputs) }
-    if !reads.isEmpty { tickReads(now: now, &node, host, &outputs) }
-    antiEntropy.tickScrubs(now: now, &local, &node, host, &outputs)
+    if !writes.isEmpty { writes.tick(on: &local, using: &shared, given: status, into: &outputs) }
+    if !reads.isEmpty { reads.tick(on: &local, using: &shared, given: status, into: &outputs) }
+    antiEntropy.tickScrubs(on: &local, using: &shared, given: status, into: &outputs)
   }
 
   /// Drives replica moves, hinted handoff and anti-entropy.
-  mutating func tick(
-    now: Now, _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
-  ) {
+  mutating func tick(using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
     guard !hasLeft else { return }
-    local.tickMove(now: now, &node, host, &outputs)
-    guard local.membership.serves(local.status) else { return }
-    local.tickHints(now: now, &node, host, &outputs)
-    antiEntropy.tickRounds(now: now, &local, &node, host, &outputs)
+    local.tickMove(using: &shared, given: status, into: &outputs)
+    guard local.serves else { return }
+    HintedHandoff.startBatches(on: &local, using: &shared, given: status, into: &outputs)
+    antiEntropy.tickRounds(on: &local, using: &shared, given: status, into: &outputs)
   }
 
   // These queries are `mutating` because the compiler would otherwise copy the replica for them.
@@ -362,24 +287,23 @@ struct APReplica: Sendable {
 
   /// Whether `tick` has work.
   mutating func hasWork(_ peers: borrowing PeerTable, now: Now) -> Bool {
-    !local.status.hints.isEmpty || antiEntropy.hasWork(local, peers, now: now)
-      || local.membership.hasWork(local.status)
+    !local.appliedStatus.hints.isEmpty || antiEntropy.hasWork(local, peers, now: now)
+      || local.membership.hasWork(local.appliedStatus)
   }
 
   /// Whether ticks may skip a replica for which `hasWork` is false. See `ActivePartitions`.
   mutating func maySleep() -> Bool { !hasPendingWork() && !antiEntropy.awaitsConfirmation }
 
-  mutating func moveProgress(now: Now, _ node: inout APSharedState) -> (ReplicaID, APMoveProgress)?
-  {
-    local.moveProgress(now: now, &node)
+  mutating func moveProgress(using shared: inout APSharedState) -> (ReplicaID, APMoveProgress)? {
+    local.moveProgress(using: &shared)
   }
 
   /// Ends an event loop iteration: sends the writes and the low-water mark that are ready.
-  mutating func finishTurn(
-    now: Now, _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
-  ) {
-    if writes.isAnyWaiting { writes.sendReadyWrites(now: now, &local, &node, host, &outputs) }
-    antiEntropy.sendMark(below: &writes, now: now, &local, &node, host, &outputs)
+  mutating func finishTurn(using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+    if writes.isAnyWaiting {
+      writes.sendReadyWrites(on: &local, using: &shared, given: status, into: &outputs)
+    }
+    antiEntropy.sendMark(below: &writes, on: &local, using: &shared, given: status, into: &outputs)
   }
 
   mutating func flush(into batch: inout LogBatch, fragmentBytes: Int) {

@@ -17,6 +17,17 @@ enum Requester: Equatable, Sendable {
   }
 }
 
+/// A client's call to one partition.
+package struct APCall: Sendable {
+  let caller: Caller
+  let partition: PartitionID
+
+  package init(from caller: Caller, to partition: PartitionID) {
+    self.caller = caller
+    self.partition = partition
+  }
+}
+
 /// A client request for an ap partition, already validated against the cluster map.
 package struct APRequest: Sendable {
   package enum Body: Sendable {

@@ -12,15 +12,12 @@ package enum APRestoreStep: Sendable {
   case end(stable: HybridTime, clock: HybridTime, PurgePoints)
 
   /// Advances the node's clock past the step, and returns the log entries of the step.
-  fileprivate func admit(
-    to local: borrowing LocalReplica, now: Now, _ node: inout APSharedState, _ host: NodeStatus
-  ) throws(Failure) -> [APEntry] {
-    guard !host.disk.isFull else {
-      throw Refusals.diskFull(
-        on: [host.node], in: GroupID(partition: local.partition), retry: .never)
+  func admit(to local: borrowing LocalReplica, using shared: inout APSharedState, given status: NodeStatus) throws(Failure) -> [APEntry] {
+    guard !status.disk.isFull else {
+      throw Refusals.diskFull(on: [status.node], in: GroupID(partition: local.partition), retry: .never)
     }
-    guard !host.isLogFull, !host.isUnderPressure, !local.isBacklogFull(node, host) else {
-      throw host.overloaded("the log or the state store")
+    guard !status.isLogFull, !status.isUnderPressure, !local.isBacklogFull(using: shared, given: status) else {
+      throw status.overloaded("the log or the state store")
     }
     let latest: HybridTime
     let entries: [APEntry]
@@ -33,31 +30,10 @@ package enum APRestoreStep: Sendable {
       // A higher fence would reject the versions that running sagas have reserved.
       entries = [.fence(stable), .commit(stable), .purge(purge), .ceiling(latest)]
     }
-    guard node.clock.observe(latest, physical: now.wallMilliseconds) else {
+    guard shared.clocks.observe(latest) else {
       throw Refusals.malformed("the backup has the invalid timestamp \(latest)")
     }
-    node.expiryClock.hasOlderData = true
+    shared.clocks.noteOlderData()
     return entries
-  }
-}
-
-extension APReplica {
-  mutating func restore(
-    _ step: APRestoreStep, caller: Caller, now: Now, _ node: inout APSharedState,
-    _ host: NodeStatus, _ random: inout SeededRandom, _ outputs: inout NodeOutputs
-  ) {
-    do throws(Failure) {
-      for entry in try step.admit(to: local, now: now, &node, host) { local.append(entry) }
-    } catch {
-      return outputs.fail(caller, error)
-    }
-    // A replica of the source cluster may have had this replica's ID. Its versions are unknown to
-    // `writes`, which must therefore track only later ones, as it does after a restart.
-    if case .end = step, writes.isEmpty {
-      writes = APWrites(partition, since: node.clock.time, &random)
-    }
-    if let action = local.whenApplied(.restored(caller)) {
-      local.run(action, now: now, &node, host, &outputs)
-    }
   }
 }

@@ -12,74 +12,75 @@ internal import KVWire
 struct LocalReplica: Sendable {
   let partition: PartitionID
   private(set) var membership: ReplicaMembership
-  private(set) var status: APStatus
+  /// The state machine's status after the last applied record.
+  private(set) var appliedStatus: APStatus
   /// Number of problems found that need an operator's attention.
   private(set) var alarms: UInt64 = 0
   private(set) var log: APLog
   /// The latest version that was declined because of overload. Its hint may be dropped.
   private(set) var declined = HybridTime.zero
-  private var hints: HintDelivery
+  /// `HintedHandoff` drives the delivery. This type reports the keys that change meanwhile.
+  var hints: HintDelivery
   private var longRecords = OversizedRecords()
 
-  init(_ status: APStatus, _ set: QuorumSet, _ random: inout SeededRandom) {
+  init(_ appliedStatus: APStatus, _ set: QuorumSet, _ random: inout SeededRandom) {
     hints = HintDelivery(&random)
     membership = ReplicaMembership(set, &random)
-    partition = status.partition
-    self.status = status
-    log = APLog(status)
+    partition = appliedStatus.partition
+    self.appliedStatus = appliedStatus
+    log = APLog(appliedStatus)
   }
 
   var set: QuorumSet { membership.set }
+  /// Whether the replica accepts requests.
+  @inline(__always) var serves: Bool { membership.serves(appliedStatus) }
 
   // MARK: Actions
 
-  /// Sends a message. If `body` holds data read earlier, pass the stable time of that read.
-  mutating func send(
-    _ body: APMessage.Body, to replica: ReplicaID, stable: HybridTime? = nil, now: Now,
-    _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
-  ) {
+  @inline(__always)
+  mutating func send(_ body: APMessage.Body, to replica: ReplicaID, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+    send(body, to: Recipient(replica, dataAsOf: nil), using: &shared, given: status, into: &outputs)
+  }
+
+  mutating func send(_ body: APMessage.Body, to recipient: Recipient, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+    let replica = recipient.replica
     let largest = body.largestRecordBytes
-    let isFragmented = largest > node.fragments.size && log.version >= .second
+    let isFragmented = largest > shared.fragments.size && log.version >= .second
     guard largest <= LeaderlessLimits.sentRecordBytes(at: log.version),
       !(isFragmented && APEngineFault.oversizedRecordNotSent.isPlanted)
     else {
-      alarms += longRecords.report(body, partition, now: now.instant, &outputs.events)
+      alarms += longRecords.report(body, partition, now: shared.now.instant, &outputs.events)
       return
     }
     var message = APMessage(
       partition: partition, from: set.own, to: replica, epoch: set.epoch,
-      stable: stable ?? status.stable, clock: node.clock.read(physical: now.wallMilliseconds),
+      stable: recipient.stable ?? appliedStatus.stable, clock: shared.clocks.read(),
       body: body)
     if log.version > .first {
       message.expiry = ExpiryHeader(
-        time: node.expiryTime(now), isTrusted: node.trustsExpiryTime, purge: log.purge)
+        time: shared.clocks.expiryTime(), isTrusted: shared.clocks.trustsExpiryTime, purge: log.purge)
     }
     if replica == set.own {
-      node.localMessages.append(message)
-    } else if let connection = host.peers.connection(to: replica.node) {
+      shared.mailbox.post(message)
+    } else if let connection = status.peers.connection(to: replica.node) {
       guard isFragmented else { return outputs.peerFrames.append(message, on: connection) }
-      let parts = node.fragments.split(message, now: now.instant)
+      let parts = shared.fragments.split(message, now: shared.now.instant)
       for part in parts { outputs.peerFrames.append(part, on: connection) }
     }
   }
 
-  mutating func execute(
-    _ actions: [ReplicaAction], now: Now, _ node: inout APSharedState, _ host: NodeStatus,
-    _ outputs: inout NodeOutputs
-  ) {
-    for action in actions { execute(action, now: now, &node, host, &outputs) }
+  mutating func execute(_ actions: [ReplicaAction], using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+    for action in actions { execute(action, using: &shared, given: status, into: &outputs) }
   }
 
-  mutating func execute(
-    _ action: ReplicaAction, now: Now, _ node: inout APSharedState, _ host: NodeStatus,
-    _ outputs: inout NodeOutputs
-  ) {
+  mutating func execute(_ action: ReplicaAction, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
     switch action {
     case .send(let body, let replica, let stable):
-      send(body, to: replica, stable: stable, now: now, &node, host, &outputs)
+      let recipient = Recipient(replica, dataAsOf: stable)
+      send(body, to: recipient, using: &shared, given: status, into: &outputs)
     case .append(let entry, let deferredAction): log.append(entry, then: deferredAction)
-    case .query(let query, let purpose): node.submit(query, partition, for: purpose, &outputs)
-    case .reply(let caller, let reply): node.reply(caller, reply, &outputs)
+    case .query(let query, let purpose): shared.queries.submit(query, to: partition, for: purpose, into: &outputs)
+    case .reply(let caller, let reply): shared.reply(to: caller, with: reply, into: &outputs)
     case .alarm(let message):
       alarms += 1
       outputs.events.append(.note(.error, message))
@@ -87,66 +88,55 @@ struct LocalReplica: Sendable {
     }
   }
 
-  mutating func run(
-    _ deferredAction: APLog.DeferredAction, now: Now, _ node: inout APSharedState,
-    _ host: NodeStatus, _ outputs: inout NodeOutputs
-  ) {
+  mutating func run(_ deferredAction: APLog.DeferredAction, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
     switch deferredAction {
     case .send(let body, let replica):
-      send(body, to: replica, now: now, &node, host, &outputs)
+      send(body, to: replica, using: &shared, given: status, into: &outputs)
     case .stored: break  // Handled by `APWrites`.
     case .query(let query, let purpose, let client):
-      let isSubmitted = node.submit(query, partition, for: purpose, of: client, &outputs)
+      let isSubmitted = shared.queries.submit(query, to: partition, for: purpose, of: client, into: &outputs)
       if !isSubmitted, case .hintRecords(let replica, _) = purpose { hints.endLookup(replica) }
     case .restored(let caller):
-      let receipt = Receipt(
-        served: .commit, node: host.node, group: GroupID(partition: partition), term: .zero,
-        index: .zero, replicas: 1)
+      let receipt = Receipt(served: .commit, node: status.node, group: GroupID(partition: partition), term: .zero, index: .zero, replicas: 1)
       outputs.reply(caller, .applied(.done, receipt))
     case .copied:
-      let actions = membership.pageStored(node.keyspaces, host, now: now.instant)
-      execute(actions, now: now, &node, host, &outputs)
+      let actions = membership.pageStored(shared.keyspaces.ids, given: status, now: shared.now.instant)
+      execute(actions, using: &shared, given: status, into: &outputs)
     case .fenced(let round, let through, let driver):
-      node.submit(
-        .sums(through: through), partition, for: .sums(round: round, to: driver), &outputs)
+      shared.queries.submit(.sums(through: through), to: partition, for: .sums(round: round, to: driver), into: &outputs)
     }
   }
 
-  mutating func submit(
-    _ query: APQuery, for purpose: QueryPurpose, of client: NodeOutputs.ReadingClient? = nil,
-    _ node: inout APSharedState, _ outputs: inout NodeOutputs
-  ) {
+  mutating func submit(_ query: APQuery, for purpose: QueryPurpose, of client: NodeOutputs.ReadingClient? = nil, using shared: inout APSharedState, into outputs: inout NodeOutputs) {
     // A read waits until all previously acknowledged writes are applied.
     guard log.isReadable || APEngineFault.readBeforeApplied.isPlanted else {
       return log.deferUntilReadable(.query(query, purpose, of: client))
     }
-    node.submit(query, partition, for: purpose, of: client, &outputs)
+    shared.queries.submit(query, to: partition, for: purpose, of: client, into: &outputs)
   }
 
-  mutating func report(_ losses: inout LostRecords, now: Instant, _ outputs: inout NodeOutputs) {
+  mutating func report(_ losses: inout LostRecords, now: Instant, into outputs: inout NodeOutputs) {
     alarms += losses.report(partition, now: now, &outputs.events)
   }
 
   // MARK: Incoming writes
 
   /// Returns whether the replica should process `message`, after adopting its stable time.
-  mutating func accept(
-    _ message: APMessage, now: Now, _ node: inout APSharedState, _ outputs: inout NodeOutputs
-  ) -> Bool {
-    guard message.to == set.own, membership.accepts(message, status) else { return false }
-    adoptExpiry(message, now: now, &node)
-    return adoptStableTime(message, now: now, &node, &outputs)
+  mutating func accept(_ message: APMessage, using shared: inout APSharedState, into outputs: inout NodeOutputs) -> Bool {
+    guard message.to == set.own, membership.accepts(message, appliedStatus) else { return false }
+    adoptExpiry(message, using: &shared)
+    return adoptStableTime(message, using: &shared, into: &outputs)
   }
 
   /// Adopts the sender's purge points, so that a value that it purged is not mistaken for lost.
-  private mutating func adoptExpiry(_ message: APMessage, now: Now, _ node: inout APSharedState) {
-    node.expiryClock.observe(message.expiryTime, now: now)
+  private mutating func adoptExpiry(_ message: APMessage, using shared: inout APSharedState) {
+    shared.clocks.observe(expiryTime: message.expiryTime)
     let hasHeader = message.expiry?.time != nil
     // The header proves that the cluster version was raised. Do not wait for the cluster map,
     // because the old rule would purge values by the sender's stable time.
-    if hasHeader { node.clock.mayRunAhead = true }
+    if hasHeader { shared.clocks.allowRunningAhead() }
     // The expiry clock then applies to the node's other partitions too, so they must follow.
-    if node.usesExpiryClock, log.version == .first { log.append(.version(.second)) }
+    if shared.clocks.usesExpiryClock, log.version == .first { log.append(.version(.second)) }
     if hasHeader || message.stable <= log.fence || set.isCopying { add(message.purge) }
   }
 
@@ -158,11 +148,9 @@ struct LocalReplica: Sendable {
   /// Adopts the sender's stable time (up to which all replicas agree) if it is higher than the
   /// local one. This must happen before the message's contents are validated or merged. Returns
   /// false if the time cannot be adopted and the message must be ignored.
-  private mutating func adoptStableTime(
-    _ message: APMessage, now: Now, _ node: inout APSharedState, _ outputs: inout NodeOutputs
-  ) -> Bool {
+  private mutating func adoptStableTime(_ message: APMessage, using shared: inout APSharedState, into outputs: inout NodeOutputs) -> Bool {
     // Ignore a sender's clock that is too far ahead. The message's records are checked separately.
-    _ = node.clock.observe(message.clock, physical: now.wallMilliseconds)
+    _ = shared.clocks.observe(message.clock)
     guard message.stable > log.stable, !APEngineFault.commitNotTakenFirst.isPlanted else {
       return true
     }
@@ -190,70 +178,63 @@ struct LocalReplica: Sendable {
 
   /// Whether the apply backlog exceeds its memory limit. If so, the replica accepts no more writes.
   @inline(__always)
-  func isBacklogFull(_ node: borrowing APSharedState, _ host: NodeStatus) -> Bool {
-    log.backlogBytes > node.backlogLimit(perReplica: host.backlogLimit)
+  func isBacklogFull(using shared: borrowing APSharedState, given status: NodeStatus) -> Bool {
+    log.backlogBytes > shared.usage.backlogLimit(perReplica: status.backlogLimit)
   }
 
   /// Validates an update from a coordinator and appends it to the log. Returns the response if it
   /// can be sent immediately, or `nil` if it will be sent once the update is durable and applied.
-  mutating func store(
-    _ record: KeyedRecord, _ floor: HybridTime, _ operation: UInt64, _ from: ReplicaID,
-    isPeriodic: Bool, now: Now, _ node: inout APSharedState, _ host: NodeStatus
-  ) -> APMessage.UpdateResult? {
-    let latest = record.record.latest
+  mutating func store(_ update: ReplicaUpdate, from coordinator: ReplicaID, using shared: inout APSharedState, given status: NodeStatus) -> APMessage.UpdateResult? {
+    let latest = update.record.record.latest
     guard latest > (APEngineFault.fenceIgnored.isPlanted ? .zero : log.fence),
-      node.clock.observe(latest, physical: now.wallMilliseconds)
+      shared.clocks.observe(latest)
     else { return .refused }
-    if record.holdsValue, host.declinesValues(sharedWith: set.replicas) { return .refused }
-    guard !host.isLogFull, !host.isUnderPressure, !isBacklogFull(node, host) else {
+    if update.record.holdsValue, status.declinesValues(sharedWith: set.replicas) { return .refused }
+    guard !status.isLogFull, !status.isUnderPressure, !isBacklogFull(using: shared, given: status) else {
       declined = max(declined, latest)
       return .overloaded
     }
-    hints.changed(record)
-    let answer = APMessage.Body.updateAnswer(operation: operation, .stored)
+    hints.changed(update.record)
+    let answer = APMessage.Body.updateAnswer(operation: update.operation, .stored)
     log.append(
-      .update(record, floor: floor, hints: []), then: isPeriodic ? nil : .send(answer, to: from),
-      isEarly: isPeriodic)
-    return isPeriodic ? .stored : nil
+      .update(update.record, floor: update.floor, hints: []),
+      then: update.isPeriodic ? nil : .send(answer, to: coordinator), isEarly: update.isPeriodic)
+    return update.isPeriodic ? .stored : nil
   }
 
   /// Appends the coordinator's own copy of a write, with hints for the replicas that it skipped.
-  mutating func store(
-    own record: KeyedRecord, floor: HybridTime, hints skipped: [ReplicaID], _ operation: UInt64,
-    isPeriodic: Bool
-  ) {
-    hints.changed(record)
+  mutating func store(own update: ReplicaUpdate, hinting skipped: [ReplicaID]) {
+    hints.changed(update.record)
     log.append(
-      .update(record, floor: floor, hints: skipped), then: .stored(operation: operation),
-      isEarly: isPeriodic)
+      .update(update.record, floor: update.floor, hints: skipped),
+      then: .stored(operation: update.operation), isEarly: update.isPeriodic)
   }
 
-  mutating func merge(
-    _ records: [KeyedRecord], floor: HybridTime, _ transfer: UInt64, _ from: ReplicaID, now: Now,
-    _ node: inout APSharedState, _ host: NodeStatus
-  ) {
+  /// Appends the records that another replica has transferred, and acknowledges them once they are
+  /// applied.
+  mutating func merge(_ records: [KeyedRecord], as transfer: UInt64, in message: APMessage, using shared: inout APSharedState, given status: NodeStatus) {
     // A dropped merge is retried. Read repair is exempt from storage pressure: a client waits.
-    guard !host.isLogFull, !host.isUnderPressure || Transfer.isAwaited(transfer) else { return }
+    guard !status.isLogFull, !status.isUnderPressure || Transfer.isAwaited(transfer) else { return }
     // A full disk stops hints and anti-entropy, but stops read repair only once it is critical.
-    if Transfer.isAwaited(transfer) ? host.disk.level == .critical : host.disk.isFull,
+    if Transfer.isAwaited(transfer) ? status.disk.level == .critical : status.disk.isFull,
       records.contains(where: \.holdsValue)
     {
       return
     }
     // Drop the merge without a response. The sender retries until the apply backlog has shrunk and
     // the clocks agree.
-    guard !isBacklogFull(node, host) else { return }
+    guard !isBacklogFull(using: shared, given: status) else { return }
     for record in records {
-      guard node.clock.observe(record.record.latest, physical: now.wallMilliseconds) else { return }
+      guard shared.clocks.observe(record.record.latest) else { return }
     }
     for record in records { hints.changed(record) }
-    if case .hint? = Transfer(transfer) { hints.lastBatchAt = now.instant }
+    if case .hint? = Transfer(transfer) { hints.lastBatchAt = shared.now.instant }
     let records =
       APEngineFault.pieceMergedAsWhole.isPlanted ? records.map(Self.lastSibling) : records
-    // `floor` is the sender's stable time. The sender counts every version up to it as seen.
-    let floor = APEngineFault.floorNotSeen.isPlanted ? .zero : floor
-    log.append(
-      .merge(records, floor: floor), then: .send(.mergeAnswer(transfer: transfer), to: from))
+    // The sender counts every version up to its stable time as seen.
+    let floor = APEngineFault.floorNotSeen.isPlanted ? .zero : message.stable
+    let answer = APMessage.Body.mergeAnswer(transfer: transfer)
+    log.append(.merge(records, floor: floor), then: .send(answer, to: message.from))
   }
 
   /// Planted fault: drops all siblings of a record except the last.
@@ -277,82 +258,30 @@ struct LocalReplica: Sendable {
     log.whenApplied(action)
   }
 
-  mutating func persisted(
-    _ sequence: UInt64, end: LogPosition, _ node: inout APSharedState, _ outputs: inout NodeOutputs
-  ) {
-    if let ceiling = log.takeCeiling(through: sequence) { node.clock.ceilingDurable(ceiling) }
+  mutating func persisted(through sequence: UInt64, end: LogPosition, using shared: inout APSharedState, into outputs: inout NodeOutputs) {
+    if let ceiling = log.takeCeiling(through: sequence) { shared.clocks.ceilingDurable(ceiling) }
     let before = log.backlogBytes
     let batches = log.persisted(sequence)
-    node.backlogBytes += log.backlogBytes - before
+    shared.usage.unappliedBytes.add(log.backlogBytes - before)
     guard !batches.isEmpty else { return }
     outputs.apply(batches, of: partition, end: log.releasableEnd(durableTo: end))
   }
 
-  mutating func applied(_ status: APStatus, _ node: inout APSharedState) {
-    self.status = status
-    node.backlogBytes -= log.applied(status.sequence)
+  mutating func applied(_ result: APStatus, using shared: inout APSharedState) {
+    APInvariants.require(
+      result.partition == partition, "\(partition) got the apply result of \(result.partition)")
+    appliedStatus = result
+    shared.usage.unappliedBytes.release(log.applied(result.sequence))
   }
 
   mutating func nextDueAction() -> APLog.DeferredAction? { log.nextDueAction() }
-
-  // MARK: Hinted handoff
-
-  var lastHintBatchAt: Instant? { hints.lastBatchAt }
-
-  /// Drops the hints for former replicas, and looks up the next batch for each reachable target.
-  mutating func tickHints(
-    now: Now, _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
-  ) {
-    for hinted in status.hints where !set.replicas.contains(hinted.replica) {
-      dropHints(for: hinted.replica)
-    }
-    guard !status.hints.isEmpty else { return }
-    let peers = host.peers
-    let due = hints.begin(
-      status.hints, { peers.connection(to: $0.node) != nil }, now: now.instant)
-    for (replica, after) in due {
-      let query = APQuery.hints(replica, after: after, limit: node.limits.hintBatchKeys)
-      let isSubmitted = node.submit(query, partition, for: .hints(replica), &outputs)
-      if !isSubmitted { hints.endLookup(replica) }
-    }
-  }
-
-  mutating func hintsFound(
-    _ names: [KeyName], more: Bool, for replica: ReplicaID, now: Now, _ node: inout APSharedState,
-    _ host: NodeStatus, _ outputs: inout NodeOutputs
-  ) {
-    hints.found(names, more: more, for: replica)
-    guard !names.isEmpty else { return }
-    // Read the records once all earlier writes are applied. `HintDelivery` tracks later writes.
-    let read = log.whenApplied(.query(.records(names), .hintRecords(replica, names)))
-    if let read { run(read, now: now, &node, host, &outputs) }
-  }
-
-  /// Returns the message that delivers the records of the hinted keys `names`.
-  mutating func handoff(
-    _ names: [KeyName], _ records: [KeyedRecord], to replica: ReplicaID, now: Instant
-  ) -> APMessage.Body {
-    let number = hints.send(names, records, to: replica, version: log.version, now: now)
-    return .merge(transfer: Transfer.hint(number).number, records)
-  }
-
-  /// Removes the delivered hints, and continues the pass without waiting for the next tick.
-  mutating func hintsDelivered(
-    _ number: UInt64, to replica: ReplicaID, now: Now, _ node: inout APSharedState,
-    _ host: NodeStatus, _ outputs: inout NodeOutputs
-  ) {
-    let names = hints.delivered(number, to: replica)
-    if !names.isEmpty { log.append(.hintsDone(replica, names)) }
-    guard hints.isInPass(replica), !membership.hasLeft, membership.serves(status) else { return }
-    tickHints(now: now, &node, host, &outputs)
-  }
 
   /// Discards all hints for `replica`, leaving its repair to anti-entropy.
   mutating func dropHints(for replica: ReplicaID) {
     log.append(.dropHints(replica))
     hints.cancel(replica)
     // Update the status now, so that the hints are not dropped again before the entry is applied.
-    status.hints.removeAll { $0.replica == replica }
+    appliedStatus.hints.removeAll { $0.replica == replica }
   }
 
   // MARK: Moves
@@ -364,30 +293,24 @@ struct LocalReplica: Sendable {
 
   mutating func leave() { membership.leave() }
 
-  mutating func tickMove(
-    now: Now, _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
-  ) {
-    let actions = membership.tick(status, node.keyspaces, host, now: now.instant)
-    execute(actions, now: now, &node, host, &outputs)
+  mutating func tickMove(using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+    let actions = membership.tick(appliedStatus, copying: shared.keyspaces.ids, given: status, now: shared.now.instant)
+    execute(actions, using: &shared, given: status, into: &outputs)
   }
 
   /// Handles an awaited page of this replica's initial copy. Returns false for any other message.
-  mutating func receivePage(
-    _ message: APMessage, now: Now, _ node: inout APSharedState, _ host: NodeStatus,
-    _ incoming: inout ReceiveBudget, _ outputs: inout NodeOutputs
-  ) -> Bool {
+  mutating func receivePage(_ message: APMessage, charging budget: inout ReceiveBudget, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) -> Bool {
     guard message.to == set.own,
-      let actions = membership.receivePage(message, now: now, &node, &incoming)
+      let actions = membership.receivePage(message, charging: &budget, observedBy: &shared.clocks)
     else { return false }
-    node.expiryClock.hasOlderData = true
-    adoptExpiry(message, now: now, &node)
-    execute(actions, now: now, &node, host, &outputs)
+    shared.clocks.noteOlderData()
+    adoptExpiry(message, using: &shared)
+    execute(actions, using: &shared, given: status, into: &outputs)
     return true
   }
 
-  mutating func moveProgress(now: Now, _ node: inout APSharedState) -> (ReplicaID, APMoveProgress)?
-  {
-    membership.moveProgress(status, clock: node.clock.read(physical: now.wallMilliseconds))
+  mutating func moveProgress(using shared: inout APSharedState) -> (ReplicaID, APMoveProgress)? {
+    membership.moveProgress(appliedStatus, clock: shared.clocks.read())
   }
 }
 

@@ -16,3 +16,15 @@ enum ReplicaAction: Sendable {
   /// true if the replicas now agree on all writes that the round covers.
   case scrubEnded(round: UInt64, isEqual: Bool)
 }
+
+/// The destination of a message that may hold data that was read earlier.
+struct Recipient: Sendable {
+  let replica: ReplicaID
+  /// The sender's stable time when it read the data, or `nil` to send the current stable time.
+  let stable: HybridTime?
+
+  init(_ replica: ReplicaID, dataAsOf stable: HybridTime?) {
+    self.replica = replica
+    self.stable = stable
+  }
+}

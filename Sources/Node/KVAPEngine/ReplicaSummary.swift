@@ -16,17 +16,17 @@ struct ReplicaSummary: Sendable {
   init(_ replica: APReplica, now: HybridTime) {
     partition = replica.partition
     set = replica.set
-    hints = replica.local.status.hints
+    hints = replica.local.appliedStatus.hints
     lag = replica.lag(now: now)
-    tombstones = replica.local.status.tombstones
+    tombstones = replica.local.appliedStatus.tombstones
     alarms = replica.local.alarms
   }
 }
 
 extension APReport {
-  init(_ replicas: [ReplicaSummary], _ node: APSharedState) {
+  init(_ replicas: [ReplicaSummary], clocks: NodeClocks) {
     self.init()
-    let time = node.versionTime
+    let time = clocks.versionTime
     for replica in replicas {
       tombstones += UInt64(replica.tombstones)
       alarms += replica.alarms
@@ -34,6 +34,6 @@ extension APReport {
       for hint in replica.hints { add(hint, now: time) }
     }
     hints.sort { $0.node < $1.node }
-    quarantine = node.clockProblem ?? ""
+    quarantine = clocks.problem ?? ""
   }
 }

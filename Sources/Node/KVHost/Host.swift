@@ -29,10 +29,8 @@ package struct Host: Sendable {
   private var members: MemberMonitor
   private var maintenance: Maintenance
   private var log: NodeLog
-  private var space: SpaceMonitor
-  private var peersWithoutReserve: [NodeID] = []
+  private var resources: ResourceMonitor
   private var transferRate = TransferRate()
-  package private(set) var gauges = NodeGauges()
   private var shutdownAt: Instant?
   private var hasStarted = false
 
@@ -48,8 +46,11 @@ package struct Host: Sendable {
     maintenance = Maintenance(configuration, random: random.fork(), now: now)
     members = MemberMonitor(configuration, random: random)
     log = NodeLog(configuration)
-    space = SpaceMonitor(configuration)
+    resources = ResourceMonitor(configuration)
+    transferRate.setMoves(map.moveNumbers, now: now)
   }
+
+  // MARK: Status
 
   package var isAdmitted: Bool {
     readiness.bootstrap.isAdmitted && readiness.participation.runsReplicas
@@ -57,23 +58,22 @@ package struct Host: Sendable {
   package var isShuttingDown: Bool { shutdownAt != nil }
   package var haveClientsLeft: Bool { links.inbound.haveClientsLeft }
   package var hasLeft: Bool { readiness.participation.hasLeft }
-  package var history: DirectoryHistory { links.rollbacks.history }
   package var holdsPartitions: Bool { readiness.bootstrap.holdsPartitions }
-  /// How far this node is in bootstrapping. Once the value is `active`, no input changes it. Like
-  /// `mayWrite`, it is on the path of every request, and is `mutating` only so that a caller in
-  /// another module does not copy the host first.
-  package var bootstrapState: Hello.BootstrapState { mutating get { membership.bootstrapState } }
-  package mutating func update(_ bootstrapState: Hello.BootstrapState) {
-    membership.update(bootstrapState)
-  }
+
+  /// Why the node cannot serve requests, according to `StartupMonitor`. Empty if that has no
+  /// reason.
+  package var waitsFor: String { readiness.waitsFor }
+
   package var map: ClusterMap { membership.map }
-  package var transferBytesPerSecond: Int { transferRate.bytesPerSecond }
-  package var diskAlarms: [Alarm] { space.alarm.map { [$0] } ?? [] }
-  package var ballastBytes: UInt64? { space.ballastBytes }
   package var clusterID: UInt64 { membership.clusterID }
+  package var history: DirectoryHistory { links.rollbacks.history }
   package var clientCount: Int { links.inbound.clientCount }
-  /// Removes and returns one client connection that has closed, or `nil` if all have been reported.
-  package mutating func nextEndedClient() -> ConnectionID? { links.inbound.nextEndedClient() }
+
+  package var gauges: NodeGauges { resources.gauges }
+  package var diskAlarms: [Alarm] { resources.space.alarm.map { [$0] } ?? [] }
+  package var ballastBytes: UInt64? { resources.space.ballastBytes }
+  package var transferBytesPerSecond: Int { transferRate.bytesPerSecond }
+
   package func peerReports(now: Instant) -> [NodeReport.Peer] {
     links.peers.reports(now: now, wiped: membership.wiped).map {
       var report = $0
@@ -81,9 +81,29 @@ package struct Host: Sendable {
       return report
     }
   }
-  /// Why the node cannot serve requests, according to `StartupMonitor`. Empty if that has no
-  /// reason.
-  package var waitsFor: String { readiness.waitsFor }
+
+  /// How far this node is in bootstrapping. Once the value is `active`, no input changes it. Like
+  /// `mayWrite`, it is on the path of every request, and is `mutating` only so that a caller in
+  /// another module does not copy the host first.
+  package var bootstrapState: Hello.BootstrapState { mutating get { membership.bootstrapState } }
+
+  package mutating func update(_ bootstrapState: Hello.BootstrapState) {
+    let old = membership.bootstrapState
+    HostInvariants.require(
+      !hasStarted || old != .active || bootstrapState == .active,
+      "the bootstrap state went from \(old) to \(bootstrapState)")
+    membership.update(bootstrapState)
+  }
+
+  // MARK: Invariants
+
+  package func checkInvariants() {
+    guard hasStarted else { return }
+    let broken = HostInvariants.brokenInvariant(
+      of: links, and: transferRate, on: configuration.node, under: map)
+    if let broken { HostInvariants.require(false, broken) }
+  }
+
   package func brokenLinkInvariant(now: Instant, isAfterTick: Bool) -> String? {
     links.peers.brokenInvariant(now: now, isAfterTick: isAfterTick)
       ?? links.inbound.brokenInvariant(now: now, isAfterTick: isAfterTick)
@@ -102,48 +122,55 @@ package struct Host: Sendable {
     }
     if let reason = readiness.participation.exitReason(now: now.instant) { outputs.fatal = reason }
     readiness.startIfReady(links.peers, now: now.instant, &workerInputs)
-    if gauges.isUnderPressure != self.gauges.isUnderPressure {
-      workerInputs.append(.pressure(gauges.isUnderPressure))
-    }
-    if let level = space.measured(gauges.volumes, &outputs) {
-      workerInputs.append(.diskLevel(level))
-    }
-    if let room = space.changedCatchUpRoom() { workerInputs.append(.catchUpRoom(room)) }
+
+    resources.observe(gauges, &workerInputs, &outputs)
     let older = map.version == .first ? links.inbound.nodes(olderThan: .second) : []
-    if older != peersWithoutReserve {
-      peersWithoutReserve = older
-      workerInputs.append(.peersWithoutReserve(older))
-    }
-    self.gauges = gauges
+    resources.observe(peersWithoutReserve: older, &workerInputs)
     maintenance.tick(isUnderPressure: gauges.isUnderPressure, now: now.instant, &outputs)
-    for change in links.tick(hello: membership.hello, now: now.instant, &outputs) {
-      apply(change, now: now.instant, &workerInputs, &outputs)
-    }
-    if let verifiable = membership.unverifiedPeers.takeChange(mapAsOf: meta.currentAsOf) {
-      links.inbound.hangUp(on: verifiable, now: now.instant, &outputs)
-      setPeers(now: now.instant, &workerInputs, &outputs)
-    }
+    tickLinks(mapAsOf: meta.currentAsOf, now: now.instant, &workerInputs, &outputs)
+
     guard readiness.participation.runsReplicas else { return }
     let news = members.tick(load: gauges.load, now: now, links.peers, &outputs)
     apply(news, now: now.instant, &workerInputs, &outputs)
-    if let peer = readiness.tick(
-      links.peers, isBootstrapped: map.isBootstrapped, now: now.instant, &workerInputs, &outputs)
-    {
-      links.dialAgain(peer, hello: membership.hello, now: now.instant, &workerInputs, &outputs)
-    }
+    tickAdmission(now: now.instant, &workerInputs, &outputs)
+
     guard readiness.bootstrap.isAdmitted else { return }
-    if !links.peers.nodes.isEmpty, let isStalled = log.checkDisk(now: now.instant, &outputs) {
-      workerInputs.append(.diskStalled(isStalled))
-    }
-    log.sealIfDue(now: now.instant, &outputs)
+    tickLog(now: now.instant, &workerInputs, &outputs)
     let budget = transferRate.tick(
       limit: map.transferBytesPerSecond, oldestWrite: log.oldestWrite,
       fastestWrite: log.fastestWrite ?? .zero, isUnderPressure: gauges.isUnderPressure,
       now: now.instant)
     workerInputs.append(.budget(budget))
+
     guard maintenance.isDue(now: now.instant) else { return }
-    transferRate.setMoves(map.replicaSets.compactMap { $0.move?.number }, now: now.instant)
-    transferRate.observe(own: gauges.load, peers: members.loads(of: links.peers.nodes))
+    runMaintenance(meta, now: now.instant, &workerInputs, &outputs)
+  }
+
+  private mutating func tickLinks(mapAsOf: Instant?, now: Instant, _ workerInputs: inout [WorkerInput], _ outputs: inout NodeOutputs) {
+    for change in links.tick(hello: membership.hello, now: now, &outputs) {
+      apply(change, now: now, &workerInputs, &outputs)
+    }
+    guard let verifiable = membership.unverifiedPeers.takeChange(mapAsOf: mapAsOf) else { return }
+    links.inbound.hangUp(on: verifiable, now: now, &outputs)
+    setPeers(now: now, &workerInputs, &outputs)
+  }
+
+  private mutating func tickAdmission(now: Instant, _ workerInputs: inout [WorkerInput], _ outputs: inout NodeOutputs) {
+    let peer = readiness.tick(
+      links.peers, isBootstrapped: map.isBootstrapped, now: now, &workerInputs, &outputs)
+    guard let peer else { return }
+    links.dialAgain(peer, hello: membership.hello, now: now, &workerInputs, &outputs)
+  }
+
+  private mutating func tickLog(now: Instant, _ workerInputs: inout [WorkerInput], _ outputs: inout NodeOutputs) {
+    if !links.peers.nodes.isEmpty, let isStalled = log.checkDisk(now: now, &outputs) {
+      workerInputs.append(.diskStalled(isStalled))
+    }
+    log.sealIfDue(now: now, &outputs)
+  }
+
+  private mutating func runMaintenance(_ meta: MetaStatus, now: Instant, _ workerInputs: inout [WorkerInput], _ outputs: inout NodeOutputs) {
+    transferRate.observe(own: resources.gauges.load, peers: members.loads(of: links.peers.nodes))
     workerInputs.append(.suspected(links.peers.nodes.filter { members.isSuspected($0) }))
     // A fenced node (one that is banned from the cluster) only gives up its leaderships. It skips
     // the remaining maintenance, because the contents of its data directory must not change.
@@ -152,10 +179,9 @@ package struct Host: Sendable {
     }
     membership.saveIdentity(&outputs)
     maintenance.run(
-      meta, membership, links, &readiness, isShuttingDown: isShuttingDown, now: now.instant,
-      &workerInputs)
-    if space.level >= .full, !isShuttingDown { workerInputs.append(.shedLeadership) }
-    log.flushIfDue(gauges, now: now.instant, &outputs)
+      meta, membership, links, &readiness, isShuttingDown: isShuttingDown, now: now, &workerInputs)
+    if resources.space.level >= .full, !isShuttingDown { workerInputs.append(.shedLeadership) }
+    log.flushIfDue(resources.gauges, now: now, &outputs)
   }
 
   /// Updates the set of peers from `Membership.others`. Addresses learned through gossip take
@@ -190,8 +216,9 @@ package struct Host: Sendable {
 
   package mutating func historySaved() { links.rollbacks.saved() }
 
-  package mutating func stateFlushed(_ groups: [FlushedGroup], _ workerInputs: inout [WorkerInput])
-  {
+  package mutating func stateFlushed(
+    _ groups: [FlushedGroup], _ workerInputs: inout [WorkerInput]
+  ) {
     log.stateFlushed(groups, gauges, &workerInputs)
   }
 
@@ -210,6 +237,7 @@ package struct Host: Sendable {
     let old = membership.map
     log.mapChanged(from: old, to: map, now: now)
     membership.update(map)
+    transferRate.setMoves(map.moveNumbers, now: now)
     membership.saveIdentity(&outputs)
     readiness.mapChanged()
     workerInputs.append(.map(map))
@@ -255,8 +283,7 @@ package struct Host: Sendable {
 
   package mutating func receive(
     gossip: Bytes, by transport: GossipOutputs.Transport, now: Now,
-    _ workerInputs: inout [WorkerInput],
-    _ outputs: inout NodeOutputs
+    _ workerInputs: inout [WorkerInput], _ outputs: inout NodeOutputs
   ) throws(WireError) {
     // Do not gossip before peers have accepted this node. It may be running on a copy of a data
     // directory, and must not advertise its address in place of the original's.
@@ -327,8 +354,7 @@ package struct Host: Sendable {
 
   package mutating func unreadable(
     _ connection: ConnectionID, _ error: WireError, now: Instant,
-    _ workerInputs: inout [WorkerInput],
-    _ outputs: inout NodeOutputs
+    _ workerInputs: inout [WorkerInput], _ outputs: inout NodeOutputs
   ) {
     let change = links.unreadable(connection, error, hello: membership.hello, now: now, &outputs)
     apply(change, now: now, &workerInputs, &outputs)
@@ -342,6 +368,9 @@ package struct Host: Sendable {
       connection, isRefused: isRefused, hello: membership.hello, now: now, &outputs)
     apply(change, because: because, now: now, &workerInputs, &outputs)
   }
+
+  /// Removes and returns one client connection that has closed, or `nil` if all have been reported.
+  package mutating func nextEndedClient() -> ConnectionID? { links.inbound.nextEndedClient() }
 
   package mutating func makeRoom(now: Instant, _ outputs: inout NodeOutputs) -> Bool {
     links.inbound.makeRoom(now: now, &outputs)

@@ -378,7 +378,10 @@ package struct NodeCore: Sendable {
 
   /// Traps if any component's invariants are violated. Too expensive to run in every event loop
   /// iteration of a real node.
-  package mutating func checkInvariants() { worker.checkInvariants() }
+  package mutating func checkInvariants() {
+    host.checkInvariants()
+    worker.checkInvariants()
+  }
 
   /// Describes the first violated link invariant, or `nil` if all hold. For simulations.
   package mutating func brokenLinkInvariant(now: Instant, isAfterTick: Bool = false) -> String? {

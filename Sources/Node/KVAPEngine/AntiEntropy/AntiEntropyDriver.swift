@@ -43,6 +43,15 @@ struct AntiEntropyDriver: Sendable {
     }
   }
 
+  /// The replica that sent a response.
+  struct Sender: Sendable {
+    var replica: ReplicaID
+    /// The sender's stable time, up to which all replicas already agree.
+    var stable = HybridTime.zero
+    /// The sender's wall time, or zero if the sender does not trust it.
+    var trustedTime = HybridTime.zero
+  }
+
   private enum Phase: Sendable {
     case idle
     case preparing(ReplicaResponses<HybridTime>)
@@ -95,6 +104,8 @@ struct AntiEntropyDriver: Sendable {
   mutating func begin(
     _ number: UInt64, _ replicas: [ReplicaID], now: Instant
   ) -> [Action] {
+    let previous = round
+    APInvariants.require(isIdle, "starting round \(number) while round \(previous) is in progress")
     // Always use a new ID, even if the clock has not advanced. A late response from the previous
     // round must not match, because it covers writes only up to that round's earlier target time.
     round = max(number, round + 1)
@@ -157,20 +168,16 @@ struct AntiEntropyDriver: Sendable {
 
   /// Handles a replica's response in the current round.
   ///
-  /// - Parameter stable: The sender's stable time, up to which all replicas already agree.
   /// - Parameter floor: This replica's stable time. The round is abandoned if its target time is
   ///   not later than `floor`.
-  /// - Parameter trustedTime: The sender's wall time, or zero if the sender does not trust it.
-  mutating func receive(
-    _ message: AntiEntropyMessage, from replica: ReplicaID, stable: HybridTime, floor: HybridTime,
-    trustedTime: HybridTime = .zero, now: Instant
-  ) -> [Action] {
+  mutating func receive(_ message: AntiEntropyMessage, from sender: Sender, floor: HybridTime, now: Instant) -> [Action] {
+    let replica = sender.replica
     guard message.round == round, replicas.contains(replica) else { return [] }
     progressedAt = now
     switch (phase, message) {
     case (.preparing(var marks), .mark(_, let mark)):
       marks.add(mark, of: replica)
-      purgeTime = min(purgeTime, trustedTime)
+      purgeTime = min(purgeTime, sender.trustedTime)
       phase = .preparing(marks)
       guard marks.values.count == replicas.count else { return [] }
       return fence(marks.values.map(\.value).min() ?? .zero, floor: floor)
@@ -191,7 +198,7 @@ struct AntiEntropyDriver: Sendable {
     // In response to `list`, this means that the replica's keys do not fit in one message.
     case (.listing(let through, _), .fenced(_, nil)): return listFewer(through)
     case (.fetching(let through, var held), .fetched(_, let records, let count)):
-      held.add(FetchedRecords(records: records, count: count, stable: stable), of: replica)
+      held.add(FetchedRecords(records: records, count: count, stable: sender.stable), of: replica)
       cost.bytes += records.encodedSize
       phase = .fetching(through, held)
       guard held.values.count == replicas.count else { return [] }

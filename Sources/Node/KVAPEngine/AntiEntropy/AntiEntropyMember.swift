@@ -58,10 +58,30 @@ struct AntiEntropyMember: Sendable {
 
   // MARK: Messages
 
-  mutating func receive(
-    _ message: AntiEntropyMessage, in envelope: APMessage, now: Now, _ local: inout LocalReplica,
-    _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
-  ) {
+  /// Handles a message of a round or a scrub, or the acknowledgement of the records that one of
+  /// them has sent.
+  mutating func receive(_ message: APMessage, on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+    let from = message.from
+    switch message.body {
+    case .round:
+      receive(round: message, on: &local, using: &shared, given: status, into: &outputs)
+    case .summed(let scrub, let sums):
+      let actions = scrubs.summed(scrub, sums, by: from, using: &shared)
+      execute(actions, on: &local, using: &shared, given: status, into: &outputs)
+    case .mergeAnswer(let transfer):
+      if case .round(let number)? = Transfer(transfer) {
+        let actions = driver.acknowledged(number, to: from, now: shared.now.instant)
+        execute(actions, on: &local, using: &shared, given: status, into: &outputs)
+      } else if case .scrub(let number)? = Transfer(transfer) {
+        let actions = scrubs.acknowledged(number, to: from, using: &shared)
+        execute(actions, on: &local, using: &shared, given: status, into: &outputs)
+      }
+    default: break
+    }
+  }
+
+  private mutating func receive(round envelope: APMessage, on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+    guard case .round(let message) = envelope.body else { return }
     let (from, stable) = (envelope.from, envelope.stable)
     unconfirmed.received(envelope, local.log)
     if case .fetched(let number, let records, let count) = message,
@@ -69,39 +89,18 @@ struct AntiEntropyMember: Sendable {
     {
       let held = FetchedRecords(
         records: records, count: count, stable: stable, purge: local.log.purge)
-      var actions: [ReplicaAction] = []
-      scrubs.fetched(number, held, by: from, now: now, &node, &actions)
-      return execute(actions, now: now, &local, &node, host, &outputs)
+      let actions = scrubs.fetched(number, held, by: from, using: &shared)
+      return execute(actions, on: &local, using: &shared, given: status, into: &outputs)
     }
     switch message {
     case .prepare, .fence, .list, .fetch, .commit:
-      let clock = node.clock.read(physical: now.wallMilliseconds)
-      let deferredAction = handleRequest(
-        message, by: from, of: envelope.epoch, clock: clock, &local)
-      if let deferredAction { local.run(deferredAction, now: now, &node, host, &outputs) }
+      let action = handleRequest(message, by: from, of: envelope.epoch, clock: shared.clocks.read(), on: &local)
+      if let action { local.run(action, using: &shared, given: status, into: &outputs) }
     case .mark, .fenced, .listed, .fetched:
       let trustedTime = envelope.expiry?.isTrusted == true ? envelope.expiryTime : .zero
-      let actions = driver.receive(
-        message, from: from, stable: stable, floor: local.log.stable, trustedTime: trustedTime,
-        now: now.instant)
-      execute(actions, now: now, &local, &node, host, &outputs)
-    }
-  }
-
-  /// Handles a replica's acknowledgement of the records that a round or a scrub has sent it.
-  mutating func acknowledged(
-    _ transfer: Transfer, by replica: ReplicaID, now: Now, _ local: inout LocalReplica,
-    _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
-  ) {
-    switch transfer {
-    case .round(let number):
-      let actions = driver.acknowledged(number, to: replica, now: now.instant)
-      execute(actions, now: now, &local, &node, host, &outputs)
-    case .scrub(let number):
-      var actions: [ReplicaAction] = []
-      scrubs.acknowledged(number, to: replica, now: now, &node, &actions)
-      execute(actions, now: now, &local, &node, host, &outputs)
-    case .read, .hint: break
+      let sender = AntiEntropyDriver.Sender(replica: from, stable: stable, trustedTime: trustedTime)
+      let actions = driver.receive(message, from: sender, floor: local.log.stable, now: shared.now.instant)
+      execute(actions, on: &local, using: &shared, given: status, into: &outputs)
     }
   }
 
@@ -109,7 +108,7 @@ struct AntiEntropyMember: Sendable {
   /// this replica must run immediately, if any.
   private mutating func handleRequest(
     _ message: AntiEntropyMessage, by driver: ReplicaID, of epoch: Epoch, clock: HybridTime,
-    _ local: inout LocalReplica
+    on local: inout LocalReplica
   ) -> APLog.DeferredAction? {
     switch message {
     case .prepare(let round):
@@ -139,24 +138,20 @@ struct AntiEntropyMember: Sendable {
   /// `HybridClock.mark` is the time up to which the clock can guarantee this, and advances only
   /// after a new ceiling is durable. The response waits until that time has reached the arrival
   /// time of the request, and until the replica may take part in rounds of the request's epoch.
-  mutating func sendMark(
-    below writes: inout APWrites, now: Now, _ local: inout LocalReplica,
-    _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
-  ) {
+  mutating func sendMark(below writes: inout APWrites, on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
     guard let request = pendingMark else { return }
-    let earliest = writes.earliestInFlight(now: now.instant)
+    let earliest = writes.earliestInFlight(now: shared.now.instant)
     let bound = APEngineFault.markAboveOpenWrite.isPlanted ? nil : earliest
-    let mark = node.clock.mark
+    let mark = shared.clocks.hybrid.mark
     APInvariants.require(
       mark >= reportedMark, "the clock's mark \(mark) is below the reported mark \(reportedMark)")
     guard mark >= request.requestedAt,
-      MoveMember.takesPart(in: request.epoch, joined: local.status.joined)
+      MoveMember.takesPart(in: request.epoch, joined: local.appliedStatus.joined)
     else { return }
     pendingMark = nil
     let lowest = bound.map { min(mark, HybridTime($0.rawValue - 1)) } ?? mark
     reportedMark = max(reportedMark, lowest)
-    local.send(
-      .round(.mark(round: request.round, lowest)), to: request.to, now: now, &node, host, &outputs)
+    local.send(.round(.mark(round: request.round, lowest)), to: request.to, using: &shared, given: status, into: &outputs)
   }
 
   // MARK: Driving rounds
@@ -175,12 +170,12 @@ struct AntiEntropyMember: Sendable {
     -> Bool
   {
     guard local.set.drivesAntiEntropy, local.set.canAdvanceStable else { return false }
-    let latest = max(local.status.latest, local.declined)
+    let latest = max(local.appliedStatus.latest, local.declined)
     let idleTime = now.instant - driver.lastCommittedStart
     if idleTime > Self.expiryInterval {
       let wall = HybridTime(milliseconds: now.wallMilliseconds)
-      if let next = local.status.nextPurge, next > local.log.stable, next < wall { return true }
-      if let next = local.status.nextExpiry, next < wall { return true }
+      if let next = local.appliedStatus.nextPurge, next > local.log.stable, next < wall { return true }
+      if let next = local.appliedStatus.nextExpiry, next < wall { return true }
     }
     return local.set.stage == .joint || latest > local.log.stable
       || peers.lastUp > driver.lastCommittedStart
@@ -189,38 +184,33 @@ struct AntiEntropyMember: Sendable {
 
   /// Starts a round if one is due. If an unreachable replica has just returned, the round starts
   /// without waiting for the interval.
-  mutating func tickRounds(
-    now: Now, _ local: inout LocalReplica, _ node: inout APSharedState, _ host: NodeStatus,
-    _ outputs: inout NodeOutputs
-  ) {
-    let reachable = local.set.reachable(host.peers)
+  mutating func tickRounds(on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+    let now = shared.now
+    let reachable = local.set.reachable(status.peers)
     let areAllReachable = reachable.count == local.set.count
-    let isDue = isDue(local, host.peers, now: now)
+    let isDue = isDue(local, status.peers, now: now)
     defer { wereAllReachable = areAllReachable }
     driver.tick(areAllReachable: areAllReachable, now: now.instant)
     // A round that is due repeats the last commit by itself, if it can start.
     let lagging = unconfirmed.takeDue(reachable: reachable, now: now.instant)
     for replica in lagging where !isDue || !areAllReachable {
-      local.send(UnconfirmedCommit.probe, to: replica, now: now, &node, host, &outputs)
+      local.send(UnconfirmedCommit.probe, to: replica, using: &shared, given: status, into: &outputs)
     }
     guard isDue, areAllReachable, driver.isIdle, now.instant >= nextAt || !wereAllReachable else {
       return
     }
     nextAt = now.instant + (local.set.stage == .joint ? Self.urgentInterval : Self.interval)
-    let number = node.clock.read(physical: now.wallMilliseconds).rawValue
+    let number = shared.clocks.read().rawValue
     let actions = driver.begin(number, local.set.replicas, now: now.instant)
-    execute(actions, now: now, &local, &node, host, &outputs)
+    execute(actions, on: &local, using: &shared, given: status, into: &outputs)
   }
 
-  private mutating func execute(
-    _ actions: [AntiEntropyDriver.Action], now: Now, _ local: inout LocalReplica,
-    _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
-  ) {
+  private mutating func execute(_ actions: [AntiEntropyDriver.Action], on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
     let commitsEarly = APEngineFault.committedBeforeExchange.isPlanted
     for action in commitsEarly ? actions.committingFirst(local.log.fence, local.set) : actions {
       if case .committed(let cost) = action { outputs.events.append(cost.event(local.partition)) }
       if case .request(.commit(let through), _) = action {
-        unconfirmed = UnconfirmedCommit(local.set.others, now: now.instant)
+        unconfirmed = UnconfirmedCommit(local.set.others, now: shared.now.instant)
         let time = driver.purgeTime.adding(
           milliseconds: APEngineFault.purgedBeforeExpiry.isPlanted ? 60_000 : 0)
         if driver.purgeTime > .zero { local.add(PurgePoints(stable: through, wallTime: time)) }
@@ -229,52 +219,33 @@ struct AntiEntropyMember: Sendable {
         // The receiver deletes its versions up to this time if the sender's record lacks them.
         var stable = local.log.stable
         if APEngineFault.exchangeDeletes.isPlanted, case .merge = body { stable = local.log.fence }
-        local.send(body, to: replica, stable: stable, now: now, &node, host, &outputs)
+        let recipient = Recipient(replica, dataAsOf: stable)
+        local.send(body, to: recipient, using: &shared, given: status, into: &outputs)
       }
     }
   }
 
   // MARK: Scrubs
 
-  mutating func repair(
-    _ command: RepairCommand, caller: Requester, now: Now, _ local: inout LocalReplica,
-    _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
-  ) {
-    var actions: [ReplicaAction] = []
-    scrubs.begin(command, caller: caller, local.set, now: now, &node, host, &actions)
-    execute(actions, now: now, &local, &node, host, &outputs)
+  /// Starts a step of a client's repair request, and returns its requests or its refusal.
+  mutating func repair(_ command: RepairCommand, for caller: Requester, in set: QuorumSet, using shared: inout APSharedState, given status: NodeStatus) -> [ReplicaAction] {
+    scrubs.begin(command, for: caller, in: set, using: &shared, given: status)
   }
 
-  mutating func summed(
-    _ scrub: UInt64, _ sums: RangeSums, by from: ReplicaID, now: Now, _ local: inout LocalReplica,
-    _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
-  ) {
-    var actions: [ReplicaAction] = []
-    scrubs.summed(scrub, sums, by: from, now: now, &node, &actions)
-    execute(actions, now: now, &local, &node, host, &outputs)
+  mutating func tickScrubs(on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+    let waits = driver.defersScrub(lastHintBatchAt: local.hints.lastBatchAt, now: shared.now.instant)
+    let round = waits ? nil : driver.roundAwaitingScrub
+    let actions = scrubs.tick(for: round, in: local.set, using: &shared)
+    execute(actions, on: &local, using: &shared, given: status, into: &outputs)
   }
 
-  mutating func tickScrubs(
-    now: Now, _ local: inout LocalReplica, _ node: inout APSharedState, _ host: NodeStatus,
-    _ outputs: inout NodeOutputs
-  ) {
-    var actions: [ReplicaAction] = []
-    let waits = driver.defersScrub(lastHintBatchAt: local.lastHintBatchAt, now: now.instant)
-    scrubs.tick(
-      round: waits ? nil : driver.roundAwaitingScrub, local.set, now: now, &node, &actions)
-    execute(actions, now: now, &local, &node, host, &outputs)
-  }
-
-  private mutating func execute(
-    _ actions: [ReplicaAction], now: Now, _ local: inout LocalReplica, _ node: inout APSharedState,
-    _ host: NodeStatus, _ outputs: inout NodeOutputs
-  ) {
+  private mutating func execute(_ actions: [ReplicaAction], on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
     for action in actions {
       if case .scrubEnded(let round, let isEqual) = action {
-        let actions = driver.scrubEnded(round, isEqual: isEqual, now: now.instant)
-        execute(actions, now: now, &local, &node, host, &outputs)
+        let actions = driver.scrubEnded(round, isEqual: isEqual, now: shared.now.instant)
+        execute(actions, on: &local, using: &shared, given: status, into: &outputs)
       } else {
-        local.execute(action, now: now, &node, host, &outputs)
+        local.execute(action, using: &shared, given: status, into: &outputs)
       }
     }
   }

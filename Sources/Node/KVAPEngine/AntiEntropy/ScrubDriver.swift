@@ -91,6 +91,8 @@ struct ScrubDriver: Sendable {
     _ number: UInt64, _ command: RepairCommand, own: ReplicaID, _ replicas: [ReplicaID],
     now: Instant
   ) -> [Action] {
+    let previous = self.number
+    APInvariants.require(isIdle, "starting scrub step \(number) while \(previous) is in progress")
     self.number = max(number, self.number + 1)
     self.command = command
     self.own = own

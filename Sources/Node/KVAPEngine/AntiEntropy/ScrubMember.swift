@@ -41,140 +41,109 @@ struct ScrubMember: Sendable {
   // MARK: Steps
 
   /// Starts one step of a client's repair request, comparing the replicas that are reachable.
-  mutating func begin(
-    _ command: RepairCommand, caller: Requester, _ set: QuorumSet, now: Now,
-    _ node: inout APSharedState, _ host: NodeStatus, _ actions: inout [ReplicaAction]
-  ) {
-    let reached = set.reachable(host.peers)
+  mutating func begin(_ command: RepairCommand, for caller: Requester, in set: QuorumSet, using shared: inout APSharedState, given status: NodeStatus) -> [ReplicaAction] {
+    let now = shared.now.instant
+    let reached = set.reachable(status.peers)
     guard reached.count > 1 || set.count == 1 else {
-      let state = host.peers.describe(set.replicas, own: host.node, now: now.instant)
-      let failure = APRefusals.noPeerForRepair(partition, state)
-      return actions.append(.reply(caller, .failed(failure)))
+      let state = status.peers.describe(set.replicas, own: status.node, now: now)
+      return [.reply(caller, .failed(APRefusals.noPeerForRepair(partition, state)))]
     }
-    guard isIdle, node.beginScrub(of: partition, now: now.instant) else {
-      let failure = host.overloaded("another repair or scrub is running")
-      return actions.append(.reply(caller, .failed(failure)))
+    guard isIdle, shared.scrub.reserve(for: partition, now: now) else {
+      return [.reply(caller, .failed(status.overloaded("another repair or scrub is running")))]
     }
     let absent = set.replicas.filter { !reached.contains($0) }.map(\.node)
     purpose = .client(caller, absent: absent)
-    begin(command, set, reached, now: now, &node, &actions)
+    return begin(command, own: set.own, comparing: reached, using: &shared)
   }
 
   /// Advances the scrub step in progress. If there is none and an anti-entropy round (`round`) is
   /// waiting for a scrub, starts the next step of that scrub.
-  mutating func tick(
-    round: UInt64?, _ set: QuorumSet, now: Now, _ node: inout APSharedState,
-    _ actions: inout [ReplicaAction]
-  ) {
-    if !isIdle {
-      execute(driver.tick(now: now.instant), now: now, &node, &actions)
-    } else if let round, node.beginScrub(of: partition, now: now.instant) {
-      self.continue(round, set, now: now, &node, &actions)
-    }
-  }
-
-  /// Starts the next step of an anti-entropy round's scrub.
-  private mutating func `continue`(
-    _ round: UInt64, _ set: QuorumSet, now: Now, _ node: inout APSharedState,
-    _ actions: inout [ReplicaAction]
-  ) {
+  mutating func tick(for round: UInt64?, in set: QuorumSet, using shared: inout APSharedState) -> [ReplicaAction] {
+    let now = shared.now.instant
+    guard isIdle else { return translate(driver.tick(now: now), using: &shared) }
+    guard let round, shared.scrub.reserve(for: partition, now: now) else { return [] }
     let next = scrub.flatMap { $0.round == round ? $0 : nil } ?? RoundScrub(round: round)
     scrub = next
     purpose = .round
     let command = RepairCommand(keyspace: next.keyspace, after: next.after, isDryRun: false)
-    begin(command, set, set.replicas, now: now, &node, &actions)
+    return begin(command, own: set.own, comparing: set.replicas, using: &shared)
   }
 
-  private mutating func begin(
-    _ command: RepairCommand, _ set: QuorumSet, _ reached: [ReplicaID], now: Now,
-    _ node: inout APSharedState, _ actions: inout [ReplicaAction]
-  ) {
+  private mutating func begin(_ command: RepairCommand, own: ReplicaID, comparing replicas: [ReplicaID], using shared: inout APSharedState) -> [ReplicaAction] {
     // Derive the request ID from the hybrid clock, so that IDs keep increasing across restarts.
-    let number = node.clock.read(physical: now.wallMilliseconds).rawValue & Transfer.numberMask
-    let requested = driver.begin(number, command, own: set.own, reached, now: now.instant)
-    execute(requested, now: now, &node, &actions)
+    let number = shared.clocks.read().rawValue & Transfer.numberMask
+    let requested = driver.begin(number, command, own: own, replicas, now: shared.now.instant)
+    return translate(requested, using: &shared)
   }
 
   // MARK: Responses
 
-  mutating func summed(
-    _ number: UInt64, _ sums: RangeSums, by replica: ReplicaID, now: Now,
-    _ node: inout APSharedState, _ actions: inout [ReplicaAction]
-  ) {
-    let requested = driver.summed(number, sums, by: replica, now: now.instant)
-    execute(requested, now: now, &node, &actions)
+  mutating func summed(_ number: UInt64, _ sums: RangeSums, by replica: ReplicaID, using shared: inout APSharedState) -> [ReplicaAction] {
+    translate(driver.summed(number, sums, by: replica, now: shared.now.instant), using: &shared)
   }
 
-  mutating func fetched(
-    _ number: UInt64, _ held: FetchedRecords, by replica: ReplicaID, now: Now,
-    _ node: inout APSharedState, _ actions: inout [ReplicaAction]
-  ) {
-    let requested = driver.fetched(number, held, by: replica, now: now.instant)
-    execute(requested, now: now, &node, &actions)
+  mutating func fetched(_ number: UInt64, _ held: FetchedRecords, by replica: ReplicaID, using shared: inout APSharedState) -> [ReplicaAction] {
+    translate(driver.fetched(number, held, by: replica, now: shared.now.instant), using: &shared)
   }
 
-  mutating func acknowledged(
-    _ number: UInt64, to replica: ReplicaID, now: Now, _ node: inout APSharedState,
-    _ actions: inout [ReplicaAction]
-  ) {
-    let requested = driver.acknowledged(number, to: replica, now: now.instant)
-    execute(requested, now: now, &node, &actions)
+  mutating func acknowledged(_ number: UInt64, to replica: ReplicaID, using shared: inout APSharedState) -> [ReplicaAction] {
+    translate(driver.acknowledged(number, to: replica, now: shared.now.instant), using: &shared)
   }
 
-  private mutating func execute(
-    _ requested: [ScrubDriver.Action], now: Now, _ node: inout APSharedState,
-    _ actions: inout [ReplicaAction]
-  ) {
+  /// Turns the driver's actions into the replica's, and ends the step if the driver has.
+  private mutating func translate(_ requested: [ScrubDriver.Action], using shared: inout APSharedState) -> [ReplicaAction] {
+    var actions: [ReplicaAction] = []
     for action in requested {
       switch action {
       case .sum, .fetch: actions += action.requests.map { .send($0, to: $1) }
       case .transfer(let number, let records, let replica, let stable):
         let transfer = Transfer.scrub(number).number
         actions.append(.send(.merge(transfer: transfer, records), to: replica, stable: stable))
-      case .done(let step): end(step, now: now, &node, &actions)
+      case .done(let step): end(step, using: &shared, into: &actions)
       case .failed(let silent):
-        end(APRefusals.repairTimedOut(partition, silent), &node, &actions)
+        end(APRefusals.repairTimedOut(partition, silent), using: &shared, into: &actions)
       }
     }
+    return actions
   }
 
   // MARK: Completion
 
   private mutating func end(
-    _ step: RepairStep, now: Now, _ node: inout APSharedState, _ actions: inout [ReplicaAction]
+    _ step: RepairStep, using shared: inout APSharedState, into actions: inout [ReplicaAction]
   ) {
     defer { purpose = nil }
-    node.endScrub(of: partition)
-    if let message = alarm(step, now: now.instant) { actions.append(.alarm(message)) }
+    shared.scrub.release(by: partition)
+    if let message = alarm(step, now: shared.now.instant) { actions.append(.alarm(message)) }
     if case .client(let caller, let absent)? = purpose {
       var step = step
       step.absent = absent
-      step.clock = node.expiryTime(now)
+      step.clock = shared.clocks.expiryTime()
       return actions.append(.reply(caller, .repair(step)))
     }
     // Differences that a merge cannot resolve (`undecided`) do not block the anti-entropy round.
     // They concern old data, and the round covers only writes above the stable time.
     guard step.repaired + step.undecided == step.differing else {
-      return endRound(isEqual: false, &actions)
+      return endRound(isEqual: false, into: &actions)
     }
     scrub?.after = step.next
     guard step.next == nil else { return }
-    guard let keyspace = driver.nextKeyspace else { return endRound(isEqual: true, &actions) }
+    guard let keyspace = driver.nextKeyspace else { return endRound(isEqual: true, into: &actions) }
     scrub?.keyspace = keyspace
   }
 
   private mutating func end(
-    _ failure: Failure, _ node: inout APSharedState, _ actions: inout [ReplicaAction]
+    _ failure: Failure, using shared: inout APSharedState, into actions: inout [ReplicaAction]
   ) {
     defer { purpose = nil }
-    node.endScrub(of: partition)
+    shared.scrub.release(by: partition)
     if case .client(let caller, _)? = purpose {
       return actions.append(.reply(caller, .failed(failure)))
     }
-    endRound(isEqual: false, &actions)
+    endRound(isEqual: false, into: &actions)
   }
 
-  private mutating func endRound(isEqual: Bool, _ actions: inout [ReplicaAction]) {
+  private mutating func endRound(isEqual: Bool, into actions: inout [ReplicaAction]) {
     // The anti-entropy round may have been abandoned since the scrub started. `AntiEntropyDriver`
     // detects that by the round ID.
     if let scrub { actions.append(.scrubEnded(round: scrub.round, isEqual: isEqual)) }

@@ -12,34 +12,34 @@ struct ClockMonitor: Sendable {
   private var disagrees = false
   private var loggedStep: WallClockSteps.Step?
 
-  static func alarms(_ node: APSharedState) -> [Alarm] {
+  static func alarms(of clocks: NodeClocks) -> [Alarm] {
     var alarms: [Alarm] = []
-    if let problem = node.clockProblem {
+    if let problem = clocks.problem {
       alarms.append(Alarm(.clockSkew, "refusing to coordinate ap writes: \(problem)"))
-    } else if let disagreement = node.offsets.disagreement(now: node.rawNow) {
+    } else if let disagreement = clocks.offsets.disagreement(now: clocks.rawNow) {
       alarms.append(Alarm(.clockSkew, disagreement))
     }
     // If all clocks step together, the step is the only evidence.
-    if let step = node.wallClockSteps.last, node.rawNow.instant - step.at < stepAlarmDuration {
-      let age = (node.rawNow.instant - step.at).milliseconds / 1000
+    if let step = clocks.wallClockSteps.last, clocks.rawNow.instant - step.at < stepAlarmDuration {
+      let age = (clocks.rawNow.instant - step.at).milliseconds / 1000
       alarms.append(Alarm(.clockStep, "\(describe(step)) \(age) s ago; check the clock"))
     }
     return alarms
   }
 
-  mutating func observe(_ node: borrowing APSharedState, _ events: inout [NodeEvent]) {
-    guard node.rawNow.instant >= nextAt else { return }
-    nextAt = node.rawNow.instant + Self.interval
-    if let step = node.wallClockSteps.last, step != loggedStep {
+  mutating func observe(_ clocks: borrowing NodeClocks, into events: inout [NodeEvent]) {
+    guard clocks.rawNow.instant >= nextAt else { return }
+    nextAt = clocks.rawNow.instant + Self.interval
+    if let step = clocks.wallClockSteps.last, step != loggedStep {
       loggedStep = step
       events.append(.note(.warning, "clock step: \(Self.describe(step)); check the clock"))
     }
-    let disagreement = node.offsets.disagreement(now: node.rawNow)
+    let disagreement = clocks.offsets.disagreement(now: clocks.rawNow)
     if let disagreement, !disagrees {
       events.append(.note(.warning, "clock skew: \(disagreement)"))
     }
     disagrees = disagreement != nil
-    let problem = node.clockProblem
+    let problem = clocks.problem
     guard isRefusing != (problem != nil) else { return }
     isRefusing.toggle()
     events.append(

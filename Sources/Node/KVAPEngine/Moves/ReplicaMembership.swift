@@ -43,19 +43,19 @@ struct ReplicaMembership: Sendable {
 
   /// Whether the node's cluster map is older than the replica set epoch in the replica's log. A
   /// restart replays the map up to that epoch (`CommitReplay`), so this is only a safeguard.
-  private func hasStaleMap(_ status: APStatus) -> Bool { status.joined > set.epoch }
+  private func hasStaleMap(_ appliedStatus: APStatus) -> Bool { appliedStatus.joined > set.epoch }
 
-  func serves(_ status: APStatus) -> Bool { !hasLeft && !set.isCopying && !hasStaleMap(status) }
+  func serves(_ appliedStatus: APStatus) -> Bool { !hasLeft && !set.isCopying && !hasStaleMap(appliedStatus) }
 
   /// Whether the replica should process `message`. Pages of the initial copy bypass this check (see
   /// `receivePage`).
   ///
   /// The replica ignores all messages while it is copying or its cluster map is stale. It also
   /// ignores requests after it has left the partition, and requests with an outdated epoch.
-  func accepts(_ message: APMessage, _ status: APStatus) -> Bool {
-    guard message.body.isRequest else { return !set.isCopying && !hasStaleMap(status) }
-    return serves(status)
-      && (message.epoch >= status.joined || APEngineFault.epochIgnored.isPlanted)
+  func accepts(_ message: APMessage, _ appliedStatus: APStatus) -> Bool {
+    guard message.body.isRequest else { return !set.isCopying && !hasStaleMap(appliedStatus) }
+    return serves(appliedStatus)
+      && (message.epoch >= appliedStatus.joined || APEngineFault.epochIgnored.isPlanted)
   }
 
   /// Whether a replica move can explain that the sender completed an anti-entropy round without
@@ -68,30 +68,26 @@ struct ReplicaMembership: Sendable {
   // MARK: Moves
 
   /// Whether a replica move requires this replica to copy data or to record a new epoch.
-  func hasWork(_ status: APStatus) -> Bool {
-    set.isCopying || MoveMember.isDue(set, joined: status.joined)
+  func hasWork(_ appliedStatus: APStatus) -> Bool {
+    set.isCopying || MoveMember.isDue(set, joined: appliedStatus.joined)
   }
 
-  mutating func tick(
-    _ status: APStatus, _ keyspaces: [KeyspaceID], _ host: NodeStatus, now: Instant
-  ) -> [ReplicaAction] {
+  mutating func tick(_ appliedStatus: APStatus, copying keyspaces: [KeyspaceID], given status: NodeStatus, now: Instant) -> [ReplicaAction] {
     guard set.isCopying else {
-      let epoch = member.join(set, joined: status.joined, now: now)
+      let epoch = member.join(set, joined: appliedStatus.joined, now: now)
       return epoch.map { [.append(.join($0), then: nil)] } ?? []
     }
     // Skip the copy if it was completed before a restart, and pause it under storage pressure.
-    guard status.joined < set.epoch, !host.isUnderPressure, !host.isLogFull, !host.disk.isFull
+    guard appliedStatus.joined < set.epoch, !status.isUnderPressure, !status.isLogFull, !status.disk.isFull
     else { return [] }
-    if isCopyDelayed { return pageStored(keyspaces, host, now: now) }
-    let reached = set.others.filter { host.peers.connection(to: $0.node) != nil }
+    if isCopyDelayed { return pageStored(keyspaces, given: status, now: now) }
+    let reached = set.others.filter { status.peers.connection(to: $0.node) != nil }
     return copy.tick(keyspaces, reached, now: now)
   }
 
   /// Handles a page of data that a new replica has requested for its initial copy, and returns the
   /// resulting actions. Returns `nil` if `message` is not the awaited page.
-  mutating func receivePage(
-    _ message: APMessage, now: Now, _ node: inout APSharedState, _ budget: inout ReceiveBudget
-  ) -> [ReplicaAction]? {
+  mutating func receivePage(_ message: APMessage, charging budget: inout ReceiveBudget, observedBy clocks: inout NodeClocks) -> [ReplicaAction]? {
     // An aborted move ends the copy. The replica's data may already be deleted, so a late page
     // could mark a partial copy as complete.
     guard !hasLeft, case .pageAnswer(let operation, let records, let more) = message.body,
@@ -100,28 +96,28 @@ struct ReplicaMembership: Sendable {
     // Drop the page if any of its timestamps is too far ahead of the local clock. It will be
     // requested again.
     for time in [message.clock] + records.map(\.record.latest)
-    where !node.clock.observe(time, physical: now.wallMilliseconds) { return [] }
+    where !clocks.observe(time) { return [] }
     ticket = budget.received(records.reduce(0) { $0 + $1.size })
     return copy.pageReceived(records, more: more, stable: message.stable, clock: message.clock)
   }
 
   /// Continues the copy after a page has been written, unless storage pressure or the rate limit
   /// requires a delay.
-  mutating func pageStored(_ keyspaces: [KeyspaceID], _ host: NodeStatus, now: Instant)
+  mutating func pageStored(_ keyspaces: [KeyspaceID], given status: NodeStatus, now: Instant)
     -> [ReplicaAction]
   {
     guard !hasLeft else { return [] }
-    let isDue = host.receiveBudget.isDue(ticket)
-    isCopyDelayed = host.isUnderPressure || host.disk.isFull || !isDue
+    let isDue = status.receiveBudget.isDue(ticket)
+    isCopyDelayed = status.isUnderPressure || status.disk.isFull || !isDue
     return isCopyDelayed ? [] : copy.pageStored(keyspaces, now: now)
   }
 
   /// Returns the progress to report to the meta group's leader. Returns `nil` if the replica is not
   /// taking part in a move, or if the move has reached the stage `ready`.
   mutating func moveProgress(
-    _ status: APStatus, clock: HybridTime
+    _ appliedStatus: APStatus, clock: HybridTime
   ) -> (ReplicaID, APMoveProgress)? {
     guard !hasLeft, let stage = set.stage, stage != .ready else { return nil }
-    return (set.own, member.progress(status, clock: clock))
+    return (set.own, member.progress(appliedStatus, clock: clock))
   }
 }

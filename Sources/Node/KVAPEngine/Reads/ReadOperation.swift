@@ -11,6 +11,14 @@ struct Multicast: Sendable {
   var stable: HybridTime?
 }
 
+/// The responses that a read or a scan must collect.
+struct ReadQuorum: Sendable {
+  let needed: Int
+  /// The epoch of the quorum requirements when the read started. See `QuorumSet.quorumEpoch`.
+  let epoch: Epoch
+  let startedAt: Instant
+}
+
 /// A read of one key that this replica coordinates. It accumulates responses until they satisfy the
 /// consistency level.
 ///
@@ -39,16 +47,24 @@ struct ReadOperation: Sendable {
     case part(of: UInt64, position: Int)
   }
 
+  /// A replica's answer as it arrives. See `ReadResponse` for the times.
+  struct Answer: Sendable {
+    let operation: UInt64
+    let replica: ReplicaID
+    /// `nil` if the replica has the same record as the coordinator.
+    let record: APRecord?
+    let stable: HybridTime
+    let clock: HybridTime
+    let purge: PurgePoints
+  }
+
   /// Age at which an unfinished read queries the remaining replicas and may retransmit requests.
   static let hedgeDelay = TimeAmount.milliseconds(20)
 
   let request: APRequest
   let name: KeyName
-  let needed: Int
-  /// The epoch of the quorum requirements when the read started. See `QuorumSet.quorumEpoch`.
-  let quorumEpoch: Epoch
+  let quorum: ReadQuorum
   let caller: ReadCaller
-  let startedAt: Instant
   private var answers: [ReadResponse] = []
   /// The replicas of `answers`, in the same order.
   private(set) var responders = ReplicaList()
@@ -70,18 +86,15 @@ struct ReadOperation: Sendable {
   /// Bytes of the local record's values, which are held while the read waits for other replicas.
   private(set) var heldBytes = 0
 
-  init(
-    _ request: APRequest, _ name: KeyName, needed: Int, quorumEpoch: Epoch, caller: ReadCaller,
-    now: Instant
-  ) {
+  init(_ request: APRequest, of name: KeyName, quorum: ReadQuorum, caller: ReadCaller) {
     self.request = request
     self.name = name
-    self.needed = needed
-    self.quorumEpoch = quorumEpoch
+    self.quorum = quorum
     self.caller = caller
-    startedAt = now
-    repeatAt = now + Self.hedgeDelay
+    repeatAt = quorum.startedAt + Self.hedgeDelay
   }
+
+  private var needed: Int { quorum.needed }
 
   /// Whether the local response has arrived and responses from other replicas are needed. A read at
   /// level `session` needs them if the local record is older than the version that the client saw.
@@ -89,7 +102,7 @@ struct ReadOperation: Sendable {
 
   /// Returns the request for up to `count` reachable replicas that have not been queried yet.
   mutating func queryMore(
-    _ count: Int, _ number: UInt64, _ set: QuorumSet, _ peers: borrowing PeerTable
+    _ count: Int, for number: UInt64, in set: QuorumSet, peers: borrowing PeerTable
   ) -> Multicast? {
     // Most reads of a partition ask the same replicas, so that fewer nodes need its records in
     // their caches. Every 16th read moves on, so that read repair reaches the other replicas too.
@@ -138,26 +151,22 @@ struct ReadOperation: Sendable {
       replicas: ReplicaList(replicas), stable: merged.stable)
   }
 
-  /// Handles a replica's response and returns the message to send next. A `nil` `record` means that
-  /// the replica has the same record as the coordinator.
-  mutating func responded(
-    _ number: UInt64, _ record: APRecord?, by replica: ReplicaID, stable: HybridTime,
-    clock: HybridTime, purge: PurgePoints, _ set: QuorumSet, _ peers: borrowing PeerTable,
-    _ room: inout ReadUsage, _ losses: inout LostRecords
-  ) -> Multicast? {
-    guard quorumEpoch == set.quorumEpoch, let record = record ?? known else { return nil }
+  /// Handles a replica's response and returns the message to send next.
+  mutating func responded(_ answer: Answer, in set: QuorumSet, peers: borrowing PeerTable, counting usage: inout ResourceUsage, reportingTo losses: inout LostRecords) -> Multicast? {
+    guard quorum.epoch == set.quorumEpoch, let record = answer.record ?? known else { return nil }
+    let (number, replica) = (answer.operation, answer.replica)
     let held = heldBytes
     let lacking = add(
-      ReadResponse(replica: replica, record: record, stable: stable, clock: clock, purge: purge),
+      ReadResponse(replica: replica, record: record, stable: answer.stable, clock: answer.clock, purge: answer.purge),
       set)
-    room.heldBytes += heldBytes - held
+    usage.heldReadBytes.add(heldBytes - held)
     if !damaged.isEmpty { losses.found(damaged.map(\.node)) }
     guard lacking.isEmpty else { return writeBack(number, to: lacking) }
     guard replica == set.own, merged == nil else { return nil }
     // Query all replicas during the joint phase of a replica move, or if a `session` read found
     // that the local record is older than the version that the client last saw.
     let asksAll = request.level == .session || set.isJoint
-    return queryMore(asksAll ? set.count : needed - 1, number, set, peers)
+    return queryMore(asksAll ? set.count : needed - 1, for: number, in: set, peers: peers)
   }
 
   /// Adds a response. Returns the replicas that need read repair.
@@ -253,7 +262,7 @@ struct ReadOperation: Sendable {
   mutating func repairsToRetry(now: Instant) -> [ReplicaID] {
     let unconfirmed = repaired.filter { !holders.contains($0) }
     guard !unconfirmed.isEmpty, now >= repeatAt else { return [] }
-    repeatAt = now + (now - startedAt)
+    repeatAt = now + (now - quorum.startedAt)
     return unconfirmed
   }
 
@@ -264,7 +273,7 @@ struct ReadOperation: Sendable {
   /// Returns the merged result once it meets the rules for read repair and expiry that are
   /// described on this type. `time` is the coordinator's clock.
   mutating func result(at time: HybridTime, _ set: QuorumSet) -> ReadResponse? {
-    guard quorumEpoch == set.quorumEpoch, let merged,
+    guard quorum.epoch == set.quorumEpoch, let merged,
       request.level == .session || isMet(by: holders, set)
     else { return nil }
     var end = HybridTime.zero

@@ -51,11 +51,8 @@ struct ScanOperation: Sendable {
   let request: APRequest
   let range: RecordRange
   let keysOnly: Bool
-  let needed: Int
-  /// The epoch of the quorum requirements when the scan started. See `QuorumSet.quorumEpoch`.
-  let quorumEpoch: Epoch
+  let quorum: ReadQuorum
   let caller: Requester
-  let startedAt: Instant
   private var pages: [Page] = []
   private var merged: MergedPage?
   private var holders: [ReplicaID] = []
@@ -67,19 +64,15 @@ struct ScanOperation: Sendable {
   /// share the buffers of the pages.
   private(set) var heldBytes = 0
 
-  init(
-    request: APRequest, range: RecordRange, keysOnly: Bool, needed: Int, quorumEpoch: Epoch,
-    caller: Requester, startedAt: Instant
-  ) {
+  init(request: APRequest, range: RecordRange, keysOnly: Bool, quorum: ReadQuorum, caller: Requester) {
     self.request = request
     self.range = range
     self.keysOnly = keysOnly
-    self.needed = needed
-    self.quorumEpoch = quorumEpoch
+    self.quorum = quorum
     self.caller = caller
-    self.startedAt = startedAt
   }
 
+  private var needed: Int { quorum.needed }
   var responders: [ReplicaID] { pages.map(\.replica) }
 
   mutating func add(_ page: Page) {
@@ -92,13 +85,13 @@ struct ScanOperation: Sendable {
   /// Returns the requests for the other replicas that the consistency level requires. In the joint
   /// phase of a replica move, a scan that needs other replicas queries all reachable ones.
   mutating func queryOthers(
-    _ number: UInt64, _ set: QuorumSet, _ peers: borrowing PeerTable
+    for number: UInt64, in set: QuorumSet, peers: borrowing PeerTable
   ) -> [(APMessage.Body, ReplicaID)] {
-    queryMore(set.isJoint ? set.count : needed - 1, number, set, peers)
+    queryMore(set.isJoint ? set.count : needed - 1, for: number, in: set, peers: peers)
   }
 
   mutating func queryMore(
-    _ count: Int, _ number: UInt64, _ set: QuorumSet, _ peers: borrowing PeerTable
+    _ count: Int, for number: UInt64, in set: QuorumSet, peers: borrowing PeerTable
   ) -> [(APMessage.Body, ReplicaID)] {
     guard needed > 1 else { return [] }
     return queried.next(count, of: set, peers).map { (.page(operation: number, range), $0) }
@@ -137,7 +130,7 @@ struct ScanOperation: Sendable {
     let transfer = Transfer.read(operation: number).number
     var actions: [ReplicaAction] = []
     for (at, repair) in repairs.enumerated() where now >= repair.dueAt {
-      repairs[at].dueAt = now + max(now - startedAt, Self.repairTimeout)
+      repairs[at].dueAt = now + max(now - quorum.startedAt, Self.repairTimeout)
       let body = APMessage.Body.merge(transfer: transfer, repair.records)
       actions.append(.send(body, to: repair.replica, stable: merged?.stable))
     }

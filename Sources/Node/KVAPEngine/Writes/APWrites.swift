@@ -17,7 +17,8 @@ struct APWrites: Sendable {
 
   private let partition: PartitionID
   private(set) var open: PendingTable<WriteOperation>
-  private var awaitingTimestamp: [UInt64] = []
+  /// The unsent writes in order of arrival. A removed write stays until `sendReadyWrites` runs.
+  private(set) var awaitingTimestamp: [UInt64] = []
   private var assigned: AssignedVersions
   private var siblings = PendingSiblings()
   private var reserved = ReservedVersions()
@@ -35,7 +36,7 @@ struct APWrites: Sendable {
   var isFull: Bool { open.count >= APLimits.operations }
   /// Whether `sendReadyWrites` has unsent writes to check.
   var isAnyWaiting: Bool { !awaitingTimestamp.isEmpty }
-  /// Sizes of the writes that are waiting for a timestamp. See `APSharedState.waitingBytes`.
+  /// Sizes of the writes that are waiting for a timestamp. See `ResourceUsage`.
   var waitingSizes: [Int] { awaitingTimestamp.compactMap { open[$0]?.requestBytes } }
 
   /// Returns the earliest timestamp among the writes in flight and the reserved versions, if any.
@@ -56,136 +57,140 @@ struct APWrites: Sendable {
 
   // MARK: Admission
 
-  mutating func begin(
-    _ name: KeyName, _ value: Bytes?, _ request: APRequest, seen context: VersionContext?,
-    needed: Int, caller: Requester, now: Instant, _ set: QuorumSet, _ node: inout APSharedState,
-    _ outputs: inout NodeOutputs
-  ) {
+  /// Starts a put or a delete. Returns the reply if the write is refused, or the query that counts
+  /// the key's siblings if the write needs one.
+  mutating func begin(_ request: APRequest, for caller: Requester, on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus) -> ReplicaAction? {
+    guard case .write(let name, let value) = request.body else { return nil }
+    let set = local.set
+    let context: VersionContext?
+    do throws(Failure) {
+      if let reason = shared.clocks.problem { throw APRefusals.quarantined(status.node, reason) }
+      if status.disk.isAnyFull, value != nil, case .client = caller {
+        let failure = WriteReadiness.lackOfSpace(at: request.level, of: partition, in: set, given: status)
+        if let failure { throw failure }
+      }
+      guard !isFull, shared.usage.waitingWriteBytes.value < status.memory.waitingWriteBytes,
+        !status.isUnderPressure, !status.isLogFull,
+        !local.isBacklogFull(using: shared, given: status)
+      else { throw status.overloaded("the log or the state store") }
+      let failure = WriteReadiness.refusal(ofSibling: value, by: request, in: set, using: shared, given: status)
+      if let failure { throw failure }
+      context = try WriteReadiness.context(of: request, for: name, using: &shared, given: status)
+    } catch {
+      return .reply(caller, .failed(error))
+    }
+
     let countsFirst = WriteOperation.addsSibling(request, value)
+    let phase = countsFirst ? .counting : WriteReadiness.firstPhase(of: request, in: set, using: &shared)
     let number = open.insert(
-      WriteOperation(
-        request: request, name: name, value: value, context: context, needed: needed,
-        quorumEpoch: set.quorumEpoch, startedAt: now, caller: caller,
-        phase: countsFirst ? .counting : WriteReadiness.firstPhase(request, set, &node)))
+      WriteOperation(request: request, name: name, value: value, context: context, needed: set.needed(request.level), quorumEpoch: set.quorumEpoch, startedAt: shared.now.instant, caller: caller, phase: phase))
     awaitingTimestamp.append(number)
-    node.waitingBytes += WriteOperation.requestBytes(name, value)
-    guard countsFirst else { return }
+    shared.usage.waitingWriteBytes.add(WriteOperation.requestBytes(name, value))
+    guard countsFirst else { return nil }
     siblings.queryStarted(number, name)
-    node.submit(.record(name, .siblings), partition, for: .siblings(operation: number), &outputs)
+    return .query(.record(name, .siblings), .siblings(operation: number))
   }
 
   /// Enforces the sibling limits, given the key's current record. Values that were admitted but are
   /// not in the record yet count too.
-  mutating func siblingsCounted(
-    _ number: UInt64, _ record: APRecord, stable: HybridTime, now: Now, _ set: QuorumSet,
-    _ node: inout APSharedState, _ outputs: inout NodeOutputs
-  ) {
+  mutating func siblingsCounted(for number: UInt64, from stored: ReadResponse, in set: QuorumSet, using shared: inout APSharedState, into outputs: inout NodeOutputs) {
     guard let operation = open[number], let caller = operation.caller else { return }
     do throws(Failure) {
-      open[number]?.evicted = try SiblingLimits.check(
-        operation, against: record, siblings, stable: stable, now: now, set, &node)
+      open[number]?.evicted = try SiblingLimits.check(operation, against: stored, and: siblings, in: set, using: &shared)
     } catch {
-      remove(waiting: number, &node)
+      remove(waiting: number, using: &shared)
       siblings.cancel(number, operation.name)
-      return node.fail(caller, error, &outputs)
+      return shared.fail(caller, with: error, into: &outputs)
     }
     siblings.admit(number, operation.name, bytes: operation.value?.count ?? 0)
-    let phase = WriteReadiness.firstPhase(operation.request, set, &node)
+    let phase = WriteReadiness.firstPhase(of: operation.request, in: set, using: &shared)
     open[number]?.phase = phase
-    open[number]?.startedAt = now.instant
+    open[number]?.startedAt = shared.now.instant
   }
 
   // MARK: Sending
 
   /// Assigns versions to the ready writes and sends them, unless they only reserve a version.
-  mutating func sendReadyWrites(
-    now: Now, _ local: inout LocalReplica, _ node: inout APSharedState, _ host: NodeStatus,
-    _ outputs: inout NodeOutputs
-  ) {
+  mutating func sendReadyWrites(on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
     let (set, fence) = (local.set, local.log.fence)
     var kept = 0
     for at in awaitingTimestamp.indices {
       let number = awaitingTimestamp[at]
-      switch open[number]?.prepare(fence: fence, now: now, set, &node, host) {
+      switch open[number]?.prepare(fence: fence, in: set, using: &shared, given: status) {
       case nil: break
       case .wait:
         awaitingTimestamp[kept] = number
         kept += 1
       case .abandon:
-        guard let caller = remove(waiting: number, &node)?.caller else { continue }
-        node.fail(caller, APRefusals.notStarted(partition), &outputs)
-      case .reserve(let version): reserve(number, version, now: now, set, &node, &outputs)
+        guard let caller = remove(waiting: number, using: &shared)?.caller else { continue }
+        shared.fail(caller, with: APRefusals.notStarted(partition), into: &outputs)
+      case .reserve(let version): reserve(version, for: number, in: set, using: &shared, into: &outputs)
       case .send(let version):
-        reserved.remove(version)
-        if APEngineFault.claimCoversUnseen.isPlanted { assigned = AssignedVersions(since: .zero) }
-        open[number]?.send(
-          number, as: version, &assigned, &siblings, now: now, &local, &node, host, &outputs)
+        guard let update = assign(version, to: number, stable: local.log.stable, using: &shared)
+        else { continue }
+        open[number]?.send(update, on: &local, using: &shared, given: status, into: &outputs)
       }
     }
     awaitingTimestamp.removeLast(awaitingTimestamp.count - kept)
   }
 
-  private mutating func reserve(
-    _ number: UInt64, _ version: Version, now: Now, _ set: QuorumSet, _ node: inout APSharedState,
-    _ outputs: inout NodeOutputs
-  ) {
-    guard var operation = remove(waiting: number, &node) else { return }
+  @inline(__always)
+  private mutating func assign(_ version: Version, to number: UInt64, stable: HybridTime, using shared: inout APSharedState) -> ReplicaUpdate? {
+    reserved.remove(version)
+    if APEngineFault.claimCoversUnseen.isPlanted { assigned = AssignedVersions(since: .zero) }
+    let update = open[number]?.assign(version, as: number, stable: stable, recordingIn: &assigned, using: &shared)
+    if !siblings.isEmpty, let name = update?.record.name { siblings.assign(version, to: number, name) }
+    return update
+  }
+
+  private mutating func reserve(_ version: Version, for number: UInt64, in set: QuorumSet, using shared: inout APSharedState, into outputs: inout NodeOutputs) {
+    guard var operation = remove(waiting: number, using: &shared) else { return }
     operation.version = version
-    reserved.add(version, now: now.instant)
+    reserved.add(version, now: shared.now.instant)
     guard let caller = operation.caller else { return }
-    let clock = node.clock.read(physical: now.wallMilliseconds)
-    node.reply(caller, .stored(operation.receipt(partition, set, clock: clock)), &outputs)
+    let clock = shared.clocks.read()
+    shared.reply(to: caller, with: .stored(operation.receipt(partition, set, clock: clock)), into: &outputs)
   }
 
   /// Removes a write that has not been sent.
   @discardableResult
-  private mutating func remove(
-    waiting number: UInt64, _ node: inout APSharedState
-  ) -> WriteOperation? {
-    let operation = open.remove(number)
-    node.waitingBytes -= operation?.requestBytes ?? 0
+  private mutating func remove(waiting number: UInt64, using shared: inout APSharedState) -> WriteOperation? {
+    guard let operation = open.remove(number) else { return nil }
+    APInvariants.require(!operation.wasSent, "removing write \(number), which was sent as \(operation.version)")
+    shared.usage.waitingWriteBytes.release(operation.requestBytes)
     return operation
   }
 
   // MARK: Acknowledgements
 
-  mutating func responded(
-    _ number: UInt64, _ answer: APMessage.UpdateResult, by replica: ReplicaID, now: Now,
-    _ local: inout LocalReplica, _ node: inout APSharedState, _ outputs: inout NodeOutputs
-  ) {
-    guard open[number]?.record(answer, by: replica, now: now.instant, &node) == true else { return }
-    finishIfDone(number, now: now, &local, &node, &outputs)
+  mutating func responded(_ response: UpdateResponse, on local: inout LocalReplica, using shared: inout APSharedState, into outputs: inout NodeOutputs) {
+    let number = response.operation
+    let isNew = open[number]?.record(response.result, by: response.replica, using: &shared)
+    guard isNew == true else { return }
+    finishIfDone(number, on: &local, using: &shared, into: &outputs)
   }
 
   /// Called when the coordinator's own copy of the write is durable.
-  mutating func storedLocally(
-    _ number: UInt64, now: Now, _ local: inout LocalReplica, _ node: inout APSharedState,
-    _ outputs: inout NodeOutputs
-  ) {
-    open[number]?.storedLocally(number, own: local.set.own, &siblings)
-    finishIfDone(number, now: now, &local, &node, &outputs)
+  mutating func storedLocally(_ number: UInt64, on local: inout LocalReplica, using shared: inout APSharedState, into outputs: inout NodeOutputs) {
+    open[number]?.storedLocally(number, own: local.set.own, updating: &siblings)
+    finishIfDone(number, on: &local, using: &shared, into: &outputs)
   }
 
-  private mutating func finishIfDone(
-    _ number: UInt64, now: Now, _ local: inout LocalReplica, _ node: inout APSharedState,
-    _ outputs: inout NodeOutputs
-  ) {
+  private mutating func finishIfDone(_ number: UInt64, on local: inout LocalReplica, using shared: inout APSharedState, into outputs: inout NodeOutputs) {
     let set = local.set
-    open[number]?.replyIfDecided(partition, now: now, set, &node, &outputs)
-    if open[number]?.isComplete(in: set) == true { close(number, &local, &node) }
+    open[number]?.replyIfDecided(for: partition, in: set, using: &shared, into: &outputs)
+    if open[number]?.isComplete(in: set) == true { close(number, on: &local, using: &shared) }
   }
 
-  private mutating func close(
-    _ number: UInt64, _ local: inout LocalReplica, _ node: inout APSharedState
-  ) {
-    open[number]?.close(&local, &node)
+  private mutating func close(_ number: UInt64, on local: inout LocalReplica, using shared: inout APSharedState) {
+    open[number]?.close(on: &local, using: &shared)
     open.remove(number)
   }
 
   // MARK: Retries and timeouts
 
   /// Resends the update only to overloaded replicas, because the others would log it twice.
-  private mutating func retryOverloaded(_ number: UInt64, _ actions: inout [ReplicaAction]) {
+  private mutating func retryOverloaded(_ number: UInt64, into actions: inout [ReplicaAction]) {
     guard let operation = open[number], operation.caller != nil, let update = operation.update
     else { return }
     open[number]?.overloaded = []
@@ -197,17 +202,15 @@ struct APWrites: Sendable {
 
   /// Retransmits an update that may have been lost with its connection. While the client waits, it
   /// is resent to every replica that has not responded, with exponential backoff.
-  private mutating func retransmit(
-    _ number: UInt64, now: Instant, _ set: QuorumSet, _ node: inout APSharedState,
-    _ actions: inout [ReplicaAction]
-  ) {
+  private mutating func retransmit(_ number: UInt64, in set: QuorumSet, using shared: inout APSharedState, into actions: inout [ReplicaAction]) {
     guard let operation = open[number], operation.caller != nil, let update = operation.update
     else { return }
+    let now = shared.now.instant
     open[number]?.retransmitAt = now + (now - operation.sentAt)
     // Resend even to a node at its limit of in-flight bytes, because they include this update.
     for replica in set.others where !operation.hasResponded(replica) {
       if !operation.sentTo.contains(replica) {
-        node.sent(operation.bytes, to: replica.node)
+        shared.inFlight.sent(operation.bytes, to: replica.node)
         open[number]?.sentTo.append(replica)
       }
       actions.append(.send(update, to: replica))
@@ -216,18 +219,15 @@ struct APWrites: Sendable {
 
   /// Fails writes that passed their deadline. An unsent write also fails if too few replicas are
   /// reachable or its clock query times out. Resends updates and stores hints for silent replicas.
-  mutating func tick(
-    now: Now, _ local: inout LocalReplica, _ node: inout APSharedState, _ host: NodeStatus,
-    _ outputs: inout NodeOutputs
-  ) {
-    let set = local.set
+  mutating func tick(on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+    let (set, now) = (local.set, shared.now.instant)
     var actions: [ReplicaAction] = []
     for number in open.numbers {
       guard let operation = open[number] else { continue }
       let failsEarly =
-        !operation.wasSent && !set.isReachable(operation.request.level, host.peers)
-        || operation.awaitsClocks && now.instant - operation.startedAt > Self.clockQueryTimeout
-      if let caller = operation.caller, failsEarly || now.instant >= operation.request.deadline {
+        !operation.wasSent && !set.isReachable(operation.request.level, status.peers)
+        || operation.awaitsClocks && now - operation.startedAt > Self.clockQueryTimeout
+      if let caller = operation.caller, failsEarly || now >= operation.request.deadline {
         let failure =
           operation.wasSent
           ? APRefusals.levelNotMet(partition, operation.stored.count, operation.needed)
@@ -235,19 +235,19 @@ struct APWrites: Sendable {
         actions.append(.reply(caller, .failed(failure)))
         open[number]?.caller = nil
         if !operation.wasSent {
-          remove(waiting: number, &node)
+          remove(waiting: number, using: &shared)
           siblings.cancel(number, operation.name)
         }
       }
-      if now.instant >= operation.retryAt { retryOverloaded(number, &actions) }
-      if now.instant >= operation.retransmitAt {
-        retransmit(number, now: now.instant, set, &node, &actions)
+      if now >= operation.retryAt { retryOverloaded(number, into: &actions) }
+      if now >= operation.retransmitAt {
+        retransmit(number, in: set, using: &shared, into: &actions)
       }
       guard operation.wasSent, open[number]?.caller == nil, operation.isDurable,
-        now.instant - operation.sentAt > WriteOperation.acknowledgementTimeout
+        now - operation.sentAt > WriteOperation.acknowledgementTimeout
       else { continue }
-      close(number, &local, &node)
+      close(number, on: &local, using: &shared)
     }
-    local.execute(actions, now: now, &node, host, &outputs)
+    local.execute(actions, using: &shared, given: status, into: &outputs)
   }
 }

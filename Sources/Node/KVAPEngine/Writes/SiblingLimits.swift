@@ -9,10 +9,8 @@ internal import KVWire
 /// one, they remain, and count against the size limit so that the record still fits in a message.
 enum SiblingLimits {
   /// Throws if the put would exceed a limit. Returns the expired siblings that it must supersede.
-  static func check(
-    _ put: WriteOperation, against record: APRecord, _ siblings: PendingSiblings,
-    stable: HybridTime, now: Now, _ set: QuorumSet, _ node: inout APSharedState
-  ) throws(Failure) -> SeenVersions {
+  static func check(_ put: WriteOperation, against stored: ReadResponse, and siblings: PendingSiblings, in set: QuorumSet, using shared: inout APSharedState) throws(Failure) -> SeenVersions {
+    let (record, stable) = (stored.record, stored.stable)
     var left = record
     var floor = stable
     if let context = put.context {
@@ -21,16 +19,16 @@ enum SiblingLimits {
       floor = max(floor, context.floor)
     }
     let pending = siblings.missing(from: left, floor: floor, of: put.name)
-    let time = node.expiryTime(now)
+    let time = shared.clocks.expiryTime()
     let expired = left.live.filter { $0.isGone(at: time) }
     left.live.removeAll { $0.isGone(at: time) }
     let count = left.live.count + pending.count
     var bytes = left.valueBytes + pending.bytes + (put.value?.count ?? 0)
     let limit = APLimits.siblingBytes(ofReplicas: set.count)
     let expiredBytes = expired.reduce(0) { $0 + APRecord.headerSize + ($1.value?.count ?? 0) }
-    let needsRoom = count + expired.count >= node.limits.siblings || bytes + expiredBytes > limit
+    let needsRoom = count + expired.count >= shared.limits.siblings || bytes + expiredBytes > limit
     var evicted = SeenVersions()
-    if needsRoom, node.trustsExpiryTime {
+    if needsRoom, shared.clocks.trustsExpiryTime {
       for version in expired.map(\.version) {
         let before = HybridTime(version.time.rawValue - 1)
         evicted.formUnion(SeenVersions(version.replica, after: before, through: version.time))
@@ -41,10 +39,11 @@ enum SiblingLimits {
     // Always allow a write that shrinks an oversized record. Clients can read and supersede only a
     // part of such a record at a time.
     let shrinks = record.encodedSize > LeaderlessLimits.recordBytes && bytes < record.valueBytes
-    guard shrinks || count < node.limits.siblings && bytes <= limit else {
-      let isHeld = count < node.limits.siblings && evicted == SeenVersions()
+    guard shrinks || count < shared.limits.siblings && bytes <= limit else {
+      let isHeld = count < shared.limits.siblings && evicted == SeenVersions()
       throw isHeld && bytes - expiredBytes <= limit
-        ? APRefusals.expiredSiblingsAreHeld : APRefusals.tooManySiblings(count, limit, node)
+        ? APRefusals.expiredSiblingsAreHeld
+        : APRefusals.tooManySiblings(count, limits: (shared.limits.siblings, limit))
     }
     return evicted
   }

@@ -21,7 +21,7 @@ struct WriteOperation: Sendable {
     case send(Version)
   }
 
-  enum Phase: Sendable {
+  enum Phase: Equatable, Sendable {
     /// Counting the key's existing siblings. Only used in `siblings` keyspaces.
     case counting
     /// Waiting for a quorum of clock readings taken after the write arrived.
@@ -92,9 +92,7 @@ struct WriteOperation: Sendable {
   // MARK: Sending
 
   /// Assigns the write's version if it has the clock readings and the replicas that it needs.
-  mutating func prepare(
-    fence: HybridTime, now: Now, _ set: QuorumSet, _ node: inout APSharedState, _ host: NodeStatus
-  ) -> Readiness {
+  mutating func prepare(fence: HybridTime, in set: QuorumSet, using shared: inout APSharedState, given status: NodeStatus) -> Readiness {
     if case .preassigned(let version) = request.versioning, version.time <= fence {
       return .abandon
     }
@@ -103,67 +101,70 @@ struct WriteOperation: Sendable {
     // on the new replicas.
     guard quorumEpoch == set.quorumEpoch else {
       quorumEpoch = set.quorumEpoch
-      phase = WriteReadiness.firstPhase(request, set, &node)
+      phase = WriteReadiness.firstPhase(of: request, in: set, using: &shared)
       return .wait
     }
     if case .awaitsClocks(let round) = phase {
-      let hasClocks = set.isMet(WriteReadiness.clockLevel(request, node)) {
-        $0 == set.own || node.clockRounds.hasResponded(round, $0.node)
+      let hasClocks = set.isMet(WriteReadiness.clockLevel(of: request, using: shared)) {
+        $0 == set.own || shared.clockRounds.hasResponded(round, $0.node)
       }
       guard hasClocks else { return .wait }
       phase = .awaitsTime
     }
     // A write that is sent to too few replicas would be left partially applied.
     let hasReplicas = set.isMet(request.level) {
-      $0 == set.own || WriteReadiness.isAvailable($0, host.peers, node)
+      $0 == set.own || WriteReadiness.isAvailable($0, among: status.peers, using: shared)
     }
     guard hasReplicas else {
-      node.hasBlockedWrite = true
+      shared.inFlight.blockWrite()
       return .wait
     }
-    guard let version = WriteReadiness.version(for: request, now: now, set, &node) else {
+    guard let version = WriteReadiness.version(for: request, in: set, using: &shared) else {
       return .wait
     }
     return if case .reserve = request.versioning { .reserve(version) } else { .send(version) }
   }
 
-  /// Sends the write to the available replicas, and appends it to the local log.
-  mutating func send(
-    _ number: UInt64, as version: Version, _ assigned: inout AssignedVersions,
-    _ siblings: inout PendingSiblings, now: Now, _ local: inout LocalReplica,
-    _ node: inout APSharedState, _ host: NodeStatus, _ outputs: inout NodeOutputs
-  ) {
-    let set = local.set
-    node.waitingBytes -= requestBytes
+  /// Gives the write its version, and returns the update that `send` must get next. `stable` is the
+  /// local replica's stable time.
+  @inline(__always)
+  mutating func assign(_ version: Version, as number: UInt64, stable: HybridTime, recordingIn assigned: inout AssignedVersions, using shared: inout APSharedState) -> ReplicaUpdate {
+    let current = phase
+    APInvariants.require(current == .awaitsTime, "write \(number) got version \(version) in phase \(current)")
+    shared.usage.waitingWriteBytes.release(requestBytes)
     self.version = version
-    if addsSibling { siblings.assign(version, to: number, name) }
-    let start = node.usesExpiryClock ? node.expiryTime(now) : version.time
-    let record = KeyedRecord(name, makeRecord(&assigned, stable: local.log.stable, from: start))
+    let start = shared.clocks.usesExpiryClock ? shared.clocks.expiryTime() : version.time
+    return ReplicaUpdate(
+      operation: number, record: KeyedRecord(name, makeRecord(&assigned, stable: stable, from: start)),
+      floor: context?.floor ?? .zero, isPeriodic: request.settings.isPeriodic)
+  }
+
+  /// Sends the write to the available replicas, and appends it to the local log.
+  mutating func send(_ own: ReplicaUpdate, on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+    let set = local.set
     phase = .sent
-    sentAt = now.instant
-    retransmitAt = now.instant + Self.acknowledgementTimeout
+    sentAt = shared.now.instant
+    retransmitAt = sentAt + Self.acknowledgementTimeout
     bytes = 64 + (value?.count ?? 0)
-    let floor = context?.floor ?? .zero
-    let isPeriodic = request.settings.isPeriodic
     let update = APMessage.Body.update(
-      operation: number, record, floor: floor, isPeriodic: isPeriodic)
+      operation: own.operation, own.record, floor: own.floor, isPeriodic: own.isPeriodic)
     let skipped =
-      host.disk.isAnyFull && value != nil
-      ? WriteReadiness.skippedReplicas(at: request.level, set, &node, host) : []
+      status.disk.isAnyFull && value != nil
+      ? WriteReadiness.skippedReplicas(at: request.level, in: set, using: &shared, given: status) : []
     for replica in set.others {
-      if WriteReadiness.isAvailable(replica, host.peers, node), !skipped.contains(replica) {
-        node.sent(bytes, to: replica.node)
+      if WriteReadiness.isAvailable(replica, among: status.peers, using: shared), !skipped.contains(replica) {
+        shared.inFlight.sent(bytes, to: replica.node)
         sentTo.append(replica)
-        local.send(update, to: replica, now: now, &node, host, &outputs)
+        local.send(update, to: replica, using: &shared, given: status, into: &outputs)
       } else {
         missing.append(replica)
       }
     }
     self.update = update
     hinted = missing
-    if isPeriodic { stored.append(set.own) }
-    local.store(own: record, floor: floor, hints: hinted, number, isPeriodic: isPeriodic)
-    replyIfDecided(local.partition, now: now, set, &node, &outputs)
+    if own.isPeriodic { stored.append(set.own) }
+    local.store(own: own, hinting: hinted)
+    replyIfDecided(for: local.partition, in: set, using: &shared, into: &outputs)
   }
 
   /// Builds the record that represents this write alone, before it is merged with existing data.
@@ -187,10 +188,7 @@ struct WriteOperation: Sendable {
   // MARK: Acknowledgements
 
   /// Records a replica's response. Returns false for a duplicate, which a resent update can cause.
-  mutating func record(
-    _ answer: APMessage.UpdateResult, by replica: ReplicaID, now: Instant,
-    _ node: inout APSharedState
-  ) -> Bool {
+  mutating func record(_ answer: APMessage.UpdateResult, by replica: ReplicaID, using shared: inout APSharedState) -> Bool {
     guard !hasResponded(replica) else { return false }
     switch answer {
     case .stored: stored.append(replica)
@@ -200,13 +198,15 @@ struct WriteOperation: Sendable {
       // stay counted as in flight, which holds back new writes before they get a version.
       guard !overloaded.contains(replica) else { return false }
       overloaded.append(replica)
-      retryAt = now + Self.overloadRetryDelay
+      retryAt = shared.now.instant + Self.overloadRetryDelay
     }
-    if answer != .overloaded { node.acknowledged(bytes, by: replica.node) }
+    if answer != .overloaded { shared.inFlight.acknowledged(bytes, by: replica.node) }
     return true
   }
 
-  mutating func storedLocally(_ number: UInt64, own: ReplicaID, _ siblings: inout PendingSiblings) {
+  mutating func storedLocally(_ number: UInt64, own: ReplicaID, updating siblings: inout PendingSiblings) {
+    let (current, wasDurable) = (phase, isDurable)
+    APInvariants.require(current == .sent && !wasDurable, "write \(number) was stored in phase \(current), with isDurable \(wasDurable)")
     isDurable = true
     if addsSibling { siblings.applied(number, name) }
     if !stored.contains(own) { stored.prepend(own) }
@@ -216,17 +216,14 @@ struct WriteOperation: Sendable {
   }
 
   /// Replies to the client if the consistency level is met or can no longer be met.
-  mutating func replyIfDecided(
-    _ partition: PartitionID, now: Now, _ set: QuorumSet, _ node: inout APSharedState,
-    _ outputs: inout NodeOutputs
-  ) {
+  mutating func replyIfDecided(for partition: PartitionID, in set: QuorumSet, using shared: inout APSharedState, into outputs: inout NodeOutputs) {
     guard let caller else { return }
     if set.isMet(request.level, counting: { stored.contains($0) }) {
-      let clock = node.clock.read(physical: now.wallMilliseconds)
-      node.reply(caller, .stored(receipt(partition, set, clock: clock)), &outputs)
+      let clock = shared.clocks.read()
+      shared.reply(to: caller, with: .stored(receipt(partition, set, clock: clock)), into: &outputs)
       self.caller = nil
     } else if !set.canBeMetWithout(missing, at: request.level) {
-      node.fail(caller, APRefusals.levelNotMet(partition, stored.count, needed), &outputs)
+      shared.fail(caller, with: APRefusals.levelNotMet(partition, stored.count, needed), into: &outputs)
       self.caller = nil
     }
   }
@@ -249,10 +246,12 @@ struct WriteOperation: Sendable {
 
   /// Releases the bytes in flight, and stores a hint for each replica that lacks both the write and
   /// a hint.
-  mutating func close(_ local: inout LocalReplica, _ node: inout APSharedState) {
+  mutating func close(on local: inout LocalReplica, using shared: inout APSharedState) {
+    let written = version
+    APInvariants.require(isDurable, "closing the write of \(written) before it is durable")
     for replica in sentTo where !hasResponded(replica) {
       if APEngineFault.updateCountedForever.isPlanted { break }
-      node.acknowledged(bytes, by: replica.node)
+      shared.inFlight.acknowledged(bytes, by: replica.node)
     }
     for replica in local.set.others where !stored.contains(replica) && !hinted.contains(replica) {
       local.append(.hint(replica, [name]))

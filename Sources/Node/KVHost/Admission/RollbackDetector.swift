@@ -189,5 +189,8 @@ struct RollbackDetector: Sendable {
     outputs.history = history
   }
 
-  mutating func saved() { isSaving = false }
+  mutating func saved() {
+    HostInvariants.require(isSaving, "the directory history was saved without a request")
+    isSaving = false
+  }
 }

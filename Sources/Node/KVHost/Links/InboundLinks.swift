@@ -83,6 +83,18 @@ struct InboundLinks: Sendable {
     return nil
   }
 
+  /// Describes a difference between the links and their count or tick list. See `HostInvariants`.
+  var brokenAccounting: String? {
+    let clients = clients.count
+    guard clients == clientCount else {
+      return "the client count is \(clientCount), but \(clients) links are clients"
+    }
+    let timed = Set(timedConnections.filter { links[$0] != nil && links[$0]?.party != .client })
+    let others = links.count - clients
+    if timed.count == timedConnections.count, timed.count == others { return nil }
+    return "\(others) inbound links need ticks, but these get them: \(timedConnections)"
+  }
+
   /// Returns the connections from `node` whose accepted HELLO had the given data directory ID.
   func connections(of node: NodeID, directoryID: UInt64) -> [ConnectionID] {
     timedConnections.filter { links[$0]?.party == .node(node, directoryID: directoryID) }
@@ -208,6 +220,8 @@ struct InboundLinks: Sendable {
     links[connection]?.newestVersion = hello.newestVersion
     links[connection]?.features = hello.features
     if !isNode {
+      HostInvariants.require(
+        clientCount < clientLimit, "accepting client \(clientCount + 1) of at most \(clientLimit)")
       clientCount += 1
       timedConnections.removeAll { $0 == connection }
     }
@@ -327,6 +341,7 @@ struct InboundLinks: Sendable {
   ) {
     guard let ended = links.removeValue(forKey: connection) else { return }
     if ended.party == .client {
+      HostInvariants.require(clientCount > 0, "client \(connection) left, but the count is \(clientCount)")
       clientCount -= 1
       endedClients.append(connection)
     } else {

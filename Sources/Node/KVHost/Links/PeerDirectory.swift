@@ -133,6 +133,13 @@ struct PeerDirectory: Sendable {
     return nil
   }
 
+  /// Describes a peer or a connection that has two links. See `HostInvariants`.
+  var brokenAccounting: String? {
+    let connections = peers.compactMap(\.connection)
+    if Set(nodes).count == peers.count, Set(connections).count == connections.count { return nil }
+    return "the links to \(nodes) with the connections \(connections) are not distinct"
+  }
+
   // MARK: Events
 
   /// Replaces the set of peers: dials new peers and closes the links to removed ones. A changed
@@ -336,6 +343,9 @@ struct PeerDirectory: Sendable {
 
   private mutating func open(_ at: Int, _ outputs: inout NodeOutputs) {
     let connection = ConnectionID(nextConnection)
+    if let old = peers[at].connection {
+      HostInvariants.require(false, "opening \(connection) to \(peers[at].node), which has \(old)")
+    }
     nextConnection += 1
     peers[at].connection = connection
     peers[at].channel = ChannelSecurity()

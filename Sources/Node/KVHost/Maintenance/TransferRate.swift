@@ -39,6 +39,8 @@ struct TransferRate: Sendable {
   /// The moves in the cluster map, with the times at which this node first saw them.
   private var moves: [(number: UInt32, since: Instant)] = []
 
+  var moveNumbers: [UInt32] { moves.map(\.number) }
+
   mutating func setMoves(_ numbers: [UInt32], now: Instant) {
     moves = numbers.map { number in moves.first { $0.number == number } ?? (number, now) }
   }
@@ -68,4 +70,9 @@ struct TransferRate: Sendable {
     bytesPerSecond = min(limit, max(lowest, wanted))
     return bytesPerSecond / Self.ticksPerSecond
   }
+}
+
+extension ClusterMap {
+  /// The numbers of the moves in progress, in the order of their groups.
+  var moveNumbers: [UInt32] { replicaSets.compactMap { $0.move?.number } }
 }

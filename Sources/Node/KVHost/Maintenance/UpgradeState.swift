@@ -42,7 +42,12 @@ struct UpgradeState: Sendable {
     outputs.identity = requested
   }
 
-  mutating func identitySaved(_ version: ClusterVersion) { savedVersion = version }
+  mutating func identitySaved(_ version: ClusterVersion) {
+    HostInvariants.require(
+      version <= requested.version,
+      "the identity was saved with version \(version), but \(requested.version) was requested")
+    savedVersion = version
+  }
 
   mutating func perform(_ action: UpgradeAction, _ outputs: inout NodeOutputs) {
     if action != .report { wantsHold = action == .hold }
@@ -52,6 +57,8 @@ struct UpgradeState: Sendable {
   }
 
   mutating func holdSaved(_ isHeld: Bool, _ outputs: inout NodeOutputs) {
+    HostInvariants.require(
+      isSavingHold, "the upgrade hold went from \(hasSavedHold) to \(isHeld) without a request")
     (hasSavedHold, isSavingHold) = (isHeld, false)
     perform(.report, &outputs)
   }

@@ -145,7 +145,7 @@ enum RoutedRestore: Sendable {
       return cp.request(.mutate(command), of: group, caller: caller, now: now, host, &outputs)
     case .ap(let step):
       guard let partition = group.partition else { return false }
-      return ap.restore(step, of: partition, caller: caller, now: now, host, &outputs)
+      return ap.restore(step, as: APCall(from: caller, to: partition), now: now, host, &outputs)
     }
   }
 }

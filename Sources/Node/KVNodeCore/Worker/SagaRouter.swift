@@ -147,7 +147,7 @@ struct SagaRouter: Sendable {
   ) {
     let keyspace = message.operation.keyspace
     if let descriptor = map.keyspace(keyspace), let partition = group.partition,
-      ap.execute(message, in: descriptor, of: partition, now: now, host, &outputs)
+      ap.execute(message, in: (descriptor, partition), now: now, host, &outputs)
     {
       return
     }

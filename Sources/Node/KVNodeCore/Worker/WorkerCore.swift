@@ -112,7 +112,9 @@ struct WorkerCore: Sendable {
         of: group, request, successor: nil, isShuttingDown: status.isShuttingDown)
       {
         outputs.fail(caller, failure)
-      } else if !ap.request(apRequest, of: partition, caller: caller, now: now, status, &outputs) {
+      } else if !ap.request(
+        apRequest, as: APCall(from: caller, to: partition), now: now, status, &outputs)
+      {
         outputs.fail(caller, router.notReplica(of: group))
       }
     case .engine(let group, let cpRequest):

@@ -79,26 +79,24 @@ private func apMessage(_ body: APMessage.Body, _ expiry: ExpiryHeader?) -> APMes
     moving.move = move
     let set = try #require(QuorumSet(moving, own: target.node))
     var random = SeededRandom(seed: 1)
-    var node = APSharedState(ceiling: .zero, latest: .zero, &random)
-    node.expiryClock = ExpiryClock(hold: .seconds(30), hasOlderData: false)
-    var host = NodeStatus(WorkerBench.configuration)
-    host.peers.set(source.node, ConnectionID(1), isRefusing: false, now: .zero)
+    var shared = APSharedState(at: Now(instant: .zero, wallMilliseconds: 1), random: &random)
+    var status = NodeStatus(WorkerBench.configuration)
+    status.peers.set(source.node, ConnectionID(1), isRefusing: false, now: .zero)
     // The copy draws its first operation number after the hints have drawn theirs.
     var replay = random
     _ = HintDelivery(&replay)
     let operation = (replay.next() >> 1) + 1
     var local = LocalReplica(APStatus(partition: PartitionID(2)), set, &random)
     if !hasHeader { local.append(.version(.second)) }
-    let now = Now(instant: .zero, wallMilliseconds: 1)
     var outputs = NodeOutputs()
-    local.tickMove(now: now, &node, host, &outputs)
+    local.tickMove(using: &shared, given: status, into: &outputs)
 
     let page = apMessage(
       .pageAnswer(operation: operation, [], more: false), hasHeader ? header : nil)
     var budget = ReceiveBudget()
-    let isAwaited = local.receivePage(page, now: now, &node, host, &budget, &outputs)
+    let isAwaited = local.receivePage(page, charging: &budget, using: &shared, given: status, into: &outputs)
     #expect(isAwaited && local.log.version == .second)
     #expect(local.log.purge == (hasHeader ? points : PurgePoints(impliedBy: page.stable)))
-    #expect(!node.trustsExpiryTime, "copied data may be older than this process")
+    #expect(!shared.clocks.trustsExpiryTime, "copied data may be older than this process")
   }
 }

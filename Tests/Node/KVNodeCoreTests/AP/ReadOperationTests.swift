@@ -21,8 +21,9 @@ import Testing
       body: .read(name), settings: APSettings(conflict: .siblings), level: .quorum,
       deadline: Instant(nanoseconds: 9), terms: .none)
     return ReadOperation(
-      request, name, needed: 2, quorumEpoch: Epoch(1), caller: .part(of: 1, position: 0),
-      now: Instant(nanoseconds: 1))
+      request, of: name,
+      quorum: ReadQuorum(needed: 2, epoch: Epoch(1), startedAt: Instant(nanoseconds: 1)),
+      caller: .part(of: 1, position: 0))
   }
 
   private func answer(

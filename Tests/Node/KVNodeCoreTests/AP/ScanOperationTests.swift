@@ -38,9 +38,9 @@ import Testing
       body: .scan(range, keysOnly: false), settings: APSettings(), level: .quorum,
       deadline: Instant(nanoseconds: 9), terms: .none)
     var scan = ScanOperation(
-      request: request, range: range, keysOnly: false, needed: 2, quorumEpoch: Epoch(1),
-      caller: Requester.client(Caller(connection: ConnectionID(1), stream: 1)),
-      startedAt: Instant(nanoseconds: 1))
+      request: request, range: range, keysOnly: false,
+      quorum: ReadQuorum(needed: 2, epoch: Epoch(1), startedAt: Instant(nanoseconds: 1)),
+      caller: Requester.client(Caller(connection: ConnectionID(1), stream: 1)))
     scan.add(page(1, Array(keys[..<2]), "new", version: 2000, more: true))
     #expect(scan.result(at: HybridTime(milliseconds: 3000), set) == nil)
     scan.add(page(2, keys, "old", version: 1000, more: false))
@@ -63,8 +63,9 @@ import Testing
     var scan = ScanOperation(
       request: APRequest(
         body: .scan(range, keysOnly: true), settings: APSettings(), level: .quorum,
-        deadline: .distantFuture, terms: .none), range: range, keysOnly: true, needed: 2,
-      quorumEpoch: Epoch(1), caller: .sagaStep(1), startedAt: .zero)
+        deadline: .distantFuture, terms: .none), range: range, keysOnly: true,
+      quorum: ReadQuorum(needed: 2, epoch: Epoch(1), startedAt: .zero),
+      caller: .sagaStep(1))
     let expiry = HybridTime(milliseconds: 2000)
     var own = page(1, ["a"], "value", version: 1000, more: false)
     own.records[0].record.live[0].expiry = expiry

@@ -145,12 +145,17 @@ final class TestNode {
         precondition(driver.runner.outputs.isEmpty, "the turn ended with unexecuted outputs")
       }
       if let error = failure.take() { throw error }
-      if logWork.isEmpty, jobs.isEmpty { return }
+      if logWork.isEmpty, jobs.isEmpty { return checkInvariants() }
       try writeLog()
       let due = jobs
       jobs = []
       for job in due { run(job) }
     }
+  }
+
+  /// A planted fault may violate an invariant, and is left for the test to find.
+  private func checkInvariants() {
+    if !FaultPlanting.isAnyPlanted { driver.runner.core.checkInvariants() }
   }
 
   private func writeLog() throws {

@@ -282,23 +282,23 @@ import Testing
   }
 
   /// Each value may be a mebibyte, and is held until other replicas have answered.
-  @Test func aMultiGetAsksForAFewKeysAtATime() {
+  @Test func aMultiGetAsksForAFewKeysAtATime() throws {
     var random = SeededRandom(seed: 1)
     var reads = APReads(&random)
     let names = (0..<1000).map { KeyName(KeyspaceID(9), Bytes("\($0)")) }
     let request = APRequest(
       body: .multiGet(names), settings: APSettings(), level: .quorum,
       deadline: Instant(nanoseconds: 9), terms: .none)
-    let own = ReplicaID(node: NodeID(1))
+    let voters = (1...3).map { ReplicaID(node: NodeID($0)) }
+    let set = try #require(QuorumSet(ReplicaSet(epoch: Epoch(1), voters: voters), own: NodeID(1)))
+    var local = LocalReplica(APStatus(partition: PartitionID(0)), set, &random)
+    var shared = APSharedState(at: Now(instant: .zero, wallMilliseconds: 1), random: &random)
+    var outputs = NodeOutputs()
     let caller = Requester.client(Caller(connection: ConnectionID(1), stream: 1))
-    var usage = ReadUsage()
-    var asked: [APQuery] = []
-    reads.begin(request, own, caller: caller, needed: 2, now: .zero, &usage) { query, _ in
-      asked.append(query)
-    }
-    #expect(asked.count == MultiGetOperation.keysAtOnce)
-    #expect(
-      usage.unrequestedKeys == 1000 - asked.count
-        && reads.usage.unrequestedKeys == usage.unrequestedKeys)
+    reads.begin(request, for: caller, on: &local, using: &shared, into: &outputs)
+    let unrequested = shared.usage.unrequestedKeys.value
+    #expect(outputs.apReads.count == MultiGetOperation.keysAtOnce)
+    #expect(unrequested == 1000 - outputs.apReads.count)
+    #expect(reads.usage.unrequestedKeys.value == unrequested)
   }
 }

@@ -90,25 +90,25 @@ import Testing
   /// Else nobody would look up what the replica is owed ever again.
   @Test func aLookUpThatHasNoRoomIsBegunAnew() throws {
     var random = SeededRandom(seed: 1)
-    var node = APSharedState(ceiling: .zero, latest: .zero, &random)
-    var host = NodeStatus(WorkerBench.configuration)
-    host.peers.set(replica.node, ConnectionID(1), isRefusing: false, now: time(0))
-    var status = APStatus(partition: PartitionID(0))
-    status.hints = [backlog]
+    let now = Now(instant: time(10), wallMilliseconds: 1_700_000_000_000)
+    var shared = APSharedState(at: now, random: &random)
+    var status = NodeStatus(WorkerBench.configuration)
+    status.peers.set(replica.node, ConnectionID(1), isRefusing: false, now: time(0))
+    var stored = APStatus(partition: PartitionID(0))
+    stored.hints = [backlog]
     let voters = [ReplicaID(node: NodeID(1)), replica]
     let set = try #require(QuorumSet(ReplicaSet(epoch: Epoch(1), voters: voters), own: NodeID(1)))
-    var owing = APReplica(status, set, since: .zero, &random)
+    var owing = APReplica(stored, in: set, since: .zero, random: &random)
     var outputs = NodeOutputs()
     for _ in 0..<NodeLimits.queries {
-      node.submit(.records([]), status.partition, for: .records(round: 1, to: replica), &outputs)
+      shared.queries.submit(.records([]), to: stored.partition, for: .records(round: 1, to: replica), into: &outputs)
     }
     let open = outputs.apReads.map(\.number)
     outputs = NodeOutputs()
-    let now = Now(instant: time(10), wallMilliseconds: 1_700_000_000_000)
-    owing.tick(now: now, &node, host, &outputs)
+    owing.tick(using: &shared, given: status, into: &outputs)
     #expect(outputs.apReads.isEmpty)
-    for number in open { _ = node.finish(number) }
-    owing.tick(now: now, &node, host, &outputs)
+    for number in open { _ = shared.queries.finish(number) }
+    owing.tick(using: &shared, given: status, into: &outputs)
     #expect(outputs.apReads.count == 1)
   }
 

@@ -80,15 +80,14 @@ import Testing
     let moving = Self.set(Self.replicas(1, 2, 3), to: Self.replicas(1, 2, 4))
     let set = try #require(QuorumSet(moving, own: NodeID(3)))
     var random = SeededRandom(seed: 1)
-    var node = APSharedState(ceiling: .zero, latest: .zero, &random)
+    var shared = APSharedState(at: Now(instant: .zero, wallMilliseconds: 1), random: &random)
     var local = LocalReplica(APStatus(partition: PartitionID(0)), set, &random)
     local.append(.fence(HybridTime(8)))
     let message = APMessage(
       partition: PartitionID(0), from: set.others[0], to: set.own, epoch: Epoch(epoch),
       stable: HybridTime(8), clock: .zero, body: .readAnswer(operation: 1, nil))
     var outputs = NodeOutputs()
-    let now = Now(instant: .zero, wallMilliseconds: 1)
-    let isHeard = local.accept(message, now: now, &node, &outputs)
+    let isHeard = local.accept(message, using: &shared, into: &outputs)
     #expect(isHeard == (epoch == 9) && local.log.stable == (isHeard ? HybridTime(8) : .zero))
     #expect(local.alarms == 0)
   }

@@ -183,8 +183,9 @@ import Testing
       body: .scan(range, keysOnly: false), settings: Self.settings, level: .quorum,
       deadline: .distantFuture, terms: .none)
     var scan = ScanOperation(
-      request: request, range: range, keysOnly: false, needed: 2, quorumEpoch: Epoch(1),
-      caller: Requester.client(Caller(connection: ConnectionID(1), stream: 1)), startedAt: .zero)
+      request: request, range: range, keysOnly: false,
+      quorum: ReadQuorum(needed: 2, epoch: Epoch(1), startedAt: .zero),
+      caller: Requester.client(Caller(connection: ConnectionID(1), stream: 1)))
     let (first, second) = (ReplicaID(node: NodeID(1)), ReplicaID(node: NodeID(2)))
     let set = try #require(
       QuorumSet(ReplicaSet(epoch: Epoch(1), voters: [first, second]), own: NodeID(1)))

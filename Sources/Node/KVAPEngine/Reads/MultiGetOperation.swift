@@ -1,0 +1,53 @@
+internal import KVBase
+internal import KVLeaderless
+internal import KVWire
+
+/// A multi-get: the reads of several keys that produce a single reply.
+struct MultiGetOperation: Sendable {
+  /// Maximum number of keys that are read concurrently. Each value can be a megabyte, and is held
+  /// in memory until other replicas have responded.
+  static let keysAtOnce = 32
+
+  let caller: Requester
+  let request: APRequest
+  let names: [KeyName]
+  let needed: Int
+  private var requested = 0
+  private var found: [FoundValues?]
+  private var answered = ReplicaList()
+  private var bytes = 0
+
+  init(caller: Requester, request: APRequest, names: [KeyName], needed: Int) {
+    self.caller = caller
+    self.request = request
+    self.names = names
+    self.needed = needed
+    found = Array(repeating: nil, count: names.count)
+  }
+
+  var unrequested: Int { names.count - requested }
+
+  /// Returns the index of the next key to read, or `nil` if all keys have been requested.
+  mutating func next() -> Int? {
+    guard requested < names.count else { return nil }
+    defer { requested += 1 }
+    return requested
+  }
+
+  mutating func add(_ values: FoundValues, at position: Int, _ read: ReadOperation) {
+    APInvariants.require(found[position] == nil, "key \(position) of a multi-get of \(names.count) finished twice")
+    found[position] = values
+    for replica in read.responders where !answered.contains(replica) { answered.append(replica) }
+    bytes += values.encodedSize
+  }
+
+  func reply(
+    _ receipt: (Consistency, Version, ReplicaList) -> APReceipt
+  ) -> Reply? {
+    guard bytes <= Limits.multiGetBytes else { return .failed(APRefusals.valuesTooLarge) }
+    guard requested == names.count else { return nil }
+    let all = found.compactMap { $0 }
+    guard all.count == found.count else { return nil }
+    return .valuesOfKeys(all, receipt(request.level, .zero, answered))
+  }
+}

@@ -1,0 +1,28 @@
+internal import KVBase
+internal import KVCommand
+
+/// The ap engine's view of the keyspaces in the last cluster map.
+struct APKeyspaces: Sendable {
+  /// IDs of the ap keyspaces, sorted.
+  private(set) var ids: [KeyspaceID] = []
+  /// Whether there is an ap keyspace or an ap replica move. If not, clocks need not be compared.
+  private(set) var areUsed = false
+  private(set) var areRestoring = false
+  private var cpIDs: [KeyspaceID] = []
+  /// `nil` until the first map arrives.
+  private var dropped: KeyspaceIDSet?
+
+  /// Adopts `map`, and returns the newly dropped keyspaces whose records the replicas must delete.
+  mutating func update(from map: ClusterMap) -> [KeyspaceID] {
+    // Also drop keyspaces that this node never saw in a cluster map, because other coordinators may
+    // have written to them on this node. A backup's dropped keyspaces were never in this cluster.
+    let known = map.restore == nil ? dropped ?? map.dropped : map.dropped
+    let gone = map.dropped.subtracting(known, limit: .max).filter { !cpIDs.contains($0) }
+    dropped = map.dropped
+    ids = map.keyspaces.filter { $0.mode == .ap }.map(\.id)
+    cpIDs = map.keyspaces.filter { $0.mode == .cp }.map(\.id)
+    areUsed = !ids.isEmpty || map.replicaSets.contains { ($0.move?.stage ?? .ready) != .ready }
+    areRestoring = map.restore != nil
+    return gone
+  }
+}

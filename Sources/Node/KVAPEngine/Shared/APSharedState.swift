@@ -1,0 +1,58 @@
+internal import KVBase
+internal import KVLeaderless
+internal import KVNodeContract
+internal import KVWire
+
+/// The parts that all ap replicas of a worker share.
+struct APSharedState: Sendable {
+  let limits: ReplicaLimits
+  var clocks: NodeClocks
+  var clockRounds: ClockRounds
+  var queries: StateQueries
+  /// Summed over all local replicas.
+  var usage = ResourceUsage()
+  var inFlight: UpdatesInFlight
+  var scrub = ScrubReservation()
+  var mailbox = LocalMailbox()
+  var fragments = MessageFragments()
+  var keyspaces = APKeyspaces()
+
+  init(clocks: NodeClocks, limits: ReplicaLimits, random: inout SeededRandom) {
+    self.limits = limits
+    self.clocks = clocks
+    queries = StateQueries(&random)
+    clockRounds = ClockRounds(&random)
+    inFlight = UpdatesInFlight(limit: limits.outstandingUpdateBytes)
+    fragments.size = limits.fragmentBytes
+  }
+
+  /// The time of the current input. See `NodeClocks.now`.
+  var now: Now { clocks.now }
+
+  /// Whether there is capacity for the queries of one more client request. Each key of a multi-get
+  /// needs one query, and each undelivered local message may need one too.
+  var hasRoomForReads: Bool {
+    queries.count + usage.unrequestedKeys.value + mailbox.messageCount + Limits.multiGetKeys
+      <= NodeLimits.clientQueries
+  }
+
+  mutating func reply(to requester: Requester, with reply: Reply, into outputs: inout NodeOutputs) {
+    switch requester {
+    case .client(let caller): outputs.reply(caller, reply)
+    case .sagaStep(let step): mailbox.post(reply, toSagaStep: step)
+    }
+  }
+
+  mutating func fail(_ requester: Requester, with failure: Failure, into outputs: inout NodeOutputs) {
+    reply(to: requester, with: .failed(failure), into: &outputs)
+  }
+
+  /// Describes the resource counters that are not zero, or is `nil` if all are zero. When no
+  /// operation is in progress, a nonzero counter is a leak that would permanently lower a limit.
+  var leakedResources: String? {
+    let unacknowledged = inFlight.byNode.reduce(0) { $0 + $1.bytes }
+    let counters = usage.counters + [("bytes of unacknowledged updates", unacknowledged)]
+    let left = counters.filter { $0.value != 0 }
+    return left.isEmpty ? nil : left.map { "\($0.name): \($0.value)" }.joined(separator: ", ")
+  }
+}

@@ -1,0 +1,62 @@
+internal import KVBase
+internal import KVLeaderless
+internal import KVNodeContract
+internal import KVState
+
+/// The reason for a state query, which determines how its result is handled.
+enum QueryPurpose: Sendable {
+  /// A read coordinated by this replica or by another one.
+  case read(operation: UInt64, to: ReplicaID, known: Version)
+  case page(operation: UInt64, to: ReplicaID)
+  /// Counts a key's existing siblings before a write that may add one.
+  case siblings(operation: UInt64)
+  case sums(round: UInt64, to: ReplicaID)
+  case outlines(round: UInt64, to: ReplicaID)
+  case records(round: UInt64, to: ReplicaID)
+  case digests(scrub: UInt64, to: ReplicaID)
+  case hints(ReplicaID)
+  case hintRecords(ReplicaID, [KeyName])
+
+  /// Whether this kind of query is used by client reads and writes. Such queries are limited by
+  /// `NodeLimits.readQueries`.
+  fileprivate var isRead: Bool {
+    switch self {
+    case .read, .page, .siblings: true
+    case .sums, .outlines, .records, .digests, .hints, .hintRecords: false
+    }
+  }
+}
+/// The queries of the state store that the driver has not answered yet.
+struct StateQueries: Sendable {
+  struct Query: Sendable {
+    var partition: PartitionID
+    var purpose: QueryPurpose
+  }
+
+  private var pending: PendingTable<Query>
+
+  init(_ random: inout SeededRandom) { pending = PendingTable(&random) }
+
+  var count: Int { pending.count }
+  var isEmpty: Bool { pending.isEmpty }
+
+  /// Queues a state query. Returns false and drops the query if too many are pending.
+  ///
+  /// A dropped query has the same effect as a lost message: reads try another replica, and
+  /// anti-entropy rounds restart. Hinted handoff restarts only after the caller has ended the
+  /// lookup with `HintDelivery.endLookup`.
+  @discardableResult
+  mutating func submit(
+    _ query: APQuery, to partition: PartitionID, for purpose: QueryPurpose,
+    of client: NodeOutputs.ReadingClient? = nil, into outputs: inout NodeOutputs
+  ) -> Bool {
+    let limit = purpose.isRead ? NodeLimits.readQueries : NodeLimits.queries
+    guard pending.count < limit else { return false }
+    let number = pending.insert(Query(partition: partition, purpose: purpose))
+    outputs.apReads.append(
+      NodeOutputs.APRead(number: number, partition: partition, query: query, client: client))
+    return true
+  }
+
+  mutating func finish(_ number: UInt64) -> Query? { pending.remove(number) }
+}

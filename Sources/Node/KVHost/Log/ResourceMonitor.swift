@@ -1,0 +1,31 @@
+internal import KVBase
+internal import KVNodeContract
+
+/// Keeps the driver's latest gauges, and tells the worker when a condition that limits writes has
+/// changed: pressure on the state store, the free disk space, or the peers without a disk reserve.
+struct ResourceMonitor: Sendable {
+  private(set) var gauges = NodeGauges()
+  private(set) var space: SpaceMonitor
+  private var peersWithoutReserve: [NodeID] = []
+
+  init(_ configuration: NodeConfiguration) { space = SpaceMonitor(configuration) }
+
+  mutating func observe(
+    _ gauges: NodeGauges, _ workerInputs: inout [WorkerInput], _ outputs: inout NodeOutputs
+  ) {
+    if gauges.isUnderPressure != self.gauges.isUnderPressure {
+      workerInputs.append(.pressure(gauges.isUnderPressure))
+    }
+    if let level = space.measured(gauges.volumes, &outputs) {
+      workerInputs.append(.diskLevel(level))
+    }
+    if let room = space.changedCatchUpRoom() { workerInputs.append(.catchUpRoom(room)) }
+    self.gauges = gauges
+  }
+
+  mutating func observe(peersWithoutReserve peers: [NodeID], _ workerInputs: inout [WorkerInput]) {
+    guard peers != peersWithoutReserve else { return }
+    peersWithoutReserve = peers
+    workerInputs.append(.peersWithoutReserve(peers))
+  }
+}
