@@ -91,7 +91,8 @@ package struct APEngine: Sendable {
     _ outputs: inout NodeOutputs
   ) -> Bool {
     shared.clocks.advance(to: now)
-    return begin(request, from: .client(call.caller), in: call.partition, given: status, into: &outputs)
+    return begin(
+      request, from: .client(call.caller), in: call.partition, given: status, into: &outputs)
   }
 
   /// Executes a saga step on the local replica; `takeSagaResponses` returns the result. The step
@@ -109,10 +110,14 @@ package struct APEngine: Sendable {
     return true
   }
 
-  private mutating func begin(_ request: APRequest, from caller: Requester, in partition: PartitionID, given status: NodeStatus, into outputs: inout NodeOutputs) -> Bool {
+  private mutating func begin(
+    _ request: APRequest, from caller: Requester, in partition: PartitionID,
+    given status: NodeStatus, into outputs: inout NodeOutputs
+  ) -> Bool {
     let at = Int(partition.rawValue)
     guard at < replicas.count else { return false }
-    let isServed = replicas[at]?.request(request, from: caller, using: &shared, given: status, into: &outputs)
+    let isServed = replicas[at]?.request(
+      request, from: caller, using: &shared, given: status, into: &outputs)
     guard let isServed else { return false }
     active.touch(at)
     if replicas[at]?.awaitsClocks() == true { active.waiting.insert(at) }
@@ -130,7 +135,8 @@ package struct APEngine: Sendable {
     active.touch(at)
     do throws(Failure) {
       try replicas[at]?.restore(step, using: &shared, given: status, random: &random)
-      replicas[at]?.acknowledgeRestore(to: call.caller, using: &shared, given: status, into: &outputs)
+      replicas[at]?.acknowledgeRestore(
+        to: call.caller, using: &shared, given: status, into: &outputs)
     } catch {
       outputs.fail(call.caller, error)
     }
@@ -167,16 +173,22 @@ package struct APEngine: Sendable {
     }
   }
 
-  private mutating func receive(_ message: APMessage, charging budget: inout ReceiveBudget, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  private mutating func receive(
+    _ message: APMessage, charging budget: inout ReceiveBudget, given status: NodeStatus,
+    into outputs: inout NodeOutputs
+  ) {
     let at = Int(message.partition.rawValue)
     if case .pageAnswer = message.body, at < replicas.count {
-      let isCopied = replicas[at]?.receivePage(message, charging: &budget, using: &shared, given: status, into: &outputs)
+      let isCopied = replicas[at]?.receivePage(
+        message, charging: &budget, using: &shared, given: status, into: &outputs)
       if isCopied == true { return active.touch(at) }
     }
     deliver(message, given: status, into: &outputs)
   }
 
-  private mutating func deliver(_ message: APMessage, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  private mutating func deliver(
+    _ message: APMessage, given status: NodeStatus, into outputs: inout NodeOutputs
+  ) {
     let at = Int(message.partition.rawValue)
     guard at < replicas.count else { return }
     active.touch(at)
@@ -187,7 +199,8 @@ package struct APEngine: Sendable {
     _ message: ClockMessage, now: Now, _ status: NodeStatus, _ outputs: inout NodeOutputs
   ) {
     shared.clocks.advance(to: now)
-    let mayBeReady = ClockExchange.receive(message, isAwaited: !active.waiting.isEmpty, using: &shared, given: status, into: &outputs)
+    let mayBeReady = ClockExchange.receive(
+      message, isAwaited: !active.waiting.isEmpty, using: &shared, given: status, into: &outputs)
     if mayBeReady { active.touchWaiting() }
   }
 
@@ -222,7 +235,8 @@ package struct APEngine: Sendable {
     let at = Int(query.partition.rawValue)
     guard at < replicas.count else { return }
     active.touch(at)
-    replicas[at]?.queryCompleted(for: query.purpose, with: response, using: &shared, given: status, into: &outputs)
+    replicas[at]?.queryCompleted(
+      for: query.purpose, with: response, using: &shared, given: status, into: &outputs)
   }
 
   // MARK: Moves
@@ -242,7 +256,8 @@ package struct APEngine: Sendable {
     for stored in recovered where !stored.isBlank {
       let at = Int(stored.partition.rawValue)
       guard at < replicas.count, replicas[at] == nil else { continue }
-      replicas[at] = APReplica(stored, in: QuorumSet(left: own), since: shared.clocks.hybrid.time, random: &random)
+      replicas[at] = APReplica(
+        stored, in: QuorumSet(left: own), since: shared.clocks.hybrid.time, random: &random)
       replicas[at]?.leave()
     }
     for at in replicas.indices where replicas[at]?.hasLeft ?? false {
@@ -304,7 +319,8 @@ package struct APEngine: Sendable {
     shared.fragments.tick(now: now.instant)
     if shared.keyspaces.areUsed {
       if monitor.isDue(now: now.instant) { runChecks(given: status, into: &outputs) }
-      let isQueryDue = clockQueries.isDue(isAwaited: !active.waiting.isEmpty, lastConnected: status.peers.lastUp, now: now.instant)
+      let isQueryDue = clockQueries.isDue(
+        isAwaited: !active.waiting.isEmpty, lastConnected: status.peers.lastUp, now: now.instant)
       if isQueryDue { _ = shared.clockRounds.requestRound() }
     }
     tickBackgroundWork(given: status, into: &outputs)
@@ -321,7 +337,9 @@ package struct APEngine: Sendable {
   }
 
   /// Drives moves, hinted handoff and anti-entropy, and lets later ticks skip the idle replicas.
-  private mutating func tickBackgroundWork(given status: NodeStatus, into outputs: inout NodeOutputs) {
+  private mutating func tickBackgroundWork(
+    given status: NodeStatus, into outputs: inout NodeOutputs
+  ) {
     // An anti-entropy round would pass the versions that restored sagas have reserved.
     let isEnabled = shared.keyspaces.areUsed && !shared.keyspaces.areRestoring
     let now = shared.now
@@ -388,7 +406,9 @@ package struct APEngine: Sendable {
   /// Delivers the messages that local replicas have sent to themselves.
   private mutating func deliverLocal(given status: NodeStatus, into outputs: inout NodeOutputs) {
     while shared.mailbox.messageCount > 0 {
-      for message in shared.mailbox.takeMessages() { deliver(message, given: status, into: &outputs) }
+      for message in shared.mailbox.takeMessages() {
+        deliver(message, given: status, into: &outputs)
+      }
     }
   }
 }

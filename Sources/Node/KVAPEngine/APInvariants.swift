@@ -52,7 +52,9 @@ enum APInvariants {
 
   /// Describes the first violated invariant, or returns `nil` if there is none. `replicas` is
   /// indexed by partition.
-  static func brokenInvariant(of replicas: [APReplica?], scheduledBy active: ActivePartitions, sharing shared: APSharedState) -> String? {
+  static func brokenInvariant(
+    of replicas: [APReplica?], scheduledBy active: ActivePartitions, sharing shared: APSharedState
+  ) -> String? {
     var sent: [WriteOperation] = []
     var sums = ResourceUsage().counters
     for at in replicas.indices {
@@ -62,9 +64,13 @@ enum APInvariants {
         let open = replica.writes.open
         let writes = open.numbers.compactMap { open[$0] }.filter(\.wasSent)
         let marks = (replica.antiEntropy.reportedMark, shared.clocks.hybrid.mark)
-        broken = broken ?? brokenTimestamp(of: writes, marks) ?? brokenWrites(replica.writes) ?? brokenReads(replica.reads)
+        broken =
+          broken ?? brokenTimestamp(of: writes, marks) ?? brokenWrites(replica.writes)
+          ?? brokenReads(replica.reads)
         sent += writes
-        for (index, counter) in replica.usage.counters.enumerated() { sums[index].value += counter.value }
+        for (index, counter) in replica.usage.counters.enumerated() {
+          sums[index].value += counter.value
+        }
       }
       if let broken { return "\(replica.partition): \(broken)" }
     }
@@ -72,7 +78,9 @@ enum APInvariants {
       ?? exceeded(NodeLimits.queries, by: shared.queries.count, "queries")
   }
 
-  private static func brokenSchedule(of replica: APReplica, at: Int, _ active: ActivePartitions) -> String? {
+  private static func brokenSchedule(
+    of replica: APReplica, at: Int, _ active: ActivePartitions
+  ) -> String? {
     guard Int(replica.partition.rawValue) == at else { return "the replica is at index \(at)" }
     if replica.writes.isAnyWaiting, !active.waiting.contains(at) {
       return "writes wait for timestamps, but clock responses do not wake the replica"
@@ -122,8 +130,12 @@ enum APInvariants {
   }
 
   /// `sums` has the replicas' total for each element of `ResourceUsage.counters`.
-  private static func brokenCounter(of shared: APSharedState, sums: [Int], sent: [WriteOperation]) -> String? {
-    var counters = zip(shared.usage.counters, sums).map { (name: $0.name, value: $0.value, sum: $1) }
+  private static func brokenCounter(
+    of shared: APSharedState, sums: [Int], sent: [WriteOperation]
+  ) -> String? {
+    var counters = zip(shared.usage.counters, sums).map {
+      (name: $0.name, value: $0.value, sum: $1)
+    }
     for (peer, bytes) in shared.inFlight.byNode {
       var unacknowledged = 0
       for write in sent {

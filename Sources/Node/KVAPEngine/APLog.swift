@@ -161,7 +161,8 @@ struct APLog: Sendable {
   @inline(__always)
   private mutating func postpone(_ action: DeferredAction, until sequence: UInt64) {
     let last = awaited.last ?? 0
-    APInvariants.require(sequence >= last, "an action for record \(sequence) follows one for record \(last)")
+    APInvariants.require(
+      sequence >= last, "an action for record \(sequence) follows one for record \(last)")
     deferred.append(action)
     awaited.append(sequence)
   }
@@ -188,7 +189,9 @@ struct APLog: Sendable {
 
   /// Defers a read until all acknowledged writes are applied. `isReadable` must be false.
   mutating func deferUntilReadable(_ deferredAction: DeferredAction) {
-    APInvariants.require(!isReadable, "\(partition): deferring a read for record \(acknowledgedEarly), with \(applied) applied")
+    APInvariants.require(
+      !isReadable,
+      "\(partition): deferring a read for record \(acknowledgedEarly), with \(applied) applied")
     postpone(deferredAction, until: max(acknowledgedEarly, awaited.last ?? 0))
     buffer.isAwaited = true
   }

@@ -69,7 +69,8 @@ struct APReplica: Sendable {
   /// Deletes the data after the partition has moved away and all operations have ended. Also stores
   /// `epoch`, so that after a crash an older cluster map cannot put this replica back in service.
   mutating func clear(asOf epoch: Epoch) {
-    APInvariants.require(hasLeft, "\(partition): clearing a replica of epoch \(set.epoch) as of \(epoch)")
+    APInvariants.require(
+      hasLeft, "\(partition): clearing a replica of epoch \(set.epoch) as of \(epoch)")
     guard !isCleared, isDrained else { return }
     local.append(.clear)
     local.append(.join(epoch))
@@ -78,7 +79,10 @@ struct APReplica: Sendable {
   // MARK: Requests
 
   /// Starts a client request. Returns false if the client must use another replica.
-  mutating func request(_ request: APRequest, from caller: Requester, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) -> Bool {
+  mutating func request(
+    _ request: APRequest, from caller: Requester, using shared: inout APSharedState,
+    given status: NodeStatus, into outputs: inout NodeOutputs
+  ) -> Bool {
     guard local.serves else { return false }
     writes.renew(request.versioning, fence: local.log.fence, now: shared.now.instant)
     if let failure = refusal(of: request, using: &shared, given: status) {
@@ -104,7 +108,9 @@ struct APReplica: Sendable {
 
   /// Checks the clocks and the reachable replicas, which every kind of request depends on.
   @inline(__always)
-  private mutating func refusal(of request: APRequest, using shared: inout APSharedState, given status: NodeStatus) -> Failure? {
+  private mutating func refusal(
+    of request: APRequest, using shared: inout APSharedState, given status: NodeStatus
+  ) -> Failure? {
     guard shared.clocks.hybrid.followsPhysical else {
       return APRefusals.clockNotValidated(status.node)
     }
@@ -118,12 +124,17 @@ struct APReplica: Sendable {
   }
 
   /// Drops the callers' reads on this replica, and returns the callers that had one.
-  mutating func cancelReads(of callers: Set<Caller>, using shared: inout APSharedState) -> [Caller] {
+  mutating func cancelReads(
+    of callers: Set<Caller>, using shared: inout APSharedState
+  ) -> [Caller] {
     reads.isEmpty ? [] : reads.cancel(callers, counting: &shared.usage)
   }
 
   /// Appends the entries of a restore step. Call `acknowledgeRestore` next, unless this throws.
-  mutating func restore(_ step: APRestoreStep, using shared: inout APSharedState, given status: NodeStatus, random: inout SeededRandom) throws(Failure) {
+  mutating func restore(
+    _ step: APRestoreStep, using shared: inout APSharedState, given status: NodeStatus,
+    random: inout SeededRandom
+  ) throws(Failure) {
     for entry in try step.admit(to: local, using: &shared, given: status) { local.append(entry) }
     // A replica of the source cluster may have had this replica's ID. Its versions are unknown to
     // `writes`, which must therefore track only later ones, as it does after a restart.
@@ -133,7 +144,10 @@ struct APReplica: Sendable {
   }
 
   /// Replies to `caller` once all appended entries are applied.
-  mutating func acknowledgeRestore(to caller: Caller, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  mutating func acknowledgeRestore(
+    to caller: Caller, using shared: inout APSharedState, given status: NodeStatus,
+    into outputs: inout NodeOutputs
+  ) {
     guard let action = local.whenApplied(.restored(caller)) else { return }
     local.run(action, using: &shared, given: status, into: &outputs)
   }
@@ -141,17 +155,26 @@ struct APReplica: Sendable {
   // MARK: Messages
 
   /// See `LocalReplica.receivePage`.
-  mutating func receivePage(_ message: APMessage, charging budget: inout ReceiveBudget, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) -> Bool {
+  mutating func receivePage(
+    _ message: APMessage, charging budget: inout ReceiveBudget, using shared: inout APSharedState,
+    given status: NodeStatus, into outputs: inout NodeOutputs
+  ) -> Bool {
     local.receivePage(message, charging: &budget, using: &shared, given: status, into: &outputs)
   }
 
-  mutating func receive(_ message: APMessage, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  mutating func receive(
+    _ message: APMessage, using shared: inout APSharedState, given status: NodeStatus,
+    into outputs: inout NodeOutputs
+  ) {
     guard local.accept(message, using: &shared, into: &outputs) else { return }
     let from = message.from
     switch message.body {
     case .update(let operation, let record, let floor, let isPeriodic):
-      let update = ReplicaUpdate(operation: operation, record: record, floor: floor, isPeriodic: isPeriodic)
-      guard let result = local.store(update, from: from, using: &shared, given: status) else { return }
+      let update = ReplicaUpdate(
+        operation: operation, record: record, floor: floor, isPeriodic: isPeriodic)
+      guard let result = local.store(update, from: from, using: &shared, given: status) else {
+        return
+      }
       let answer = APMessage.Body.updateAnswer(operation: operation, result)
       local.send(answer, to: from, using: &shared, given: status, into: &outputs)
     case .updateAnswer(let operation, let result):
@@ -161,14 +184,19 @@ struct APReplica: Sendable {
       let purpose = QueryPurpose.read(operation: operation, to: from, known: known)
       local.submit(.record(name, policy), for: purpose, using: &shared, into: &outputs)
     case .readAnswer(let operation, let record):
-      let answer = ReadOperation.Answer(operation: operation, replica: from, record: record, stable: message.stable, clock: message.expiryTime, purge: local.log.purge)
+      let answer = ReadOperation.Answer(
+        operation: operation, replica: from, record: record, stable: message.stable,
+        clock: message.expiryTime, purge: local.log.purge)
       reads.responded(answer, on: &local, using: &shared, given: status, into: &outputs)
     case .page(let operation, let range):
       let purpose = QueryPurpose.page(operation: operation, to: from)
       local.submit(.page(range), for: purpose, using: &shared, into: &outputs)
     case .pageAnswer(let operation, let records, let more):
-      let page = ScanOperation.Page(replica: from, records: records, more: more, stable: message.stable, clock: message.expiryTime, purge: local.log.purge)
-      let requests = reads.add(page, to: operation, in: set, peers: status.peers, counting: &shared.usage)
+      let page = ScanOperation.Page(
+        replica: from, records: records, more: more, stable: message.stable,
+        clock: message.expiryTime, purge: local.log.purge)
+      let requests = reads.add(
+        page, to: operation, in: set, peers: status.peers, counting: &shared.usage)
       for (body, replica) in requests {
         local.send(body, to: replica, using: &shared, given: status, into: &outputs)
       }
@@ -188,7 +216,10 @@ struct APReplica: Sendable {
   }
 
   /// Passes the acknowledgement of transferred records to the part that sent them.
-  private mutating func acknowledged(_ transfer: Transfer, in message: APMessage, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  private mutating func acknowledged(
+    _ transfer: Transfer, in message: APMessage, using shared: inout APSharedState,
+    given status: NodeStatus, into outputs: inout NodeOutputs
+  ) {
     switch transfer {
     case .read(let operation):
       reads.repairAcknowledged(for: operation, by: message.from, clock: message.expiryTime)
@@ -203,11 +234,17 @@ struct APReplica: Sendable {
 
   // MARK: Log and state machine results
 
-  mutating func persisted(through sequence: UInt64, end: LogPosition, using shared: inout APSharedState, into outputs: inout NodeOutputs) {
+  mutating func persisted(
+    through sequence: UInt64, end: LogPosition, using shared: inout APSharedState,
+    into outputs: inout NodeOutputs
+  ) {
     local.persisted(through: sequence, end: end, using: &shared, into: &outputs)
   }
 
-  mutating func applied(_ result: APStatus, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  mutating func applied(
+    _ result: APStatus, using shared: inout APSharedState, given status: NodeStatus,
+    into outputs: inout NodeOutputs
+  ) {
     lag.update(result)
     local.applied(result, using: &shared)
     while let deferredAction = local.nextDueAction() {
@@ -220,21 +257,30 @@ struct APReplica: Sendable {
   }
 
   /// Handles the result of a state query that this replica issued.
-  mutating func queryCompleted(for purpose: QueryPurpose, with response: APQueryResponse, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  mutating func queryCompleted(
+    for purpose: QueryPurpose, with response: APQueryResponse, using shared: inout APSharedState,
+    given status: NodeStatus, into outputs: inout NodeOutputs
+  ) {
     let stable = response.stable
     switch (purpose, response.result) {
     case (.siblings(let operation), .record(let record)):
       let stored = ReadResponse(replica: set.own, record: record, stable: stable)
       writes.siblingsCounted(for: operation, from: stored, in: set, using: &shared, into: &outputs)
     case (.read(let operation, let replica, _), .record(let record)) where replica == set.own:
-      let answer = ReadOperation.Answer(operation: operation, replica: replica, record: record, stable: stable, clock: shared.clocks.expiryTime(), purge: local.log.purge)
+      let answer = ReadOperation.Answer(
+        operation: operation, replica: replica, record: record, stable: stable,
+        clock: shared.clocks.expiryTime(), purge: local.log.purge)
       reads.responded(answer, on: &local, using: &shared, given: status, into: &outputs)
     case (.hints(let replica), .hints(let names, let more)):
-      guard let read = HintedHandoff.found(names, more: more, for: replica, on: &local) else { return }
+      guard let read = HintedHandoff.found(names, more: more, for: replica, on: &local) else {
+        return
+      }
       local.run(read, using: &shared, given: status, into: &outputs)
     case (.hintRecords(let replica, let names), .records(let records, let count)):
       // Send even an empty batch, because the response shows that the target is still reachable.
-      let body = HintedHandoff.batch(of: records, named: Array(names.prefix(count)), to: replica, on: &local, now: shared.now.instant)
+      let body = HintedHandoff.batch(
+        of: records, named: Array(names.prefix(count)), to: replica, on: &local,
+        now: shared.now.instant)
       let recipient = Recipient(replica, dataAsOf: stable)
       local.send(body, to: recipient, using: &shared, given: status, into: &outputs)
     default:
@@ -259,7 +305,9 @@ struct APReplica: Sendable {
 
   /// Advances pending requests and flushes writes that were acknowledged before their sync. Runs
   /// even if the node knows of no ap keyspace yet, or the last one was dropped.
-  mutating func tickPending(using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  mutating func tickPending(
+    using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs
+  ) {
     local.requestFlush()
     if !writes.isEmpty { writes.tick(on: &local, using: &shared, given: status, into: &outputs) }
     if !reads.isEmpty { reads.tick(on: &local, using: &shared, given: status, into: &outputs) }
@@ -267,7 +315,9 @@ struct APReplica: Sendable {
   }
 
   /// Drives replica moves, hinted handoff and anti-entropy.
-  mutating func tick(using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  mutating func tick(
+    using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs
+  ) {
     guard !hasLeft else { return }
     local.tickMove(using: &shared, given: status, into: &outputs)
     guard local.serves else { return }
@@ -299,7 +349,9 @@ struct APReplica: Sendable {
   }
 
   /// Ends an event loop iteration: sends the writes and the low-water mark that are ready.
-  mutating func finishTurn(using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  mutating func finishTurn(
+    using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs
+  ) {
     if writes.isAnyWaiting {
       writes.sendReadyWrites(on: &local, using: &shared, given: status, into: &outputs)
     }

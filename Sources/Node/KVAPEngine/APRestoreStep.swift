@@ -12,11 +12,16 @@ package enum APRestoreStep: Sendable {
   case end(stable: HybridTime, clock: HybridTime, PurgePoints)
 
   /// Advances the node's clock past the step, and returns the log entries of the step.
-  func admit(to local: borrowing LocalReplica, using shared: inout APSharedState, given status: NodeStatus) throws(Failure) -> [APEntry] {
+  func admit(
+    to local: borrowing LocalReplica, using shared: inout APSharedState, given status: NodeStatus
+  ) throws(Failure) -> [APEntry] {
     guard !status.disk.isFull else {
-      throw Refusals.diskFull(on: [status.node], in: GroupID(partition: local.partition), retry: .never)
+      throw Refusals.diskFull(
+        on: [status.node], in: GroupID(partition: local.partition), retry: .never)
     }
-    guard !status.isLogFull, !status.isUnderPressure, !local.isBacklogFull(using: shared, given: status) else {
+    guard !status.isLogFull, !status.isUnderPressure,
+      !local.isBacklogFull(using: shared, given: status)
+    else {
       throw status.overloaded("the log or the state store")
     }
     let latest: HybridTime

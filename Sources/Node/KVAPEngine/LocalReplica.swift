@@ -38,11 +38,17 @@ struct LocalReplica: Sendable {
   // MARK: Actions
 
   @inline(__always)
-  mutating func send(_ body: APMessage.Body, to replica: ReplicaID, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  mutating func send(
+    _ body: APMessage.Body, to replica: ReplicaID, using shared: inout APSharedState,
+    given status: NodeStatus, into outputs: inout NodeOutputs
+  ) {
     send(body, to: Recipient(replica, dataAsOf: nil), using: &shared, given: status, into: &outputs)
   }
 
-  mutating func send(_ body: APMessage.Body, to recipient: Recipient, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  mutating func send(
+    _ body: APMessage.Body, to recipient: Recipient, using shared: inout APSharedState,
+    given status: NodeStatus, into outputs: inout NodeOutputs
+  ) {
     let replica = recipient.replica
     let largest = body.largestRecordBytes
     let isFragmented = largest > shared.fragments.size && log.version >= .second
@@ -58,7 +64,8 @@ struct LocalReplica: Sendable {
       body: body)
     if log.version > .first {
       message.expiry = ExpiryHeader(
-        time: shared.clocks.expiryTime(), isTrusted: shared.clocks.trustsExpiryTime, purge: log.purge)
+        time: shared.clocks.expiryTime(), isTrusted: shared.clocks.trustsExpiryTime,
+        purge: log.purge)
     }
     if replica == set.own {
       shared.mailbox.post(message)
@@ -69,17 +76,24 @@ struct LocalReplica: Sendable {
     }
   }
 
-  mutating func execute(_ actions: [ReplicaAction], using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  mutating func execute(
+    _ actions: [ReplicaAction], using shared: inout APSharedState, given status: NodeStatus,
+    into outputs: inout NodeOutputs
+  ) {
     for action in actions { execute(action, using: &shared, given: status, into: &outputs) }
   }
 
-  mutating func execute(_ action: ReplicaAction, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  mutating func execute(
+    _ action: ReplicaAction, using shared: inout APSharedState, given status: NodeStatus,
+    into outputs: inout NodeOutputs
+  ) {
     switch action {
     case .send(let body, let replica, let stable):
       let recipient = Recipient(replica, dataAsOf: stable)
       send(body, to: recipient, using: &shared, given: status, into: &outputs)
     case .append(let entry, let deferredAction): log.append(entry, then: deferredAction)
-    case .query(let query, let purpose): shared.queries.submit(query, to: partition, for: purpose, into: &outputs)
+    case .query(let query, let purpose):
+      shared.queries.submit(query, to: partition, for: purpose, into: &outputs)
     case .reply(let caller, let reply): shared.reply(to: caller, with: reply, into: &outputs)
     case .alarm(let message):
       alarms += 1
@@ -88,26 +102,38 @@ struct LocalReplica: Sendable {
     }
   }
 
-  mutating func run(_ deferredAction: APLog.DeferredAction, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  mutating func run(
+    _ deferredAction: APLog.DeferredAction, using shared: inout APSharedState,
+    given status: NodeStatus, into outputs: inout NodeOutputs
+  ) {
     switch deferredAction {
     case .send(let body, let replica):
       send(body, to: replica, using: &shared, given: status, into: &outputs)
     case .stored: break  // Handled by `APWrites`.
     case .query(let query, let purpose, let client):
-      let isSubmitted = shared.queries.submit(query, to: partition, for: purpose, of: client, into: &outputs)
+      let isSubmitted = shared.queries.submit(
+        query, to: partition, for: purpose, of: client, into: &outputs)
       if !isSubmitted, case .hintRecords(let replica, _) = purpose { hints.endLookup(replica) }
     case .restored(let caller):
-      let receipt = Receipt(served: .commit, node: status.node, group: GroupID(partition: partition), term: .zero, index: .zero, replicas: 1)
+      let receipt = Receipt(
+        served: .commit, node: status.node, group: GroupID(partition: partition), term: .zero,
+        index: .zero, replicas: 1)
       outputs.reply(caller, .applied(.done, receipt))
     case .copied:
-      let actions = membership.pageStored(shared.keyspaces.ids, given: status, now: shared.now.instant)
+      let actions = membership.pageStored(
+        shared.keyspaces.ids, given: status, now: shared.now.instant)
       execute(actions, using: &shared, given: status, into: &outputs)
     case .fenced(let round, let through, let driver):
-      shared.queries.submit(.sums(through: through), to: partition, for: .sums(round: round, to: driver), into: &outputs)
+      shared.queries.submit(
+        .sums(through: through), to: partition, for: .sums(round: round, to: driver), into: &outputs
+      )
     }
   }
 
-  mutating func submit(_ query: APQuery, for purpose: QueryPurpose, of client: NodeOutputs.ReadingClient? = nil, using shared: inout APSharedState, into outputs: inout NodeOutputs) {
+  mutating func submit(
+    _ query: APQuery, for purpose: QueryPurpose, of client: NodeOutputs.ReadingClient? = nil,
+    using shared: inout APSharedState, into outputs: inout NodeOutputs
+  ) {
     // A read waits until all previously acknowledged writes are applied.
     guard log.isReadable || APEngineFault.readBeforeApplied.isPlanted else {
       return log.deferUntilReadable(.query(query, purpose, of: client))
@@ -122,7 +148,9 @@ struct LocalReplica: Sendable {
   // MARK: Incoming writes
 
   /// Returns whether the replica should process `message`, after adopting its stable time.
-  mutating func accept(_ message: APMessage, using shared: inout APSharedState, into outputs: inout NodeOutputs) -> Bool {
+  mutating func accept(
+    _ message: APMessage, using shared: inout APSharedState, into outputs: inout NodeOutputs
+  ) -> Bool {
     guard message.to == set.own, membership.accepts(message, appliedStatus) else { return false }
     adoptExpiry(message, using: &shared)
     return adoptStableTime(message, using: &shared, into: &outputs)
@@ -148,7 +176,9 @@ struct LocalReplica: Sendable {
   /// Adopts the sender's stable time (up to which all replicas agree) if it is higher than the
   /// local one. This must happen before the message's contents are validated or merged. Returns
   /// false if the time cannot be adopted and the message must be ignored.
-  private mutating func adoptStableTime(_ message: APMessage, using shared: inout APSharedState, into outputs: inout NodeOutputs) -> Bool {
+  private mutating func adoptStableTime(
+    _ message: APMessage, using shared: inout APSharedState, into outputs: inout NodeOutputs
+  ) -> Bool {
     // Ignore a sender's clock that is too far ahead. The message's records are checked separately.
     _ = shared.clocks.observe(message.clock)
     guard message.stable > log.stable, !APEngineFault.commitNotTakenFirst.isPlanted else {
@@ -184,13 +214,17 @@ struct LocalReplica: Sendable {
 
   /// Validates an update from a coordinator and appends it to the log. Returns the response if it
   /// can be sent immediately, or `nil` if it will be sent once the update is durable and applied.
-  mutating func store(_ update: ReplicaUpdate, from coordinator: ReplicaID, using shared: inout APSharedState, given status: NodeStatus) -> APMessage.UpdateResult? {
+  mutating func store(
+    _ update: ReplicaUpdate, from coordinator: ReplicaID, using shared: inout APSharedState,
+    given status: NodeStatus
+  ) -> APMessage.UpdateResult? {
     let latest = update.record.record.latest
     guard latest > (APEngineFault.fenceIgnored.isPlanted ? .zero : log.fence),
       shared.clocks.observe(latest)
     else { return .refused }
     if update.record.holdsValue, status.declinesValues(sharedWith: set.replicas) { return .refused }
-    guard !status.isLogFull, !status.isUnderPressure, !isBacklogFull(using: shared, given: status) else {
+    guard !status.isLogFull, !status.isUnderPressure, !isBacklogFull(using: shared, given: status)
+    else {
       declined = max(declined, latest)
       return .overloaded
     }
@@ -212,7 +246,10 @@ struct LocalReplica: Sendable {
 
   /// Appends the records that another replica has transferred, and acknowledges them once they are
   /// applied.
-  mutating func merge(_ records: [KeyedRecord], as transfer: UInt64, in message: APMessage, using shared: inout APSharedState, given status: NodeStatus) {
+  mutating func merge(
+    _ records: [KeyedRecord], as transfer: UInt64, in message: APMessage,
+    using shared: inout APSharedState, given status: NodeStatus
+  ) {
     // A dropped merge is retried. Read repair is exempt from storage pressure: a client waits.
     guard !status.isLogFull, !status.isUnderPressure || Transfer.isAwaited(transfer) else { return }
     // A full disk stops hints and anti-entropy, but stops read repair only once it is critical.
@@ -258,7 +295,10 @@ struct LocalReplica: Sendable {
     log.whenApplied(action)
   }
 
-  mutating func persisted(through sequence: UInt64, end: LogPosition, using shared: inout APSharedState, into outputs: inout NodeOutputs) {
+  mutating func persisted(
+    through sequence: UInt64, end: LogPosition, using shared: inout APSharedState,
+    into outputs: inout NodeOutputs
+  ) {
     if let ceiling = log.takeCeiling(through: sequence) { shared.clocks.ceilingDurable(ceiling) }
     let before = log.backlogBytes
     let batches = log.persisted(sequence)
@@ -293,13 +333,19 @@ struct LocalReplica: Sendable {
 
   mutating func leave() { membership.leave() }
 
-  mutating func tickMove(using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
-    let actions = membership.tick(appliedStatus, copying: shared.keyspaces.ids, given: status, now: shared.now.instant)
+  mutating func tickMove(
+    using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs
+  ) {
+    let actions = membership.tick(
+      appliedStatus, copying: shared.keyspaces.ids, given: status, now: shared.now.instant)
     execute(actions, using: &shared, given: status, into: &outputs)
   }
 
   /// Handles an awaited page of this replica's initial copy. Returns false for any other message.
-  mutating func receivePage(_ message: APMessage, charging budget: inout ReceiveBudget, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) -> Bool {
+  mutating func receivePage(
+    _ message: APMessage, charging budget: inout ReceiveBudget, using shared: inout APSharedState,
+    given status: NodeStatus, into outputs: inout NodeOutputs
+  ) -> Bool {
     guard message.to == set.own,
       let actions = membership.receivePage(message, charging: &budget, observedBy: &shared.clocks)
     else { return false }

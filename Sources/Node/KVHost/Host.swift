@@ -146,7 +146,10 @@ package struct Host: Sendable {
     runMaintenance(meta, now: now.instant, &workerInputs, &outputs)
   }
 
-  private mutating func tickLinks(mapAsOf: Instant?, now: Instant, _ workerInputs: inout [WorkerInput], _ outputs: inout NodeOutputs) {
+  private mutating func tickLinks(
+    mapAsOf: Instant?, now: Instant, _ workerInputs: inout [WorkerInput],
+    _ outputs: inout NodeOutputs
+  ) {
     for change in links.tick(hello: membership.hello, now: now, &outputs) {
       apply(change, now: now, &workerInputs, &outputs)
     }
@@ -155,21 +158,28 @@ package struct Host: Sendable {
     setPeers(now: now, &workerInputs, &outputs)
   }
 
-  private mutating func tickAdmission(now: Instant, _ workerInputs: inout [WorkerInput], _ outputs: inout NodeOutputs) {
+  private mutating func tickAdmission(
+    now: Instant, _ workerInputs: inout [WorkerInput], _ outputs: inout NodeOutputs
+  ) {
     let peer = readiness.tick(
       links.peers, isBootstrapped: map.isBootstrapped, now: now, &workerInputs, &outputs)
     guard let peer else { return }
     links.dialAgain(peer, hello: membership.hello, now: now, &workerInputs, &outputs)
   }
 
-  private mutating func tickLog(now: Instant, _ workerInputs: inout [WorkerInput], _ outputs: inout NodeOutputs) {
+  private mutating func tickLog(
+    now: Instant, _ workerInputs: inout [WorkerInput], _ outputs: inout NodeOutputs
+  ) {
     if !links.peers.nodes.isEmpty, let isStalled = log.checkDisk(now: now, &outputs) {
       workerInputs.append(.diskStalled(isStalled))
     }
     log.sealIfDue(now: now, &outputs)
   }
 
-  private mutating func runMaintenance(_ meta: MetaStatus, now: Instant, _ workerInputs: inout [WorkerInput], _ outputs: inout NodeOutputs) {
+  private mutating func runMaintenance(
+    _ meta: MetaStatus, now: Instant, _ workerInputs: inout [WorkerInput],
+    _ outputs: inout NodeOutputs
+  ) {
     transferRate.observe(own: resources.gauges.load, peers: members.loads(of: links.peers.nodes))
     workerInputs.append(.suspected(links.peers.nodes.filter { members.isSuspected($0) }))
     // A fenced node (one that is banned from the cluster) only gives up its leaderships. It skips

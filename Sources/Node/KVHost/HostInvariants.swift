@@ -66,6 +66,7 @@ enum HostInvariants {
 
   private static func brokenMoves(of transferRate: TransferRate, under map: ClusterMap) -> String? {
     let (known, listed) = (transferRate.moveNumbers, map.moveNumbers)
-    return known == listed ? nil : "the transfer rate knows moves \(known), but the map has \(listed)"
+    return known == listed
+      ? nil : "the transfer rate knows moves \(known), but the map has \(listed)"
   }
 }

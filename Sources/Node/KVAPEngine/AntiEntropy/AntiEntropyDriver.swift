@@ -170,7 +170,9 @@ struct AntiEntropyDriver: Sendable {
   ///
   /// - Parameter floor: This replica's stable time. The round is abandoned if its target time is
   ///   not later than `floor`.
-  mutating func receive(_ message: AntiEntropyMessage, from sender: Sender, floor: HybridTime, now: Instant) -> [Action] {
+  mutating func receive(
+    _ message: AntiEntropyMessage, from sender: Sender, floor: HybridTime, now: Instant
+  ) -> [Action] {
     let replica = sender.replica
     guard message.round == round, replicas.contains(replica) else { return [] }
     progressedAt = now

@@ -60,7 +60,10 @@ struct AntiEntropyMember: Sendable {
 
   /// Handles a message of a round or a scrub, or the acknowledgement of the records that one of
   /// them has sent.
-  mutating func receive(_ message: APMessage, on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  mutating func receive(
+    _ message: APMessage, on local: inout LocalReplica, using shared: inout APSharedState,
+    given status: NodeStatus, into outputs: inout NodeOutputs
+  ) {
     let from = message.from
     switch message.body {
     case .round:
@@ -80,7 +83,10 @@ struct AntiEntropyMember: Sendable {
     }
   }
 
-  private mutating func receive(round envelope: APMessage, on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  private mutating func receive(
+    round envelope: APMessage, on local: inout LocalReplica, using shared: inout APSharedState,
+    given status: NodeStatus, into outputs: inout NodeOutputs
+  ) {
     guard case .round(let message) = envelope.body else { return }
     let (from, stable) = (envelope.from, envelope.stable)
     unconfirmed.received(envelope, local.log)
@@ -94,12 +100,14 @@ struct AntiEntropyMember: Sendable {
     }
     switch message {
     case .prepare, .fence, .list, .fetch, .commit:
-      let action = handleRequest(message, by: from, of: envelope.epoch, clock: shared.clocks.read(), on: &local)
+      let action = handleRequest(
+        message, by: from, of: envelope.epoch, clock: shared.clocks.read(), on: &local)
       if let action { local.run(action, using: &shared, given: status, into: &outputs) }
     case .mark, .fenced, .listed, .fetched:
       let trustedTime = envelope.expiry?.isTrusted == true ? envelope.expiryTime : .zero
       let sender = AntiEntropyDriver.Sender(replica: from, stable: stable, trustedTime: trustedTime)
-      let actions = driver.receive(message, from: sender, floor: local.log.stable, now: shared.now.instant)
+      let actions = driver.receive(
+        message, from: sender, floor: local.log.stable, now: shared.now.instant)
       execute(actions, on: &local, using: &shared, given: status, into: &outputs)
     }
   }
@@ -138,7 +146,10 @@ struct AntiEntropyMember: Sendable {
   /// `HybridClock.mark` is the time up to which the clock can guarantee this, and advances only
   /// after a new ceiling is durable. The response waits until that time has reached the arrival
   /// time of the request, and until the replica may take part in rounds of the request's epoch.
-  mutating func sendMark(below writes: inout APWrites, on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  mutating func sendMark(
+    below writes: inout APWrites, on local: inout LocalReplica, using shared: inout APSharedState,
+    given status: NodeStatus, into outputs: inout NodeOutputs
+  ) {
     guard let request = pendingMark else { return }
     let earliest = writes.earliestInFlight(now: shared.now.instant)
     let bound = APEngineFault.markAboveOpenWrite.isPlanted ? nil : earliest
@@ -151,7 +162,9 @@ struct AntiEntropyMember: Sendable {
     pendingMark = nil
     let lowest = bound.map { min(mark, HybridTime($0.rawValue - 1)) } ?? mark
     reportedMark = max(reportedMark, lowest)
-    local.send(.round(.mark(round: request.round, lowest)), to: request.to, using: &shared, given: status, into: &outputs)
+    local.send(
+      .round(.mark(round: request.round, lowest)), to: request.to, using: &shared, given: status,
+      into: &outputs)
   }
 
   // MARK: Driving rounds
@@ -174,7 +187,9 @@ struct AntiEntropyMember: Sendable {
     let idleTime = now.instant - driver.lastCommittedStart
     if idleTime > Self.expiryInterval {
       let wall = HybridTime(milliseconds: now.wallMilliseconds)
-      if let next = local.appliedStatus.nextPurge, next > local.log.stable, next < wall { return true }
+      if let next = local.appliedStatus.nextPurge, next > local.log.stable, next < wall {
+        return true
+      }
       if let next = local.appliedStatus.nextExpiry, next < wall { return true }
     }
     return local.set.stage == .joint || latest > local.log.stable
@@ -184,7 +199,10 @@ struct AntiEntropyMember: Sendable {
 
   /// Starts a round if one is due. If an unreachable replica has just returned, the round starts
   /// without waiting for the interval.
-  mutating func tickRounds(on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  mutating func tickRounds(
+    on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus,
+    into outputs: inout NodeOutputs
+  ) {
     let now = shared.now
     let reachable = local.set.reachable(status.peers)
     let areAllReachable = reachable.count == local.set.count
@@ -194,7 +212,8 @@ struct AntiEntropyMember: Sendable {
     // A round that is due repeats the last commit by itself, if it can start.
     let lagging = unconfirmed.takeDue(reachable: reachable, now: now.instant)
     for replica in lagging where !isDue || !areAllReachable {
-      local.send(UnconfirmedCommit.probe, to: replica, using: &shared, given: status, into: &outputs)
+      local.send(
+        UnconfirmedCommit.probe, to: replica, using: &shared, given: status, into: &outputs)
     }
     guard isDue, areAllReachable, driver.isIdle, now.instant >= nextAt || !wereAllReachable else {
       return
@@ -205,7 +224,10 @@ struct AntiEntropyMember: Sendable {
     execute(actions, on: &local, using: &shared, given: status, into: &outputs)
   }
 
-  private mutating func execute(_ actions: [AntiEntropyDriver.Action], on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  private mutating func execute(
+    _ actions: [AntiEntropyDriver.Action], on local: inout LocalReplica,
+    using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs
+  ) {
     let commitsEarly = APEngineFault.committedBeforeExchange.isPlanted
     for action in commitsEarly ? actions.committingFirst(local.log.fence, local.set) : actions {
       if case .committed(let cost) = action { outputs.events.append(cost.event(local.partition)) }
@@ -228,18 +250,28 @@ struct AntiEntropyMember: Sendable {
   // MARK: Scrubs
 
   /// Starts a step of a client's repair request, and returns its requests or its refusal.
-  mutating func repair(_ command: RepairCommand, for caller: Requester, in set: QuorumSet, using shared: inout APSharedState, given status: NodeStatus) -> [ReplicaAction] {
+  mutating func repair(
+    _ command: RepairCommand, for caller: Requester, in set: QuorumSet,
+    using shared: inout APSharedState, given status: NodeStatus
+  ) -> [ReplicaAction] {
     scrubs.begin(command, for: caller, in: set, using: &shared, given: status)
   }
 
-  mutating func tickScrubs(on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
-    let waits = driver.defersScrub(lastHintBatchAt: local.hints.lastBatchAt, now: shared.now.instant)
+  mutating func tickScrubs(
+    on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus,
+    into outputs: inout NodeOutputs
+  ) {
+    let waits = driver.defersScrub(
+      lastHintBatchAt: local.hints.lastBatchAt, now: shared.now.instant)
     let round = waits ? nil : driver.roundAwaitingScrub
     let actions = scrubs.tick(for: round, in: local.set, using: &shared)
     execute(actions, on: &local, using: &shared, given: status, into: &outputs)
   }
 
-  private mutating func execute(_ actions: [ReplicaAction], on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  private mutating func execute(
+    _ actions: [ReplicaAction], on local: inout LocalReplica, using shared: inout APSharedState,
+    given status: NodeStatus, into outputs: inout NodeOutputs
+  ) {
     for action in actions {
       if case .scrubEnded(let round, let isEqual) = action {
         let actions = driver.scrubEnded(round, isEqual: isEqual, now: shared.now.instant)

@@ -41,7 +41,10 @@ struct ScrubMember: Sendable {
   // MARK: Steps
 
   /// Starts one step of a client's repair request, comparing the replicas that are reachable.
-  mutating func begin(_ command: RepairCommand, for caller: Requester, in set: QuorumSet, using shared: inout APSharedState, given status: NodeStatus) -> [ReplicaAction] {
+  mutating func begin(
+    _ command: RepairCommand, for caller: Requester, in set: QuorumSet,
+    using shared: inout APSharedState, given status: NodeStatus
+  ) -> [ReplicaAction] {
     let now = shared.now.instant
     let reached = set.reachable(status.peers)
     guard reached.count > 1 || set.count == 1 else {
@@ -58,7 +61,9 @@ struct ScrubMember: Sendable {
 
   /// Advances the scrub step in progress. If there is none and an anti-entropy round (`round`) is
   /// waiting for a scrub, starts the next step of that scrub.
-  mutating func tick(for round: UInt64?, in set: QuorumSet, using shared: inout APSharedState) -> [ReplicaAction] {
+  mutating func tick(
+    for round: UInt64?, in set: QuorumSet, using shared: inout APSharedState
+  ) -> [ReplicaAction] {
     let now = shared.now.instant
     guard isIdle else { return translate(driver.tick(now: now), using: &shared) }
     guard let round, shared.scrub.reserve(for: partition, now: now) else { return [] }
@@ -69,7 +74,10 @@ struct ScrubMember: Sendable {
     return begin(command, own: set.own, comparing: set.replicas, using: &shared)
   }
 
-  private mutating func begin(_ command: RepairCommand, own: ReplicaID, comparing replicas: [ReplicaID], using shared: inout APSharedState) -> [ReplicaAction] {
+  private mutating func begin(
+    _ command: RepairCommand, own: ReplicaID, comparing replicas: [ReplicaID],
+    using shared: inout APSharedState
+  ) -> [ReplicaAction] {
     // Derive the request ID from the hybrid clock, so that IDs keep increasing across restarts.
     let number = shared.clocks.read().rawValue & Transfer.numberMask
     let requested = driver.begin(number, command, own: own, replicas, now: shared.now.instant)
@@ -78,20 +86,29 @@ struct ScrubMember: Sendable {
 
   // MARK: Responses
 
-  mutating func summed(_ number: UInt64, _ sums: RangeSums, by replica: ReplicaID, using shared: inout APSharedState) -> [ReplicaAction] {
+  mutating func summed(
+    _ number: UInt64, _ sums: RangeSums, by replica: ReplicaID, using shared: inout APSharedState
+  ) -> [ReplicaAction] {
     translate(driver.summed(number, sums, by: replica, now: shared.now.instant), using: &shared)
   }
 
-  mutating func fetched(_ number: UInt64, _ held: FetchedRecords, by replica: ReplicaID, using shared: inout APSharedState) -> [ReplicaAction] {
+  mutating func fetched(
+    _ number: UInt64, _ held: FetchedRecords, by replica: ReplicaID,
+    using shared: inout APSharedState
+  ) -> [ReplicaAction] {
     translate(driver.fetched(number, held, by: replica, now: shared.now.instant), using: &shared)
   }
 
-  mutating func acknowledged(_ number: UInt64, to replica: ReplicaID, using shared: inout APSharedState) -> [ReplicaAction] {
+  mutating func acknowledged(
+    _ number: UInt64, to replica: ReplicaID, using shared: inout APSharedState
+  ) -> [ReplicaAction] {
     translate(driver.acknowledged(number, to: replica, now: shared.now.instant), using: &shared)
   }
 
   /// Turns the driver's actions into the replica's, and ends the step if the driver has.
-  private mutating func translate(_ requested: [ScrubDriver.Action], using shared: inout APSharedState) -> [ReplicaAction] {
+  private mutating func translate(
+    _ requested: [ScrubDriver.Action], using shared: inout APSharedState
+  ) -> [ReplicaAction] {
     var actions: [ReplicaAction] = []
     for action in requested {
       switch action {

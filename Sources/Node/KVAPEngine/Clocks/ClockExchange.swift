@@ -5,7 +5,9 @@ internal import KVNodeContract
 /// Sends clock queries, responds to them, and passes the responses to the node's clocks.
 enum ClockExchange {
   /// Queries all peers if a round was requested.
-  static func sendQueries(using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  static func sendQueries(
+    using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs
+  ) {
     guard let round = shared.clockRounds.next(now: shared.now.instant) else { return }
     for peer in status.peers.peers {
       send(.request(round: round), to: peer.node, given: status, into: &outputs)
@@ -14,7 +16,10 @@ enum ClockExchange {
 
   /// Handles a query or a response. Returns true if writes that wait for clocks may now be ready.
   /// `isAwaited` is whether there are such writes.
-  static func receive(_ message: ClockMessage, isAwaited: Bool, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) -> Bool {
+  static func receive(
+    _ message: ClockMessage, isAwaited: Bool, using shared: inout APSharedState,
+    given status: NodeStatus, into outputs: inout NodeOutputs
+  ) -> Bool {
     let peer = message.from.node
     switch message.body {
     case .request(let round):
@@ -33,7 +38,10 @@ enum ClockExchange {
     }
   }
 
-  private static func send(_ body: ClockMessage.Body, to peer: NodeID, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  private static func send(
+    _ body: ClockMessage.Body, to peer: NodeID, given status: NodeStatus,
+    into outputs: inout NodeOutputs
+  ) {
     guard let connection = status.peers.connection(to: peer) else { return }
     outputs.peerFrames.append(ClockMessage(from: status.node, to: peer, body), on: connection)
   }

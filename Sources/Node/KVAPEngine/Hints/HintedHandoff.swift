@@ -7,23 +7,30 @@ internal import KVState
 /// hinted keys, reads their records, sends them, and removes the acknowledged hints.
 enum HintedHandoff {
   /// Drops the hints for former replicas, and looks up the next batch for each reachable target.
-  static func startBatches(on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  static func startBatches(
+    on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus,
+    into outputs: inout NodeOutputs
+  ) {
     for hinted in local.appliedStatus.hints where !local.set.replicas.contains(hinted.replica) {
       local.dropHints(for: hinted.replica)
     }
     let backlogs = local.appliedStatus.hints
     guard !backlogs.isEmpty else { return }
     let peers = status.peers
-    let due = local.hints.begin(backlogs, { peers.connection(to: $0.node) != nil }, now: shared.now.instant)
+    let due = local.hints.begin(
+      backlogs, { peers.connection(to: $0.node) != nil }, now: shared.now.instant)
     for (replica, after) in due {
       let query = APQuery.hints(replica, after: after, limit: shared.limits.hintBatchKeys)
-      let isSubmitted = shared.queries.submit(query, to: local.partition, for: .hints(replica), into: &outputs)
+      let isSubmitted = shared.queries.submit(
+        query, to: local.partition, for: .hints(replica), into: &outputs)
       if !isSubmitted { local.hints.endLookup(replica) }
     }
   }
 
   /// Handles the result of a lookup. Returns the query for the keys' records if it can run now.
-  static func found(_ names: [KeyName], more: Bool, for replica: ReplicaID, on local: inout LocalReplica) -> APLog.DeferredAction? {
+  static func found(
+    _ names: [KeyName], more: Bool, for replica: ReplicaID, on local: inout LocalReplica
+  ) -> APLog.DeferredAction? {
     local.hints.found(names, more: more, for: replica)
     guard !names.isEmpty else { return nil }
     // Read the records once all earlier writes are applied. `HintDelivery` tracks later writes.
@@ -31,7 +38,10 @@ enum HintedHandoff {
   }
 
   /// Returns the message that delivers the records of the hinted keys `names`.
-  static func batch(of records: [KeyedRecord], named names: [KeyName], to replica: ReplicaID, on local: inout LocalReplica, now: Instant) -> APMessage.Body {
+  static func batch(
+    of records: [KeyedRecord], named names: [KeyName], to replica: ReplicaID,
+    on local: inout LocalReplica, now: Instant
+  ) -> APMessage.Body {
     let version = local.log.version
     let number = local.hints.send(names, records, to: replica, version: version, now: now)
     return .merge(transfer: Transfer.hint(number).number, records)
@@ -39,7 +49,9 @@ enum HintedHandoff {
 
   /// Removes the delivered hints. Returns true if the pass continues, in which case the caller
   /// starts the next batch without waiting for a tick.
-  static func delivered(_ number: UInt64, to replica: ReplicaID, on local: inout LocalReplica) -> Bool {
+  static func delivered(
+    _ number: UInt64, to replica: ReplicaID, on local: inout LocalReplica
+  ) -> Bool {
     let names = local.hints.delivered(number, to: replica)
     if !names.isEmpty { local.append(.hintsDone(replica, names)) }
     return local.hints.isInPass(replica) && local.serves

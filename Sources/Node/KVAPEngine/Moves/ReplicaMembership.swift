@@ -45,7 +45,9 @@ struct ReplicaMembership: Sendable {
   /// restart replays the map up to that epoch (`CommitReplay`), so this is only a safeguard.
   private func hasStaleMap(_ appliedStatus: APStatus) -> Bool { appliedStatus.joined > set.epoch }
 
-  func serves(_ appliedStatus: APStatus) -> Bool { !hasLeft && !set.isCopying && !hasStaleMap(appliedStatus) }
+  func serves(_ appliedStatus: APStatus) -> Bool {
+    !hasLeft && !set.isCopying && !hasStaleMap(appliedStatus)
+  }
 
   /// Whether the replica should process `message`. Pages of the initial copy bypass this check (see
   /// `receivePage`).
@@ -72,13 +74,17 @@ struct ReplicaMembership: Sendable {
     set.isCopying || MoveMember.isDue(set, joined: appliedStatus.joined)
   }
 
-  mutating func tick(_ appliedStatus: APStatus, copying keyspaces: [KeyspaceID], given status: NodeStatus, now: Instant) -> [ReplicaAction] {
+  mutating func tick(
+    _ appliedStatus: APStatus, copying keyspaces: [KeyspaceID], given status: NodeStatus,
+    now: Instant
+  ) -> [ReplicaAction] {
     guard set.isCopying else {
       let epoch = member.join(set, joined: appliedStatus.joined, now: now)
       return epoch.map { [.append(.join($0), then: nil)] } ?? []
     }
     // Skip the copy if it was completed before a restart, and pause it under storage pressure.
-    guard appliedStatus.joined < set.epoch, !status.isUnderPressure, !status.isLogFull, !status.disk.isFull
+    guard appliedStatus.joined < set.epoch, !status.isUnderPressure, !status.isLogFull,
+      !status.disk.isFull
     else { return [] }
     if isCopyDelayed { return pageStored(keyspaces, given: status, now: now) }
     let reached = set.others.filter { status.peers.connection(to: $0.node) != nil }
@@ -87,7 +93,9 @@ struct ReplicaMembership: Sendable {
 
   /// Handles a page of data that a new replica has requested for its initial copy, and returns the
   /// resulting actions. Returns `nil` if `message` is not the awaited page.
-  mutating func receivePage(_ message: APMessage, charging budget: inout ReceiveBudget, observedBy clocks: inout NodeClocks) -> [ReplicaAction]? {
+  mutating func receivePage(
+    _ message: APMessage, charging budget: inout ReceiveBudget, observedBy clocks: inout NodeClocks
+  ) -> [ReplicaAction]? {
     // An aborted move ends the copy. The replica's data may already be deleted, so a late page
     // could mark a partial copy as complete.
     guard !hasLeft, case .pageAnswer(let operation, let records, let more) = message.body,

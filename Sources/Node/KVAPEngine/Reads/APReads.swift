@@ -39,14 +39,19 @@ struct APReads: Sendable {
   }
 
   /// Starts a read by querying the local replica.
-  mutating func begin(_ request: APRequest, for caller: Requester, on local: inout LocalReplica, using shared: inout APSharedState, into outputs: inout NodeOutputs) {
+  mutating func begin(
+    _ request: APRequest, for caller: Requester, on local: inout LocalReplica,
+    using shared: inout APSharedState, into outputs: inout NodeOutputs
+  ) {
     let (own, now) = (local.set.own, shared.now.instant)
-    let quorum = ReadQuorum(needed: local.set.needed(request.level), epoch: quorumEpoch, startedAt: now)
+    let quorum = ReadQuorum(
+      needed: local.set.needed(request.level), epoch: quorumEpoch, startedAt: now)
     let client = caller.readingClient(isHeld: quorum.needed > 1)
     switch request.body {
     case .write, .repair: break
     case .read(let name):
-      let (query, purpose) = startKey(name, of: request, quorum: quorum, for: .client(caller), at: own)
+      let (query, purpose) = startKey(
+        name, of: request, quorum: quorum, for: .client(caller), at: own)
       local.submit(query, for: purpose, of: client, using: &shared, into: &outputs)
     case .multiGet(let names):
       let group = groups.insert(
@@ -59,7 +64,8 @@ struct APReads: Sendable {
       }
     case .scan(let range, let keysOnly):
       let scan = scans.insert(
-        ScanOperation(request: request, range: range, keysOnly: keysOnly, quorum: quorum, caller: caller))
+        ScanOperation(
+          request: request, range: range, keysOnly: keysOnly, quorum: quorum, caller: caller))
       let purpose = QueryPurpose.page(operation: scan, to: own)
       local.submit(.page(range), for: purpose, of: client, using: &shared, into: &outputs)
     }
@@ -67,14 +73,21 @@ struct APReads: Sendable {
 
   /// Returns the query for the next key of a multi-get, or `nil` if no key is left or the multi-get
   /// has already finished.
-  private mutating func startNextKey(of number: UInt64, at own: ReplicaID, now: Instant, counting usage: inout ResourceUsage) -> (APQuery, QueryPurpose)? {
+  private mutating func startNextKey(
+    of number: UInt64, at own: ReplicaID, now: Instant, counting usage: inout ResourceUsage
+  ) -> (APQuery, QueryPurpose)? {
     guard let position = groups[number]?.next(), let group = groups[number] else { return nil }
     usage.unrequestedKeys.release(1)
     let quorum = ReadQuorum(needed: group.needed, epoch: quorumEpoch, startedAt: now)
-    return startKey(group.names[position], of: group.request, quorum: quorum, for: .part(of: number, position: position), at: own)
+    return startKey(
+      group.names[position], of: group.request, quorum: quorum,
+      for: .part(of: number, position: position), at: own)
   }
 
-  private mutating func startKey(_ name: KeyName, of request: APRequest, quorum: ReadQuorum, for caller: ReadOperation.ReadCaller, at own: ReplicaID) -> (APQuery, QueryPurpose) {
+  private mutating func startKey(
+    _ name: KeyName, of request: APRequest, quorum: ReadQuorum,
+    for caller: ReadOperation.ReadCaller, at own: ReplicaID
+  ) -> (APQuery, QueryPurpose) {
     let number = keys.insert(ReadOperation(request, of: name, quorum: quorum, caller: caller))
     let query = APQuery.record(name, request.settings.conflict)
     return (query, .read(operation: number, to: own, known: .zero))
@@ -83,9 +96,13 @@ struct APReads: Sendable {
   // MARK: Responses
 
   /// Handles a replica's record, and sends the requests, the read repair or the reply that follow.
-  mutating func responded(_ answer: ReadOperation.Answer, on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  mutating func responded(
+    _ answer: ReadOperation.Answer, on local: inout LocalReplica, using shared: inout APSharedState,
+    given status: NodeStatus, into outputs: inout NodeOutputs
+  ) {
     let (number, set) = (answer.operation, local.set)
-    var next = keys[number]?.responded(answer, in: set, peers: status.peers, counting: &shared.usage, reportingTo: &losses)
+    var next = keys[number]?.responded(
+      answer, in: set, peers: status.peers, counting: &shared.usage, reportingTo: &losses)
     local.report(&losses, now: shared.now.instant, into: &outputs)
     if APEngineFault.readWithoutWriteBack.isPlanted { skipRepair(of: number, set, &next) }
     if let next {
@@ -98,12 +115,16 @@ struct APReads: Sendable {
   }
 
   /// Handles a replica's page of a scan and returns the requests to send next.
-  mutating func add(_ page: ScanOperation.Page, to number: UInt64, in set: QuorumSet, peers: borrowing PeerTable, counting usage: inout ResourceUsage) -> [(APMessage.Body, ReplicaID)] {
+  mutating func add(
+    _ page: ScanOperation.Page, to number: UInt64, in set: QuorumSet, peers: borrowing PeerTable,
+    counting usage: inout ResourceUsage
+  ) -> [(APMessage.Body, ReplicaID)] {
     guard var scan = scans[number], scan.quorum.epoch == quorumEpoch else { return [] }
     let held = scan.heldBytes
     scan.add(page)
     usage.heldReadBytes.add(scan.heldBytes - held)
-    let actions = page.replica == set.own ? scan.queryOthers(for: number, in: set, peers: peers) : []
+    let actions =
+      page.replica == set.own ? scan.queryOthers(for: number, in: set, peers: peers) : []
     scans[number] = scan
     return actions
   }
@@ -114,7 +135,9 @@ struct APReads: Sendable {
   }
 
   /// Planted fault: treats a read repair as complete without sending it.
-  private mutating func skipRepair(of number: UInt64, _ set: QuorumSet, _ message: inout Multicast?) {
+  private mutating func skipRepair(
+    of number: UInt64, _ set: QuorumSet, _ message: inout Multicast?
+  ) {
     for replica in set.replicas { keys[number]?.repairAcknowledged(replica) }
     if case .merge = message?.body { message = nil }
   }
@@ -131,7 +154,10 @@ struct APReads: Sendable {
   }
 
   /// Finishes the read if it is complete.
-  mutating func finish(_ number: UInt64, on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  mutating func finish(
+    _ number: UInt64, on local: inout LocalReplica, using shared: inout APSharedState,
+    given status: NodeStatus, into outputs: inout NodeOutputs
+  ) {
     switch takeOutcome(of: number, for: local.partition, in: local.set, using: &shared) {
     case .reply(let caller, let reply): shared.reply(to: caller, with: reply, into: &outputs)
     case .query(let query, let purpose, let caller):
@@ -144,7 +170,10 @@ struct APReads: Sendable {
   }
 
   /// Removes the read if it is complete. Returns `nil` if there is nothing to do yet.
-  private mutating func takeOutcome(of number: UInt64, for partition: PartitionID, in set: QuorumSet, using shared: inout APSharedState) -> Outcome? {
+  private mutating func takeOutcome(
+    of number: UInt64, for partition: PartitionID, in set: QuorumSet,
+    using shared: inout APSharedState
+  ) -> Outcome? {
     let now = shared.now.instant
     let clock = shared.clocks.read()
     let expiryTime = shared.clocks.expiryTime()
@@ -174,7 +203,8 @@ struct APReads: Sendable {
       groups[number]?.add(found, at: position, read)
       guard let group = groups[number], let reply = group.reply(receipt) else {
         guard let client = groups[number]?.caller,
-          let (query, purpose) = startNextKey(of: number, at: set.own, now: now, counting: &shared.usage)
+          let (query, purpose) = startNextKey(
+            of: number, at: set.own, now: now, counting: &shared.usage)
         else { return nil }
         return .query(query, purpose, client)
       }
@@ -184,7 +214,9 @@ struct APReads: Sendable {
   }
 
   @discardableResult
-  private mutating func remove(group number: UInt64, counting usage: inout ResourceUsage) -> Requester? {
+  private mutating func remove(
+    group number: UInt64, counting usage: inout ResourceUsage
+  ) -> Requester? {
     guard let group = groups.remove(number) else { return nil }
     usage.unrequestedKeys.release(group.unrequested)
     return group.caller
@@ -202,7 +234,9 @@ struct APReads: Sendable {
     for number in scans.numbers where take(scans[number]?.caller) {
       usage.heldReadBytes.release(scans.remove(number)?.heldBytes ?? 0)
     }
-    for number in groups.numbers where take(groups[number]?.caller) { remove(group: number, counting: &usage) }
+    for number in groups.numbers where take(groups[number]?.caller) {
+      remove(group: number, counting: &usage)
+    }
     for number in keys.numbers {
       switch keys[number]?.caller {
       case .client(let requester)? where take(requester): break
@@ -216,15 +250,23 @@ struct APReads: Sendable {
 
   // MARK: Timeouts
 
-  mutating func tick(on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
-    let (actions, failures) = handleTimeouts(of: local.partition, in: local.set, peers: status.peers, now: shared.now.instant, counting: &shared.usage)
+  mutating func tick(
+    on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus,
+    into outputs: inout NodeOutputs
+  ) {
+    let (actions, failures) = handleTimeouts(
+      of: local.partition, in: local.set, peers: status.peers, now: shared.now.instant,
+      counting: &shared.usage)
     local.execute(actions, using: &shared, given: status, into: &outputs)
     for (caller, failure) in failures { shared.fail(caller, with: failure, into: &outputs) }
   }
 
   /// Returns further requests, retransmissions, and the errors for reads that have passed their
   /// deadline or belong to an earlier epoch.
-  private mutating func handleTimeouts(of partition: PartitionID, in set: QuorumSet, peers: PeerTable, now: Instant, counting usage: inout ResourceUsage) -> (actions: [ReplicaAction], failures: [(Requester, Failure)]) {
+  private mutating func handleTimeouts(
+    of partition: PartitionID, in set: QuorumSet, peers: PeerTable, now: Instant,
+    counting usage: inout ResourceUsage
+  ) -> (actions: [ReplicaAction], failures: [(Requester, Failure)]) {
     var state: String { peers.describe(set.replicas, own: set.own.node, now: now) }
     var questions: [(APMessage.Body, ReplicaID)] = []
     var actions: [ReplicaAction] = []
@@ -241,7 +283,9 @@ struct APReads: Sendable {
         switch read.caller {
         case .client(let caller): failures.append((caller, failure))
         case .part(let group, _):
-          if let caller = remove(group: group, counting: &usage) { failures.append((caller, failure)) }
+          if let caller = remove(group: group, counting: &usage) {
+            failures.append((caller, failure))
+          }
         }
       } else if read.waitsForOthers, now - read.quorum.startedAt > ReadOperation.hedgeDelay {
         ask(read.retransmit(number, now: now))
@@ -262,7 +306,9 @@ struct APReads: Sendable {
         usage.heldReadBytes.release(scan.heldBytes)
         failures.append(
           (scan.caller, failure(scan.quorum.epoch, partition, state, scan.request.level)))
-      } else if scan.responders.contains(set.own), now - scan.quorum.startedAt > ReadOperation.hedgeDelay {
+      } else if scan.responders.contains(set.own),
+        now - scan.quorum.startedAt > ReadOperation.hedgeDelay
+      {
         actions += scan.dueRepairs(number, now: now)
         questions += scan.retransmit(number, now: now)
         questions += scan.queryMore(set.count, for: number, in: set, peers: peers)

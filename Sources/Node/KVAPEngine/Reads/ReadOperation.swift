@@ -152,12 +152,17 @@ struct ReadOperation: Sendable {
   }
 
   /// Handles a replica's response and returns the message to send next.
-  mutating func responded(_ answer: Answer, in set: QuorumSet, peers: borrowing PeerTable, counting usage: inout ResourceUsage, reportingTo losses: inout LostRecords) -> Multicast? {
+  mutating func responded(
+    _ answer: Answer, in set: QuorumSet, peers: borrowing PeerTable,
+    counting usage: inout ResourceUsage, reportingTo losses: inout LostRecords
+  ) -> Multicast? {
     guard quorum.epoch == set.quorumEpoch, let record = answer.record ?? known else { return nil }
     let (number, replica) = (answer.operation, answer.replica)
     let held = heldBytes
     let lacking = add(
-      ReadResponse(replica: replica, record: record, stable: answer.stable, clock: answer.clock, purge: answer.purge),
+      ReadResponse(
+        replica: replica, record: record, stable: answer.stable, clock: answer.clock,
+        purge: answer.purge),
       set)
     usage.heldReadBytes.add(heldBytes - held)
     if !damaged.isEmpty { losses.found(damaged.map(\.node)) }

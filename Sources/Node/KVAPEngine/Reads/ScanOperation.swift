@@ -64,7 +64,9 @@ struct ScanOperation: Sendable {
   /// share the buffers of the pages.
   private(set) var heldBytes = 0
 
-  init(request: APRequest, range: RecordRange, keysOnly: Bool, quorum: ReadQuorum, caller: Requester) {
+  init(
+    request: APRequest, range: RecordRange, keysOnly: Bool, quorum: ReadQuorum, caller: Requester
+  ) {
     self.request = request
     self.range = range
     self.keysOnly = keysOnly

@@ -43,7 +43,9 @@ struct APSharedState: Sendable {
     }
   }
 
-  mutating func fail(_ requester: Requester, with failure: Failure, into outputs: inout NodeOutputs) {
+  mutating func fail(
+    _ requester: Requester, with failure: Failure, into outputs: inout NodeOutputs
+  ) {
     reply(to: requester, with: .failed(failure), into: &outputs)
   }
 

@@ -59,21 +59,26 @@ struct APWrites: Sendable {
 
   /// Starts a put or a delete. Returns the reply if the write is refused, or the query that counts
   /// the key's siblings if the write needs one.
-  mutating func begin(_ request: APRequest, for caller: Requester, on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus) -> ReplicaAction? {
+  mutating func begin(
+    _ request: APRequest, for caller: Requester, on local: inout LocalReplica,
+    using shared: inout APSharedState, given status: NodeStatus
+  ) -> ReplicaAction? {
     guard case .write(let name, let value) = request.body else { return nil }
     let set = local.set
     let context: VersionContext?
     do throws(Failure) {
       if let reason = shared.clocks.problem { throw APRefusals.quarantined(status.node, reason) }
       if status.disk.isAnyFull, value != nil, case .client = caller {
-        let failure = WriteReadiness.lackOfSpace(at: request.level, of: partition, in: set, given: status)
+        let failure = WriteReadiness.lackOfSpace(
+          at: request.level, of: partition, in: set, given: status)
         if let failure { throw failure }
       }
       guard !isFull, shared.usage.waitingWriteBytes.value < status.memory.waitingWriteBytes,
         !status.isUnderPressure, !status.isLogFull,
         !local.isBacklogFull(using: shared, given: status)
       else { throw status.overloaded("the log or the state store") }
-      let failure = WriteReadiness.refusal(ofSibling: value, by: request, in: set, using: shared, given: status)
+      let failure = WriteReadiness.refusal(
+        ofSibling: value, by: request, in: set, using: shared, given: status)
       if let failure { throw failure }
       context = try WriteReadiness.context(of: request, for: name, using: &shared, given: status)
     } catch {
@@ -81,9 +86,13 @@ struct APWrites: Sendable {
     }
 
     let countsFirst = WriteOperation.addsSibling(request, value)
-    let phase = countsFirst ? .counting : WriteReadiness.firstPhase(of: request, in: set, using: &shared)
+    let phase =
+      countsFirst ? .counting : WriteReadiness.firstPhase(of: request, in: set, using: &shared)
     let number = open.insert(
-      WriteOperation(request: request, name: name, value: value, context: context, needed: set.needed(request.level), quorumEpoch: set.quorumEpoch, startedAt: shared.now.instant, caller: caller, phase: phase))
+      WriteOperation(
+        request: request, name: name, value: value, context: context,
+        needed: set.needed(request.level), quorumEpoch: set.quorumEpoch,
+        startedAt: shared.now.instant, caller: caller, phase: phase))
     awaitingTimestamp.append(number)
     shared.usage.waitingWriteBytes.add(WriteOperation.requestBytes(name, value))
     guard countsFirst else { return nil }
@@ -93,10 +102,14 @@ struct APWrites: Sendable {
 
   /// Enforces the sibling limits, given the key's current record. Values that were admitted but are
   /// not in the record yet count too.
-  mutating func siblingsCounted(for number: UInt64, from stored: ReadResponse, in set: QuorumSet, using shared: inout APSharedState, into outputs: inout NodeOutputs) {
+  mutating func siblingsCounted(
+    for number: UInt64, from stored: ReadResponse, in set: QuorumSet,
+    using shared: inout APSharedState, into outputs: inout NodeOutputs
+  ) {
     guard let operation = open[number], let caller = operation.caller else { return }
     do throws(Failure) {
-      open[number]?.evicted = try SiblingLimits.check(operation, against: stored, and: siblings, in: set, using: &shared)
+      open[number]?.evicted = try SiblingLimits.check(
+        operation, against: stored, and: siblings, in: set, using: &shared)
     } catch {
       remove(waiting: number, using: &shared)
       siblings.cancel(number, operation.name)
@@ -111,7 +124,10 @@ struct APWrites: Sendable {
   // MARK: Sending
 
   /// Assigns versions to the ready writes and sends them, unless they only reserve a version.
-  mutating func sendReadyWrites(on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  mutating func sendReadyWrites(
+    on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus,
+    into outputs: inout NodeOutputs
+  ) {
     let (set, fence) = (local.set, local.log.fence)
     var kept = 0
     for at in awaitingTimestamp.indices {
@@ -124,7 +140,8 @@ struct APWrites: Sendable {
       case .abandon:
         guard let caller = remove(waiting: number, using: &shared)?.caller else { continue }
         shared.fail(caller, with: APRefusals.notStarted(partition), into: &outputs)
-      case .reserve(let version): reserve(version, for: number, in: set, using: &shared, into: &outputs)
+      case .reserve(let version):
+        reserve(version, for: number, in: set, using: &shared, into: &outputs)
       case .send(let version):
         guard let update = assign(version, to: number, stable: local.log.stable, using: &shared)
         else { continue }
@@ -135,35 +152,50 @@ struct APWrites: Sendable {
   }
 
   @inline(__always)
-  private mutating func assign(_ version: Version, to number: UInt64, stable: HybridTime, using shared: inout APSharedState) -> ReplicaUpdate? {
+  private mutating func assign(
+    _ version: Version, to number: UInt64, stable: HybridTime, using shared: inout APSharedState
+  ) -> ReplicaUpdate? {
     reserved.remove(version)
     if APEngineFault.claimCoversUnseen.isPlanted { assigned = AssignedVersions(since: .zero) }
-    let update = open[number]?.assign(version, as: number, stable: stable, recordingIn: &assigned, using: &shared)
-    if !siblings.isEmpty, let name = update?.record.name { siblings.assign(version, to: number, name) }
+    let update = open[number]?.assign(
+      version, as: number, stable: stable, recordingIn: &assigned, using: &shared)
+    if !siblings.isEmpty, let name = update?.record.name {
+      siblings.assign(version, to: number, name)
+    }
     return update
   }
 
-  private mutating func reserve(_ version: Version, for number: UInt64, in set: QuorumSet, using shared: inout APSharedState, into outputs: inout NodeOutputs) {
+  private mutating func reserve(
+    _ version: Version, for number: UInt64, in set: QuorumSet, using shared: inout APSharedState,
+    into outputs: inout NodeOutputs
+  ) {
     guard var operation = remove(waiting: number, using: &shared) else { return }
     operation.version = version
     reserved.add(version, now: shared.now.instant)
     guard let caller = operation.caller else { return }
     let clock = shared.clocks.read()
-    shared.reply(to: caller, with: .stored(operation.receipt(partition, set, clock: clock)), into: &outputs)
+    shared.reply(
+      to: caller, with: .stored(operation.receipt(partition, set, clock: clock)), into: &outputs)
   }
 
   /// Removes a write that has not been sent.
   @discardableResult
-  private mutating func remove(waiting number: UInt64, using shared: inout APSharedState) -> WriteOperation? {
+  private mutating func remove(
+    waiting number: UInt64, using shared: inout APSharedState
+  ) -> WriteOperation? {
     guard let operation = open.remove(number) else { return nil }
-    APInvariants.require(!operation.wasSent, "removing write \(number), which was sent as \(operation.version)")
+    APInvariants.require(
+      !operation.wasSent, "removing write \(number), which was sent as \(operation.version)")
     shared.usage.waitingWriteBytes.release(operation.requestBytes)
     return operation
   }
 
   // MARK: Acknowledgements
 
-  mutating func responded(_ response: UpdateResponse, on local: inout LocalReplica, using shared: inout APSharedState, into outputs: inout NodeOutputs) {
+  mutating func responded(
+    _ response: UpdateResponse, on local: inout LocalReplica, using shared: inout APSharedState,
+    into outputs: inout NodeOutputs
+  ) {
     let number = response.operation
     let isNew = open[number]?.record(response.result, by: response.replica, using: &shared)
     guard isNew == true else { return }
@@ -171,18 +203,26 @@ struct APWrites: Sendable {
   }
 
   /// Called when the coordinator's own copy of the write is durable.
-  mutating func storedLocally(_ number: UInt64, on local: inout LocalReplica, using shared: inout APSharedState, into outputs: inout NodeOutputs) {
+  mutating func storedLocally(
+    _ number: UInt64, on local: inout LocalReplica, using shared: inout APSharedState,
+    into outputs: inout NodeOutputs
+  ) {
     open[number]?.storedLocally(number, own: local.set.own, updating: &siblings)
     finishIfDone(number, on: &local, using: &shared, into: &outputs)
   }
 
-  private mutating func finishIfDone(_ number: UInt64, on local: inout LocalReplica, using shared: inout APSharedState, into outputs: inout NodeOutputs) {
+  private mutating func finishIfDone(
+    _ number: UInt64, on local: inout LocalReplica, using shared: inout APSharedState,
+    into outputs: inout NodeOutputs
+  ) {
     let set = local.set
     open[number]?.replyIfDecided(for: partition, in: set, using: &shared, into: &outputs)
     if open[number]?.isComplete(in: set) == true { close(number, on: &local, using: &shared) }
   }
 
-  private mutating func close(_ number: UInt64, on local: inout LocalReplica, using shared: inout APSharedState) {
+  private mutating func close(
+    _ number: UInt64, on local: inout LocalReplica, using shared: inout APSharedState
+  ) {
     open[number]?.close(on: &local, using: &shared)
     open.remove(number)
   }
@@ -202,7 +242,10 @@ struct APWrites: Sendable {
 
   /// Retransmits an update that may have been lost with its connection. While the client waits, it
   /// is resent to every replica that has not responded, with exponential backoff.
-  private mutating func retransmit(_ number: UInt64, in set: QuorumSet, using shared: inout APSharedState, into actions: inout [ReplicaAction]) {
+  private mutating func retransmit(
+    _ number: UInt64, in set: QuorumSet, using shared: inout APSharedState,
+    into actions: inout [ReplicaAction]
+  ) {
     guard let operation = open[number], operation.caller != nil, let update = operation.update
     else { return }
     let now = shared.now.instant
@@ -219,7 +262,10 @@ struct APWrites: Sendable {
 
   /// Fails writes that passed their deadline. An unsent write also fails if too few replicas are
   /// reachable or its clock query times out. Resends updates and stores hints for silent replicas.
-  mutating func tick(on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  mutating func tick(
+    on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus,
+    into outputs: inout NodeOutputs
+  ) {
     let (set, now) = (local.set, shared.now.instant)
     var actions: [ReplicaAction] = []
     for number in open.numbers {

@@ -9,7 +9,10 @@ internal import KVWire
 /// one, they remain, and count against the size limit so that the record still fits in a message.
 enum SiblingLimits {
   /// Throws if the put would exceed a limit. Returns the expired siblings that it must supersede.
-  static func check(_ put: WriteOperation, against stored: ReadResponse, and siblings: PendingSiblings, in set: QuorumSet, using shared: inout APSharedState) throws(Failure) -> SeenVersions {
+  static func check(
+    _ put: WriteOperation, against stored: ReadResponse, and siblings: PendingSiblings,
+    in set: QuorumSet, using shared: inout APSharedState
+  ) throws(Failure) -> SeenVersions {
     let (record, stable) = (stored.record, stored.stable)
     var left = record
     var floor = stable

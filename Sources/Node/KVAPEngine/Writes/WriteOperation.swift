@@ -92,7 +92,10 @@ struct WriteOperation: Sendable {
   // MARK: Sending
 
   /// Assigns the write's version if it has the clock readings and the replicas that it needs.
-  mutating func prepare(fence: HybridTime, in set: QuorumSet, using shared: inout APSharedState, given status: NodeStatus) -> Readiness {
+  mutating func prepare(
+    fence: HybridTime, in set: QuorumSet, using shared: inout APSharedState,
+    given status: NodeStatus
+  ) -> Readiness {
     if case .preassigned(let version) = request.versioning, version.time <= fence {
       return .abandon
     }
@@ -128,19 +131,27 @@ struct WriteOperation: Sendable {
   /// Gives the write its version, and returns the update that `send` must get next. `stable` is the
   /// local replica's stable time.
   @inline(__always)
-  mutating func assign(_ version: Version, as number: UInt64, stable: HybridTime, recordingIn assigned: inout AssignedVersions, using shared: inout APSharedState) -> ReplicaUpdate {
+  mutating func assign(
+    _ version: Version, as number: UInt64, stable: HybridTime,
+    recordingIn assigned: inout AssignedVersions, using shared: inout APSharedState
+  ) -> ReplicaUpdate {
     let current = phase
-    APInvariants.require(current == .awaitsTime, "write \(number) got version \(version) in phase \(current)")
+    APInvariants.require(
+      current == .awaitsTime, "write \(number) got version \(version) in phase \(current)")
     shared.usage.waitingWriteBytes.release(requestBytes)
     self.version = version
     let start = shared.clocks.usesExpiryClock ? shared.clocks.expiryTime() : version.time
     return ReplicaUpdate(
-      operation: number, record: KeyedRecord(name, makeRecord(&assigned, stable: stable, from: start)),
+      operation: number,
+      record: KeyedRecord(name, makeRecord(&assigned, stable: stable, from: start)),
       floor: context?.floor ?? .zero, isPeriodic: request.settings.isPeriodic)
   }
 
   /// Sends the write to the available replicas, and appends it to the local log.
-  mutating func send(_ own: ReplicaUpdate, on local: inout LocalReplica, using shared: inout APSharedState, given status: NodeStatus, into outputs: inout NodeOutputs) {
+  mutating func send(
+    _ own: ReplicaUpdate, on local: inout LocalReplica, using shared: inout APSharedState,
+    given status: NodeStatus, into outputs: inout NodeOutputs
+  ) {
     let set = local.set
     phase = .sent
     sentAt = shared.now.instant
@@ -150,9 +161,12 @@ struct WriteOperation: Sendable {
       operation: own.operation, own.record, floor: own.floor, isPeriodic: own.isPeriodic)
     let skipped =
       status.disk.isAnyFull && value != nil
-      ? WriteReadiness.skippedReplicas(at: request.level, in: set, using: &shared, given: status) : []
+      ? WriteReadiness.skippedReplicas(at: request.level, in: set, using: &shared, given: status)
+      : []
     for replica in set.others {
-      if WriteReadiness.isAvailable(replica, among: status.peers, using: shared), !skipped.contains(replica) {
+      if WriteReadiness.isAvailable(replica, among: status.peers, using: shared),
+        !skipped.contains(replica)
+      {
         shared.inFlight.sent(bytes, to: replica.node)
         sentTo.append(replica)
         local.send(update, to: replica, using: &shared, given: status, into: &outputs)
@@ -188,7 +202,9 @@ struct WriteOperation: Sendable {
   // MARK: Acknowledgements
 
   /// Records a replica's response. Returns false for a duplicate, which a resent update can cause.
-  mutating func record(_ answer: APMessage.UpdateResult, by replica: ReplicaID, using shared: inout APSharedState) -> Bool {
+  mutating func record(
+    _ answer: APMessage.UpdateResult, by replica: ReplicaID, using shared: inout APSharedState
+  ) -> Bool {
     guard !hasResponded(replica) else { return false }
     switch answer {
     case .stored: stored.append(replica)
@@ -204,9 +220,13 @@ struct WriteOperation: Sendable {
     return true
   }
 
-  mutating func storedLocally(_ number: UInt64, own: ReplicaID, updating siblings: inout PendingSiblings) {
+  mutating func storedLocally(
+    _ number: UInt64, own: ReplicaID, updating siblings: inout PendingSiblings
+  ) {
     let (current, wasDurable) = (phase, isDurable)
-    APInvariants.require(current == .sent && !wasDurable, "write \(number) was stored in phase \(current), with isDurable \(wasDurable)")
+    APInvariants.require(
+      current == .sent && !wasDurable,
+      "write \(number) was stored in phase \(current), with isDurable \(wasDurable)")
     isDurable = true
     if addsSibling { siblings.applied(number, name) }
     if !stored.contains(own) { stored.prepend(own) }
@@ -216,14 +236,18 @@ struct WriteOperation: Sendable {
   }
 
   /// Replies to the client if the consistency level is met or can no longer be met.
-  mutating func replyIfDecided(for partition: PartitionID, in set: QuorumSet, using shared: inout APSharedState, into outputs: inout NodeOutputs) {
+  mutating func replyIfDecided(
+    for partition: PartitionID, in set: QuorumSet, using shared: inout APSharedState,
+    into outputs: inout NodeOutputs
+  ) {
     guard let caller else { return }
     if set.isMet(request.level, counting: { stored.contains($0) }) {
       let clock = shared.clocks.read()
       shared.reply(to: caller, with: .stored(receipt(partition, set, clock: clock)), into: &outputs)
       self.caller = nil
     } else if !set.canBeMetWithout(missing, at: request.level) {
-      shared.fail(caller, with: APRefusals.levelNotMet(partition, stored.count, needed), into: &outputs)
+      shared.fail(
+        caller, with: APRefusals.levelNotMet(partition, stored.count, needed), into: &outputs)
       self.caller = nil
     }
   }

@@ -7,7 +7,9 @@ internal import KVWire
 /// from enough replicas, an available timestamp, and replicas with spare capacity.
 enum WriteReadiness {
   /// Returns the error for a client's put whose level would depend on a full disk, if it would.
-  static func lackOfSpace(at level: Consistency, of partition: PartitionID, in set: QuorumSet, given status: NodeStatus) -> Failure? {
+  static func lackOfSpace(
+    at level: Consistency, of partition: PartitionID, in set: QuorumSet, given status: NodeStatus
+  ) -> Failure? {
     let group = GroupID(partition: partition)
     let failure = status.lackOfSpace(in: group, set.replicas, needed: set.needed(level))
     guard status.disk.isFull, failure?.reason != .malformed else { return failure }
@@ -16,7 +18,9 @@ enum WriteReadiness {
 
   /// Returns a write's first phase after any sibling count. It needs no clock query at clock level
   /// `one`, with a reserved version, or if this replica is the only one.
-  static func firstPhase(of request: APRequest, in set: QuorumSet, using shared: inout APSharedState) -> WriteOperation.Phase {
+  static func firstPhase(
+    of request: APRequest, in set: QuorumSet, using shared: inout APSharedState
+  ) -> WriteOperation.Phase {
     if case .preassigned = request.versioning { return .awaitsTime }
     return clockLevel(of: request, using: shared) == .one || set.count == 1
       || APEngineFault.writeWithoutClocks.isPlanted
@@ -26,14 +30,18 @@ enum WriteReadiness {
   /// Returns the level at which a write reads the replicas' clocks. Its version is later than every
   /// version on those replicas.
   @inline(__always)
-  static func clockLevel(of request: APRequest, using shared: borrowing APSharedState) -> Consistency {
+  static func clockLevel(
+    of request: APRequest, using shared: borrowing APSharedState
+  ) -> Consistency {
     if let seen = request.terms.clock, seen > shared.clocks.hybrid.time { return .all }
     return request.level == .all && APEngineFault.allWithQuorumClocks.isPlanted
       ? .quorum : request.level
   }
 
   /// Returns the version for the write, or `nil` if the clock cannot provide it yet.
-  static func version(for request: APRequest, in set: QuorumSet, using shared: inout APSharedState) -> Version? {
+  static func version(
+    for request: APRequest, in set: QuorumSet, using shared: inout APSharedState
+  ) -> Version? {
     if case .preassigned(let version) = request.versioning {
       return shared.clocks.observe(version.time) ? version : nil
     }
@@ -44,7 +52,10 @@ enum WriteReadiness {
 
   /// Returns the full replicas that a put does not need to meet its level. They get hints instead
   /// of the update. An update does not carry its level, so they could not decline it themselves.
-  static func skippedReplicas(at level: Consistency, in set: QuorumSet, using shared: inout APSharedState, given status: NodeStatus) -> [ReplicaID] {
+  static func skippedReplicas(
+    at level: Consistency, in set: QuorumSet, using shared: inout APSharedState,
+    given status: NodeStatus
+  ) -> [ReplicaID] {
     let full = set.others.filter(status.isFull)
     let isMet = set.isMet(level) {
       !full.contains($0) && ($0 == set.own || isAvailable($0, among: status.peers, using: shared))
@@ -54,7 +65,9 @@ enum WriteReadiness {
 
   /// Whether another replica can be sent an update now.
   @inline(__always)
-  static func isAvailable(_ replica: ReplicaID, among peers: borrowing PeerTable, using shared: borrowing APSharedState) -> Bool {
+  static func isAvailable(
+    _ replica: ReplicaID, among peers: borrowing PeerTable, using shared: borrowing APSharedState
+  ) -> Bool {
     peers.connection(to: replica.node) != nil && !shared.inFlight.isBusy(replica.node)
   }
 
@@ -66,7 +79,10 @@ enum WriteReadiness {
   /// A timestamp that is too far ahead is not adopted, because it may be forged. A read does not
   /// need it. A write instead reads the clocks of all replicas, which are at least as late as every
   /// version of the key that the client can have seen.
-  static func observeClientClock(of request: APRequest, in set: QuorumSet, using shared: inout APSharedState, given status: NodeStatus) -> Failure? {
+  static func observeClientClock(
+    of request: APRequest, in set: QuorumSet, using shared: inout APSharedState,
+    given status: NodeStatus
+  ) -> Failure? {
     guard let seen = request.terms.clock, !shared.clocks.observe(client: seen) else {
       return nil
     }
@@ -77,13 +93,19 @@ enum WriteReadiness {
     return clockAhead(seen, using: shared, given: status)
   }
 
-  private static func clockAhead(_ seen: HybridTime, using shared: borrowing APSharedState, given status: NodeStatus) -> Failure {
-    APRefusals.clockAhead(status.node, by: seen.milliseconds - shared.clocks.versionTime.milliseconds)
+  private static func clockAhead(
+    _ seen: HybridTime, using shared: borrowing APSharedState, given status: NodeStatus
+  ) -> Failure {
+    APRefusals.clockAhead(
+      status.node, by: seen.milliseconds - shared.clocks.versionTime.milliseconds)
   }
 
   /// Returns an error if the write adds a sibling and either the value is too large or the node has
   /// no capacity to count the existing siblings.
-  static func refusal(ofSibling value: Bytes?, by request: APRequest, in set: QuorumSet, using shared: borrowing APSharedState, given status: NodeStatus) -> Failure? {
+  static func refusal(
+    ofSibling value: Bytes?, by request: APRequest, in set: QuorumSet,
+    using shared: borrowing APSharedState, given status: NodeStatus
+  ) -> Failure? {
     guard WriteOperation.addsSibling(request, value) else { return nil }
     let bytes = value?.count ?? 0
     let limit = APLimits.siblingBytes(ofReplicas: set.count)
@@ -92,7 +114,10 @@ enum WriteReadiness {
   }
 
   /// Decodes and validates the client's causal context. Returns `nil` if the request has none.
-  static func context(of request: APRequest, for name: KeyName, using shared: inout APSharedState, given status: NodeStatus) throws(Failure) -> VersionContext? {
+  static func context(
+    of request: APRequest, for name: KeyName, using shared: inout APSharedState,
+    given status: NodeStatus
+  ) throws(Failure) -> VersionContext? {
     guard let encoded = request.terms.context, !encoded.isEmpty else { return nil }
     guard let decoded = try? VersionContext(decoding: encoded, for: name) else {
       throw APRefusals.badContext

@@ -341,7 +341,8 @@ struct InboundLinks: Sendable {
   ) {
     guard let ended = links.removeValue(forKey: connection) else { return }
     if ended.party == .client {
-      HostInvariants.require(clientCount > 0, "client \(connection) left, but the count is \(clientCount)")
+      HostInvariants.require(
+        clientCount > 0, "client \(connection) left, but the count is \(clientCount)")
       clientCount -= 1
       endedClients.append(connection)
     } else {

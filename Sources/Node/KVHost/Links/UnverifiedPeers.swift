@@ -17,7 +17,8 @@ struct UnverifiedPeers: Sendable {
 
   mutating func admit(_ hello: Hello, now: Instant) {
     all.removeAll { $0.node == hello.node }
-    HostInvariants.require(!isFull, "\(all.count) peers are unverified, and the limit is \(Limits.nodes)")
+    HostInvariants.require(
+      !isFull, "\(all.count) peers are unverified, and the limit is \(Limits.nodes)")
     all.append(
       Peer(
         node: hello.node, directoryID: hello.directoryID, address: hello.address, since: now))

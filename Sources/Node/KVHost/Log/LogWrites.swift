@@ -19,7 +19,8 @@ struct LogWrites: Sendable {
 
   mutating func begin(_ batch: LogBatch, now: Instant) -> UInt64 {
     HostInvariants.require(
-      !inFlight.isFull, "\(inFlight.count) log writes are in flight, and the limit is \(inFlight.limit)")
+      !inFlight.isFull,
+      "\(inFlight.count) log writes are in flight, and the limit is \(inFlight.limit)")
     number += 1
     let done = FinishedWrite(completions: batch.completions, bytes: batch.bytes)
     inFlight.append(Write(number: number, since: now, done: done))

@@ -94,7 +94,8 @@ private func apMessage(_ body: APMessage.Body, _ expiry: ExpiryHeader?) -> APMes
     let page = apMessage(
       .pageAnswer(operation: operation, [], more: false), hasHeader ? header : nil)
     var budget = ReceiveBudget()
-    let isAwaited = local.receivePage(page, charging: &budget, using: &shared, given: status, into: &outputs)
+    let isAwaited = local.receivePage(
+      page, charging: &budget, using: &shared, given: status, into: &outputs)
     #expect(isAwaited && local.log.version == .second)
     #expect(local.log.purge == (hasHeader ? points : PurgePoints(impliedBy: page.stable)))
     #expect(!shared.clocks.trustsExpiryTime, "copied data may be older than this process")

@@ -62,7 +62,8 @@ import Testing
       guard case .request(let prepare, _)? = orders.first else { return 0 }
       for replica in replicas {
         _ = driver.receive(
-          .mark(round: prepare.round, HybridTime(milliseconds: second * 1000)), from: .init(replica: replica),
+          .mark(round: prepare.round, HybridTime(milliseconds: second * 1000)),
+          from: .init(replica: replica),
           floor: .zero, now: now)
       }
       for replica in answering {

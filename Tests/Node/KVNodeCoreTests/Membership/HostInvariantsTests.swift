@@ -49,7 +49,9 @@ import Testing
     client.role = .client
     var writer = ByteWriter()
     client.encode(into: &writer)
-    let (connection, frame) = (ConnectionID(1), Frame(type: .hello, stream: 0, payload: writer.take()))
+    let (connection, frame) = (
+      ConnectionID(1), Frame(type: .hello, stream: 0, payload: writer.take())
+    )
     var outputs = NodeOutputs()
     parts.links.inbound.accepted(connection, from: "test", now: .zero)
     _ = parts.links.inbound.receive(frame, on: connection, now: .zero, &outputs)
@@ -65,7 +67,8 @@ import Testing
     for start: UInt64 in 1...3 {
       #expect(parts.broken == nil)
       history.peers.append(
-        DirectoryHistory.Peer(node: NodeID(2), directoryID: 1, start: start, nonce: start, position: .zero))
+        DirectoryHistory.Peer(
+          node: NodeID(2), directoryID: 1, start: start, nonce: start, position: .zero))
       parts.links.rollbacks = RollbackDetector(history)
     }
     #expect(parts.broken?.contains("has 3 records") == true)

@@ -101,7 +101,8 @@ import Testing
     var owing = APReplica(stored, in: set, since: .zero, random: &random)
     var outputs = NodeOutputs()
     for _ in 0..<NodeLimits.queries {
-      shared.queries.submit(.records([]), to: stored.partition, for: .records(round: 1, to: replica), into: &outputs)
+      shared.queries.submit(
+        .records([]), to: stored.partition, for: .records(round: 1, to: replica), into: &outputs)
     }
     let open = outputs.apReads.map(\.number)
     outputs = NodeOutputs()
