@@ -1,7 +1,7 @@
 package import KVBase
 
 /// The planted faults of versions and mergeable records.
-@usableFromInline package enum LeaderlessFault: String, PlantedFault {
+package enum LeaderlessFault: String, PlantedFault {
   /// The hybrid clock is reset at a restart and ignores the upper bound that it saved on disk, so
   /// a timestamp can be assigned twice.
   case versionGivenAgain

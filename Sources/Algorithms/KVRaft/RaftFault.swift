@@ -1,7 +1,7 @@
 package import KVBase
 
 /// The planted faults of the Raft core.
-@usableFromInline package enum RaftFault: String, PlantedFault {
+package enum RaftFault: String, PlantedFault {
   /// A replica sends its vote before the vote is durable, so it may vote twice in one term after
   /// a crash.
   case voteBeforePersist

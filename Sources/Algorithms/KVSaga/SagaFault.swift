@@ -1,7 +1,7 @@
 package import KVBase
 
 /// The planted faults of the saga rules.
-@usableFromInline package enum SagaFault: String, PlantedFault {
+package enum SagaFault: String, PlantedFault {
   /// A compensation takes effect every time that it is delivered.
   case undoneTwice
   /// A step takes effect although it was cancelled before it arrived.

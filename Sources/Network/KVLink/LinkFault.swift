@@ -1,7 +1,7 @@
 package import KVBase
 
 /// The planted faults of links.
-@usableFromInline package enum LinkFault: String, PlantedFault {
+package enum LinkFault: String, PlantedFault {
   /// A link never reconnects after its first failure.
   case linkNeverReconnects
   /// A failed link always reconnects immediately, without back-off.

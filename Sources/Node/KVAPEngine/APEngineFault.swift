@@ -1,7 +1,7 @@
 package import KVBase
 
 /// The planted faults of the ap engine.
-@usableFromInline package enum APEngineFault: String, PlantedFault {
+package enum APEngineFault: String, PlantedFault {
   /// A hint for a replica is counted as that replica's acknowledgement of the write.
   case hintCountedAsCopy
   /// The purge point of an anti-entropy commit is a minute ahead of the replicas' wall clocks.

@@ -1,7 +1,7 @@
 package import KVBase
 
 /// The planted faults of access control.
-@usableFromInline package enum AccessFault: String, PlantedFault {
+package enum AccessFault: String, PlantedFault {
   /// An open connection keeps the permissions that its user had when it was opened.
   case revocationIgnored
   /// Different users can use the same client session, and get its cached results.

@@ -1,7 +1,7 @@
 package import KVBase
 
 /// The planted faults of the cp engine.
-@usableFromInline package enum CPEngineFault: String, PlantedFault {
+package enum CPEngineFault: String, PlantedFault {
   /// An unconditional put is acknowledged to the client as soon as it is proposed.
   case acknowledgeBeforeCommit
   /// A follower that cannot apply entries keeps accepting new ones.

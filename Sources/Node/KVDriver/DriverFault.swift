@@ -1,7 +1,7 @@
 package import KVBase
 
 /// The planted faults of the node's driver.
-@usableFromInline package enum DriverFault: String, PlantedFault {
+package enum DriverFault: String, PlantedFault {
   /// The driver reports log writes as durable before they are synced.
   case persistedBeforeSync
   /// A restarted node applies its whole log, including the entries after its commit marks.

@@ -1,7 +1,7 @@
 package import KVBase
 
 /// The planted faults of the host.
-@usableFromInline package enum HostFault: String, PlantedFault {
+package enum HostFault: String, PlantedFault {
   /// Data directory IDs are not compared, so a node that lost its disk is admitted under its old
   /// node ID.
   case lostDiskAdmitted

@@ -1,7 +1,7 @@
 package import KVBase
 
 /// The planted faults of the node's core.
-@usableFromInline package enum NodeCoreFault: String, PlantedFault {
+package enum NodeCoreFault: String, PlantedFault {
   /// A move promotes a learner without comparing its state with that of the voters.
   case learnerNotVerified
   /// Log replay rejects updates that were valid when they were logged, because it checks them

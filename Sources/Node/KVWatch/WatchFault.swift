@@ -1,7 +1,7 @@
 package import KVBase
 
 /// The planted faults of watches.
-@usableFromInline package enum WatchFault: String, PlantedFault {
+package enum WatchFault: String, PlantedFault {
   /// A watch continues from the oldest change that a node has, although its cursor is older.
   case watchSkipsGap
   /// A watch delivers the changes at its cursor again.

@@ -1,7 +1,7 @@
 package import KVBase
 
 /// The planted faults of backups.
-@usableFromInline package enum BackupFault: String, PlantedFault {
+package enum BackupFault: String, PlantedFault {
   /// A cut is accepted although a group committed other entries between its hold and its release.
   case lateReleaseAccepted
   /// A cut is accepted with the ap views of fewer than a majority of a partition's replicas.

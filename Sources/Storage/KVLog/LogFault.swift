@@ -1,7 +1,7 @@
 package import KVBase
 
 /// The planted faults of the log.
-@usableFromInline package enum LogFault: String, PlantedFault {
+package enum LogFault: String, PlantedFault {
   /// A restarted node remembers its term but forgets its vote in that term.
   case voteForgottenOnRestart
   /// The log reports writes as durable but never syncs.

@@ -1,7 +1,7 @@
 package import KVBase
 
 /// The planted faults of the state machines.
-@usableFromInline package enum StateFault: String, PlantedFault {
+package enum StateFault: String, PlantedFault {
   /// The configuration in a snapshot omits one voter.
   case snapshotLacksVoter
   /// The condition of a conditional put is ignored.

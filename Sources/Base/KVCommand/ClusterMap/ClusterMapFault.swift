@@ -1,7 +1,7 @@
 package import KVBase
 
 /// The planted faults of the cluster map.
-@usableFromInline package enum ClusterMapFault: String, PlantedFault {
+package enum ClusterMapFault: String, PlantedFault {
   /// The data directory of a removed node is admitted once its node ID is in use again.
   case removedDiskAdmitted
 }
