@@ -145,7 +145,8 @@ enum RoutedRestore: Sendable {
       return cp.request(.mutate(command), of: group, from: caller, in: &turn, &outputs)
     case .ap(let step):
       guard let partition = group.partition else { return false }
-      return ap.restore(step, of: partition, caller: caller, now: turn.now, turn.status, &outputs)
+      let call = APCall(from: caller, to: partition)
+      return ap.restore(step, as: call, now: turn.now, turn.status, &outputs)
     }
   }
 }

@@ -113,7 +113,7 @@ struct WorkerCore: Sendable {
       {
         outputs.fail(caller, failure)
       } else if !ap.request(
-        apRequest, of: partition, caller: caller, now: now, turn.status, &outputs)
+        apRequest, as: APCall(from: caller, to: partition), now: now, turn.status, &outputs)
       {
         outputs.fail(caller, router.notReplica(of: group))
       }
