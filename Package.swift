@@ -293,23 +293,17 @@ if ProcessInfo.processInfo.environment["KV_PLANTED_TESTS"] != nil {
 
 /// Returns the targets in a comma-separated list, and their transitive dependencies.
 @MainActor func targets(in list: String) -> [String] {
-  withDependencies(list.split(separator: ",").map(String.init))
+  let names = list.split(separator: ",").map(String.init)
+  for name in names where !package.targets.contains(where: { $0.name == name }) {
+    fatalError("The list '\(list)' has the unknown target '\(name)'.")
+  }
+  return withDependencies(names)
 }
 
 // An incremental build notices changes only in direct dependencies, so every module that a target
 // may import has to be a direct one.
 for target in package.targets {
   target.dependencies = withDependencies([target.name]).dropFirst().map { .byName(name: $0) }
-}
-
-// KV_TARGETS limits the package to some targets. Two programs then build in one pass, and
-// `swift test --filter` does not build every other test.
-if let list = ProcessInfo.processInfo.environment["KV_TARGETS"]
-  ?? ProcessInfo.processInfo.environment["KV_TESTS"]
-{
-  let kept = targets(in: list)
-  package.targets.removeAll { !kept.contains($0.name) }
-  package.products = []
 }
 
 // KV_OPTIMIZE limits a release build's optimization to some targets. Any other target compiles
@@ -319,4 +313,12 @@ if let list = ProcessInfo.processInfo.environment["KV_OPTIMIZE"] {
   for target in package.targets where !target.isTest && !optimized.contains(target.name) {
     target.swiftSettings? += unoptimized
   }
+}
+
+// KV_TARGETS limits the package to some targets. Two programs then build in one pass, and
+// `swift test --filter` does not build every other test.
+if let list = ProcessInfo.processInfo.environment["KV_TARGETS"] {
+  let kept = targets(in: list)
+  package.targets.removeAll { !kept.contains($0.name) }
+  package.products = []
 }
