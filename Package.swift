@@ -210,7 +210,9 @@ let package = Package(
     tests("TidyTests", in: .repository, []),
     tests(
       "ManualTests", in: .repository,
-      ["kvnode", "kvctl", "kvbench", "JepsenRun", "JepsenCrash", "JepsenSimulation"]),
+      [
+        "kvnode", "kvctl", "kvbench", "JepsenRun", "JepsenCrash", "JepsenSimulation", "TestSupport",
+      ]),
     tests("KVBaseTests", in: .base, ["KVBase"]),
     tests("KVTextTests", in: .base, ["KVText"]),
     tests("KVMetricsTests", in: .base, ["KVMetrics"]),

@@ -134,7 +134,9 @@ import Testing
       check("\(joiner.node) joins")
     }
     let even = loads(placement, present)
-    #expect(Double(even.max() ?? 0) <= 1.1 * Double(64 * replication) / Double(present.count) + 1)
+    let largest: Int = even.max() ?? 0
+    let allowed: Double = 1.1 * Double(64 * replication) / Double(present.count) + 1
+    #expect(Double(largest) <= allowed)
     for leaver in all[zones...].reversed() {
       placement = placement.removing(leaver.node, from: present, replication: replication)
       present.removeAll { $0 == leaver }

@@ -77,7 +77,8 @@ import Testing
     let result = try machines.apply([log.request(after: .zero, generation: Generation(3))])[0]
     let rows = try machines.store.makeView().all()
     let zero = "0000000000000000"
-    let digest = Bytes([UInt8]((0..<8).map { UInt8(result.digest >> (56 - 8 * $0) & 255) }))
+    let shifts: [UInt64] = [56, 48, 40, 32, 24, 16, 8, 0]
+    let digest = Bytes(shifts.map { UInt8(truncatingIfNeeded: result.digest >> $0) })
     #expect(
       rows.map { $0.key.hexadecimal + " " + $0.value.hexadecimal } == [
         // As it was created, then the batch with its part of the journal.

@@ -88,7 +88,10 @@ package struct WatchCursor: Hashable, Sendable {
       if numbers.count > 1 { position.partial = UInt32(clamping: numbers[1]) }
       if parts.count > 1 {
         let digits = parts[1].compactMap(\.hexDigitValue)
-        let key = (0..<digits.count / 2).map { UInt8(digits[2 * $0] << 4 | digits[2 * $0 + 1]) }
+        let key = stride(from: 1, to: digits.count, by: 2).map { (low: Int) -> UInt8 in
+          let high: Int = digits[low - 1]
+          return UInt8(high << 4 | digits[low])
+        }
         position.listedThrough = Bytes(key)
       }
       shared.append(position)

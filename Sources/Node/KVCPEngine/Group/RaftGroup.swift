@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVCommand
+internal import KVLog
 internal import KVNodeContract
 internal import KVRaft
 internal import KVState

@@ -215,8 +215,11 @@ extension GroupConfiguration {
 
 extension [UInt8] {
   init?(hexadecimal text: String) {
-    let digits = text.compactMap { $0.hexDigitValue }
+    let digits: [Int] = text.compactMap { $0.hexDigitValue }
     guard digits.count == text.count, digits.count % 2 == 0 else { return nil }
-    self = stride(from: 0, to: digits.count, by: 2).map { UInt8(digits[$0] * 16 + digits[$0 + 1]) }
+    self = stride(from: 0, to: digits.count, by: 2).map { (at: Int) -> UInt8 in
+      let (high, low) = (digits[at], digits[at + 1])
+      return UInt8(high * 16 + low)
+    }
   }
 }
