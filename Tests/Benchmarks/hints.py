@@ -58,7 +58,7 @@ def measure(programs: Path, port: int | None, keys: int, has_hints: bool) -> Tim
         miss_writes(cluster, keys, has_hints)
         began = time.monotonic()
         cluster.start_node(3)
-        delivered = None
+        delivered = 0.0
         while True:
             nodes = reports(cluster)
             seconds = time.monotonic() - began

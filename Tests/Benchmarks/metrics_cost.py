@@ -19,9 +19,9 @@ class Part(NamedTuple):
     callees: str = ""
 
 
-# The parts omit code that is inlined elsewhere: the assignments in `Shard.dispatch`, the call sites
-# in `NodeDriver`, and the check for ended sagas. The first two also serve the slow-request log and
-# traces.
+# The parts omit code that is inlined elsewhere: the assignments in `WorkerCore.dispatch`, the call
+# sites in `NodeDriver`, and the check for ended sagas. The first two also serve the slow-request
+# log and traces.
 PARTS = (
     Part("`RequestTracker.observe`", r"\$s8KVDriver14RequestTrackerV7observe"),
     Part("`StageClock.writesDurable`", r"\$s8KVDriver10StageClockV13writesDurable"),
@@ -32,9 +32,9 @@ PARTS = (
         r"(?!\$s5KVLog)",
     ),
     Part(
-        "`Shard.request` without `Shard.dispatch`",
-        r"\$s10KVNodeCore5ShardV7request",
-        r"(?!\$s10KVNodeCore5ShardV8dispatch)",
+        "`WorkerCore.request` without `WorkerCore.dispatch`",
+        r"\$s10KVNodeCore06WorkerB0V7request",
+        r"(?!\$s10KVNodeCore06WorkerB0V8dispatch)",
     ),
 )
 

@@ -193,9 +193,9 @@ def test_snapshot(cluster, size, slow_paths):
         return any(event["group"] == 1 for event in events(cluster, 3, "snapshot"))
 
     def terms() -> dict[int, int]:
-        events = [event for node in cluster.running for event in events(cluster, node, "role")]
-        events.sort(key=lambda event: event["term"])
-        return {event["group"]: event["term"] for event in events if event["group"] != 1}
+        roles = [event for node in cluster.running for event in events(cluster, node, "role")]
+        roles.sort(key=lambda event: event["term"])
+        return {event["group"]: event["term"] for event in roles if event["group"] != 1}
 
     seconds_until(lambda: led_groups() >= preferred, "node 3 to lead its groups", STEP_SECONDS)
     time.sleep(1)

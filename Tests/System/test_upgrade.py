@@ -325,7 +325,10 @@ class Upgrade:
         if changes_formats:
             code = self.cluster.kvctl.attempt("upgrade", "finalize")[0]
             assert code != 0, "finalize succeeded although two nodes run the earlier release"
-        self.cluster.kvctl.json("upgrade", "hold")
+            self.cluster.kvctl.json("upgrade", "hold")
+        else:
+            code, _, errors = self.cluster.kvctl.attempt("upgrade", "hold")
+            assert code == 4 and "no upgrade to hold" in errors, f"exit code {code}: {errors}"
         for node in self.cluster.ids[1:]:
             self.restart(node, self.new)
         self.expect_held(before)
