@@ -178,21 +178,25 @@ class Original:
                 cluster.run("keyspace", "create", name, "--mode", mode)
         cluster.run("moves", "limit", "--rate", "1GiB")
 
-        self.write_bulk(range(2200))
+        # Later writes mostly fill the gaps, because the node compacts a range with 20% of garbage.
+        self.write_bulk(range(0, 4400, 2))
         for name in ["default", "ap", *dropped]:
             self.write(name, {f"k{n:05}": f"first-{n}" * 8 for n in range(2000)})
         cluster.compact_all()
 
         self.change("second", drop="dropped-cp")
-        self.write_bulk(range(0, 2200, 4))
+        self.write_bulk(range(1, 4400, 8))
         cluster.compact_all()
 
         self.change("third", drop="dropped-ap")
-        while len(cluster.level_zero()) < COMPACTION_TRIGGER - 4:
+        # A restart can add two files, and the writes below must not reach the trigger.
+        while len(cluster.level_zero()) < COMPACTION_TRIGGER - 6:
             cluster.add_table()
+        # The node compacts a dropped keyspace within seconds, which could empty level 0 later.
+        time.sleep(3)
         # This volume forces a flush, so that the MANIFEST ends with the record of a new file.
         self.change("fourth")
-        self.write_bulk(range(1, 2200, 7))
+        self.write_bulk(range(0, 4400, 13))
         self.change(LAST_VALUE)
         # An idle node seals its log after 0.5 s. Before that, damage looks like a torn write.
         time.sleep(2)
