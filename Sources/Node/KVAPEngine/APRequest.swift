@@ -1,7 +1,7 @@
 package import KVBase
 internal import KVCommand
 package import KVLeaderless
-internal import KVNodeContract
+package import KVNodeContract
 package import KVWire
 
 /// The origin of a request, which determines where its reply goes.

@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVCommand
+internal import KVNodeContract
 
 /// The invariants of the host. `LinkInvariants.swift` has those of a single link.
 ///

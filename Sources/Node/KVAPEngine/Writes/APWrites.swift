@@ -159,7 +159,7 @@ struct APWrites: Sendable {
     if APEngineFault.claimCoversUnseen.isPlanted { assigned = AssignedVersions(since: .zero) }
     let update = open[number]?.assign(
       version, as: number, stable: stable, recordingIn: &assigned, using: &shared)
-    if !siblings.isEmpty, let name = update?.record.name {
+    if !siblings.isEmpty, open[number]?.addsSibling == true, let name = update?.record.name {
       siblings.assign(version, to: number, name)
     }
     return update

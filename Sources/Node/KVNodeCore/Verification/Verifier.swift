@@ -97,7 +97,7 @@ struct Verifier: Sendable {
       send(response, now: now, status, cp, &outputs)
     case .response(let group, let index, let digest):
       guard round?.comparison.group == group, round?.comparison.index == index else { return }
-      round?.receive(status, from: message.from, now: now)
+      round?.receive(digest, from: message.from, now: now)
     case .concluded(let comparison):
       guard cp.replica(of: comparison.group) == message.to else { return }
       results.record(comparison, isOwn: false, now: now, &outputs)
