@@ -3,7 +3,7 @@ internal import KVClient
 internal import KVClientCore
 internal import KVCommandLine
 
-/// The `txn`, `watch` and `lock` workloads. deploy/etcdload runs the same steps on etcd.
+/// The `txn`, `watch` and `lock` workloads. Tests/Benchmarks/etcdload runs them on etcd.
 struct CoordinationLoad: Sendable {
   private let plan: Plan
   private let connections: [Client]

@@ -48,7 +48,7 @@ private final class Collector: Sendable {
   }
 }
 
-/// `deploy/check-traces` checks the encoding with the protocol's own schema.
+/// `Tests/System/test_traces.py` checks the encoding with the protocol's own schema.
 @Suite struct SpanExporterTests {
   private let lines = Locked<[String]>([])
 

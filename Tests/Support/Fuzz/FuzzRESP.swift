@@ -30,7 +30,7 @@ extension FuzzTarget {
     })
 
   #if ONLY_RESP
-    /// deploy/fuzz-resp compiles this file in place of the other targets.
+    /// Tests/System/fuzz-resp compiles this file in place of the other targets.
     static let all = [resp]
   #endif
 }
