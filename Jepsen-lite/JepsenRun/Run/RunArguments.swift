@@ -83,7 +83,7 @@ struct RunArguments: Hashable, Sendable {
       ? Self.redisTimeoutSeconds * 1000
       : Int((try settings.duration("timeout", 0.05...60) * 1000).rounded())
     minimumRate = settings.has("min-rate") ? try settings.number("min-rate", 0...1e6) : nil
-    plant = settings.text("plant")
+    plant = settings.text("plant").map(Planting.canonicalName)
     usesTLS = settings.isOn("tls")
     keepsData = settings.isOn("keep-data")
     replacesRun = settings.isOn("force")
