@@ -183,7 +183,7 @@ let package = Package(
     harness("JepsenSimulation", ["JepsenSupport", "KVSimulator"]),
     harness("JepsenCluster", ["JepsenSupport", "KVCertificates", "JepsenNetwork", "JepsenFaults"]),
     harness("JepsenCrash", ["JepsenCluster"]),
-    harness("JepsenRun", ["JepsenCluster", "JepsenCheck", "JepsenReport"]),
+    harness("JepsenRun", ["JepsenCluster", "JepsenCheck", "JepsenReport", "KVSimulator"]),
     tool(
       "jepsen-lite", ["JepsenRun", "JepsenCrash", "JepsenCheck", "JepsenSimulation"],
       path: "Jepsen-lite/jepsen-lite"),

@@ -2,6 +2,7 @@ internal import JepsenCluster
 internal import JepsenSupport
 internal import KVBase
 internal import KVCommandLine
+internal import KVSimulator
 internal import KVText
 
 /// Command-line arguments of `jepsen-lite run`.

@@ -106,7 +106,7 @@ import Testing
   @Test func durationsSizesAndNamesInFlags() throws {
     let parsed = try run("--seconds", "1e2", "--timeout", "1001ms", "--plant", "VOTESTWICE")
     #expect(parsed.seconds == 100 && parsed.timeoutMilliseconds == 1001)
-    #expect(parsed.plant == "VOTESTWICE")
+    #expect(parsed.plant == "votesTwice")
     let simulation = try SimulationArguments(["--seconds", "2m", "--profile", "AP"])
     #expect(simulation.seconds == 120 && simulation.profile == "ap")
     let crash = try CrashArguments(

@@ -69,7 +69,7 @@ enum Layers {
     ("JepsenSimulation", ["JepsenSupport", "KVSimulator"]),
     ("JepsenCluster", ["JepsenSupport", "KVCertificates", "JepsenNetwork", "JepsenFaults"]),
     ("JepsenCrash", ["JepsenCluster"]),
-    ("JepsenRun", ["JepsenCluster", "JepsenCheck", "JepsenReport"]),
+    ("JepsenRun", ["JepsenCluster", "JepsenCheck", "JepsenReport", "KVSimulator"]),
     ("jepsen-lite", ["JepsenRun", "JepsenCrash", "JepsenCheck", "JepsenSimulation"]),
   ]
 

@@ -69,7 +69,8 @@ import Testing
       return
     }
     #expect(failure.reason == .notReplica && failure.notStarted)
-    #expect(bench.worker.cp.isDrained(hasPeers: true))
+    let isDrained = bench.worker.cp.isDrained(in: bench.worker.turn)
+    #expect(isDrained)
     // Later ones are told where the group is.
     let late = bench.get(.stale)
     guard case .failed(let turn)? = bench.endTurn().asked.answers()[late] else {
