@@ -1,7 +1,7 @@
 import KVBase
 import KVCommand
-import KVWire
 import KVWatch
+import KVWire
 import Testing
 
 @Suite(.enabled(if: FaultPlanting.isAvailable)) struct PlantedFaultTests {

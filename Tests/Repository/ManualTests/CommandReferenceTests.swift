@@ -64,7 +64,8 @@ import Testing
 
   private func index(_ specs: [CommandSpec]) -> String {
     table(
-      "Command", specs.map { ("[`\($0.name)`](#\($0.name.replacing(" ", with: "-")))", $0.summary) })
+      "Command", specs.map { ("[`\($0.name)`](#\($0.name.replacing(" ", with: "-")))", $0.summary) }
+    )
   }
 
   private func section(

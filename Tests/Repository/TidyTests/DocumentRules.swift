@@ -37,6 +37,8 @@ enum Documents {
     var all: Set<Name> = []
 
     init(_ index: CodeIndex, withTests: Bool) {
+      // The index has only Swift files.
+      modules = Set(Repository.files.filter(\.definesCModule).map(\.module))
       for file in index.files where withTests || file.source.isSource {
         let module = file.source.module
         modules.insert(module)

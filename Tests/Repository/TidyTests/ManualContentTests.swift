@@ -9,7 +9,7 @@ import Testing
     let files = try Repository.files {
       $0.path.hasPrefix("Sources/") || $0.path.hasPrefix("Jepsen-lite/")
     }
-    let modules = files.filter { $0.isSwift || $0.name.hasSuffix(".c") || $0.name.hasSuffix("map") }
+    let modules = files.filter { $0.isSwift || $0.definesCModule }
     #expect(try names(inSection: "Modules") == Set(modules.map(\.module)))
   }
 

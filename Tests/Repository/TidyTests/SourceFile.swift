@@ -35,6 +35,7 @@ struct SourceFile: Sendable {
   }
 
   var name: String { String(path.split(separator: "/").last ?? "") }
+  var definesCModule: Bool { name.hasSuffix(".c") || name == "module.modulemap" }
 
   /// How many lines there are; after a last newline stands one more, which is empty.
   var lineCount: Int { lineStarts.count }
