@@ -3,6 +3,7 @@
 import json
 import signal
 import subprocess
+from collections.abc import Collection
 from functools import cached_property
 from hashlib import sha256
 from pathlib import Path
@@ -92,6 +93,19 @@ class Cluster(Nodes):
 
     def wait_ready(self) -> None:
         self.wait_until(lambda: self.kvctl.run("health"))
+
+    def wait_balanced(self, ignored: Collection[int] = ()) -> None:
+        """Wait until every group but the `ignored` partitions has its preferred leader.
+
+        Until then, the nodes transfer leadership on their own. A transfer counts as an election.
+        """
+
+        def probe() -> None:
+            (groups,) = self.kvctl.json("leader")
+            pending = [g for g in groups if g["leader"] != g["preferred"] or not g["leader"]]
+            require(all(g["partition"] in ignored for g in pending), f"unbalanced: {pending}")
+
+        self.wait_until(probe)
 
     def stop_node(self, node: int, how: signal.Signals = signal.SIGTERM) -> None:
         process = self.running.pop(node)

@@ -22,6 +22,7 @@ import pytest
 from System.cluster import HTTP, Cluster
 from System.credentials import PLAINTEXT, Credentials
 from System.http_client import read_reply
+from System.pauses import without_pauses
 from System.processes import (
     HOST,
     ROOT,
@@ -357,8 +358,8 @@ def test_revoke(cluster):
     assert refused < 1, "the revocation took more than one second"
 
 
-def test_flood(cluster, users):
-    """Handshakes and idle connections cause no election."""
+def flood(cluster: Cluster, users: Users) -> str | None:
+    """Flood node 1, and describe the elections that occurred meanwhile."""
     ports = [cluster.port(1), cluster.port(1, HTTP)]
     context = cluster.anonymous.context
 
@@ -376,8 +377,7 @@ def test_flood(cluster, users):
                 count += 1
         return count
 
-    # The leaders of a new cluster are balanced by transfers, which count as elections.
-    cluster.kvctl.run("leader", "balance")
+    cluster.wait_balanced()
     before = elections()
     assert cluster.http(1, users.monitor).metric("kv_raft_groups_led"), "node 1 leads no group"
     with ExitStack() as stack, ThreadPoolExecutor(FLOOD_THREADS + 1) as pool:
@@ -397,7 +397,12 @@ def test_flood(cluster, users):
     total = sum(count.result() for count in counts)
     print(f"{total} handshakes and {IDLE_CONNECTIONS} idle connections; {puts} puts succeeded")
     assert total, "no handshake completed"
-    assert after == before, f"the nodes' elections rose from {before} to {after}"
+    return None if after == before else f"the nodes' elections rose from {before} to {after}"
+
+
+def test_flood(cluster, users):
+    """Handshakes and idle connections cause no election."""
+    without_pauses(partial(flood, cluster, users))
 
 
 def liveness(link: Link, peer: int) -> str:
