@@ -96,3 +96,10 @@ extension PlantedFault {
     active.map { $0.group == group && $0.index == index } ?? false
   }
 }
+
+/// Traps if `condition` is false. With a planted fault it does nothing, because the simulator's
+/// checks must find that fault.
+@inlinable @inline(__always)
+package func requireInvariant(_ condition: Bool, _ message: @autoclosure () -> String) {
+  precondition(condition || FaultPlanting.isAnyPlanted, message())
+}

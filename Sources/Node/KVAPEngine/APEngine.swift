@@ -294,7 +294,7 @@ package struct APEngine: Sendable {
 
   package func checkInvariants() {
     let broken = APInvariants.brokenInvariant(of: replicas, scheduledBy: active, sharing: shared)
-    if let broken { APInvariants.require(false, broken) }
+    if let broken { requireInvariant(false, broken) }
   }
 
   package var clockAlarms: [Alarm] { ClockMonitor.alarms(of: shared.clocks) }

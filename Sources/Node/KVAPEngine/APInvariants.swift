@@ -4,7 +4,7 @@ internal import KVNodeContract
 
 /// The invariants of the ap engine on one node. `KVSimulator.APChecks` checks those between nodes.
 ///
-/// These are always checked, by `require`. No peer, disk, clock or client can violate them.
+/// `requireInvariant` always checks these. No peer, disk, clock or client can violate them.
 ///
 /// - A replica commits a stable time only at or below its write fence. Otherwise it could accept
 ///   an update that is older than a purged tombstone.
@@ -43,13 +43,6 @@ internal import KVNodeContract
 /// The clock can be above the ceiling, because it follows other nodes' clocks. The write fence can
 /// be above the ceiling too, because a new replica takes its fence from another node's clock.
 enum APInvariants {
-  /// Traps if `condition` is false, unless a fault is planted, which is left for the simulator's
-  /// checks to find.
-  @inline(__always)
-  static func require(_ condition: Bool, _ message: @autoclosure () -> String) {
-    precondition(condition || FaultPlanting.isAnyPlanted, message())
-  }
-
   /// Describes the first violated invariant, or returns `nil` if there is none. `replicas` is
   /// indexed by partition.
   static func brokenInvariant(

@@ -132,13 +132,13 @@ struct APLog: Sendable {
       if buffer.entries.isEmpty { buffer.writer = ByteWriter(capacity: record.size + 64) }
     case .fence(let through): fence = max(fence, through)
     case .commit(let through):
-      APInvariants.require(
+      requireInvariant(
         through <= fence, "\(partition): commit of \(through) above the write fence \(fence)")
       stable = max(stable, through)
       if version == .first { purge = PurgePoints(impliedBy: stable) }
     case .purge(let points): purge = purge.union(points)
     case .version(let new):
-      APInvariants.require(new > version, "\(partition): cluster version \(new) follows \(version)")
+      requireInvariant(new > version, "\(partition): cluster version \(new) follows \(version)")
       version = max(version, new)
     case .clear: (stable, fence, purge) = (.zero, .zero, PurgePoints())
     default: break
@@ -161,7 +161,7 @@ struct APLog: Sendable {
   @inline(__always)
   private mutating func postpone(_ action: DeferredAction, until sequence: UInt64) {
     let last = awaited.last ?? 0
-    APInvariants.require(
+    requireInvariant(
       sequence >= last, "an action for record \(sequence) follows one for record \(last)")
     deferred.append(action)
     awaited.append(sequence)
@@ -189,7 +189,7 @@ struct APLog: Sendable {
 
   /// Defers a read until all acknowledged writes are applied. `isReadable` must be false.
   mutating func deferUntilReadable(_ deferredAction: DeferredAction) {
-    APInvariants.require(
+    requireInvariant(
       !isReadable,
       "\(partition): deferring a read for record \(acknowledgedEarly), with \(applied) applied")
     postpone(deferredAction, until: max(acknowledgedEarly, awaited.last ?? 0))
@@ -243,7 +243,7 @@ struct APLog: Sendable {
   /// Marks the records up to `sequence` as durable, and returns them for the state machine to
   /// apply.
   mutating func persisted(_ sequence: UInt64) -> [APEntries] {
-    APInvariants.require(
+    requireInvariant(
       sequence <= self.sequence,
       "\(partition): record \(sequence) is durable, but the last one is \(self.sequence)")
     var batches: [APEntries] = []

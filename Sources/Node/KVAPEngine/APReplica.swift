@@ -69,7 +69,7 @@ struct APReplica: Sendable {
   /// Deletes the data after the partition has moved away and all operations have ended. Also stores
   /// `epoch`, so that after a crash an older cluster map cannot put this replica back in service.
   mutating func clear(asOf epoch: Epoch) {
-    APInvariants.require(
+    requireInvariant(
       hasLeft, "\(partition): clearing a replica of epoch \(set.epoch) as of \(epoch)")
     guard !isCleared, isDrained else { return }
     local.append(.clear)

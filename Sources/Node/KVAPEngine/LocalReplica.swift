@@ -308,7 +308,7 @@ struct LocalReplica: Sendable {
   }
 
   mutating func applied(_ result: APStatus, using shared: inout APSharedState) {
-    APInvariants.require(
+    requireInvariant(
       result.partition == partition, "\(partition) got the apply result of \(result.partition)")
     appliedStatus = result
     shared.usage.unappliedBytes.release(log.applied(result.sequence))

@@ -89,7 +89,7 @@ package struct Host: Sendable {
 
   package mutating func update(_ bootstrapState: Hello.BootstrapState) {
     let old = membership.bootstrapState
-    HostInvariants.require(
+    requireInvariant(
       !hasStarted || old != .active || bootstrapState == .active,
       "the bootstrap state went from \(old) to \(bootstrapState)")
     membership.update(bootstrapState)
@@ -101,7 +101,7 @@ package struct Host: Sendable {
     guard hasStarted else { return }
     let broken = HostInvariants.brokenInvariant(
       of: links, and: transferRate, on: configuration.node, under: map)
-    if let broken { HostInvariants.require(false, broken) }
+    if let broken { requireInvariant(false, broken) }
   }
 
   package func brokenLinkInvariant(now: Instant, isAfterTick: Bool) -> String? {

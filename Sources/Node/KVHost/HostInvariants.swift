@@ -4,7 +4,7 @@ internal import KVNodeContract
 
 /// The invariants of the host. `LinkInvariants.swift` has those of a single link.
 ///
-/// These are always checked, by `require`. No peer, disk, clock or client can violate them.
+/// `requireInvariant` always checks these. No peer, disk, clock or client can violate them.
 ///
 /// - A log write starts only if the queue has room for it. Otherwise its completions would be lost.
 /// - The driver reports only started log writes as durable. Otherwise the node could vote or
@@ -28,13 +28,6 @@ internal import KVNodeContract
 /// - `TransferRate` knows exactly the moves in the cluster map. Otherwise it would throttle an
 ///   overdue move, or stop throttling for one that has ended.
 enum HostInvariants {
-  /// Traps if `condition` is false, unless a fault is planted, which is left for the simulator's
-  /// checks to find.
-  @inline(__always)
-  static func require(_ condition: Bool, _ message: @autoclosure () -> String) {
-    precondition(condition || FaultPlanting.isAnyPlanted, message())
-  }
-
   /// Describes the first violated invariant of a host that has had its first tick, or returns `nil`
   /// if there is none.
   static func brokenInvariant(

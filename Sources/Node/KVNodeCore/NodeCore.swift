@@ -67,7 +67,6 @@ package struct NodeCore: Sendable {
     case .frame(let connection, let frame):
       receive(frame, on: connection, now: now, &outputs)
     case .request(let request, let caller): serve(request, from: caller, now: now, &outputs)
-    case .cancel(let caller): worker.cancel(caller, &outputs)
     case .progressed(let connection): host.progressed(connection, now: now.instant)
     case .unreadable(let connection, let error):
       host.unreadable(connection, error, now: now.instant, &workerInputs, &outputs)

@@ -23,10 +23,6 @@ package enum NodeInput: Sendable {
   /// gets exactly one entry in `NodeOutputs.replies`. The case is indirect so that it does not
   /// enlarge every input.
   indirect case request(Request, from: Caller)
-  /// For tests, which cancel a `request` that has no link to carry a CANCEL frame. A read that is
-  /// still waiting fails with the status `cancelled` when the turn ends. Any other request
-  /// continues and gets its normal reply.
-  case cancel(Caller)
   /// Part of a frame arrived, or the other side consumed part of the data sent to it.
   case progressed(ConnectionID)
   /// The received bytes are not a valid frame.

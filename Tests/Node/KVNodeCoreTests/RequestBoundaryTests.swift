@@ -11,9 +11,13 @@ import Testing
 @Suite struct RequestBoundaryTests {
   private static let client = ConnectionID(1)
 
+  private func cancellation(of caller: Caller) -> NodeInput {
+    .frame(caller.connection, Frame(type: .cancel, stream: caller.stream, payload: Bytes()))
+  }
+
   private func cancel(_ cluster: TestCluster, _ stream: UInt32, at node: Int) throws {
-    let frame = Frame(type: .cancel, stream: stream, payload: Bytes())
-    try cluster.nodes[node].give(.frame(Self.client, frame), cluster.now)
+    let caller = Caller(connection: Self.client, stream: stream)
+    try cluster.nodes[node].give(cancellation(of: caller), cluster.now)
   }
 
   private func expectCancelled(_ replies: [Reply]) throws {
@@ -28,18 +32,19 @@ import Testing
     return (cluster, try #require(cluster.leader(of: "a")))
   }
 
-  @Test func aTypedRequestNeedsNoLinkAndCanBeCancelled() throws {
+  @Test func aCancellationAppliesOnlyToItsOwnConnection() throws {
     let (cluster, leader) = try cpCluster()
-    var (core, outputs) = (cluster.nodes[leader].core, NodeOutputs())
     let first = Caller(connection: ConnectionID(500), stream: 1)
     let second = Caller(connection: ConnectionID(501), stream: 1)
+    for caller in [first, second] { try cluster.greet(leader, from: caller.connection) }
+    var (core, outputs) = (cluster.nodes[leader].core, NodeOutputs())
     core.step(.request(cluster.get("a"), from: first), now: cluster.now, into: &outputs)
     core.step(.request(Request(.health), from: second), now: cluster.now, into: &outputs)
     // The same stream number on another connection is another request.
-    core.step(.cancel(second), now: cluster.now, into: &outputs)
+    core.step(cancellation(of: second), now: cluster.now, into: &outputs)
     core.finishTurn(now: cluster.now, into: &outputs)
     #expect(outputs.replies.map(\.caller) == [second])
-    core.step(.cancel(first), now: cluster.now, into: &outputs)
+    core.step(cancellation(of: first), now: cluster.now, into: &outputs)
     core.finishTurn(now: cluster.now, into: &outputs)
     #expect(outputs.replies.map(\.caller) == [second, first])
     try expectCancelled(outputs.replies.dropFirst().map(\.reply))
@@ -47,9 +52,10 @@ import Testing
 
   @Test func aLateCancellationSparesTheNextRequestOnItsStream() throws {
     let (cluster, leader) = try cpCluster()
-    var (core, outputs) = (cluster.nodes[leader].core, NodeOutputs())
     let caller = Caller(connection: ConnectionID(500), stream: 1)
-    core.step(.cancel(caller), now: cluster.now, into: &outputs)
+    try cluster.greet(leader, from: caller.connection)
+    var (core, outputs) = (cluster.nodes[leader].core, NodeOutputs())
+    core.step(cancellation(of: caller), now: cluster.now, into: &outputs)
     core.step(.request(cluster.get("a"), from: caller), now: cluster.now, into: &outputs)
     core.finishTurn(now: cluster.now, into: &outputs)
     #expect(outputs.replies.isEmpty)

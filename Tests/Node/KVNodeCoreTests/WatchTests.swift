@@ -121,7 +121,8 @@ import Testing
   @Test func cancellationAndDisconnectionReleasePolls() throws {
     let (node, stream) = (cluster.nodes[leader], try poll(leader))
     _ = try poll(leader)
-    try node.give(.cancel(Caller(connection: ConnectionID(1), stream: stream)), cluster.now)
+    let cancel = Frame(type: .cancel, stream: stream, payload: Bytes())
+    try node.give(.frame(ConnectionID(1), cancel), cluster.now)
     #expect(failure(leader, stream)?.code == .cancelled && node.core.watches.pollCount == 1)
     try node.give(.closed(ConnectionID(1), isRefused: false), cluster.now)
     #expect(node.core.watches.pollCount == 0)

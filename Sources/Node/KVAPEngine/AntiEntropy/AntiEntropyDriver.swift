@@ -105,7 +105,7 @@ struct AntiEntropyDriver: Sendable {
     _ number: UInt64, _ replicas: [ReplicaID], now: Instant
   ) -> [Action] {
     let previous = round
-    APInvariants.require(isIdle, "starting round \(number) while round \(previous) is in progress")
+    requireInvariant(isIdle, "starting round \(number) while round \(previous) is in progress")
     // Always use a new ID, even if the clock has not advanced. A late response from the previous
     // round must not match, because it covers writes only up to that round's earlier target time.
     round = max(number, round + 1)

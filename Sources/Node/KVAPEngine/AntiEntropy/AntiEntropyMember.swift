@@ -154,7 +154,7 @@ struct AntiEntropyMember: Sendable {
     let earliest = writes.earliestInFlight(now: shared.now.instant)
     let bound = APEngineFault.markAboveOpenWrite.isPlanted ? nil : earliest
     let mark = shared.clocks.hybrid.mark
-    APInvariants.require(
+    requireInvariant(
       mark >= reportedMark, "the clock's mark \(mark) is below the reported mark \(reportedMark)")
     guard mark >= request.requestedAt,
       MoveMember.takesPart(in: request.epoch, joined: local.appliedStatus.joined)

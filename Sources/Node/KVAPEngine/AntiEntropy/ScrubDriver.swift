@@ -92,7 +92,7 @@ struct ScrubDriver: Sendable {
     now: Instant
   ) -> [Action] {
     let previous = self.number
-    APInvariants.require(isIdle, "starting scrub step \(number) while \(previous) is in progress")
+    requireInvariant(isIdle, "starting scrub step \(number) while \(previous) is in progress")
     self.number = max(number, self.number + 1)
     self.command = command
     self.own = own

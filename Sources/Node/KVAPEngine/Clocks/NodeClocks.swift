@@ -82,7 +82,7 @@ struct NodeClocks: Sendable {
   mutating func assignTimestamp() -> HybridTime? {
     guard let time = hybrid.assignTimestamp(physical: now.wallMilliseconds) else { return nil }
     let last = lastAssigned
-    APInvariants.require(time > last, "assigned the timestamp \(time) after \(last)")
+    requireInvariant(time > last, "assigned the timestamp \(time) after \(last)")
     lastAssigned = time
     return time
   }

@@ -35,7 +35,7 @@ struct MultiGetOperation: Sendable {
   }
 
   mutating func add(_ values: FoundValues, at position: Int, _ read: ReadOperation) {
-    APInvariants.require(
+    requireInvariant(
       found[position] == nil, "key \(position) of a multi-get of \(names.count) finished twice")
     found[position] = values
     for replica in read.responders where !answered.contains(replica) { answered.append(replica) }

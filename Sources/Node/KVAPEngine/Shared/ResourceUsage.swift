@@ -1,3 +1,4 @@
+internal import KVBase
 internal import KVNodeContract
 
 /// The amount of one resource that is in use.
@@ -10,7 +11,7 @@ struct UsageCounter: Sendable {
   @inline(__always)
   mutating func release(_ amount: Int) {
     let held = value
-    APInvariants.require(amount <= held, "released \(amount) of a resource, but held only \(held)")
+    requireInvariant(amount <= held, "released \(amount) of a resource, but held only \(held)")
     value = held - amount
   }
 }

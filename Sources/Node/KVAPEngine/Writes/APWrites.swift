@@ -184,7 +184,7 @@ struct APWrites: Sendable {
     waiting number: UInt64, using shared: inout APSharedState
   ) -> WriteOperation? {
     guard let operation = open.remove(number) else { return nil }
-    APInvariants.require(
+    requireInvariant(
       !operation.wasSent, "removing write \(number), which was sent as \(operation.version)")
     shared.usage.waitingWriteBytes.release(operation.requestBytes)
     return operation

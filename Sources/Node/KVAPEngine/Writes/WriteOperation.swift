@@ -136,7 +136,7 @@ struct WriteOperation: Sendable {
     recordingIn assigned: inout AssignedVersions, using shared: inout APSharedState
   ) -> ReplicaUpdate {
     let current = phase
-    APInvariants.require(
+    requireInvariant(
       current == .awaitsTime, "write \(number) got version \(version) in phase \(current)")
     shared.usage.waitingWriteBytes.release(requestBytes)
     self.version = version
@@ -224,7 +224,7 @@ struct WriteOperation: Sendable {
     _ number: UInt64, own: ReplicaID, updating siblings: inout PendingSiblings
   ) {
     let (current, wasDurable) = (phase, isDurable)
-    APInvariants.require(
+    requireInvariant(
       current == .sent && !wasDurable,
       "write \(number) was stored in phase \(current), with isDurable \(wasDurable)")
     isDurable = true
@@ -272,7 +272,7 @@ struct WriteOperation: Sendable {
   /// a hint.
   mutating func close(on local: inout LocalReplica, using shared: inout APSharedState) {
     let written = version
-    APInvariants.require(isDurable, "closing the write of \(written) before it is durable")
+    requireInvariant(isDurable, "closing the write of \(written) before it is durable")
     for replica in sentTo where !hasResponded(replica) {
       if APEngineFault.updateCountedForever.isPlanted { break }
       shared.inFlight.acknowledged(bytes, by: replica.node)

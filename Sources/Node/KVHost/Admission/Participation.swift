@@ -72,7 +72,7 @@ struct Participation: Sendable {
   }
 
   mutating func fence(because reason: String, _ cause: FenceCause, now: Instant) {
-    HostInvariants.require(!isFenced, "fencing the node as \(cause) in state \(state)")
+    requireInvariant(!isFenced, "fencing the node as \(cause) in state \(state)")
     let continues = cause != .rolledBack && runsReplicas
     state = .fenced(
       cause, reason: reason, endsAt: continues ? now + Self.gracePeriod : now, isDraining: continues

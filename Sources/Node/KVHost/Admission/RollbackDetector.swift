@@ -190,7 +190,7 @@ struct RollbackDetector: Sendable {
   }
 
   mutating func saved() {
-    HostInvariants.require(isSaving, "the directory history was saved without a request")
+    requireInvariant(isSaving, "the directory history was saved without a request")
     isSaving = false
   }
 }

@@ -220,7 +220,7 @@ struct InboundLinks: Sendable {
     links[connection]?.newestVersion = hello.newestVersion
     links[connection]?.features = hello.features
     if !isNode {
-      HostInvariants.require(
+      requireInvariant(
         clientCount < clientLimit, "accepting client \(clientCount + 1) of at most \(clientLimit)")
       clientCount += 1
       timedConnections.removeAll { $0 == connection }
@@ -341,7 +341,7 @@ struct InboundLinks: Sendable {
   ) {
     guard let ended = links.removeValue(forKey: connection) else { return }
     if ended.party == .client {
-      HostInvariants.require(
+      requireInvariant(
         clientCount > 0, "client \(connection) left, but the count is \(clientCount)")
       clientCount -= 1
       endedClients.append(connection)

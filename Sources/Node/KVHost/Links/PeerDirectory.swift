@@ -344,7 +344,7 @@ struct PeerDirectory: Sendable {
   private mutating func open(_ at: Int, _ outputs: inout NodeOutputs) {
     let connection = ConnectionID(nextConnection)
     if let old = peers[at].connection {
-      HostInvariants.require(false, "opening \(connection) to \(peers[at].node), which has \(old)")
+      requireInvariant(false, "opening \(connection) to \(peers[at].node), which has \(old)")
     }
     nextConnection += 1
     peers[at].connection = connection

@@ -17,7 +17,7 @@ struct UnverifiedPeers: Sendable {
 
   mutating func admit(_ hello: Hello, now: Instant) {
     all.removeAll { $0.node == hello.node }
-    HostInvariants.require(
+    requireInvariant(
       !isFull, "\(all.count) peers are unverified, and the limit is \(Limits.nodes)")
     all.append(
       Peer(

@@ -18,7 +18,7 @@ struct LogWrites: Sendable {
   var oldest: (number: UInt64, since: Instant)? { inFlight.first.map { ($0.number, $0.since) } }
 
   mutating func begin(_ batch: LogBatch, now: Instant) -> UInt64 {
-    HostInvariants.require(
+    requireInvariant(
       !inFlight.isFull,
       "\(inFlight.count) log writes are in flight, and the limit is \(inFlight.limit)")
     number += 1
@@ -32,7 +32,7 @@ struct LogWrites: Sendable {
   ///
   /// - Parameter number: All writes up to and including this sequence number are durable.
   mutating func popFinished(through number: UInt64) -> (since: Instant, done: FinishedWrite)? {
-    HostInvariants.require(
+    requireInvariant(
       number <= self.number, "log write \(number) is durable, but the last one is \(self.number)")
     guard let first = inFlight.first, first.number <= number else { return nil }
     return inFlight.popFirst().map { ($0.since, $0.done) }

@@ -43,7 +43,7 @@ struct UpgradeState: Sendable {
   }
 
   mutating func identitySaved(_ version: ClusterVersion) {
-    HostInvariants.require(
+    requireInvariant(
       version <= requested.version,
       "the identity was saved with version \(version), but \(requested.version) was requested")
     savedVersion = version
@@ -57,7 +57,7 @@ struct UpgradeState: Sendable {
   }
 
   mutating func holdSaved(_ isHeld: Bool, _ outputs: inout NodeOutputs) {
-    HostInvariants.require(
+    requireInvariant(
       isSavingHold, "the upgrade hold went from \(hasSavedHold) to \(isHeld) without a request")
     (hasSavedHold, isSavingHold) = (isHeld, false)
     perform(.report, &outputs)

@@ -11,8 +11,8 @@ import Testing
 @testable import KVNodeContract
 @testable import KVNodeCore
 
-/// Slots of a worker are handles with a generation: what comes late for a replica that has gone
-/// changes nothing of the next one in its slot.
+/// A worker's slots have generations, so that a late input for a removed replica does not affect
+/// the next replica in its slot.
 @Suite struct ReplicaSlotTests {
   private let group = GroupID(1)
 
@@ -70,7 +70,8 @@ import Testing
     }
     #expect(failure.reason == .notReplica && failure.notStarted)
     let isDrained = bench.worker.cp.isDrained(in: bench.worker.turn)
-    #expect(isDrained)
+    let leaders = bench.worker.cp.leaders(of: 2)
+    #expect(isDrained && !leaders.contains(WorkerBench.own.node))
     // Later ones are told where the group is.
     let late = bench.get(.stale)
     guard case .failed(let turn)? = bench.endTurn().asked.answers()[late] else {

@@ -12,8 +12,8 @@ import Testing
 @testable import KVNodeContract
 @testable import KVNodeCore
 
-/// A worker of node 1 alone, whose replicas come and go as inputs. Nothing is carried out unless
-/// the test does so.
+/// The worker of node 1 without a host. The test adds and removes its replicas, and executes its
+/// outputs.
 struct WorkerBench {
   static let configuration = TestCluster.configuration(1, of: 2, partitions: 2)
   static let own = ReplicaID(node: NodeID(1))
