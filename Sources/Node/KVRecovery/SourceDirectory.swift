@@ -27,7 +27,7 @@ package final class SourceDirectory {
     }
   }
 
-  deinit { if lock >= 0 { close(lock) } }
+  deinit { if lock >= 0 { Files.unlock(lock) } }
 
   /// The files that recovery needs, relative to the directory.
   private func files() throws(StorageError) -> [(name: String, status: stat)] {

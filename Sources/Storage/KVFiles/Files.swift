@@ -171,5 +171,10 @@ package enum Files {
     return descriptor
   }
 
-  package static func unlock(_ descriptor: Int32) { _ = Glibc.close(descriptor) }
+  /// Releases a lock and closes its descriptor. Closing alone would keep the lock while a new child
+  /// process still shares the descriptor.
+  package static func unlock(_ descriptor: Int32) {
+    flock(descriptor, LOCK_UN)
+    _ = Glibc.close(descriptor)
+  }
 }

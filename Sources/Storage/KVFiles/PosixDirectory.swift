@@ -30,6 +30,9 @@ package final class PosixDirectory: SegmentDirectory {
     }
   }
 
+  // `Files.unlock` explains why closing the handle is not enough.
+  deinit { flock(handle.descriptor, LOCK_UN) }
+
   /// Gives only the owner access to the directory. A directory of another user, such as a mount
   /// point, or on a file system without permissions stays as it is.
   package func makePrivate() { fchmod(handle.descriptor, 0o700) }

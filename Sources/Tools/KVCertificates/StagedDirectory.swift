@@ -29,11 +29,7 @@ final class StagedDirectory {
     if Files.exists(committed) { try moveIntoPlace() }
   }
 
-  deinit {
-    // A child process that has not executed its program yet shares the descriptor.
-    flock(lock, LOCK_UN)
-    close(lock)
-  }
+  deinit { Files.unlock(lock) }
 
   /// Creates or replaces the files. Every key must come with its certificate.
   func commit(_ files: [(name: String, content: [UInt8])]) throws(StorageError) {
