@@ -7,7 +7,6 @@ election, or if the load generator cannot offer the load. A leader steps down if
 its state store is overloaded, so a slow disk can cause elections. The nodes' log then shows it.
 """
 
-import time
 from dataclasses import dataclass
 from pathlib import Path
 from statistics import median
@@ -114,8 +113,7 @@ def report(programs: Path, port: int | None) -> list[str]:
         cluster.start_all()
         for mode in ("cp", "ap"):
             cluster.kvctl.run("keyspace", "create", mode, "--mode", mode)
-        # Let the leaderships reach their preferred nodes.
-        time.sleep(1)
+        cluster.wait_balanced()
         results = [measure(cluster, *load) for load in LOADS]
         problems = [problem for _, found in results for problem in found]
         if problems:

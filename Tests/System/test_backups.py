@@ -24,6 +24,7 @@ from System.cluster import Cluster
 from System.processes import (
     require,
     run,
+    seconds_until,
     started,
 )
 
@@ -83,8 +84,10 @@ def back_up(source: Cluster, backup: Path) -> tuple[Transfers, dict[str, Any]]:
         clients = [pool.submit(transfer, source, sent, stop) for _ in range(CLIENTS)]
         try:
             time.sleep(0.5)
+            source.wait_until(lambda: require(source.kvctl.json("saga", "ls"), "no saga"))
+            # Each of the three nodes then leads at least one of the four partitions.
+            source.wait_balanced()
             before = scan(source)
-            # Each of the three nodes leads at least one of the four partitions.
             victim = random.choice(source.ids)
             delay = random.uniform(-0.3, 0.1)
             command = source.kvctl.command("backup", "create", backup)
@@ -126,8 +129,14 @@ def interrupt_restore(target: Cluster, backup: Path) -> None:
     with started(command, subprocess.DEVNULL, subprocess.DEVNULL):
         target.wait_until(lambda: require(len(target.kvctl.json("keyspace", "ls")) > 1, "early"))
         time.sleep(0.3)
-    code, _, errors = target.kvctl.using(timeout="1s").attempt("get", "unchanged")
-    assert code == 5 and "being restored" in errors, f"a read gave exit code {code}: {errors}"
+
+    def is_refused() -> bool:
+        """A read can also time out while its partition elects a leader, but it never succeeds."""
+        code, _, errors = target.kvctl.using(timeout="1s").attempt("get", "unchanged")
+        assert code in (5, 6), f"a read gave exit code {code}: {errors}"
+        return code == 5 and "being restored" in errors
+
+    seconds_until(is_refused, "a read to be refused because of the restore")
     target.start_node(1)
 
 

@@ -148,6 +148,7 @@ def test_scrapes_and_alerts(programs, port, is_short, tools):
         prometheus.expect("up", 3)
         prometheus.expect("kv_raft_groups_led", 5)
         prometheus.expect("kv_peer_connected", 6)
+        cluster.wait_balanced()
 
         # With one key, the gets find what the puts wrote.
         bench = ["--no-load", "--warmup", 0, "--keys", 1, "--rate", rate, "--seconds", seconds]

@@ -161,17 +161,15 @@ def test_snapshot(cluster, size, slow_paths):
     def partition(key: str) -> int:
         return cluster.kvctl.json("where", key)[0]["partition"]
 
-    def led_groups() -> set[int]:
-        leaders = {event["group"]: event.get("leader") for event in events(cluster, 3, "role")}
-        return {group for group, leader in leaders.items() if leader == 3 and group != 1}
-
     # The log is compacted after 32 MiB of writes.
     count = max(40, min(size // MIB // 8, 128))
     keys: dict[int, list[str]] = {number: [] for number in range(8)}
     for number in range(320):
         keys[partition(str(number))].append(str(number))
-    time.sleep(3)
-    preferred = led_groups()
+    cluster.wait_balanced()
+    # Group 0 is the meta group, and group N + 1 is partition N.
+    (groups,) = cluster.kvctl.json("leader")
+    preferred = {number for number, group in enumerate(groups) if group["preferred"] == 3} - {1}
     cluster.stop_node(3)
     for _ in range(0, count, len(keys[0])):
         load(cluster, "default", keys[0], MIB * 7 // 8)
@@ -197,7 +195,7 @@ def test_snapshot(cluster, size, slow_paths):
         roles.sort(key=lambda event: event["term"])
         return {event["group"]: event["term"] for event in roles if event["group"] != 1}
 
-    seconds_until(lambda: led_groups() >= preferred, "node 3 to lead its groups", STEP_SECONDS)
+    cluster.wait_balanced(ignored=[0])
     time.sleep(1)
     assert not is_installed() and preferred - {0}, "node 3 leads no group before the snapshot"
     before = terms()

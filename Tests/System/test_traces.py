@@ -112,6 +112,8 @@ def test_spans_and_slow_requests(programs, port):
         flags = ["--otlp-endpoint", f"http://{HOST}:{port}", "--trace-sample", 1]
         cluster.start_all(*flags, "--slow-request", "1us")
         cluster.kvctl.json("keyspace", "create", "carts", "--mode", "ap")
+        # A leadership transfer would change the stages of a request.
+        cluster.wait_balanced()
         times = {trace: call(cluster, trace) for trace in range(1, UNSAMPLED + 1)}
         invalid = cluster.kvctl.command("get", KEY)
         run("env", "TRACEPARENT=invalid", *invalid)

@@ -162,9 +162,10 @@ def test_watchers(cluster, is_short):
 
 
 def test_expiry(cluster, is_short):
+    cluster.wait_balanced()
     # All keys must be written before they expire.
-    keys, seconds = (20_000, 6) if is_short else (1_000_000, 60)
-    deadline = time.monotonic() + seconds
+    keys = 20_000 if is_short else 1_000_000
+    deadline = time.monotonic() + 10 + keys / 20_000
 
     def write(number: int) -> tuple[int, int]:
         """Write a share of the keys under one hash tag, and return the last command's position."""
