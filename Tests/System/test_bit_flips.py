@@ -38,6 +38,8 @@ COMPACTION_TRIGGER = 12
 # Its scans read every block but return only the keys, which keeps a trial cheap.
 BULK_VALUE_BYTES = 64 << 10
 KEYSPACES = {"default": "cp", "ap": "ap", "bulk": "cp"}
+# The node would compact a larger dropped keyspace, which removes its range tombstones.
+DROPPED_KEYS = 100
 LAST_VALUE = "only-in-the-log"
 DEADLINE_SECONDS = 120
 JOBS = 4
@@ -83,6 +85,13 @@ def read_levels(state: Path) -> dict[str, int]:
         else:
             number()
     return levels
+
+
+def has_range_tombstones(table: Path) -> bool:
+    """The index of an SST file's meta blocks directly precedes its footer."""
+    with table.open("rb") as file:
+        file.seek(-512, io.SEEK_END)
+        return b"rocksdb.range_del" in file.read()
 
 
 class Specimen(Cluster):
@@ -181,7 +190,8 @@ class Original:
         # Later writes mostly fill the gaps, because the node compacts a range with 20% of garbage.
         self.write_bulk(range(0, 4400, 2))
         for name in ["default", "ap", *dropped]:
-            self.write(name, {f"k{n:05}": f"first-{n}" * 8 for n in range(2000)})
+            count = DROPPED_KEYS if name in dropped else 2000
+            self.write(name, {f"k{n:05}": f"first-{n}" * 8 for n in range(count)})
         cluster.compact_all()
 
         self.change("second", drop="dropped-cp")
@@ -192,8 +202,6 @@ class Original:
         # A restart can add two files, and the writes below must not reach the trigger.
         while len(cluster.level_zero()) < COMPACTION_TRIGGER - 6:
             cluster.add_table()
-        # The node compacts a dropped keyspace within seconds, which could empty level 0 later.
-        time.sleep(3)
         # This volume forces a flush, so that the MANIFEST ends with the record of a new file.
         self.change("fourth")
         self.write_bulk(range(0, 4400, 13))
@@ -204,6 +212,9 @@ class Original:
         self.levels = read_levels(self.path / "state")
         assert len(set(self.levels.values())) >= 3, self.levels
         assert len(cluster.level_zero()) < COMPACTION_TRIGGER, self.levels
+        tables = [self.path / "state" / name for name in self.levels]
+        found = {self.levels[table.name] for table in tables if has_range_tombstones(table)}
+        assert 0 in found and len(found) > 1, f"only the levels {found} have range tombstones"
 
     def write(self, keyspace: str, records: dict[str, str]) -> None:
         file = self.cluster.folder / "import.jsonl"
@@ -257,6 +268,7 @@ def plan(original: Original, rng: random.Random, flips: int, repeats: int) -> li
             kind = re.sub(r"[-.]?\d+", "", str(path.relative_to(original.path)))
             if path.name in original.levels:
                 kind = f"SST, level {original.levels[path.name]}"
+                kind += ", range tombstones" if has_range_tombstones(path) else ""
             files["log segment" if path.parent.name == "log" else kind].append(path)
     tables = [kind for kind in files if kind.startswith("SST")]
     others = [kind for kind in files if kind not in tables]
@@ -278,7 +290,8 @@ def plan(original: Original, rng: random.Random, flips: int, repeats: int) -> li
         trials.append(Trial(kind, path.relative_to(original.path), offset * 8 + rng.randrange(8)))
     in_tables = [trial for trial in trials if trial.kind in tables]
     # A compaction of level 0 does not read the last level.
-    in_inputs = [trial for trial in in_tables if trial.kind != max(tables)]
+    last = max(original.levels.values())
+    in_inputs = [trial for trial in in_tables if original.levels[trial.file.name] != last]
     trials += [replace(trial, step="join") for trial in in_tables[:repeats]]
     return trials + [replace(trial, step="compaction") for trial in in_inputs[:repeats]]
 
@@ -317,9 +330,9 @@ def print_table(trials: list[Trial], verdicts: list[str]) -> None:
     rows: dict[str, Counter[str]] = defaultdict(Counter)
     for trial, verdict in zip(trials, verdicts):
         rows[f"{trial.step}: {trial.kind}"][verdict] += 1
-    print(" " * 32 + "".join(f"{verdict:>7}" for verdict in VERDICTS))
+    print(" " * 44 + "".join(f"{verdict:>7}" for verdict in VERDICTS))
     for name, counts in [*sorted(rows.items()), ("total", Counter(verdicts))]:
-        print(f"{name:32}" + "".join(f"{counts[verdict]:7}" for verdict in VERDICTS))
+        print(f"{name:44}" + "".join(f"{counts[verdict]:7}" for verdict in VERDICTS))
 
 
 def test_bit_flips(programs, port, is_short, seed):
