@@ -12,7 +12,7 @@ import re
 import socket
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import Any
 
 import pytest
@@ -22,6 +22,7 @@ from System.http_client import JSON, HTTPClient, Reply
 from System.processes import (
     HOST,
     WAIT_SECONDS,
+    Failure,
     attempt,
     note,
     seconds_until,
@@ -132,22 +133,27 @@ def test_limits(single):
     assert single.memory_mib(1, "VmHWM") < 600
 
 
-@pytest.mark.full
-def test_slow_body(single):
-    """A body that trickles in must not extend the 30 s that a request may take."""
-    with socket.create_connection((HOST, single.port(1, HTTP)), 1) as connection:
-        connection.sendall(b"PUT /v1/kv/default/slow HTTP/1.1\r\nHost: localhost\r\n")
-        connection.sendall(b"Content-Length: 1000\r\n\r\n")
-        for _ in range(35):
-            try:
-                connection.sendall(b"x")
-                connection.recv(1)
-                return
-            except TimeoutError:
-                continue
-            except ConnectionError:
-                return
-    pytest.fail("a slow request was still open after 35 s")
+@pytest.fixture(scope="module", autouse=True)
+def slow_body(single):
+    """The seconds until the node ends a slow request, which runs beside the other tests."""
+
+    def trickle() -> float:
+        began = time.monotonic()
+        with socket.create_connection((HOST, single.port(1, HTTP)), 1) as connection:
+            connection.sendall(b"PUT /v1/kv/default/slow HTTP/1.1\r\nHost: localhost\r\n")
+            connection.sendall(b"Content-Length: 1000\r\n\r\n")
+            for _ in range(35):
+                with suppress(TimeoutError):
+                    with suppress(ConnectionError):
+                        connection.sendall(b"x")
+                        connection.recv(1)
+                    return time.monotonic() - began
+        raise Failure("a slow request was still open after 35 s")
+
+    pool = ThreadPoolExecutor(1)
+    yield pool.submit(trickle)
+    # The request ends when the node is killed.
+    pool.shutdown(wait=False)
 
 
 # --- Three nodes with TLS and authentication ---
@@ -409,10 +415,10 @@ expected-statuses = ["2xx", "3xx", "404", "409", "412", "422", "429"]
 """
 
 
-@pytest.mark.full
 @pytest.mark.pypi
-def test_schema(api, cluster):
-    examples = 10
+def test_schema(api, cluster, is_short, seed):
+    examples = 2 if is_short else 10
+    flags = ["--phases", "fuzzing", "--seed", seed] if is_short else []
     # The routes of keyspaces come last, because they can drop the others' keyspaces.
     for keyspace, selection in (
         ("cp", "--exclude-path-regex=^/v1/keyspaces"),
@@ -427,13 +433,14 @@ def test_schema(api, cluster):
             *(f"https://{HOST}:{api.port}/openapi.json", "--tls-verify", api.user.authority),
             *("--header", f"Authorization: Bearer {api.user.token}", "--checks", "all"),
             *("--max-examples", examples, "--max-redirects", 0, "--no-color", selection),
+            *("--suppress-health-check", "too_slow", *flags),
             seconds=600 + 30 * examples,
         )
         assert code == 0, f"schemathesis exited with {code}:\n{output}{errors}"
         note(f"  {keyspace}, {selection}: " + "".join(re.findall(r"\d+ generated.*", output)))
 
 
-# This test comes last, because it stops two nodes.
+# This is the last test of the three nodes, because it stops two of them.
 def test_outage(api, cluster):
     # schemathesis may have dropped the keyspace.
     api.send("POST keyspaces", {"name": "cp"})
@@ -443,3 +450,8 @@ def test_outage(api, cluster):
     reply = api.send("PUT kv/cp/k?timeout=300ms", b"2")
     found = (reply.status, reply.json["outcome"])
     assert found in ((503, "rejected"), (504, "unknown")), f"without a quorum: {reply.body!r}"
+
+
+def test_slow_body(slow_body):
+    """A body that trickles in must not extend the 30 s that a request may take."""
+    assert slow_body.result() > 29, "the request ended before its time limit"

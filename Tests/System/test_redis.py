@@ -162,7 +162,6 @@ def test_connection_limit(cluster):
         assert cluster.http(2).get("/livez").status == 200, "a probe"
 
 
-@pytest.mark.full
 def test_slow_request(cluster):
     with cluster.redis() as connection:
         connection.socket.sendall(b"*2\r\n$4\r\necho\r\n$1000\r\n")
