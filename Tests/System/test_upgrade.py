@@ -28,6 +28,8 @@ from contextlib import contextmanager
 from functools import cache, partial
 from pathlib import Path
 
+import pytest
+
 from System.cluster import Cluster
 from System.processes import (
     CACHE,
@@ -283,9 +285,7 @@ class Upgrade:
         self.sessions = Sessions(cluster)
 
     def run(self) -> None:
-        for node in self.cluster.ids:
-            self.cluster.start_node(node, programs=self.old)
-        self.cluster.wait_until(lambda: self.cluster.kvctl.using(programs=self.old).run("health"))
+        self.start_old()
         is_rolling = offers(self.old, "members drain")
         if not is_rolling:
             self.upgrade_offline()
@@ -298,6 +298,27 @@ class Upgrade:
                 self.expect_refusals()
             self.sessions.add(SESSIONS)
             self.workload.advance()
+        self.check()
+
+    def raise_first_version(self) -> None:
+        """Bootstrap at version 1 under a hold, replace the build, and finalize under load."""
+        self.start_old("--upgrade-hold")
+        self.workload.prepare(self.old)
+        self.sessions.add(SESSION_BATCH)
+        self.upgrade_offline()
+        with self.workload.running({"old": self.old, "new": self.new}):
+            self.expect_held(1)
+            self.sessions.add(SESSION_BATCH)
+            self.finalize()
+            self.sessions.add(SESSION_BATCH)
+        self.check()
+
+    def start_old(self, *flags: object) -> None:
+        for node in self.cluster.ids:
+            self.cluster.start_node(node, *flags, programs=self.old)
+        self.cluster.wait_until(lambda: self.cluster.kvctl.using(programs=self.old).run("health"))
+
+    def check(self) -> None:
         self.cluster.kvctl.using(programs=self.old).json("health")
         self.workload.check()
         print(f"client sessions: each of {self.sessions.count} took effect once")
@@ -338,7 +359,8 @@ class Upgrade:
         return dict(self.cluster.kvctl.using(programs=programs).json("upgrade", "status")[0])
 
     def expect_held(self, version: object) -> None:
-        time.sleep(self.hold_seconds)
+        if self.status(self.new)["newest_version"] != version:
+            time.sleep(self.hold_seconds)
         status = self.status(self.new)
         assert status["held"] and status["cluster_version"] == version, f"no hold: {status}"
 
@@ -394,15 +416,30 @@ class Upgrade:
         self.cluster.wait_ready()
 
 
-def test_upgrade(programs, port, is_short, old_programs):
-    has_ports = "--redis" in run(old_programs / "kvnode", "--help")
-    flags = ["--http-api"] if has_ports else []
-    with Cluster(programs, port, has_http=has_ports, has_redis=has_ports, flags=flags) as cluster:
+@contextmanager
+def kept_after_failure(cluster: Cluster) -> Iterator[Cluster]:
+    with cluster:
         try:
-            Upgrade(cluster, old_programs, is_short).run()
+            yield cluster
         except Exception:
             kept = CACHE / "failed-upgrade"
             shutil.rmtree(kept, ignore_errors=True)
             shutil.copytree(cluster.folder, kept, ignore=shutil.ignore_patterns("n[0-9]"))
             note(f"the nodes' log is in {kept}")
             raise
+
+
+def test_upgrade(programs, port, is_short, old_programs):
+    has_ports = "--redis" in run(old_programs / "kvnode", "--help")
+    flags = ["--http-api"] if has_ports else []
+    cluster = Cluster(programs, port, has_http=has_ports, has_redis=has_ports, flags=flags)
+    with kept_after_failure(cluster):
+        Upgrade(cluster, old_programs, is_short).run()
+
+
+def test_version_rises(programs, port, is_short, old_programs):
+    """The version rises under load even if both builds support the same one."""
+    if not offers(old_programs, "upgrade hold"):
+        pytest.skip("this release has no holds, so test_upgrade raises the version")
+    with kept_after_failure(Cluster(programs, port)) as cluster:
+        Upgrade(cluster, old_programs, is_short).raise_first_version()
