@@ -24,7 +24,6 @@ from System.cluster import Cluster
 from System.processes import (
     require,
     run,
-    seconds_until,
     started,
 )
 
@@ -129,14 +128,8 @@ def interrupt_restore(target: Cluster, backup: Path) -> None:
     with started(command, subprocess.DEVNULL, subprocess.DEVNULL):
         target.wait_until(lambda: require(len(target.kvctl.json("keyspace", "ls")) > 1, "early"))
         time.sleep(0.3)
-
-    def is_refused() -> bool:
-        """A read can also time out while its partition elects a leader, but it never succeeds."""
-        code, _, errors = target.kvctl.using(timeout="1s").attempt("get", "unchanged")
-        assert code in (5, 6), f"a read gave exit code {code}: {errors}"
-        return code == 5 and "being restored" in errors
-
-    seconds_until(is_refused, "a read to be refused because of the restore")
+    code, _, errors = target.kvctl.using(timeout="1s").attempt("get", "unchanged")
+    assert code == 5 and "being restored" in errors, f"a read gave exit code {code}: {errors}"
     target.start_node(1)
 
 

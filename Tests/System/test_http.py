@@ -418,7 +418,8 @@ expected-statuses = ["2xx", "3xx", "404", "409", "412", "422", "429"]
 @pytest.mark.pypi
 def test_schema(api, cluster, is_short, seed):
     examples = 2 if is_short else 10
-    flags = ["--phases", "fuzzing", "--seed", seed] if is_short else []
+    # The short form shares the cores with a simulation, which slows the generation of examples.
+    short = ["--phases", "fuzzing", "--seed", seed, "--suppress-health-check", "too_slow"]
     # The routes of keyspaces come last, because they can drop the others' keyspaces.
     for keyspace, selection in (
         ("cp", "--exclude-path-regex=^/v1/keyspaces"),
@@ -433,7 +434,7 @@ def test_schema(api, cluster, is_short, seed):
             *(f"https://{HOST}:{api.port}/openapi.json", "--tls-verify", api.user.authority),
             *("--header", f"Authorization: Bearer {api.user.token}", "--checks", "all"),
             *("--max-examples", examples, "--max-redirects", 0, "--no-color", selection),
-            *("--suppress-health-check", "too_slow", *flags),
+            *(short if is_short else []),
             seconds=600 + 30 * examples,
         )
         assert code == 0, f"schemathesis exited with {code}:\n{output}{errors}"
