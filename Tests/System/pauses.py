@@ -4,43 +4,56 @@ The host of a virtual machine can suspend a core for longer than the election ti
 """
 
 import os
-import threading
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from multiprocessing import Pipe, Process
+from multiprocessing.connection import Connection
 
 from System.processes import Failure, note
 
-# Half of the election timeout.
-PAUSE_SECONDS = 0.15
+# A shorter pause causes no election: the timeout is 300 ms, and heartbeats are 30 ms apart.
+PAUSE_SECONDS = 0.25
 TRIALS = 3
 
 
-def longest_pause(core: int, stop: threading.Event) -> float:
-    """Return the longest time for which `core` did not run this thread."""
-    os.sched_setaffinity(0, {core})
-    longest, last, is_stopped = 0.0, time.monotonic(), False
-    while not is_stopped:
-        is_stopped = stop.wait(0.005)
-        now = time.monotonic()
-        longest, last = max(longest, now - last), now
-    return longest
+class PauseProbe:
+    """Measures one core in a process of its own, which no thread of the check can delay."""
+
+    def __init__(self, core: int) -> None:
+        self.pipe, theirs = Pipe()
+        self.process = Process(target=self.measure, args=(core, theirs), daemon=True)
+        self.process.start()
+
+    @staticmethod
+    def measure(core: int, pipe: Connection) -> None:
+        os.sched_setaffinity(0, {core})
+        parent = os.getppid()
+        longest, last, is_stopped = 0.0, time.monotonic(), False
+        while not is_stopped and os.getppid() == parent:
+            is_stopped = pipe.poll(0.005)
+            now = time.monotonic()
+            longest, last = max(longest, now - last), now
+        pipe.send(longest)
+
+    def stop(self) -> float:
+        """Return the longest time for which the core did not run the probe."""
+        self.pipe.send(None)
+        longest: float = self.pipe.recv()
+        self.process.join()
+        return longest
 
 
-def without_pauses(find_problem: Callable[[], str | None]) -> None:
+def without_pauses(prepare: Callable[[], None], find_problem: Callable[[], str | None]) -> None:
     """Fail if a trial returns a problem. It is repeated only if the machine paused during it."""
-    cores = os.sched_getaffinity(0)
     for _ in range(TRIALS):
-        stop = threading.Event()
-        with ThreadPoolExecutor(len(cores)) as pool:
-            pauses = [pool.submit(longest_pause, core, stop) for core in cores]
-            try:
-                problem = find_problem()
-            finally:
-                stop.set()
+        prepare()
+        probes = [PauseProbe(core) for core in os.sched_getaffinity(0)]
+        try:
+            problem = find_problem()
+        finally:
+            pause = max(probe.stop() for probe in probes)
         if problem is None:
             return
-        pause = max(future.result() for future in pauses)
         problem += f"; the machine's longest pause took {pause:.3f} s"
         if pause < PAUSE_SECONDS:
             break

@@ -123,7 +123,10 @@ def check_damaged_copy(target: Cluster, backup: Path, truncates: bool) -> None:
 
 def interrupt_restore(target: Cluster, backup: Path) -> None:
     """Kill a restore that waits for a stopped node, because every ap replica needs the rows."""
+    target.wait_balanced()
     target.stop_node(1, signal.SIGKILL)
+    # This scan waits for the elections, so that the short read below does not have to.
+    assert not scan(target), "the target has records before the restore"
     command = target.kvctl.command("backup", "restore", backup)
     with started(command, subprocess.DEVNULL, subprocess.DEVNULL):
         target.wait_until(lambda: require(len(target.kvctl.json("keyspace", "ls")) > 1, "early"))

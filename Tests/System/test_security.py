@@ -377,7 +377,6 @@ def flood(cluster: Cluster, users: Users) -> str | None:
                 count += 1
         return count
 
-    cluster.wait_balanced()
     before = elections()
     assert cluster.http(1, users.monitor).metric("kv_raft_groups_led"), "node 1 leads no group"
     with ExitStack() as stack, ThreadPoolExecutor(FLOOD_THREADS + 1) as pool:
@@ -402,7 +401,7 @@ def flood(cluster: Cluster, users: Users) -> str | None:
 
 def test_flood(cluster, users):
     """Handshakes and idle connections cause no election."""
-    without_pauses(partial(flood, cluster, users))
+    without_pauses(cluster.wait_balanced, partial(flood, cluster, users))
 
 
 def liveness(link: Link, peer: int) -> str:

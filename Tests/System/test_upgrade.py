@@ -3,7 +3,7 @@
 The nodes are drained and restarted one at a time. They are upgraded under a hold, rolled back,
 upgraded again and finalized. If that raises the cluster version, the earlier kvnode must then
 refuse a data directory and be unable to join. A release that cannot drain a node is upgraded once,
-with all nodes and clients stopped.
+with all nodes and clients stopped. Another check raises the version of new nodes under load.
 
 The clients of both builds run at every stage, and none of their calls may fail. The same holds for
 HTTP and Redis clients if the release has those ports. The histories of a cp keyspace and of an ap
