@@ -16,7 +16,11 @@ package enum FileLock {
       let problem = errno
       if descriptor < 0 { descriptor = unsafe open(path, O_RDONLY | O_CLOEXEC) }
       guard descriptor >= 0 else { throw FileError("opened", path, problem) }
-      defer { close(descriptor) }
+      defer {
+        // Closing alone would keep the lock while a new child process shares the descriptor.
+        flock(descriptor, LOCK_UN)
+        close(descriptor)
+      }
       if flock(descriptor, LOCK_EX | LOCK_NB) == 0 {
         // The previous holder may have replaced the file since it was opened.
         if isCurrent(descriptor, at: path) { return try body() }
