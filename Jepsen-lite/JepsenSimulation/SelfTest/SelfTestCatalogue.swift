@@ -35,7 +35,7 @@ enum SelfTestCatalogue {
         extra: ["--mode", "ap", "--level", "one", "--conflict", "siblings"])
     ],
     "readWithoutWriteBack": [
-      .run(workload: "register", nemesis: "flapping", extra: ["--mode", "ap"])
+      .run(workload: "register", nemesis: "two-slow-disks", extra: ["--mode", "ap"])
     ],
     "transactionTorn": [.run(workload: "fencing", nemesis: "none")],
     "sagaNotToldOfWrite": [.run(workload: "txn-sagas", nemesis: "none")],
@@ -43,6 +43,18 @@ enum SelfTestCatalogue {
     "oldDeadlineObeyed": [.run(workload: "expiry", nemesis: "none")],
     "watchRepeatsChange": [.run(workload: "watch", nemesis: "none")],
   ]
+
+  /// Faults that overlap for a whole run, which no nemesis injects. A run names them in place of a
+  /// nemesis.
+  static let overlappingFaults: [String: [String]] = [
+    // The third replica has each write long before a majority does.
+    "two-slow-disks": ["slow-disk n1 by 150 ms", "slow-disk n2 by 150 ms"]
+  ]
+
+  /// The text of the schedule that `name` stands for, or `nil` if it names a nemesis.
+  static func schedule(named name: String, seconds: Int) -> String? {
+    overlappingFaults[name]?.map { "at 1 s: \($0) for \(seconds - 2) s\n" }.joined()
+  }
 
   private static let texts: [String: String] = [
     "voteBeforePersist": "a vote is granted before it is durable",

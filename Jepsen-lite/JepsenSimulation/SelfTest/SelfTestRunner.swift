@@ -99,10 +99,18 @@ struct SelfTestRunner: Sendable {
       words += plant == nil ? [] : ["--first", "--no-shrink"]
     case .run(let workload, let nemesis, let extra):
       words += [
-        "run", "--workload", workload, "--nemesis", nemesis, "--seconds", "\(arguments.seconds)",
-        "--seed", "\(attempt)", "--rate", "600", "--clients", "12", "--min-rate", "20", "--bin",
-        bin, "--out", "\(folder)/\(label)", "--force",
+        "run", "--workload", workload, "--seconds", "\(arguments.seconds)", "--seed", "\(attempt)",
+        "--rate", "600", "--clients", "12", "--min-rate", "20", "--bin", bin, "--out",
+        "\(folder)/\(label)", "--force",
       ]
+      if let schedule = SelfTestCatalogue.schedule(named: nemesis, seconds: arguments.seconds) {
+        // If the file cannot be written, the run reports that it is missing.
+        let file = "\(folder)/\(label).schedule"
+        _ = Scratch.write(schedule, to: file)
+        words += ["--schedule", file]
+      } else {
+        words += ["--nemesis", nemesis]
+      }
       words += extra
     }
     if let plant { words += ["--plant", plant] }

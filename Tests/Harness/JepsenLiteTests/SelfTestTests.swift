@@ -12,7 +12,7 @@ import Testing
   private let fault = SelfTestFault(
     "aFaultWithALongName", "something is wrong | here", [.simulation(profile: "cp")])
 
-  @Test func theCatalogueNamesWhatThereIs() {
+  @Test func theCatalogueNamesWhatThereIs() throws {
     let names = SelfTestCatalogue.all.map(\.name)
     #expect(Set(names).count == names.count)
     #expect(names == Planting.table.map(\.name))
@@ -24,6 +24,12 @@ import Testing
         case .simulation(let profile): #expect(SimulationProfile.named(profile) != nil)
         case .run(let workload, let nemesis, _):
           #expect(WorkloadCatalog.named(workload) != nil)
+          if let text = SelfTestCatalogue.schedule(named: nemesis, seconds: 5) {
+            let abilities = ClusterCapabilities(
+              nodes: 3, hasFramedLinks: true, usesFaultLibrary: true)
+            #expect(NemesisCatalog.problem(with: try FaultSchedule.parse(text), abilities) == nil)
+            continue
+          }
           for one in nemesis.split(separator: ",") {
             #expect(NemesisCatalog.named(String(one)) != nil)
           }
