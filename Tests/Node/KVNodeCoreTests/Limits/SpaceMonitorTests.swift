@@ -19,7 +19,8 @@ import Testing
   @Test func theDefaultReserveSuitsSmallAndLargeDisks() {
     let sizes: [UInt64] = [300 << 20, 20 << 30, 400 << 30, 2 << 40]
     let reserves = sizes.map { DiskReserve(totalBytes: $0, configured: nil).bytes }
-    #expect(reserves == [75 << 20, 1 << 30, 4 << 30, 8 << 30])
+    let mebibytes: [UInt64] = [75, 1024, 4096, 8192]
+    #expect(reserves == mebibytes.map { $0 << 20 })
     let large = DiskReserve(totalBytes: 2 << 40, configured: nil)
     #expect(large.level(freeBytes: 100 << 30, after: .ample) == .low)
   }
