@@ -318,8 +318,11 @@ tests:
     input_series:
       - series: 'kv_tls_certificate_expiry_time_seconds'
         values: 260100x110
+      # A short-lived certificate has no alarm until the last quarter of its lifetime.
+      - series: 'kv_alarm{kind="certificate_expiry"}'
+        values: 0x29 1x80
     promql_expr_test:
-      - {expr: ALERTS, eval_time: 9m, exp_samples: []}
+      - {expr: ALERTS, eval_time: 25m, exp_samples: []}
       - expr: count(ALERTS{alertname="KVCertificateExpiryImminent",alertstate="firing"})
         eval_time: 60m
         exp_samples: [{labels: "{}", value: 1}]

@@ -230,11 +230,13 @@ groups:
         expr: kv_alarm{kind="certificate_expiry"} == 1
         labels: {severity: warning}
         annotations:
-          summary: "A certificate of {{ $labels.instance }} expires within 30 days."
+          summary: "A certificate of {{ $labels.instance }} expires soon."
           runbook: docs/operating/monitoring.md#kvcertificateexpiring
 
       - alert: KVCertificateExpiryImminent
-        expr: kv_tls_certificate_expiry_time_seconds - time() < 3 * 86400
+        expr: >-
+          kv_tls_certificate_expiry_time_seconds - time() < 3 * 86400
+          and on (instance) kv_alarm{kind="certificate_expiry"} == 1
         labels: {severity: critical}
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires within 3 days."

@@ -7,7 +7,11 @@ final class LoadedContext: @unchecked Sendable {
   let files: TLSFiles
   private(set) var commonName: String?
   private(set) var certificateExpiry: UInt64?
+  private(set) var certificateStart: UInt64?
   private(set) var authorityExpiry: UInt64 = 0
+  private(set) var firstTrustedExpiry: (subject: String, start: UInt64, time: UInt64) = (
+    "", 0, .max
+  )
 
   init(_ files: TLSFiles) throws(TLSError) {
     OpenSSL.initialize()
@@ -52,7 +56,10 @@ final class LoadedContext: @unchecked Sendable {
     // and block the event loop with a single handshake step (CVE-2024-41996).
     var groups = [NID_X25519, NID_X9_62_prime256v1, NID_secp384r1, NID_secp521r1]
     let groupCount = groups.count
-    guard unsafe SSL_CTX_ctrl(raw, SSL_CTRL_SET_MIN_PROTO_VERSION, Int(TLS1_2_VERSION), nil) == 1,
+    // The system's configuration may have set a higher minimum.
+    let configured = unsafe SSL_CTX_ctrl(raw, SSL_CTRL_GET_MIN_PROTO_VERSION, 0, nil)
+    let minimum = max(configured, Int(TLS1_2_VERSION))
+    guard unsafe SSL_CTX_ctrl(raw, SSL_CTRL_SET_MIN_PROTO_VERSION, minimum, nil) == 1,
       unsafe SSL_CTX_ctrl(raw, SSL_CTRL_SET_GROUPS, groupCount, &groups) == 1,
       unsafe SSL_CTX_set_num_tickets(raw, 0) == 1,
       unsafe SSL_CTX_set_ciphersuites(raw, suites) == 1,
@@ -67,6 +74,9 @@ final class LoadedContext: @unchecked Sendable {
     for authority in try file.certificates() {
       guard unsafe X509_STORE_add_cert(store, authority.raw) == 1 else { throw Self.setupError() }
       authorityExpiry = max(authorityExpiry, authority.expiry)
+      if authority.expiry < firstTrustedExpiry.time {
+        firstTrustedExpiry = (authority.subject, authority.start, authority.expiry)
+      }
     }
   }
 
@@ -89,7 +99,7 @@ final class LoadedContext: @unchecked Sendable {
       throw TLSError("can't use \(file.name): \(OpenSSL.takeError().text); issue a new certificate")
     }
     commonName = chain[0].commonName
-    certificateExpiry = chain[0].expiry
+    (certificateStart, certificateExpiry) = (chain[0].start, chain[0].expiry)
   }
 
   /// Verifies the local certificate as a peer with the same CA file would, except for its name and

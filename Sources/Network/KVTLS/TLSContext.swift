@@ -30,6 +30,14 @@ package final class TLSContext: Sendable {
   /// When the local certificate expires, in wall-clock milliseconds. `nil` without a certificate.
   package var certificateExpiry: UInt64? { current.certificateExpiry }
 
+  /// When the local certificate became valid, in wall-clock milliseconds.
+  package var certificateStart: UInt64? { current.certificateStart }
+
+  /// The CA in the CA file that expires first, whether or not it has issued the local certificate.
+  package var firstTrustedExpiry: (subject: String, start: UInt64, time: UInt64) {
+    current.firstTrustedExpiry
+  }
+
   /// When the first CA in the local certificate's chain expires, in wall-clock milliseconds.
   /// Without a local certificate, when the last CA in the CA file expires.
   package var authorityExpiry: UInt64 { current.authorityExpiry }

@@ -39,9 +39,12 @@ package final class X509Certificate {
   }
 
   /// The end of the validity period in wall-clock milliseconds, or 0 if it is malformed.
-  package var expiry: UInt64 {
+  package var expiry: UInt64 { unsafe Self.milliseconds(X509_get0_notAfter(raw)) }
+  var start: UInt64 { unsafe Self.milliseconds(X509_get0_notBefore(raw)) }
+
+  private static func milliseconds(_ encoded: UnsafePointer<ASN1_TIME>?) -> UInt64 {
     var time = unsafe tm()
-    guard unsafe ASN1_TIME_to_tm(X509_get0_notAfter(raw), &time) == 1 else { return 0 }
+    guard unsafe ASN1_TIME_to_tm(encoded, &time) == 1 else { return 0 }
     return UInt64(max(0, unsafe timegm(&time))) * 1000
   }
 

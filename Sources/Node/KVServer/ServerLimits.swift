@@ -27,7 +27,7 @@ enum ServerLimits {
   static var waitingAudits: Int { 8192 }
   /// Maximum bytes of each text in an audit record. The rest is cut off.
   static var auditTextBytes: Int { 512 }
-  /// Time before the expiry of a certificate at which the node raises an alarm.
+  /// Longest time before the expiry of a certificate at which the node raises an alarm.
   static var expiryWarning: TimeAmount { .seconds(30 * 86_400) }
   /// The log's next segment file is created ahead of time only if the disk has room for this many
   /// segments. Otherwise it is created when it is needed.

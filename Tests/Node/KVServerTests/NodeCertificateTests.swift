@@ -25,10 +25,12 @@ import Testing
     try Self.issue(in: certs)
   }
 
-  private static func issue(in path: String) throws {
+  private static func issue(in path: String, validFor time: Duration = .seconds(200 * 86_400))
+    throws
+  {
     let hosts = [try CertificateHost(parsing: "127.0.0.1")]
     try CertificateDirectory.create(
-      path, nodes: [(NodeID(1), hosts), (NodeID(2), hosts)], validFor: .seconds(20 * 86_400))
+      path, nodes: [(NodeID(1), hosts), (NodeID(2), hosts)], validFor: time)
   }
 
   private func configuration(_ name: String = "node-1") -> ServerConfiguration {
@@ -79,7 +81,7 @@ import Testing
     #expect(alarm(at: expiry - 31 * Self.day) == nil)
     #expect(alarm(at: expiry - 29 * Self.day)?.contains("node-1.crt expires at") == true)
     #expect(alarm(at: expiry)?.contains("node-1.crt expired at") == true)
-    #expect(alarm(at: expiry + 3620 * Self.day)?.contains("a CA of") == true)
+    #expect(alarm(at: expiry + 3440 * Self.day)?.contains("a CA of") == true)
 
     try copy("node-2.crt", from: certs, to: "node-1.crt")
     #expect(monitor.reload().first?.contains("key mismatch") == true)
@@ -95,6 +97,17 @@ import Testing
       .add(nodes: [(NodeID(1), [try CertificateHost(parsing: "127.0.0.1")])], replaces: true)
     #expect(monitor.reload().map { $0.hasPrefix("reloaded") } == [true])
     #expect(alarm(at: expiry) == nil)
+  }
+
+  @Test func aShortLivedCertificateRaisesTheAlarmInItsLastQuarter() throws {
+    try FileManager.default.removeItem(atPath: certs)
+    try Self.issue(in: certs, validFor: .seconds(8 * 86_400))
+    var configuration = configuration()
+    try configuration.loadCertificates { _ in }
+    let monitor = CertificateMonitor(configuration)
+    let expiry = try #require(configuration.tls?.certificateExpiry)
+    #expect(
+      [3, 1].map { monitor.alarms(wallMilliseconds: expiry - $0 * Self.day).count } == [0, 1])
   }
 
   @Test func anUnusableCertificateNeverReplacesAUsableOneAndRaisesAnAlarm() throws {
@@ -128,6 +141,9 @@ import Testing
   }
 
   @Test func aSecureNodeIdentifiesClientsAndOpensNoUDPPort() async throws {
+    // Certificates are backdated by an hour, so this one is in its last quarter.
+    try FileManager.default.removeItem(atPath: certs)
+    try Self.issue(in: certs, validFor: .seconds(900))
     var configuration = configuration()
     configuration.listen = "127.0.0.1:\(try LoopbackSocket.freePort())"
     configuration.node.address = configuration.listen

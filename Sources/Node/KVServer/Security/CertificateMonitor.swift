@@ -45,12 +45,24 @@ final class CertificateMonitor: Sendable {
 
   func alarms(wallMilliseconds now: UInt64) -> [Alarm] {
     guard let (context, certificate) = loaded else { return [] }
-    let expiries = [
-      ("the certificate \(certificate.path)", context.certificateExpiry ?? .max),
-      ("a CA of the node's certificate", context.authorityExpiry),
+    let (expiry, trusted) = (context.certificateExpiry ?? .max, context.firstTrustedExpiry)
+    // A short-lived certificate is usually renewed when a third of its lifetime is left. The CAs of
+    // such a node may be short-lived too.
+    func warning(from start: UInt64, to end: UInt64) -> UInt64 {
+      min(ServerLimits.expiryWarning.milliseconds, (end - min(start, end)) / 4)
+    }
+    let own = warning(from: context.certificateStart ?? 0, to: expiry)
+    let ofTrusted = max(own, warning(from: trusted.start, to: trusted.time))
+    let isOwnCA = trusted.time == context.authorityExpiry
+    var expiries = [
+      ("the certificate \(certificate.path)", expiry, own),
+      ("a CA of the node's certificate", context.authorityExpiry, isOwnCA ? ofTrusted : own),
     ]
-    let due = expiries.filter { $0.1 <= now + ServerLimits.expiryWarning.milliseconds }.map {
-      "\($0) \($1 <= now ? "expired" : "expires") at \(UTCTime.text($1, hasFraction: false))"
+    if !isOwnCA {
+      expiries.append(("the trusted CA '\(trusted.subject)'", trusted.time, ofTrusted))
+    }
+    let due = expiries.filter { $0.1 <= now + $0.2 }.map { name, time, _ in
+      "\(name) \(time <= now ? "expired" : "expires") at \(UTCTime.text(time, hasFraction: false))"
     }
     let unusable = handshakeProblem.withLock { $0 }.map { [Alarm(.certificateUnusable, $0)] } ?? []
     guard !due.isEmpty else { return unusable }
