@@ -14,13 +14,16 @@ internal import KVBase
 
   deinit { unsafe curl_easy_cleanup(handle) }
 
-  /// Blocks for at most `timeout`. Returns the problem, or `nil` if the collector accepted the
-  /// body. The problem never includes the URL, which may contain a password.
-  func post(_ body: [UInt8], timeout: TimeAmount) -> String? {
-    var status = 0
+  /// Blocks for at most `timeout`.
+  func post(_ body: [UInt8], timeout: TimeAmount) -> ExportResult {
+    var response = kv_curl_response()
     let code = unsafe kv_curl_post(
-      handle, url.text, body, body.count, Int(timeout.milliseconds), &status)
-    guard code == CURLE_OK else { return unsafe String(cString: curl_easy_strerror(code)) }
-    return (200..<300).contains(status) ? nil : "HTTP status \(status)"
+      handle, url.text, body, body.count, Int(timeout.milliseconds), &response)
+    guard code == CURLE_OK else {
+      return ExportResult(problem: unsafe String(cString: curl_easy_strerror(code)))
+    }
+    return ExportResult(
+      status: response.status, retryAfterSeconds: response.retry_after,
+      body: unsafe withUnsafeBytes(of: response.body) { unsafe Array($0.prefix(response.count)) })
   }
 }

@@ -14,6 +14,9 @@ package final class SpanExporter: Sendable {
     /// Maximum time for which a span waits for its batch to fill. Also the pause after a failure.
     var interval = TimeAmount.seconds(1)
     var postTimeout = TimeAmount.seconds(5)
+    /// Maximum number of retries of a batch that the collector asks for, and of the wait for each.
+    var retries = 3
+    var longestRetryWait = TimeAmount.seconds(300)
     var shutdownTimeout = TimeAmount.seconds(2)
 
     package init() {}
@@ -73,22 +76,40 @@ package final class SpanExporter: Sendable {
   private func run(_ url: CollectorURL, _ resource: Span.Attributes, _ log: (String) -> Void) {
     let connection = CollectorConnection(url)
     var encoder = OTLPEncoder(resource: resource, seed: .random(in: 0...UInt64.max))
-    var isFailing = false
+    var (isFailing, hasProblem) = (false, false)
     while let batch = nextBatch(isFailing: isFailing) {
       guard !batch.isEmpty else { continue }
       let body = encoder.encode(batch, wallOffset: Self.wallOffset())
-      let problem = connection.post(body, timeout: limits.postTimeout)
-      if let problem, !isFailing {
+      var result = connection.post(body, timeout: limits.postTimeout)
+      for _ in 0..<limits.retries {
+        guard let delay = result.retryAfter, pause(for: delay) else { break }
+        result = connection.post(body, timeout: limits.postTimeout)
+      }
+      let problem = result.problem
+      if let problem, !hasProblem {
         log(
           "warning: cannot export spans: \(problem); dropping them until the collector at "
             + "--otlp-endpoint accepts them")
-      } else if problem == nil, isFailing {
+      } else if problem == nil, hasProblem {
         log("exporting spans again")
       }
-      isFailing = problem != nil
+      (isFailing, hasProblem) = (result.rejectedSpans == .max, problem != nil)
       let count = batch.reduce(0) { $0 + $1.count }
-      state.withLock { if problem == nil { $0.exported += count } else { $0.dropped += count } }
+      let rejected = min(count, result.rejectedSpans)
+      state.withLock {
+        ($0.exported, $0.dropped) = ($0.exported + count - rejected, $0.dropped + rejected)
+      }
+      if let delay = result.retryAfter { _ = pause(for: delay) }
     }
+  }
+
+  /// Returns false at once if the exporter is stopping.
+  private func pause(for delay: TimeAmount) -> Bool {
+    let deadline = Self.deadline(after: min(delay, limits.longestRetryWait))
+    while !state.withLock({ $0.isStopping }) {
+      if wakeUp.wait(timeout: deadline) == .timedOut { return true }
+    }
+    return false
   }
 
   /// Waits for a full batch or the end of the interval. Returns `nil` once the exporter is stopping
