@@ -99,3 +99,8 @@ final class ClientState {
     }
   }
 }
+
+extension CommandError {
+  /// Whether the node has refused the command because it is starting or stopping.
+  var isLoading: Bool { message.hasPrefix("LOADING ") }
+}

@@ -25,6 +25,8 @@ final class CommandRunner {
   private let local: ConnectionCommands
   private var transaction: QueuedTransaction?
   private var watched = WatchedKeys()
+  /// Whether a WATCH was refused while the node was starting, so that the next EXEC must fail.
+  private var hasRefusedWatch = false
 
   init(client: ClientState, table: SessionTable) {
     self.client = client
@@ -52,7 +54,15 @@ final class CommandRunner {
     if spec.kind == .connection, let action = try interpretForAnyone(spec, arguments) {
       return action
     }
-    let user = try client.currentUser()
+    let user: FrontEndUser
+    do {
+      user = try client.currentUser()
+    } catch {
+      guard error.isLoading, let action = interpretWhileLoading(spec, arguments) else {
+        throw error
+      }
+      return action
+    }
     if transaction != nil { return try interpretInTransaction(spec, arguments, user) }
     switch spec.kind {
     case .data: return .data(try client.parse(spec, arguments), user)
@@ -61,7 +71,7 @@ final class CommandRunner {
     }
     switch spec.name {
     case "multi": transaction = QueuedTransaction()
-    case "unwatch": watched = WatchedKeys()
+    case "unwatch": discard()
     case "watch": return .call(.watch(Array(arguments.dropFirst())), user)
     case "exec", "discard": return .reply(.error("ERR \(spec.name.uppercased()) without MULTI"))
     default: return .reply(local.reply(to: spec, arguments, from: user))
@@ -85,6 +95,22 @@ final class CommandRunner {
     }
   }
 
+  /// Handles the commands that change the meaning of later ones. A client may ignore their errors,
+  /// and its later commands would then run in another database, or without their transaction.
+  private func interpretWhileLoading(_ spec: CommandSpec, _ arguments: [Bytes]) -> Action? {
+    switch spec.name {
+    case "select" where transaction == nil:
+      do { return .reply(try local.select(arguments[1])) } catch { return .reply(error.reply) }
+    case "multi" where transaction == nil: transaction = QueuedTransaction()
+    case "discard" where transaction != nil, "unwatch" where transaction == nil: discard()
+    case "watch":
+      hasRefusedWatch = true
+      return nil
+    default: return nil
+    }
+    return .reply(.ok)
+  }
+
   private func interpretInTransaction(
     _ spec: CommandSpec, _ arguments: [Bytes], _ user: FrontEndUser
   ) throws(CommandError) -> Action {
@@ -93,7 +119,9 @@ final class CommandRunner {
       discard()
       return .reply(.ok)
     case "exec":
-      if let queued = transaction, !queued.isAborted { return .call(.exec(queued), user) }
+      if let queued = transaction, !queued.isAborted, !hasRefusedWatch {
+        return .call(.exec(queued), user)
+      }
       discard()
       return .reply(.error("EXECABORT Transaction discarded because of previous errors."))
     default:
@@ -102,7 +130,7 @@ final class CommandRunner {
     }
   }
 
-  private func discard() { (transaction, watched) = (nil, WatchedKeys()) }
+  private func discard() { (transaction, watched, hasRefusedWatch) = (nil, WatchedKeys(), false) }
 
   func perform(
     _ call: Call, as user: FrontEndUser, for caller: Caller, on store: isolated RedisStore

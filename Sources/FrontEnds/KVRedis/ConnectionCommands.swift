@@ -77,7 +77,7 @@ struct ConnectionCommands {
     }
   }
 
-  private func select(_ argument: Bytes) throws(CommandError) -> RESPValue {
+  func select(_ argument: Bytes) throws(CommandError) -> RESPValue {
     let index = try argument.integer()
     guard Int32(exactly: index) != nil else {
       throw CommandError(

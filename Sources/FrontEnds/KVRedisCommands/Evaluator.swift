@@ -102,7 +102,7 @@ enum Evaluator {
   ) throws(CommandError) -> RESPValue {
     guard offset <= Limits.valueBytes - part.count else { throw .valueSize }
     var bytes = view[key]?.value.array ?? []
-    bytes += repeatElement(0, count: max(0, offset - bytes.count))
+    bytes += [UInt8](repeating: 0, count: max(0, offset - bytes.count))
     bytes.replaceSubrange(offset..<min(bytes.count, offset + part.count), with: part.array)
     view.put(key, Bytes(bytes), expiry: .keep)
     return .integer(Int64(bytes.count))

@@ -23,6 +23,8 @@ package struct KeyView: Sendable {
 
   /// The net change of each key, in the order of the keys' first changes.
   package private(set) var writes: [Write] = []
+  /// The size of the values in `writes`.
+  package private(set) var writtenBytes = 0
   let wallMilliseconds: UInt64
   private var entries: [Bytes: Entry] = [:]
   private var writeIndexes: [Bytes: Int] = [:]
@@ -68,7 +70,9 @@ package struct KeyView: Sendable {
   }
 
   private mutating func record(_ write: Write, of key: Bytes) {
+    if case .put(_, let value, _) = write { writtenBytes += value.count }
     if let index = writeIndexes[key] {
+      if case .put(_, let value, _) = writes[index] { writtenBytes -= value.count }
       writes[index] = write
     } else {
       writeIndexes[key] = writes.count

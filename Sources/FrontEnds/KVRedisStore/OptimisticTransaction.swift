@@ -87,6 +87,7 @@ struct OptimisticTransaction {
       let reply = view.evaluate(command)
       bytes += reply.valueBytes
       guard bytes <= StoreLimits.replyBytes else { throw .replyTooLarge }
+      guard view.writtenBytes <= StoreLimits.evaluatedBytes else { throw .writesTooLarge }
       try database.requests.checkDeadline()
       replies.append(reply)
     }

@@ -70,6 +70,10 @@ struct StoreError: Error {
     "ERR values too large: one command or transaction can read"
       + " \(TransactionLimits.returnedBytes >> 20) MiB and replace"
       + " \(TransactionLimits.visitedBytes >> 20) MiB; use fewer keys")
+  static let writesTooLarge = Self(
+    .refused,
+    "ERR values too large: one transaction can write \(TransactionLimits.returnedBytes >> 20) MiB;"
+      + " use fewer keys")
   static let replyTooLarge = Self(
     .refused, "ERR reply too large (limit \(StoreLimits.replyBytes >> 20) MiB); request fewer keys")
 

@@ -20,6 +20,9 @@ enum StoreLimits {
   /// Maximum bytes of values in the replies of one call. A batch of reads ends earlier, and a
   /// single command or an EXEC gets an error and has no effect.
   static var replyBytes: Int { 8 << 20 }
+  /// Maximum bytes of the new values at any point of an EXEC, which then gets an error and has no
+  /// effect. It is above the limit of a transaction, because a later command may delete a value.
+  static var evaluatedBytes: Int { 8 << 20 }
   /// The number of newer SCAN cursors that a cursor survives. Using an evicted one is an error.
   static var cursors: Int { 2048 }
 }
