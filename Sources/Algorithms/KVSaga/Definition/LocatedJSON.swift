@@ -28,11 +28,12 @@ package struct LocatedJSON {
 
   package init(parsing bytes: [UInt8]) throws(SagaProblem) {
     var cursor = JSONCursor(bytes, from: 0, to: bytes.count, maximumDepth: Self.maximumDepth)
+    var lines = LineCounter()
     do throws(JSONError) {
-      self = try Self.read(&cursor)
+      self = try Self.read(&cursor, &lines)
       try cursor.finish("the end of the definition")
     } catch {
-      let line = Self.line(of: min(error.offset ?? 0, bytes.count), in: bytes)
+      let line = lines.line(of: min(error.offset ?? 0, bytes.count), in: bytes)
       throw SagaProblem(line: line, path: "", text: "invalid JSON: \(error.text)")
     }
   }
@@ -42,26 +43,37 @@ package struct LocatedJSON {
     self.value = value
   }
 
-  private static func line(of offset: Int, in bytes: [UInt8]) -> Int {
-    bytes[..<offset].reduce(1) { $0 + ($1 == UInt8(ascii: "\n") ? 1 : 0) }
+  /// Continues from the previous offset, so that a whole document takes linear time.
+  private struct LineCounter {
+    private var counted = 0
+    private var current = 1
+
+    mutating func line(of offset: Int, in bytes: [UInt8]) -> Int {
+      if offset < counted { self = LineCounter() }
+      current += bytes[counted..<offset].count { $0 == UInt8(ascii: "\n") }
+      counted = offset
+      return current
+    }
   }
 
-  private static func read(_ cursor: inout JSONCursor) throws(JSONError) -> LocatedJSON {
+  private static func read(_ cursor: inout JSONCursor, _ lines: inout LineCounter) throws(JSONError)
+    -> LocatedJSON
+  {
     let first = cursor.peek()
-    let line = line(of: cursor.at, in: cursor.bytes)
+    let line = lines.line(of: cursor.at, in: cursor.bytes)
     switch first {
     case UInt8(ascii: "{"):
       var members: [Member] = []
       try cursor.object { (cursor) throws(JSONError) in
         _ = cursor.peek()
-        let line = Self.line(of: cursor.at, in: cursor.bytes)
+        let line = lines.line(of: cursor.at, in: cursor.bytes)
         let name = try cursor.name()
-        members.append(Member(name: name, line: line, value: try read(&cursor)))
+        members.append(Member(name: name, line: line, value: try read(&cursor, &lines)))
       }
       return LocatedJSON(line, .object(members))
     case UInt8(ascii: "["):
       var values: [LocatedJSON] = []
-      try cursor.array { (cursor) throws(JSONError) in values.append(try read(&cursor)) }
+      try cursor.array { (cursor) throws(JSONError) in values.append(try read(&cursor, &lines)) }
       return LocatedJSON(line, .array(values))
     case UInt8(ascii: "\""): return LocatedJSON(line, .text(try cursor.string("a string")))
     case UInt8(ascii: "t"):

@@ -12,7 +12,8 @@ extension SagaDefinition {
       throw SagaProblem(
         line: 1, path: "inputs", text: "missing input '\(missing)'; pass it as \(missing)=VALUE")
     }
-    if let unknown = given.keys.sorted().first(where: { !inputs.contains($0) }) {
+    let declared = Set(inputs)
+    if let unknown = given.keys.filter({ !declared.contains($0) }).min() {
       throw SagaProblem(
         line: 1, path: "inputs",
         text: "unknown input '\(unknown)'"
@@ -20,10 +21,11 @@ extension SagaDefinition {
     }
     for input in inputs { try check(input, given[input] ?? "") }
     let planner = SagaPlanner(definition: self, values: given)
+    try planner.checkSize()
     var operations: [SagaOperation] = []
     for (at, step) in steps.enumerated() {
       // A definition that was built in code instead of parsed has not been validated yet.
-      let parser = SagaStepParser(inputs: inputs, before: Array(steps[..<at]))
+      let parser = SagaStepParser(inputs: [], before: Array(steps[..<at]))
       if let rule = parser.brokenRule(step) { throw planner.problem(at, rule) }
       guard let found = keyspace(step.mutation.keyspace) else {
         throw planner.problem(at, "unknown keyspace '\(step.mutation.keyspace)'")
@@ -63,6 +65,23 @@ private struct SagaPlanner {
 
   func problem(_ step: Int, _ text: String) -> SagaProblem {
     SagaProblem(line: definition.steps[step].line, path: "steps[\(step)]", text: text)
+  }
+
+  /// Measures the steps before they are built, because a short template can name a long input many
+  /// times.
+  func checkSize() throws(SagaProblem) {
+    var size = 0
+    for (at, step) in definition.steps.enumerated() {
+      let actions = [step.mutation.action] + (step.compensation.map { [$0] } ?? [])
+      for template in [step.mutation.key] + actions.flatMap(\.templates) {
+        size += template.inputs.reduce(0) { $0 + (values[$1]?.utf8.count ?? 0) }
+      }
+      guard size > Limits.sagaPlanBytes else { continue }
+      throw problem(
+        at,
+        "saga too large: at least \(size) bytes with its inputs filled in (limit "
+          + "\(Limits.sagaPlanBytes))")
+    }
   }
 
   /// Validates a step in an ap keyspace.
@@ -180,5 +199,15 @@ private struct SagaPlanner {
     guard !pieces.isEmpty else { return (Bytes(text), nil) }
     if !text.isEmpty { pieces.append(.bytes(Bytes(text))) }
     return (Bytes(), SagaValue(pieces))
+  }
+}
+
+extension SagaDefinition.Action {
+  fileprivate var templates: [SagaTemplate] {
+    switch self {
+    case .put(let value, _), .append(let value), .add(let value, _, _): [value]
+    case .cas(let expected, let value): [expected, value]
+    case .delete: []
+    }
   }
 }

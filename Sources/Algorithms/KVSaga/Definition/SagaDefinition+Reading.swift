@@ -29,7 +29,7 @@ extension SagaDefinition {
   private static func inputs(
     _ fields: inout SagaFields
   ) throws(SagaProblem) -> ([String], [String: ClosedRange<Int64>]) {
-    var names: [String] = []
+    var (names, seen) = ([String](), Set<String>())
     var bounds: [String: ClosedRange<Int64>] = [:]
     let list = fields.has("inputs") ? try fields.list("inputs") : []
     for (at, json) in list.enumerated() {
@@ -41,7 +41,7 @@ extension SagaDefinition {
         bounds[name] = try input.bounds()
         try input.finish()
       }
-      guard !name.isEmpty, !names.contains(name) else {
+      guard !name.isEmpty, seen.insert(name).inserted else {
         throw fields.problem(
           "inputs", "expected an array of distinct, non-empty strings or objects with a 'name'")
       }
@@ -107,8 +107,13 @@ extension SagaDefinition {
 /// Parses and validates the parts of one step, given the inputs and earlier steps that it may refer
 /// to.
 struct SagaStepParser {
-  let inputs: [String]
-  let before: [SagaDefinition.Step]
+  private let inputs: [String]
+  private let inputSet: Set<String>
+  private let before: [SagaDefinition.Step]
+
+  init(inputs: [String], before: [SagaDefinition.Step]) {
+    (self.inputs, inputSet, self.before) = (inputs, Set(inputs), before)
+  }
 
   func template(
     _ fields: inout SagaFields, _ name: String
@@ -121,7 +126,7 @@ struct SagaStepParser {
       switch part {
       case .text: break
       case .input(let input):
-        guard !inputs.contains(input) else { continue }
+        guard !inputSet.contains(input) else { continue }
         throw fields.problem(
           name,
           "unknown input '\(input)'"

@@ -1,5 +1,8 @@
 /// Finds "did you mean" suggestions for mistyped names.
 package enum Suggestion {
+  /// Longer names are not compared, because a comparison takes quadratic time.
+  private static let longestName = 64
+
   /// Returns a suffix such as `: did you mean --x?`, or an empty string if no name is similar.
   package static func sentence(
     for written: String, among known: [String], prefix: String = ""
@@ -10,10 +13,13 @@ package enum Suggestion {
   /// Returns the known name with the smallest edit distance, if it is close enough to suggest a
   /// typo. A prefix of three or more characters counts as one edit.
   package static func nearest(to written: String, among known: [String]) -> String? {
+    guard written.utf8.count <= longestName else { return nil }
     var best: (distance: Int, name: String)?
-    for name in known {
-      let isStart = written.count >= 3 && name.hasPrefix(written)
-      let distance = isStart ? 1 : edits(from: Array(written), to: Array(name))
+    let typed = Array(written)
+    for name in known where name.utf8.count <= longestName {
+      let isStart = typed.count >= 3 && name.hasPrefix(written)
+      guard isStart || abs(name.count - typed.count) <= 3 else { continue }
+      let distance = isStart ? 1 : edits(from: typed, to: Array(name))
       guard distance <= max(1, min(3, name.count / 3)) else { continue }
       if best.map({ distance < $0.distance }) ?? true { best = (distance, name) }
     }
