@@ -23,6 +23,7 @@ extension KVError {
         case .oldVersion: .unimplemented
         }
       self.init(.rejected, kind, refusal.text)
+      isAtFixedLimit = kind == .resourceExhausted
     case .applied(let result, _): self.init(result)
     case .record, .records, .page, .stored, .values, .valuesOfKeys, .keyPage, .sessionsEnded, .map,
       .status, .health, .upgrade, .compaction, .repair, .verify, .backup, .access, .watch:
@@ -55,6 +56,7 @@ extension KVError {
         .rejected, .resourceExhausted,
         "keyspace limit reached: the cluster already has \(MapLimits.keyspaces) keyspaces, or too"
           + " many keyspaces have been created and dropped over its lifetime")
+      isAtFixedLimit = true
     case .invalidName:
       self.init(.rejected, .invalidArgument, "invalid keyspace name")
     default:

@@ -63,6 +63,9 @@ public struct KVError: Error, Hashable, Sendable, CustomStringConvertible {
   /// If the user has exceeded a rate limit, how long to wait before the next call. The kind is then
   /// `resourceExhausted`.
   public var retryAfter: Duration?
+  /// Whether a `resourceExhausted` error is due to the size of the request or of the stored data,
+  /// so that waiting and retrying does not help.
+  public package(set) var isAtFixedLimit = false
 
   /// Creates an error, for example in a test double.
   public init(
@@ -101,6 +104,8 @@ public struct KVError: Error, Hashable, Sendable, CustomStringConvertible {
       case .ok, .unknown, .internal, .dataLoss: .internal
       }
     self.init(outcome, kind, failure.message, isNoQuorum: failure.reason == .noQuorum)
+    isAtFixedLimit =
+      failure.code == .resourceExhausted && failure.reason == .none && failure.retryAfter == .zero
     if failure.reason == .rateLimited { retryAfter = .nanoseconds(failure.retryAfter.nanoseconds) }
   }
 

@@ -39,6 +39,8 @@ package final class FrontEnd: Sendable {
 
   private let node: Locked<Node?>
   private let isStopping = Atomic(false)
+  /// The calls of `untilStop` in progress.
+  private let waits = Locked((lastID: UInt64(0), stops: [UInt64: AsyncStream<Void>.Continuation]()))
   private let pool = Locked(ClientPool())
   private let refusals = Locked((trail: AuditTrail(), isSummaryScheduled: false))
 
@@ -49,7 +51,38 @@ package final class FrontEnd: Sendable {
 
   /// Refuses all further requests with `notReady`. A request that the node's exit interrupts has an
   /// unknown outcome, whereas a refused one can safely be sent to another node.
-  package func nodeIsStopping() { isStopping.store(true, ordering: .relaxed) }
+  package func nodeIsStopping() {
+    isStopping.store(true, ordering: .sequentiallyConsistent)
+    for stop in waits.withLock({ $0.stops }).values { stop.finish() }
+  }
+
+  /// Runs a wait that would outlast the node, and cancels it when the node begins to stop.
+  package func untilStop<Value: Sendable>(_ wait: @escaping @Sendable () async throws -> Value)
+    async throws -> Value
+  {
+    let (stopped, stop) = AsyncStream.makeStream(of: Void.self)
+    let id = waits.withLock { waits in
+      waits.lastID += 1
+      waits.stops[waits.lastID] = stop
+      return waits.lastID
+    }
+    defer { waits.withLock { $0.stops[id] = nil } }
+    if isStopping.load(ordering: .sequentiallyConsistent) { stop.finish() }
+    return try await withThrowingTaskGroup(of: Value?.self) { group in
+      group.addTask { try await wait() }
+      group.addTask {
+        for await _ in stopped {}
+        return nil
+      }
+      var value = try await group.next() ?? nil
+      group.cancelAll()
+      do {
+        if value == nil { value = try await group.next() ?? nil }
+      } catch let error as KVError where error.kind == .cancelled {}
+      guard let value else { throw KVError(.rejected, .unavailable, Self.stopping) }
+      return value
+    }
+  }
 
   // MARK: Authentication
 
@@ -82,7 +115,7 @@ package final class FrontEnd: Sendable {
       throw FrontEndRefusal(kind: .notReady, message: Self.starting)
     }
     guard !isStopping.load(ordering: .relaxed) else {
-      throw FrontEndRefusal(kind: .notReady, message: "the node is shutting down; use another node")
+      throw FrontEndRefusal(kind: .notReady, message: Self.stopping)
     }
     func refusal(_ kind: FrontEndRefusal.Kind, _ message: String) -> FrontEndRefusal {
       record(
@@ -152,6 +185,7 @@ package final class FrontEnd: Sendable {
     return client
   }
 
+  private static let stopping = "the node is shutting down; use another node"
   private static let starting = "the node is starting; retry later"
 
   private func startedNode() throws(KVError) -> Node {

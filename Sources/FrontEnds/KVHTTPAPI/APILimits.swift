@@ -1,3 +1,5 @@
+internal import KVFrontEnd
+
 /// The limits of the HTTP API. Larger bodies get status 413, and larger arguments status 422.
 enum APILimits {
   /// The JSON of a transaction or a batch read. It has room for the largest value in base64.
@@ -7,16 +9,16 @@ enum APILimits {
   static var jsonDepth: Int { 16 }
   /// The number of values and field names in a body, which bounds the memory of its tree.
   static var jsonElements: Int { 8192 }
-  /// The product of a body's elements and bytes. `LocatedJSON` counts the lines before every
-  /// element, so its time is proportional to this product.
-  static var jsonWork: Int { 1 << 30 }
-
   static var batchKeys: Int { 1024 }
   /// The keys that a batch read requests at once. Each value can have 1 MiB.
   static var batchStepKeys: Int { 32 }
   /// A batch read requests no more keys once it has this many bytes of values.
   static var batchBytes: Int { 4 << 20 }
 
+  /// A scan holds a page of up to 2 MiB from each partition, and a batch read 32 values of 1 MiB.
+  static let lists = RequestGate("scans and batch reads", limit: 6)
+  /// A transaction can return 3 MiB.
+  static let transactions = RequestGate("transactions", limit: 128)
   /// A call and a wait together stay below `HTTPLimits.requestTimeout`.
   static var longestTimeout: Duration { .seconds(10) }
   static var longestWait: Duration { .seconds(15) }

@@ -38,10 +38,13 @@ package struct HTTPAPI: HTTPService {
       if user.token == nil { try BrowserGuard.checkHost(request) }
       try route.checkContent(request)
       let client = try frontEnd.client(for: user, on: loop)
-      return .accept(bodyLimit: route.body?.limit ?? 0) { body in
+      return .accept(bodyLimit: route.body?.limit ?? 0) { [frontEnd] body in
         do {
           let arguments = try Arguments(request, route, segments)
-          let call = Call(client: client, arguments: arguments, body: try route.decode(body))
+          let call = Call(
+            client: client, arguments: arguments, body: try route.decode(body), frontEnd: frontEnd)
+          try await route.gate?.enter(within: try call.options().timeout)
+          defer { route.gate?.leave() }
           return try await route.handler(call)
         } catch {
           return Problem(error).response
@@ -55,7 +58,7 @@ package struct HTTPAPI: HTTPService {
   package func refusal(status: UInt32, message: String) -> HTTPResponse {
     let code: Problem.Code =
       switch status {
-      case 413: .tooLarge
+      case 413, 431: .tooLarge
       case 500...: .unavailable
       default: .malformedRequest
       }

@@ -65,7 +65,8 @@ struct Problem: Error {
     400: "Bad Request", 401: "Unauthorized", 403: "Forbidden", 404: "Not Found",
     405: "Method Not Allowed", 409: "Conflict", 412: "Precondition Failed",
     413: "Content Too Large", 415: "Unsupported Media Type", 422: "Unprocessable Content",
-    429: "Too Many Requests", 500: "Internal Server Error", 501: "Not Implemented",
+    429: "Too Many Requests", 431: "Request Header Fields Too Large", 500: "Internal Server Error",
+    501: "Not Implemented",
     503: "Service Unavailable", 504: "Gateway Timeout",
   ]
   /// A message can quote a whole field of the request.
@@ -75,6 +76,7 @@ struct Problem: Error {
   private let detail: String
   private var status: UInt32
   private var outcome = KVError.Outcome.rejected
+  private var isAtFixedLimit = false
   var currentVersion: UInt64?
   var headers: Headers = []
 
@@ -96,7 +98,7 @@ struct Problem: Error {
 
   private init(call error: KVError) {
     self.init(Code(error.kind), error.message)
-    outcome = error.outcome
+    (outcome, isAtFixedLimit) = (error.outcome, error.isAtFixedLimit)
     currentVersion = error.currentVersion
     if outcome == .unknown {
       // Clients and proxies assume that a request with status 4xx or 503 had no effect.
@@ -115,11 +117,21 @@ struct Problem: Error {
     return problem
   }
 
+  /// Whether the same request may succeed later. `outcome` tells whether repeating it is safe.
+  private var isRetryable: Bool {
+    switch code {
+    case .resourceExhausted: !isAtFixedLimit
+    case .aborted, .unavailable, .deadlineExceeded: true
+    default: false
+    }
+  }
+
   var json: JSON {
     var members: [JSON.Member] = [
       .init("title", .text(Self.titles[status] ?? "Error")),
       .init("status", .unsigned(UInt64(status))), .init("code", .text(code.rawValue)),
       .init("outcome", .text(outcome.rawValue)), .init("detail", .text(detail)),
+      .init("retryable", .bool(isRetryable)),
     ]
     if let currentVersion { members.append(.init("current_version", .unsigned(currentVersion))) }
     return .object(members)

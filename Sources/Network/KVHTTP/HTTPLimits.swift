@@ -27,7 +27,7 @@ package struct HTTPLimits: Sendable {
   /// response headers. A request that does not fit gets status 414 or 431.
   static var headerBytes: Int { 32 << 10 }
   /// Maximum bytes passed to the library at once. It reads ahead into the memory that `headerBytes`
-  /// limits, so a long pipeline of requests would otherwise leave no room for a response.
+  /// limits, so a body would otherwise leave no room for a response.
   static var inputStepBytes: Int { 4 << 10 }
   /// Maximum bytes passed to the library at once if they are known to belong to a body.
   static var bodyStepBytes: Int { 64 << 10 }

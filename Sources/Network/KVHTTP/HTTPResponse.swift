@@ -11,7 +11,7 @@ package struct HTTPResponse: Sendable {
   package let status: UInt32
   package let headers: [(name: String, value: String)]
   package let body: [UInt8]
-  package private(set) var stream: (@Sendable (HTTPWriter) async -> Void)?
+  package private(set) var stream: (@Sendable (@escaping HTTPWriter) async -> Void)?
 
   /// `type` is `nil` for a response without content, such as one with status 204 or 304.
   package init(
@@ -42,7 +42,7 @@ package struct HTTPResponse: Sendable {
   /// too many streams. It must write at least once per `HTTPLimits.idleTimeout`.
   package init(
     type: String, headers: [(name: String, value: String)] = [],
-    stream: @escaping @Sendable (_ write: HTTPWriter) async -> Void
+    stream: @escaping @Sendable (_ write: @escaping HTTPWriter) async -> Void
   ) {
     self.init(type: type, headers: headers, body: [])
     self.stream = stream

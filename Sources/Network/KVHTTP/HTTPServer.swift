@@ -1,6 +1,7 @@
 internal import KVBase
 package import KVLoop
 package import KVTLS
+internal import Synchronization
 
 /// An HTTP/1.1 server. It has an event loop and a thread of its own, so it
 /// neither delays the node's event loop nor depends on it.
@@ -12,6 +13,7 @@ package final class HTTPServer: Sendable {
   private let loop: EventLoop
   private let thread: NamedThread
   private let acceptor: Acceptor
+  private let service: ServiceRunner?
   /// The address that the server listens on, with the chosen port if port 0 was requested.
   package let address: HostPort
 
@@ -36,12 +38,16 @@ package final class HTTPServer: Sendable {
     self.thread = thread
     self.loop = loop
     self.acceptor = acceptor
+    self.service = router.service
     self.address = HostPort(host: address.host, port: (try? port.get()) ?? 0)
     if case .failure(let error) = port {
       stop()
       throw error
     }
   }
+
+  /// Whether a handler of the service has yet to respond.
+  package var isServing: Bool { service?.handlers.load(ordering: .relaxed) ?? 0 > 0 }
 
   /// Closes all connections, cancels their handlers without waiting for them, and joins the thread.
   /// Call it at most once. For tests and a failed start: a node serves until its process exits.

@@ -11,8 +11,8 @@ package protocol HTTPService: Sendable {
   func admit(_ request: HTTPRequest, on loop: EventLoop) -> HTTPAdmission
 
   /// Formats a refusal by the server itself: status 400 for plaintext on a port that requires TLS
-  /// or an ambiguous body length, 413 for a body above its limit, and 503 for overload. No handler
-  /// has run, unless the refusal replaces a stream or the response to a GET request.
+  /// or a malformed head, 413 or 431 for a body or a head above its limit, and 503 for overload. No
+  /// handler has run, unless the refusal replaces a stream or the response to a GET request.
   func refusal(status: UInt32, message: String) -> HTTPResponse
 }
 

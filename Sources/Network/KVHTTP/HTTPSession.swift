@@ -50,6 +50,9 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
   private var hasUnreadOutput = false
   /// Received bytes that the library does not have yet. Reading pauses while there are any.
   private var input = Bytes()
+  private var framer = RequestFramer()
+  /// The number of bytes at the start of `input` that the framer has passed.
+  private var checkedBytes = 0
   private var deadline: LoopTimer?
   private var nextTurn: LoopTimer?
   /// When the connection was accepted, or when a request last began or ended.
@@ -197,8 +200,7 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
       countBuffered(response.body.count)
       return handlerReturned(response)
     }
-    // The socket may still hold the end of the previous response.
-    while let output = socket?.read(), !output.isEmpty { connection.write(output) }
+    relayEarlierResponse()
     let hasBody = exchange.method != "HEAD"
     let isChunked = exchange.acceptsChunks && hasBody
     detach()
@@ -226,6 +228,7 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
   private func beginRequest() {
     guard case .idle = state else { return }
     state = .receivingHeaders
+    framer.reset()
     restartDeadline(limits.requestTimeout)
   }
 
@@ -243,7 +246,12 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
   private func pump() {
     defer { input.isEmpty ? connection.resumeReading() : connection.pauseReading() }
     for _ in 0..<HTTPLimits.stepsPerTurn {
-      guard let socket, needsRun || passInput(to: socket) else { return }
+      guard let socket else { return }
+      do throws(RequestFramer.Malformed) {
+        if !needsRun, try !passInput(to: socket) { return refuseHeadIfStuck() }
+      } catch {
+        return refuseHead(status: 400, error.message)
+      }
       needsRun = daemon.run()
       if case .handling = state, !hasUnreadOutput { continue }
       guard relayOutput(from: socket) else { return libraryClosed() }
@@ -254,17 +262,19 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
 
   /// Passes on the next part of the input if the library is waiting for it. Returns whether it
   /// passed any bytes.
-  private func passInput(to socket: PlaintextSocket) -> Bool {
+  private func passInput(to socket: PlaintextSocket) throws(RequestFramer.Malformed) -> Bool {
     guard !input.isEmpty else { return false }
     beginRequest()
     var step = HTTPLimits.inputStepBytes
     switch state {
     case .receivingHeaders: break
-    case .accepted(.service(let call)):
-      step = max(step, min(call.declaredBytes - exchange.body.count, HTTPLimits.bodyStepBytes))
+    case .accepted(.service): step = max(step, min(framer.bodyBytesAhead, HTTPLimits.bodyStepBytes))
     default: return false
     }
-    let count = socket.write(input[0..<min(input.count, step)])
+    if checkedBytes == 0 { checkedBytes = try framer.scan(input[0..<min(input.count, step)]) }
+    guard checkedBytes > 0 else { return false }
+    let count = socket.write(input[0..<checkedBytes])
+    checkedBytes -= count
     input = count == input.count ? Bytes() : input[count..<input.count]
     return count > 0
   }
@@ -284,6 +294,26 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
       needsRun = true
     }
     return true
+  }
+
+  /// The socket may still hold the end of the previous response.
+  private func relayEarlierResponse() {
+    while let output = socket?.read(), !output.isEmpty { connection.write(output) }
+  }
+
+  /// If a query exhausts its memory, libmicrohttpd 0.9 neither responds nor calls back.
+  private func refuseHeadIfStuck() {
+    guard case .receivingHeaders = state, framer.isPastHead, checkedBytes == 0, !hasUnreadOutput
+    else { return }
+    refuseHead(status: 431, "request head too large: send fewer parameters or headers")
+  }
+
+  private func refuseHead(status: UInt32, _ message: String) {
+    relayEarlierResponse()
+    lastResponse =
+      router.service?.service.refusal(status: status, message: message)
+      ?? HTTPResponse(status: status, text: message)
+    libraryClosed()
   }
 
   private func libraryClosed() {

@@ -1,4 +1,5 @@
 internal import KVLoop
+internal import Synchronization
 
 /// Runs the handlers of an `HTTPService` on the server's event loop, and limits their number and
 /// memory. All state is confined to that loop's thread.
@@ -8,8 +9,6 @@ final class ServiceRunner: @unchecked Sendable {
     let runner: ServiceRunner
     let handler: @Sendable ([UInt8]) async -> HTTPResponse
     let bodyLimit: Int
-    /// The value of `Content-Length`, or 0 if there is none.
-    let declaredBytes: Int
 
     func refusal(ofBodyBytes count: Int) -> HTTPResponse? {
       guard count > bodyLimit else { return runner.overload() }
@@ -23,7 +22,8 @@ final class ServiceRunner: @unchecked Sendable {
   var bufferedBytes = 0
   private let executor: LoopTaskExecutor
   private let limits: HTTPLimits
-  private var handlers = 0
+  /// The number of running handlers. Other threads may read it.
+  let handlers = Atomic(0)
   private var streams = 0
 
   init(_ service: any HTTPService, loop: EventLoop, limits: HTTPLimits) {
@@ -42,8 +42,7 @@ final class ServiceRunner: @unchecked Sendable {
     switch service.admit(request, on: executor.loop) {
     case .respond(let immediate): response = immediate
     case .accept(let bodyLimit, let handler):
-      let call = Call(
-        runner: self, handler: handler, bodyLimit: bodyLimit, declaredBytes: declaredBytes)
+      let call = Call(runner: self, handler: handler, bodyLimit: bodyLimit)
       guard let refusal = call.refusal(ofBodyBytes: declaredBytes) else { return .service(call) }
       response = refusal
     }
@@ -63,7 +62,7 @@ final class ServiceRunner: @unchecked Sendable {
 
   /// Returns the response to a further request, if there is no room for one.
   func overload() -> HTTPResponse? {
-    guard handlers < limits.serviceRequests else {
+    guard handlers.load(ordering: .relaxed) < limits.serviceRequests else {
       return busy("too many requests are in progress (\(limits.serviceRequests))")
     }
     return bufferedBytes < limits.bufferedBytes ? nil : outOfMemory()
@@ -87,10 +86,10 @@ final class ServiceRunner: @unchecked Sendable {
 
   /// Runs `body` in a new task, which counts as a handler until it returns.
   func start(_ body: @escaping @Sendable () async -> Void) -> Task<Void, Never> {
-    handlers += 1
+    handlers.add(1, ordering: .relaxed)
     return Task.detached(executorPreference: executor) {
       await body()
-      self.handlers -= 1
+      self.handlers.subtract(1, ordering: .relaxed)
     }
   }
 

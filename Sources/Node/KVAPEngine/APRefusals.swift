@@ -89,7 +89,8 @@ enum APRefusals {
   static let expiredSiblingsAreHeld = Failure(
     .resourceExhausted, .none, notStarted: true,
     "sibling size limit reached: the key has expired siblings, which are kept after a restart or a "
-      + "clock step; check the clocks, and retry when --purge-hold has passed")
+      + "clock step; check the clocks, and retry when --purge-hold has passed",
+    retryAfter: .seconds(60))
 
   /// With many replicas, the size limit for a sibling can be lower than the general value limit.
   static func siblingTooLong(_ bytes: Int, _ limit: Int, _ replicas: Int) -> Failure {

@@ -15,12 +15,18 @@ typedef void *(*kv_mhd_target_callback)(void *context, const char *target,
 
 // Starts a daemon that has no thread, no listening socket, no TLS and no timeouts. Unlike select,
 // epoll also accepts descriptors above 1023.
+//
+// Unless it is told that only one thread calls it, version 1.0 defers MHD_add_connection to a later
+// run, and reports no pending work meanwhile. The library may be newer than its header, so the
+// version is read at run time. An older library rejects the flag.
 static inline struct MHD_Daemon *kv_mhd_start(kv_mhd_target_callback on_target,
                                               MHD_AccessHandlerCallback on_request,
                                               MHD_RequestCompletedCallback on_completed,
                                               void *context, size_t connection_bytes) {
-  return MHD_start_daemon(MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_ALLOW_SUSPEND_RESUME, 0,
-                          NULL, NULL, on_request, context,
+  // This is MHD_USE_NO_THREAD_SAFETY.
+  const unsigned single_thread = MHD_get_version()[0] == '0' ? 0 : 1U << 19;
+  const unsigned flags = MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_ALLOW_SUSPEND_RESUME;
+  return MHD_start_daemon(flags | single_thread, 0, NULL, NULL, on_request, context,
                           MHD_OPTION_URI_LOG_CALLBACK, on_target, context,
                           MHD_OPTION_NOTIFY_COMPLETED, on_completed, context,
                           MHD_OPTION_CONNECTION_MEMORY_LIMIT, connection_bytes,

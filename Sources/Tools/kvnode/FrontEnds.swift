@@ -1,4 +1,5 @@
 import Dispatch
+internal import Glibc
 import KVBase
 import KVCommand
 import KVFrontEnd
@@ -12,6 +13,8 @@ import KVWire
 /// Opens the HTTP port and the Redis port, and connects them to the node once it has started.
 final class FrontEnds: Sendable {
   private struct StartError: Error, CustomStringConvertible { let description: String }
+
+  private static let drainTimeout = Duration.seconds(2)
 
   private let frontEnd = FrontEnd()
   private let http: HTTPPort
@@ -83,7 +86,13 @@ final class FrontEnds: Sendable {
     http.nodeStarted(server, configuration, endpoint: endpoint, overrides: overrides)
   }
 
-  func nodeIsStopping() { frontEnd.nodeIsStopping() }
+  /// Blocks until the API's requests have their responses, but at most for `drainTimeout`. The node
+  /// must still serve, because a lock's waiter leaves its queue with a write.
+  func nodeIsStopping() {
+    frontEnd.nodeIsStopping()
+    let end = ContinuousClock.now + Self.drainTimeout
+    while http.isServing, .now < end { usleep(2000) }
+  }
 
   /// Reads the CA file again. Like the node, it keeps the previous CAs if the new files do not suit
   /// the node. The node reports that case.

@@ -75,6 +75,7 @@ final class HTTPPort: Sendable {
   private static let metricsType = "text/plain; version=0.0.4; charset=utf-8"
 
   private let node = Locked<Node?>(nil)
+  private let http = Locked<HTTPServer?>(nil)
   private let frontEnd: FrontEnd
 
   init(_ frontEnd: FrontEnd) { self.frontEnd = frontEnd }
@@ -94,8 +95,12 @@ final class HTTPPort: Sendable {
       on: address, routes: routes, service: servesAPI ? HTTPAPI(frontEnd: frontEnd) : nil,
       tls: configuration.tls, requiresTLS: mode == .require)
     log("serving \(mode == .off ? "HTTP" : "HTTPS") on \(server.address)")
+    http.withLock { $0 = server }
     return server.address
   }
+
+  /// Whether a request of the API is in progress.
+  var isServing: Bool { http.withLock { $0 }?.isServing ?? false }
 
   func nodeStarted(
     _ server: Server, _ configuration: ServerConfiguration, endpoint: String, overrides: [String]

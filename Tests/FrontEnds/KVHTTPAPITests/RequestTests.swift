@@ -112,8 +112,8 @@ private func status<Value>(_ body: () throws -> Value) -> UInt32 {
   }
 
   @Test func jsonIsBoundedBeforeItIsParsed() {
-    func check(_ text: String, isLocated: Bool = false) -> UInt32 {
-      status { try JSONBody.check(Array(text.utf8), isLocated: isLocated) }
+    func check(_ text: String) -> UInt32 {
+      status { try JSONBody.check(Array(text.utf8)) }
     }
     func nested(_ depth: Int) -> String {
       String(repeating: "[", count: depth) + String(repeating: "]", count: depth)
@@ -125,7 +125,7 @@ private func status<Value>(_ body: () throws -> Value) -> UInt32 {
       [check(nested(16)), check(nested(17)), check(""), check("{}x")] == [200, 400, 400, 400])
     #expect([check(list(8192)), check(list(8193))] == [200, 413])
     let padded = String(repeating: " ", count: 1 << 18) + list(5000)
-    #expect([check(padded), check(padded, isLocated: true)] == [200, 413])
+    #expect(check(padded) == 200)
   }
 
   @Test func batchKeysAreTextOrBase64() throws {

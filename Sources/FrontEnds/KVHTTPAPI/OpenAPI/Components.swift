@@ -174,7 +174,7 @@ enum Components {
     "Problem": .object(
       [
         "title": .string, "status": integer, "code": .choice(Problem.Code.allCases.map(\.rawValue)),
-        "outcome": .choice(["rejected", "unknown"]), "detail": .string,
+        "outcome": .choice(["rejected", "unknown"]), "detail": .string, "retryable": .boolean,
       ], optional: ["current_version": integer]),
   ]
 }

@@ -43,7 +43,7 @@ enum OpenAPIDocument {
     switch route.body {
     case nil: break
     case .value:
-      let value = content("application/octet-stream", .string.with("format", .text("binary")))
+      let value = content("application/octet-stream", nil)
       members.append(.init("requestBody", .object(["content": value])))
     case .json(let schema, _):
       let json = content("application/json", schema)
@@ -80,7 +80,8 @@ enum OpenAPIDocument {
   }
 
   private static func content(_ type: String, _ schema: Schema?) -> JSON {
-    let media: [JSON.Member] = schema.map { [.init("schema", $0.json)] } ?? []
-    return .object([JSON.Member(type, .object(media))])
+    // A generated client ignores content that has no schema.
+    let raw: Schema = type.hasPrefix("text/") ? .string : .string.with("format", .text("binary"))
+    return .object([JSON.Member(type, .object(["schema": (schema ?? raw).json]))])
   }
 }

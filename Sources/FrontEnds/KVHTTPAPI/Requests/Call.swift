@@ -3,6 +3,7 @@ internal import KVClient
 internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
+internal import KVFrontEnd
 internal import KVJSONForms
 internal import KVWire
 
@@ -13,6 +14,7 @@ struct Call: Sendable {
   let client: Client
   let arguments: Arguments
   let body: [UInt8]
+  let frontEnd: FrontEnd
 
   var key: Bytes { arguments.bytes(.key) ?? Bytes() }
 

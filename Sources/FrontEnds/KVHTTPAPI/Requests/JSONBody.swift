@@ -2,12 +2,10 @@ internal import KVBase
 
 /// Checks the syntax and the size of a JSON body in linear time, before a tree is built from it.
 enum JSONBody {
-  /// - Parameter isLocated: Whether the body will be parsed with `LocatedJSON`.
-  static func check(_ body: [UInt8], isLocated: Bool) throws(Problem) {
+  static func check(_ body: [UInt8]) throws(Problem) {
     // The cursor's depth does not count the outermost level.
     var cursor = JSONCursor(body, from: 0, to: body.count, maximumDepth: APILimits.jsonDepth - 1)
-    let limit = min(
-      APILimits.jsonElements, isLocated ? APILimits.jsonWork / max(1, body.count) : .max)
+    let limit = APILimits.jsonElements
     var elements = 0
     do {
       try skip(&cursor, &elements, limit)
@@ -15,14 +13,12 @@ enum JSONBody {
     } catch {
       guard elements > limit else { throw Problem(.malformedRequest, "invalid JSON: \(error)") }
       throw Problem(
-        .tooLarge,
-        "too many JSON elements: a body of \(body.count) bytes can have \(limit); split the request"
-      )
+        .tooLarge, "too many JSON elements: a body can have \(limit); split the request")
     }
   }
 
-  static func tree(_ body: [UInt8], isLocated: Bool) throws -> JSON {
-    try check(body, isLocated: isLocated)
+  static func tree(_ body: [UInt8]) throws -> JSON {
+    try check(body)
     do {
       return try JSON(parsing: body)
     } catch {

@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVFrontEnd
 internal import KVHTTP
 internal import KVText
 
@@ -34,12 +35,14 @@ struct Route: Sendable {
   let parameters: [Parameter]
   let body: Body?
   let replies: [Reply]
+  /// Set if the handler can need much more memory than its request has.
+  let gate: RequestGate?
   let handler: @Sendable (Call) async throws -> HTTPResponse
   private let segments: [Segment]
 
   init(
     _ method: String, _ path: String, name: String, _ summary: String, _ parameters: [Parameter],
-    body: Body? = nil, replies: [Reply],
+    body: Body? = nil, replies: [Reply], gate: RequestGate? = nil,
     handler: @escaping @Sendable (Call) async throws -> HTTPResponse
   ) {
     self.method = method
@@ -49,6 +52,7 @@ struct Route: Sendable {
     self.parameters = parameters + [.timeout, .traceparent]
     self.body = body
     self.replies = replies
+    self.gate = gate
     self.handler = handler
     segments = path.split(separator: "/").map { text in
       let parameter = parameters.first { "{\($0.name)}" == text }
@@ -85,8 +89,8 @@ struct Route: Sendable {
     return given.count == segments.count ? found : nil
   }
 
-  /// A form on a web page cannot send this content type.
-  /// Refuses a body that is partial, compressed or of the wrong type.
+  /// Refuses a body that is partial, compressed or of the wrong type. A form on a web page cannot
+  /// send the type of JSON.
   func checkContent(_ request: HTTPRequest) throws(Problem) {
     guard body != nil else { return }
     guard request.header("content-range") == nil else {

@@ -54,7 +54,7 @@ enum KeyspaceRoutes {
   static func creation(_ body: [UInt8]) throws -> ClientOperation {
     let settingNames = ["conflict", "level", "durability"]
     let fields = try JSONBody.fields(
-      JSONBody.tree(body, isLocated: false), ["name", "mode", "pinned"] + settingNames)
+      JSONBody.tree(body), ["name", "mode", "pinned"] + settingNames)
     func choice<Value>(_ field: String, _ all: [(name: String, value: Value)]) throws -> Value? {
       guard let given = fields[field] else { return nil }
       if let found = all.first(where: { .text($0.name) == given }) { return found.value }

@@ -18,7 +18,8 @@ enum ListRoutes {
   private static let scan = Route(
     "GET", "/v1/kv/{keyspace}", name: "scan", "Read one page of a key range",
     [.keyspace, .prefix, .from, .to, .limit, .pageToken, descending, keysOnly] + Parameter.reads,
-    replies: [.init(summary: "The records in key order.", schema: .named("Page"))]
+    replies: [.init(summary: "The records in key order.", schema: .named("Page"))],
+    gate: APILimits.lists
   ) { call in
     var query = try call.page(of: try call.range())
     query.descending = try call.arguments.flag(descending)
@@ -43,7 +44,8 @@ enum ListRoutes {
   private static let batchGet = Route(
     "POST", "/v1/batch-get/{keyspace}", name: "batchGet", "Read several keys",
     [.keyspace] + Parameter.reads, body: .json(.named("BatchKeys"), limit: APILimits.jsonBytes),
-    replies: [.init(summary: "The records in the order of the keys.", schema: .named("Batch"))]
+    replies: [.init(summary: "The records in the order of the keys.", schema: .named("Batch"))],
+    gate: APILimits.lists
   ) { call in
     let (keys, options) = (try keys(call.body), try call.callOptions())
     var records: [JSON] = []
@@ -71,7 +73,7 @@ enum ListRoutes {
   }
 
   static func keys(_ body: [UInt8]) throws -> [Bytes] {
-    let fields = try JSONBody.fields(JSONBody.tree(body, isLocated: false), ["keys"])
+    let fields = try JSONBody.fields(JSONBody.tree(body), ["keys"])
     guard case .array(let list)? = fields["keys"], (1...APILimits.batchKeys).contains(list.count)
     else { throw Problem.invalid("keys: expected an array of 1 to \(APILimits.batchKeys) keys") }
     return try list.map { item in

@@ -3,6 +3,7 @@ internal import KVClient
 internal import KVClientCore
 internal import KVCommand
 internal import KVCoordination
+internal import KVFrontEnd
 internal import KVHTTP
 
 /// Locks whose holder renews and releases them with further requests, to any node.
@@ -28,7 +29,9 @@ enum LockRoutes {
     let plan = LockPlan(
       name, timeToLive: try call.timeToLive() ?? LeaseRoutes.defaultTimeToLive,
       wait: TimeAmount(try call.wait()), options: try call.callOptions())
-    let held = try await LockAcquisition.run(plan, client: call.client)
+    let held = try await call.frontEnd.untilStop {
+      try await LockAcquisition.run(plan, client: call.client)
+    }
     return response(name, held.token, milliseconds: held.remaining.milliseconds)
   }
 

@@ -3,6 +3,7 @@ internal import KVClient
 internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
+internal import KVFrontEnd
 internal import KVHTTP
 internal import KVWire
 
@@ -31,16 +32,18 @@ enum SagaRoutes {
     let id = try await ParserExecutor.run(bodyBytes: call.body.count) {
       try await begin(call, options)
     }
-    if wait > .zero, let saga = await end(of: id, within: wait, call.client, options) {
-      return HTTPResponse(json: saga.json())
+    let pending = HTTPResponse(status: 202, json: .object(["id": .text(id)]))
+    guard wait > .zero else { return pending }
+    return try await call.frontEnd.untilStop {
+      let saga = await end(of: id, within: wait, call.client, options)
+      return saga.map { HTTPResponse(json: $0.json()) } ?? pending
     }
-    return HTTPResponse(status: 202, json: .object(["id": .text(id)]))
   }
 
   private static func begin(_ call: Call, _ options: Options) async throws -> String {
     try Task.checkCancellation()
     let fields = try JSONBody.fields(
-      JSONBody.tree(call.body, isLocated: true), ["definition", "inputs"])
+      JSONBody.tree(call.body), ["definition", "inputs"])
     guard let definition = fields["definition"],
       case .object(let members) = fields["inputs"] ?? .object([JSON.Member]())
     else { throw Problem.invalid("expected the objects definition and, optionally, inputs") }
@@ -81,7 +84,8 @@ enum SagaRoutes {
   private static let list = Route(
     "GET", "/v1/sagas", name: "listSagas", "Read one page of the sagas",
     [.limit, .pageToken, stuck],
-    replies: [.init(summary: "The sagas in the order of their IDs.", schema: .named("SagaPage"))]
+    replies: [.init(summary: "The sagas in the order of their IDs.", schema: .named("SagaPage"))],
+    gate: APILimits.lists
   ) { call in
     var options = try call.callOptions()
     options.keyspace = KeyspaceDescriptor.sagas.name

@@ -16,7 +16,7 @@ enum TransactionRoute {
     body: .json(.named("Transaction"), limit: APILimits.jsonBytes),
     replies: [
       .init(summary: "One branch ran.", schema: .named("TransactionResult"), headers: [.session])
-    ]
+    ], gate: APILimits.transactions
   ) { call in
     let transaction = try await ParserExecutor.run(bodyBytes: call.body.count) {
       try parse(call.body)
@@ -37,7 +37,7 @@ enum TransactionRoute {
 
   private static func parse(_ body: [UInt8]) throws -> Transaction {
     try Task.checkCancellation()
-    try JSONBody.check(body, isLocated: true)
+    try JSONBody.check(body)
     return try TransactionFile().parse(String(decoding: body, as: UTF8.self))
   }
 }

@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVClient
 internal import KVCommand
+internal import KVFrontEnd
 internal import KVHTTP
 internal import KVJSONForms
 
@@ -41,29 +42,32 @@ enum WatchRoute {
         .keys(from: range.from.array, to: range.to?.array), from: start, progress: pace,
         options: options)
     }
-    return HTTPResponse(type: "text/event-stream", headers: BrowserGuard.headers) { write in
-      await send(watch, for: length, write)
+    // Without this header, nginx holds events back until its buffer is full.
+    let headers = BrowserGuard.headers + [("X-Accel-Buffering", "no")]
+    return HTTPResponse(type: "text/event-stream", headers: headers) { write in
+      do {
+        try await call.frontEnd.untilStop { try await send(watch, for: length, write) }
+      } catch {
+        _ = await write(frame("error", id: nil, Problem(error).json))
+      }
     }
   }
 
   /// Takes the next event only when the previous one is written, so a slow reader needs no queue.
-  private static func send(_ watch: Watch, for length: Duration?, _ write: HTTPWriter) async {
+  private static func send(_ watch: Watch, for length: Duration?, _ write: HTTPWriter) async throws
+  {
     var lastWrite = ContinuousClock.now
     let end = length.map { lastWrite + $0 }
     let start = JSON.object(["event": .text("start"), "token": .text("\(watch.startToken)")])
     guard await write(frame("start", id: watch.startToken, start)) else { return }
-    do {
-      for try await event in watch {
-        let now = ContinuousClock.now
-        let isLast = end.map { now >= $0 } ?? false
-        // Every partition reports progress, but each token covers all of them.
-        if event.kind == .progress, !isLast, now < lastWrite + APILimits.heartbeat / 2 { continue }
-        lastWrite = now
-        let isOpen = await write(frame(event.kind.rawValue, id: event.token, Call.form.json(event)))
-        guard isOpen, !isLast else { return }
-      }
-    } catch {
-      _ = await write(frame("error", id: nil, Problem(error).json))
+    for try await event in watch {
+      let now = ContinuousClock.now
+      let isLast = end.map { now >= $0 } ?? false
+      // Every partition reports progress, but each token covers all of them.
+      if event.kind == .progress, !isLast, now < lastWrite + APILimits.heartbeat / 2 { continue }
+      lastWrite = now
+      let isOpen = await write(frame(event.kind.rawValue, id: event.token, Call.form.json(event)))
+      guard isOpen, !isLast else { return }
     }
   }
 
