@@ -39,14 +39,14 @@ enum LockCommands {
     let words = context.settings.positionals
     // The signal that has ended the wait, or 0 once the command gets the signals.
     let interruption = Locked<Int32?>(nil)
-    Signals.catchAll([SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2])
+    Signals.catchAll([SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2, SIGALRM])
     let isInterrupted: @Sendable () -> Bool = {
       interruption.withLock { number in
         number = number ?? Signals.take().first
         return number ?? 0 > 0
       }
     }
-    let status = try await Signals.run(until: isInterrupted) {
+    let ending = try await Signals.run(until: isInterrupted) {
       try await context.client.withLock(
         words[0], timeToLive: timeToLive, wait: wait, options: context.keyspaceOptions
       ) { lock in
@@ -59,7 +59,18 @@ enum LockCommands {
       }
     }
     await context.client.close()
-    _exit(status ?? 128 + interruption.withLock { $0 ?? 0 })
+    let number = interruption.withLock { $0 ?? 0 }
+    exit(after: ending ?? LockedCommand.Ending(status: 128 + number, signal: number))
+  }
+
+  /// A shell ends its script after Ctrl-C only if it has got the signal too, and its command has
+  /// died of it. The shell reports the same status as for an exit.
+  private static func exit(after ending: LockedCommand.Ending) -> Never {
+    if ending.signal == SIGINT, ControllingTerminal().isInForeground {
+      signal(SIGINT, SIG_DFL)
+      kill(ending.isFromTerminal ? 0 : getpid(), SIGINT)
+    }
+    _exit(ending.status)
   }
 
   private static let fence = Kvctl.command(

@@ -7,6 +7,17 @@ internal import KVLoop
 
 /// The command of `kvctl lock`, in a process group with its `LockWatchdog`.
 struct LockedCommand {
+  struct Ending {
+    /// The exit status as a shell reports it.
+    var status: Int32
+    /// The signal that has ended the command, if any.
+    var signal: Int32?
+    /// Whether the signal can only have come from the terminal, which sent it to the command's
+    /// group alone.
+    var isFromTerminal = false
+  }
+
+  private var terminal = ControllingTerminal()
   /// The time between SIGTERM and SIGKILL.
   private let grace: TimeAmount
   /// The watchdog's process ID, which is also the ID of the process group.
@@ -19,19 +30,18 @@ struct LockedCommand {
   /// Set when the watchdog has been told to stop the group.
   private var killTime: Instant?
 
-  /// Returns the command's exit status as a shell reports it. No process of the group is left.
-  static func run(_ words: [String], _ lock: Lock, _ timeToLive: TimeAmount) async throws -> Int32 {
+  /// No process of the group is left when this returns.
+  static func run(_ words: [String], _ lock: Lock, _ timeToLive: TimeAmount) async throws -> Ending
+  {
     let grace = min(TimeAmount(nanoseconds: timeToLive.nanoseconds / 4), .seconds(5))
     var command = try LockedCommand(grace: grace, end: lock.validUntil)
-    // Only the foreground process group can read the terminal. In a pipeline, others may need it.
-    let takesTerminal = Console.isOutputTerminal && tcgetpgrp(STDIN_FILENO) == getpgrp()
-    if takesTerminal { tcsetpgrp(STDIN_FILENO, command.group) }
+    // In a pipeline, others may need the terminal. The command then gets it when it uses it.
+    if Console.isOutputTerminal, isatty(STDIN_FILENO) == 1 {
+      command.terminal.lend(to: command.group)
+    }
     defer {
       command.signalAll(SIGKILL)
-      if takesTerminal {
-        signal(SIGTTOU, SIG_IGN)
-        tcsetpgrp(STDIN_FILENO, getpgrp())
-      }
+      command.terminal.takeBack()
     }
     var environment = Console.environment
     environment["KV_FENCING_TOKEN"] = "\(lock.token)"
@@ -39,15 +49,18 @@ struct LockedCommand {
     guard problem == 0 else {
       let cause = unsafe String(cString: strerror(problem))
       Console.reportError("kvctl", "cannot run '\(words[0])': \(cause)")
-      return problem == ENOENT ? 127 : 126
+      return Ending(status: problem == ENOENT ? 127 : 126)
     }
     command.child = child
     command.sendToWatchdog(UInt64(child))
-    let status = await command.supervise(child, lock, resumes: takesTerminal)
+    // A stopped process cannot renew the lease.
+    signal(SIGTSTP, SIG_IGN)
+    Signals.catchAlso([SIGWINCH, SIGTTIN, SIGTTOU])
+    let ending = await command.supervise(child, lock)
     let isLost = command.killTime != nil
     while command.hasOtherProcesses, !command.stop() { await Signals.pause() }
     if isLost { throw KVError(CoordinationError.leaseLost) }
-    return status
+    return ending
   }
 
   private init(grace: TimeAmount, end: Instant) throws(KVError) {
@@ -70,13 +83,13 @@ struct LockedCommand {
   }
 
   /// Waits for the command, while it forwards signals and passes renewals to the watchdog.
-  ///
-  /// - Parameter resumes: Whether to undo Ctrl-Z, which would leave the terminal unusable.
-  private mutating func supervise(_ child: pid_t, _ lock: Lock, resumes: Bool) async -> Int32 {
+  private mutating func supervise(_ child: pid_t, _ lock: Lock) async -> Ending {
     var delay = Duration.microseconds(500)
+    var needsTerminal = false
+    var forwarded: Set<Int32> = []
     while true {
       var status: Int32 = 0
-      let found = unsafe waitpid(child, &status, WNOHANG | (resumes ? WUNTRACED : 0))
+      let found = unsafe waitpid(child, &status, WNOHANG | WUNTRACED)
       if killTime != nil || !lock.isHeld || SystemClock.instant() + grace + .milliseconds(1) >= end
       {
         stop()
@@ -84,14 +97,33 @@ struct LockedCommand {
         end = max(end, lock.validUntil)
         sendToWatchdog(end.nanoseconds)
       }
-      if found < 0, errno == ECHILD { return ExitCode.other.rawValue }
+      if found < 0, errno == ECHILD { return Ending(status: ExitCode.other.rawValue) }
       if found == child {
-        guard status & 0xFF == 0x7F else {
-          return status & 0x7F == 0 ? (status >> 8) & 0xFF : 128 + (status & 0x7F)
+        let (low, high) = (status & 0x7F, (status >> 8) & 0xFF)
+        guard low == 0x7F else {
+          guard low != 0 else { return Ending(status: high) }
+          let isFromTerminal = terminal.isLent && !forwarded.contains(low)
+          return Ending(status: 128 + low, signal: low, isFromTerminal: isFromTerminal)
         }
-        kill(-group, SIGCONT)
+        needsTerminal = high == SIGTTIN || high == SIGTTOU
+        // Undo Ctrl-Z, which would leave the terminal unusable.
+        if terminal.isLent, !needsTerminal { signalAll(SIGCONT) }
       }
-      for number in Signals.take() { signalAll(number) }
+      if needsTerminal, terminal.lend(to: getpgid(child)) {
+        needsTerminal = false
+        signalAll(SIGCONT)
+      }
+      for number in Signals.take() {
+        // Another process of the pipeline, such as a pager, needs the terminal.
+        guard number != SIGTTIN, number != SIGTTOU else {
+          terminal.takeBack()
+          continue
+        }
+        forwarded.insert(number)
+        signalAll(number)
+        // A stopped process handles no signal.
+        if number != SIGWINCH { signalAll(SIGCONT) }
+      }
       await Signals.pause(delay)
       delay = min(delay * 2, .milliseconds(10))
     }

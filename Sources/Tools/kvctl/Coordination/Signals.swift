@@ -10,6 +10,10 @@ enum Signals {
   static func catchAll(_ numbers: [Int32]) {
     // A signal handler must not be the first to use the property.
     pending.store(0, ordering: .relaxed)
+    catchAlso(numbers)
+  }
+
+  static func catchAlso(_ numbers: [Int32]) {
     for number in numbers {
       let previous = signal(number) { Signals.pending.bitwiseOr(1 << $0, ordering: .relaxed) }
       if let previous { signal(number, previous) }
