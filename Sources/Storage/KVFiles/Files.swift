@@ -134,7 +134,7 @@ package enum Files {
   private static func write(_ bytes: [UInt8], to path: String, flags: Int32, sync: (Int32) -> Int32)
     throws(StorageError)
   {
-    let opened = unsafe open(path, O_WRONLY | O_CLOEXEC | flags, 0o644)
+    let opened = unsafe open(path, O_WRONLY | O_CLOEXEC | flags, 0o600)
     guard opened >= 0 else { throw systemError("cannot create \(path)") }
     let handle = FileHandle(opened)
     let transfer = unsafe bytes.withUnsafeBytes { unsafe PosixCalls.write($0, to: opened) }

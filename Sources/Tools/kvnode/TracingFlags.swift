@@ -44,4 +44,10 @@ enum TracingFlags {
     tracing.sampleRatio = ratio
     return tracing
   }
+
+  /// Hides the user and the password of a URL. A collector's token can be in either.
+  static func withoutCredentials(_ url: String) -> String {
+    guard let end = url.lastIndex(of: "@") else { return url }
+    return url.prefix { $0 != "/" } + "//***" + url[end...]
+  }
 }

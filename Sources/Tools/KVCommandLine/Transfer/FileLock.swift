@@ -12,7 +12,7 @@ package enum FileLock {
     let deadline = ContinuousClock.now + waitLimit
     repeat {
       // NFS grants an exclusive lock only on a file that is open for writing.
-      var descriptor = unsafe open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o644)
+      var descriptor = unsafe open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0o600)
       let problem = errno
       if descriptor < 0 { descriptor = unsafe open(path, O_RDONLY | O_CLOEXEC) }
       guard descriptor >= 0 else { throw FileError("opened", path, problem) }

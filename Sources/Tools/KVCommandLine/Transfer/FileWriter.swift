@@ -29,8 +29,8 @@ package struct FileWriter: ~Copyable {
     var information = stat()
     let exists = unsafe stat(path, &information) == 0
     let isFile = information.st_mode & S_IFMT == S_IFREG
-    // Preserve the permissions of an existing file.
-    let mode = exists && isFile ? information.st_mode & 0o777 : 0o644
+    // An existing file keeps its permissions. A new one is private, because it holds users' data.
+    let mode = exists && isFile ? information.st_mode & 0o777 : 0o600
     guard !exists || isFile else {
       let opened = unsafe open(path, O_WRONLY | O_CLOEXEC)
       guard opened >= 0 else { throw FileError("opened", path, errno) }

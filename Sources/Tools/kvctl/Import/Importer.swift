@@ -203,6 +203,10 @@ struct Importer {
     if let expiry = record.expiry {
       let now = SystemClock.wallMilliseconds()
       guard !expiry.hasPassed(at: now) else { return .expired }
+      guard !expiry.isOutOfReach(at: now) else {
+        let message = "expires_at_ms is more than 584 years ahead; omit it for a permanent record"
+        return .failed(message, isPermanent: true, isOutage: false)
+      }
       options.timeToLive = expiry.timeToLive(at: now)
     }
     let outcome = await client.perform(

@@ -29,6 +29,11 @@ struct Expiry: Hashable, Sendable {
     return "expires \(String(decoding: date.prefix(count), as: UTF8.self)) (in \(left))"
   }
 
+  /// Whether the time is too far ahead for a time to live.
+  func isOutOfReach(at wallMilliseconds: UInt64) -> Bool {
+    milliseconds - min(milliseconds, wallMilliseconds) > Self.longest
+  }
+
   /// Returns the time to live to use when the value is written back, at least 1 ms.
   func timeToLive(at wallMilliseconds: UInt64) -> TimeAmount {
     let left = hasPassed(at: wallMilliseconds) ? 1 : milliseconds - wallMilliseconds
