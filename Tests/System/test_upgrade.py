@@ -323,6 +323,11 @@ class Upgrade:
         self.workload.check()
         print(f"client sessions: each of {self.sessions.count} took effect once")
         print(self.cluster.kvctl.run("verify"), end="")
+        if offers(self.old, "backup create"):
+            for name, programs in {"old": self.old, "new": self.new}.items():
+                backup = self.cluster.folder / f"backup-{name}"
+                self.cluster.kvctl.using(programs=programs).run("backup", "create", backup)
+                run(self.old / "kvctl", "backup", "verify", backup)
         print(f"no call failed: {dict(self.workload.calls)}")
 
     def upgrade_offline(self) -> None:

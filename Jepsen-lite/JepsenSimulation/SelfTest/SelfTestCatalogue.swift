@@ -228,6 +228,8 @@ enum SelfTestCatalogue {
     "overdueHiddenLocally": "a read hides an overdue record before its expiry is committed",
     "oldDeadlineObeyed": "a record expires at a deadline that a later write has replaced",
     "endedLeaseRenewed": "a lease is renewed after it has ended",
+    "watchIgnoresHistory": "a watch continues from a position that a restore has discarded",
+    "restoreKeepsVersions": "versions and fencing tokens repeat after a restore from copies",
     "watchSkipsGap": "a watch skips the changes that a node no longer has",
     "watchRepeatsChange": "a watch delivers the changes at its cursor again",
     "lockTakenWithoutKey": "a waiter takes a lock although its own key has expired",

@@ -21,6 +21,7 @@ extension Command {
     case transaction = 25
     case expireDue = 26
     case expire = 27
+    case raiseVersions = 28
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -63,6 +64,9 @@ extension Command {
       writer.append(keyspace.rawValue)
       writer.append(UInt32(keys.count))
       for key in keys { writer.append(short: key) }
+    case .raiseVersions(let floor):
+      encodeHeader(Kind.raiseVersions.rawValue, into: &writer)
+      writer.append(floor)
     case .meta(let command):
       encodeHeader(command.kind.rawValue, into: &writer)
       command.encode(into: &writer)
@@ -125,6 +129,7 @@ extension Command {
     case .restore: body = .restore(try RestoreEntry(from: &reader))
     case .transaction: body = .transaction(try Transaction(from: &reader))
     case .expireDue: body = .expireDue
+    case .raiseVersions: body = .raiseVersions(floor: try reader.read(UInt64.self))
     case .expire:
       let keyspace = KeyspaceID(try reader.read(UInt32.self))
       let count = try reader.readCount(limit: Limits.pageRecords, minimumSize: 3, what: "keys")

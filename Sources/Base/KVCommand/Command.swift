@@ -59,6 +59,9 @@ package enum CommandBody: Hashable, Sendable {
   /// Expires those of these records whose deadlines have passed, because a read waits for them.
   /// Requires `ClusterVersion.second`.
   indirect case expire(KeyspaceID, keys: [Bytes])
+  /// Makes the versions of later entries higher than `floor`, because clients may hold lower ones
+  /// from a discarded history. Idempotent. Requires `ClusterVersion.third`.
+  case raiseVersions(floor: UInt64)
   /// Meta group only.
   case meta(MetaCommand)
 }

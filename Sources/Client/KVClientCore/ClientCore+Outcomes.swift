@@ -8,6 +8,10 @@ extension ClientCore {
   mutating func finish(
     _ slot: Int32, _ outcome: consuming Outcome, _ now: Now, _ outputs: inout ClientOutputs
   ) {
+    if case .rejected(var failure) = outcome, failure.isOutage, peers.reachesOnlyOtherCluster {
+      failure.reason = .otherCluster
+      outcome = .rejected(failure)
+    }
     let call = calls.ref(slot)
     let id = calls[slot].id
     let parent = calls[slot].parent

@@ -270,7 +270,7 @@ extension ClientCore {
       calls[slot].round.withoutQuorum |= mask(of: peer, for: slot)
       markBlocked(slot, peer)
       calls.makeReady(slot)
-    case .tooOld, .clock:
+    case .tooOld, .clock, .otherCluster:
       markBlocked(slot, peer)
       calls.makeReady(slot)
     case .overloaded where calls[slot].mode == .ap:

@@ -49,6 +49,8 @@ package enum CoordinationError: Error, Sendable {
   case call(Outcome)
   /// No replica has the changes that follow the watch's cursor.
   case tooOld(PartitionID)
+  /// The watch's cursor belongs to a history that a restore has discarded.
+  case otherHistory(PartitionID)
   /// The lock was still held by another client when the wait ended.
   case lockBusy
   /// The lease has ended, or may have ended because no renewal was confirmed in time.
@@ -89,7 +91,7 @@ extension Outcome {
 
   /// Whether the call has failed for a reason that may pass, such as an election.
   var isTransient: Bool {
-    guard let failure else { return false }
+    guard let failure, failure.reason != .otherCluster else { return false }
     switch failure.code {
     case .unavailable, .deadlineExceeded, .resourceExhausted, .aborted, .internal, .unknown,
       .failedPrecondition:

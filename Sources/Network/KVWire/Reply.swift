@@ -170,6 +170,7 @@ extension Reply {
         writer.append(scanned.record.version.rawValue)
         writer.append(sized: scanned.record.value)
       }
+      if receipt.history != 0 { writer.append(receipt.history) }
     case .tooLarge:
       Reply.failed(
         Failure(
@@ -219,8 +220,10 @@ extension Reply {
       for _ in 0..<count { records.append(try Self.record(from: &reader)) }
       self = .read(.records(records), receipt)
     case .page:
-      let receipt = try Receipt(from: &reader)
-      self = .read(try Self.page(from: &reader), receipt)
+      var receipt = try Receipt(from: &reader)
+      let page = try Self.page(from: &reader)
+      if !reader.isAtEnd { receipt.history = try reader.read(UInt32.self) }
+      self = .read(page, receipt)
     case .stored: self = .stored(try APReceipt(from: &reader))
     case .values:
       let receipt = try APReceipt(from: &reader)

@@ -9,8 +9,11 @@ package struct WatchRequest: Hashable, Sendable {
     package var partition: PartitionID
     /// The client has all changes up to and including this log index.
     package var after: LogIndex
+    /// The mark that the group's history must have, at `after` or at the entry that follows it.
+    package var mark: HistoryMark?
 
-    package init(_ partition: PartitionID, after: LogIndex) {
+    package init(_ partition: PartitionID, after: LogIndex, mark: HistoryMark? = nil) {
+      self.mark = mark
       self.partition = partition
       self.after = after
     }
@@ -21,6 +24,8 @@ package struct WatchRequest: Hashable, Sendable {
   /// In ascending order of partition.
   package var cursors: [Cursor]
   package var waitMilliseconds: UInt32
+  /// Whether the request and its reply carry history marks. Requires `ClusterVersion.third`.
+  package var hasMarks = false
 
   package init(keyspace: KeyspaceID, range: KeyRange, cursors: [Cursor], waitMilliseconds: UInt32) {
     self.keyspace = keyspace
@@ -30,6 +35,7 @@ package struct WatchRequest: Hashable, Sendable {
   }
 
   /// Encoding: u32 keyspace, `KeyRange`, u32 wait, u32 count; then u16 partition and u64 index.
+  /// With `hasMarks`, a `HistoryMark` for each cursor follows, whose value is 0 if it has none.
   func encode(into writer: inout ByteWriter) {
     writer.append(keyspace.rawValue)
     range.encode(into: &writer)
@@ -39,6 +45,8 @@ package struct WatchRequest: Hashable, Sendable {
       writer.append(cursor.partition.rawValue)
       writer.append(cursor.after.rawValue)
     }
+    guard hasMarks else { return }
+    for cursor in cursors { (cursor.mark ?? HistoryMark(0, at: .zero)).encode(into: &writer) }
   }
 
   init(from reader: inout ByteReader) throws(WireError) {
@@ -55,6 +63,15 @@ package struct WatchRequest: Hashable, Sendable {
       cursors.append(Cursor(partition, after: LogIndex(try reader.read(UInt64.self))))
     }
     guard count > 0 else { throw .invalid("watch: it has no cursor") }
+    hasMarks = !reader.isAtEnd
+    for at in cursors.indices where hasMarks {
+      let mark = try HistoryMark(from: &reader)
+      guard mark.value != 0 else { continue }
+      guard mark.index == cursors[at].after || mark.index.previous == cursors[at].after else {
+        throw .invalid("watch: a history mark must be at its cursor or at the next entry")
+      }
+      cursors[at].mark = mark
+    }
   }
 }
 
@@ -66,6 +83,8 @@ package struct WatchProgress: Hashable, Sendable {
     case unavailable = 1
     /// The node no longer has the changes after the cursor. Another node may still have them.
     case tooOld = 2
+    /// The cursor's mark is not that of the group's history.
+    case otherHistory = 3
   }
 
   package var partition: PartitionID
@@ -76,6 +95,9 @@ package struct WatchProgress: Hashable, Sendable {
   package var leader: NodeID?
   /// In log order. The changes of one log entry are never split between replies.
   package var changes: [Change]
+  /// The marks of `changes` and of `through`, if the request has asked for them and the node has
+  /// applied that far.
+  package var marks = HistoryMarks()
 
   package init(
     _ partition: PartitionID, _ status: Status, through: LogIndex, leader: NodeID? = nil,
@@ -89,7 +111,7 @@ package struct WatchProgress: Hashable, Sendable {
   }
 
   /// Encoding: u32 count; then for each partition u16 partition, u8 status, u64 index, u32 leader
-  /// (0: unknown), u32 count, changes.
+  /// (0: unknown), u32 count, changes. If any part has marks, the `HistoryMarks` of all follow.
   static func encode(_ parts: [WatchProgress], into writer: inout ByteWriter) {
     writer.append(UInt32(parts.count))
     for part in parts {
@@ -100,6 +122,8 @@ package struct WatchProgress: Hashable, Sendable {
       writer.append(UInt32(part.changes.count))
       for change in part.changes { change.encode(into: &writer) }
     }
+    guard parts.contains(where: { !$0.marks.all.isEmpty }) else { return }
+    for part in parts { part.marks.encode(into: &writer) }
   }
 
   static func list(from reader: inout ByteReader) throws(WireError) -> [WatchProgress] {
@@ -118,6 +142,8 @@ package struct WatchProgress: Hashable, Sendable {
       for _ in 0..<count { part.changes.append(try Change(from: &reader)) }
       parts.append(part)
     }
+    guard !reader.isAtEnd else { return parts }
+    for at in parts.indices { parts[at].marks = try HistoryMarks(from: &reader) }
     return parts
   }
 }

@@ -79,7 +79,7 @@ struct Permissions: Hashable, Sendable {
     case .endSession: true
     case .meta(let command): permits(command)
     case .dropKeyspaceRecords, .expireSessions, .saga, .version, .digestState, .backupHold,
-      .backupRelease, .restore, .expireDue, .expire:
+      .backupRelease, .restore, .expireDue, .expire, .raiseVersions:
       false
     }
   }

@@ -88,7 +88,7 @@ struct RequestSummary: Hashable, Sendable {
     case .endSession: return Self("end_session", "", .ordinary)
     case .meta(let command): return of(command, map)
     case .dropKeyspaceRecords, .expireSessions, .saga, .version, .digestState, .backupHold,
-      .backupRelease, .restore, .expireDue, .expire:
+      .backupRelease, .restore, .expireDue, .expire, .raiseVersions:
       return Self("internal_command")
     }
   }

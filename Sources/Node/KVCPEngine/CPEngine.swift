@@ -85,7 +85,7 @@ package struct CPEngine: Sendable {
   package mutating func watch(_ group: GroupID, now: Instant) -> WatchedReplica? {
     guard let slot = table.slot(of: group) else { return nil }
     table[slot].reads.watched(now: now)
-    return table[slot].reads.watchStatus(table[slot].replica.raft, now: now)
+    return table[slot].reads.watchStatus(of: table[slot].replica, now: now)
   }
 
   /// Discards the waiting reads of a closed client connection.

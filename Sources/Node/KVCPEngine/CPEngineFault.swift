@@ -4,6 +4,8 @@ internal import KVBase
 package enum CPEngineFault: String, PlantedFault {
   /// An unconditional put is acknowledged to the client as soon as it is proposed.
   case acknowledgeBeforeCommit
+  /// The leaders of a cluster that was restored from copies assign versions for a second time.
+  case restoreKeepsVersions
   /// A follower that cannot apply entries keeps accepting new ones.
   case backlogUnbounded
   /// A follower keeps refusing entries after its disk has space again.

@@ -14,6 +14,9 @@ package struct NodeStatus: Sendable {
   package var peers = PeerTable()
   /// The version in the cluster map.
   package var clusterVersion = ClusterVersion.first
+  /// New versions must exceed this: the node's own floor or that of the cluster map. It is 0 before
+  /// the third cluster version.
+  package var versionFloor: UInt64 = 0
   package var isUnderPressure = false
   package var isDiskStalled = false
   package var disk = DiskStatus()

@@ -1,4 +1,5 @@
 package import KVBase
+internal import KVCommand
 package import KVWire
 
 /// The errors that several parts of a node return when they cannot serve a request.
@@ -34,6 +35,10 @@ package enum Refusals {
       .unavailable, .starting, notStarted: true,
       "\(name(of: group)) has not applied cluster version 2 yet; retry")
   }
+
+  package static let restoreInProgress = Failure(
+    .unavailable, .starting, notStarted: true, RestoreRefusal.inProgress.text,
+    retryAfter: .milliseconds(200))
 
   package static let cancelled = Failure(
     .cancelled, .none, notStarted: true, "the read was cancelled by the client")

@@ -178,7 +178,7 @@ package struct NodeCore: Sendable {
     _ request: Request, from caller: Caller, now: Now, _ outputs: inout NodeOutputs
   ) {
     if worker.hasPinnedKeyspaces, host.newestVersion(of: caller.connection) == .first,
-      let failure = FirstVersionClients.refusal(of: request, host.map)
+      let failure = OlderClients.refusal(of: request, host.map)
     {
       outputs.arrivals.append(RequestArrival(request, from: caller, at: now.instant))
       return outputs.fail(caller, failure)
@@ -194,24 +194,28 @@ package struct NodeCore: Sendable {
       case .compact(let id): .compaction(compactions.request(id, host.gauges.compactions))
       case .access(let query): .access(gate.report(query, for: caller.connection))
       }
-    // A client gets no format that is newer than its own build.
-    if host.newestVersion(of: caller.connection) == .first { FirstVersionClients.adapt(&reply) }
+    OlderClients.adapt(&reply, to: host.newestVersion(of: caller.connection))
     outputs.reply(caller, reply)
   }
 
   private mutating func applied(_ results: [ApplyResult], now: Now, _ outputs: inout NodeOutputs) {
     let earlier = outputs.replies.count
     worker.applied(results, now: now, &outputs)
-    guard results.contains(where: { $0.group == .meta }) else { return }
-    for at in earlier..<outputs.replies.count
-    where host.newestVersion(of: outputs.replies[at].caller.connection) == .first {
-      FirstVersionClients.adapt(&outputs.replies[at].reply)
+    if results.contains(where: { $0.group == .meta }) { adaptReplies(from: earlier, &outputs) }
+  }
+
+  private func adaptReplies(from first: Int, _ outputs: inout NodeOutputs) {
+    for at in first..<outputs.replies.count {
+      let version = host.newestVersion(of: outputs.replies[at].caller.connection)
+      OlderClients.adapt(&outputs.replies[at].reply, to: version)
     }
   }
 
   private mutating func readDone(
     _ number: UInt64, _ found: AppliedRead?, now: Now, _ outputs: inout NodeOutputs
   ) {
+    let earlier = outputs.replies.count
+    defer { if case .page? = found?.result { adaptReplies(from: earlier, &outputs) } }
     guard let client = worker.turn.shared.sagaReader(number), var found else {
       return worker.readDone(number, found, now: now, &outputs)
     }

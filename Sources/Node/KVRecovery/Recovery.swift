@@ -17,6 +17,8 @@ package final class Recovery {
   private let survivors: [Survivor]
   /// Indexed by partition.
   private let groups: [RecoveredGroup?]
+  /// The records of the sagas whose coordinator partition has no survivor, indexed by partition.
+  private let orphanedSagas: [[SagaRepair.Change]]
   /// The highest version that any survivor has or mentions.
   private let highestVersion: LogIndex
 
@@ -50,6 +52,9 @@ package final class Recovery {
     let known = try Self.keyspaces(map, groups, survivors, sagas: []).map.keyspaces
     let sagas = SagaRepair(inventories, keyspaces: known)
     for (group, changes) in zip(groups, sagas.changes) { try group?.write(changes) }
+    orphanedSagas = zip(groups, sagas.changes).map {
+      $0 == nil ? $1.sorted { $0.name < $1.name } : []
+    }
     let suspects = sagas.suspects
     report = RecoveryReport(
       meta: meta.report, partitions: partitions,
@@ -152,7 +157,8 @@ package final class Recovery {
   package func writeBackup(
     in directory: some SegmentDirectory, nowMilliseconds: UInt64, progress: (UInt64) -> Void
   ) throws(StorageError) {
-    var manifest = BackupManifest(createdMilliseconds: nowMilliseconds, map: report.keyspaces.map)
+    var manifest = BackupManifest(
+      createdMilliseconds: nowMilliseconds, map: report.keyspaces.map.forBackup)
     let (map, keyspaces) = (manifest.map, manifest.map.keyspaces)
     // A restore rebuilds the deadline index from the records.
     let internals = [KeyspaceID.leases, .sagas, .sagaState]
@@ -165,6 +171,7 @@ package final class Recovery {
           if row.keyspace != .leases || map.keyspace(row.owner) != nil { try cp.append(row) }
         }
       }
+      for saga in orphanedSagas[at] { if let row = saga.row { try cp.append(row) } }
       var ap = try BackupFileWriter(partition, .ap, in: directory)
       if let choice = report.partitions[at].ap {
         for keyspace in keyspaces where keyspace.mode == .ap {
@@ -175,7 +182,7 @@ package final class Recovery {
       }
       var entry = BackupManifest.Partition()
       // A lost tail may have used any version that another partition mentions.
-      (entry.cp.index, entry.cp.version) = (highestVersion, .newest)
+      (entry.cp.index, entry.cp.version) = (highestVersion, .second)
       entry.cp.logTimeMilliseconds = group?.progress.logTimeMilliseconds ?? 0
       entry.cp.elapsedMilliseconds = group?.progress.elapsedMilliseconds ?? 0
       entry.ap = try apProgress(partition)

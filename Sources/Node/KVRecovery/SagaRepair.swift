@@ -14,7 +14,8 @@ package struct SuspectSaga: Hashable, Sendable {
     case resolved
     /// The saga has ended, but a participant has lost a step or a compensation.
     case incomplete
-    /// The saga held keys, but its coordinator partition has no record of it.
+    /// The saga held keys, but its coordinator partition has no record of it. It gets a record that
+    /// ends as `resolved`.
     case unknown
   }
 
@@ -42,6 +43,15 @@ struct SagaRepair: Sendable {
   struct Change: Hashable, Sendable {
     var name: KeyName
     var record: Record?
+
+    /// The record as a row of a backup.
+    var row: BackupPage.Row? {
+      guard let record else { return nil }
+      var writer = ByteWriter()
+      RecordFormat.appendHeader(of: record, to: &writer)
+      writer.append(raw: record.value)
+      return BackupPage.Row(keyspace: name.keyspace, key: name.key, value: writer.take())
+    }
   }
 
   private let partitions: [SagaInventory]
@@ -174,7 +184,7 @@ struct SagaRepair: Sendable {
       var key = before
       for intent in before.intents where !continuing.contains(intent.run) {
         key.end(intent.run, of: intent.saga, isFinal: false)
-        noteLeftover(intent.saga, on: name)
+        noteLeftover(intent, on: name)
         if intent.isLock, let pending = before.pending, !wasCompensated(intent) {
           changes[at].append(Change(name: name, record: pending))
         }
@@ -196,8 +206,26 @@ struct SagaRepair: Sendable {
       || intent.run == record.run && Self.decidedOutcome(of: record) == .compensated
   }
 
-  private mutating func noteLeftover(_ saga: SagaID, on key: KeyName) {
+  /// Gives a saga without a record one whose plan matches no request, so that repeating its ID is
+  /// refused and does not apply the surviving steps again.
+  private mutating func reserveID(of intent: WriteIntent, on key: KeyName) {
+    guard let partition = intent.run.coordinator.partition else { return }
+    let step = SagaOperation(
+      key.keyspace, key.key, .put(value: Bytes()), role: .compensatable, takesLock: false)
+    let lost = SagaRecord(
+      intent.saga, title: "", digest: 0, [step], run: intent.run,
+      milliseconds: intent.saga.createdMilliseconds)
+    var writer = ByteWriter()
+    Self.resolved(lost).encode(into: &writer)
+    let stored = Record(version: intent.run.index, value: writer.take())
+    changes[Int(partition.rawValue)].append(
+      Change(name: KeyName(.sagas, intent.saga.name), record: stored))
+  }
+
+  private mutating func noteLeftover(_ intent: WriteIntent, on key: KeyName) {
+    let saga = intent.saga
     guard let record = records[saga] else {
+      if findings[saga] == nil { reserveID(of: intent, on: key) }
       let unknown = SuspectSaga(id: saga.name, finding: .unknown, keys: [])
       return findings[saga, default: unknown].keys.append(key)
     }

@@ -35,7 +35,7 @@ final class Survivor {
       .flatMap { try? DirectoryHistory(decoding: Bytes($0)) } ?? DirectoryHistory()
     recovery = try stores.recover(configuration)
     for status in recovery.partitions {
-      let raise = APEntries(sequence: status.sequence + 1, entries: [.version(.newest)])
+      let raise = APEntries(sequence: status.sequence + 1, entries: [.version(.second)])
       let request = APApplyRequest(partition: status.partition, batches: [raise], end: log.end)
       var raised = try stores.apStates.apply([request], tier: .all).results.last ?? status
       raised.keyspaces = status.keyspaces
@@ -60,7 +60,7 @@ final class Survivor {
   }
 
   /// Applies every entry of the group's log, committed or not. A version entry follows, so that a
-  /// directory of an earlier release yields the current formats.
+  /// directory of an earlier release yields the formats of a backup.
   func applyWholeLog(of group: GroupID) throws(StorageError) -> RecoveredGroup {
     guard let replica = replica(of: group) else { throw .misuse("no replica of \(group)") }
     let (generation, last) = (replica.log.generation, replica.log.lastIndex)
@@ -71,7 +71,7 @@ final class Survivor {
       applied = try apply(entries, to: group, generation).index
     }
     var payload = ByteWriter()
-    Command(session: .none, body: .version(.newest)).encode(into: &payload)
+    Command(session: .none, body: .version(.second)).encode(into: &payload)
     let raise = LogEntry(
       index: last.next, term: replica.log.outline.lastTerm, kind: .command, logTimeMilliseconds: 0,
       payload: payload.take())

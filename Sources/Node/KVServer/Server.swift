@@ -62,6 +62,7 @@ package final class Server: Sendable {
           + "another cluster, \(DirectoryAdvice.joins)")
     }
     try opened.recordStart(&configuration)
+    try opened.recordOrigin(&configuration, log: log)
     let notices = StartNotices(configuration, opened)
     loop = try EventLoop()
     worker = try Worker(
@@ -193,6 +194,8 @@ struct OpenedStores: Sendable {
     if log.tornTailBytes > 0 {
       report("dropped a torn write of \(log.tornTailBytes) unacknowledged bytes at the log's end")
     }
+    // RocksDB would let every user read its files.
+    try Files.makeDirectory(path + "/state")
     // `NodeStores` explains why the stores may be shared between threads.
     machines = Unchecked(
       StateMachines(store: try RocksStore(path: path + "/state", options: state)))
@@ -211,6 +214,25 @@ struct OpenedStores: Sendable {
     if configuration.node.holdsUpgrade { try directory.save(upgradeHold: true) }
     configuration.node.holdsUpgrade = directory.holdsUpgrade
     self.directory = directory
+  }
+
+  /// Raises the node's version floor if the directory is a copy. The floor must be durable before
+  /// the node assigns a version.
+  func recordOrigin(_ configuration: inout ServerConfiguration, log: (String) -> Void)
+    throws(StorageError)
+  {
+    var origin = try OriginFile(in: directory.path)
+    if origin.isCopy {
+      let floor = recovery.versionFloor(wallMilliseconds: SystemClock.wallMilliseconds())
+      origin.versionFloor = max(origin.versionFloor, floor)
+      log(
+        map?.version ?? .first >= .third
+          ? "the data directory is a copy: new versions will exceed \(origin.versionFloor)"
+          : "warning: the data directory is a copy, so versions and fencing tokens can repeat "
+            + "until the cluster version is 3; see 'kvctl upgrade'")
+    }
+    try origin.save()
+    configuration.node.versionFloor = origin.versionFloor
   }
 
   /// Saves a record of this process start in the data directory, for rollback detection. The record

@@ -32,10 +32,35 @@ struct ChangeFeed: Sendable {
   }
 
   /// Discards the partition's changes, and continues after `index`.
-  mutating func restart(_ partition: Int, at index: LogIndex, term: Term = .zero) {
+  mutating func restart(_ partition: Int, at index: LogIndex, term: Term = .zero, history: UInt32) {
     while let chunk = partitions[partition].sealed.popFirst() { bytes -= chunk.bytes }
     bytes -= partitions[partition].open.bytes
     partitions[partition] = PartitionFeed(floor: index, applied: index, term: term)
+    partitions[partition].marks.append(HistoryMark(history, at: index))
+  }
+
+  /// Adds the marks after the partition's applied index. It must precede `append`.
+  mutating func add(_ marks: HistoryMarks, to partition: Int) {
+    for mark in marks.all where mark.index > partitions[partition].applied {
+      partitions[partition].marks.append(mark)
+    }
+  }
+
+  mutating func replaceMarks(of partition: Int, by marks: HistoryMarks) {
+    partitions[partition].marks = marks
+  }
+
+  /// Raises the floor if the partition has too many marks.
+  mutating func limitMarks(of partition: Int) {
+    let all = partitions[partition].marks.all
+    guard all.count > HistoryMarks.limit else { return }
+    raiseFloor(of: partition, to: all[all.count - HistoryMarks.limit].index)
+  }
+
+  private mutating func raiseFloor(of partition: Int, to index: LogIndex) {
+    let floor = max(partitions[partition].floor, index)
+    partitions[partition].floor = floor
+    partitions[partition].marks.remove(before: floor)
   }
 
   /// Adds all changes after the partition's applied index, up to and including `index`. Earlier
@@ -89,7 +114,7 @@ struct ChangeFeed: Sendable {
           continue
         }
         _ = partitions[partition].sealed.popFirst()
-        partitions[partition].floor = chunk.lastIndex
+        raiseFloor(of: partition, to: chunk.lastIndex)
         bytes -= chunk.bytes
       }
     }

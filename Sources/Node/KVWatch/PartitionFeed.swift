@@ -74,6 +74,8 @@ struct PartitionFeed: Sendable {
   var applied = LogIndex.zero
   /// The term of the entry at `applied`. It is meaningful only if `floor < applied`, or at startup.
   var term = Term.zero
+  /// The marks from `floor` to `applied`.
+  var marks = HistoryMarks()
   /// The chunks of sealed segments, oldest first. The feed's byte budget bounds the queue.
   var sealed = RingQueue<FeedChunk>(limit: .max)
   var open = FeedChunk()

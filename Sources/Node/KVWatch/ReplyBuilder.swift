@@ -28,10 +28,17 @@ struct ReplyBuilder {
       let at = Int(cursor.partition.rawValue)
       var part = WatchProgress(
         cursor.partition, .ok, through: cursor.after, leader: replicas[at]?.leader)
-      if replicas[at]?.isAvailable != true {
+      let mark = WatchFault.watchIgnoresHistory.isPlanted ? nil : cursor.mark
+      // A mark beyond the applied index cannot be checked. The client finds out whether the replica
+      // is behind, or the cursor belongs to a longer history.
+      if replicas[at]?.isAvailable != true || mark?.index ?? .zero > feed.partitions[at].applied {
         part.status = .unavailable
       } else if cursor.after < feed.partitions[at].floor, !WatchFault.watchSkipsGap.isPlanted {
         part.status = .tooOld
+      } else if let mark, mark.index >= feed.partitions[at].floor,
+        feed.partitions[at].marks.value(at: mark.index) != mark.value
+      {
+        part.status = .otherHistory
       } else {
         let after = WatchFault.watchRepeatsChange.isPlanted ? cursor.after.previous : cursor.after
         if let segment = Self.firstSegment(after: after, in: feed.partitions[at]) {
@@ -55,6 +62,17 @@ struct ReplyBuilder {
       } else {
         isIdle = false
       }
+    }
+    if request.hasMarks { addMarks(from: feed) }
+  }
+
+  private mutating func addMarks(from feed: ChangeFeed) {
+    for (at, cursor) in request.cursors.enumerated() where parts[at].status == .ok {
+      let partition = feed.partitions[Int(cursor.partition.rawValue)]
+      guard parts[at].through <= partition.applied else { continue }
+      // Without a change, the client needs only the mark of its new cursor.
+      let first = parts[at].changes.first?.index ?? parts[at].through
+      parts[at].marks = partition.marks.covering(first...parts[at].through)
     }
   }
 
@@ -96,7 +114,8 @@ struct ReplyBuilder {
   private mutating func add(_ entry: [Change], to part: Int) -> Bool {
     let bytes = entry.reduce(0) { $0 + $1.encodedSize }
     guard work.bytes == 0 || work.bytes + bytes <= limits.reply.bytes else { return false }
-    guard bytes <= limits.entryBytes else {
+    let markBytes = (request.cursors.count + HistoryMarks.limit) * (4 + HistoryMark.encodedSize)
+    guard bytes + (request.hasMarks ? markBytes : 0) <= limits.entryBytes else {
       parts[part].status = .tooOld
       return false
     }

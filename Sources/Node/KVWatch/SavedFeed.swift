@@ -4,9 +4,10 @@ internal import KVCommand
 /// A copy of the change feed, which a node saves at a clean shutdown.
 ///
 /// Encoding:
-/// - u32 format (1), u64 cluster ID, u64 data directory ID.
+/// - u32 format, u64 cluster ID, u64 data directory ID.
 /// - u32 count; then for each partition, starting at 0, u64 floor, u64 applied index, u64 term.
 /// - u32 count; then for each chunk, oldest first, u16 partition, u32 count, changes.
+/// - In format 2, which only a feed with history marks has: each partition's `HistoryMarks`.
 /// - u64 XXH3-64 of the preceding bytes.
 package struct SavedFeed: Sendable {
   /// Identifies the data directory to which a saved feed belongs.
@@ -20,17 +21,19 @@ package struct SavedFeed: Sendable {
     }
   }
 
-  private static let format: UInt32 = 1
   /// An upper bound on the amount by which the encoding can exceed the feed's budget.
-  package static var overhead: Int { 64 + 24 * Limits.partitions }
+  package static var overhead: Int {
+    64 + (28 + HistoryMarks.limit * HistoryMark.encodedSize) * Limits.partitions
+  }
 
   let feed: ChangeFeed
   let owner: Owner
 
   /// Copies the whole feed, so it must not run on the event loop.
   package func encoded() -> [UInt8] {
-    var writer = ByteWriter(capacity: feed.bytes + Self.overhead)
-    writer.append(Self.format)
+    var writer = ByteWriter(capacity: feed.bytes + 64 * (feed.partitions.count + 1))
+    let hasMarks = feed.partitions.contains { $0.marks.value(at: $0.applied) != 0 }
+    writer.append(UInt32(hasMarks ? 2 : 1))
     writer.append(owner.cluster)
     writer.append(owner.directory)
     writer.append(UInt32(feed.partitions.count))
@@ -49,6 +52,7 @@ package struct SavedFeed: Sendable {
       let data = chunk.data
       for header in chunk.headers { header.change(in: data).encode(into: &writer) }
     }
+    for partition in feed.partitions where hasMarks { partition.marks.encode(into: &writer) }
     writer.append(writer.checksum(from: 0))
     return writer.bytes
   }
@@ -63,7 +67,8 @@ package struct SavedFeed: Sendable {
       throw .invalid("saved feed: the checksum does not match")
     }
     var reader = ByteReader(file[0..<end])
-    guard try reader.read(UInt32.self) == format, try reader.read(UInt64.self) == owner.cluster,
+    let format = try reader.read(UInt32.self)
+    guard format == 1 || format == 2, try reader.read(UInt64.self) == owner.cluster,
       try reader.read(UInt64.self) == owner.directory
     else { throw .invalid("saved feed: it has another format or belongs to another directory") }
     var feed = empty
@@ -76,7 +81,7 @@ package struct SavedFeed: Sendable {
       matches.append(
         at < empty.partitions.count && floor < applied && empty.partitions[at].applied == applied
           && empty.partitions[at].term == term)
-      if matches[at] { feed.restart(at, at: floor) }
+      if matches[at] { feed.restart(at, at: floor, history: 0) }
     }
     for _ in 0..<(try reader.readCount(limit: file.count, minimumSize: 6, what: "chunks")) {
       let at = Int(try reader.read(UInt16.self))
@@ -87,6 +92,10 @@ package struct SavedFeed: Sendable {
       }
       guard at < count, matches[at], let last = changes.last else { continue }
       feed.append(changes, to: at, through: last.index, term: empty.partitions[at].term)
+    }
+    for at in 0..<count where format == 2 {
+      let marks = try HistoryMarks(from: &reader)
+      if matches[at] { feed.replaceMarks(of: at, by: marks) }
     }
     try reader.finish()
     for at in matches.indices where matches[at] {

@@ -6,4 +6,6 @@ package enum WatchFault: String, PlantedFault {
   case watchSkipsGap
   /// A watch delivers the changes at its cursor again.
   case watchRepeatsChange
+  /// A watch continues from a cursor of a history that a restore has discarded.
+  case watchIgnoresHistory
 }

@@ -26,7 +26,8 @@ package struct Watches: Sendable {
     self.init(historyBytes: historyBytes, limits: WatchLimits())
     for group in recovery.groups {
       guard let partition = group.group.partition else { continue }
-      start(partition, at: group.status.appliedIndex, term: group.status.appliedTerm)
+      let status = group.status
+      start(partition, at: status.appliedIndex, term: status.appliedTerm, history: status.history)
     }
   }
 
@@ -36,8 +37,10 @@ package struct Watches: Sendable {
     polls = PollTable(limits)
   }
 
-  mutating func start(_ partition: PartitionID, at applied: LogIndex, term: Term) {
-    feed.restart(include(partition), at: applied, term: term)
+  mutating func start(
+    _ partition: PartitionID, at applied: LogIndex, term: Term, history: UInt32 = 0
+  ) {
+    feed.restart(include(partition), at: applied, term: term, history: history)
   }
 
   private mutating func include(_ partition: PartitionID) -> Int {
@@ -65,9 +68,17 @@ package struct Watches: Sendable {
   package mutating func applied(_ result: borrowing ApplyResult) {
     guard let partition = result.group.partition else { return }
     let at = include(partition)
-    skip(partition, to: LogIndex(result.index.rawValue - UInt64(result.results.count)))
+    // A watcher would miss restored records, so they count as a gap.
+    guard !result.hasRestoredRecords else {
+      return skip(partition, to: result.index, history: result.history)
+    }
+    let before = LogIndex(result.index.rawValue - UInt64(result.results.count))
+    skip(partition, to: before, history: result.marks.all.first?.value ?? result.history)
     if polls.isWatched(at) { wakePolls(matching: result.changes, in: partition) }
+    let hasMarks = !result.marks.all.isEmpty
+    if hasMarks { feed.add(result.marks, to: at) }
     feed.append(result.changes, to: at, through: result.index, term: result.term)
+    if hasMarks { feed.limitMarks(of: at) }
   }
 
   /// Reports the state of a partition's replica. `nil` means that the node cannot serve it.
@@ -75,15 +86,15 @@ package struct Watches: Sendable {
     let at = include(partition)
     if replicas[at]?.isAvailable == true, replica?.isAvailable != true { wakePolls(of: partition) }
     replicas[at] = replica
-    if let replica { skip(partition, to: replica.applied) }
+    if let replica { skip(partition, to: replica.applied, history: replica.history) }
   }
 
   /// Raises the floor if the replica has reached `applied` by installing a snapshot.
-  private mutating func skip(_ partition: PartitionID, to applied: LogIndex) {
+  private mutating func skip(_ partition: PartitionID, to applied: LogIndex, history: UInt32) {
     let at = Int(partition.rawValue)
     guard applied > feed.partitions[at].applied else { return }
     wakePolls(of: partition)
-    feed.restart(at, at: applied)
+    feed.restart(at, at: applied, history: history)
   }
 
   package func saved(by owner: SavedFeed.Owner) -> SavedFeed { SavedFeed(feed: feed, owner: owner) }
@@ -189,6 +200,8 @@ package struct Watches: Sendable {
       var through = feed.partitions[Int(partition.rawValue)].applied
       if let unmatched, unmatched.partition == partition { through = unmatched.after }
       cursors[at].after = max(cursors[at].after, through)
+      // The mark was checked before the poll was parked.
+      cursors[at].mark = nil
     }
     polls[slot].request.cursors = cursors
     polls[slot].isParked = false

@@ -19,6 +19,7 @@ import KVWire
 /// | `MemberOperator`, `AddressOperator` | membership and address changes | `World`, nodes |
 /// | `UpgradeOperator` | releases upgrade holds | `World`, nodes |
 /// | `BackupOperator` | takes backups and checks them | `World` |
+/// | `RestoreOperator` | restores the cluster under its own clients | `World`, nodes |
 /// | `AccessOperator`, `GuestClient` | change permissions and test them | `World`, nodes |
 /// | `Recovery` | conditions that must hold after healing | reads all |
 ///
@@ -36,6 +37,7 @@ package final class Simulation {
   private var members: MemberOperator
   private var addresses: AddressOperator?
   private var backups: BackupOperator?
+  private var restores: RestoreOperator?
   private var access: AccessOperator?
   private var guests: GuestClient?
   private var transactions: TransactionRunner?
@@ -60,7 +62,7 @@ package final class Simulation {
     let muting = LeaderMuting(nodes: profile.nodes, random: faultRandom.fork())
     let transports = Transports(
       nodes: profile.nodes,
-      clients: profile.workload.clients + (profile.takesBackups || profile.controlsAccess ? 1 : 0)
+      clients: profile.workload.clients + (profile.hasOperatorClient ? 1 : 0)
         + (profile.workload.hasTransactions ? TransactionRunner.clients : 0),
       latenessNanoseconds: profile.latenessNanoseconds, random: random.fork())
     world = World(options, transports: transports, muting: muting)
@@ -71,6 +73,9 @@ package final class Simulation {
     if profile.changesAddresses { addresses = try AddressOperator(nodes, options) }
     if profile.takesBackups {
       backups = BackupOperator(Self.makeExtraClient(0, profile, &random), nodes: nodes)
+    }
+    if profile.restoresCluster {
+      restores = RestoreOperator(Self.makeExtraClient(0, profile, &random), nodes: nodes)
     }
     if profile.controlsAccess {
       access = AccessOperator(nodes: nodes, random: random.fork())
@@ -100,6 +105,7 @@ package final class Simulation {
     if profile.changesAddresses { world.schedule(.addressOperatorStep, at: 1_000_000_000) }
     if profile.upgrades { world.schedule(.upgradeOperatorStep, at: UpgradeOperator.stepInterval) }
     if profile.takesBackups { world.schedule(.backupOperatorStep, at: 500_000_000) }
+    if profile.restoresCluster { world.schedule(.restoreOperatorStep, at: 500_000_000) }
     if profile.controlsAccess {
       world.schedule(.accessOperatorStep, at: 0)
       world.schedule(.guestStep, at: 0)
@@ -142,7 +148,7 @@ package final class Simulation {
     var deadline = limit
     while !world.isOver, world.time < deadline,
       !recovery.isComplete(clients, world) || !isMembershipStable || !isUpgraded
-        || transactions?.unfinished(world).isEmpty == false
+        || transactions?.unfinished(world).isEmpty == false || restores?.undelivered != nil
     {
       let before = world.time
       clients.retryUnclearSaga(world)
@@ -167,6 +173,7 @@ package final class Simulation {
           + members.pendingChanges)
     }
     for (check, what) in transactions?.unfinished(world) ?? [] { world.violate(check, what) }
+    if let what = restores?.undelivered { world.violate(.watches, what) }
     if !isUpgraded { world.violate(.upgrade, "the cluster version did not rise on every node") }
     return world.time
   }
@@ -195,6 +202,7 @@ package final class Simulation {
     case .drainCheck(let life, let giveUpAt):
       running(life)?.stopWhenDrained(giveUpAt: giveUpAt)
     case .clientWake(let index) where index == backups?.client.index: backups?.wake(world)
+    case .clientWake where restores != nil: restores?.wake(world)
     case .clientWake(let index) where transactions?.owns(index) == true:
       transactions?.wake(client: index, world)
     case .clientWake(let index): clients.wake(index, world)
@@ -208,6 +216,7 @@ package final class Simulation {
     case .addressOperatorStep: addresses?.act(world)
     case .upgradeOperatorStep: UpgradeOperator(nodes: nodes).act(world)
     case .backupOperatorStep: backups?.act(world)
+    case .restoreOperatorStep: restores?.act(world)
     case .accessOperatorStep: access?.act(world)
     case .guestStep: guests?.act(world)
     case .transactionSetup: transactions?.setUp(world)
@@ -222,6 +231,7 @@ package final class Simulation {
     switch arrival {
     case .client(let index, let arrival) where index == backups?.client.index:
       backups?.receive(arrival, world)
+    case .client(_, let arrival) where restores != nil: restores?.receive(arrival, world)
     case .client(let index, let arrival) where index == guests?.index:
       guests?.receive(arrival, world)
     case .client(let index, let arrival) where transactions?.owns(index) == true:

@@ -25,6 +25,7 @@ enum SimulationEvent {
   case addressOperatorStep
   case upgradeOperatorStep
   case backupOperatorStep
+  case restoreOperatorStep
   case accessOperatorStep
   case guestStep
   case transactionSetup

@@ -5,7 +5,8 @@ extension SimulationProfile {
     "ap-clocks", "ap-periodic", "ap-sagas", "ap-members", "pressure", "succession", "disk-queue",
     "sagas", "restored", "ap-restored", "upgrade", "ap-upgrade", "full", "ap-full", "saga-full",
     "members", "replaced", "saga-members", "aborts", "ap-aborts", "addresses", "backup",
-    "ap-backup", "access", "transactions", "transactions-members", SagaRulesRun.profile,
+    "ap-backup", "access", "transactions", "transactions-members", "cluster-restored",
+    SagaRulesRun.profile,
   ]
 
   package static func named(_ name: String) -> SimulationProfile? {
@@ -20,6 +21,7 @@ extension SimulationProfile {
     case "disk": .disk
     case "restored": cp.restoring(as: name)
     case "ap-restored": ap.restoring(as: name)
+    case "cluster-restored": cp.restoringCluster(as: name)
     case "upgrade": sagas.upgrading(as: name)
     case "ap-upgrade": ap.upgrading(as: name)
     case "backup": sagas.takingBackups(as: name)
@@ -58,9 +60,23 @@ extension SimulationProfile {
     }
   }
 
+  /// Whether any client sends transactions, as the holder of a lock does.
+  var usesTransactions: Bool { workload.hasTransactions || restoresCluster }
+
+  /// Whether an operator has a client of its own.
+  var hasOperatorClient: Bool { takesBackups || controlsAccess || restoresCluster }
+
   private func upgrading(as name: String) -> SimulationProfile {
     var profile = self
     (profile.name, profile.upgrades) = (name, true)
+    return profile
+  }
+
+  private func restoringCluster(as name: String) -> SimulationProfile {
+    var profile = self
+    (profile.name, profile.restoresCluster, profile.workload.clients) = (name, true, 0)
+    profile.faults = [(.crash, 4), (.crashAll, 1), (.isolate, 2), (.pause, 1)]
+    profile.longestFaultNanoseconds = 1_000_000_000
     return profile
   }
 
@@ -97,6 +113,7 @@ extension SimulationProfile {
     case "disk": "slow, stalled, failing and wiped disks, and power loss"
     case "restored": "nodes restart on older copies of their data directories"
     case "ap-restored": "an ap keyspace; nodes restart on older copies of their data directories"
+    case "cluster-restored": "all nodes are restored from copies under running watches and locks"
     case "upgrade": "the cluster version rises during saga transfers, under all faults"
     case "ap-upgrade": "the cluster version rises under an ap keyspace, under all faults"
     case "backup": "backups are taken during saga transfers, under all faults"

@@ -2,8 +2,8 @@ internal import Glibc
 package import KVBase
 
 /// A node's data directory, which contains `identity`, `LOCK`, `announcement`, `history`,
-/// `committed`, `log/` and `state/`. `open` rejects a directory that does not belong to this node
-/// before writing anything to it.
+/// `origin`, `committed`, `log/` and `state/`. `open` rejects a directory that does not belong to
+/// this node before writing anything to it.
 package struct DataDirectory {
   package let path: String
   package var identity: Identity

@@ -43,6 +43,13 @@ extension SegmentLog where Directory == MemoryDirectory {
     return try Self.open(in: directory, identity: identity, options: options)
   }
 
+  /// Simulates a snapshot of the disk, with all written data. This log stays usable.
+  package func copied() throws(StorageError) -> MemoryLog {
+    var random = SeededRandom(seed: 0)
+    return try Self.open(
+      in: directory.afterPowerLoss(.everything, &random), identity: identity, options: options)
+  }
+
   /// Simulates a wiped disk by returning a new, empty log.
   package func wiped() throws(StorageError) -> MemoryLog {
     markStopped()

@@ -67,9 +67,18 @@ struct GroupState {
 
   /// Applies a version entry.
   mutating func raise(to version: ClusterVersion) {
+    if progress.version < .third, version >= .third { progress.markHistory(awaitsCommand: false) }
     progress.version = max(progress.version, version)
     meta?.raise(to: version)
     if meta != nil { changed.insert(.map) }
+  }
+
+  /// Applies `CommandBody.raiseVersions`, which may precede the group's version entry.
+  mutating func raiseVersions(to floor: UInt64) {
+    raise(to: .third)
+    guard progress.recordVersion.rawValue < floor else { return }
+    progress.versionBase = floor - progress.index.rawValue
+    meta?.skipDiscardedHistory(floor: floor)
   }
 
   /// See `ApplyResult.nextDeadline`. Nothing expires during a restore.
@@ -83,6 +92,8 @@ struct GroupState {
       sessionFloorMilliseconds: sessions.floorMilliseconds, sessionCount: sessions.count,
       droppedKeyspaces: dropped, meta: meta, version: progress.version)
     status.nextDeadline = nextDeadline
+    status.versionBase = progress.versionBase
+    (status.history, status.isLoading) = (progress.history, progress.isLoading)
     return status
   }
 

@@ -45,6 +45,14 @@ package struct ApplyResult: Sendable {
   package var sagas: SagaUpdates?
   /// See `GroupProgress.version`.
   package var version = ClusterVersion.first
+  /// The value of the `HistoryMark` at `index`.
+  package var history: UInt32 = 0
+  /// If these entries have changed the mark, the mark before them and each new one.
+  package var marks = HistoryMarks()
+  /// See `GroupProgress.isLoading`.
+  package var isLoading = false
+  /// Whether a restore has written records, which `changes` does not list.
+  package var hasRestoredRecords = false
   /// Whether `applyInMemory` has stopped at a digest entry, so that the caller can take a view of
   /// the state at `index` (`StateMachines.beginDigest`).
   package var endsAtDigestEntry = false
@@ -98,6 +106,10 @@ package struct GroupStatus: Sendable, Hashable {
   package var meta: ClusterMap?
   /// See `GroupProgress.version`.
   package var version: ClusterVersion
+  /// See the properties of `GroupProgress`.
+  package var versionBase: UInt64 = 0
+  package var history: UInt32 = 0
+  package var isLoading = false
   /// See `ApplyResult.nextDeadline`.
   package var nextDeadline: UInt64?
 

@@ -110,6 +110,7 @@ enum NodeFlags {
       ),
       ("kvnode config --id 1", "show every setting and its source"),
       ("kvnode export --id 3", "print the ap writes that stopped node 3 may not have replicated"),
+      ("kvnode mark-restored --id 3", "declare that node 3's disk comes from a snapshot"),
       ("kvnode recover --help", "how to build a new cluster after a majority of disks is lost"),
       ("kvnode version", "the version of this program"),
     ], flags: flags,

@@ -13,6 +13,9 @@ enum NodeMain {
       } else if arguments.first == "export" {
         let settings = try settings(ExportCommand.spec, Array(arguments.dropFirst()))
         if let settings { try ExportCommand.run(settings) }
+      } else if arguments.first == "mark-restored" {
+        let settings = try settings(MarkRestoredCommand.spec, Array(arguments.dropFirst()))
+        if let settings { try MarkRestoredCommand.run(settings) }
       } else if arguments.first == "recover" {
         let settings = try settings(RecoverCommand.spec, Array(arguments.dropFirst()))
         if let settings { try RecoverCommand(settings).run() }
@@ -60,6 +63,7 @@ enum NodeMain {
       {
         (value, origin) = derived
       }
+      if setting.name == "otlp-endpoint" { value = TracingFlags.withoutCredentials(value) }
       table.add([setting.name, value, origin])
     }
     Console.out(table.text())

@@ -63,6 +63,7 @@ enum Samples {
       head("19") + "00000001" + "00000000" + "00000001" + "01" + "0001" + "6b" + "00000000"
     ),
     (.expireDue, head("1a")),
+    (.raiseVersions(floor: 0x0102), head("1c") + "0000000000000102"),
     (.expire(KeyspaceID(2), keys: ["k"]), head("1b") + "00000002" + "00000001" + "0001" + "6b"),
     (.meta(.createPinnedKeyspace(name: "cart")), head("34") + "0004" + "63617274"),
     (.meta(.dropKeyspace(name: "cart")), head("21") + "0004" + "63617274"),

@@ -96,6 +96,11 @@ import Testing
     #expect(SagaRepair(inventories(entries)).suspects.first?.finding == finding)
   }
 
+  @Test func aSagaWhoseRecordWasLostKeepsItsID() throws {
+    let repair = SagaRepair(inventories([0, 1, 1]))
+    #expect(repair.changes[0].map(\.name) == repair.suspects.map { KeyName(.sagas, $0.id) })
+  }
+
   /// After any combination of lost tails, only a saga that will finish keeps a lock.
   @Test func noLockOutlivesItsSaga() throws {
     for cut in 0..<6 * 4 * 4 {
@@ -105,7 +110,8 @@ import Testing
       let finishes = replaced == nil && before[0].sagas.contains { $0.record.outcome == nil }
       if let replaced {
         #expect(replaced.messages.map(\.body) == [.end(isFinal: true)], "\(cut)")
-        #expect(replaced.digest == before[0].sagas[0].record.digest)
+        // A saga whose record was lost gets one that matches no request.
+        #expect(replaced.digest == before[0].sagas.first?.record.digest ?? 0)
       }
       for at in 1...2 {
         let changes = repair.changes[at]

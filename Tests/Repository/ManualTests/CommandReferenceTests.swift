@@ -12,7 +12,10 @@ import Testing
 /// Generates the command reference from the tables that also drive parsing and `--help`.
 @Suite struct CommandReferenceTests {
   @Test func thePageOfKvnode() throws {
-    let specs = [NodeFlags.run, NodeFlags.config, ExportCommand.spec, RecoverCommand.spec]
+    let specs = [
+      NodeFlags.run, NodeFlags.config, ExportCommand.spec, MarkRestoredCommand.spec,
+      RecoverCommand.spec,
+    ]
     try check(
       "kvnode", [settings(prefix: NodeFlags.environmentPrefix, example: "data-dir")],
       specs.flatMap { section($0) })

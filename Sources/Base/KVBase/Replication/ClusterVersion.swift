@@ -6,9 +6,11 @@
   case first = 1
   /// Protocol 8, version entries and state comparison.
   case second = 2
+  /// Protocol 9, history marks and version floors.
+  case third = 3
 
   /// The newest version that this build supports.
-  package static var newest: ClusterVersion { .second }
+  package static var newest: ClusterVersion { .third }
 
   /// The newest version that a build supports whose highest protocol version is `protocol`. Each
   /// cluster version comes with one protocol version.

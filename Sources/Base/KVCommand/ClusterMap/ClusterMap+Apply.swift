@@ -2,11 +2,14 @@ package import KVBase
 
 extension ClusterMap {
   /// Applies a meta group command. Increments the epoch if the command changed the map.
-  package mutating func apply(_ command: MetaCommand) -> CommandResult {
+  package mutating func apply(_ command: MetaCommand, logTimeMilliseconds time: UInt64 = 0)
+    -> CommandResult
+  {
     if restore != nil, command.conflictsWithRestore { return .restoreRefused(.inProgress) }
     return switch command {
-    case .createKeyspace(let name, let mode, let quorum): createKeyspace(name, mode, quorum)
-    case .createPinnedKeyspace(let name): createPinnedKeyspace(name)
+    case .createKeyspace(let name, let mode, let quorum):
+      createKeyspace(name, mode, quorum, at: time)
+    case .createPinnedKeyspace(let name): createPinnedKeyspace(name, at: time)
     case .dropKeyspace(let name): dropKeyspace(name)
     case .registerMember(let member): register(member)
     case .addMember(let member): add(member)
@@ -36,10 +39,21 @@ extension ClusterMap {
     advanceEpoch()
   }
 
+  /// Skips the epochs and keyspace IDs that a discarded history may have used, and that a running
+  /// client may still have in its map. `floor` is the time of the restore in microseconds.
+  package mutating func skipDiscardedHistory(floor: UInt64) {
+    guard isBootstrapped else { return }
+    epoch = Epoch(max(epoch.rawValue + 1, floor / 1000))
+    // The seconds since 2020 stay below the limit of keyspace IDs until 2088.
+    let seconds = max(floor / 1_000_000, 1_577_836_800) - 1_577_836_800
+    nextKeyspace = max(nextKeyspace, KeyspaceID(UInt32(min(seconds, (1 << 31) - (1 << 24)))))
+  }
+
   mutating func advanceEpoch() { epoch = Epoch(epoch.rawValue + 1) }
 
   private mutating func createKeyspace(
-    _ name: String, _ mode: KeyspaceMode, _ quorum: APSettings, pinnedTo: PartitionID? = nil
+    _ name: String, _ mode: KeyspaceMode, _ quorum: APSettings, pinnedTo: PartitionID? = nil,
+    at time: UInt64
   ) -> CommandResult {
     guard KeyspaceDescriptor.problem(withName: name) == nil else { return .invalidName }
     if let existing = keyspace(named: name) { return .keyspaceExists(existing) }
@@ -54,19 +68,22 @@ extension ClusterMap {
     // modify a newer keyspace.
     nextKeyspace = KeyspaceID(nextKeyspace.rawValue + 1)
     keyspaces.append(descriptor)
+    formerKeyspaces.created(descriptor, atMilliseconds: time)
     if mode == .ap { hasHadAPKeyspace = true }
     advanceEpoch()
     return .keyspace(descriptor)
   }
 
-  private mutating func createPinnedKeyspace(_ name: String) -> CommandResult {
+  private mutating func createPinnedKeyspace(_ name: String, at time: UInt64) -> CommandResult {
     guard version >= .second else { return .transactionRefused(.oldVersion) }
     var counts = [Int](repeating: 0, count: partitions)
     for partition in keyspaces.compactMap(\.pinnedPartition) {
       counts[Int(partition.rawValue)] += 1
     }
     let emptiest = counts.indices.min { counts[$0] < counts[$1] } ?? 0
-    return createKeyspace(name, .cp, APSettings(), pinnedTo: PartitionID(UInt16(emptiest)))
+    let partition =
+      formerKeyspaces.entry(named: name)?.pinnedPartition ?? PartitionID(UInt16(emptiest))
+    return createKeyspace(name, .cp, APSettings(), pinnedTo: partition, at: time)
   }
 
   /// Removes the keyspace from the map and returns its descriptor. Each group still has to delete
@@ -77,6 +94,7 @@ extension ClusterMap {
     }
     let descriptor = keyspaces.remove(at: index)
     dropped.insert(descriptor.id)
+    if version >= .third { formerKeyspaces.dropped(descriptor) }
     access.removeGrants { $0 == descriptor.id }
     advanceEpoch()
     return .keyspace(descriptor)

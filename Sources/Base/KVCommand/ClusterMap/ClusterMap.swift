@@ -34,6 +34,8 @@ package struct ClusterMap: Hashable, Sendable {
   package var keyspaces: [KeyspaceDescriptor]
   /// IDs of the dropped keyspaces.
   package var dropped: KeyspaceIDSet
+  /// Always empty before the third cluster version, and in a client's map.
+  package var formerKeyspaces = FormerKeyspaces()
   package var restore: RestoreState?
   /// The users and roles. Always empty at the first cluster version, and in a client's map.
   package var access = AccessTable()
@@ -75,6 +77,14 @@ package struct ClusterMap: Hashable, Sendable {
     self.dropped = dropped
   }
 
+  /// The map without anything that the third version adds. A restore does not need that, and
+  /// release 0.3.0 cannot decode it.
+  package var forBackup: ClusterMap {
+    var map = self
+    (map.version, map.formerKeyspaces) = (min(version, .second), FormerKeyspaces())
+    return map
+  }
+
   package var isBootstrapped: Bool { epoch > Epoch(0) }
   package var partitions: Int { max(0, replicaSets.count - 1) }
 
@@ -101,7 +111,8 @@ package struct ClusterMap: Hashable, Sendable {
   /// lacks the last two fields. Above the first cluster version, the format version is 6 and the
   /// `ClusterVersion` follows it. Format 7 appends the removed directories (u32 count; u64 each).
   /// Format 8 appends the `RestoreState` to that. Format 9 instead appends a u8 whether the
-  /// `RestoreState` follows, that state, and the `AccessTable`.
+  /// `RestoreState` follows, that state, and the `AccessTable`. Format 10 appends the
+  /// `FormerKeyspaces` to format 9.
   package func encode(into writer: inout ByteWriter) {
     let format = format
     writer.append(format)
@@ -124,18 +135,20 @@ package struct ClusterMap: Hashable, Sendable {
     guard format > 6 else { return }
     writer.append(UInt32(removedDirectoryIDs.count))
     for directoryID in removedDirectoryIDs { writer.append(directoryID) }
-    if format == 9 { writer.append(restore != nil) }
+    if format >= 9 { writer.append(restore != nil) }
     restore?.encode(into: &writer)
-    if format == 9 { access.encode(into: &writer) }
+    if format >= 9 { access.encode(into: &writer) }
+    if format >= 10 { formerKeyspaces.encode(into: &writer) }
   }
 
   /// The oldest format that can hold the map.
   private var format: UInt8 {
+    if !formerKeyspaces.isEmpty { return 10 }
     if !access.isEmpty { return 9 }
     return version == .first ? 5 : restore != nil ? 8 : removedDirectoryIDs.isEmpty ? 6 : 7
   }
 
-  private static let formatVersion: UInt8 = 9
+  private static let formatVersion: UInt8 = 10
 
   package init(from reader: inout ByteReader) throws(WireError) {
     let format = try reader.read(UInt8.self)
@@ -173,8 +186,9 @@ package struct ClusterMap: Hashable, Sendable {
     let removed = try reader.readCount(
       limit: MapLimits.removedDirectories, minimumSize: 8, what: "removed directories")
     for _ in 0..<removed { removedDirectoryIDs.append(try reader.read(UInt64.self)) }
-    let hasRestore = format == 9 ? try reader.readBool() : format == 8
+    let hasRestore = format >= 9 ? try reader.readBool() : format == 8
     if hasRestore { restore = try RestoreState(from: &reader) }
-    if format == 9 { access = try AccessTable(from: &reader) }
+    if format >= 9 { access = try AccessTable(from: &reader) }
+    if format >= 10 { formerKeyspaces = try FormerKeyspaces(from: &reader) }
   }
 }

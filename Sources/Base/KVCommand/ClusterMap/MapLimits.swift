@@ -4,6 +4,8 @@ package enum MapLimits {
   package static var keyspaceNameBytes: Int { 64 }
   /// Maximum number of keyspaces. Creating another fails with RESOURCE_EXHAUSTED.
   package static var keyspaces: Int { 1024 }
+  /// Maximum number of recorded names of dropped cp keyspaces. The oldest record is dropped.
+  static var formerKeyspaces: Int { 1024 }
   /// Maximum number of replaced disks recorded per member. The oldest record is dropped.
   package static var replacedDisksPerMember: Int { 32 }
   /// Maximum number of recorded data directories of removed members. The oldest record is dropped.

@@ -10,6 +10,11 @@ extension KVError {
         .rejected, .outOfRange,
         "watch position too old: no replica of partition \(partition.rawValue) still has the"
           + " changes that follow it; start a new watch with the initial records")
+    case .otherHistory(let partition):
+      self.init(
+        .rejected, .outOfRange,
+        "watch position discarded: partition \(partition.rawValue) was restored to an earlier"
+          + " state; start a new watch with the initial records")
     case .lockBusy:
       self.init(.rejected, .aborted, "lock not acquired: the time to wait for it has passed")
     case .leaseLost:

@@ -36,6 +36,7 @@ enum ConnectionDenial {
 
 extension Failure {
   var isDenial: Bool { code == .permissionDenied || code == .unauthenticated }
+  var isOutage: Bool { code == .unavailable || code == .deadlineExceeded }
 }
 
 extension Outcome {

@@ -21,6 +21,8 @@ struct PeerProblem: Sendable {
     case version(String)
     /// The address is invalid or unreachable, or belongs to a different node than expected.
     case address(String)
+    /// The node belongs to another cluster than the client has used so far.
+    case otherCluster(String)
     /// The node does not accept the client's credentials or its lack of TLS, or the credentials
     /// cannot be sent safely.
     case denied(String)
@@ -73,7 +75,7 @@ extension PeerProblem.Kind {
     case .timedOut: "\(name) timed out\(lasting)"
     case .unreachable: "\(name) unreachable\(lasting)"
     case .version(let text), .address(let text), .denied(let text), .tls(let text),
-      .other(let text):
+      .otherCluster(let text), .other(let text):
       "\(name): \(text)"
     }
   }
@@ -84,7 +86,7 @@ extension PeerProblem.Kind {
     switch self {
     case .timedOut, .unreachable, .noHello(isClosed: false): true
     case .refused, .disconnected, .noHello(isClosed: true), .notANode, .version, .address, .denied,
-      .tls, .other:
+      .tls, .otherCluster, .other:
       false
     }
   }
@@ -103,15 +105,18 @@ extension PeerProblem.Kind {
     case .notANode, .address: .checkAddress
     case .timedOut, .unreachable: .checkNetwork
     case .version: .sameRelease
-    case .disconnected, .denied, .tls, .other: nil
+    case .disconnected, .denied, .tls, .otherCluster, .other: nil
     }
   }
 }
 
 extension PeerProblem.Kind {
   init(_ goaway: Goaway) {
-    let isDenial = goaway.reason == .unauthenticated || goaway.reason == .tlsRequired
-    self = isDenial ? .denied(goaway.message) : .other(goaway.message)
+    switch goaway.reason {
+    case .unauthenticated, .tlsRequired: self = .denied(goaway.message)
+    case .wrongCluster: self = .otherCluster(goaway.message)
+    default: self = .other(goaway.message)
+    }
   }
 
   init(_ end: LinkEnd) {

@@ -104,6 +104,13 @@ struct PeerTable: Sendable {
 
   func problem(of peer: Int) -> PeerProblem.Kind? { peers[peer].problem?.kind }
 
+  /// Whether another cluster has taken the place of the client's: some node belongs to it, and no
+  /// other node is connected.
+  var reachesOnlyOtherCluster: Bool {
+    !peers.indices.contains(where: isConnected)
+      && peers.contains { if case .otherCluster? = $0.problem?.kind { true } else { false } }
+  }
+
   func isSilent(_ peer: Int) -> Bool { peers[peer].isSilent }
 
   func isConnected(_ peer: Int) -> Bool { peers[peer].link.isReady }
@@ -229,7 +236,12 @@ struct PeerTable: Sendable {
     _ peer: Int, _ goaway: Goaway, _ problem: String, _ now: Instant,
     _ outputs: inout ClientOutputs
   ) {
-    let kind: PeerProblem.Kind = goaway.reason == .version ? .other(problem) : .address(problem)
+    let kind: PeerProblem.Kind =
+      switch goaway.reason {
+      case .version: .other(problem)
+      case .wrongCluster: .otherCluster(problem)
+      default: .address(problem)
+      }
     execute(peers[peer].link.refuse(goaway, now: now), peer, now, &outputs, kind)
   }
 

@@ -7,9 +7,16 @@ struct WatchPosition: Hashable, Sendable {
   var after = LogIndex.zero
   /// The number of delivered changes of the next log entry, in key order.
   var partial: UInt32 = 0
+  /// The value of the history mark at the last entry of which anything was delivered, or 0 if it is
+  /// unknown.
+  var history: UInt32 = 0
   /// The initial listing has reached this key, which is empty before the first record. Changes of
   /// later keys are not delivered. `nil` if nothing remains to be listed.
   var listedThrough: Bytes?
+
+  var mark: HistoryMark? {
+    history == 0 ? nil : HistoryMark(history, at: partial > 0 ? after.next : after)
+  }
 
   func delivers(_ key: Bytes) -> Bool { listedThrough.map { key <= $0 } ?? true }
 }
@@ -60,12 +67,15 @@ package struct WatchCursor: Hashable, Sendable {
   package func hash(into hasher: inout Hasher) { hasher.combine(text) }
 
   /// Fields that are separated by dots: `w`, or `l` during the listing, with the scope; each
-  /// position; and a checksum. A position is `AFTER[-PARTIAL][_KEY]`. All are hexadecimal.
+  /// position; and a checksum. A position is `AFTER[-PARTIAL[-MARK]][_KEY]`, in hexadecimal.
   package var text: String {
     var text = (isListing ? "l" : "w") + String(scope, radix: 16)
     for position in positions {
       text += "." + String(position.after.rawValue, radix: 16)
-      if position.partial > 0 { text += "-" + String(position.partial, radix: 16) }
+      if position.partial > 0 || position.history != 0 {
+        text += "-" + String(position.partial, radix: 16)
+      }
+      if position.history != 0 { text += "-" + String(position.history, radix: 16) }
       if let key = position.listedThrough { text += "_" + key.hexadecimal }
     }
     return text + "." + Self.checksum(text)
@@ -86,6 +96,7 @@ package struct WatchCursor: Hashable, Sendable {
       guard let after = numbers.first, after < .max else { return nil }
       var position = WatchPosition(after: LogIndex(after))
       if numbers.count > 1 { position.partial = UInt32(clamping: numbers[1]) }
+      if numbers.count > 2 { position.history = UInt32(clamping: numbers[2]) }
       if parts.count > 1 {
         let digits = parts[1].compactMap(\.hexDigitValue)
         let key = stride(from: 1, to: digits.count, by: 2).map { (low: Int) -> UInt8 in

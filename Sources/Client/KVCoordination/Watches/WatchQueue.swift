@@ -1,5 +1,6 @@
 package import KVBase
 internal import KVCommand
+internal import KVWire
 
 /// An event of a watch.
 package struct WatchItem: Sendable {
@@ -50,10 +51,15 @@ struct WatchQueue: Sendable {
     items.append(item)
   }
 
-  /// Adds the changes from the position of a partition through the log index `through`.
-  mutating func add(_ changes: [Change], through: LogIndex, slot: Int, partition: PartitionID) {
+  /// Adds the changes that follow the position of a partition.
+  mutating func add(_ part: WatchProgress, slot: Int) {
+    let (changes, through, partition) = (part.changes, part.through, part.partition)
     var position = positions[slot]
-    guard through > position.after else { return }
+    guard through > position.after else {
+      guard through == position.after, position.partial == 0, position.history == 0 else { return }
+      position.history = part.marks.value(at: through)
+      return move(slot, to: position)
+    }
     // Sorting gives the changes of one entry the same order on every replica.
     let ordered = changes.filter { position.delivers($0.key) }
       .sorted { ($0.index, $0.key) < ($1.index, $1.key) }
@@ -67,6 +73,7 @@ struct WatchQueue: Sendable {
       (position.after, position.partial) = (
         count == 0 ? change.index : change.index.previous, count
       )
+      position.history = part.marks.value(at: change.index)
       let kind: WatchItem.Kind =
         switch change.kind {
         case .put: .put
@@ -79,6 +86,7 @@ struct WatchQueue: Sendable {
       move(slot, to: position, with: item)
     }
     (position.after, position.partial) = (through, 0)
+    position.history = part.marks.value(at: through)
     move(slot, to: position)
   }
 

@@ -12,8 +12,9 @@ struct WatchRoute: Sendable {
 
   let partition: PartitionID
   private(set) var node = NodeID(0)
-  /// Whether the last poll was refused. The next one must then not wait at the node.
-  private(set) var isProbing = false
+  /// Whether the next poll must not wait at the node, because the last one was refused or the
+  /// position needs its history mark.
+  var isProbing = false
   var notBefore = Instant.zero
   private var replicas: [NodeID] = []
   private var refusals = Refusals()
@@ -70,6 +71,9 @@ struct WatchRoute: Sendable {
     node = replicas.first ?? node
     return true
   }
+
+  /// Whether every replica has refused since the last successful poll.
+  var hasTriedAll: Bool { refusals.passes > 0 }
 
   /// One denial is not enough, because that node may have an outdated copy of the roles.
   var isDenied: Bool { refusals.denials.count >= min(2, replicas.count) }

@@ -51,12 +51,19 @@ package struct Watcher: CoordinationMachine {
   private var reads: [(id: CallID, slot: Int)] = []
   private var readsNotBefore: Instant?
   private var page: ListingPage?
+  /// Whether the cluster has history marks.
+  private var hasMarks = false
+  private var lengthChecks = LogLengthChecks()
 
   private struct MapRefresh {
     var isWanted = true
     var call: CallID?
     var notBefore = Instant.zero
     var misses = 0
+    /// When a watch without history marks next looks for a higher cluster version.
+    var versionCheck = Instant.zero
+    /// Since when the maps have lacked the keyspace without having dropped it.
+    var lacksKeyspaceSince: Instant?
   }
 
   package init(_ plan: WatchPlan) { self.plan = plan }
@@ -83,13 +90,11 @@ package struct Watcher: CoordinationMachine {
     if let time = readsNotBefore, now >= time { readsNotBefore = nil }
     if reads.isEmpty, readsNotBefore == nil { read(keyspace, &calls) }
     if origin != nil, queue.isEmpty { poll(keyspace, now, &calls) }
+    lengthChecks.start(plan.smallestRead(of: keyspace), plan.options, &calls)
   }
 
   private mutating func read(_ keyspace: KeyspaceID, _ calls: inout CoordinationCalls) {
-    // The smallest read of the range, of which only the receipt is used.
-    var scan = ScanCommand(
-      keyspace: keyspace, from: plan.range.from, to: plan.range.to, descending: false,
-      keysOnly: true, limit: 1)
+    var scan = plan.smallestRead(of: keyspace)
     var slots: [Int] = []
     if let page {
       if page.index == nil { slots = [page.slot] }
@@ -122,11 +127,13 @@ package struct Watcher: CoordinationMachine {
     for var poll in due {
       let wait = poll.isLong ? plan.wait : .zero
       let cursors = poll.slots.map {
-        WatchRequest.Cursor(polls.routes[$0].partition, after: positions[$0].after)
+        WatchRequest.Cursor(
+          polls.routes[$0].partition, after: positions[$0].after, mark: positions[$0].mark)
       }
-      let request = WatchRequest(
+      var request = WatchRequest(
         keyspace: keyspace, range: plan.range, cursors: cursors,
         waitMilliseconds: UInt32(wait.milliseconds))
+      request.hasMarks = hasMarks
       var options = plan.options
       options.timeout = options.timeout + wait
       poll.id = calls.start(.watch(poll.node, request), options)
@@ -144,6 +151,8 @@ package struct Watcher: CoordinationMachine {
       readEnded(reads.remove(at: at).slot, outcome, now)
     } else if let poll = polls.finish(id) {
       pollEnded(poll, outcome, now)
+    } else if let partition = lengthChecks.partitionWithShorterLog(id, outcome) {
+      error = .otherHistory(partition)
     }
   }
 
@@ -165,13 +174,33 @@ package struct Watcher: CoordinationMachine {
         return
       }
     }
-    map.isWanted = false
+    (map.isWanted, map.versionCheck) = (false, now + CoordinationLimits.pollWait)
+    if view.map.version >= .third, !hasMarks {
+      hasMarks = true
+      for (slot, position) in queue.positions.enumerated() where position.history == 0 {
+        polls.routes[slot].isProbing = origin != nil
+      }
+    }
     for slot in polls.routes.indices { polls.routes[slot].learn(view) }
     if let keyspace, view.map.dropped.contains(keyspace) {
       error = .refusal(.notFound, "keyspace '\(plan.options.keyspace)' was dropped")
+    } else if isKeyspaceDiscarded(in: view.map, now), let route = polls.routes.first {
+      error = .otherHistory(route.partition)
     } else if let route = polls.routes.first(where: { $0.isTooOld(now: now) }) {
       error = .tooOld(route.partition)
     }
+  }
+
+  /// Whether a restore has undone the creation of the keyspace. If no node has recognized the
+  /// restore, its maps look like those of a node that lags, but they do not catch up.
+  private mutating func isKeyspaceDiscarded(in new: ClusterMap, _ now: Instant) -> Bool {
+    guard let keyspace, new.keyspace(keyspace) == nil else {
+      map.lacksKeyspaceSince = nil
+      return false
+    }
+    let since = map.lacksKeyspaceSince ?? now
+    map.lacksKeyspaceSince = since
+    return keyspace < new.nextKeyspace || now - since >= CoordinationLimits.tooOldWait
   }
 
   private mutating func resolve(_ map: ClusterMap) throws(CoordinationError) {
@@ -185,7 +214,12 @@ package struct Watcher: CoordinationMachine {
     keyspace = descriptor.id
     polls.routes = partitions.map { WatchRoute($0) }
     switch plan.start {
-    case .resume, .after: origin = queue.cursor
+    case .resume, .after:
+      // Only a cluster that was restored to an earlier version lacks the marks that it once had.
+      if map.version < .third, let slot = queue.positions.firstIndex(where: { $0.history != 0 }) {
+        throw .otherHistory(partitions[slot])
+      }
+      origin = queue.cursor
     case .now, .initial: break
     }
   }
@@ -203,7 +237,7 @@ package struct Watcher: CoordinationMachine {
       return releasePage()
     }
     if position.listedThrough?.isEmpty ?? true {
-      position.after = receipt.index
+      (position.after, position.history) = (receipt.index, receipt.history)
       queue.move(slot, to: position)
     }
     if position.listedThrough != nil {
@@ -225,7 +259,8 @@ package struct Watcher: CoordinationMachine {
     guard case .watch(let parts) = outcome else {
       let code = outcome.failure?.code
       let isDenial = code == .permissionDenied || code == .unauthenticated
-      if code == .cancelled || code == .invalidArgument { error = .call(outcome) }
+      let isFinal = code == .cancelled || code == .invalidArgument
+      if isFinal || outcome.failure?.reason == .otherCluster { error = .call(outcome) }
       if code == .notFound { map.isWanted = true }
       for slot in poll.slots { refused(slot, isDenial ? .denied : .unavailable, poll.node, now) }
       if isDenial, poll.slots.contains(where: { polls.routes[$0].isDenied }) {
@@ -237,8 +272,13 @@ package struct Watcher: CoordinationMachine {
     for (slot, part) in zip(poll.slots, parts) {
       switch part.status {
       case .ok: received(part, slot, reportsProgress: isIdle && plan.progress != nil, now)
-      case .unavailable: refused(slot, .unavailable, poll.node, now)
+      case .unavailable:
+        refused(slot, .unavailable, poll.node, now)
+        if let mark = queue.positions[slot].mark, polls.routes[slot].hasTriedAll {
+          lengthChecks.request(part.partition, reaches: mark.index)
+        }
       case .tooOld: refused(slot, .tooOld, poll.node, now)
+      case .otherHistory: error = .otherHistory(part.partition)
       }
     }
   }
@@ -253,8 +293,10 @@ package struct Watcher: CoordinationMachine {
     _ part: WatchProgress, _ slot: Int, reportsProgress: Bool, _ now: Instant
   ) {
     if polls.routes[slot].served(leader: part.leader, now: now) { map.isWanted = true }
+    map.lacksKeyspaceSince = nil
+    if !hasMarks, now >= map.versionCheck { map.isWanted = true }
     let before = queue.positions[slot]
-    queue.add(part.changes, through: part.through, slot: slot, partition: part.partition)
+    queue.add(part, slot: slot)
     if page?.slot == slot {
       for change in part.changes where !before.delivers(change.key) { page?.apply(change) }
       releasePage()
@@ -275,6 +317,13 @@ package struct Watcher: CoordinationMachine {
 }
 
 extension WatchPlan {
+  /// The smallest read of the range, of which only the receipt is used.
+  fileprivate func smallestRead(of keyspace: KeyspaceID) -> ScanCommand {
+    ScanCommand(
+      keyspace: keyspace, from: range.from, to: range.to, descending: false, keysOnly: true,
+      limit: 1)
+  }
+
   fileprivate var wait: TimeAmount {
     let longest = CoordinationLimits.pollWait
     return min(max(progress ?? longest, CoordinationLimits.retryDelay), longest)
@@ -300,7 +349,14 @@ extension WatchPlan {
     switch start {
     case .now: break
     case .initial: position.listedThrough = Bytes()
-    case .after(let index): position.after = index
+    case .after(let index):
+      // No log gets this long, but the versions after a restore are higher.
+      guard index.rawValue < 1 << 48 else {
+        throw .refusal(
+          .invalidArgument,
+          "\(index.rawValue) is a version and not a log index: give the index of the receipt")
+      }
+      position.after = index
     case .resume(let cursor):
       let positions = cursor.positions
       guard cursor.scope == scope, positions.count == partitions,

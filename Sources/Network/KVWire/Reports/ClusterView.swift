@@ -6,14 +6,14 @@ package import KVCommand
 package struct ClusterView: Hashable, Sendable {
   /// The map without its users and roles.
   package var map: ClusterMap {
-    didSet { map.access = AccessTable() }
+    didSet { (map.access, map.formerKeyspaces) = (AccessTable(), FormerKeyspaces()) }
   }
   /// The leader of each group, indexed by group ID with the meta group first. 0 means unknown.
   package var leaders: [NodeID]
 
   package init(map: ClusterMap, leaders: [NodeID]) {
     var map = map
-    map.access = AccessTable()
+    (map.access, map.formerKeyspaces) = (AccessTable(), FormerKeyspaces())
     self.map = map
     self.leaders = leaders
   }

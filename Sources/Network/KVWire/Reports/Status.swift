@@ -64,6 +64,8 @@ package enum Reason: UInt8, Sendable, CaseIterable {
   case clock = 16
   /// The user has exceeded a rate limit; retry after `retryAfter`.
   case rateLimited = 17
+  /// The client can reach only nodes of another cluster than the one it has used. No node sends it.
+  case otherCluster = 18
 }
 
 /// The route to one group, according to the responding node's cluster map. It lets a client with an

@@ -18,6 +18,9 @@ struct ApplyProgress: Sendable {
   private(set) var digest: UInt64
   /// The version of the last applied version entry.
   private(set) var version: ClusterVersion
+  /// See the properties of `GroupProgress`.
+  private(set) var history: UInt32
+  private(set) var isLoading: Bool
   private var isApplying = false
   /// Whether a follower may apply entries even if no read waits for them. It becomes false once all
   /// available entries have been dispatched, and true again on the next tick.
@@ -33,6 +36,7 @@ struct ApplyProgress: Sendable {
     self.generation = generation
     digest = status.digest
     version = status.version
+    (history, isLoading) = (status.history, status.isLoading)
   }
 
   /// The latest time at which the state is known to have had all committed entries.
@@ -121,6 +125,7 @@ struct ApplyProgress: Sendable {
     index = result.index
     digest = result.digest
     version = result.version
+    (history, isLoading) = (result.history, result.isLoading)
     return first
   }
 
@@ -130,6 +135,7 @@ struct ApplyProgress: Sendable {
     generation = status.generation
     digest = status.digest
     version = status.version
+    (history, isLoading) = (status.history, status.isLoading)
     isApplying = false
     logRead = nil
     readThrough = nil

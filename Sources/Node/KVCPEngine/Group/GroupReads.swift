@@ -95,16 +95,20 @@ struct GroupReads: Sendable {
   mutating func watched(now: Instant) { watchedUntil = now + NodeConfiguration.tickInterval * 4 }
 
   /// A follower that needs a snapshot or installs one is unavailable because of its state's age.
-  func watchStatus(_ raft: borrowing RaftCore, now: Instant) -> WatchedReplica {
-    let limit = raft.settings.electionTimeout * 2
-    let age = raft.age(now: now)
-    let isCurrent = raft.role == .leader || age.map { $0 <= limit } == true
-    let hasQuorum = raft.timeWithoutQuorum(now: now) <= limit
-    let (applied, isRemoved) = (raft.appliedIndex, raft.isRemoved)
-    let isComplete = !isIncomplete(raft, applied: applied)
-    return WatchedReplica(
-      applied: applied, leader: raft.leader?.node,
+  func watchStatus(of replica: borrowing RaftReplica, now: Instant) -> WatchedReplica {
+    let limit = replica.raft.settings.electionTimeout * 2
+    let age = replica.raft.age(now: now)
+    let isCurrent = replica.isLeader || age.map { $0 <= limit } == true
+    let hasQuorum = replica.raft.timeWithoutQuorum(now: now) <= limit
+    let (applied, isRemoved) = (replica.appliedIndex, replica.raft.isRemoved)
+    // While a snapshot is being installed, only the Raft core has reached its index.
+    let isInstalling = applied != replica.raft.appliedIndex
+    let isComplete = !isIncomplete(replica.raft, applied: applied) && !isInstalling
+    var status = WatchedReplica(
+      applied: applied, leader: replica.raft.leader?.node,
       isAvailable: isCurrent && hasQuorum && isComplete && !isRemoved)
+    status.history = replica.applying.history
+    return status
   }
 
   private mutating func waitForRound(
@@ -177,9 +181,13 @@ struct GroupReads: Sendable {
     guard !turn.shared.reads.isFull else {
       return fail(read, with: turn.status.overloaded("read thread pool"), in: &turn, &outputs)
     }
-    let receipt = Receipt(
+    guard !replica.applying.isLoading else {
+      return fail(read, with: Refusals.restoreInProgress, in: &turn, &outputs)
+    }
+    var receipt = Receipt(
       served: read.served, node: turn.status.node, group: replica.group, term: replica.raft.term,
       index: replica.appliedIndex, replicas: read.served == .readIndex ? replica.raft.majority : 1)
+    receipt.history = replica.applying.history
     var repeatable: PendingRead?
     if read.checksExpiry {
       repeatable = read

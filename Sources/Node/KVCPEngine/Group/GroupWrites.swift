@@ -14,6 +14,8 @@ struct GroupWrites: Sendable {
   private var proposals = ProposalQueue()
   private var hold = BackupHold()
   private var uncommitted = UncommittedBytes.Share()
+  /// The last version floor that this replica has proposed, and the term in which it did.
+  private var raised = (floor: UInt64(0), term: Term.zero)
 
   var isEmpty: Bool { proposals.isEmpty && !hold.isActive }
   var isHeld: Bool { hold.isActive }
@@ -58,6 +60,10 @@ struct GroupWrites: Sendable {
     _ command: Bytes, from caller: Caller, to replica: inout RaftReplica, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) -> Bool {
+    guard raiseVersions(on: &replica, in: &turn) else {
+      outputs.fail(caller, Refusals.overloaded(replica.group, turn.status))
+      return false
+    }
     var failure = proposals.propose(command, from: caller, to: &replica, in: &turn)
     // The command is decoded only after a refusal, which keeps that work off the usual path.
     if failure?.reason == .overloaded, LeaseReserve.admits(command) {
@@ -71,6 +77,19 @@ struct GroupWrites: Sendable {
     if CPEngineFault.acknowledgeBeforeCommit.isPlanted {
       proposals.acknowledgeEarly(command, on: replica, into: &outputs)
     }
+    return true
+  }
+
+  /// Makes a leader propose the node's version floor, which must precede every command of its term
+  /// that can assign a version. Returns false if that is not possible now.
+  mutating func raiseVersions(on replica: inout RaftReplica, in turn: inout CPTurn) -> Bool {
+    let floor = turn.status.versionFloor
+    guard floor > 0, replica.isLeader, raised != (floor, replica.raft.term) else { return true }
+    if CPEngineFault.restoreKeepsVersions.isPlanted { return true }
+    let body = CommandBody.raiseVersions(floor: floor)
+    guard proposals.proposeInternal(body, usesReserve: true, to: &replica, now: turn.now) != nil
+    else { return false }
+    raised = (floor, replica.raft.term)
     return true
   }
 

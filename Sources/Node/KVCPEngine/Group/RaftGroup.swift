@@ -109,7 +109,14 @@ struct RaftGroup: Sendable {
     _ read: OpenReads.Read, _ found: AppliedRead, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
-    var found = found
+    guard !replica.applying.isLoading else {
+      return read.fail(Refusals.restoreInProgress, &turn.shared.readBudget, &outputs)
+    }
+    var (read, found) = (read, found)
+    // The read may have seen later entries, whose mark can differ.
+    if found.index > replica.appliedIndex || read.receipt.history != replica.applying.history {
+      read.receipt.history = 0
+    }
     let elapsed = duties.expiry.elapsed(at: turn.now.instant)
     switch OverdueReads.decide(&found, of: read.repeatable, elapsed: elapsed, in: &turn) {
     case .reply: read.reply(found, &turn.shared.readBudget, &outputs)
@@ -125,6 +132,7 @@ struct RaftGroup: Sendable {
   }
 
   mutating func propose(_ body: CommandBody, in turn: inout CPTurn) -> LogIndex? {
+    guard writes.raiseVersions(on: &replica, in: &turn) else { return nil }
     let index = writes.proposeInternal(body, to: &replica, now: turn.now)
     writes.countUncommitted(replica.raft.unappliedBytes, in: &turn)
     return index
@@ -301,6 +309,9 @@ struct RaftGroup: Sendable {
     let now = turn.now
     if version < turn.status.clusterVersion {
       duties.raiseVersion(to: turn.status.clusterVersion, through: &writes, on: &replica, now: now)
+    }
+    if turn.status.versionFloor > 0, !writes.isHeld {
+      _ = writes.raiseVersions(on: &replica, in: &turn)
     }
     if now.instant >= duties.expiry.nextDeadline {
       duties.expiry.proposeBatch(through: &writes, to: &replica, in: &turn)

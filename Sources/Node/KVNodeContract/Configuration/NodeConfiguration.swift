@@ -58,6 +58,8 @@ package struct NodeConfiguration: Sendable {
   package var directoryVersion = ClusterVersion.first
   /// Whether the node keeps the cluster version from rising.
   package var holdsUpgrade = false
+  /// The versions that this node assigns must exceed this, because its directory is a copy.
+  package var versionFloor: UInt64 = 0
   /// The highest gossip incarnation number that the node may have used. See
   /// `NodeOutputs.incarnation`.
   package var incarnation: UInt64 = 0

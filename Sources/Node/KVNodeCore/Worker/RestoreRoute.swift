@@ -25,10 +25,7 @@ enum RestoreRoute {
       case .map, .status, .health, .upgrade, .compact, .verify, .restore, .access: true
       default: false
       }
-    guard !isServed else { return nil }
-    return Failure(
-      .unavailable, .starting, notStarted: true, RestoreRefusal.inProgress.text,
-      retryAfter: .milliseconds(200))
+    return isServed ? nil : Refusals.restoreInProgress
   }
 
   /// `behind` is the error for a request that this node's cluster map does not allow yet.

@@ -29,6 +29,8 @@ struct WorkerCore: Sendable {
   private var backups = BackupRequests()
   private var diskNotifier = DiskNotifier()
   private(set) var turn: CPTurn
+  /// See `NodeConfiguration.versionFloor`.
+  private let versionFloor: UInt64
   /// Bytes submitted to the log but not yet durable. This excludes the records in `turn.log`.
   private var inFlightLogBytes = 0
   /// The cluster map that the meta group's replica last applied, until the host has taken it.
@@ -42,6 +44,7 @@ struct WorkerCore: Sendable {
     random: SeededRandom, now: Instant
   ) {
     var random = random
+    versionFloor = configuration.versionFloor
     turn = CPTurn(
       configuration, firstTransfer: random.next() >> 1, now: Now(instant: now, wallMilliseconds: 0))
     watchRouter = WatchRouter(configuration, recovery: recovery)
@@ -334,6 +337,9 @@ struct WorkerCore: Sendable {
     router.update(map)
     turn.status.peers.members = map.members
     turn.status.clusterVersion = map.version
+    if map.version >= .third {
+      turn.status.versionFloor = max(versionFloor, map.formerKeyspaces.versionFloor)
+    }
     turn.status.isRestoring = map.restore != nil
     turn.status.disk.droppedKeyspaces = map.dropped.count
     cp.setPreferredLeaders(map, turn.status)

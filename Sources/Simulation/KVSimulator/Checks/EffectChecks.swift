@@ -54,6 +54,8 @@ package struct EffectChecks: Sendable {
   /// For each group, the highest index acknowledged to any client. Every later linearizable
   /// response must reflect at least this index.
   private var acknowledged: [UInt64]
+  /// The difference between versions and log indexes in each group whose versions were raised.
+  private var versionBases: [GroupID: UInt64] = [:]
   private(set) var found: [(check: Check, what: String)] = []
   package private(set) var readsChecked: UInt64 = 0
   package private(set) var duplicatesSuppressed: UInt64 = 0
@@ -83,11 +85,15 @@ package struct EffectChecks: Sendable {
     checkCreation(of: command.session.client, entry, group: group)
     checkIdentity(of: command, entry, result, group: group)
     if case .version = command.body, upgrades[group] == nil { upgrades[group] = entry.index }
+    let own = LogIndex(entry.index.rawValue + versionBases[group, default: 0])
+    if case .raiseVersions(let floor) = command.body, own.rawValue < floor {
+      versionBases[group] = floor - entry.index.rawValue
+    }
     guard case .mutate(let keyspace, let key, let change) = command.body, keyspace != .sagas,
       case .effective(let version) = result.conclusion
     else { return }
     let index = entry.index.rawValue
-    guard version == entry.index else {
+    guard version == own else {
       // The entry is a retry: the client session returned the result of an earlier entry.
       duplicatesSuppressed += 1
       return

@@ -38,7 +38,7 @@ struct MemoryChecks {
   /// such record at a time, so a batch may exceed its bound only by the record that reaches it.
   func applied(_ plane: Plane, _ machines: StateMachines<MemoryState>) {
     let sizes = machines.store.lastBatchRows.filter { Self.isRecord($0.key, of: plane) }
-      .filter { !world.options.profile.workload.hasTransactions || !Self.isOfTransaction($0.key) }
+      .filter { !world.options.profile.usesTransactions || !Self.isOfTransaction($0.key) }
       .map(\.bytes)
     let (total, limit) = (sizes.reduce(0, +), machines.limits.batchBytes)
     guard total - (sizes.max() ?? 0) >= limit else { return }
@@ -96,7 +96,7 @@ struct MemoryChecks {
 
   func check(_ held: HeldItems) {
     // Expiry and the renewal of leases may use a reserve beyond the limits on proposals.
-    let usesReserve = world.options.profile.workload.hasTransactions
+    let usesReserve = world.options.profile.usesTransactions
     func bound(_ limit: Int) -> Int {
       limit + (usesReserve ? CPLimits.reservedBytes(above: limit) : 0)
     }

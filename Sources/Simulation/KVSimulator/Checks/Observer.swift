@@ -48,6 +48,13 @@ struct Observer {
       clockBoundPartsPerMillion: options.profile.clockBoundPartsPerMillion)
   }
 
+  /// Makes the checks of the replicas forget everything that has happened since `earlier`.
+  mutating func rewind(to earlier: Observer) {
+    (raft, votes, effects, states) = (earlier.raft, earlier.votes, earlier.effects, earlier.states)
+    (verification, staleness, elapsed) = (earlier.verification, earlier.staleness, earlier.elapsed)
+    (ap, apLogs) = (earlier.ap, earlier.apLogs)
+  }
+
   mutating func record(
     _ time: UInt64, _ a: UInt64, _ b: UInt64, _ c: UInt64, _ text: @autoclosure () -> String
   ) {

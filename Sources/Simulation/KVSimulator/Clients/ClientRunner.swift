@@ -65,6 +65,7 @@ struct ClientRunner {
 
   /// Starts reading the workload's keys, except those that sagas write. Called when the load ends.
   mutating func beginFinalReads(_ world: World) {
+    guard !clients.isEmpty else { return }
     let end = world.loadEnds - 1
     keysToRead =
       (apSettings == nil ? workload.keys(until: end) : workload.apKeys(until: end)).reversed()

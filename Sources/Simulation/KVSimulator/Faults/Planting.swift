@@ -180,6 +180,8 @@ package enum Planting {
     ),
     (["watchSkipsGap", "watchRepeatsChange"], "transactions", [.watches]),
     (["lockTakenWithoutKey", "fencingTokenIgnored"], "transactions", [.locks]),
+    (["watchIgnoresHistory"], "cluster-restored", [.watches]),
+    (["restoreKeepsVersions"], "cluster-restored", [.locks]),
   ]
 }
 

@@ -41,6 +41,8 @@ final class SimulatedNode {
   /// The node's own disk, set aside while the node runs with an empty one.
   var lostDisk: LostDisk?
   var copies = DirectoryCopies()
+  /// Whether the whole cluster was restored since the last start, as `OriginFile` would report.
+  var isCopy = false
   /// Number of times that the driver has executed outputs in this event loop iteration.
   var rounds = 0
   /// The status and records of the ap replicas when the previous process ended.
@@ -147,6 +149,12 @@ final class SimulatedNode {
         world.observer.raft.checkReplay(id, group.group, through: group.status.appliedIndex)
         world.observer.raft.recovered(
           id, group.group, log: group.log, entries: entries, status: group.status)
+      }
+      if isCopy {
+        let time = now(world.time).wallMilliseconds
+        (configuration.versionFloor, isCopy) = (
+          recovery.versionFloor(wallMilliseconds: time), false
+        )
       }
       recordStart(recovery)
       run(configurationAtStart(recovery, world.options), recovery, on: state)

@@ -51,7 +51,8 @@ package struct APProgress: Hashable, Sendable {
 
   /// Adds another replica's times and purge points, as a backup records them.
   package mutating func merge(_ other: APProgress) {
-    raise(to: max(other.version, .second))
+    // Later versions add nothing to a backup, and release 0.3.0 cannot decode their numbers.
+    raise(to: .second)
     add(other.purge)
     stable = max(stable, other.stable)
     latest = max(latest, other.latest)

@@ -23,6 +23,9 @@ struct BatchApplier {
   /// The reads of the current entry, if it has any.
   private var prepared: PreparedEntry?
 
+  /// See the properties of `ApplyResult`. They describe the current request.
+  private var marks = HistoryMarks()
+  private var hasRestoredRecords = false
   /// Planted fault: each group's last log index at startup. Empty unless `deleteLostOnRestart` is
   /// active.
   var replayedThrough: [GroupID: LogIndex] = [:]
@@ -127,15 +130,29 @@ struct BatchApplier {
       meta: state.meta?.epoch == epochBefore ? nil : state.meta,
       droppedKeyspaces: state.changed.contains(.dropped) ? state.dropped : nil,
       isComplete: results.count == count, logTimeMilliseconds: state.progress.logTimeMilliseconds)
+    result.endsAtDigestEntry = endsAtDigestEntry
+    result.backupAttempt = backupAttempt
+    moveEffects(of: &state, into: &result)
+    return result
+  }
+
+  private mutating func moveEffects(of state: inout GroupState, into result: inout ApplyResult) {
     result.version = state.progress.version
     result.elapsedMilliseconds = state.progress.elapsedMilliseconds
     result.sagas = state.sagas.takeUpdates()
     result.sagas?.versionBase = state.progress.versionBase
     result.changes = records.takeChanges()
     result.nextDeadline = state.nextDeadline
-    result.endsAtDigestEntry = endsAtDigestEntry
-    result.backupAttempt = backupAttempt
-    return result
+    (result.history, result.isLoading) = (state.progress.history, state.progress.isLoading)
+    swap(&result.marks, &marks)
+    swap(&result.hasRestoredRecords, &hasRestoredRecords)
+  }
+
+  /// Records that the current entry has replaced the mark `old`.
+  private mutating func noteMark(replacing old: UInt32, _ progress: GroupProgress) {
+    guard progress.history != old else { return }
+    if marks.all.isEmpty { marks.append(HistoryMark(old, at: .zero)) }
+    marks.append(HistoryMark(progress.history, at: progress.index))
   }
 
   /// Advances the group's progress to an entry, and passes the times of a saga's entry to the saga
@@ -152,7 +169,8 @@ struct BatchApplier {
       }
     }
     state.progress.index = entry.index
-    if entry.term != state.progress.term { state.sagas.termStarted() }
+    let beginsTerm = entry.term != state.progress.term
+    if beginsTerm { state.sagas.termStarted() }
     state.progress.term = entry.term
     state.progress.logTimeMilliseconds = max(
       state.progress.logTimeMilliseconds, entry.logTimeMilliseconds)
@@ -162,6 +180,12 @@ struct BatchApplier {
     } else {
       state.progress.digest = EntryDigest.chain(digest, entry, scratch: &digestScratch)
     }
+    guard beginsTerm || state.progress.awaitsCommand, state.progress.version >= .third else {
+      return
+    }
+    let old = state.progress.history
+    state.progress.markHistory(awaitsCommand: entry.kind != .command)
+    noteMark(replacing: old, state.progress)
   }
 
   /// Performs the reads of a command. Returns false if the entry must be parked.
@@ -260,19 +284,26 @@ struct BatchApplier {
       return .done
     // Only reached if the command has no client, so there is no session to end.
     case .endSession: return .done
-    case .version(let version):
-      state.raise(to: version)
-      return .done
+    case .version, .raiseVersions: return raise(&state, by: decoded.command.body)
     case .transaction, .expireDue, .expire: return commitEffects(to: &state)
     case .digestState, .backupHold, .backupRelease: return .done
     case .meta(let command):
       // Only the meta group has a cluster map. In any other group the command has nothing to act
       // on.
       guard let before = state.meta?.epoch else { return .noSuchKeyspace }
-      let result = state.meta?.apply(command) ?? .noSuchKeyspace
+      let time = state.progress.logTimeMilliseconds
+      let result = state.meta?.apply(command, logTimeMilliseconds: time) ?? .noSuchKeyspace
       if state.meta?.epoch != before { state.changed.insert(.map) }
       return result
     }
+  }
+
+  private mutating func raise(_ state: inout GroupState, by command: CommandBody) -> CommandResult {
+    let old = state.progress.history
+    if case .version(let version) = command { state.raise(to: version) }
+    if case .raiseVersions(let floor) = command { state.raiseVersions(to: floor) }
+    noteMark(replacing: old, state.progress)
+    return .done
   }
 
   /// Commits the effects that the current entry has prepared, and returns their result.
@@ -307,6 +338,7 @@ struct BatchApplier {
   ) throws(StorageError) -> CommandResult {
     var restored: [GroupRestore.Write] = []
     let result = try GroupRestore.apply(entry, to: &state, writes: &restored)
+    if !restored.isEmpty { hasRestoredRecords = true }
     for (keyspace, key, record) in restored {
       records.store(record, keyspace, key, of: state.key, isBlind: true)
       records.reader.writes.note(state.group, keyspace, key, record)

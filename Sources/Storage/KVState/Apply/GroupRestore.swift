@@ -44,6 +44,7 @@ enum GroupRestore {
       guard let page = try? BackupPage(decoding: encoded),
         let records = try? RestoredRows.cpRecords(in: page)
       else { return .restoreRefused(.invalidRows) }
+      state.progress.isLoading = state.progress.version >= .third
       for (row, record) in zip(page.rows, records) {
         writes.append((row.keyspace, row.key, record))
         if row.isSagaRow { state.stagedSagaRows.add(row) }
@@ -59,7 +60,7 @@ enum GroupRestore {
   private static func activate(
     _ state: inout GroupState, _ activation: RestoreEntry.Activation
   ) throws(StorageError) {
-    state.progress.isRestoring = false
+    (state.progress.isRestoring, state.progress.isLoading) = (false, false)
     state.progress.versionBase = max(state.progress.versionBase, activation.versionBase)
     state.progress.logTimeMilliseconds = max(
       state.progress.logTimeMilliseconds, activation.logTimeMilliseconds)

@@ -12,8 +12,11 @@ package struct BackupView<View: StateView> {
 
   fileprivate init(_ group: GroupState, in view: View) {
     var writer = ByteWriter()
-    GroupMetaFormat.encode(group.progress, into: &writer)
-    group.meta?.encode(into: &writer)
+    // See `ClusterMap.forBackup`.
+    var progress = group.progress
+    progress.version = min(progress.version, .second)
+    GroupMetaFormat.encode(progress, into: &writer)
+    group.meta?.forBackup.encode(into: &writer)
     (key, self.view, state, dropped) = (group.key, view, writer.take(), group.dropped)
   }
 

@@ -19,13 +19,25 @@ package struct GroupProgress: Hashable, Sendable {
   package var restoreAttempt = Epoch(0)
   /// Whether that restore has locked the group.
   package var isRestoring = false
-  /// Keeps new versions above those of a restored backup. It is 0 without a restore.
+  /// Whether the locked group has received rows. Always false before `ClusterVersion.third`.
+  package var isLoading = false
+  /// Keeps new versions above those of an earlier history. It is 0 if there was none.
   package var versionBase: UInt64 = 0
+  /// The value of the `HistoryMark` at `index`.
+  package var history: UInt32 = 0
+  /// Whether the term has had no command yet, so that its first one changes `history`.
+  var awaitsCommand = false
 
   /// The version of the records that the entry at `index` writes. Saga runs are numbered alike.
   package var recordVersion: LogIndex { Self.recordVersion(at: index, base: versionBase) }
 
   package init() {}
+
+  /// Takes a new history mark from `digest`.
+  mutating func markHistory(awaitsCommand: Bool) {
+    history = max(1, UInt32(truncatingIfNeeded: digest))
+    self.awaitsCommand = awaitsCommand
+  }
 
   package static func recordVersion(at index: LogIndex, base: UInt64) -> LogIndex {
     LogIndex(index.rawValue + base)
@@ -50,7 +62,8 @@ package struct ProgressRow: Hashable, Sendable {
 ///   and the session changes, oldest first (`SessionFormat`). Above the first cluster
 ///   version, the first byte is 3 and the `ClusterVersion` and the u64 elapsed time follow the
 ///   session floor. After a restore, the first byte is 4, and the u64 attempt, the u8 lock flag and
-///   the u64 version base follow the elapsed time.
+///   the u64 version base follow the elapsed time. From the third cluster version on, the u32
+///   history mark and a u8 (bit 0: no command in the term, bit 1: loading) come last.
 /// - configuration: see `GroupConfiguration`
 /// - dropped keyspaces: u8 2, `KeyspaceIDSet`
 /// - cluster map: see `ClusterMap`
@@ -61,7 +74,7 @@ package enum GroupMetaFormat {
 
   package static func encode(_ progress: GroupProgress, into writer: inout ByteWriter) {
     let isVersioned = progress.version != .first
-    let isRestored = progress.restoreAttempt.rawValue > 0
+    let isRestored = progress.restoreAttempt.rawValue > 0 || progress.versionBase > 0
     let format = !isVersioned ? formatVersion : isRestored ? restoredFormat : versionedFormat
     // Use a single append for speed, because every batch encodes this for each of its groups.
     unsafe writer.append(fixed: 41) { row in
@@ -77,10 +90,14 @@ package enum GroupMetaFormat {
     guard isVersioned else { return }
     writer.append(progress.version.rawValue)
     writer.append(progress.elapsedMilliseconds)
-    guard isRestored else { return }
-    writer.append(progress.restoreAttempt.rawValue)
-    writer.append(progress.isRestoring)
-    writer.append(progress.versionBase)
+    if isRestored {
+      writer.append(progress.restoreAttempt.rawValue)
+      writer.append(progress.isRestoring)
+      writer.append(progress.versionBase)
+    }
+    guard progress.version >= .third else { return }
+    writer.append(progress.history)
+    writer.append(UInt8((progress.awaitsCommand ? 1 : 0) | (progress.isLoading ? 2 : 0)))
   }
 
   package static func progress(from reader: inout ByteReader) throws(WireError) -> GroupProgress {
@@ -97,10 +114,15 @@ package enum GroupMetaFormat {
     guard format != formatVersion else { return progress }
     progress.version = try ClusterVersion(from: &reader)
     progress.elapsedMilliseconds = try reader.read(UInt64.self)
-    guard format == restoredFormat else { return progress }
-    progress.restoreAttempt = Epoch(try reader.read(UInt64.self))
-    progress.isRestoring = try reader.readBool()
-    progress.versionBase = try reader.read(UInt64.self)
+    if format == restoredFormat {
+      progress.restoreAttempt = Epoch(try reader.read(UInt64.self))
+      progress.isRestoring = try reader.readBool()
+      progress.versionBase = try reader.read(UInt64.self)
+    }
+    guard progress.version >= .third else { return progress }
+    progress.history = try reader.read(UInt32.self)
+    let flags = try reader.read(UInt8.self)
+    (progress.awaitsCommand, progress.isLoading) = (flags & 1 != 0, flags & 2 != 0)
     return progress
   }
 

@@ -196,7 +196,7 @@ import Testing
     #expect(try bench.holders("purged") == 0 && bench.progress()[0].version == .first)
     for at in 0..<3 { _ = try bench.cluster.ask(at, Request(.upgrade(.release))) }
     try bench.pass(seconds: 2)
-    #expect(try bench.progress().allSatisfy { $0.version == .second })
+    #expect(try bench.progress().allSatisfy { $0.version == .newest })
     #expect(try bench.read("live") == ["v"])
     // The stable time passes the old index row during the hold.
     try bench.setClocks(ahead: 60_000)

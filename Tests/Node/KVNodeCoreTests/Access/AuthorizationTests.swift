@@ -98,6 +98,7 @@ import Testing
       .dropKeyspaceRecords(.default), .expireSessions(createdThroughMilliseconds: 1), .saga("x"),
       .version(.second), .digestState, .backupHold(attempt: 1), .backupRelease(attempt: 1),
       .restore(RestoreEntry(Epoch(1), .lock)), .expireDue, .expire(.default, keys: ["a/k"]),
+      .raiseVersions(floor: 1),
     ]
     let abort = SagaRequest.command(.abort).encoded
     var all: [(Need, CommandBody)] = [

@@ -128,7 +128,7 @@ import Testing
       let leader = try #require(cluster.leader(of: GroupID.meta))
       _ = try cluster.ask(leader, cluster.mutation(.meta(command)), timeout: 100)
       try cluster.run(milliseconds: 1000)
-      #expect(cluster.nodes[0].core.map.version == .second)
+      #expect(cluster.nodes[0].core.map.version == .newest)
     }
     try cluster.run(milliseconds: 10_000)
     #expect(cluster.nodes[0].core.map.member(NodeID(5)) == nil)

@@ -57,7 +57,7 @@ import Testing
   @Test func aNewClusterStartsAtTheNewestVersion() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 2000)
-    #expect(try versions(cluster) == [2, 2, 2])
+    #expect(try versions(cluster) == [3, 3, 3])
     #expect(cluster.nodes.allSatisfy { $0.directoryVersion == .newest })
   }
 
@@ -70,7 +70,7 @@ import Testing
     #expect(try versions(cluster) == [1, 1, 1])
     _ = try report(cluster, 2, .release)
     try cluster.run(milliseconds: 1000)
-    #expect(try versions(cluster) == [2, 2, 2])
+    #expect(try versions(cluster) == [3, 3, 3])
   }
 
   @Test func aHoldThatIsSetLaterReachesConnectedNodes() throws {
@@ -82,7 +82,7 @@ import Testing
     #expect(try versions(cluster) == [1, 1, 1])
   }
 
-  @Test(arguments: [(7, 1), (8, 2)] as [(UInt16, UInt16)])
+  @Test(arguments: [(7, 1), (8, 2), (9, 3)] as [(UInt16, UInt16)])
   func theVersionWaitsForAMemberThatIsDownOrOlder(highest: UInt16, expected: UInt16) throws {
     let cluster = try held()
     try cluster.setDown(2)
@@ -123,6 +123,19 @@ import Testing
     #expect(formats == [5, 6])
   }
 
+  @Test func aClientOfProtocol8SeesTheSecondVersion() throws {
+    let cluster = try TestCluster()
+    try cluster.run(milliseconds: 2000)
+    #expect(try greet(cluster, as: .client, on: ConnectionID(77), highest: 8)?.type == .hello)
+    var (core, outputs) = (cluster.nodes[0].core, NodeOutputs())
+    let caller = Caller(connection: ConnectionID(77), stream: 1)
+    core.step(.request(Request(.map), from: caller), now: cluster.now, into: &outputs)
+    guard case .map(let view)? = outputs.replies.first?.reply else {
+      throw WireError.invalid("map")
+    }
+    #expect(view.map.version == .second)
+  }
+
   @Test func onlyANewerClientGetsTheVotersOfTheGroups() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 2000)
@@ -153,6 +166,6 @@ import Testing
     _ = try report(cluster, 2, .release)
     try cluster.run(milliseconds: 1000)
     try cluster.restart(1, losingPower: true)
-    #expect(try stored() == [.second, .second, .second])
+    #expect(try stored() == [.third, .third, .third])
   }
 }

@@ -3,10 +3,12 @@ internal import KVCommand
 internal import KVSaga
 internal import KVWire
 
-/// Adapts pinned keyspaces to the clients of protocols 1 and 7, which can neither decode their
-/// descriptors nor route to them. Such a client sees a plain cp keyspace and cannot use it.
-enum FirstVersionClients {
-  /// Returns the error for a request that reads or writes a pinned keyspace.
+/// Keeps formats from a client that are newer than its own build.
+///
+/// The clients of protocols 1 and 7 can neither decode the descriptor of a pinned keyspace nor
+/// route to it. Such a client sees a plain cp keyspace and cannot use it.
+enum OlderClients {
+  /// Returns the error for a first-version client that reads or writes a pinned keyspace.
   static func refusal(of request: Request, _ map: ClusterMap) -> Failure? {
     let used = keyspaces(of: request).compactMap { map.keyspace($0) }
     guard let pinned = used.first(where: { $0.pinnedPartition != nil }) else { return nil }
@@ -26,16 +28,17 @@ enum FirstVersionClients {
     return plan.steps.map(\.keyspace)
   }
 
-  static func adapt(_ map: inout ClusterMap) {
-    map.version = .first
-    map.keyspaces = map.keyspaces.map(unpinned)
-  }
-
-  static func adapt(_ reply: inout Reply) {
+  static func adapt(_ reply: inout Reply, to version: ClusterVersion) {
+    guard version < .newest else { return }
     switch reply {
     case .map(var view):
-      adapt(&view.map)
+      view.map.version = min(view.map.version, version)
+      if version == .first { view.map.keyspaces = view.map.keyspaces.map(unpinned) }
       reply = .map(view)
+    case .read(let result, var receipt):
+      receipt.history = 0
+      reply = .read(result, receipt)
+    case _ where version > .first: break
     case .status(var report):
       for at in report.groups.indices { report.groups[at].voters = [] }
       reply = .status(report)

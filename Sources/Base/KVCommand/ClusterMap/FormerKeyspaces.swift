@@ -1,0 +1,62 @@
+internal import KVBase
+
+/// Remembers where the dropped cp keyspaces kept their keys.
+///
+/// Each partition counts versions by itself. If a new keyspace of the same name kept a key in
+/// another partition, that key's versions and fencing tokens could repeat or fall.
+package struct FormerKeyspaces: Hashable, Sendable {
+  struct Entry: Hashable, Sendable {
+    /// The XXH3-64 of the keyspace's name.
+    var name: UInt64
+    var pinnedPartition: PartitionID?
+  }
+
+  /// Oldest first.
+  private var entries: [Entry] = []
+  /// All new versions must exceed this. It rises when a name returns with another placement.
+  package private(set) var versionFloor: UInt64 = 0
+
+  package init() {}
+
+  var isEmpty: Bool { entries.isEmpty && versionFloor == 0 }
+
+  func entry(named name: String) -> Entry? {
+    let hash = XXH3.hash(Bytes(name))
+    return entries.first { $0.name == hash }
+  }
+
+  mutating func dropped(_ keyspace: KeyspaceDescriptor) {
+    guard keyspace.mode == .cp else { return }
+    if entries.count == MapLimits.formerKeyspaces { entries.removeFirst() }
+    entries.append(
+      Entry(name: XXH3.hash(Bytes(keyspace.name)), pinnedPartition: keyspace.pinnedPartition))
+  }
+
+  mutating func created(_ keyspace: KeyspaceDescriptor, atMilliseconds time: UInt64) {
+    guard keyspace.mode == .cp, let former = entry(named: keyspace.name) else { return }
+    entries.removeAll { $0 == former }
+    guard former.pinnedPartition != keyspace.pinnedPartition else { return }
+    // No partition uses more than one version per microsecond.
+    versionFloor = max(versionFloor, min(time, .max / 2000) * 1000)
+  }
+
+  /// Encoding: u64 version floor, u32 count; then u64 name and u16 partition (65535: not pinned).
+  func encode(into writer: inout ByteWriter) {
+    writer.append(versionFloor)
+    writer.append(UInt32(entries.count))
+    for entry in entries {
+      writer.append(entry.name)
+      writer.append(entry.pinnedPartition?.rawValue ?? .max)
+    }
+  }
+
+  init(from reader: inout ByteReader) throws(WireError) {
+    versionFloor = try reader.read(UInt64.self)
+    let limit = MapLimits.formerKeyspaces
+    for _ in 0..<(try reader.readCount(limit: limit, minimumSize: 10, what: "former keyspaces")) {
+      let (name, partition) = (try reader.read(UInt64.self), try reader.read(UInt16.self))
+      entries.append(
+        Entry(name: name, pinnedPartition: partition == .max ? nil : PartitionID(partition)))
+    }
+  }
+}

@@ -1,0 +1,55 @@
+import KVBase
+import KVCommand
+import Testing
+
+/// Versions and keyspace IDs after a name is used again, or a history is discarded.
+@Suite struct ReusedNameTests {
+  private static func map() -> ClusterMap {
+    let set = ReplicaSet(epoch: Epoch(1), voters: [ReplicaID(node: NodeID(1))])
+    var map = ClusterMap(
+      forming: 1, members: [MemberRecord(node: NodeID(1), directoryID: 1, address: "n1:1")],
+      replicaSets: Array(repeating: set, count: 5), defaultMode: .cp)
+    map.version = .third
+    return map
+  }
+
+  private static func create(_ name: String) -> MetaCommand {
+    .createKeyspace(name: name, mode: .cp, quorum: APSettings())
+  }
+
+  @Test func aPinnedKeyspaceReturnsToItsPartition() {
+    var map = Self.map()
+    for name in ["a", "b"] { _ = map.apply(.createPinnedKeyspace(name: name)) }
+    let before = map.keyspace(named: "b")?.pinnedPartition
+    for name in ["a", "b"] { _ = map.apply(.dropKeyspace(name: name)) }
+    _ = map.apply(.createPinnedKeyspace(name: "b"), logTimeMilliseconds: 7)
+    #expect(map.keyspace(named: "b")?.pinnedPartition == before)
+    #expect(map.formerKeyspaces.versionFloor == 0)
+  }
+
+  @Test func onlyAnotherPlacementRaisesTheVersions() throws {
+    var map = Self.map()
+    for command in [Self.create("a"), .dropKeyspace(name: "a"), Self.create("a")] {
+      _ = map.apply(command, logTimeMilliseconds: 7)
+    }
+    #expect(map.formerKeyspaces.versionFloor == 0)
+    for command in [.dropKeyspace(name: "a"), MetaCommand.createPinnedKeyspace(name: "a")] {
+      _ = map.apply(command, logTimeMilliseconds: 8)
+    }
+    #expect(map.formerKeyspaces.versionFloor == 8000)
+    _ = map.apply(.dropKeyspace(name: "a"))
+    var writer = ByteWriter()
+    map.encode(into: &writer)
+    var reader = ByteReader(writer.take())
+    #expect(try ClusterMap(from: &reader) == map)
+  }
+
+  @Test func eachRestoreOfOneCopyGetsOtherKeyspaceIDs() {
+    let ids = [1_800_000_000, 1_800_000_060].map { (seconds: UInt64) in
+      var map = Self.map()
+      map.skipDiscardedHistory(floor: seconds * 1_000_000)
+      return map.nextKeyspace
+    }
+    #expect(Self.map().nextKeyspace < ids[0] && ids[0] < ids[1] && !ids[1].isInternal)
+  }
+}

@@ -1,0 +1,45 @@
+import GoldenBytes
+import KVBase
+import KVCommand
+import KVWire
+import Testing
+
+/// The bytes that protocol version 9 and cluster version 3 add.
+@Suite struct HistoryGoldenBytesTests {
+  private func bytes(_ write: (inout ByteWriter) -> Void) -> Bytes {
+    var writer = ByteWriter()
+    write(&writer)
+    return writer.take()
+  }
+
+  @Test func theAdditionsHaveTheirGoldenBytes() throws {
+    let mark = HistoryMark(0xBEEF, at: LogIndex(8))
+    var poll = WatchRequest(
+      keyspace: .default, range: KeyRange(key: "k"),
+      cursors: [.init(PartitionID(0), after: LogIndex(7), mark: mark)], waitMilliseconds: 1)
+    poll.hasMarks = true
+    var part = WatchProgress(PartitionID(0), .ok, through: LogIndex(9))
+    part.marks.append(mark)
+    let parts = [part, WatchProgress(PartitionID(1), .otherHistory, through: .zero)]
+    var receipt = Receipt(
+      served: .readIndex, node: NodeID(1), group: GroupID(1), term: Term(2), index: LogIndex(3),
+      replicas: 2)
+    receipt.history = mark.value
+    var map = ClusterMap.empty
+    map.version = .third
+    _ = map.apply(.createKeyspace(name: "a", mode: .cp))
+    _ = map.apply(.dropKeyspace(name: "a"))
+    let samples = [
+      ("poll", bytes(Request(.watch(poll)).encode)), ("changes", bytes(Reply.watch(parts).encode)),
+      ("page", bytes(Reply.read(.page([], more: false), receipt).encode)),
+      ("map-with-former-keyspace", bytes(map.encode)),
+    ]
+    guard case .watch(poll) = try Request(decoding: samples[0].1).body,
+      case .watch(parts) = try Reply(decoding: samples[1].1),
+      case .read(_, receipt) = try Reply(decoding: samples[2].1)
+    else { throw WireError.invalid("a sample does not decode to its value") }
+    let problems = try GoldenBytes.problems(
+      "history", version: 9, samples.map { ($0.0, $0.1.hexadecimal) })
+    #expect(problems == [])
+  }
+}

@@ -1,0 +1,116 @@
+"""A position that a client holds stays valid or is refused after each kind of restore."""
+
+import shutil
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from System.cluster import Cluster
+from System.processes import WAIT_SECONDS, attempt, require, run
+
+
+@pytest.fixture
+def cluster(programs, port) -> Iterator[Cluster]:
+    with Cluster(programs, port, size=1, partitions=2, has_http=True, flags=["--http-api"]) as one:
+        yield one.start_all()
+
+
+def copy_directory(cluster: Cluster) -> Path:
+    cluster.stop_node(1)
+    copy = Path(shutil.copytree(cluster.data(1), cluster.folder / "copy"))
+    cluster.start_all()
+    return copy
+
+
+def restore(cluster: Cluster, copy: Path, way: str) -> None:
+    cluster.stop_node(1)
+    for entry in cluster.data(1).iterdir():
+        if entry.is_dir():
+            shutil.rmtree(entry)
+        elif way == "replaced":
+            entry.unlink()
+    # A snapshot keeps the inode of `origin`, as leaving the current file in place does.
+    ignored = shutil.ignore_patterns("origin") if way == "snapshot" else None
+    shutil.copytree(copy, cluster.data(1), dirs_exist_ok=True, ignore=ignored)
+    if way == "snapshot":
+        run(cluster.programs / "kvnode", "mark-restored", "--data-dir", cluster.data(1))
+    cluster.start_all()
+
+
+def fencing_token(cluster: Cluster, keyspace: str = "default") -> int:
+    token = cluster.http().send(f"POST /v1/locks/{keyspace}/job?wait=10s").json["token"]
+    assert cluster.http().send(f"DELETE /v1/locks/{keyspace}/job?token={token}").status == 200
+    return int(token)
+
+
+@pytest.mark.parametrize("way", ["replaced", "overwritten", "snapshot"])
+def test_tokens_rise(cluster, way):
+    copy = copy_directory(cluster)
+    # The second restore discards the history that the first one began.
+    for _ in range(2):
+        before = max(fencing_token(cluster) for _ in range(5))
+        restore(cluster, copy, way)
+        assert fencing_token(cluster) > before
+
+
+def test_restart_keeps_versions_small(cluster):
+    copy_directory(cluster)
+    assert fencing_token(cluster) < 1000
+
+
+def test_tokens_rise_when_a_name_returns(cluster):
+    tokens = []
+    for flags in ([], ["--pinned"], ["--pinned"], []):
+        cluster.kvctl.run("keyspace", "create", "jobs", *flags)
+        tokens += [fencing_token(cluster, "jobs") for _ in range(5)]
+        cluster.kvctl.run("keyspace", "drop", "jobs", "--yes")
+    assert tokens == sorted(set(tokens))
+
+
+@pytest.mark.parametrize("later_writes", [0, 60])
+def test_cursor_of_discarded_history(cluster, later_writes):
+    """The new history is shorter or longer than the old one, and no copy is detected."""
+
+    def watch(headers):
+        return cluster.http().send("GET /v1/watch/default?prefix=w&duration=3s", None, headers).text
+
+    def put(count):
+        for number in range(count):
+            assert cluster.http().send(f"PUT /v1/kv/default/w{number}", b"v").status == 200
+
+    copy = copy_directory(cluster)
+    put(20)
+    start = cluster.http().get("/v1/watch/default?prefix=w&duration=1ms").text
+    (copy / "origin").unlink()
+    restore(cluster, copy, "replaced")
+    put(later_writes)
+    events = watch({"Last-Event-ID": start.split()[1]})
+    assert "watch position discarded" in events and "event: put" not in events
+
+
+@pytest.mark.parametrize(("loss", "code"), [("cluster", 5), ("keyspace", 4)])
+def test_watch_ends_when_its_subject_is_gone(cluster, loss, code):
+    copy = copy_directory(cluster)
+    cluster.kvctl.run("keyspace", "create", "jobs")
+    words = cluster.kvctl.using(timeout="2s").command("watch", "k", "--initial", "-k", "jobs")
+    cluster.kvctl.run("put", "k", "v", "-k", "jobs")
+    with subprocess.Popen([*map(str, words)], stdout=subprocess.PIPE, text=True) as watch:
+        try:
+            require(watch.stdout and watch.stdout.readline(), "the watch did not start")
+            if loss == "keyspace":
+                restore(cluster, copy, "replaced")
+            else:
+                cluster.stop_node(1)
+                shutil.rmtree(cluster.data(1))
+                cluster.start_all()
+            assert watch.wait(WAIT_SECONDS) == code
+        finally:
+            watch.kill()
+
+
+def test_marking_needs_a_stopped_node(cluster):
+    command = [cluster.programs / "kvnode", "mark-restored", "--data-dir"]
+    assert attempt(*command, cluster.data(1))[0] == 1
+    assert attempt(*command, cluster.folder / "missing")[0] == 2
