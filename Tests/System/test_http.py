@@ -114,7 +114,9 @@ def test_limits(single):
     for route in ("txn/default", "batch-get/default", "sagas"):
         api(400, f"POST {route}", b"[" * 200_000, JSON)
         api(413, f"POST {route}", b'{"then": [' + b"0," * 100_000 + b"0]}", JSON)
-    api(413, "POST txn/default", b" " * MIB + b'{"then": [' + b"0," * 5000 + b"0]}", JSON)
+    # The limit of 8,192 elements does not depend on the size of the body.
+    for status, zeros in ((422, 8188), (413, 8189)):
+        api(status, "POST txn/default", b" " * MIB + b'{"then": [' + b"0," * zeros + b"0]}", JSON)
     api(400, "POST txn/default", b'{"then": [{"get": {"key": "\xff"}}]}', JSON)
     assert time.monotonic() < began + 10, "oversized JSON took more than 10 s to refuse"
     batch = api(200, "POST batch-get/default", {"keys": ["large"] * 1024}).json

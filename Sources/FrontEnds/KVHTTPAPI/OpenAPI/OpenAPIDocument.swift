@@ -81,7 +81,7 @@ enum OpenAPIDocument {
 
   private static func content(_ type: String, _ schema: Schema?) -> JSON {
     // A generated client ignores content that has no schema.
-    let raw: Schema = type.hasPrefix("text/") ? .string : .string.with("format", .text("binary"))
+    let raw = Schema.string.with("format", .text("binary"))
     return .object([JSON.Member(type, .object(["schema": (schema ?? raw).json]))])
   }
 }

@@ -12,6 +12,8 @@ struct Schema: Sendable {
 
   var json: JSON { .object(members) }
 
+  /// Tools disagree on whether the schema of a stream describes one event or all of its text.
+  static let anything = Schema([:])
   static let string = Schema(["type": .text("string")])
   static let boolean = Schema(["type": .text("boolean")])
   static let null = Schema(["type": .text("null")])

@@ -20,7 +20,7 @@ enum WatchRoute {
       .init(
         summary: "The events start, put, delete, expire, existing, listed, progress and error."
           + " The data of each is a JSON object.",
-        type: "text/event-stream")
+        type: "text/event-stream", schema: .anything)
     ]
   ) { call in
     let (arguments, options) = (call.arguments, try call.options())
