@@ -3,6 +3,7 @@
 import json
 import signal
 import subprocess
+import time
 from collections.abc import Collection
 from functools import cached_property
 from hashlib import sha256
@@ -116,6 +117,13 @@ class Cluster(Nodes):
 
     def memory_mib(self, node: int, field: str = "VmRSS") -> float:
         return memory_mib(self.running[node].pid, field)
+
+    def reset_peak_memory(self, node: int) -> None:
+        Path(f"/proc/{self.running[node].pid}/clear_refs").write_text("5")
+
+    def cpu_seconds(self, node: int) -> float:
+        # Linux derives the ID of a process's CPU clock from its process ID.
+        return time.clock_gettime(~self.running[node].pid << 3 | 2)
 
     def audit_records(self) -> list[Any]:
         logs = [(self.folder / f"audit-{node}").read_text() for node in self.ids]

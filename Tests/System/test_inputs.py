@@ -6,7 +6,6 @@ import ssl
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from pathlib import Path
 
 import pytest
 
@@ -58,7 +57,7 @@ def saga(value: str, inputs: dict[str, str]) -> dict[str, object]:
 
 
 def growth_mib(cluster: Cluster, work) -> float:
-    Path(f"/proc/{cluster.running[1].pid}/clear_refs").write_text("5")
+    cluster.reset_peak_memory(1)
     before = cluster.memory_mib(1)
     work()
     return cluster.memory_mib(1, "VmHWM") - before

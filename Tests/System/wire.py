@@ -18,6 +18,10 @@ def sized(data: bytes) -> bytes:
     return struct.pack(">I", len(data)) + data
 
 
+def frame(payload: bytes, stream: int = 1, kind: int = REQUEST) -> bytes:
+    return sized(struct.pack(">BBHI", 1, kind, 0, stream) + payload)
+
+
 class Reader:
     """The payload of a frame. A layout is a format of the module `struct`."""
 
@@ -62,7 +66,7 @@ class Link(ExitStack):
         return self
 
     def send(self, payload: bytes, stream: int = 1, kind: int = REQUEST) -> None:
-        self.socket.sendall(sized(struct.pack(">BBHI", 1, kind, 0, stream) + payload))
+        self.socket.sendall(frame(payload, stream, kind))
 
     def receive(self, kind: int = RESPONSE) -> tuple[int, Reader]:
         """Return the stream and the payload of the next frame, which must have this type."""

@@ -37,6 +37,9 @@ package final class FrontEnd: Sendable {
   /// figure assumes eight nodes.
   package static var descriptors: Int { 8 * ClientPool.capacity }
 
+  package let budget: RequestBudget
+  /// A scan holds a page of up to 2 MiB from each partition, and a batch read 32 values of 1 MiB.
+  package let scans = RequestGate("scans and batch reads", limit: 6)
   private let node: Locked<Node?>
   private let isStopping = Atomic(false)
   /// The calls of `untilStop` in progress.
@@ -45,7 +48,10 @@ package final class FrontEnd: Sendable {
   private let refusals = Locked((trail: AuditTrail(), isSummaryScheduled: false))
 
   /// Without a node, every caller is refused with `notReady` until `nodeStarted` is called.
-  package init(_ node: Node? = nil) { self.node = Locked(node) }
+  package init(_ node: Node? = nil, budget: RequestBudget = RequestBudget()) {
+    self.node = Locked(node)
+    self.budget = budget
+  }
 
   package func nodeStarted(_ node: Node) { self.node.withLock { $0 = node } }
 

@@ -1,5 +1,3 @@
-internal import KVFrontEnd
-
 /// The limits of the HTTP API. Larger bodies get status 413, and larger arguments status 422.
 enum APILimits {
   /// The JSON of a transaction or a batch read. It has room for the largest value in base64.
@@ -15,10 +13,6 @@ enum APILimits {
   /// A batch read requests no more keys once it has this many bytes of values.
   static var batchBytes: Int { 4 << 20 }
 
-  /// A scan holds a page of up to 2 MiB from each partition, and a batch read 32 values of 1 MiB.
-  static let lists = RequestGate("scans and batch reads", limit: 6)
-  /// A transaction can return 3 MiB.
-  static let transactions = RequestGate("transactions", limit: 128)
   /// A call and a wait together stay below `HTTPLimits.requestTimeout`.
   static var longestTimeout: Duration { .seconds(10) }
   static var longestWait: Duration { .seconds(15) }

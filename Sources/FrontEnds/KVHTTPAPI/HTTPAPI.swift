@@ -43,8 +43,9 @@ package struct HTTPAPI: HTTPService {
           let arguments = try Arguments(request, route, segments)
           let call = Call(
             client: client, arguments: arguments, body: try route.decode(body), frontEnd: frontEnd)
-          try await route.gate?.enter(within: try call.options().timeout)
-          defer { route.gate?.leave() }
+          let gate = route.isScan ? frontEnd.scans : nil
+          try await gate?.enter(within: try call.options().timeout)
+          defer { gate?.leave() }
           return try await route.handler(call)
         } catch {
           return Problem(error).response

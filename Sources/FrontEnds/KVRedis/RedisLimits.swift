@@ -9,9 +9,6 @@ package struct RedisLimits: Sendable {
   package var authenticationGrace = TimeAmount.seconds(1)
   /// Maximum time that the server waits for the rest of a request. The connection is then closed.
   package var requestTimeout = TimeAmount.seconds(10)
-  /// Maximum bytes of requests and replies that all connections buffer together. Above this, the
-  /// connection that buffers the most is closed.
-  package var totalBufferedBytes = 256 << 20
 
   /// Connections above the limit that stay open briefly to receive an error. Further ones are
   /// closed without a reply.

@@ -59,11 +59,12 @@ final class SessionTable: ListenerHandler, @unchecked Sendable {
   private(set) var port: UInt16 = 0
   /// The open connections, oldest first.
   private(set) var sessions: [RedisSession] = []
-  private var bufferedBytes = 0
+  let buffers: PortBuffers
 
   init(frontEnd: FrontEnd, store: RedisStore, requiresTLS: Bool, limits: RedisLimits) {
     self.frontEnd = frontEnd
     self.store = store
+    buffers = PortBuffers(frontEnd.budget)
     executor = LoopTaskExecutor(loop: store.loop)
     self.requiresTLS = requiresTLS
     self.limits = limits
@@ -98,16 +99,4 @@ final class SessionTable: ListenerHandler, @unchecked Sendable {
   }
 
   func remove(_ session: RedisSession) { sessions.removeAll { $0 === session } }
-
-  /// Records that a connection buffers `change` more bytes than before.
-  func account(_ change: Int) {
-    bufferedBytes += change
-    guard change > 0 else { return }
-    while bufferedBytes > limits.totalBufferedBytes,
-      let largest = sessions.max(by: { $0.accountedBytes < $1.accountedBytes })
-    {
-      // Replies may have been sent since the connection was last measured.
-      if !largest.accountForSentReplies() { largest.abort() }
-    }
-  }
 }

@@ -36,8 +36,9 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   private var lastProgress = ContinuousClock.now
   /// Runs while the server waits for the rest of a request.
   private var requestTimer: LoopTimer?
-  /// This connection's share of `RedisLimits.totalBufferedBytes`.
-  private(set) var accountedBytes = 0
+  private let memory: RequestBudget.Reservation
+  /// Runs while a batch waits for working memory.
+  private var memoryTimer: LoopTimer?
 
   init(_ connection: Connection, table: SessionTable) {
     self.connection = connection
@@ -45,7 +46,9 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     client = ClientState(
       id: connection.id, remote: connection.remoteAddress ?? "", frontEnd: table.frontEnd)
     runner = CommandRunner(client: client, table: table)
+    memory = RequestBudget.Reservation(in: table.frontEnd.budget)
     connection.pausesWhenCongested = false
+    connection.share = PortBuffers.Share(of: table.buffers) { [weak self] in self?.abort() }
   }
 
   // MARK: Events of the connection
@@ -82,7 +85,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     finish()
     table.remove(self)
     connection.close()
-    account(0)
+    connection.share?.end()
   }
 
   /// Sends a last reply and closes the connection. It counts against the limits until it is closed.
@@ -98,6 +101,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     isFinished = true
     requests = RequestQueue()
     batch = nil
+    memoryTimer.take()?.close()
     requestTimer.take()?.close()
   }
 
@@ -112,6 +116,10 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
       }
       steps += 1
       if let batch {
+        guard memory.resize(to: batch.bytes) else {
+          awaitMemory()
+          break
+        }
         table.store.assumeIsolated { [self, batch] in run(batch, on: $0) }
       } else if let request = nextRequest() {
         handle(request)
@@ -126,7 +134,15 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     // The end of the input closes the connection. A one-shot client such as `nc` ends its input
     // right after its first write, so read no further until that write has been answered.
     setPaused(requests.unparsedBytes >= limit || (reads == 1 && isBusy))
-    account(bufferedBytes)
+    connection.share?.heldBytes =
+      requests.bufferedBytes + (batch?.bytes ?? 0) + runner.bufferedBytes
+  }
+
+  /// The commands that hold the memory end within their time limit.
+  private func awaitMemory() {
+    isBusy = true
+    memoryTimer = memoryTimer ?? LoopTimer(loop: connection.loop) { [weak self] in self?.resume() }
+    memoryTimer?.start(after: .milliseconds(10))
   }
 
   private func advanceLater() {
@@ -186,7 +202,8 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
           commands: [command], bytes: request.arguments.memoryBytes, user: user,
           received: request.received))
     case .call(let call, let user):
-      let caller = caller(user, received: request.received)
+      let bytes = request.arguments.memoryBytes + runner.bufferedBytes
+      let caller = caller(user, received: request.received, bytes: bytes)
       table.store.assumeIsolated { perform(call, as: user, for: caller, on: $0) }
     }
   }
@@ -213,14 +230,17 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   /// A command's time limit includes its time in the queue, so that a whole pipeline fails within
   /// that limit during an outage. Each success restarts the time, so that a long pipeline can
   /// finish.
-  private func caller(_ user: FrontEndUser, received: ContinuousClock.Instant) -> Caller {
+  private func caller(_ user: FrontEndUser, received: ContinuousClock.Instant, bytes: Int)
+    -> Caller
+  {
     Caller(
-      user: user, database: client.database, received: max(received, lastProgress), order: order)
+      user: user, database: client.database, received: max(received, lastProgress), order: order,
+      memory: memory, requestBytes: bytes)
   }
 
   private func run(_ current: Batch, on store: isolated RedisStore) {
     isBusy = true
-    let caller = caller(current.user, received: current.received)
+    let caller = caller(current.user, received: current.received, bytes: current.bytes)
     Task(executorPreference: table.executor) { [self] in
       let replies = await store.run(current.commands, for: caller)
       if replies.count < current.commands.count {
@@ -246,6 +266,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   }
 
   private func callEnded(succeeded: Bool) {
+    memory.release()
     if succeeded, batch != nil || !requests.isEmpty { lastProgress = .now }
     resume()
   }
@@ -263,24 +284,6 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     isPaused = pauses
     if !pauses { order.readingResumed() }
     pauses ? connection.pauseReading() : connection.resumeReading()
-  }
-
-  private var bufferedBytes: Int {
-    requests.bufferedBytes + (batch?.bytes ?? 0) + runner.bufferedBytes + connection.pendingBytes
-  }
-
-  private func account(_ bytes: Int) {
-    let change = bytes - accountedBytes
-    accountedBytes = bytes
-    table.account(change)
-  }
-
-  /// Lowers this connection's share to its current size. Returns whether the share has changed.
-  func accountForSentReplies() -> Bool {
-    let bytes = bufferedBytes
-    guard bytes < accountedBytes else { return false }
-    account(bytes)
-    return true
   }
 }
 

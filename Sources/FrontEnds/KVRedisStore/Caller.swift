@@ -1,5 +1,6 @@
 internal import KVBase
 package import KVFrontEnd
+package import KVLoop
 
 /// The user, the database and the deadline of a call to a `RedisStore`.
 package struct Caller: Sendable {
@@ -10,18 +11,30 @@ package struct Caller: Sendable {
   let database: Int
   let received: ContinuousClock.Instant
   let order: PipelineOrder
+  private let memory: RequestBudget.Reservation
+  private let requestBytes: Int
 
   /// - Parameters:
   ///   - received: When the first command of the call arrived. The call ends within 3 s of this
   ///     time.
   ///   - order: The same object for all calls of a connection.
+  ///   - memory: The connection releases it after the call.
   package init(
-    user: FrontEndUser, database: Int, received: ContinuousClock.Instant, order: PipelineOrder
+    user: FrontEndUser, database: Int, received: ContinuousClock.Instant, order: PipelineOrder,
+    memory: RequestBudget.Reservation, requestBytes: Int
   ) {
     self.user = user
     self.database = database
     self.received = received
     self.order = order
+    self.memory = memory
+    self.requestBytes = requestBytes
+  }
+
+  /// Reserves memory for the request, and for `bytes` that the call keeps while it waits. The call
+  /// must have had no effect yet.
+  func hold(_ bytes: Int) throws(StoreError) {
+    guard memory.resize(to: requestBytes + bytes) else { throw .outOfMemory }
   }
 }
 

@@ -42,13 +42,16 @@ struct OptimisticTransaction {
     while true {
       var view = KeyView(wallMilliseconds: SystemClock.wallMilliseconds())
       var comparisons: [Comparison] = []
+      var readBytes = 0
       if !readKeys.isEmpty {
         let snapshot = try await Snapshot.read(readKeys, Snapshot.Needs(commands), from: database)
+        readBytes = snapshot.valueBytes
+        try database.requests.caller.hold(readBytes)
         guard try await watched.areUnchanged(at: snapshot, in: database) else { return nil }
         view = snapshot.view
         comparisons = readKeys.map { Comparison($0, .equal, .version(snapshot.version(of: $0))) }
       }
-      let replies = try await evaluate(on: &view)
+      let replies = try await evaluate(on: &view, readBytes: readBytes)
       guard !view.writes.isEmpty else {
         try await checkWritePermission()
         return replies
@@ -75,7 +78,9 @@ struct OptimisticTransaction {
     return replies
   }
 
-  private func evaluate(on view: inout KeyView) async throws(StoreError) -> [RESPValue] {
+  private func evaluate(on view: inout KeyView, readBytes: Int)
+    async throws(StoreError) -> [RESPValue]
+  {
     var (replies, bytes) = ([RESPValue](), 0)
     var resumed = ContinuousClock.now
     for command in commands {
@@ -88,6 +93,7 @@ struct OptimisticTransaction {
       bytes += reply.valueBytes
       guard bytes <= StoreLimits.replyBytes else { throw .replyTooLarge }
       guard view.writtenBytes <= StoreLimits.evaluatedBytes else { throw .writesTooLarge }
+      try database.requests.caller.hold(readBytes + bytes + view.writtenBytes)
       try database.requests.checkDeadline()
       replies.append(reply)
     }

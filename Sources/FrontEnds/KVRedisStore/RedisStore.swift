@@ -13,6 +13,7 @@ package actor RedisStore {
   package static var databases: Int { CommandTable.databases }
 
   private let cluster: any ClusterAccess
+  private let scans: RequestGate?
   private let keyspace: String
   package nonisolated let loop: EventLoop
   private var layouts = [DatabaseLayout?](repeating: nil, count: RedisStore.databases)
@@ -24,11 +25,13 @@ package actor RedisStore {
 
   /// - Parameter keyspace: The keyspace of database 0. Database N is the keyspace `keyspace-N`.
   package init(frontEnd: FrontEnd, keyspace: String, loop: EventLoop) {
-    self.init(FrontEndAccess(frontEnd: frontEnd, loop: loop), keyspace: keyspace, loop: loop)
+    let cluster = FrontEndAccess(frontEnd: frontEnd, loop: loop)
+    self.init(cluster, keyspace: keyspace, loop: loop, scans: frontEnd.scans)
   }
 
-  init(_ cluster: any ClusterAccess, keyspace: String, loop: EventLoop) {
+  init(_ cluster: any ClusterAccess, keyspace: String, loop: EventLoop, scans: RequestGate? = nil) {
     self.cluster = cluster
+    self.scans = scans
     self.keyspace = keyspace
     self.loop = loop
   }
@@ -108,6 +111,8 @@ package actor RedisStore {
       return error.reply
     }
     do {
+      try await awaitTurnToScan(for: caller)
+      defer { scans?.leave() }
       if case .flushAll = command { return try await flushAll(for: caller) }
       return try await withDatabase(of: caller) { database throws(StoreError) in
         try await run(command, in: database)
@@ -115,6 +120,11 @@ package actor RedisStore {
     } catch {
       return error.reply
     }
+  }
+
+  private func awaitTurnToScan(for caller: Caller) async throws(StoreError) {
+    let timeout = try admit(caller).remainingTime
+    do { try await scans?.enter(within: timeout) } catch { throw StoreError(withoutEffect: error) }
   }
 
   private func run(_ command: DatabaseCommand, in database: Database)
@@ -173,6 +183,7 @@ package actor RedisStore {
 
   private func admit(_ caller: Caller) throws(StoreError) -> Requests {
     guard caller.order.admitsCommand(received: caller.received) else { throw .afterUnknownOutcome }
+    try caller.hold(0)
     return Requests(cluster: cluster, caller: caller)
   }
 

@@ -32,6 +32,8 @@ struct Snapshot {
   /// The version is 0 if the key is absent.
   func version(of key: Bytes) -> LogIndex { records[key]?.version ?? .zero }
 
+  var valueBytes: Int { records.values.reduce(0) { $0 + $1.value.count } }
+
   var view: KeyView {
     var view = KeyView(wallMilliseconds: SystemClock.wallMilliseconds())
     for (key, record) in records {
@@ -95,6 +97,7 @@ struct Snapshot {
         keys[start...].prefix(TransactionLimits.operations), keysOnly: false, database)
       bytes = part.records.values.reduce(bytes) { $0 + $1.value.count }
       guard bytes <= TransactionLimits.returnedBytes else { throw .valuesTooLarge }
+      try database.requests.caller.hold(bytes)
       earlier.merge(part.records) { $1 }
       elapsed = part.elapsedMilliseconds
     }

@@ -25,13 +25,14 @@ package final class HTTPServer: Sendable {
   /// would prompt for one. With `requiresTLS`, a plaintext request gets status 400.
   package init(
     on address: HostPort, routes: [String: HTTPHandler], service: (any HTTPService)? = nil,
-    tls: TLSContext? = nil, requiresTLS: Bool = false, limits: HTTPLimits = HTTPLimits()
+    tls: TLSContext? = nil, requiresTLS: Bool = false, limits: HTTPLimits = HTTPLimits(),
+    budget: RequestBudget = RequestBudget()
   ) throws {
     let loop = try EventLoop()
     let router = Router(
       routes, service: service.map { ServiceRunner($0, loop: loop, limits: limits) },
       limit: limits.handlersPerRoute, requiresTLS: requiresTLS)
-    let acceptor = try Acceptor(router, limits)
+    let acceptor = try Acceptor(router, limits, budget)
     let (thread, port) = loop.start(name: "kv-http") {
       try acceptor.listen(on: address, tls: tls, loop: loop)
     }
@@ -65,11 +66,14 @@ private final class Acceptor: ListenerHandler, @unchecked Sendable {
   private let limits: HTTPLimits
   private let connectionLimit: Int
   private let daemon: Daemon
+  private let buffers: PortBuffers
   private var listener: Listener?
   /// May include closed sessions, until the next connection arrives.
   private var sessions: [HTTPSession] = []
 
-  init(_ router: Router, _ limits: HTTPLimits) throws(HTTPServer.StartError) {
+  init(_ router: Router, _ limits: HTTPLimits, _ budget: RequestBudget)
+    throws(HTTPServer.StartError)
+  {
     guard let daemon = Daemon(connectionBytes: HTTPLimits.headerBytes) else {
       throw .init(description: "can't start libmicrohttpd: out of memory or file descriptors")
     }
@@ -77,6 +81,7 @@ private final class Acceptor: ListenerHandler, @unchecked Sendable {
     self.limits = limits
     connectionLimit = limits.connections(hasService: router.service != nil)
     self.daemon = daemon
+    buffers = PortBuffers(budget)
   }
 
   func listen(on address: HostPort, tls: TLSContext?, loop: EventLoop) throws(LoopError) -> UInt16 {
@@ -100,6 +105,8 @@ private final class Acceptor: ListenerHandler, @unchecked Sendable {
     else { return }
     sessions.append(session)
     connection.handler = session
+    // The session closes later, because an eviction can happen inside a callback of the library.
+    connection.share = PortBuffers.Share(of: buffers) { [weak connection] in connection?.close() }
   }
 
   func listenerMakeRoom(_ listener: Listener) -> Bool {

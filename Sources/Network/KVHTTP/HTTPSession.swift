@@ -81,6 +81,7 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
     handler.take()?.cancel()
     if case .streaming(let stream) = state { stream.connectionClosed() }
     detach()
+    connection.share?.end()
     connection.close()
   }
 
@@ -216,6 +217,7 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
   private func countBuffered(_ bytes: Int) {
     exchange.bufferedBytes += bytes
     router.service?.bufferedBytes += bytes
+    connection.share?.heldBytes = exchange.bufferedBytes
   }
 
   private func resetExchange() {

@@ -38,6 +38,8 @@ package final class Connection: LoopHandle, @unchecked Sendable {
   /// otherwise deadlock.
   package var pausesWhenCongested: Bool
   package var outputLimit = LoopLimits.connectionOutputBytes
+  /// If set, the pending output counts against a budget.
+  package var share: PortBuffers.Share?
   /// Maximum bytes of the next read.
   package var readLimit = Limits.readBytes
 
@@ -268,6 +270,7 @@ package final class Connection: LoopHandle, @unchecked Sendable {
   func updateCongestion() {
     let pending = pendingBytes
     if pending > outputLimit { return close(reason: .outputLimit(bytes: pending)) }
+    share?.unsentBytes = pending
     if !isCongested && pending > LoopLimits.congestedBytes {
       isCongested = true
       updateReading()
@@ -299,6 +302,7 @@ package final class Connection: LoopHandle, @unchecked Sendable {
     if let tls { state = .closing(tls.connectionWillClose(reason)) }
     reading = false
     output = ByteWriter()
+    share?.unsentBytes = 0
     if unsafe raw != nil {
       releaseRaw()
     } else if !loop.post({ self.didRelease() }) {

@@ -1,5 +1,6 @@
 internal import KVBase
 package import KVCommand
+package import KVLoop
 package import KVNodeContract
 package import KVTLS
 internal import KVWire
@@ -19,6 +20,8 @@ package struct ServerConfiguration: Sendable {
   package var http: String?
   /// File descriptors that the process needs for other purposes, such as the HTTP port.
   package var reservedDescriptors = 0
+  /// The node's port shares this budget with the front ends.
+  package let budget = RequestBudget()
   package var eventsFile: String?
   /// The file of the audit log, or `nil` to write audit records to the node's log output.
   package var auditFile: String?

@@ -29,7 +29,7 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
   let source: String?
 
   /// Wraps an inbound connection. Only small frames are allowed until HELLO has been exchanged.
-  init(accepted connection: Connection, worker: Worker) {
+  init(accepted connection: Connection, worker: Worker, buffers: PortBuffers) {
     id = ConnectionID(connection.id)
     self.connection = connection
     self.worker = worker
@@ -37,6 +37,10 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
     dialed = nil
     source = connection.remoteAddress
     decoder = FrameDecoder(limit: ServerLimits.helloFrameBytes)
+    connection.share = PortBuffers.Share(of: buffers) { [weak self, weak connection] in
+      self?.decoder = FrameDecoder()
+      connection?.close()
+    }
   }
 
   /// Opens an outbound connection to another node.
@@ -130,6 +134,7 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
     guard self.connection != nil else { return }
     if !isDescribed { describe(connection) }
     decoder.feed(bytes)
+    defer { connection.share?.heldBytes = decoder.bufferedBytes }
     do throws(WireError) {
       guard let first = try decoder.next() else { return driver.step(.progressed(id)) }
       deliver(first)
@@ -155,6 +160,8 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
   }
 
   private func deliver(_ frame: Frame) {
+    // Client load must not disconnect a node. The core closes a client that sends this type.
+    if frame.type == .peer { connection?.share.take()?.end() }
     guard usesProtocol1 || frame.type == .hello else { return driver.step(.frame(id, frame)) }
     var frame = frame
     if frame.type == .hello, let hello = Protocol1Handshake.translate(hello: frame.payload) {
@@ -175,6 +182,7 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
   func connectionDidDrain(_ connection: Connection) { driver.drained(id) }
 
   func connection(_ connection: Connection, didClose reason: CloseReason) {
+    connection.share?.end()
     guard self.connection != nil else { return }
     self.connection = nil
     var isRefused = false
@@ -202,12 +210,16 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
 /// Passes newly accepted connections to the worker.
 final class Acceptor: ListenerHandler {
   private let worker: Worker
+  private let buffers: PortBuffers
 
-  init(worker: Worker) { self.worker = worker }
+  init(worker: Worker) {
+    self.worker = worker
+    buffers = PortBuffers(worker.configuration.budget)
+  }
 
   func listener(_ listener: Listener, didAccept connection: Connection) {
+    let transport = Transport(accepted: connection, worker: worker, buffers: buffers)
     worker.assumeIsolated { worker in
-      let transport = Transport(accepted: connection, worker: worker)
       connection.handler = transport
       worker.io.transports[transport.id] = transport
       worker.driver.step(.accepted(transport.id, from: transport.source ?? "a disconnected peer"))

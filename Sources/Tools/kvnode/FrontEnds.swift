@@ -16,7 +16,7 @@ final class FrontEnds: Sendable {
 
   private static let drainTimeout = Duration.seconds(2)
 
-  private let frontEnd = FrontEnd()
+  private let frontEnd: FrontEnd
   private let http: HTTPPort
   private let configuration: ServerConfiguration
   /// The trusted CAs without the node's certificate, which would make every caller an admin.
@@ -34,6 +34,7 @@ final class FrontEnds: Sendable {
     self.log = log
     let files = settings.isEnabled ? configuration.tlsFiles : nil
     callerTLS = try files.map { try TLSContext(TLSFiles(authority: $0.authority)) }
+    frontEnd = FrontEnd(budget: configuration.budget)
     http = HTTPPort(frontEnd)
     if let bound = try http.open(configuration, servesAPI: settings.servesHTTPAPI, log: log),
       settings.servesHTTPAPI

@@ -93,7 +93,7 @@ final class HTTPPort: Sendable {
     }
     let server = try HTTPServer(
       on: address, routes: routes, service: servesAPI ? HTTPAPI(frontEnd: frontEnd) : nil,
-      tls: configuration.tls, requiresTLS: mode == .require)
+      tls: configuration.tls, requiresTLS: mode == .require, budget: frontEnd.budget)
     log("serving \(mode == .off ? "HTTP" : "HTTPS") on \(server.address)")
     http.withLock { $0 = server }
     return server.address

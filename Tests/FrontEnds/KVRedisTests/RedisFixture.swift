@@ -17,15 +17,15 @@ final class RedisFixture {
   var address: HostPort { server.address }
 
   init(
-    requiresTLS: Bool = false, endpoints: [String] = [],
+    requiresTLS: Bool = false, endpoints: [String] = [], budget: RequestBudget = RequestBudget(),
     _ adjust: (inout RedisLimits) -> Void = { _ in }
   ) throws {
     var limits = RedisLimits()
     adjust(&limits)
     let node = FrontEnd.Node(endpoints: endpoints, policy: { [policy] in policy.withLock { $0 } })
     server = try RedisServer(
-      on: HostPort(host: "127.0.0.1", port: 0), frontEnd: FrontEnd(node), keyspace: "redis",
-      requiresTLS: requiresTLS, limits: limits)
+      on: HostPort(host: "127.0.0.1", port: 0), frontEnd: FrontEnd(node, budget: budget),
+      keyspace: "redis", requiresTLS: requiresTLS, limits: limits)
   }
 
   deinit { server.stop() }

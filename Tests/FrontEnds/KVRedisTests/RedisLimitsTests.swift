@@ -1,5 +1,6 @@
 import Foundation
 import KVBase
+import KVLoop
 import KVRedis
 import Testing
 
@@ -40,7 +41,7 @@ struct RedisLimitsTests {
   }
 
   @Test func theConnectionThatBuffersTheMostIsClosed() async throws {
-    let fixture = try RedisFixture { $0.totalBufferedBytes = 100_000 }
+    let fixture = try RedisFixture(budget: RequestBudget(bufferLimit: 100_000))
     let (small, large) = (try fixture.connect(), try fixture.connect())
     try await small.write("PI")
     try await large.write("*1\r\n$900000\r\n" + String(repeating: "x", count: 200_000))

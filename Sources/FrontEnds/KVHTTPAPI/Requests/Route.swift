@@ -1,5 +1,4 @@
 internal import KVBase
-internal import KVFrontEnd
 internal import KVHTTP
 internal import KVText
 
@@ -35,14 +34,14 @@ struct Route: Sendable {
   let parameters: [Parameter]
   let body: Body?
   let replies: [Reply]
-  /// Set if the handler can need much more memory than its request has.
-  let gate: RequestGate?
+  /// Whether the handler holds replies from many partitions at once.
+  let isScan: Bool
   let handler: @Sendable (Call) async throws -> HTTPResponse
   private let segments: [Segment]
 
   init(
     _ method: String, _ path: String, name: String, _ summary: String, _ parameters: [Parameter],
-    body: Body? = nil, replies: [Reply], gate: RequestGate? = nil,
+    body: Body? = nil, replies: [Reply], isScan: Bool = false,
     handler: @escaping @Sendable (Call) async throws -> HTTPResponse
   ) {
     self.method = method
@@ -52,7 +51,7 @@ struct Route: Sendable {
     self.parameters = parameters + [.timeout, .traceparent]
     self.body = body
     self.replies = replies
-    self.gate = gate
+    self.isScan = isScan
     self.handler = handler
     segments = path.split(separator: "/").map { text in
       let parameter = parameters.first { "{\($0.name)}" == text }

@@ -19,7 +19,7 @@ enum ListRoutes {
     "GET", "/v1/kv/{keyspace}", name: "scan", "Read one page of a key range",
     [.keyspace, .prefix, .from, .to, .limit, .pageToken, descending, keysOnly] + Parameter.reads,
     replies: [.init(summary: "The records in key order.", schema: .named("Page"))],
-    gate: APILimits.lists
+    isScan: true
   ) { call in
     var query = try call.page(of: try call.range())
     query.descending = try call.arguments.flag(descending)
@@ -45,7 +45,7 @@ enum ListRoutes {
     "POST", "/v1/batch-get/{keyspace}", name: "batchGet", "Read several keys",
     [.keyspace] + Parameter.reads, body: .json(.named("BatchKeys"), limit: APILimits.jsonBytes),
     replies: [.init(summary: "The records in the order of the keys.", schema: .named("Batch"))],
-    gate: APILimits.lists
+    isScan: true
   ) { call in
     let (keys, options) = (try keys(call.body), try call.callOptions())
     var records: [JSON] = []

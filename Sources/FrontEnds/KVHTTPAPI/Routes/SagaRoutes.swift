@@ -85,7 +85,7 @@ enum SagaRoutes {
     "GET", "/v1/sagas", name: "listSagas", "Read one page of the sagas",
     [.limit, .pageToken, stuck],
     replies: [.init(summary: "The sagas in the order of their IDs.", schema: .named("SagaPage"))],
-    gate: APILimits.lists
+    isScan: true
   ) { call in
     var options = try call.callOptions()
     options.keyspace = KeyspaceDescriptor.sagas.name

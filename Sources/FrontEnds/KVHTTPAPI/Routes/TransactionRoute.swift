@@ -16,7 +16,7 @@ enum TransactionRoute {
     body: .json(.named("Transaction"), limit: APILimits.jsonBytes),
     replies: [
       .init(summary: "One branch ran.", schema: .named("TransactionResult"), headers: [.session])
-    ], gate: APILimits.transactions
+    ]
   ) { call in
     let transaction = try await ParserExecutor.run(bodyBytes: call.body.count) {
       try parse(call.body)

@@ -30,7 +30,7 @@ package struct FrameDecoder: Sendable {
     self.requiresChecksums = requiresChecksums
   }
 
-  /// Bytes buffered for an incomplete frame. For tests: checks that buffering is bounded.
+  /// Bytes buffered for an incomplete frame.
   package var bufferedBytes: Int { partial.count + chunk.count - offset }
 
   /// Memory reserved for a frame that spans chunks. For tests: checks that it is bounded.

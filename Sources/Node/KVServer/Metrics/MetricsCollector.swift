@@ -19,12 +19,14 @@ struct MetricsCollector: Sendable {
   private let spans: SpanExporter?
   private let certificates: CertificateMonitor
   private let auditLog: AuditLog
+  private let budget: RequestBudget
 
   init(_ worker: Worker, _ configuration: NodeConfiguration, store: RocksStore) {
     process = ProcessMetrics(configuration)
     spans = worker.spans
     certificates = worker.certificates
     auditLog = worker.auditLog
+    budget = worker.configuration.budget
     loop = SharedReading(timeout: ServerLimits.metricsTimeout) { finish in
       worker.loop.post { finish(worker.assumeIsolated { NodeMetrics($0, configuration) }) }
     }
@@ -42,6 +44,12 @@ struct MetricsCollector: Sendable {
     spans?.writeMetrics(to: &writer)
     certificates.writeMetrics(to: &writer)
     auditLog.writeMetrics(to: &writer)
+    writer.single(
+      "request_memory_bytes", .gauge, "Memory of the requests and replies in progress.",
+      budget.usedBytes)
+    writer.single(
+      "connections_evicted_total", .counter, "Connections closed because buffers were exhausted.",
+      budget.closedConnections)
     writer.flag(
       "event_loop_responsive", "Whether the event loop answered this scrape in time.", node != nil)
     node?.write(to: &writer)

@@ -22,7 +22,9 @@ struct Fixture {
   init() throws { store = RedisStore(cluster, keyspace: "redis", loop: try Self.loop.get()) }
 
   func caller(database: Int = 0, age: Duration = .zero) -> Caller {
-    var caller = Caller(user: .anonymous, database: database, received: .now - age, order: order)
+    var caller = Caller(
+      user: .anonymous, database: database, received: .now - age, order: order,
+      memory: RequestBudget.Reservation(in: RequestBudget()), requestBytes: 0)
     // Only a test of the deadline may depend on the speed of the machine.
     if age == .zero { caller.timeLimit = .seconds(120) }
     return caller

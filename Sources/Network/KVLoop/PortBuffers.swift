@@ -1,0 +1,73 @@
+internal import KVBase
+internal import Synchronization
+
+/// Charges the buffers of one port's connections to a `RequestBudget`, and closes connections while
+/// that is exceeded. It is confined to the thread of the port's event loop.
+///
+/// The connections that have held the most bytes for the longest time are closed first, so a client
+/// that sends and reads promptly outlasts a stalled one. A port cannot close the connections of
+/// another port. It may therefore always use an eighth of the limit.
+package final class PortBuffers {
+  /// The buffers of one connection. Its owner must call `end`.
+  package final class Share {
+    /// The bytes that the owner holds, such as an incomplete request.
+    package var heldBytes = 0 { didSet { recount() } }
+    /// The connection's pending output.
+    var unsentBytes = 0 { didSet { recount() } }
+
+    private var port: PortBuffers?
+    fileprivate let evict: () -> Void
+    private var chargedBytes = 0
+    /// When the buffers were last empty, or last shrank.
+    private var lastProgress = Instant.zero
+
+    /// `evict` closes the connection. Any write or charge on the same port can call it.
+    package init(of port: PortBuffers, evict: @escaping () -> Void) {
+      (self.port, self.evict) = (port, evict)
+    }
+
+    /// Releases the charge, and ignores later changes.
+    package func end() { port.take()?.charge(-chargedBytes, to: self, isEmpty: true) }
+
+    private func recount() {
+      // Only whole pages count, so small requests never touch the shared counter.
+      let change = ((heldBytes + unsentBytes) & ~4095) - chargedBytes
+      guard change != 0, let port else { return }
+      if change < 0 || chargedBytes == 0 { lastProgress = SystemClock.instant() }
+      chargedBytes += change
+      port.charge(change, to: self, isEmpty: chargedBytes == 0)
+    }
+
+    fileprivate func cost(at now: Instant) -> Double {
+      Double(chargedBytes) * Double((now - lastProgress).milliseconds + 10)
+    }
+  }
+
+  private let budget: RequestBudget
+  private var bytes = 0
+  /// The shares that have a charge.
+  private var shares: [ObjectIdentifier: Share] = [:]
+
+  package init(_ budget: RequestBudget) { self.budget = budget }
+
+  private var excessBytes: Int {
+    min(
+      budget.buffered.load(ordering: .relaxed) - budget.bufferLimit,
+      bytes - budget.bufferLimit / 8)
+  }
+
+  private func charge(_ change: Int, to share: Share, isEmpty: Bool) {
+    shares[ObjectIdentifier(share)] = isEmpty ? nil : share
+    bytes += change
+    budget.buffered.add(change, ordering: .relaxed)
+    guard change > 0, excessBytes > 0 else { return }
+    let now = SystemClock.instant()
+    for victim in shares.values.sorted(by: { $0.cost(at: now) > $1.cost(at: now) }) {
+      // The margin spreads the cost of sorting over many charges.
+      guard excessBytes > -budget.bufferLimit / 32 else { return }
+      budget.evictions.add(1, ordering: .relaxed)
+      victim.end()
+      victim.evict()
+    }
+  }
+}
