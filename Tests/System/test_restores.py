@@ -1,5 +1,6 @@
 """A position that a client holds stays valid or is refused after each kind of restore."""
 
+import ctypes
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -39,6 +40,12 @@ def restore(cluster: Cluster, copy: Path, way: str) -> None:
     cluster.start_all()
 
 
+def replace_cluster(cluster: Cluster) -> None:
+    cluster.stop_node(1)
+    shutil.rmtree(cluster.data(1))
+    cluster.start_all()
+
+
 def fencing_token(cluster: Cluster, keyspace: str = "default") -> int:
     token = cluster.http().send(f"POST /v1/locks/{keyspace}/job?wait=10s").json["token"]
     assert cluster.http().send(f"DELETE /v1/locks/{keyspace}/job?token={token}").status == 200
@@ -53,6 +60,44 @@ def test_tokens_rise(cluster, way):
         before = max(fencing_token(cluster) for _ in range(5))
         restore(cluster, copy, way)
         assert fencing_token(cluster) > before
+
+
+@pytest.mark.parametrize("way", ["copy", "backup", "recover", "new"])
+def test_versions_leases_and_sessions(cluster, way):
+    api, kvnode = cluster.http(), cluster.programs / "kvnode"
+
+    def put(value: bytes, headers: dict[str, str]):
+        return api.send("PUT /v1/kv/default/k", value, headers)
+
+    def grant() -> str:
+        return api.send("POST /v1/leases/default?key=k&ttl=5m").json["lease"]
+
+    copy, backup = copy_directory(cluster), cluster.folder / "backup"
+    if way == "backup":
+        cluster.kvctl.run("backup", "create", backup)
+    elif way == "recover":
+        run(kvnode, "recover", "--from", copy, "--backup", backup)
+    old, lease, token = put(b"old", {"KV-Session": "new"}).headers, grant(), fencing_token(cluster)
+    if way == "copy":
+        restore(cluster, copy, "replaced")
+    else:
+        replace_cluster(cluster)
+    if way == "new":
+        cluster.stop_node(1)
+        run(kvnode, "mark-restored", "--data-dir", cluster.data(1))
+        cluster.start_all()
+    elif way != "copy":
+        cluster.kvctl.run("backup", "restore", backup)
+    assert fencing_token(cluster) > token
+    assert int(grant().split("@")[0]) > int(lease.split("@")[0])
+    assert api.send(f"PUT /v1/leases/default/{lease}").status == 404
+    for number in range(10):
+        new = put(b"%d" % number, {"KV-Session": old["KV-Session"]}).headers
+        assert int(new["ETag"].strip('"')) > int(old["ETag"].strip('"'))
+        session = {"KV-Session": new["KV-Session"]}
+        read = api.send("GET /v1/kv/default/k?consistency=session", None, session)
+        assert read.text == str(number) or read.json["code"] == "out_of_range"
+    assert put(b"", {"If-Match": old["ETag"]}).status == 412
 
 
 def test_restart_keeps_versions_small(cluster):
@@ -90,6 +135,17 @@ def test_cursor_of_discarded_history(cluster, later_writes):
     assert "watch position discarded" in events and "event: put" not in events
 
 
+def test_cursor_from_before_the_upgrade(programs, port):
+    """Such a cursor has no history mark, but it is beyond the restored log."""
+    with Cluster(programs, port, size=1, partitions=1, has_http=True, flags=["--http-api"]) as one:
+        start = one.start_all().http().get("/v1/watch/default?duration=1ms").text.split()[1]
+        text = f"{start.split('.')[0]}.ffff".encode()
+        digest = ctypes.CDLL("libxxhash.so.0").XXH3_64bits(text, ctypes.c_size_t(len(text)))
+        headers = {"Last-Event-ID": f"{text.decode()}.{digest & 0xFFFFFF:x}"}
+        events = one.http().send("GET /v1/watch/default?duration=3s", None, headers).text
+        assert "watch position discarded" in events
+
+
 @pytest.mark.parametrize(("loss", "code"), [("cluster", 5), ("keyspace", 4)])
 def test_watch_ends_when_its_subject_is_gone(cluster, loss, code):
     copy = copy_directory(cluster)
@@ -102,9 +158,7 @@ def test_watch_ends_when_its_subject_is_gone(cluster, loss, code):
             if loss == "keyspace":
                 restore(cluster, copy, "replaced")
             else:
-                cluster.stop_node(1)
-                shutil.rmtree(cluster.data(1))
-                cluster.start_all()
+                replace_cluster(cluster)
             assert watch.wait(WAIT_SECONDS) == code
         finally:
             watch.kill()

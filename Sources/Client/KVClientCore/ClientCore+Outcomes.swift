@@ -8,7 +8,9 @@ extension ClientCore {
   mutating func finish(
     _ slot: Int32, _ outcome: consuming Outcome, _ now: Now, _ outputs: inout ClientOutputs
   ) {
-    if case .rejected(var failure) = outcome, failure.isOutage, peers.reachesOnlyOtherCluster {
+    if case .rejected(var failure) = outcome, failure.isOutage,
+      peers.reachesOnlyOtherCluster(members: routes.view?.map.members.map(\.node) ?? [])
+    {
       failure.reason = .otherCluster
       outcome = .rejected(failure)
     }

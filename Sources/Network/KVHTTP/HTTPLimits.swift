@@ -24,8 +24,9 @@ package struct HTTPLimits: Sendable {
   package var requestTimeout = TimeAmount.seconds(30)
 
   /// The library's memory per connection, which holds the request line, the request headers and the
-  /// response headers. A request that does not fit gets status 414 or 431.
-  static var headerBytes: Int { 32 << 10 }
+  /// response headers. A request that does not fit gets status 414 or 431. There is room for a
+  /// watch's resume token with the largest number of partitions.
+  static var headerBytes: Int { 64 << 10 }
   /// Maximum bytes passed to the library at once. It reads ahead into the memory that `headerBytes`
   /// limits, so a body would otherwise leave no room for a response.
   static var inputStepBytes: Int { 4 << 10 }

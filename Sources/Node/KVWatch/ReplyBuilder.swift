@@ -29,9 +29,10 @@ struct ReplyBuilder {
       var part = WatchProgress(
         cursor.partition, .ok, through: cursor.after, leader: replicas[at]?.leader)
       let mark = WatchFault.watchIgnoresHistory.isPlanted ? nil : cursor.mark
-      // A mark beyond the applied index cannot be checked. The client finds out whether the replica
-      // is behind, or the cursor belongs to a longer history.
-      if replicas[at]?.isAvailable != true || mark?.index ?? .zero > feed.partitions[at].applied {
+      // The client finds out whether the replica is behind, or the cursor belongs to a longer
+      // history. Older clients cannot, so their cursors may be ahead.
+      let needed = mark?.index ?? (request.hasMarks ? cursor.after : .zero)
+      if replicas[at]?.isAvailable != true || needed > feed.partitions[at].applied {
         part.status = .unavailable
       } else if cursor.after < feed.partitions[at].floor, !WatchFault.watchSkipsGap.isPlanted {
         part.status = .tooOld

@@ -37,6 +37,9 @@ import Testing
       _ = map.apply(command, logTimeMilliseconds: 8)
     }
     #expect(map.formerKeyspaces.versionFloor == 8000)
+    let before = map
+    map.skipDiscardedHistory(floor: 8000)
+    #expect(map == before)
     _ = map.apply(.dropKeyspace(name: "a"))
     var writer = ByteWriter()
     map.encode(into: &writer)

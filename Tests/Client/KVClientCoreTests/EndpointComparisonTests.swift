@@ -150,4 +150,20 @@ import Testing
     }
     #expect(cluster.received.allSatisfy { $0.node != NodeID(2) })
   }
+
+  @Test(arguments: ["h2:1", "h9:1"])
+  func onlyAMembersAddressShowsThatTheClusterWasReplaced(address: String) {
+    let cluster = FakeCluster(endpoints: ["h1:1", "h2:1", "h3:1", "h9:1"])
+    cluster.health[NodeID(9)] = .down
+    #expect(isApplied(cluster.run(put)))
+    for number: UInt32 in [1, 2, 3, 9] {
+      cluster.health[NodeID(number)] = address == "h\(number):1" ? .up : .down
+      cluster.strangers["h\(number):1"] = (NodeID(number), 78)
+      cluster.disconnect(NodeID(number))
+    }
+    var reason: Reason?
+    if case .rejected(let failure) = cluster.run(.map) { reason = failure.reason }
+    #expect(reason != nil)
+    #expect((reason == .otherCluster) == (address == "h2:1"))
+  }
 }

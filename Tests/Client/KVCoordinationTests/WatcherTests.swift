@@ -180,6 +180,12 @@ import Testing
     #expect(driven.machine.take().map { "\($0.kind) \($0.index)" } == ["progress 2"])
   }
 
+  @Test func theTextOfATokenIsStable() {
+    let text = "lab.5.6-2.7xxz.8-1x1z141z3_6b"
+    let token = text + "." + String(XXH3.hash(Bytes(text)) & 0xFF_FFFF, radix: 16)
+    #expect(WatchCursor(text: token)?.text == token)
+  }
+
   @Test func foreignAndDamagedTokensAreRefused() throws {
     let cursor = try #require(started(Model()).machine.origin)
     #expect(cursor.text.count < 32)

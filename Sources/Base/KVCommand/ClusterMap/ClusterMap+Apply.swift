@@ -42,7 +42,8 @@ extension ClusterMap {
   /// Skips the epochs and keyspace IDs that a discarded history may have used, and that a running
   /// client may still have in its map. `floor` is the time of the restore in microseconds.
   package mutating func skipDiscardedHistory(floor: UInt64) {
-    guard isBootstrapped else { return }
+    // A name that returns discards nothing, and each skip adds a range to `dropped`.
+    guard isBootstrapped, floor != formerKeyspaces.versionFloor else { return }
     epoch = Epoch(max(epoch.rawValue + 1, floor / 1000))
     // The seconds since 2020 stay below the limit of keyspace IDs until 2088.
     let seconds = max(floor / 1_000_000, 1_577_836_800) - 1_577_836_800

@@ -104,11 +104,13 @@ struct PeerTable: Sendable {
 
   func problem(of peer: Int) -> PeerProblem.Kind? { peers[peer].problem?.kind }
 
-  /// Whether another cluster has taken the place of the client's: some node belongs to it, and no
-  /// other node is connected.
-  var reachesOnlyOtherCluster: Bool {
+  /// Whether another cluster has taken the place of the client's: it has the address of a member,
+  /// and no node is connected. An outdated endpoint proves nothing.
+  func reachesOnlyOtherCluster(members: [NodeID]) -> Bool {
     !peers.indices.contains(where: isConnected)
-      && peers.contains { if case .otherCluster? = $0.problem?.kind { true } else { false } }
+      && members.contains {
+        if case .otherCluster? = index(of: $0).flatMap(problem) { true } else { false }
+      }
   }
 
   func isSilent(_ peer: Int) -> Bool { peers[peer].isSilent }

@@ -67,15 +67,14 @@ package struct WatchCursor: Hashable, Sendable {
   package func hash(into hasher: inout Hasher) { hasher.combine(text) }
 
   /// Fields that are separated by dots: `w`, or `l` during the listing, with the scope; each
-  /// position; and a checksum. A position is `AFTER[-PARTIAL[-MARK]][_KEY]`, in hexadecimal.
+  /// position; and a checksum. A position is `AFTER[-PARTIAL][xMARK][_KEY]`, in hexadecimal. Only
+  /// the mark is in base 36, because a token for all partitions must fit in an HTTP header.
   package var text: String {
     var text = (isListing ? "l" : "w") + String(scope, radix: 16)
     for position in positions {
       text += "." + String(position.after.rawValue, radix: 16)
-      if position.partial > 0 || position.history != 0 {
-        text += "-" + String(position.partial, radix: 16)
-      }
-      if position.history != 0 { text += "-" + String(position.history, radix: 16) }
+      if position.partial > 0 { text += "-" + String(position.partial, radix: 16) }
+      if position.history != 0 { text += "x" + String(position.history, radix: 36) }
       if let key = position.listedThrough { text += "_" + key.hexadecimal }
     }
     return text + "." + Self.checksum(text)
@@ -92,11 +91,12 @@ package struct WatchCursor: Hashable, Sendable {
     self.init(scope: scope, isListing: text.hasPrefix("l"), positions: [])
     for field in fields.dropFirst().dropLast() {
       let parts = field.split(separator: "_", omittingEmptySubsequences: false)
-      let numbers = parts[0].split(separator: "-").compactMap { UInt64($0, radix: 16) }
+      let halves = parts[0].split(separator: "x", maxSplits: 1, omittingEmptySubsequences: false)
+      let numbers = halves[0].split(separator: "-").compactMap { UInt64($0, radix: 16) }
       guard let after = numbers.first, after < .max else { return nil }
       var position = WatchPosition(after: LogIndex(after))
       if numbers.count > 1 { position.partial = UInt32(clamping: numbers[1]) }
-      if numbers.count > 2 { position.history = UInt32(clamping: numbers[2]) }
+      if halves.count > 1 { position.history = UInt32(halves[1], radix: 36) ?? 0 }
       if parts.count > 1 {
         let digits = parts[1].compactMap(\.hexDigitValue)
         let key = stride(from: 1, to: digits.count, by: 2).map { (low: Int) -> UInt8 in

@@ -274,8 +274,9 @@ package struct Watcher: CoordinationMachine {
       case .ok: received(part, slot, reportsProgress: isIdle && plan.progress != nil, now)
       case .unavailable:
         refused(slot, .unavailable, poll.node, now)
-        if let mark = queue.positions[slot].mark, polls.routes[slot].hasTriedAll {
-          lengthChecks.request(part.partition, reaches: mark.index)
+        if hasMarks, polls.routes[slot].hasTriedAll {
+          let position = queue.positions[slot]
+          lengthChecks.request(part.partition, reaches: position.mark?.index ?? position.after)
         }
       case .tooOld: refused(slot, .tooOld, poll.node, now)
       case .otherHistory: error = .otherHistory(part.partition)
@@ -349,14 +350,7 @@ extension WatchPlan {
     switch start {
     case .now: break
     case .initial: position.listedThrough = Bytes()
-    case .after(let index):
-      // No log gets this long, but the versions after a restore are higher.
-      guard index.rawValue < 1 << 48 else {
-        throw .refusal(
-          .invalidArgument,
-          "\(index.rawValue) is a version and not a log index: give the index of the receipt")
-      }
-      position.after = index
+    case .after(let index): position.after = index
     case .resume(let cursor):
       let positions = cursor.positions
       guard cursor.scope == scope, positions.count == partitions,

@@ -81,6 +81,7 @@ package final class StateDigester<View: StateView> {
     writer.append(state.progress.logTimeMilliseconds)
     if state.progress.version >= .second { writer.append(state.progress.elapsedMilliseconds) }
     if state.progress.versionBase > 0 { writer.append(state.progress.versionBase) }
+    if state.progress.version >= .third { writer.append(state.progress.history) }
     trailer = writer.take()
     let new = SnapshotReader(state, view: view)
     reader = new
