@@ -48,7 +48,8 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
   private var needsRun = false
   /// Whether the socket may hold output from before the current request's handler started.
   private var hasUnreadOutput = false
-  /// Received bytes that the library does not have yet. Reading pauses while there are any.
+  /// Received bytes that the library does not have yet.
+  /// Reading continues while they are few, because only a read notices a disconnect.
   private var input = Bytes()
   private var framer = RequestFramer()
   /// The number of bytes at the start of `input` that the framer has passed.
@@ -246,7 +247,10 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
 
   /// Runs the library and moves bytes in both directions until nothing more can be done.
   private func pump() {
-    defer { input.isEmpty ? connection.resumeReading() : connection.pauseReading() }
+    defer {
+      let hasRoom = input.count < HTTPLimits.inputStepBytes
+      hasRoom ? connection.resumeReading() : connection.pauseReading()
+    }
     for _ in 0..<HTTPLimits.stepsPerTurn {
       guard let socket else { return }
       do throws(RequestFramer.Malformed) {

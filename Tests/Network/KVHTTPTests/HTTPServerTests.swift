@@ -175,7 +175,7 @@ private final class Fixture {
   }
 
   @Test func aDisconnectCancelsTheHandlerWhichCountsUntilItReturns() async throws {
-    let fixture = try Fixture { $0.handlersPerRoute = 1 }
+    let fixture = try Fixture { ($0.handlersPerRoute, $0.requestTimeout) = (1, .seconds(3600)) }
     let client = try fixture.connect(sending: get("/held") + get("/held"))
     try await fixture.wait { $0.started == 1 }
     client.disconnect()
