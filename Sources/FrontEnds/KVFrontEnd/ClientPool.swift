@@ -11,10 +11,15 @@ struct ClientPool {
     let loop: ObjectIdentifier
   }
 
+  private struct Evicted { weak var client: Client? }
+
   static var capacity: Int { 64 }
 
   private var entries: [Key: (client: Client, lastUse: UInt64)] = [:]
   private var uses: UInt64 = 0
+  /// The ports limit their requests, and thus the clients that outlive their eviction.
+  private var evicted: [Evicted] = []
+  private(set) var isClosed = false
 
   mutating func client(for key: Key) -> Client? {
     guard let at = entries.index(forKey: key) else { return nil }
@@ -29,6 +34,13 @@ struct ClientPool {
     guard entries.count > Self.capacity else { return }
     if let oldest = entries.min(by: { $0.value.lastUse < $1.value.lastUse }) {
       entries[oldest.key] = nil
+      evicted = evicted.filter { $0.client != nil } + [Evicted(client: oldest.value.client)]
     }
+  }
+
+  /// Returns every client that may have a call in progress.
+  mutating func close() -> [Client] {
+    isClosed = true
+    return entries.values.map(\.client) + evicted.compactMap(\.client)
   }
 }

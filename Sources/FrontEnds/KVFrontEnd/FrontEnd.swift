@@ -187,8 +187,18 @@ package final class FrontEnd: Sendable {
     let node = try startedNode()
     let security = Client.Security(tls: node.callerTLS(user.token != nil), token: user.token)
     let client = try Client(endpoints: node.endpoints, security: security, loop: loop, seed: nil)
-    pool.withLock { $0.insert(client, for: key) }
+    let isClosed = pool.withLock { pool in
+      if !pool.isClosed { pool.insert(client, for: key) }
+      return pool.isClosed
+    }
+    guard !isClosed else { throw KVError(.rejected, .unavailable, Self.stopping) }
     return client
+  }
+
+  /// Fails the calls in progress and all later ones. The outcome of a call is `unknown` if it may
+  /// have taken effect, and `rejected` otherwise.
+  package func closeClients() {
+    for client in pool.withLock({ $0.close() }) { Task { await client.close() } }
   }
 
   private static let stopping = "the node is shutting down; use another node"

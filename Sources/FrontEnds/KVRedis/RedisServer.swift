@@ -10,6 +10,7 @@ package import KVTLS
 package final class RedisServer: Sendable {
   private let loop: EventLoop
   private let thread: NamedThread
+  private let table: SessionTable
   /// The address that the server listens on, with the chosen port if port 0 was requested.
   package let address: HostPort
 
@@ -30,10 +31,21 @@ package final class RedisServer: Sendable {
     }
     self.thread = thread
     self.loop = loop
+    table = sessions
     self.address = HostPort(host: address.host, port: (try? port.get()) ?? 0)
     if case .failure(let error) = port {
       stop()
       throw error
+    }
+  }
+
+  /// Whether a command has yet to get its reply.
+  package func isServing() async -> Bool {
+    await withCheckedContinuation { result in
+      let isPosted = loop.post { [table] in
+        result.resume(returning: table.sessions.contains { $0.isBusy })
+      }
+      if !isPosted { result.resume(returning: true) }
     }
   }
 

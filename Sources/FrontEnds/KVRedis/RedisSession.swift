@@ -26,7 +26,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   private var requests = RequestQueue()
   private var batch: Batch?
   /// Whether a call to the store or a deferred step is pending.
-  private var isBusy = false
+  private(set) var isBusy = false
   /// Whether no further request may run.
   private var isFinished = false
   private var reads = 0

@@ -1,5 +1,4 @@
 import Dispatch
-internal import Glibc
 import KVBase
 import KVCommand
 import KVFrontEnd
@@ -15,9 +14,11 @@ final class FrontEnds: Sendable {
   private struct StartError: Error, CustomStringConvertible { let description: String }
 
   private static let drainTimeout = Duration.seconds(2)
+  private static let cancellationTimeout = Duration.seconds(1)
 
   private let frontEnd: FrontEnd
   private let http: HTTPPort
+  private let redis = Locked<RedisServer?>(nil)
   private let configuration: ServerConfiguration
   /// The trusted CAs without the node's certificate, which would make every caller an admin.
   private let callerTLS: TLSContext?
@@ -52,6 +53,7 @@ final class FrontEnds: Sendable {
       let server = try RedisServer(
         on: Listener.numericAddress(of: address), frontEnd: frontEnd, keyspace: keyspace,
         tls: configuration.tls, requiresTLS: mode == .require)
+      redis.withLock { $0 = server }
       log("serving the Redis protocol \(mode == .off ? "" : "with TLS ")on \(server.address)")
       warnOfPlaintext("the Redis port", server.address)
     } catch {
@@ -87,12 +89,27 @@ final class FrontEnds: Sendable {
     http.nodeStarted(server, configuration, endpoint: endpoint, overrides: overrides)
   }
 
-  /// Blocks until the API's requests have their responses, but at most for `drainTimeout`. The node
-  /// must still serve, because a lock's waiter leaves its queue with a write.
-  func nodeIsStopping() {
+  /// Calls `done` when the requests in progress have their responses, and cancels those that
+  /// outlast `drainTimeout`. The node must serve until then, because a lock's waiter leaves its
+  /// queue with a write. This does not block, so that the caller can time further signals.
+  func drain(then done: @escaping @Sendable () -> Void) {
     frontEnd.nodeIsStopping()
-    let end = ContinuousClock.now + Self.drainTimeout
-    while http.isServing, .now < end { usleep(2000) }
+    Task {
+      if await !becomesIdle(within: Self.drainTimeout) {
+        frontEnd.closeClients()
+        _ = await becomesIdle(within: Self.cancellationTimeout)
+      }
+      done()
+    }
+  }
+
+  private func becomesIdle(within timeout: Duration) async -> Bool {
+    let end = ContinuousClock.now + timeout
+    while await redis.withLock({ $0 })?.isServing() == true || http.isServing {
+      guard .now < end else { return false }
+      try? await Task.sleep(for: .milliseconds(2))
+    }
+    return true
   }
 
   /// Reads the CA file again. Like the node, it keeps the previous CAs if the new files do not suit

@@ -124,8 +124,7 @@ enum NodeMain {
     }
     _ = requests.add(at: ContinuousClock().now)
     service.stopping()
-    frontEnds.nodeIsStopping()
-    server.beginShutdown()
+    frontEnds.drain { server.beginShutdown() }
     repeat { stopped.wait {} } while requests.add(at: ContinuousClock().now) != .stopAtOnce
     server.report(last: "received a second stop signal: stopping immediately")
     ExitCode.ok.exitImmediately()
