@@ -5,6 +5,7 @@ import pty
 import select
 import signal
 import subprocess
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -12,7 +13,9 @@ from contextlib import suppress
 import pytest
 
 from System.cluster import Cluster
+from System.http_client import read_reply
 from System.processes import WAIT_SECONDS, seconds_until
+from System.resp import encode
 
 
 @pytest.fixture
@@ -62,19 +65,71 @@ def test_command_reads_the_terminal(cluster, redirection):
     assert (cluster.folder / "answer").read_text() == "yes\n"
 
 
-@pytest.mark.parametrize("redirection", REDIRECTIONS)
-def test_ctrl_c_ends_the_script_and_frees_the_lock(cluster, redirection):
-    command = "echo >started; exec sleep 60"
-    terminal = Terminal(cluster, f"$LOCK sh -c '{command}' {redirection}; touch next")
+SLEEP = "sh -c 'echo >started; exec sleep 60'"
+TRAP = """sh -c 'trap "exit 5" INT; echo >started; while :; do sleep 0.1; done'"""
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        *(f"{SLEEP} {redirection}" for redirection in REDIRECTIONS),
+        TRAP,
+        f"{TRAP} >out",
+        f"timeout 60 {SLEEP}",
+        f"${{LOCK/ job / inner }} {SLEEP}",
+    ],
+)
+def test_ctrl_c_ends_the_script_and_frees_the_lock(cluster, command):
+    terminal = Terminal(cluster, f"$LOCK {command}; touch next")
     terminal.type_after("started", b"\x03")
     assert terminal.wait() == -signal.SIGINT
     assert not (cluster.folder / "next").exists()
     assert cluster.http().send("POST /v1/locks/default/job?wait=2s").status == 200
 
 
-def test_signal_to_kvctl_spares_the_script(cluster):
-    terminal = Terminal(cluster, "$LOCK sh -c 'kill -INT $PPID; exec sleep 60'; exit $(($? - 100))")
-    assert terminal.wait() == 30
+def test_handled_ctrl_c_keeps_the_exit_code_without_a_script(cluster):
+    terminal = Terminal(cluster, f"exec $LOCK {TRAP}")
+    terminal.type_after("started", b"\x03")
+    assert terminal.wait() == 5
+
+
+@pytest.mark.parametrize("target", ["$PPID", "$$"])
+def test_signal_to_one_process_spares_the_script(cluster, target):
+    script = f"$LOCK sh -c 'kill -INT {target}; exec sleep 60'; exit $(($? - 100))"
+    assert Terminal(cluster, script).wait() == 30
+
+
+@pytest.mark.parametrize("name", ["INT", "WINCH", "ALRM"])
+def test_signal_reaches_the_command(cluster, name):
+    command = f'trap "exit 5" {name}; kill -{name} $PPID; while :; do sleep 0.1; done'
+    assert Terminal(cluster, f"$LOCK sh -c '{command}'; exit").wait() == 5
+
+
+def test_ctrl_z_does_not_hang_a_pipeline(cluster):
+    reader = 'trap "exit 5" CONT; read a; echo >started; while read a; do :; done'
+    terminal = Terminal(cluster, f"set -m; $LOCK yes | sh -c '{reader}'; exit")
+    terminal.type_after("started", b"\x1a")
+    assert terminal.wait() == 5
+
+
+def test_terminal_stays_with_the_shell_that_has_taken_it(cluster):
+    """The command kills the calling script, so the shell with job control resumes."""
+    command = "echo $PPID >pid; kill -KILL $0; until [ -e resumed ]; do sleep 0.1; done"
+    (cluster.folder / "script").write_text(f"$LOCK sh -c '{command}' $$; exit")
+    # Only builtins follow, because the shell takes the terminal again after any other command.
+    wait = "read pid <pid; while [ -e /proc/$pid/fd/0 ]; do :; done"
+    check = "read -a stat </proc/$$/stat; [ ${stat[7]} = $$ ]"
+    assert Terminal(cluster, f"set -m; bash script; : >resumed; {wait}; {check}").wait() == 0
+
+
+def test_error_in_the_background_with_tostop(cluster):
+    lock = "${LOCK% --} --ttl 3s --"
+    script = f"set -m; stty tostop; {lock} {SLEEP} & wait $!"
+    terminal = Terminal(cluster, script)
+    seconds_until((cluster.folder / "started").exists, "the command")
+    token = cluster.http().get("/v1/locks/default/job").json["token"]
+    assert cluster.http().send(f"DELETE /v1/locks/default/job?token={token}").status == 200
+    assert terminal.wait() == 6
 
 
 def test_pipeline_shares_the_terminal(cluster):
@@ -103,3 +158,48 @@ def test_stopping_node_answers_its_waiters(cluster):
     cluster.start_all()
     assert cluster.http().send(f"DELETE {path}?token={token}").status == 200
     assert cluster.http().send(f"POST {path}").status == 200
+
+
+def test_stopping_node_reports_a_running_saga(cluster):
+    add = {"keyspace": "default", "key": "k", "delta": -1, "minimum": 0}
+    step = {"name": "s", "add": add, "retry": {"times": 9, "pause_ms": 60_000}}
+    body = {"definition": {"name": "n", "steps": [step]}}
+    waiter = cluster.http().open("POST /v1/sagas?wait=15s", body, {"Idempotency-Key": "a"})
+    seconds_until(lambda: cluster.http().get("/v1/sagas/a").status == 200, "the saga")
+    cluster.stop_node(1)
+    reply = read_reply(waiter)
+    assert (reply.status, reply.json) == (202, {"id": "a"})
+
+
+@pytest.fixture
+def pair(programs, port) -> Iterator[Cluster]:
+    """Two nodes, so that requests wait while node 2 is paused."""
+    options = {"has_http": True, "has_redis": True, "flags": ["--http-api"]}
+    with Cluster(programs, port, size=2, **options) as two:
+        yield two.start_all()
+        two.stop_node(2, signal.SIGKILL)
+
+
+def test_stopping_node_answers_slow_requests_despite_a_duplicate_signal(pair):
+    lines = ["PUT /v1/kv/default/k", "POST /v1/locks/default/job", *["GET /v1/kv/default"] * 8]
+    assert pair.http().send(lines[0]).status == 200
+    pair.running[2].send_signal(signal.SIGSTOP)
+    waiters = [pair.http().open(f"{line}?timeout=10s") for line in lines]
+    pair.http().get("/livez")
+    pair.running[1].terminate()
+    # Two pending signals would be merged.
+    time.sleep(0.05)
+    pair.stop_node(1)
+    assert "second stop signal" not in pair.log.read_text()
+    outcomes = {(reply.status, reply.json["outcome"]) for reply in map(read_reply, waiters)}
+    assert outcomes <= {(503, "rejected"), (504, "unknown")}
+
+
+def test_stopping_node_answers_slow_redis_commands(pair):
+    with pair.redis() as redis, pair.redis() as other:
+        seconds_until(lambda: redis.call("SET", "k", "v") == "OK", "a successful write")
+        pair.running[2].send_signal(signal.SIGSTOP)
+        redis.socket.sendall(encode("INCR", "n") + encode("DBSIZE"))
+        other.call("PING")
+        pair.stop_node(1)
+        assert {redis.read().code for _ in range(2)} <= {"UNKNOWN", "TRYAGAIN", "LOADING"}

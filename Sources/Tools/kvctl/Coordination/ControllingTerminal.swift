@@ -19,12 +19,19 @@ struct ControllingTerminal {
   }
 
   /// Also continues the processes of this group that have stopped for lack of the terminal.
-  mutating func takeBack() {
+  mutating func takeBack(from groups: [pid_t?]) {
     guard isLent else { return }
     isLent = false
-    let handler = signal(SIGTTOU, SIG_IGN)
+    // The login shell has taken the terminal if the calling script has stopped or ended.
+    let owner = tcgetpgrp(descriptor)
+    guard owner > 1, groups.contains(owner) || (kill(-owner, 0) != 0 && errno == ESRCH) else {
+      return
+    }
+    var (blocked, previous) = (sigset_t(), sigset_t())
+    unsafe sigaddset(&blocked, SIGTTOU)
+    unsafe pthread_sigmask(SIG_BLOCK, &blocked, &previous)
     tcsetpgrp(descriptor, getpgrp())
-    signal(SIGTTOU, handler)
+    unsafe pthread_sigmask(SIG_SETMASK, &previous, nil)
     kill(0, SIGCONT)
   }
 }

@@ -60,15 +60,21 @@ enum LockCommands {
     }
     await context.client.close()
     let number = interruption.withLock { $0 ?? 0 }
-    exit(after: ending ?? LockedCommand.Ending(status: 128 + number, signal: number))
+    exit(after: ending ?? .init(status: 128 + number, signal: number, isShared: true))
   }
 
   /// A shell ends its script after Ctrl-C only if it has got the signal too, and its command has
   /// died of it. The shell reports the same status as for an exit.
   private static func exit(after ending: LockedCommand.Ending) -> Never {
-    if ending.signal == SIGINT, ControllingTerminal().isInForeground {
+    guard ControllingTerminal().isInForeground else { _exit(ending.status) }
+    Signals.unblock(SIGINT)
+    if let number = ending.interrupt { kill(0, number) }
+    let isCtrlC = ending.interrupt == SIGINT || Signals.hasCaughtCtrlC
+    // The leader of a group has no calling script, so a command that handles Ctrl-C keeps its code.
+    let hasScript = getpgrp() != getpid()
+    if ending.signal == SIGINT ? isCtrlC || ending.isShared : isCtrlC && hasScript {
       signal(SIGINT, SIG_DFL)
-      kill(ending.isFromTerminal ? 0 : getpid(), SIGINT)
+      raise(SIGINT)
     }
     _exit(ending.status)
   }

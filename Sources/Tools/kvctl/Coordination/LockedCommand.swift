@@ -12,10 +12,14 @@ struct LockedCommand {
     var status: Int32
     /// The signal that has ended the command, if any.
     var signal: Int32?
-    /// Whether the signal can only have come from the terminal, which sent it to the command's
-    /// group alone.
-    var isFromTerminal = false
+    /// Whether this process has got that signal too.
+    var isShared = false
+    /// SIGINT or SIGQUIT, if the terminal has sent it to the command's group instead of this one.
+    var interrupt: Int32?
   }
+
+  /// The time in which a shell takes the terminal from a job that has stopped.
+  private static let suspensionTime = TimeAmount.milliseconds(250)
 
   private var terminal = ControllingTerminal()
   /// The time between SIGTERM and SIGKILL.
@@ -39,9 +43,11 @@ struct LockedCommand {
     if Console.isOutputTerminal, isatty(STDIN_FILENO) == 1 {
       command.terminal.lend(to: command.group)
     }
+    // A stopped process cannot renew the lease.
+    Signals.catchAlso([SIGTSTP, SIGWINCH, SIGTTIN, SIGTTOU])
     defer {
       command.signalAll(SIGKILL)
-      command.terminal.takeBack()
+      command.takeTerminalBack()
     }
     var environment = Console.environment
     environment["KV_FENCING_TOKEN"] = "\(lock.token)"
@@ -53,11 +59,9 @@ struct LockedCommand {
     }
     command.child = child
     command.sendToWatchdog(UInt64(child))
-    // A stopped process cannot renew the lease.
-    signal(SIGTSTP, SIG_IGN)
-    Signals.catchAlso([SIGWINCH, SIGTTIN, SIGTTOU])
-    let ending = await command.supervise(child, lock)
+    var ending = await command.supervise(child, lock)
     let isLost = command.killTime != nil
+    if !isLost { ending.interrupt = command.queryInterrupt() }
     while command.hasOtherProcesses, !command.stop() { await Signals.pause() }
     if isLost { throw KVError(CoordinationError.leaseLost) }
     return ending
@@ -86,6 +90,7 @@ struct LockedCommand {
   private mutating func supervise(_ child: pid_t, _ lock: Lock) async -> Ending {
     var delay = Duration.microseconds(500)
     var needsTerminal = false
+    var resumeTime: Instant?
     var forwarded: Set<Int32> = []
     while true {
       var status: Int32 = 0
@@ -102,8 +107,7 @@ struct LockedCommand {
         let (low, high) = (status & 0x7F, (status >> 8) & 0xFF)
         guard low == 0x7F else {
           guard low != 0 else { return Ending(status: high) }
-          let isFromTerminal = terminal.isLent && !forwarded.contains(low)
-          return Ending(status: 128 + low, signal: low, isFromTerminal: isFromTerminal)
+          return Ending(status: 128 + low, signal: low, isShared: forwarded.contains(low))
         }
         needsTerminal = high == SIGTTIN || high == SIGTTOU
         // Undo Ctrl-Z, which would leave the terminal unusable.
@@ -114,19 +118,38 @@ struct LockedCommand {
         signalAll(SIGCONT)
       }
       for number in Signals.take() {
+        switch number {
         // Another process of the pipeline, such as a pager, needs the terminal.
-        guard number != SIGTTIN, number != SIGTTOU else {
-          terminal.takeBack()
-          continue
+        case SIGTTIN, SIGTTOU: takeTerminalBack()
+        case SIGTSTP: resumeTime = SystemClock.instant() + Self.suspensionTime
+        case SIGWINCH: signalAll(number)
+        default:
+          forwarded.insert(number)
+          signalAll(number)
+          // A stopped process handles no signal.
+          signalAll(SIGCONT)
         }
-        forwarded.insert(number)
-        signalAll(number)
-        // A stopped process handles no signal.
-        if number != SIGWINCH { signalAll(SIGCONT) }
+      }
+      if let time = resumeTime, SystemClock.instant() >= time {
+        resumeTime = nil
+        // Ctrl-Z has stopped the rest of the pipeline, and the shell still waits for this process.
+        if terminal.isInForeground { kill(0, SIGCONT) }
       }
       await Signals.pause(delay)
       delay = min(delay * 2, .milliseconds(10))
     }
+  }
+
+  private mutating func takeTerminalBack() { terminal.takeBack(from: [group, child]) }
+
+  /// Waits at most 1 s, because the watchdog may have been stopped.
+  private func queryInterrupt() -> Int32? {
+    sendToWatchdog(LockWatchdog.interruptQuery)
+    var reply = pollfd(fd: watchdogInput, events: Int16(POLLIN), revents: 0)
+    while unsafe poll(&reply, 1, 1000) < 0, errno == EINTR {}
+    var number: Int32 = 0
+    _ = unsafe recv(watchdogInput, &number, 4, Int32(MSG_DONTWAIT))
+    return number == 0 ? nil : number
   }
 
   private func sendToWatchdog(_ number: UInt64) {

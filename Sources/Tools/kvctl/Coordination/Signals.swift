@@ -5,19 +5,42 @@ internal import Synchronization
 enum Signals {
   /// One bit for each signal that has arrived.
   private static let pending = Atomic<UInt32>(0)
+  private static let sawCtrlC = Atomic(false)
+
+  /// Whether the terminal, rather than a process, has sent SIGINT.
+  static var hasCaughtCtrlC: Bool { sawCtrlC.load(ordering: .relaxed) }
 
   /// Catches those of the signals that the parent process has not set to be ignored.
   static func catchAll(_ numbers: [Int32]) {
-    // A signal handler must not be the first to use the property.
+    // A signal handler must not be the first to use these properties.
     pending.store(0, ordering: .relaxed)
+    sawCtrlC.store(false, ordering: .relaxed)
     catchAlso(numbers)
   }
 
   static func catchAlso(_ numbers: [Int32]) {
-    for number in numbers {
-      let previous = signal(number) { Signals.pending.bitwiseOr(1 << $0, ordering: .relaxed) }
-      if let previous { signal(number, previous) }
+    var action = sigaction()
+    action.sa_flags = SA_SIGINFO | SA_RESTART
+    unsafe action.__sigaction_handler.sa_sigaction = { number, origin, _ in
+      if number == SIGINT, unsafe origin?.pointee.si_code == Int32(SI_KERNEL) {
+        Signals.sawCtrlC.store(true, ordering: .relaxed)
+      }
+      Signals.pending.bitwiseOr(1 << number, ordering: .relaxed)
     }
+    for number in numbers where hasDefaultAction(number) { unsafe sigaction(number, &action, nil) }
+  }
+
+  /// Lets the current thread handle a signal at once. The threads that run tasks block signals.
+  static func unblock(_ number: Int32) {
+    var set = sigset_t()
+    unsafe sigaddset(&set, number)
+    unsafe pthread_sigmask(SIG_UNBLOCK, &set, nil)
+  }
+
+  static func hasDefaultAction(_ number: Int32) -> Bool {
+    var action = sigaction()
+    unsafe sigaction(number, nil, &action)
+    return unsafe action.__sigaction_handler.sa_handler == nil
   }
 
   /// Removes and returns the signals that have arrived.
