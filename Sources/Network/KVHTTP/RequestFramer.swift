@@ -14,6 +14,7 @@ struct RequestFramer {
     case name
     case value
     case body(remaining: Int)
+    case chunkStart
     case chunkSize(Int, isComplete: Bool)
     case chunkData(remaining: Int)
     case chunkEnd
@@ -23,6 +24,7 @@ struct RequestFramer {
 
   private static let contentLength = Array("content-length".utf8)
   private static let transferEncoding = Array("transfer-encoding".utf8)
+  private static let nameSymbols = Array("-!#$%&'*+.^_`|~".utf8)
   /// Above every limit, and low enough that a further digit cannot overflow.
   private static let longestBody = 1 << 48
 
@@ -59,19 +61,20 @@ struct RequestFramer {
         place = skipped == remaining ? .end : .body(remaining: remaining - skipped)
       case .chunkData(let remaining):
         place = skipped == remaining ? .chunkEnd : .chunkData(remaining: remaining - skipped)
-      default: isPastHead ? scanChunkLine(bytes[at]) : try scanHead(bytes[at])
+      default: try scanLine(bytes[at])
       }
       at += max(1, skipped)
     }
     return at
   }
 
-  private mutating func scanHead(_ byte: UInt8) throws(Malformed) {
+  private mutating func scanLine(_ byte: UInt8) throws(Malformed) {
     guard byte != 0, previous != 0x0D || byte == 0x0A else {
-      throw Malformed(message: "malformed request: its head has a NUL or a bare carriage return")
+      throw Malformed(message: "malformed request: a line has a NUL or a bare carriage return")
     }
     previous = byte
     guard byte != 0x0D else { return }
+    guard !isPastHead else { return try scanChunkLine(byte) }
     guard byte != 0x0A else { return try endLine() }
     last = byte
     switch place {
@@ -79,12 +82,14 @@ struct RequestFramer {
     case .name where byte == UInt8(ascii: ":") && !name.isEmpty:
       (place, isLength) = (.value, name == Self.contentLength)
     case .name:
-      guard byte > 0x20, byte != UInt8(ascii: ":") else {
+      // RFC 9110, section 5.6.2.
+      let isLetter = (byte | 0x20) &- UInt8(ascii: "a") < 26
+      guard isLetter || byte &- UInt8(ascii: "0") < 10 || Self.nameSymbols.contains(byte) else {
         throw Malformed(
-          message: "malformed header: a name must start its line and be followed directly by ':'")
+          message: "malformed header: a name must be an ASCII token that starts its line and is"
+            + " followed directly by ':'")
       }
-      let isUppercase = byte &- UInt8(ascii: "A") < 26
-      if name.count <= Self.transferEncoding.count { name.append(isUppercase ? byte | 0x20 : byte) }
+      if name.count <= Self.transferEncoding.count { name.append(isLetter ? byte | 0x20 : byte) }
     case .value where isLength && byte &- UInt8(ascii: "0") < 10:
       length = min(10 * length + Int(byte & 0x0F), Self.longestBody)
     default: break
@@ -99,7 +104,7 @@ struct RequestFramer {
       guard name.isEmpty else { throw Malformed(message: "malformed header: it has no ':'") }
       isPastHead = true
       place = length > 0 ? .body(remaining: length) : .end
-      if isChunked { place = .chunkSize(0, isComplete: false) }
+      if isChunked { place = .chunkStart }
       return
     case .value where name == Self.transferEncoding:
       // The library would wait for a body that ends with the connection.
@@ -113,17 +118,24 @@ struct RequestFramer {
     place = .name
   }
 
-  /// The library checks the syntax of these lines.
-  private mutating func scanChunkLine(_ byte: UInt8) {
-    guard byte != 0x0D else { return }
+  /// The library checks the syntax of extensions and trailers.
+  private mutating func scanChunkLine(_ byte: UInt8) throws(Malformed) {
+    let digit = Character(Unicode.Scalar(byte)).hexDigitValue
+    let malformed = Malformed(
+      message: "malformed chunk: expected a line with its hexadecimal size, its data and a line end"
+    )
     switch (place, byte == 0x0A) {
+    case (.chunkStart, _):
+      guard let digit else { throw malformed }
+      place = .chunkSize(digit, isComplete: false)
     case (.chunkSize(let size, _), true):
       place = size == 0 ? .trailer(isLineEmpty: true) : .chunkData(remaining: size)
     case (.chunkSize(let size, isComplete: false), false):
-      let digit = Character(Unicode.Scalar(byte)).hexDigitValue
+      guard digit != nil || "; \t".utf8.contains(byte) else { throw malformed }
       let next = digit.map { min(16 * size + $0, Self.longestBody) }
       place = .chunkSize(next ?? size, isComplete: next == nil)
-    case (.chunkEnd, true): place = .chunkSize(0, isComplete: false)
+    case (.chunkEnd, true): place = .chunkStart
+    case (.chunkEnd, false): throw malformed
     case (.trailer(isLineEmpty: true), true): place = .end
     case (.trailer, let isLineEnd): place = .trailer(isLineEmpty: isLineEnd)
     default: break

@@ -28,7 +28,8 @@ import Testing
 
   @Test(arguments: [
     "A : b", "A\t: b", " A: b", "A: b\r\n c", "A:\r\n\tc", ": b", "A", "A: b\rB: c", "A: b\0c",
-    "Transfer-Encoding: chunked ",
+    "Transfer-Encoding: chunked ", "A\u{A0}: b", "\"A\": b",
+    "Transfer-Encoding: chunked\r\n\r\n1\r\na\r\n", "Transfer-Encoding: chunked\r\n\r\n1\r\na0",
   ])
   func aMalformedHeaderIsRefused(header: String) {
     for step in [1, 4096] {
