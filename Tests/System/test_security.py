@@ -324,6 +324,53 @@ def test_messages(cluster, users):
     cluster.stop_node(4)
 
 
+def sign_authority(folder: Path, name: str, days: tuple[int, int], issuer: Path | None) -> str:
+    """Return a CA's certificate. `days` are the start and the end of its validity, from now."""
+    key, request, config = (folder / f"{name}.{end}" for end in ("key", "csr", "cnf"))
+    (folder / "index").write_text("")
+    config.write_text(
+        f"[a]\ndatabase={folder}/index\nserial={folder}/serial\npolicy=b\nx509_extensions=c\n"
+        "[b]\ncommonName=supplied\n[c]\nbasicConstraints=critical,CA:true\n"
+    )
+    run(
+        *("openssl", "req", "-new", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"),
+        *("-nodes", "-keyout", key, "-subj", f"/CN={name}", "-out", request),
+    )
+    times = (time.gmtime(time.time() + day * 86_400) for day in days)
+    start, end = (time.strftime("%Y%m%d%H%M%SZ", each) for each in times)
+    return run(
+        *("openssl", "ca", "-batch", "-notext", "-config", config, "-name", "a", "-md", "sha256"),
+        *("-rand_serial", "-outdir", folder, "-in", request, "-startdate", start, "-enddate", end),
+        *(("-cert", issuer) if issuer else ("-selfsign",)),
+        *("-keyfile", issuer.with_suffix(".key") if issuer else key),
+    )
+
+
+def test_each_authority_has_its_own_expiry_warning(programs, port):
+    """The node's certificate and the first CA to expire are short-lived, and not yet due."""
+    with Cluster(programs, port, size=1, is_secure=True) as cluster:
+        folder, trusted = cluster.folder, cluster.certs / "ca.crt"
+        root = folder / "root.crt"
+        root.write_text(sign_authority(folder, "root", (-300, 300), None))
+        bundle = [trusted.read_text(), root.read_text()]
+        bundle.append(sign_authority(folder, "short", (-1, 5), None))
+        bundle.append(sign_authority(folder, "users", (-300, 10), None))
+        intermediate = sign_authority(folder, "intermediate", (-300, 20), root)
+        trusted.write_text(intermediate)
+        (folder / "intermediate.key").replace(cluster.certs / "ca.key")
+        leaf = sign(cluster, "leaf", "kvnode-1", days=1)
+        (cluster.certs / "node-1.crt").write_text(leaf.read_text() + intermediate)
+        leaf.with_suffix(".key").replace(cluster.certs / "node-1.key")
+        trusted.write_text("\n".join(bundle))
+        cluster.start_node(1)
+
+        def health() -> str:
+            return " ".join(call(cluster, cluster.admin, "health")[1].split())
+
+        seconds_until(lambda: "certificate_expiry" in health(), "the alarm")
+        assert re.search("a CA of the node's certificate .* the trusted CA '[^']*users'", health())
+
+
 def test_revoke(cluster):
     """A revocation reaches open connections within one second."""
     user = cluster.add_user("temporary", "--role", "monitor")

@@ -9,9 +9,8 @@ final class LoadedContext: @unchecked Sendable {
   private(set) var certificateExpiry: UInt64?
   private(set) var certificateStart: UInt64?
   private(set) var authorityExpiry: UInt64 = 0
-  private(set) var firstTrustedExpiry: (subject: String, start: UInt64, time: UInt64) = (
-    "", 0, .max
-  )
+  private(set) var trustedAuthorities: [TLSContext.Authority] = []
+  private(set) var chainAuthorities: [TLSContext.Authority] = []
 
   init(_ files: TLSFiles) throws(TLSError) {
     OpenSSL.initialize()
@@ -74,9 +73,7 @@ final class LoadedContext: @unchecked Sendable {
     for authority in try file.certificates() {
       guard unsafe X509_STORE_add_cert(store, authority.raw) == 1 else { throw Self.setupError() }
       authorityExpiry = max(authorityExpiry, authority.expiry)
-      if authority.expiry < firstTrustedExpiry.time {
-        firstTrustedExpiry = (authority.subject, authority.start, authority.expiry)
-      }
+      trustedAuthorities.append(TLSContext.Authority(authority))
     }
   }
 
@@ -103,7 +100,7 @@ final class LoadedContext: @unchecked Sendable {
   }
 
   /// Verifies the local certificate as a peer with the same CA file would, except for its name and
-  /// key usage. Sets `authorityExpiry` from the resulting chain.
+  /// key usage. Sets `authorityExpiry` and `chainAuthorities` from the resulting chain.
   private func verify(_ chain: [X509Certificate]) throws(TLSError) {
     let (check, untrusted) = unsafe (X509_STORE_CTX_new(), kv_x509_stack_new())
     defer {
@@ -122,9 +119,10 @@ final class LoadedContext: @unchecked Sendable {
       throw failure.error(of: "the certificate in \(files.certificate ?? "")", files: files)
     }
     let verified = unsafe X509_STORE_CTX_get0_chain(check)
-    let expiries = (0..<(unsafe kv_x509_stack_count(verified))).compactMap {
-      unsafe X509Certificate(retaining: kv_x509_stack_value(verified, $0))?.expiry
+    let path = (0..<(unsafe kv_x509_stack_count(verified))).compactMap {
+      unsafe X509Certificate(retaining: kv_x509_stack_value(verified, $0))
     }
-    authorityExpiry = expiries.dropFirst().min() ?? chain[0].expiry
+    authorityExpiry = path.dropFirst().map(\.expiry).min() ?? chain[0].expiry
+    chainAuthorities = path.dropFirst().map { TLSContext.Authority($0) }
   }
 }

@@ -2,6 +2,17 @@ internal import KVBase
 
 /// The trusted CAs and the local certificate, for connections in both directions. Thread-safe.
 package final class TLSContext: Sendable {
+  /// A CA's certificate. The times are in wall-clock milliseconds.
+  package struct Authority: Equatable, Sendable {
+    package let subject: String
+    package let start: UInt64
+    package let expiry: UInt64
+
+    init(_ certificate: X509Certificate) {
+      (subject, start, expiry) = (certificate.subject, certificate.start, certificate.expiry)
+    }
+  }
+
   private let files: TLSFiles
   private let loaded: Locked<LoadedContext>
 
@@ -33,10 +44,11 @@ package final class TLSContext: Sendable {
   /// When the local certificate became valid, in wall-clock milliseconds.
   package var certificateStart: UInt64? { current.certificateStart }
 
-  /// The CA in the CA file that expires first, whether or not it has issued the local certificate.
-  package var firstTrustedExpiry: (subject: String, start: UInt64, time: UInt64) {
-    current.firstTrustedExpiry
-  }
+  /// The CAs in the CA file, whether or not they have issued the local certificate.
+  package var trustedAuthorities: [Authority] { current.trustedAuthorities }
+
+  /// The CAs in the local certificate's chain, including the trusted one.
+  package var chainAuthorities: [Authority] { current.chainAuthorities }
 
   /// When the first CA in the local certificate's chain expires, in wall-clock milliseconds.
   /// Without a local certificate, when the last CA in the CA file expires.

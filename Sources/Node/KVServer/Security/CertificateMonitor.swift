@@ -45,23 +45,25 @@ final class CertificateMonitor: Sendable {
 
   func alarms(wallMilliseconds now: UInt64) -> [Alarm] {
     guard let (context, certificate) = loaded else { return [] }
-    let (expiry, trusted) = (context.certificateExpiry ?? .max, context.firstTrustedExpiry)
+    let (expiry, chain) = (context.certificateExpiry ?? .max, context.chainAuthorities)
     // A short-lived certificate is usually renewed when a third of its lifetime is left. The CAs of
     // such a node may be short-lived too.
     func warning(from start: UInt64, to end: UInt64) -> UInt64 {
       min(ServerLimits.expiryWarning.milliseconds, (end - min(start, end)) / 4)
     }
     let own = warning(from: context.certificateStart ?? 0, to: expiry)
-    let ofTrusted = max(own, warning(from: trusted.start, to: trusted.time))
-    let isOwnCA = trusted.time == context.authorityExpiry
-    var expiries = [
-      ("the certificate \(certificate.path)", expiry, own),
-      ("a CA of the node's certificate", context.authorityExpiry, isOwnCA ? ofTrusted : own),
-    ]
-    if !isOwnCA {
-      expiries.append(("the trusted CA '\(trusted.subject)'", trusted.time, ofTrusted))
+    func firstDue(_ authorities: [TLSContext.Authority]) -> TLSContext.Authority? {
+      authorities.filter { $0.expiry <= now + max(own, warning(from: $0.start, to: $0.expiry)) }
+        .min { $0.expiry < $1.expiry }
     }
-    let due = expiries.filter { $0.1 <= now + $0.2 }.map { name, time, _ in
+    var expiries = expiry <= now + own ? [("the certificate \(certificate.path)", expiry)] : []
+    if let issuer = firstDue(chain) {
+      expiries.append(("a CA of the node's certificate", issuer.expiry))
+    }
+    if let other = firstDue(context.trustedAuthorities.filter { !chain.contains($0) }) {
+      expiries.append(("the trusted CA '\(other.subject)'", other.expiry))
+    }
+    let due = expiries.map { name, time in
       "\(name) \(time <= now ? "expired" : "expires") at \(UTCTime.text(time, hasFraction: false))"
     }
     let unusable = handshakeProblem.withLock { $0 }.map { [Alarm(.certificateUnusable, $0)] } ?? []
