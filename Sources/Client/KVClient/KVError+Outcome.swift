@@ -41,7 +41,10 @@ extension KVError {
         currentVersion: current.rawValue)
     case .outOfRange(let reason): self.init(.rejected, .outOfRange, reason)
     case .keyspaceDropped: self.init(.rejected, .notFound, "the keyspace was dropped")
-    case .refused(let reason): self.init(.rejected, .aborted, reason)
+    case .refused(let reason):
+      self.init(.rejected, .aborted, reason)
+      if case .sagaRefused(let refusal) = result { isPermanentConflict = refusal != .tooMany }
+      if case .memberRefused(let refusal) = result { isPermanentConflict = refusal != .moving }
     case .effective, .sessionRefused, .misuse, .other: self.init(ofMap: result)
     }
   }

@@ -76,7 +76,7 @@ struct Problem: Error {
   private let detail: String
   private var status: UInt32
   private var outcome = KVError.Outcome.rejected
-  private var isAtFixedLimit = false
+  private var isPermanent = false
   var currentVersion: UInt64?
   var headers: Headers = []
 
@@ -98,7 +98,7 @@ struct Problem: Error {
 
   private init(call error: KVError) {
     self.init(Code(error.kind), error.message)
-    (outcome, isAtFixedLimit) = (error.outcome, error.isAtFixedLimit)
+    (outcome, isPermanent) = (error.outcome, error.isAtFixedLimit || error.isPermanentConflict)
     currentVersion = error.currentVersion
     if outcome == .unknown {
       // Clients and proxies assume that a request with status 4xx or 503 had no effect.
@@ -120,8 +120,8 @@ struct Problem: Error {
   /// Whether the same request may succeed later. `outcome` tells whether repeating it is safe.
   private var isRetryable: Bool {
     switch code {
-    case .resourceExhausted: !isAtFixedLimit
-    case .aborted, .unavailable, .deadlineExceeded: true
+    case .resourceExhausted, .aborted: !isPermanent
+    case .unavailable, .deadlineExceeded: true
     default: false
     }
   }

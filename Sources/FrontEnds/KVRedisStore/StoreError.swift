@@ -74,7 +74,7 @@ struct StoreError: Error {
       + " \(TransactionLimits.visitedBytes >> 20) MiB; use fewer keys")
   static let writesTooLarge = Self(
     .refused,
-    "ERR values too large: one transaction can write \(TransactionLimits.returnedBytes >> 20) MiB;"
+    "ERR values too large: one transaction can write \(TransactionLimits.writtenBytes >> 20) MiB;"
       + " use fewer keys")
   static let replyTooLarge = Self(
     .refused, "ERR reply too large (limit \(StoreLimits.replyBytes >> 20) MiB); request fewer keys")

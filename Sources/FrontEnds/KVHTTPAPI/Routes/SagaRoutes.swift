@@ -49,6 +49,9 @@ enum SagaRoutes {
     else { throw Problem.invalid("expected the objects definition and, optionally, inputs") }
     var inputs: [String: String] = [:]
     for member in members {
+      guard inputs[member.name] == nil else {
+        throw Problem.invalid("repeated input '\(member.name)': give each input once")
+      }
       switch member.value {
       case .text(let text): inputs[member.name] = text
       case .integer(let number): inputs[member.name] = String(number)
