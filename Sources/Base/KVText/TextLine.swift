@@ -20,9 +20,16 @@ package struct TextLine: Hashable, Sendable {
   private static func withoutComment(_ line: Substring) -> Substring {
     var previous: Character = " "
     var at = line.startIndex
+    // Searching for a missing quote only once keeps the time linear.
+    var missing: [Character] = []
     while at < line.endIndex {
       if line[at] == "#", previous.isWhitespace { return line[..<at] }
-      if previous.isWhitespace || previous == "=", let end = closingQuote(line[at...]) { at = end }
+      if previous.isWhitespace || previous == "=", let closing = quotes[line[at]],
+        !missing.contains(closing)
+      {
+        let end = line[at...].dropFirst().firstIndex(of: closing)
+        if let end { at = end } else { missing.append(closing) }
+      }
       previous = line[at]
       at = line.index(after: at)
     }
@@ -33,14 +40,16 @@ package struct TextLine: Hashable, Sendable {
   /// replace straight quotes with typographic ones.
   private static let quotes: [Character: Character] = ["\"": "\"", "'": "'", "“": "”", "‘": "’"]
 
-  private static func closingQuote(_ text: Substring) -> Substring.Index? {
-    text.first.flatMap { quotes[$0] }.flatMap(text.dropFirst().firstIndex)
+  /// The first word of `text`, for an error message. The rest may contain a password.
+  package static func excerpt(of text: String) -> String {
+    let word = String(text.prefix { !$0.isWhitespace && $0 != ":" })
+    return word.escaped + (word == text ? "" : "...")
   }
 
   /// Splits a line of the form `name = value`, and removes the quotes around the value.
   package func assignment() throws(TextError) -> (name: String, value: String) {
     guard let equals = text.firstIndex(of: "=") else {
-      throw TextError("invalid line '\(text.escaped)': expected 'flag = value'")
+      throw TextError("invalid line '\(Self.excerpt(of: text))': expected 'flag = value'")
     }
     let name = String(text[..<equals].trimmed)
     let value = text[equals...].dropFirst().trimmed
@@ -48,7 +57,8 @@ package struct TextLine: Hashable, Sendable {
       return (name, String(value))
     }
     guard value.count > 1, value.last == closing else {
-      throw TextError("the value of '\(name.escaped)' starts with a quote but does not end with it")
+      throw TextError(
+        "the value of '\(Self.excerpt(of: name))' starts with a quote but does not end with it")
     }
     return (name, String(value.dropFirst().dropLast()))
   }

@@ -194,8 +194,9 @@ struct OpenedStores: Sendable {
     if log.tornTailBytes > 0 {
       report("dropped a torn write of \(log.tornTailBytes) unacknowledged bytes at the log's end")
     }
-    // RocksDB would let every user read its files.
+    // RocksDB would let every user read its files, and earlier releases let it create the folder.
     try Files.makeDirectory(path + "/state")
+    try PosixDirectory(path + "/state").makePrivate()
     // `NodeStores` explains why the stores may be shared between threads.
     machines = Unchecked(
       StateMachines(store: try RocksStore(path: path + "/state", options: state)))

@@ -40,7 +40,8 @@ package struct ConfigFile {
       throw TextError("'\(name)' can't be set in a config file: pass --\(name) as a flag")
     }
     throw TextError(
-      "unknown setting '\(name.escaped)'" + Suggestion.sentence(for: name, among: known))
+      "unknown setting '\(TextLine.excerpt(of: name))'"
+        + Suggestion.sentence(for: name, among: known))
   }
 
   /// Returns the value of `line` as earlier releases read it.

@@ -83,6 +83,9 @@ package struct FileWriter: ~Copyable {
   /// The buffer size at which the output is flushed.
   private static let bufferBytes = 64 << 10
 
+  /// Gives only the owner access, even if the replaced file had wider permissions.
+  package func makePrivate() { if target != nil { fchmod(descriptor, 0o600) } }
+
   package mutating func write(line: [UInt8]) throws(FileError) {
     buffer += line
     buffer.append(10)

@@ -37,6 +37,7 @@ final class RetryFile {
       guard target == nil else { return try write(framing.separator + record) }
       let name = replacesFile ? path : ImportFailures.unusedPath(path, exists: Console.isFile)
       output = try FileWriter(path: name)
+      output?.makePrivate()
       (target, epilogue) = (name, framing.epilogue)
       for line in framing.prologue + [record] { try write(line) }
     } catch {
