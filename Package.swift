@@ -152,9 +152,8 @@ let package = Package(
     library(
       "KVServer", in: .node,
       ["KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc", "KVTracing"]),
-    library("KVRecovery", in: .node, ["KVDriver", "KVRocks", "KVFiles", "KVBackup"]),
-    library(
-      "KVSimulator", in: .simulation, ["KVDriver", "KVCoordination", "KVBackup", "JepsenHistory"]),
+    library("KVRecovery", in: .node, ["KVDriver", "KVBackup"]),
+    library("KVSimulator", in: .simulation, ["KVRecovery", "KVCoordination", "JepsenHistory"]),
     library("KVClient", in: .client, ["KVCoordination", "KVLoop", "KVSaga"]),
     // Layer 6.
     library("KVClientFoundation", in: .client, ["KVClient"]),

@@ -14,6 +14,7 @@ struct SimulationSummary: Sendable {
   private var changesMembers = false
   private var abortsMoves = false
   private var takesBackups = false
+  private var restoresCluster = false
   private var controlsAccess = false
   private var hasTransactions = false
 
@@ -42,6 +43,7 @@ struct SimulationSummary: Sendable {
     abortsMoves = SimulationProfile.named(report.profile)?.interferesWithMoves ?? false
     changesMembers = SimulationProfile.named(report.profile)?.changesMembers ?? false
     takesBackups = SimulationProfile.named(report.profile)?.takesBackups ?? false
+    restoresCluster = SimulationProfile.named(report.profile)?.restoresCluster ?? false
     controlsAccess = SimulationProfile.named(report.profile)?.controlsAccess ?? false
     hasTransactions = SimulationProfile.named(report.profile)?.workload.hasTransactions ?? false
     runs += 1
@@ -82,6 +84,9 @@ struct SimulationSummary: Sendable {
     if abortsMoves, counts.runsWithAborts < UInt64(runs / 4) {
       found.append(
         "too few runs tested an aborted replica move: \(counts.runsWithAborts) of \(runs)")
+    }
+    if restoresCluster, counts.restores < UInt64(runs) || counts.restoresUnderLock == 0 {
+      found.append("too few restores in \(runs) runs: \(restoreText)")
     }
     if takesBackups, counts.acceptedCuts < UInt64(runs) {
       found.append("too few backup cuts were accepted: \(counts.acceptedCuts) in \(runs) runs")
@@ -127,6 +132,10 @@ struct SimulationSummary: Sendable {
       .map { "\($0.rawValue) are untested: none occurred in \(runs) runs" }
   }
 
+  private var restoreText: String {
+    "\(counts.restores) in all, \(counts.restoresUnderLock) under a held lock"
+  }
+
   private var accessText: String {
     "\(counts.access.changes) changes, \(counts.access.denials) denials, "
       + "\(counts.access.reusedClientIDs) requests with another credential's client ID"
@@ -148,6 +157,7 @@ struct SimulationSummary: Sendable {
         "backup cuts: \(counts.acceptedCuts) accepted, \(counts.invalidCuts) invalid, "
           + "\(counts.abandonedCuts) abandoned")
     }
+    if restoresCluster { lines.append("restores: \(restoreText)") }
     if controlsAccess { lines.append("access: \(accessText)") }
     if hasTransactions {
       let features = TransactionFeature.allCases.map {

@@ -2,17 +2,16 @@ internal import KVBase
 internal import KVCommand
 internal import KVLeaderless
 internal import KVPlacement
-internal import KVRocks
 internal import KVState
 
 /// A Raft group's state in a scratch copy, after its whole log was applied.
-struct RecoveredGroup {
-  private let store: RocksStore
+struct RecoveredGroup<Store: StateStore> {
+  private let store: Store
   private let key: StateKey
   let progress: GroupProgress
   let status: GroupStatus
 
-  init(store: RocksStore, key: StateKey, status: GroupStatus) throws(StorageError) {
+  init(store: Store, key: StateKey, status: GroupStatus) throws(StorageError) {
     (self.store, self.key, self.status) = (store, key, status)
     // Successive batches store their progress in different rows.
     var latest: GroupProgress?

@@ -1,18 +1,20 @@
 internal import KVBackup
 package import KVBase
 internal import KVCommand
-internal import KVFiles
 internal import KVLeaderless
 package import KVLog
 internal import KVNodeContract
-internal import KVState
+package import KVState
 
 /// Builds a backup from the data directories of a cluster that has lost its majority.
 ///
-/// The initializer copies the survivors, applies the most up-to-date log of each Raft group, and
-/// repairs the sagas and the keyspaces. It changes only the copies. The caller shows `report`,
-/// calls `writeBackup`, and removes the copies once it has released this object.
-package final class Recovery {
+/// The initializer applies the most up-to-date log of each Raft group, and repairs the sagas and
+/// the keyspaces. It changes only the survivors' scratch copies. The caller shows `report`, calls
+/// `writeBackup`, and removes the copies once it has released this object.
+package final class Recovery<Store: StateStore, Log: LogStore> {
+  package typealias Survivor = KVRecovery.Survivor<Store, Log>
+  private typealias RecoveredGroup = KVRecovery.RecoveredGroup<Store>
+
   package let report: RecoveryReport
   private let survivors: [Survivor]
   /// Indexed by partition.
@@ -22,15 +24,7 @@ package final class Recovery {
   /// The highest version that any survivor has or mentions.
   private let highestVersion: LogIndex
 
-  package init(_ sources: [SourceDirectory], scratch: String) throws(StorageError) {
-    try Self.checkCluster(of: sources)
-    let survivors = try sources.indices.map { at throws(StorageError) in
-      do throws(StorageError) {
-        return try Survivor(sources[at], copyingTo: "\(scratch)/\(at + 1)")
-      } catch {
-        throw .io("cannot read the survivor \(sources[at].path): \(error)")
-      }
-    }
+  package init(_ survivors: [Survivor]) throws(StorageError) {
     guard let meta = try Self.recover(.meta, from: survivors),
       let map = meta.state.status.meta, map.isBootstrapped
     else { throw .foreign("none of the data directories has a cluster map") }
@@ -68,17 +62,6 @@ package final class Recovery {
     (self.survivors, self.groups) = (survivors, groups)
   }
 
-  private static func checkCluster(of sources: [SourceDirectory]) throws(StorageError) {
-    for source in sources {
-      guard source.identity.clusterID != 0 else {
-        throw .foreign("\(source.path) is not the data directory of a cluster member")
-      }
-      guard source.identity.clusterID == sources[0].identity.clusterID else {
-        throw .foreign("\(sources[0].path) and \(source.path) belong to different clusters")
-      }
-    }
-  }
-
   /// Returns `nil` if the group has no survivor.
   private static func recover(
     _ group: GroupID, from survivors: [Survivor]
@@ -87,12 +70,12 @@ package final class Recovery {
       $0.epoch < $1.epoch
     }
     let logs = survivors.indices.compactMap { at in
-      let identity = survivors[at].identity
-      return survivors[at].replica(of: group).map {
+      let survivor = survivors[at]
+      return survivor.replica(of: group).map {
         SurvivingLog(
-          survivor: at, node: identity.node, outline: $0.log.outline,
+          survivor: at, node: survivor.node, outline: $0.log.outline,
           committed: $0.status.appliedIndex,
-          isMember: map?.member(identity.node)?.directoryID == identity.directoryID)
+          isMember: map?.member(survivor.node)?.directoryID == survivor.directoryID)
       }
     }
     guard let choice = LogChoice(among: logs) else { return nil }
@@ -106,7 +89,7 @@ package final class Recovery {
     APChoice(
       among: survivors.indices.map { at in
         SurvivingAPReplica(
-          survivor: at, node: survivors[at].identity.node,
+          survivor: at, node: survivors[at].node,
           status: survivors[at].apReplicas[partition] ?? APStatus(partition: partition),
           replicas: survivors[at].replica(of: .meta)?.status.meta?
             .replicaSet(of: GroupID(partition: partition)))

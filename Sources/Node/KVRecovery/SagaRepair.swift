@@ -1,3 +1,4 @@
+internal import KVBackup
 package import KVBase
 internal import KVCommand
 package import KVLeaderless
@@ -209,6 +210,7 @@ struct SagaRepair: Sendable {
   /// Gives a saga without a record one whose plan matches no request, so that repeating its ID is
   /// refused and does not apply the surviving steps again.
   private mutating func reserveID(of intent: WriteIntent, on key: KeyName) {
+    if BackupFault.lostSagaRunsAgain.isPlanted { return }
     guard let partition = intent.run.coordinator.partition else { return }
     let step = SagaOperation(
       key.keyspace, key.key, .put(value: Bytes()), role: .compensatable, takesLock: false)

@@ -2,20 +2,21 @@ internal import KVBackup
 internal import KVBase
 internal import KVCommand
 internal import KVLeaderless
+internal import KVLog
 internal import KVState
 
 /// The merged rows of one ap keyspace in one partition, in key order. It reads the survivors' pages
 /// and merges them as a backup does.
-struct SurvivingAPRows {
+struct SurvivingAPRows<Store: StateStore, Log: LogStore> {
   private let partition: PartitionID
   private let keyspace: KeyspaceDescriptor
   /// Each survivor with the first key of its next page.
-  private var cursors: [(survivor: Survivor, from: Bytes)]
+  private var cursors: [(survivor: Survivor<Store, Log>, from: Bytes)]
   private var merge: APMerge
 
-  init(_ partition: PartitionID, _ keyspace: KeyspaceDescriptor, _ survivors: [Survivor])
-    throws(StorageError)
-  {
+  init(
+    _ partition: PartitionID, _ keyspace: KeyspaceDescriptor, _ survivors: [Survivor<Store, Log>]
+  ) throws(StorageError) {
     (self.partition, self.keyspace) = (partition, keyspace)
     cursors = survivors.map { ($0, Bytes()) }
     merge = APMerge(

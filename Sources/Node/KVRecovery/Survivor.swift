@@ -1,42 +1,30 @@
-internal import KVBase
+package import KVBase
 internal import KVCommand
-internal import KVDriver
-internal import KVFiles
+package import KVDriver
 internal import KVLeaderless
-internal import KVLog
-internal import KVNodeContract
-internal import KVRocks
-internal import KVState
+package import KVLog
+package import KVNodeContract
+package import KVState
 
 /// The opened scratch copy of a survivor's data directory.
-final class Survivor {
-  let identity: Identity
-  private let stores: NodeStores<RocksStore, FileLog>
+package final class Survivor<Store: StateStore, Log: LogStore> {
+  let node: NodeID
+  let directoryID: UInt64
+  private let stores: NodeStores<Store, Log>
   private let recovery: NodeRecovery
-  /// The ap replicas, raised to the newest cluster version.
+  /// The ap replicas, raised to at least cluster version 2, whose formats a backup has.
   private(set) var apReplicas: [PartitionID: APStatus] = [:]
 
-  /// Copies `source` to `path`, and replays the copy's log as a starting node would.
-  init(_ source: SourceDirectory, copyingTo path: String) throws(StorageError) {
-    try source.copy(to: path)
-    identity = source.identity
-    let log = try FileLog.open(
-      directory: path + "/log", nodeID: identity.node, creationDigest: identity.creationDigest)
-    let store = try RocksStore(path: path + "/state")
-    stores = NodeStores(
-      log: log, machines: StateMachines(store: store), apStates: APStates(store: store))
-    var configuration = NodeConfiguration(
-      node: identity.node, members: [], directoryID: identity.directoryID)
-    // Without these files, more entries count as unconfirmed, but the same entries are applied.
-    configuration.commitMarks = try Files.read(path + "/committed", limit: 1 << 20)
-      .flatMap { try? CommitMarks(decoding: Bytes($0)) }
-    configuration.history =
-      try Files.read(path + "/history", limit: 1 << 20)
-      .flatMap { try? DirectoryHistory(decoding: Bytes($0)) } ?? DirectoryHistory()
+  /// Replays the copy's log as a starting node would.
+  package init(
+    _ stores: NodeStores<Store, Log>, _ configuration: NodeConfiguration
+  ) throws(StorageError) {
+    (self.stores, node, directoryID) = (stores, configuration.node, configuration.directoryID)
     recovery = try stores.recover(configuration)
     for status in recovery.partitions {
       let raise = APEntries(sequence: status.sequence + 1, entries: [.version(.second)])
-      let request = APApplyRequest(partition: status.partition, batches: [raise], end: log.end)
+      let request = APApplyRequest(
+        partition: status.partition, batches: [raise], end: stores.log.end)
       var raised = try stores.apStates.apply([request], tier: .all).results.last ?? status
       raised.keyspaces = status.keyspaces
       apReplicas[status.partition] = raised
@@ -61,7 +49,7 @@ final class Survivor {
 
   /// Applies every entry of the group's log, committed or not. A version entry follows, so that a
   /// directory of an earlier release yields the formats of a backup.
-  func applyWholeLog(of group: GroupID) throws(StorageError) -> RecoveredGroup {
+  func applyWholeLog(of group: GroupID) throws(StorageError) -> RecoveredGroup<Store> {
     guard let replica = replica(of: group) else { throw .misuse("no replica of \(group)") }
     let (generation, last) = (replica.log.generation, replica.log.lastIndex)
     var applied = replica.status.appliedIndex

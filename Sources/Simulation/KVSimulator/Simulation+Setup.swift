@@ -99,22 +99,24 @@ extension Simulation {
     let endpoints = (0..<profile.nodes).map { Endpoint(address: Transports.address(of: $0)) }
     var settings = ClientSettings(endpoints: endpoints)
     // Another cluster's node may occupy an address during the first call, which must not fail the
-    // workload. Dialing all endpoints would also change the run of every recorded seed.
-    settings.comparisonWait = nil
+    // workload. Dialing all endpoints would also change the run of every recorded seed. A client
+    // whose cluster is replaced needs the comparison to distrust nodes that have no cluster yet.
+    if !profile.restoresBackups { settings.comparisonWait = nil }
     return settings
   }
 
-  /// Returns a client of the `BackupOperator` or the `TransactionRunner`. Its index follows those
+  /// Returns a client of an operator or of the `TransactionRunner`. Its index follows those
   /// of the workload's clients.
   static func makeExtraClient(
-    _ number: Int, _ profile: SimulationProfile, _ random: inout SeededRandom
+    _ number: Int, pinnedNode: Int? = nil, _ profile: SimulationProfile,
+    _ random: inout SeededRandom
   ) -> SimulatedClient {
     let index = profile.workload.clients + number
     var settings = clientSettings(profile)
     if number == 1 { settings.attemptTimeout = .milliseconds(120) }
     return SimulatedClient(
-      index: index, endpoint: profile.nodes + index, pinnedNode: nil, lanes: profile.workload.lanes,
-      groups: profile.groups, settings: settings, clockAhead: 0,
+      index: index, endpoint: profile.nodes + index, pinnedNode: pinnedNode,
+      lanes: profile.workload.lanes, groups: profile.groups, settings: settings, clockAhead: 0,
       random: random.fork())
   }
 

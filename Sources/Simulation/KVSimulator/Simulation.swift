@@ -62,7 +62,7 @@ package final class Simulation {
     let muting = LeaderMuting(nodes: profile.nodes, random: faultRandom.fork())
     let transports = Transports(
       nodes: profile.nodes,
-      clients: profile.workload.clients + (profile.hasOperatorClient ? 1 : 0)
+      clients: profile.workload.clients + profile.operatorClients
         + (profile.workload.hasTransactions ? TransactionRunner.clients : 0),
       latenessNanoseconds: profile.latenessNanoseconds, random: random.fork())
     world = World(options, transports: transports, muting: muting)
@@ -74,8 +74,8 @@ package final class Simulation {
     if profile.takesBackups {
       backups = BackupOperator(Self.makeExtraClient(0, profile, &random), nodes: nodes)
     }
-    if profile.restoresCluster {
-      restores = RestoreOperator(Self.makeExtraClient(0, profile, &random), nodes: nodes)
+    if let method = profile.restore {
+      restores = RestoreOperator(method, nodes: nodes, random: random.fork(), world)
     }
     if profile.controlsAccess {
       access = AccessOperator(nodes: nodes, random: random.fork())
@@ -148,7 +148,7 @@ package final class Simulation {
     var deadline = limit
     while !world.isOver, world.time < deadline,
       !recovery.isComplete(clients, world) || !isMembershipStable || !isUpgraded
-        || transactions?.unfinished(world).isEmpty == false || restores?.undelivered != nil
+        || transactions?.unfinished(world).isEmpty == false || restores?.unfinished != nil
     {
       let before = world.time
       clients.retryUnclearSaga(world)
@@ -173,7 +173,7 @@ package final class Simulation {
           + members.pendingChanges)
     }
     for (check, what) in transactions?.unfinished(world) ?? [] { world.violate(check, what) }
-    if let what = restores?.undelivered { world.violate(.watches, what) }
+    if let (check, what) = restores?.unfinished { world.violate(check, what) }
     if !isUpgraded { world.violate(.upgrade, "the cluster version did not rise on every node") }
     return world.time
   }
@@ -202,7 +202,7 @@ package final class Simulation {
     case .drainCheck(let life, let giveUpAt):
       running(life)?.stopWhenDrained(giveUpAt: giveUpAt)
     case .clientWake(let index) where index == backups?.client.index: backups?.wake(world)
-    case .clientWake where restores != nil: restores?.wake(world)
+    case .clientWake(let index) where restores != nil: restores?.clients[index].wake(world)
     case .clientWake(let index) where transactions?.owns(index) == true:
       transactions?.wake(client: index, world)
     case .clientWake(let index): clients.wake(index, world)
@@ -231,7 +231,8 @@ package final class Simulation {
     switch arrival {
     case .client(let index, let arrival) where index == backups?.client.index:
       backups?.receive(arrival, world)
-    case .client(_, let arrival) where restores != nil: restores?.receive(arrival, world)
+    case .client(let index, let arrival) where restores != nil:
+      restores?.clients[index].receive(arrival, world)
     case .client(let index, let arrival) where index == guests?.index:
       guests?.receive(arrival, world)
     case .client(let index, let arrival) where transactions?.owns(index) == true:

@@ -6,7 +6,7 @@ extension SimulationProfile {
     "sagas", "restored", "ap-restored", "upgrade", "ap-upgrade", "full", "ap-full", "saga-full",
     "members", "replaced", "saga-members", "aborts", "ap-aborts", "addresses", "backup",
     "ap-backup", "access", "transactions", "transactions-members", "cluster-restored",
-    SagaRulesRun.profile,
+    "cluster-snapshot", "cluster-backup", "cluster-recovered", SagaRulesRun.profile,
   ]
 
   package static func named(_ name: String) -> SimulationProfile? {
@@ -21,7 +21,10 @@ extension SimulationProfile {
     case "disk": .disk
     case "restored": cp.restoring(as: name)
     case "ap-restored": ap.restoring(as: name)
-    case "cluster-restored": cp.restoringCluster(as: name)
+    case "cluster-restored": cp.restoringCluster(from: .copies, as: name)
+    case "cluster-snapshot": cp.restoringCluster(from: .snapshots, as: name)
+    case "cluster-backup": cp.restoringCluster(from: .backup, as: name)
+    case "cluster-recovered": cp.restoringCluster(from: .survivors, as: name)
     case "upgrade": sagas.upgrading(as: name)
     case "ap-upgrade": ap.upgrading(as: name)
     case "backup": sagas.takingBackups(as: name)
@@ -63,8 +66,13 @@ extension SimulationProfile {
   /// Whether any client sends transactions, as the holder of a lock does.
   var usesTransactions: Bool { workload.hasTransactions || restoresCluster }
 
-  /// Whether an operator has a client of its own.
-  var hasOperatorClient: Bool { takesBackups || controlsAccess || restoresCluster }
+  package var restoresCluster: Bool { restore != nil }
+  var restoresBackups: Bool { restore == .backup || restore == .survivors }
+
+  /// The number of clients that operators have for themselves.
+  var operatorClients: Int {
+    restoresCluster ? RestoreOperator.clientCount : takesBackups || controlsAccess ? 1 : 0
+  }
 
   private func upgrading(as name: String) -> SimulationProfile {
     var profile = self
@@ -72,9 +80,13 @@ extension SimulationProfile {
     return profile
   }
 
-  private func restoringCluster(as name: String) -> SimulationProfile {
+  private func restoringCluster(
+    from method: RestoreOperator.Method, as name: String
+  ) -> SimulationProfile {
     var profile = self
-    (profile.name, profile.restoresCluster, profile.workload.clients) = (name, true, 0)
+    (profile.name, profile.restore, profile.workload.clients) = (name, method, 0)
+    // With more nodes than replicas, a partition can lack a survivor.
+    if method == .survivors { profile.nodes = 5 }
     profile.faults = [(.crash, 4), (.crashAll, 1), (.isolate, 2), (.pause, 1)]
     profile.longestFaultNanoseconds = 1_000_000_000
     return profile
@@ -114,6 +126,9 @@ extension SimulationProfile {
     case "restored": "nodes restart on older copies of their data directories"
     case "ap-restored": "an ap keyspace; nodes restart on older copies of their data directories"
     case "cluster-restored": "all nodes are restored from copies under running watches and locks"
+    case "cluster-snapshot": "all nodes return to unmarked disk snapshots under running watches"
+    case "cluster-backup": "a backup is restored into a new cluster under watches and locks"
+    case "cluster-recovered": "a new cluster is recovered from survivors under watches and locks"
     case "upgrade": "the cluster version rises during saga transfers, under all faults"
     case "ap-upgrade": "the cluster version rises under an ap keyspace, under all faults"
     case "backup": "backups are taken during saga transfers, under all faults"

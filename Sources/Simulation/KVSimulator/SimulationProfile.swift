@@ -21,8 +21,8 @@ package struct SimulationProfile: Sendable {
   var upgrades = false
   /// Whether backups are taken during the load (see `BackupOperator`).
   package var takesBackups = false
-  /// Whether the whole cluster is restored from copies (see `RestoreOperator`).
-  var restoresCluster = false
+  /// How the whole cluster is restored during the load, if at all.
+  var restore: RestoreOperator.Method?
   /// Whether the nodes require TLS and authentication (see `AccessOperator`).
   package var controlsAccess = false
   package var partitions = 4

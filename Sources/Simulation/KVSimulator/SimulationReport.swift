@@ -31,6 +31,9 @@ package struct SimulationCounts: Hashable, Sendable {
   package var acceptedCuts: UInt64 = 0
   package var invalidCuts: UInt64 = 0
   package var abandonedCuts: UInt64 = 0
+  /// Restores of the whole cluster, and those that began while a client held a lock.
+  package var restores: UInt64 = 0
+  package var restoresUnderLock: UInt64 = 0
   package var snapshotChunks: UInt64 = 0
   package var snapshotsInstalled: UInt64 = 0
   package var framesWithoutConnection: UInt64 = 0
@@ -103,6 +106,8 @@ extension SimulationCounts {
     acceptedCuts += other.acceptedCuts
     invalidCuts += other.invalidCuts
     abandonedCuts += other.abandonedCuts
+    restores += other.restores
+    restoresUnderLock += other.restoresUnderLock
     snapshotChunks += other.snapshotChunks
     snapshotsInstalled += other.snapshotsInstalled
     framesWithoutConnection += other.framesWithoutConnection

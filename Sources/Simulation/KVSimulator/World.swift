@@ -81,7 +81,9 @@ final class World {
   /// Starts opening a connection. Reports a violation if `opener` dials too often, because a
   /// failing link must back off.
   func dial(from opener: Int, to acceptor: Int) -> Int {
-    if let what = transports.countDial(from: opener, to: acceptor, time: time) {
+    // A client uses a new connection for each request to a node that has no cluster yet.
+    let isExempt = options.profile.restoresBackups && opener >= options.profile.nodes
+    if !isExempt, let what = transports.countDial(from: opener, to: acceptor, time: time) {
       violate(.backoff, what)
     }
     return transports.network.open(from: opener, to: acceptor, time: time)

@@ -6,4 +6,6 @@ package enum BackupFault: String, PlantedFault {
   case lateReleaseAccepted
   /// A cut is accepted with the ap views of fewer than a majority of a partition's replicas.
   case tooFewViewsAccepted
+  /// The backup that a recovery builds omits the ID of a saga whose record was lost.
+  case lostSagaRunsAgain
 }

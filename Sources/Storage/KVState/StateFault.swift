@@ -57,4 +57,8 @@ package enum StateFault: String, PlantedFault {
   case recordCacheStale
   /// A flush of the state store omits the writes that are still buffered.
   case flushSkipsDeferred
+  /// A group that was restored from a backup ignores its version base.
+  case versionBaseIgnored
+  /// A group serves reads while a restore loads its rows.
+  case loadingGroupServesReads
 }

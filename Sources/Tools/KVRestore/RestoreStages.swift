@@ -30,9 +30,7 @@ struct RestoreStages: Sendable {
       }
       // Locked groups reject writes, so this result is final.
       guard try await cluster.isEmpty() else { return .cancel }
-      let source = backup.manifest.map
-      return .install(
-        source.keyspaces, dropped: source.dropped, next: source.nextKeyspace, access: access)
+      return backup.manifest.installStep(access: access)
     case .loading:
       var meter = RowMeter("restore", backup.manifest)
       defer { meter.clear() }
@@ -80,11 +78,8 @@ struct RestoreStages: Sendable {
   }
 
   private func activate(_ partition: PartitionID) async throws {
-    let stored = backup.manifest.partitions[Int(partition.rawValue)].cp
-    let activation = RestoreEntry.Activation(
-      versionBase: state.versionBase, logTimeMilliseconds: stored.logTimeMilliseconds,
-      elapsedMilliseconds: stored.elapsedMilliseconds, dropped: map.dropped)
-    try await send(.activate(activation), to: partition)
+    let step = backup.manifest.activationStep(of: partition, state, dropped: map.dropped)
+    try await send(step, to: partition)
   }
 
   /// Waits until a saga no longer needs its reserved version. An earlier anti-entropy round would

@@ -100,8 +100,9 @@ package struct Restorer: Sendable {
     let isInstalled = map.restore?.stage == .loading || map.restore?.stage == .resuming
     let users = RestoredUsers(access, into: target.table, isInstalled: isInstalled)
     if map.restore == nil {
-      let base = max(backup.highestVersion, SystemClock.wallMilliseconds() * 1000)
-      let start = RestoreEntry(map.epoch, .start(backup: backup.manifest.id, versionBase: base))
+      let step = backup.manifest.startStep(
+        highestVersion: backup.highestVersion, wallMilliseconds: SystemClock.wallMilliseconds())
+      let start = RestoreEntry(map.epoch, step)
       try await cluster.send(.entry(start), to: .meta)
       _ = map.apply(start)
     }

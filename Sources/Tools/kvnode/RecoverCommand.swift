@@ -168,7 +168,7 @@ struct RecoverCommand {
   private func recover(
     _ survivors: [SourceDirectory], scratch: String, into directory: PosixDirectory
   ) throws -> ClusterMap? {
-    let recovery = try Recovery(survivors, scratch: scratch)
+    let recovery = try Recovery(SourceDirectory.openCopies(of: survivors, in: scratch))
     Console.out(RecoveryListing(report: recovery.report).text)
     try node?.check(protects: recovery.report.keyspaces.map.access)
     guard !isDryRun, try isConfirmed() else { return nil }

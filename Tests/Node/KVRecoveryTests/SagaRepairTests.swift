@@ -1,6 +1,10 @@
+import KVBackup
 import KVBase
 import KVCommand
+import KVDriver
 import KVLeaderless
+import KVLog
+import KVNodeContract
 import KVPlacement
 import KVSaga
 import KVState
@@ -15,6 +19,8 @@ import Testing
     let machines = StateMachines(store: MemoryState())
     let group: GroupID
     var history = [SagaInventory()]
+    var entries: [LogEntry] = []
+    var lastResult: CommandResult?
 
     init(_ number: UInt16) throws {
       group = GroupID(partition: PartitionID(number))
@@ -43,9 +49,14 @@ import Testing
         }
       }
       history.append(inventory)
+      entries.append(entry)
+      lastResult = results.last?.results.last
       return results.last?.sagas
     }
   }
+
+  private static let noOp = LogEntry(
+    index: LogIndex(1), term: Term(1), kind: .noop, logTimeMilliseconds: 1, payload: Bytes())
 
   private let partitions: [Partition]
   private let keys: [Bytes]
@@ -96,9 +107,52 @@ import Testing
     #expect(SagaRepair(inventories(entries)).suspects.first?.finding == finding)
   }
 
-  @Test func aSagaWhoseRecordWasLostKeepsItsID() throws {
-    let repair = SagaRepair(inventories([0, 1, 1]))
-    #expect(repair.changes[0].map(\.name) == repair.suspects.map { KeyName(.sagas, $0.id) })
+  /// Recovers a node that has the given log of each partition. Returns the backup's rows of the
+  /// coordinator partition.
+  private func recoveredRows(_ entries: [[LogEntry]]) throws -> BackupPage? {
+    let (log, store) = (try MemoryLog.create(node: NodeID(1)), MemoryState())
+    let set = ReplicaSet(epoch: Epoch(1), voters: [ReplicaID(node: NodeID(1))])
+    let map = ClusterMap(
+      forming: 1, members: [MemberRecord(node: NodeID(1), directoryID: 1, address: "a:1")],
+      replicaSets: Array(repeating: set, count: partitions.count + 1), defaultMode: .cp)
+    let (first, voters) = (Generation(1), GroupConfiguration(voters: []))
+    for (at, entries) in ([[Self.noOp]] + entries).enumerated() {
+      let group = GroupID(UInt32(at))
+      _ = try StateMachines(store: store).create(
+        group, generation: first, configuration: voters, meta: group == .meta ? map : nil)
+      try log.append([
+        .reset(group, generation: first, index: .zero, term: .zero, configuration: voters)
+      ])
+      if !entries.isEmpty { try log.append([.entries(group, entries)]) }
+    }
+    let stores = NodeStores(
+      log: try log.restart(), machines: StateMachines(store: store),
+      apStates: APStates(store: store))
+    let configuration = NodeConfiguration(node: NodeID(1), members: [], directoryID: 1)
+    let recovery = try Recovery([Survivor(stores, configuration)])
+    #expect(recovery.report.lostPartitions.contains(PartitionID(0)) == entries[0].isEmpty)
+    let backup = MemoryDirectory()
+    try recovery.writeBackup(in: backup, nowMilliseconds: 1) { _ in }
+    var file = try BackupFileReader(PartitionID(0), .cp, of: BackupManifest(in: backup), in: backup)
+    return try file.next()
+  }
+
+  /// The coordinator partition has lost either the saga's start or all of its replicas.
+  @Test(arguments: [true, false])
+  func aSagaWhoseRecordWasLostKeepsItsID(hasSurvivor: Bool) throws {
+    let steps = partitions[1...2].map { [$0.entries[0]] }
+    let page = try #require(try recoveredRows([hasSurvivor ? [Self.noOp] : []] + steps))
+    #expect(page.rows.map { KeyName($0.keyspace, $0.key) } == [KeyName(.sagas, "s")])
+
+    let restored = try Partition(0)
+    try restored.apply(.version(.second))
+    let activation = RestoreEntry.Activation(
+      versionBase: 100, logTimeMilliseconds: 1, elapsedMilliseconds: 0, dropped: KeyspaceIDSet())
+    for step in [RestoreEntry.Step.lock, .rows(page.encoded), .activate(activation)] {
+      try restored.apply(.restore(RestoreEntry(Epoch(1), step)))
+    }
+    try restored.apply(Command(decoding: partitions[0].entries[0].payload).body)
+    #expect(restored.lastResult == .sagaRefused(.otherBody))
   }
 
   /// After any combination of lost tails, only a saga that will finish keeps a lock.

@@ -40,9 +40,9 @@ enum Layers {
       "KVServer",
       ["KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc", "KVTracing"]
     ),
-    ("KVRecovery", ["KVDriver", "KVRocks", "KVFiles", "KVBackup"]),
+    ("KVRecovery", ["KVDriver", "KVBackup"]),
     ("JepsenHistory", ["KVBase", "KVText"]),
-    ("KVSimulator", ["KVDriver", "KVCoordination", "KVBackup", "JepsenHistory"]),
+    ("KVSimulator", ["KVRecovery", "KVCoordination", "JepsenHistory"]),
     ("KVClient", ["KVCoordination", "KVLoop", "KVSaga"]),
     ("KVClientFoundation", ["KVClient"]),
     ("KVCommandLine", ["KVClient", "KVMoves", "KVText"]),
@@ -82,14 +82,16 @@ enum Layers {
   ]
 
   /// Modules that run in simulation beside the cores: no Foundation or C library either, but locks.
-  static let simulated: Set<String> = ["KVWire", "KVLog", "KVState", "KVDriver", "KVSimulator"]
+  static let simulated: Set<String> = [
+    "KVWire", "KVLog", "KVState", "KVDriver", "KVRecovery", "KVSimulator",
+  ]
 
   /// Modules that call the system: files, sockets, threads, signals.
   static let system: Set<String> = [
     "KVBase", "KVRocks", "KVFiles", "KVLoop", "KVServer", "KVClient", "KVCommandLine", "KVHTTP",
     "JepsenSupport", "JepsenCheck", "JepsenSimulation", "JepsenCluster", "JepsenCrash", "JepsenRun",
     "JepsenHistory", "JepsenNetwork", "JepsenFaults", "JepsenReport", "JepsenTransactions",
-    "kvnode", "kvctl", "kvbench", "jepsen-lite", "KVRecovery", "KVCertificates",
+    "kvnode", "kvctl", "kvbench", "jepsen-lite", "KVCertificates",
     "KVTracing", "KVTLS", "KVRedis",
   ]
   private static let systemLibraries: Set<String> = ["Glibc", "Musl", "Darwin", "Dispatch"]

@@ -89,6 +89,9 @@ package struct EffectChecks: Sendable {
     if case .raiseVersions(let floor) = command.body, own.rawValue < floor {
       versionBases[group] = floor - entry.index.rawValue
     }
+    if case .restore(let restore) = command.body, case .activate(let activation) = restore.step {
+      versionBases[group] = activation.versionBase
+    }
     guard case .mutate(let keyspace, let key, let change) = command.body, keyspace != .sagas,
       case .effective(let version) = result.conclusion
     else { return }

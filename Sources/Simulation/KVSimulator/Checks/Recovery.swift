@@ -14,7 +14,7 @@ struct Recovery {
     // interrupted just as the faults end.
     if profile.changesMembers { return 65_000_000_000 }
     // A watch notices a lost poll only when the poll's wait of 10 s has ended.
-    if profile.workload.hasTransactions { return 20_000_000_000 }
+    if profile.usesTransactions { return 20_000_000_000 }
     if profile.changesAddresses { return AddressOperator.discoveryLimit }
     return profile.apSettings != nil && profile.workload.hasSagas ? 14_000_000_000 : 8_000_000_000
   }

@@ -21,6 +21,7 @@ package enum OperationKind: String, Sendable, CaseIterable {
   package static func issued(in profile: String) -> [OperationKind] {
     if profile == SagaRulesRun.profile { return [] }
     let profile = SimulationProfile.named(profile)
+    if profile?.restoresCluster == true { return [] }
     guard profile?.apSettings != nil else {
       return allCases.filter { $0 != .saga || (profile?.workload.sagasOfTwenty ?? 0) > 0 }
     }

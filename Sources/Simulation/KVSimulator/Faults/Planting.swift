@@ -182,6 +182,9 @@ package enum Planting {
     (["lockTakenWithoutKey", "fencingTokenIgnored"], "transactions", [.locks]),
     (["watchIgnoresHistory"], "cluster-restored", [.watches]),
     (["restoreKeepsVersions"], "cluster-restored", [.locks]),
+    (["versionBaseIgnored"], "cluster-backup", [.locks]),
+    (["loadingGroupServesReads"], "cluster-backup", [.readContent]),
+    (["lostSagaRunsAgain"], "cluster-recovered", [.sagas]),
   ]
 }
 

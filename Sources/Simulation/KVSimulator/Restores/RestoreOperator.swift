@@ -1,166 +1,194 @@
 import KVBase
-import KVClientCore
 import KVCommand
-import KVCoordination
 import KVLog
 import KVNodeContract
 import KVState
-import KVWire
 
-/// Copies all data directories and later restores them, while one client writes, watches and takes
-/// a lock. A copy is taken either from stopped nodes or as a snapshot of running ones.
-///
-/// No watch may miss a write or continue from a discarded one without an error
-/// (`RestoreWatcher`), and the lock's fencing tokens must keep rising.
+/// Restores the whole cluster again and again under a `RestoreWorkload`.
 struct RestoreOperator {
+  enum Method {
+    /// From copies of all data directories, which the nodes recognize as copies.
+    case copies
+    /// From disk snapshots that are not marked as restored.
+    case snapshots
+    /// From a backup, into a new cluster at the same addresses.
+    case backup
+    /// Like `backup`, but the backup is recovered from a minority of the nodes.
+    case survivors
+  }
+
   private struct Copy {
     let disks: [(log: MemoryLog, state: SimulatedState, configuration: NodeConfiguration)]
     let observer: Observer
-    /// The number of writes that had begun.
-    let writes: Int
+    let point: RestoreWorkload.Point
   }
 
+  private enum Phase {
+    case running
+    case copied(Copy)
+    case backedUp(SimulatedBackup)
+    /// All nodes but these are lost in the next step.
+    case failing(survivors: [SimulatedNode])
+    case loading(BackupLoader)
+  }
+
+  static let clientCount = 3
+  private static let (application, restorer, reader) = (0, 1, 2)
   private static let stepInterval: UInt64 = 20_000_000
-  private static let options = CallOptions(timeout: .seconds(1))
 
-  private let client: SimulatedClient
+  private let method: Method
   private let nodes: [SimulatedNode]
-  private var copy: Copy?
+  /// The settings and the checks of a new cluster.
+  private let blank: (configurations: [NodeConfiguration], observer: Observer)
+  private var random: SeededRandom
+  private(set) var clients: [PolledClient] = []
+  private var workload: RestoreWorkload
+  private var sagas: InterruptedSagas?
+  private var phase = Phase.running
   private var nextChange: UInt64 = 2_000_000_000
-  private var writes = 0
-  /// The write in flight, and whether it began in the current history.
-  private var write: (call: CallID, isCurrent: Bool)?
-  private var watchers = (0..<4).map { RestoreWatcher(pausesOften: $0 % 2 == 1) }
-  private var contenders: [ClientMachine<LockContender>?] = [nil, nil]
-  private var lastToken: UInt64 = 0
 
-  init(_ client: SimulatedClient, nodes: [SimulatedNode]) {
-    self.client = client
-    self.nodes = nodes
+  init(_ method: Method, nodes: [SimulatedNode], random: SeededRandom, _ world: World) {
+    (self.method, self.nodes, self.random) = (method, nodes, random)
+    blank = (nodes.map(\.configuration), world.observer)
+    workload = RestoreWorkload(random: self.random.fork())
+    for number in 0..<Self.clientCount { clients.append(makeClient(number, world)) }
   }
 
-  /// Describes a write that a running watch has yet to deliver.
-  var undelivered: String? { watchers.lazy.compactMap(\.undelivered).first }
+  /// Describes work that must end after the faults are healed.
+  var unfinished: (check: Check, what: String)? {
+    if case .loading(let loader) = phase, !loader.isDone {
+      return (.liveness, "the restore of a backup has not finished")
+    }
+    return workload.unfinished
+  }
 
   mutating func act(_ world: World) {
-    world.schedule(.restoreOperatorStep, at: world.time + Self.stepInterval)
-    if world.time < world.loadEnds {
-      if world.time >= nextChange { change(world) }
-      if write == nil {
-        writes += 1
-        let put = ClientOperation.mutate(key: RestoreWatcher.key(writes), .put(value: "v"))
-        write = (client.call(put, options: Self.options, world), true)
+    do {
+      switch phase {
+      case .loading(let loader): load(loader, world)
+      case .failing(let survivors): try recover(from: survivors, world)
+      case .running, .copied, .backedUp:
+        sagas?.check(clients[Self.application], world)
+        if world.time >= nextChange, world.time < world.loadEnds { try change(world) }
       }
+    } catch {
+      phase = .running
+      world.violate(.backup, "cannot save or restore the cluster: \(error)")
     }
-    for at in watchers.indices { watchers[at].advance(client, nextWrite: writes + 1, world) }
-    for at in contenders.indices { contend(at, world) }
-    run(world)
+    workload.advance(clients[Self.application], world)
+    let delay = if case .failing = phase { random.below(10_000_000) } else { Self.stepInterval }
+    world.schedule(.restoreOperatorStep, at: world.time + delay)
   }
 
-  mutating func wake(_ world: World) { if client.wake(world) { run(world) } }
-
-  mutating func receive(_ arrival: ClientArrival, _ world: World) {
-    if client.receive(arrival, world) { run(world) }
+  private mutating func makeClient(_ number: Int, pinnedNode: Int? = nil, _ world: World)
+    -> PolledClient
+  {
+    PolledClient(
+      Simulation.makeExtraClient(number, pinnedNode: pinnedNode, world.options.profile, &random))
   }
 
-  private mutating func run(_ world: World) {
-    while let outputs = client.executeSteps(world) {
-      for done in outputs.completions {
-        for at in watchers.indices { watchers[at].completed(done.call, done.outcome) }
-        for at in contenders.indices { contenders[at]?.completed(done.call, done.outcome) }
-        guard let (call, isCurrent) = write, call == done.call else { continue }
-        write = nil
-        world.observer.counts.operations += 1
-        guard isCurrent, case .applied(.written, let receipt) = done.outcome else {
-          world.observer.counts.unknown += 1
-          continue
-        }
-        world.observer.counts.definite += 1
-        for at in watchers.indices { watchers[at].acknowledged(writes, in: receipt.group) }
-      }
-      client.reuse(outputs)
-    }
-    client.scheduleWake(world)
+  /// A short history after a copy is soon overtaken by the new one, and a long one is not.
+  private mutating func rest(_ world: World) {
+    nextChange = world.time + 300_000_000 + random.below(3_000_000_000)
   }
 
-  private mutating func contend(_ at: Int, _ world: World) {
-    if contenders[at] == nil, world.time < world.loadEnds, let name = try? LockName("job") {
-      let plan = LockPlan(name, timeToLive: .seconds(1), options: Self.options)
-      contenders[at] = ClientMachine(LockContender(plan, now: Instant(nanoseconds: world.time)))
+  /// Saves or restores the cluster, unless it is not ready for that.
+  private mutating func change(_ world: World) throws {
+    let ready = nodes.filter { $0.configuration.directoryVersion >= .third && !$0.isCopy }
+    switch (phase, method) {
+    case (.copied(let copy), _):
+      try restore(copy, world)
+      if random.chance(1, in: 2) { phase = .running }
+    case (.backedUp(let backup), _): try replaceCluster(from: backup, world)
+    case (_, .copies), (_, .snapshots):
+      guard ready.count == nodes.count else { return }
+      phase = .copied(try takeCopy(world))
+    case (_, .backup):
+      guard let map = ready.newestMap, map.restore == nil,
+        let backup = try SimulatedBackup(of: nodes, map, world)
+      else { return }
+      phase = .backedUp(backup)
+    case (_, .survivors):
+      let survivors = ready.filter { _ in random.chance(1, in: 4) }.prefix(nodes.count / 2)
+      // A recovery refuses a map with an unfinished restore.
+      guard let map = Array(survivors).newestMap, map.restore == nil else { return }
+      phase = .failing(survivors: Array(survivors))
+      sagas = InterruptedSagas(at: world.time)
+      sagas?.request(clients[Self.application], world)
     }
-    contenders[at]?.advance(client, world)
-    switch contenders[at]?.machine.status {
-    case .held(let token, _)?:
-      if token <= lastToken { world.violate(.locks, "fencing token \(token) follows \(lastToken)") }
-      lastToken = token
-      contenders[at]?.machine.release()
-    case .ended?: contenders[at] = nil
-    default: break
-    }
+    rest(world)
+  }
+
+  private mutating func noteRestore(to point: RestoreWorkload.Point?, _ world: World) {
+    world.observer.counts.restores += 1
+    if workload.holdsLock { world.observer.counts.restoresUnderLock += 1 }
+    workload.restored(to: point, at: world.time)
+    world.record(12, 1, 0, "the cluster is restored from \(method)")
   }
 
   // MARK: Copies
 
-  private mutating func change(_ world: World) {
-    // A short history after the copy is soon overtaken by the new one, and a long one is not.
-    nextChange = world.time + 300_000_000 + client.random.below(3_000_000_000)
-    do throws(StorageError) {
-      guard let copy, client.random.chance(3, in: 4) else { return try takeCopy(world) }
-      try restore(copy, world)
-    } catch {
-      world.violate(.nodeStopped, "cannot copy a log: \(error)")
-    }
-  }
-
-  private mutating func takeCopy(_ world: World) throws(StorageError) {
-    guard nodes.allSatisfy({ $0.configuration.directoryVersion >= .third && !$0.isCopy }) else {
-      return
-    }
-    if client.random.chance(1, in: 2) { for node in nodes { node.stop(losesPower: false) } }
-    let disks = try nodes.map { node throws(StorageError) in
+  /// Copies either stopped nodes or running ones.
+  private mutating func takeCopy(_ world: World) throws -> Copy {
+    if random.chance(1, in: 2) { for node in nodes { node.stop(losesPower: false) } }
+    let disks = try nodes.map { node in
       let unflushed = node.state.machines.store.unflushedBatches
       return (
         try node.log.store.copied(), node.state.crashed(keeping: unflushed), node.configuration
       )
     }
-    copy = Copy(disks: disks, observer: world.observer, writes: writes)
     world.record(12, 0, 0, "all data directories are copied")
+    let point = RestoreWorkload.Point(time: world.time, writes: workload.writes)
+    return Copy(disks: disks, observer: world.observer, point: point)
   }
 
-  private mutating func restore(_ copy: Copy, _ world: World) throws(StorageError) {
-    for node in nodes { node.stop(losesPower: false) }
+  private mutating func restore(_ copy: Copy, _ world: World) throws {
     for (node, disk) in zip(nodes, copy.disks) {
+      node.stop(losesPower: false)
       (node.log, node.state) = (LogThread(try disk.log.copied()), disk.state.crashed(keeping: 0))
-      (node.configuration, node.isCopy, node.recordsBeforeStop) = (disk.configuration, true, [])
+      (node.configuration, node.recordsBeforeStop) = (disk.configuration, [])
+      node.isCopy = method == .copies
     }
     world.observer.rewind(to: copy.observer)
-    write?.isCurrent = false
-    for at in watchers.indices { watchers[at].discardWrites(from: copy.writes) }
-    world.record(12, 1, 0, "all data directories are restored")
-  }
-}
-
-/// Drives a watch or a lock through a client whose calls are not checked.
-struct ClientMachine<Machine: CoordinationMachine> {
-  var machine: Machine
-  private var requested = CoordinationCalls()
-  /// The machine's ID for each of its calls in flight.
-  private var ids: [CallID: CallID] = [:]
-  private var outcomes: [(id: CallID, outcome: Outcome)] = []
-
-  init(_ machine: Machine) { self.machine = machine }
-
-  mutating func completed(_ call: CallID, _ outcome: Outcome) {
-    if let id = ids.removeValue(forKey: call) { outcomes.append((id, outcome)) }
+    noteRestore(to: copy.point, world)
   }
 
-  mutating func advance(_ client: SimulatedClient, _ world: World) {
-    let now = Instant(nanoseconds: world.time)
-    for (id, outcome) in outcomes { machine.completed(id, outcome, now: now) }
-    outcomes = []
-    machine.advance(now: now, into: &requested)
-    for call in requested.take() {
-      ids[client.call(call.operation, options: call.options, world)] = call.id
+  // MARK: New clusters
+
+  private mutating func recover(from survivors: [SimulatedNode], _ world: World) throws {
+    for node in survivors { node.stop(losesPower: random.chance(1, in: 2)) }
+    let backup = try FaultPlanting.with(nodes[0].plant) {
+      try SimulatedBackup(recovering: survivors)
     }
+    sagas?.keep(backup.suspects)
+    try replaceCluster(from: backup, world)
+  }
+
+  private mutating func replaceCluster(from backup: SimulatedBackup, _ world: World) throws {
+    for (node, configuration) in zip(nodes, blank.configurations) {
+      node.stop(losesPower: false)
+      (node.log, node.state) = (LogThread(try node.log.store.wiped()), node.state.emptied)
+      (node.configuration, node.recordsBeforeStop) = (configuration, [])
+      node.configuration.directoryID = random.next() | 1
+    }
+    world.observer.rewind(to: blank.observer)
+    let readNode = Int(random.below(UInt64(nodes.count)))
+    clients[Self.restorer] = makeClient(Self.restorer, world)
+    clients[Self.reader] = makeClient(Self.reader, pinnedNode: readNode, world)
+    phase = .loading(BackupLoader(backup, readNode: readNode))
+    noteRestore(to: nil, world)
+  }
+
+  /// The application gets a new client only after its watches and locks have ended by themselves.
+  private mutating func load(_ loader: BackupLoader, _ world: World) {
+    var loader = loader
+    loader.advance(clients[Self.restorer], newest: nodes.newestMap, world)
+    loader.read(clients[Self.reader], world)
+    phase = .loading(loader)
+    guard loader.isDone, workload.isIdle else { return }
+    clients[Self.application] = makeClient(Self.application, world)
+    (phase, workload.needsNewClient) = (.running, false)
+    sagas?.request(clients[Self.application], world)
+    rest(world)
   }
 }

@@ -2,15 +2,18 @@ import KVBase
 import KVClientCore
 import KVCommand
 import KVCoordination
+import KVWire
 
-/// Watches the numbered writes of the `RestoreOperator`, which are made one at a time. It starts a
+/// Watches the numbered writes of the `RestoreWorkload`, which are made one at a time. It starts a
 /// new watch after each error, and sometimes pauses and resumes from its token.
+///
+/// A watch must not miss a write or continue from a discarded one, and its error must have a cause.
 struct RestoreWatcher {
-  private static let prefix = "w/"
+  static let prefix = "w/"
 
   private let pausesOften: Bool
   private var watch: ClientMachine<Watcher>?
-  private var token: String?
+  private var token: (text: String, time: UInt64)?
   private var pausedUntil: UInt64 = 0
   /// The first write that began after the watch was established.
   private var firstWrite = Int.max
@@ -18,16 +21,22 @@ struct RestoreWatcher {
   private var received: Set<Int> = []
   /// The groups in which the watch has delivered a write that a restore has discarded.
   private var discarded: [GroupID] = []
-  private var latestWrite = 0
-  /// The last write that began before the latest restore.
+  /// The last write that began before the latest restore that may have discarded the cursor. The
+  /// reply to a poll can still bring such a write.
   private var lastDiscarded = 0
+  /// The groups in which the watch has delivered a later write, so that its cursor is valid.
+  private var confirmed: Set<GroupID> = []
+  private var isClusterReplaced = false
 
   init(pausesOften: Bool) { self.pausesOften = pausesOften }
 
   static func key(_ number: Int) -> Bytes { Bytes(prefix + String(number)) }
 
-  var undelivered: String? {
-    acknowledged.first { !received.contains($0.number) }
+  var isRunning: Bool { watch != nil }
+
+  var unfinished: String? {
+    if isClusterReplaced || !discarded.isEmpty { return "a watch has not reported a restore" }
+    return acknowledged.first { !received.contains($0.number) }
       .map { "a watch has neither delivered write \($0.number) nor ended with an error" }
   }
 
@@ -35,43 +44,57 @@ struct RestoreWatcher {
     if number >= firstWrite { acknowledged.append((number, group)) }
   }
 
-  /// Write `first` was in flight when the copy was taken, so the copy may or may not have it.
-  mutating func discardWrites(from first: Int) {
+  mutating func restored(to point: RestoreWorkload.Point?, lastWrite: Int) {
+    if isRunning || token.map({ $0.time >= point?.time ?? 0 }) == true {
+      (lastDiscarded, confirmed, isClusterReplaced) = (lastWrite, [], point == nil)
+    }
+    // This write was in flight when the copy was taken, so the copy may or may not have it.
+    guard let first = point?.writes else { return }
     discarded += acknowledged.filter { $0.number > first && received.contains($0.number) }
       .map(\.group)
     acknowledged.removeAll { $0.number >= first }
-    // The reply to a poll can still bring a write of the discarded history.
-    lastDiscarded = max(lastDiscarded, latestWrite)
   }
 
-  mutating func completed(_ call: CallID, _ outcome: Outcome) { watch?.completed(call, outcome) }
-
-  mutating func advance(_ client: SimulatedClient, nextWrite: Int, _ world: World) {
-    latestWrite = nextWrite - 1
+  mutating func advance(
+    _ client: PolledClient, nextWrite: Int, _ random: inout SeededRandom, _ world: World
+  ) {
     guard world.time >= pausedUntil else { return }
     if watch == nil {
-      let start = token.flatMap { WatchCursor(text: $0) }.map(WatchPlan.Start.resume) ?? .now
+      let start = token.flatMap { WatchCursor(text: $0.text) }.map(WatchPlan.Start.resume) ?? .now
       let range = KeyRange(prefix: Bytes(Self.prefix))
-      let options = CallOptions(timeout: .seconds(1))
-      watch = ClientMachine(Watcher(WatchPlan(range, start: start, options: options)))
+      watch = ClientMachine(Watcher(WatchPlan(range, start: start, options: PolledClient.options)))
     }
     watch?.advance(client, world)
     if token == nil, let origin = watch?.machine.origin {
-      (token, firstWrite) = (origin.text, nextWrite)
+      (token, firstWrite) = ((origin.text, world.time), nextWrite)
     }
     for item in watch?.machine.take() ?? [] { check(item, world) }
     if let error = watch?.machine.error {
-      if case .otherHistory = error, lastDiscarded == 0 {
-        world.violate(.watches, "a watch has reported a restore that did not happen")
-      }
+      if !hasCause(error) { world.violate(.watches, "a watch has ended without cause: \(error)") }
       self = RestoreWatcher(pausesOften: pausesOften)
-    } else if pausesOften, world.time < world.loadEnds, client.random.chance(1, in: 50) {
-      (watch, pausedUntil) = (nil, world.time + client.random.below(5_000_000_000))
+    } else if pausesOften, token != nil, world.time < world.loadEnds, random.chance(1, in: 50) {
+      (watch, pausedUntil) = (nil, world.time + random.below(5_000_000_000))
+    }
+  }
+
+  private func hasCause(_ error: CoordinationError) -> Bool {
+    switch error {
+    // Crashes and a lowered history limit raise the floors.
+    case .tooOld: return true
+    case .otherHistory(let partition):
+      return lastDiscarded > 0 && !confirmed.contains(GroupID(partition: partition))
+    case .call(.rejected(let failure)), .call(.unknown(let failure)):
+      if failure.reason == .otherCluster || failure.code == .invalidArgument {
+        return isClusterReplaced
+      }
+      // An outage ends only a watch that is not established.
+      return watch?.machine.origin == nil
+    default: return false
     }
   }
 
   private mutating func check(_ item: WatchItem, _ world: World) {
-    token = item.cursor.text
+    token = (item.cursor.text, world.time)
     guard let number = Int(item.key.text?.dropFirst(Self.prefix.count) ?? "") else { return }
     world.observer.transactions.count(.watchEvent)
     received.insert(number)
@@ -80,8 +103,10 @@ struct RestoreWatcher {
       $0.group == group && $0.number < number && !received.contains($0.number)
     }
     if let missed { world.violate(.watches, "a watch has skipped write \(missed.number)") }
-    if number > lastDiscarded, discarded.contains(group) {
-      world.violate(.watches, "a watch has delivered write \(number) after a discarded write")
+    guard number > lastDiscarded else { return }
+    confirmed.insert(group)
+    if isClusterReplaced || discarded.contains(group) {
+      world.violate(.watches, "a watch has delivered write \(number) after a discarded history")
     }
   }
 }

@@ -45,6 +45,7 @@ enum GroupRestore {
         let records = try? RestoredRows.cpRecords(in: page)
       else { return .restoreRefused(.invalidRows) }
       state.progress.isLoading = state.progress.version >= .third
+      if StateFault.loadingGroupServesReads.isPlanted { state.progress.isLoading = false }
       for (row, record) in zip(page.rows, records) {
         writes.append((row.keyspace, row.key, record))
         if row.isSagaRow { state.stagedSagaRows.add(row) }
@@ -62,6 +63,7 @@ enum GroupRestore {
   ) throws(StorageError) {
     (state.progress.isRestoring, state.progress.isLoading) = (false, false)
     state.progress.versionBase = max(state.progress.versionBase, activation.versionBase)
+    if StateFault.versionBaseIgnored.isPlanted { state.progress.versionBase = 0 }
     state.progress.logTimeMilliseconds = max(
       state.progress.logTimeMilliseconds, activation.logTimeMilliseconds)
     // The restored deadlines and the end times of sagas are on the backup's scale.

@@ -1,19 +1,25 @@
-internal import Glibc
-package import KVBase
-internal import KVFiles
+import Glibc
+import KVBase
+import KVDriver
+import KVFiles
+import KVLog
+import KVNodeContract
+import KVRecovery
+import KVRocks
+import KVState
 
 /// A survivor's data directory. It is only read: opening a log or a state store writes to it, so
 /// recovery works on a copy.
-package final class SourceDirectory {
+final class SourceDirectory {
   private static let smallFiles = ["history", "committed"]
   private static let chunkBytes = 1 << 20
 
-  package let path: String
-  let identity: Identity
+  private let path: String
+  private let identity: Identity
   private let lock: Int32
 
   /// Keeps nodes from starting on the directory for the lifetime of this object.
-  package init(_ path: String) throws(StorageError) {
+  init(_ path: String) throws(StorageError) {
     guard let bytes = try Files.read(path + "/identity", limit: 4096) else {
       throw .foreign("\(path) is not a kvnode data directory: it has no identity file")
     }
@@ -53,12 +59,55 @@ package final class SourceDirectory {
   private static func isImmutable(_ name: String) -> Bool { name.hasSuffix(".sst") }
 
   /// The space that `copy` needs on the file system `device`.
-  package func copiedBytes(onDevice device: UInt64) throws(StorageError) -> UInt64 {
+  func copiedBytes(onDevice device: UInt64) throws(StorageError) -> UInt64 {
     try files().filter { !Self.isImmutable($0.name) || UInt64($0.status.st_dev) != device }
       .reduce(0) { $0 + UInt64($1.status.st_size) }
   }
 
-  func copy(to target: String) throws(StorageError) {
+  /// Copies the directories into the folder `scratch`, and opens the copies.
+  static func openCopies(
+    of sources: [SourceDirectory], in scratch: String
+  ) throws(StorageError) -> [Survivor<RocksStore, FileLog>] {
+    try checkCluster(of: sources)
+    return try sources.indices.map { at throws(StorageError) in
+      do throws(StorageError) {
+        return try sources[at].openCopy(at: "\(scratch)/\(at + 1)")
+      } catch {
+        throw .io("cannot read the survivor \(sources[at].path): \(error)")
+      }
+    }
+  }
+
+  private static func checkCluster(of sources: [SourceDirectory]) throws(StorageError) {
+    for source in sources {
+      guard source.identity.clusterID != 0 else {
+        throw .foreign("\(source.path) is not the data directory of a cluster member")
+      }
+      guard source.identity.clusterID == sources[0].identity.clusterID else {
+        throw .foreign("\(sources[0].path) and \(source.path) belong to different clusters")
+      }
+    }
+  }
+
+  private func openCopy(at path: String) throws(StorageError) -> Survivor<RocksStore, FileLog> {
+    try copy(to: path)
+    let log = try FileLog.open(
+      directory: path + "/log", nodeID: identity.node, creationDigest: identity.creationDigest)
+    let store = try RocksStore(path: path + "/state")
+    let stores = NodeStores(
+      log: log, machines: StateMachines(store: store), apStates: APStates(store: store))
+    var configuration = NodeConfiguration(
+      node: identity.node, members: [], directoryID: identity.directoryID)
+    // Without these files, more entries count as unconfirmed, but the same entries are applied.
+    configuration.commitMarks = try Files.read(path + "/committed", limit: 1 << 20)
+      .flatMap { try? CommitMarks(decoding: Bytes($0)) }
+    configuration.history =
+      try Files.read(path + "/history", limit: 1 << 20)
+      .flatMap { try? DirectoryHistory(decoding: Bytes($0)) } ?? DirectoryHistory()
+    return try Survivor(stores, configuration)
+  }
+
+  private func copy(to target: String) throws(StorageError) {
     for folder in ["log", "state"] { try Files.makeDirectory("\(target)/\(folder)") }
     let source = try PosixDirectory(path, isReadOnly: true)
     let copy = try PosixDirectory(target)
@@ -76,7 +125,7 @@ package final class SourceDirectory {
   }
 
   /// Removes a copy, or a folder of copies. Symbolic links are removed but not followed.
-  package static func removeCopies(at path: String) throws(StorageError) {
+  static func removeCopies(at path: String) throws(StorageError) {
     guard unsafe unlink(path) != 0, errno != ENOENT else { return }
     guard errno == EISDIR else { throw failure("cannot remove \(path)") }
     for name in try Files.names(in: path) { try removeCopies(at: "\(path)/\(name)") }

@@ -1,0 +1,26 @@
+package import KVBase
+package import KVCommand
+internal import KVState
+
+/// The steps of a restore that depend on the manifest. See docs/internals/restore.md.
+extension BackupManifest {
+  /// The time keeps new versions above those that the source cluster issued after the backup.
+  package func startStep(highestVersion: UInt64, wallMilliseconds: UInt64) -> RestoreEntry.Step {
+    .start(backup: id, versionBase: max(highestVersion, wallMilliseconds * 1000))
+  }
+
+  package func installStep(access: AccessTable) -> RestoreEntry.Step {
+    .install(map.keyspaces, dropped: map.dropped, next: map.nextKeyspace, access: access)
+  }
+
+  /// `dropped` is from the new cluster's map.
+  package func activationStep(
+    of partition: PartitionID, _ state: RestoreState, dropped: KeyspaceIDSet
+  ) -> RestoreEntry.Step {
+    let stored = partitions[Int(partition.rawValue)].cp
+    return .activate(
+      RestoreEntry.Activation(
+        versionBase: state.versionBase, logTimeMilliseconds: stored.logTimeMilliseconds,
+        elapsedMilliseconds: stored.elapsedMilliseconds, dropped: dropped))
+  }
+}
