@@ -199,8 +199,11 @@ package struct LockContender: CoordinationMachine {
       phase = .first
       return
     }
+    // This receipt has no history mark, so the watch can miss a change after a restore from
+    // copies. Its progress events make an idle waiter check again.
     let watch = WatchPlan(
-      KeyRange(key: predecessor), start: .after(receipt.index), options: plan.options)
+      KeyRange(key: predecessor), start: .after(receipt.index),
+      progress: CoordinationLimits.pollWait, options: plan.options)
     phase = .watching(Watcher(watch))
   }
 }
