@@ -5,12 +5,13 @@ import socket
 import ssl
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import closing, suppress
 
 import pytest
 
 from System.cluster import HTTP, Cluster
-from System.processes import HOST, WAIT_SECONDS, run, seconds_until
+from System.http_client import JSON
+from System.processes import HOST, WAIT_SECONDS, attempt, run, seconds_until
 
 MIB = 1 << 20
 
@@ -36,6 +37,10 @@ def exchange(cluster: Cluster, request: str) -> bytes:
         'If-Match : "999"\r\nContent-Length: 3',
         'If-Match:\r\n "999"\r\nContent-Length: 3',
         "Transfer-Encoding: chunked ",
+        'If-Match\u00a0: "999"\r\nContent-Length: 3',
+        '"If-Match": "999"\r\nContent-Length: 3',
+        "Transfer-Encoding: chunked\r\n\r\n1\r\na\r\n",
+        "Transfer-Encoding: chunked\r\n\r\n1\r\na\r\n0x3",
     ],
 )
 def test_malformed_header(cluster, headers):
@@ -109,6 +114,33 @@ def test_fixed_limit_is_not_retryable(cluster):
     assert replies[-1].json["retryable"] is False
 
 
+def test_permanent_conflict_is_not_retryable(cluster):
+    http, key = cluster.http(), {"Idempotency-Key": "once"}
+    assert http.send("POST /v1/sagas?wait=15s", saga("a", {}), key).status == 200
+    replies = [http.send("POST /v1/sagas", saga("b", {}), key)]
+    replies += [http.send(f"POST /v1/sagas/once/{name}") for name in ("abort", "retry")]
+    assert {(reply.status, reply.json["retryable"]) for reply in replies} == {(409, False)}
+    held = [http.send("POST /v1/locks/default/held?ttl=5m") for _ in range(2)][1]
+    assert (held.status, held.json["retryable"]) == (409, True)
+
+
+def test_repeated_saga_input(cluster):
+    body = json.dumps(saga("${a}", {"a": "1"})).replace('"a": "1"', '"a": "1", "a": "2"')
+    reply = cluster.http().send("POST /v1/sagas", body.encode(), JSON)
+    assert reply.status == 422 and "repeated input 'a'" in reply.text
+
+
+def test_watch_disables_a_proxys_buffer(cluster):
+    with closing(cluster.http().open("GET /v1/watch/default?key=k")) as watch:
+        assert watch.getresponse().headers["X-Accel-Buffering"] == "no"
+
+
+def test_value_has_a_binary_schema(cluster):
+    route = cluster.http().get("/openapi.json").json["paths"]["/v1/kv/{keyspace}/{key}"]["get"]
+    schema = route["responses"]["200"]["content"]["application/octet-stream"]["schema"]
+    assert (schema["type"], schema["format"]) == ("string", "binary")
+
+
 def test_import_refuses_a_far_expiry_and_keeps_its_copy_private(cluster):
     cluster.kvctl.run("keyspace", "create", "far", "--mode", "ap")
     file = cluster.folder / "far.jsonl"
@@ -119,6 +151,27 @@ def test_import_refuses_a_far_expiry_and_keeps_its_copy_private(cluster):
     derived = [cluster.folder / "far.jsonl.failed", cluster.folder / "export"]
     stored = [cluster.data(1) / name for name in ("log", "state", "identity")]
     assert [path.name for path in derived + stored if path.stat().st_mode & 0o077] == []
+
+
+def test_existing_files_become_private(cluster):
+    file, failures = cluster.folder / "bad.jsonl", cluster.folder / "failures"
+    file.write_text(json.dumps({"key": "k" * 5000, "value": "v"}))
+    failures.touch()
+    paths = [failures, cluster.data(1) / "state"]
+    for path in paths:
+        path.chmod(0o755)
+    cluster.kvctl.attempt("import", file, "--failures", failures)
+    cluster.stop_node(1)
+    cluster.start_all()
+    assert [path.name for path in paths if path.stat().st_mode & 0o077] == []
+
+
+@pytest.mark.parametrize("rest", ["", "=", "='", " “" * 100_000], ids=len)
+def test_config_error_is_quick_and_hides_the_password(programs, tmp_path, rest):
+    file = tmp_path / "node.conf"
+    file.write_text(f"otlp-endpoint https://user:made-up{rest}@127.0.0.1:4318")
+    code, _, errors = attempt(programs / "kvnode", "config", "--config", file, seconds=WAIT_SECONDS)
+    assert code == 2 and "'otlp-endpoint" in errors and "made-up" not in errors
 
 
 def test_config_hides_the_collectors_password(programs):
@@ -139,6 +192,16 @@ def test_select_and_multi_while_the_node_starts(programs, port):
             assert other.pipeline("SET k other", "EXEC")[1].code == "EXECABORT"
             seconds_until(lambda: redis.call("SET", "k", "v") == "OK", "a successful write")
             assert other.pipeline("GET k", "SELECT 2", "GET k") == [None, "OK", "v"]
+
+
+def test_authentication_that_a_starting_node_refuses_gives_no_access(programs, port):
+    with Cluster(programs, port + 40, size=2, has_redis=True, is_secure=True) as cluster:
+        cluster.start_node(1)
+        with cluster.redis(user=cluster.anonymous) as redis:
+            replies = redis.pipeline("AUTH made-up", "HELLO 3 AUTH default made-up")
+            assert [reply.code for reply in replies] == ["LOADING"] * 2
+            cluster.start_node(2)
+            seconds_until(lambda: redis.call("GET", "k").code == "NOAUTH", "the node's start")
 
 
 def test_system_minimum_of_tls(programs, port):

@@ -18,9 +18,8 @@ from System.processes import (
     HOST,
     attempt,
     run,
+    seconds_until,
 )
-
-pytestmark = pytest.mark.pypi
 
 KEY, VALUE, PARENT = "private-key", "private-value", "00f067aa0ba902b7"
 # The words of a command, and the result and the stages of its request.
@@ -103,6 +102,7 @@ def call(cluster: Cluster, trace: int) -> tuple[int, int]:
     return began, time.time_ns()
 
 
+@pytest.mark.pypi
 def test_spans_and_slow_requests(programs, port):
     with (
         ThreadingHTTPServer((HOST, port), Collector) as server,
@@ -140,3 +140,32 @@ def test_spans_and_slow_requests(programs, port):
         assert re.fullmatch(r"(\w+=\S+ )+suppressed=\d+", line), f"malformed line: {line}"
     assert any(not line.endswith("=0") for line in slow), "no line counts suppressed ones"
     print(f"parsed {len(spans)} spans in {len(posts)} posts; last slow request: {slow[-1]}")
+
+
+def test_retry_after_and_partial_success(programs, port):
+    received: list[tuple[float, bytes]] = []
+
+    class BusyCollector(Collector):
+        def do_POST(self) -> None:
+            batch = self.rfile.read(int(self.headers["Content-Length"]))
+            received.append((time.monotonic(), batch))
+            # partial_success { rejected_spans: 2 }
+            body = b"\x0a\x02\x08\x02" if len(received) == 2 else b""
+            self.send_response(429 if len(received) == 1 else 200)
+            self.send_header("Retry-After", "2")
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+    with (
+        ThreadingHTTPServer((HOST, port), BusyCollector) as server,
+        Cluster(programs, port, size=1, has_http=True) as cluster,
+    ):
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        cluster.start_all("--otlp-endpoint", f"http://{HOST}:{port}")
+        call(cluster, 1)
+        seconds_until(lambda: cluster.http().metric("kv_spans_exported_total"), "an export")
+        assert cluster.http().metric("kv_spans_dropped_total") == 2
+        server.shutdown()
+    (refused, batch), (retried, repeated) = received[:2]
+    assert repeated == batch and retried - refused >= 2
