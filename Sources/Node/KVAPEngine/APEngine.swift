@@ -282,7 +282,9 @@ package struct APEngine: Sendable {
   /// The status of each partition's replica, or `nil` if this node has none that serves reads.
   package var backupStatuses: [APBackupStatus?] { replicas.map { $0.flatMap(APBackupStatus.init) } }
 
-  package var waitingWriteSizes: [Int] { replicas.flatMap { $0?.writes.waitingSizes ?? [] } }
+  package var waitingWriteSizes: [Int] {
+    replicas.indices.flatMap { replicas[$0]?.writes.waitingSizes ?? [] }
+  }
 
   /// Describes resource counters that are not zero. See `APSharedState.leakedResources`.
   package var leakedResources: String? {
