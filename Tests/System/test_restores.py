@@ -76,7 +76,7 @@ def test_versions_leases_and_sessions(cluster, way):
     if way == "backup":
         cluster.kvctl.run("backup", "create", backup)
     elif way == "recover":
-        run(kvnode, "recover", "--from", copy, "--backup", backup)
+        run(kvnode, "recover", "--from", copy, "--backup", backup, "--backup-only", "--yes")
     old, lease, token = put(b"old", {"KV-Session": "new"}).headers, grant(), fencing_token(cluster)
     if way == "copy":
         restore(cluster, copy, "replaced")

@@ -68,6 +68,15 @@ import Testing
     if case .ended(.leaseLost?) = driven.machine.status {} else { Issue.record("not lost") }
   }
 
+  @Test func anIdleObserverReadsAgain() throws {
+    var driven = Driven(LeaderObserver(try LockName("a"), options: .init()))
+    driven.answer(with: Self.result([page(5)]))
+    for _ in 0..<4 where requested(driven) == ["other"] {
+      driven.answerAll { Model().respond(to: $0) }
+    }
+    #expect(requested(driven) == ["range"])
+  }
+
   @Test func aLateGrantNeedsARenewal() throws {
     var driven = try contender()
     driven.advance(by: .seconds(4))

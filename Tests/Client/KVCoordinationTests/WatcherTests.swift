@@ -61,6 +61,33 @@ import Testing
   }
 
   /// Writes race with the pages, calls fail, and the consumer restarts from random tokens.
+  @Test func aPendingPageDoesNotOutliveARestore() {
+    var model = Model()
+    model.map.version = .third
+    model.write([("a", "v"), ("b", "v"), ("c", "v"), ("d", "kept")])
+    let copy = model
+    var (driven, history, items) = (watcher(.initial), UInt32(1), [WatchItem]())
+    func step() {
+      driven.answerAll {
+        guard case .page(var page) = model.respond(to: $0) else { return model.respond(to: $0) }
+        page.receipt?.history = history
+        return .page(page)
+      }
+      items += driven.machine.take()
+      driven.advance(by: .seconds(1))
+    }
+    for _ in 0..<3 { step() }
+    #expect(items.map(\.key) == ["a", "b", "c"])
+    model.write([("d", "discarded")])
+    step()
+    model = copy
+    history = 2
+    step()
+    history = 0
+    for _ in 0..<8 { step() }
+    #expect(items.filter { $0.key == "d" }.map(\.value) == ["kept"])
+  }
+
   @Test(arguments: 0..<40) func theListingHasNoGapAndNoDuplicate(seed: UInt64) throws {
     var random = SeededRandom(seed: seed)
     var model = Model(partitions: 2)

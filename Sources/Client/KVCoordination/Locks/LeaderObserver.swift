@@ -73,7 +73,7 @@ package struct LeaderObserver: CoordinationMachine {
       }
       latest = records
       let range = records.first.map { KeyRange(key: $0.key) } ?? KeyRange(prefix: name.anchor)
-      phase = .watching(Watcher(WatchPlan(range, start: .after(receipt.index), options: options)))
+      phase = .watching(Watcher(trigger: range, after: receipt, options))
     case .watching(var watcher):
       watcher.completed(id, outcome, now: now)
       phase = watcher.wakeTime(now: now).map { .mustRead(notBefore: $0) } ?? .watching(watcher)
@@ -83,6 +83,13 @@ package struct LeaderObserver: CoordinationMachine {
 }
 
 extension Watcher {
+  /// Creates a watch that only triggers a read. The receipt of a transaction has no history mark,
+  /// so the watch can miss a change after a restore. Its progress events then trigger the read.
+  init(trigger range: KeyRange, after receipt: Receipt, _ options: CallOptions) {
+    let interval = CoordinationLimits.pollWait
+    self.init(WatchPlan(range, start: .after(receipt.index), progress: interval, options: options))
+  }
+
   /// For a watch that only triggers a read: the time of that read, or `nil` to keep watching.
   mutating func wakeTime(now: Instant) -> Instant? {
     guard take().isEmpty else { return now }

@@ -56,6 +56,9 @@ package struct LockContender: CoordinationMachine {
     case ended
   }
 
+  /// Whether a grant with an unknown outcome, or a failed revocation, may have left a key queued.
+  package private(set) var mayHaveLeftKey = false
+
   private let plan: LockPlan
   private let deadline: Instant?
   private var phase = Phase.mustGrant(notBefore: .zero)
@@ -156,7 +159,9 @@ package struct LockContender: CoordinationMachine {
     case .granting(id, let sentAt): granted(outcome, sentAt: sentAt, now)
     case .checking(id, let sentAt): checked(outcome, sentAt: sentAt, now)
     // If the revocation has failed, the lease expires.
-    case .revoking(id): phase = .ended
+    case .revoking(id):
+      phase = .ended
+      if case .applied = outcome {} else { mayHaveLeftKey = true }
     case .watching(var watcher):
       watcher.completed(id, outcome, now: now)
       phase = watcher.wakeTime(now: now).map { .mustCheck(notBefore: $0) } ?? .watching(watcher)
@@ -167,6 +172,7 @@ package struct LockContender: CoordinationMachine {
   private mutating func granted(_ outcome: Outcome, sentAt: Instant, _ now: Instant) {
     guard let result = outcome.transaction else {
       phase = .mustGrant(notBefore: now + CoordinationLimits.retryDelay)
+      if case .unknown = outcome { mayHaveLeftKey = true }
       if !hasQueued || !outcome.isTransient { end(.call(outcome)) }
       return
     }
@@ -199,11 +205,6 @@ package struct LockContender: CoordinationMachine {
       phase = .first
       return
     }
-    // This receipt has no history mark, so the watch can miss a change after a restore from
-    // copies. Its progress events make an idle waiter check again.
-    let watch = WatchPlan(
-      KeyRange(key: predecessor), start: .after(receipt.index),
-      progress: CoordinationLimits.pollWait, options: plan.options)
-    phase = .watching(Watcher(watch))
+    phase = .watching(Watcher(trigger: KeyRange(key: predecessor), after: receipt, plan.options))
   }
 }

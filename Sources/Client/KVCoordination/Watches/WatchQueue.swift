@@ -121,6 +121,8 @@ struct ListingPage: Sendable {
   private(set) var records: [ScannedRecord]
   /// The end of the page's key range, or `nil` for the last page.
   let lastKey: Bytes?
+  /// The history mark under which the records were read, or 0 if it is unknown.
+  let history: UInt32
   var index: LogIndex?
 
   /// Applies a change, unless its key is beyond the page.

@@ -234,6 +234,7 @@ package struct Watcher: CoordinationMachine {
     var position = queue.positions[slot]
     if page != nil {
       page?.index = receipt.index
+      discardPage(unlessReadUnder: receipt.history)
       return releasePage()
     }
     if position.listedThrough?.isEmpty ?? true {
@@ -242,17 +243,23 @@ package struct Watcher: CoordinationMachine {
     }
     if position.listedThrough != nil {
       let records = found.records.filter { !position.delivers($0.key) }
-      page = ListingPage(slot: slot, records: records, lastKey: found.next)
+      page = ListingPage(
+        slot: slot, records: records, lastKey: found.next, history: receipt.history)
     }
     if origin == nil, reads.isEmpty { origin = queue.cursor }
+  }
+
+  /// Another mark may mean that a restore has discarded the page's records, so they are read again.
+  private mutating func discardPage(unlessReadUnder history: UInt32) {
+    if history != 0, page?.history != 0, page?.history != history { page = nil }
   }
 
   /// Delivers the page if the watch has caught up with it.
   private mutating func releasePage() {
     guard let ready = page, let index = ready.index, queue.positions[ready.slot].after >= index
     else { return }
-    queue.add(ready, partition: polls.routes[ready.slot].partition)
-    page = nil
+    discardPage(unlessReadUnder: queue.positions[ready.slot].history)
+    if page.take() != nil { queue.add(ready, partition: polls.routes[ready.slot].partition) }
   }
 
   private mutating func pollEnded(_ poll: WatchPolls.Poll, _ outcome: Outcome, _ now: Instant) {
@@ -300,6 +307,8 @@ package struct Watcher: CoordinationMachine {
     queue.add(part, slot: slot)
     if page?.slot == slot {
       for change in part.changes where !before.delivers(change.key) { page?.apply(change) }
+      let history = queue.positions[slot].history
+      if history != before.history { discardPage(unlessReadUnder: history) }
       releasePage()
     }
     let position = queue.positions[slot]

@@ -51,6 +51,7 @@ enum LockAcquisition {
         contender.advance(now: now, into: &calls)
         switch contender.status {
         case .held(let token, let until): return .success((token, max(until, now) - now))
+        case .ended(nil) where contender.mayHaveLeftKey: return .failure(abandonment)
         case .ended(let error): return .failure(error.map { KVError($0) } ?? cancellation)
         case .waiting, .releasing: break
         }
@@ -72,4 +73,7 @@ enum LockAcquisition {
   }
 
   private static let cancellation = KVError(.rejected, .cancelled, "the request was cancelled")
+  private static let abandonment = KVError(
+    .unknown, .unavailable,
+    "the wait was interrupted, and its entry may block the lock until its time to live ends")
 }
