@@ -222,11 +222,9 @@ extension SimulatedNode {
       request.entries.removeSubrange(result.results.count...)
       let firstApplied = world.observer.raft.applied(request, result, by: id)
       let problem = world.observer.elapsed.problem(
-        applying: request.entries, result, at: world.time)
-      // A restored group jumps to the backup's elapsed time.
-      if let problem, !world.options.profile.restoresBackups {
-        world.violate(.elapsedTime, problem)
-      }
+        applying: request.entries, result, at: world.time,
+        allowsRestores: world.options.profile.restoresBackups)
+      if let problem { world.violate(.elapsedTime, problem) }
       for at in firstApplied {
         world.observer.effects.applied(
           request.entries[at], result.results[at], group: request.group)

@@ -1,4 +1,5 @@
 import KVBase
+internal import KVCommand
 import KVState
 
 /// Checks that a group's elapsed time is equal on all replicas, never decreases, and never runs
@@ -27,14 +28,27 @@ struct ElapsedTimeChecks: Sendable {
     groups[group, default: Group()].elections[term] = time
   }
 
+  private static func isRestore(_ entry: LogEntry) -> Bool {
+    guard entry.kind == .command, case .restore? = try? Command(decoding: entry.payload).body
+    else { return false }
+    return true
+  }
+
   /// Checks the entries that a replica has applied. Returns the first problem.
   mutating func problem(
-    applying entries: [LogEntry], _ result: ApplyResult, at time: UInt64
+    applying entries: [LogEntry], _ result: ApplyResult, at time: UInt64,
+    allowsRestores: Bool = false
   ) -> String? {
     var group = groups.removeValue(forKey: result.group) ?? Group()
     defer { groups[result.group] = group }
     let added = entries.reduce(0) { $0 + UInt64($1.elapsedDelta) }
     guard let first = entries.first else { return nil }
+    // A restored group jumps to the backup's elapsed time.
+    if allowsRestores, entries.contains(where: Self.isRestore) {
+      if result.index > group.lastIndex { group.greatestOffset = .max }
+      group.lastIndex = max(group.lastIndex, result.index)
+      return nil
+    }
     let before = group.elapsed[first.index.previous]
     guard result.elapsedMilliseconds >= added,
       before == nil || before == result.elapsedMilliseconds - added
