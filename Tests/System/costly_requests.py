@@ -87,7 +87,7 @@ ROUTES = [
     Case(HTTP, "scan ap", 1024, lambda n: http(f"GET kv/ap?prefix=big&limit={n}")),
     Case(HTTP, "batchGet", 1024, lambda n: http("POST batch-get/default", {"keys": large_keys(n)})),
     Case(HTTP, "transaction", 2 * MIB, transaction),
-    Case(HTTP, "transaction reads", 2, gets),
+    Case(HTTP, "transaction reads", 3, gets),
     Case(HTTP, "startSaga", 256 << 10, saga),
     Case(HTTP, "listSagas", 1024, lambda n: http(f"GET sagas?limit={n}")),
     named("getSaga", "GET sagas/*", 128, needs_grant=False),
@@ -142,7 +142,7 @@ def with_arguments(line: str, is_invalid: bool = True) -> Case:
 
 def with_text(line: str, needs_grant: bool) -> Case:
     """One argument fills the request. As a pattern, it is one long character class."""
-    limit = 9 * MIB - len(encode(*line.split(), b"x" * MIB))
+    limit = 8 * MIB - len(line.replace(" ", ""))
 
     def build(size: int) -> bytes:
         return encode(*line.split(), (b"*[" + b"a-z" * (size // 3))[:size])
@@ -162,7 +162,7 @@ KEY_COMMANDS = """
     pexpireat KEY 4000000000000, persist KEY, incr KEY, decr KEY, incrby KEY 1, decrby KEY 1,
     incrbyfloat KEY 1e4000, rename KEY KEY, renamenx KEY KEY, getdel KEY, copy big0 KEY REPLACE,
     delifeq KEY x, set w VALUE GET, setex w 9999 VALUE, psetex w 9999999 VALUE, setnx w VALUE,
-    getset w VALUE, append w VALUE
+    getset w VALUE
 """
 WITHOUT_LARGE_INPUT = """
     dbsize, flushall, flushdb, randomkey, auth, client setinfo, command info, config get, discard,
@@ -170,6 +170,7 @@ WITHOUT_LARGE_INPUT = """
 """
 COMMANDS = [
     *map(command, KEY_COMMANDS.split(",")),
+    Case(REDIS, "append", MIB, lambda n: encode("del", "w") + encode("append", "w", b"k" * n)),
     Case(REDIS, "setrange", MIB - 1, lambda n: encode("setrange", "w", n, "x")),
     *(with_keys(name, 1024) for name in ("mget", "exists", "touch")),
     Case(REDIS, "mget values", 8, lambda n: encode("mget", *["big0"] * n)),
@@ -233,13 +234,13 @@ ADMINISTRATION = "map status health repair upgrade verify compact backup restore
 METHODS = [
     Case(NATIVE, "get", KEY, lambda n: method(0x101, pack(">I", 1), short(b"k" * n))),
     Case(NATIVE, "multiGet", 1024, lambda n: multi_get([f"{k:04000}x" for k in range(n)])),
-    Case(NATIVE, "multiGet values", 3, lambda n: multi_get(large_keys(n))),
+    Case(NATIVE, "multiGet values", 2, lambda n: multi_get(large_keys(n))),
     Case(NATIVE, "scan", KEY, lambda n: scan(1, n)),
     Case(NATIVE, "scan ap", KEY, lambda n: scan(3, n)),
     Case(NATIVE, "mutate", MIB, lambda n: put(1, n)),
     Case(NATIVE, "mutate ap", MIB, lambda n: put(3, n)),
-    Case(NATIVE, "mutate reads", 2, lambda n: method(0x104, b"\1\x19", NO_SESSION, reads(n))),
-    Case(NATIVE, "readTransaction", 2, lambda n: method(0x105, reads(n))),
+    Case(NATIVE, "mutate reads", 3, lambda n: method(0x104, b"\1\x19", NO_SESSION, reads(n))),
+    Case(NATIVE, "readTransaction", 3, lambda n: method(0x105, reads(n))),
     Case(NATIVE, "watch", KEY, watch),
     *(padded(name, number) for number, name in enumerate(ADMINISTRATION.split(), 0x201)),
 ]

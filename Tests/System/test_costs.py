@@ -20,7 +20,7 @@ from System.wire import Link, frame
 
 CONCURRENT_REQUESTS = 512
 # These errors depend on the stored value, so the request was within its limits.
-VALUE_ERRORS = "not an integer|not a valid float|no such key|exceeds maximum allowed size"
+VALUE_ERRORS = "value is not an integer|not a valid float|no such key"
 # The cases that hold the most memory in each way.
 SHORT_FLOODS = ("http-scan", "redis-exec", "redis-mget", "native-multiGet", "native-mutate-reads")
 
@@ -158,12 +158,16 @@ def flood(cluster: Cluster, case: Case, user: Credentials) -> None:
 
 @pytest.mark.parametrize(
     "case",
-    [pytest.param(one, marks=[] if str(one) in SHORT_FLOODS else pytest.mark.full) for one in CASES],
+    [
+        pytest.param(one, marks=[] if str(one) in SHORT_FLOODS else pytest.mark.full)
+        for one in CASES
+    ],
     ids=str,
 )
 def test_memory_and_probes(cluster, users, case):
     manifest = (ROOT / "deploy/kubernetes/kvstore.yaml").read_text()
     limit_mib = int(re.findall(r"limits: {memory: (\d+)Gi}", manifest)[0]) << 10
+    probe_seconds = min(map(int, re.findall(r"timeoutSeconds: (\d+)", manifest)))
     monitor = cluster.http(user=users[0])
     cluster.reset_peak_memory(1)
     slowest = 0.0
@@ -180,3 +184,4 @@ def test_memory_and_probes(cluster, users, case):
     peak = cluster.memory_mib(1, "VmHWM")
     note(f"  {case}: {peak:.0f} MiB, slowest probe {slowest:.2f} s")
     assert peak < limit_mib
+    assert slowest < probe_seconds

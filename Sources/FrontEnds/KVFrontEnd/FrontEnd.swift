@@ -38,8 +38,6 @@ package final class FrontEnd: Sendable {
   package static var descriptors: Int { 8 * ClientPool.capacity }
 
   package let budget: RequestBudget
-  /// A scan holds a page of up to 2 MiB from each partition, and a batch read 32 values of 1 MiB.
-  package let scans = RequestGate("scans and batch reads", limit: 6)
   private let node: Locked<Node?>
   private let isStopping = Atomic(false)
   /// The calls of `untilStop` in progress.

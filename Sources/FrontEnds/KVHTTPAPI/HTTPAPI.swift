@@ -17,6 +17,8 @@ package struct HTTPAPI: HTTPService {
   private static let document = HTTPResponse(json: OpenAPIDocument.json(routes))
 
   private let frontEnd: FrontEnd
+  /// A scan holds a page of up to 2 MiB from each partition, and a batch read 32 values of 1 MiB.
+  private let scans = RequestGate("scans and batch reads", limit: 6)
 
   package init(frontEnd: FrontEnd) { self.frontEnd = frontEnd }
 
@@ -43,7 +45,7 @@ package struct HTTPAPI: HTTPService {
           let arguments = try Arguments(request, route, segments)
           let call = Call(
             client: client, arguments: arguments, body: try route.decode(body), frontEnd: frontEnd)
-          let gate = route.isScan ? frontEnd.scans : nil
+          let gate = route.isScan ? scans : nil
           try await gate?.enter(within: try call.options().timeout)
           defer { gate?.leave() }
           return try await route.handler(call)

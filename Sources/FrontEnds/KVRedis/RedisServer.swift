@@ -43,7 +43,7 @@ package final class RedisServer: Sendable {
   package func isServing() async -> Bool {
     await withCheckedContinuation { result in
       let isPosted = loop.post { [table] in
-        result.resume(returning: table.sessions.contains { $0.isBusy })
+        result.resume(returning: table.sessions.contains { $0.hasPendingReply })
       }
       if !isPosted { result.resume(returning: true) }
     }

@@ -26,7 +26,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   private var requests = RequestQueue()
   private var batch: Batch?
   /// Whether a call to the store or a deferred step is pending.
-  private(set) var isBusy = false
+  private var isBusy = false
   /// Whether no further request may run.
   private var isFinished = false
   private var reads = 0
@@ -50,6 +50,8 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     connection.pausesWhenCongested = false
     connection.share = PortBuffers.Share(of: table.buffers) { [weak self] in self?.abort() }
   }
+
+  var hasPendingReply: Bool { isBusy || connection.pendingBytes > 0 }
 
   // MARK: Events of the connection
 
@@ -116,7 +118,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
       }
       steps += 1
       if let batch {
-        guard memory.resize(to: batch.bytes) else {
+        guard memory.resize(to: batch.bytes) || isOverdue(batch) else {
           awaitMemory()
           break
         }
@@ -136,6 +138,11 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     setPaused(requests.unparsedBytes >= limit || (reads == 1 && isBusy))
     connection.share?.heldBytes =
       requests.bufferedBytes + (batch?.bytes ?? 0) + runner.bufferedBytes
+  }
+
+  /// The store refuses such a batch, so it needs no memory.
+  private func isOverdue(_ batch: Batch) -> Bool {
+    .now >= max(batch.received, lastProgress) + Caller.standardTimeLimit
   }
 
   /// The commands that hold the memory end within their time limit.

@@ -5,8 +5,9 @@ package import KVLoop
 /// The user, the database and the deadline of a call to a `RedisStore`.
 package struct Caller: Sendable {
   /// redis-py sends a command again after 5 s, so the reply must arrive well before that.
-  var timeLimit = Duration.seconds(3)
+  package static var standardTimeLimit: Duration { .seconds(3) }
 
+  var timeLimit = Self.standardTimeLimit
   let user: FrontEndUser
   let database: Int
   let received: ContinuousClock.Instant

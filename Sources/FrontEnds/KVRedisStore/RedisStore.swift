@@ -13,7 +13,7 @@ package actor RedisStore {
   package static var databases: Int { CommandTable.databases }
 
   private let cluster: any ClusterAccess
-  private let scans: RequestGate?
+  private let scans = RequestGate("commands on a whole database", limit: 6)
   private let keyspace: String
   package nonisolated let loop: EventLoop
   private var layouts = [DatabaseLayout?](repeating: nil, count: RedisStore.databases)
@@ -26,12 +26,11 @@ package actor RedisStore {
   /// - Parameter keyspace: The keyspace of database 0. Database N is the keyspace `keyspace-N`.
   package init(frontEnd: FrontEnd, keyspace: String, loop: EventLoop) {
     let cluster = FrontEndAccess(frontEnd: frontEnd, loop: loop)
-    self.init(cluster, keyspace: keyspace, loop: loop, scans: frontEnd.scans)
+    self.init(cluster, keyspace: keyspace, loop: loop)
   }
 
-  init(_ cluster: any ClusterAccess, keyspace: String, loop: EventLoop, scans: RequestGate? = nil) {
+  init(_ cluster: any ClusterAccess, keyspace: String, loop: EventLoop) {
     self.cluster = cluster
-    self.scans = scans
     self.keyspace = keyspace
     self.loop = loop
   }
@@ -112,7 +111,7 @@ package actor RedisStore {
     }
     do {
       try await awaitTurnToScan(for: caller)
-      defer { scans?.leave() }
+      defer { scans.leave() }
       if case .flushAll = command { return try await flushAll(for: caller) }
       return try await withDatabase(of: caller) { database throws(StoreError) in
         try await run(command, in: database)
@@ -124,7 +123,7 @@ package actor RedisStore {
 
   private func awaitTurnToScan(for caller: Caller) async throws(StoreError) {
     let timeout = try admit(caller).remainingTime
-    do { try await scans?.enter(within: timeout) } catch { throw StoreError(withoutEffect: error) }
+    do { try await scans.enter(within: timeout) } catch { throw StoreError(withoutEffect: error) }
   }
 
   private func run(_ command: DatabaseCommand, in database: Database)

@@ -1,7 +1,6 @@
 internal import KVBase
 package import KVLoop
 package import KVTLS
-internal import Synchronization
 
 /// An HTTP/1.1 server. It has an event loop and a thread of its own, so it
 /// neither delays the node's event loop nor depends on it.
@@ -13,7 +12,6 @@ package final class HTTPServer: Sendable {
   private let loop: EventLoop
   private let thread: NamedThread
   private let acceptor: Acceptor
-  private let service: ServiceRunner?
   /// The address that the server listens on, with the chosen port if port 0 was requested.
   package let address: HostPort
 
@@ -39,7 +37,6 @@ package final class HTTPServer: Sendable {
     self.thread = thread
     self.loop = loop
     self.acceptor = acceptor
-    self.service = router.service
     self.address = HostPort(host: address.host, port: (try? port.get()) ?? 0)
     if case .failure(let error) = port {
       stop()
@@ -47,8 +44,13 @@ package final class HTTPServer: Sendable {
     }
   }
 
-  /// Whether a handler of the service has yet to respond.
-  package var isServing: Bool { service?.handlers.load(ordering: .relaxed) ?? 0 > 0 }
+  /// Whether a handler of the service is running, or a response has yet to be sent.
+  package func isServing() async -> Bool {
+    await withCheckedContinuation { result in
+      let isPosted = loop.post { [acceptor] in result.resume(returning: acceptor.isServing) }
+      if !isPosted { result.resume(returning: true) }
+    }
+  }
 
   /// Closes all connections, cancels their handlers without waiting for them, and joins the thread.
   /// Call it at most once. For tests and a failed start: a node serves until its process exits.
@@ -90,6 +92,10 @@ private final class Acceptor: ListenerHandler, @unchecked Sendable {
       asksForCertificate: false, handler: self)
     self.listener = listener
     return listener.port
+  }
+
+  var isServing: Bool {
+    router.service?.handlers ?? 0 > 0 || sessions.contains { $0.hasUnsentResponse }
   }
 
   func stop() {

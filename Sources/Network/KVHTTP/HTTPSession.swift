@@ -76,6 +76,13 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
     restartDeadline(limits.idleTimeout)
   }
 
+  var hasUnsentResponse: Bool {
+    switch state {
+    case .handled, .responding: true
+    default: !isClosed && connection.pendingBytes > 0
+    }
+  }
+
   /// Closes the connection at once, releases its descriptors and cancels its handler.
   func close() {
     isClosed = true

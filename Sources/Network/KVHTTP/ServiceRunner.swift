@@ -1,5 +1,4 @@
 internal import KVLoop
-internal import Synchronization
 
 /// Runs the handlers of an `HTTPService` on the server's event loop, and limits their number and
 /// memory. All state is confined to that loop's thread.
@@ -22,8 +21,8 @@ final class ServiceRunner: @unchecked Sendable {
   var bufferedBytes = 0
   private let executor: LoopTaskExecutor
   private let limits: HTTPLimits
-  /// The number of running handlers. Other threads may read it.
-  let handlers = Atomic(0)
+  /// The number of running handlers.
+  private(set) var handlers = 0
   private var streams = 0
 
   init(_ service: any HTTPService, loop: EventLoop, limits: HTTPLimits) {
@@ -62,7 +61,7 @@ final class ServiceRunner: @unchecked Sendable {
 
   /// Returns the response to a further request, if there is no room for one.
   func overload() -> HTTPResponse? {
-    guard handlers.load(ordering: .relaxed) < limits.serviceRequests else {
+    guard handlers < limits.serviceRequests else {
       return busy("too many requests are in progress (\(limits.serviceRequests))")
     }
     return bufferedBytes < limits.bufferedBytes ? nil : outOfMemory()
@@ -86,10 +85,10 @@ final class ServiceRunner: @unchecked Sendable {
 
   /// Runs `body` in a new task, which counts as a handler until it returns.
   func start(_ body: @escaping @Sendable () async -> Void) -> Task<Void, Never> {
-    handlers.add(1, ordering: .relaxed)
+    handlers += 1
     return Task.detached(executorPreference: executor) {
       await body()
-      self.handlers.subtract(1, ordering: .relaxed)
+      self.handlers -= 1
     }
   }
 

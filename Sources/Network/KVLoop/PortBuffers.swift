@@ -6,7 +6,7 @@ internal import Synchronization
 ///
 /// The connections that have held the most bytes for the longest time are closed first, so a client
 /// that sends and reads promptly outlasts a stalled one. A port cannot close the connections of
-/// another port. It may therefore always use an eighth of the limit.
+/// another port. It may therefore always use a third of the limit.
 package final class PortBuffers {
   /// The buffers of one connection. Its owner must call `end`.
   package final class Share {
@@ -53,7 +53,7 @@ package final class PortBuffers {
   private var excessBytes: Int {
     min(
       budget.buffered.load(ordering: .relaxed) - budget.bufferLimit,
-      bytes - budget.bufferLimit / 8)
+      bytes - budget.bufferLimit / 3)
   }
 
   private func charge(_ change: Int, to share: Share, isEmpty: Bool) {

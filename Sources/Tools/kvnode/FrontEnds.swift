@@ -105,7 +105,7 @@ final class FrontEnds: Sendable {
 
   private func becomesIdle(within timeout: Duration) async -> Bool {
     let end = ContinuousClock.now + timeout
-    while await redis.withLock({ $0 })?.isServing() == true || http.isServing {
+    while await [redis.withLock { $0 }?.isServing(), http.isServing()].contains(true) {
       guard .now < end else { return false }
       try? await Task.sleep(for: .milliseconds(2))
     }

@@ -100,7 +100,7 @@ final class HTTPPort: Sendable {
   }
 
   /// Whether a request of the API is in progress.
-  var isServing: Bool { http.withLock { $0 }?.isServing ?? false }
+  func isServing() async -> Bool { await http.withLock { $0 }?.isServing() ?? false }
 
   func nodeStarted(
     _ server: Server, _ configuration: ServerConfiguration, endpoint: String, overrides: [String]

@@ -25,10 +25,10 @@ import Testing
     #expect(budget.usedBytes == 0)
   }
 
-  @Test func aFullPortLeavesAnEighthToAnother() {
+  @Test func aFullPortLeavesAThirdToAnother() {
     let full = share("full", of: PortBuffers(budget), mebibytes: 64)
     defer { full.end() }
-    let other = share("other", of: PortBuffers(budget), mebibytes: 8)
+    let other = share("other", of: PortBuffers(budget), mebibytes: 21)
     #expect(closed.isEmpty)
     other.heldBytes += 1 << 20
     #expect(closed == ["other"])
