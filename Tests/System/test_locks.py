@@ -73,8 +73,6 @@ TRAP = """sh -c 'trap "exit 5" INT; echo >started; while :; do sleep 0.1; done'"
     "command",
     [
         *(f"{SLEEP} {redirection}" for redirection in REDIRECTIONS),
-        TRAP,
-        f"{TRAP} >out",
         f"timeout 60 {SLEEP}",
         f"${{LOCK/ job / inner }} {SLEEP}",
     ],
@@ -87,8 +85,9 @@ def test_ctrl_c_ends_the_script_and_frees_the_lock(cluster, command):
     assert cluster.http().send("POST /v1/locks/default/job?wait=2s").status == 200
 
 
-def test_handled_ctrl_c_keeps_the_exit_code_without_a_script(cluster):
-    terminal = Terminal(cluster, f"exec $LOCK {TRAP}")
+@pytest.mark.parametrize("script", ["exec $LOCK {}", "$LOCK {}; exit", "$LOCK {} >out; exit"])
+def test_handled_ctrl_c_keeps_the_exit_code(cluster, script):
+    terminal = Terminal(cluster, script.format(TRAP))
     terminal.type_after("started", b"\x03")
     assert terminal.wait() == 5
 
@@ -193,6 +192,28 @@ def test_stopping_node_answers_slow_requests_despite_a_duplicate_signal(pair):
     assert "second stop signal" not in pair.log.read_text()
     outcomes = {(reply.status, reply.json["outcome"]) for reply in map(read_reply, waiters)}
     assert outcomes <= {(503, "rejected"), (504, "unknown")}
+
+
+def test_stopping_node_reports_a_waiter_that_it_cannot_remove(pair):
+    assert pair.http().send("POST /v1/locks/default/job?ttl=1m").status == 200
+    waiter = pair.http().open("POST /v1/locks/default/job?ttl=1m&wait=20s")
+    scan = "/v1/kv/default?prefix=locks"
+    seconds_until(lambda: pair.http().get(scan).text.count('"key') == 2, "a waiter")
+    pair.running[2].send_signal(signal.SIGSTOP)
+    pair.stop_node(1)
+    assert read_reply(waiter).json["outcome"] == "unknown"
+
+
+def test_stopping_node_finishes_a_large_reply(programs, port):
+    with Cluster(programs, port, size=1, has_redis=True) as node, node.start_all().redis() as redis:
+        value = "v" * (1 << 20)
+        seconds_until(lambda: redis.call("SET", "k", value) == "OK", "a successful write")
+        redis.socket.sendall(encode("MGET", *"k" * 8))
+        select.select([redis.socket], [], [])
+        node.running[1].terminate()
+        with pytest.raises(subprocess.TimeoutExpired):
+            node.running[1].wait(0.5)
+        assert redis.read() == [value] * 8
 
 
 def test_stopping_node_answers_slow_redis_commands(pair):

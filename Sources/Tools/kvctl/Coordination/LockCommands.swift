@@ -70,9 +70,7 @@ enum LockCommands {
     Signals.unblock(SIGINT)
     if let number = ending.interrupt { kill(0, number) }
     let isCtrlC = ending.interrupt == SIGINT || Signals.hasCaughtCtrlC
-    // The leader of a group has no calling script, so a command that handles Ctrl-C keeps its code.
-    let hasScript = getpgrp() != getpid()
-    if ending.signal == SIGINT ? isCtrlC || ending.isShared : isCtrlC && hasScript {
+    if ending.signal == SIGINT, isCtrlC || ending.isShared {
       signal(SIGINT, SIG_DFL)
       raise(SIGINT)
     }
