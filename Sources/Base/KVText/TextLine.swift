@@ -40,9 +40,11 @@ package struct TextLine: Hashable, Sendable {
   /// replace straight quotes with typographic ones.
   private static let quotes: [Character: Character] = ["\"": "\"", "'": "'", "“": "”", "‘": "’"]
 
-  /// The first word of `text`, for an error message. The rest may contain a password.
+  /// The first word of `text`, for an error message. The rest may contain a password, and a
+  /// word that is longer than any setting may be a token.
   package static func excerpt(of text: String) -> String {
-    let word = String(text.prefix { !$0.isWhitespace && $0 != ":" })
+    var word = String(text.prefix { !$0.isWhitespace && $0 != ":" })
+    if word.count > 32 { word = String(word.prefix(4)) }
     return word.escaped + (word == text ? "" : "...")
   }
 

@@ -97,6 +97,9 @@ import Testing
     #expect(problem("timout = 2s")?.contains("did you mean timeout?") == true)
     #expect(
       problem("timeout") == "the.conf, line 1: invalid line 'timeout': expected 'flag = value'")
+    #expect(
+      problem(String(repeating: "x", count: 33))
+        == "the.conf, line 1: invalid line 'xxxx...': expected 'flag = value'")
     #expect(problem("hex = 1\nhex = 0")?.contains("is already set on line 1") == true)
     #expect(problem("hex = 7")?.contains("the.conf, line 1") == true)
     #expect(self.problem(["k", "--config", "none"]) == "none can't be opened")
