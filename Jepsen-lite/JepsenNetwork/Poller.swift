@@ -81,7 +81,8 @@ final class Poller: Sendable {
     unsafe withUnsafeTemporaryAllocation(
       of: epoll_event.self, capacity: NetworkLimits.readyPerIteration
     ) { room in
-      let count = unsafe epoll_wait(epoll, room.baseAddress, Int32(room.count), -1)
+      guard let events = room.baseAddress else { return }
+      let count = unsafe epoll_wait(epoll, events, Int32(room.count), -1)
       guard count > 0 else { return }
       for at in 0..<Int(count) {
         let token = unsafe room[at].data.u64
