@@ -101,6 +101,7 @@ ROUTES = [
     named("renewLock", "PUT locks/default/*?token=1", 1024),
     named("releaseLock", "DELETE locks/default/*?token=1", 1024),
     named("watch", "GET watch/default?initial=true&duration=1ms&key=*"),
+    named("watch range", "GET watch/default?initial=true&duration=1ms&to=*"),
     Case(HTTP, "createKeyspace", 4096, lambda n: http("POST keyspaces", {"name": "ap"}, n)),
     Case(HTTP, "listKeyspaces", 0, lambda n: http("GET keyspaces", size=n), needs_grant=False),
     named("getKeyspace", "GET keyspaces/*", 64, needs_grant=False),

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from http.client import HTTPResponse
+from statistics import median
 
 import pytest
 
@@ -22,7 +23,15 @@ CONCURRENT_REQUESTS = 512
 # These errors depend on the stored value, so the request was within its limits.
 VALUE_ERRORS = "value is not an integer|not a valid float|no such key"
 # The cases that hold the most memory in each way.
-SHORT_FLOODS = ("http-scan", "redis-exec", "redis-mget", "native-multiGet", "native-mutate-reads")
+SHORT_FLOODS = (
+    "http-scan",
+    "http-startSaga",
+    "http-watch",
+    "redis-exec",
+    "redis-mget",
+    "native-multiGet",
+    "native-mutate-reads",
+)
 
 
 @pytest.fixture(scope="module")
@@ -111,13 +120,14 @@ def test_limit_and_cpu_time(cluster, users, case):
         verdict = "denied" if is_denied else "refused" if case.is_invalid else "ran"
         refusals = {"refused", "denied"} if is_denied else {"refused"}
         # Ten times the size takes a hundred times as long in a quadratic parser. Background work
-        # only adds time, so the lowest figures count.
-        tenth = largest = beyond = float("inf")
-        for _ in range(10):
-            tenth = min(tenth, send(cluster, case, -(-case.limit // 10), user, {verdict}))
-            largest = min(largest, send(cluster, case, case.limit, user, {verdict}))
-            beyond = min(beyond, send(cluster, case, case.limit + 1, user, refusals))
-            if max(largest, beyond) <= 25 * tenth + 0.005:
+        # adds time, and the clock lags while a thread runs, so the medians count.
+        sizes = [(-(-case.limit // 10), {verdict}), (case.limit, {verdict})]
+        sizes.append((case.limit + 1, refusals))
+        rounds = []
+        for _ in range(20):
+            rounds.append([send(cluster, case, size, user, expected) for size, expected in sizes])
+            tenth, largest, beyond = map(median, zip(*rounds, strict=True))
+            if len(rounds) >= 3 and max(largest, beyond) <= 25 * tenth + 0.005:
                 break
         else:
             pytest.fail(f"CPU seconds: {tenth=}, {largest=}, {beyond=}")

@@ -196,9 +196,9 @@ def test_stopping_node_answers_slow_requests_despite_a_duplicate_signal(pair):
 
 def test_stopping_node_reports_a_waiter_that_it_cannot_remove(pair):
     assert pair.http().send("POST /v1/locks/default/job?ttl=1m").status == 200
-    waiter = pair.http().open("POST /v1/locks/default/job?ttl=1m&wait=20s")
-    scan = "/v1/kv/default?prefix=locks"
-    seconds_until(lambda: pair.http().get(scan).text.count('"key') == 2, "a waiter")
+    waiter = pair.http().open("POST /v1/locks/default/job?ttl=1m&wait=15s")
+    queue = "/v1/kv/default?prefix=locks/"
+    seconds_until(lambda: len(pair.http().get(queue).json["records"]) == 2, "the waiter")
     pair.running[2].send_signal(signal.SIGSTOP)
     pair.stop_node(1)
     assert read_reply(waiter).json["outcome"] == "unknown"

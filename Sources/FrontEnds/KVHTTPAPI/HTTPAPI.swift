@@ -45,7 +45,7 @@ package struct HTTPAPI: HTTPService {
           let arguments = try Arguments(request, route, segments)
           let call = Call(
             client: client, arguments: arguments, body: try route.decode(body), frontEnd: frontEnd)
-          let gate = route.isScan ? scans : nil
+          let gate = try route.isScan || arguments.flag(WatchRoute.initial) ? scans : nil
           try await gate?.enter(within: try call.options().timeout)
           defer { gate?.leave() }
           return try await route.handler(call)

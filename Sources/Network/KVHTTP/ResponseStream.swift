@@ -32,7 +32,10 @@ final class ResponseStream: @unchecked Sendable {
     if isChunked { connection.write(Bytes("\r\n")) }
     if connection.isCongested, connection.isOpen {
       deadline.start(after: limits.requestTimeout)
-      await withCheckedContinuation { writer = $0 }
+      // The caller keeps `part` while it waits.
+      connection.share?.heldBytes = part.count
+      if connection.isOpen { await withCheckedContinuation { writer = $0 } }
+      connection.share?.heldBytes = 0
     }
     deadline.start(after: limits.idleTimeout)
     return connection.isOpen

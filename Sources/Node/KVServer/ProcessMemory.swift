@@ -1,4 +1,7 @@
 internal import CMalloc
+internal import Dispatch
+internal import Glibc
+internal import KVFiles
 
 /// Tunes glibc's allocator to retain freed memory. With each state flush, a busy node allocates and
 /// frees several megabytes of memtables and cached log entries. By default glibc returns that
@@ -12,10 +15,33 @@ enum ProcessMemory {
   private static let mapThreshold: Int32 = 32 << 20
   /// The minimum number of bytes by which the main arena grows.
   private static let growth: Int32 = 1 << 20
+  /// The growth of the resident memory after which all free pages are returned to the kernel.
+  private static let growthPerTrim = 64 << 20
+  /// Starts the trimming once per process.
+  private static let trimming: Void = trimAfterGrowth(from: 0)
 
   static func configure() {
     _ = mallopt(M_TRIM_THRESHOLD, trimThreshold)
     _ = mallopt(M_MMAP_THRESHOLD, mapThreshold)
     _ = mallopt(M_TOP_PAD, growth)
+    _ = trimming
+  }
+
+  /// Each thread allocates from its own arena, and glibc keeps the free pages inside an arena. The
+  /// peaks of all threads would therefore add up, even if they occur at different times.
+  private static func trimAfterGrowth(from lowest: Int) {
+    DispatchQueue.global().asyncAfter(deadline: .now() + .milliseconds(250)) {
+      let bytes = residentBytes ?? lowest
+      guard bytes > lowest + growthPerTrim else { return trimAfterGrowth(from: min(bytes, lowest)) }
+      _ = malloc_trim(0)
+      trimAfterGrowth(from: residentBytes ?? bytes)
+    }
+  }
+
+  /// Derived from the second field of `statm`, or `nil` if that file cannot be read.
+  static var residentBytes: Int? {
+    guard let bytes = try? Files.read("/proc/self/statm", limit: 256) else { return nil }
+    return String(decoding: bytes, as: UTF8.self).split(separator: " ").dropFirst().first
+      .flatMap { Int($0) }.map { $0 * Int(getpagesize()) }
   }
 }

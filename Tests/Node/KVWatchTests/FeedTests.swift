@@ -82,6 +82,20 @@ import Testing
     #expect(parts[0].changes == bench.logs[0])
   }
 
+  @Test func aFeedWithMarksHasFormat2() {
+    var feed = ChangeFeed(budget: 1024)
+    feed.include(0)
+    feed.restart(0, at: LogIndex(4), term: Term(5), history: 0xBEEF)
+    let expected = """
+      00000002 0000000000000001 0000000000000002
+      00000001 0000000000000004 0000000000000004 0000000000000005
+      00000000
+      00000001 0000000000000004 0000beef
+      """
+    let body = SavedFeed(feed: feed, owner: owner).encoded().dropLast(8)
+    #expect(Bytes(Array(body)).hexadecimal == expected.filter(\.isHexDigit))
+  }
+
   @Test func aDamagedOrForeignFileChangesNothing() throws {
     var (file, bench) = restart([(4, 1)])
     var flipped = file

@@ -8,7 +8,7 @@ internal import KVJSONForms
 /// A watch as a stream of server-sent events. The ID of an event is its resume token.
 enum WatchRoute {
   private static let key = Parameter("key", .key, "Watches this key instead of a range.")
-  private static let initial = Parameter("initial", .boolean, "First lists the existing records.")
+  static let initial = Parameter("initial", .boolean, "First lists the existing records.")
   private static let duration = Parameter("duration", .duration, "Ends the stream after this time.")
   private static let lastEventID = Parameter(
     "Last-Event-ID", in: .header, "Resumes after this event. It takes precedence over initial.")
@@ -66,8 +66,10 @@ enum WatchRoute {
       // Every partition reports progress, but each token covers all of them.
       if event.kind == .progress, !isLast, now < lastWrite + APILimits.heartbeat / 2 { continue }
       lastWrite = now
-      let isOpen = await write(frame(event.kind.rawValue, id: event.token, Call.form.json(event)))
-      guard isOpen, !isLast else { return }
+      let bytes = try await ParserExecutor.run(bodyBytes: event.value?.bytes.count ?? 0) {
+        frame(event.kind.rawValue, id: event.token, Call.form.json(event))
+      }
+      guard await write(bytes), !isLast else { return }
     }
   }
 

@@ -1,6 +1,5 @@
 internal import Glibc
 internal import KVBase
-internal import KVFiles
 internal import KVLoop
 internal import KVMetrics
 internal import KVNodeContract
@@ -28,16 +27,8 @@ struct ProcessMetrics: Sendable {
         "process_cpu_seconds_total", .counter, "CPU time of all threads.",
         Double(time.tv_sec) + Double(time.tv_nsec) / 1e9)
     }
-    if let pages = Self.residentPages {
-      writer.single(
-        "process_resident_memory_bytes", .gauge, "Resident memory.", pages * Int(getpagesize()))
+    if let bytes = ProcessMemory.residentBytes {
+      writer.single("process_resident_memory_bytes", .gauge, "Resident memory.", bytes)
     }
-  }
-
-  /// The second field of `statm`, or `nil` if `/proc` is not mounted.
-  private static var residentPages: Int? {
-    guard let bytes = try? Files.read("/proc/self/statm", limit: 256) else { return nil }
-    return String(decoding: bytes, as: UTF8.self).split(separator: " ").dropFirst().first
-      .flatMap { Int($0) }
   }
 }
