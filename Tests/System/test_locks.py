@@ -98,7 +98,7 @@ def test_signal_to_one_process_spares_the_script(cluster, target):
     assert Terminal(cluster, script).wait() == 30
 
 
-@pytest.mark.parametrize("name", ["INT", "WINCH", "ALRM"])
+@pytest.mark.parametrize("name", ["INT", "WINCH", "ALRM", "QUIT", "ABRT"])
 def test_signal_reaches_the_command(cluster, name):
     command = f'trap "exit 5" {name}; kill -{name} $PPID; while :; do sleep 0.1; done'
     assert Terminal(cluster, f"$LOCK sh -c '{command}'; exit").wait() == 5

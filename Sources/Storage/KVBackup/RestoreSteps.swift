@@ -6,7 +6,8 @@ internal import KVState
 extension BackupManifest {
   /// The time keeps new versions above those that the source cluster issued after the backup.
   package func startStep(highestVersion: UInt64, wallMilliseconds: UInt64) -> RestoreEntry.Step {
-    .start(backup: id, versionBase: max(highestVersion, wallMilliseconds * 1000))
+    let base = GroupProgress.versionFloor(after: highestVersion, wallMilliseconds: wallMilliseconds)
+    return .start(backup: id, versionBase: base)
   }
 
   package func installStep(access: AccessTable) -> RestoreEntry.Step {

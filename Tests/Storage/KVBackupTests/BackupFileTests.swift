@@ -59,6 +59,12 @@ import Testing
     return (try? BackupManifest(in: directory).verify(in: directory) { _ in }) != nil
   }
 
+  @Test func aSlowClockStillLeavesRoomForLaterVersions() {
+    let manifest = BackupManifest(createdMilliseconds: 1000, map: Self.map)
+    let step = manifest.startStep(highestVersion: 900_000, wallMilliseconds: 500)
+    #expect(step == .start(backup: manifest.id, versionBase: 1_400_000))
+  }
+
   @Test func aLargeFileIsSyncedWhileItIsWritten() throws {
     let directory = MemoryDirectory()
     var writer = try BackupFileWriter(PartitionID(0), .cp, in: directory)

@@ -13,8 +13,7 @@ package struct LockName: Hashable, Sendable {
     guard (1...limit).contains(text.utf8.count), !text.utf8.contains(where: "{}".utf8.contains)
     else {
       throw .refusal(
-        .invalidArgument, "invalid lock name '\(text)': expected 1 to \(limit) bytes without braces"
-      )
+        .invalidArgument, "invalid lock name: expected 1 to \(limit) bytes without braces")
     }
     self.text = text
   }

@@ -143,7 +143,7 @@ extension Refusals {
       .outOfRange, .malformed, notStarted: true,
       "entry \(required) of \(name(of: group)) does not exist: the leader's log on "
         + "node \(node.rawValue) ends at entry \(last); set --after to an index from a receipt "
-        + "that this cluster issued")
+        + "that this cluster issued, or start a new session")
   }
 
   static func removed(_ group: GroupID, _ node: NodeID, leader: NodeID? = nil) -> Failure {

@@ -46,12 +46,10 @@ package struct NodeRecovery: Sendable {
   }
 
   /// Returns a number above every version that the cluster can have assigned since this directory
-  /// was copied. No partition uses more than one version per microsecond, so the time is such a
-  /// number, unless a clock was wrong and the versions are already ahead of it.
+  /// was copied.
   package func versionFloor(wallMilliseconds: UInt64) -> UInt64 {
     let highest = groups.map { $0.log.lastIndex.rawValue + $0.status.versionBase }.max() ?? 0
-    let time = wallMilliseconds * 1000
-    return time > highest ? time : highest + time
+    return GroupProgress.versionFloor(after: highest, wallMilliseconds: wallMilliseconds)
   }
 
   /// Whether the node holds no replica, because it is new or its disk was lost.

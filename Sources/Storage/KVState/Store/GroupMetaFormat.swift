@@ -39,6 +39,14 @@ package struct GroupProgress: Hashable, Sendable {
     self.awaitsCommand = awaitsCommand
   }
 
+  /// Returns a number above every version that can have followed `highest`. No partition uses more
+  /// than one version per microsecond, so the time is such a number, unless a clock was wrong and
+  /// the versions are already ahead of it.
+  package static func versionFloor(after highest: UInt64, wallMilliseconds: UInt64) -> UInt64 {
+    let time = wallMilliseconds * 1000
+    return time > highest ? time : highest + min(time, .max - highest)
+  }
+
   package static func recordVersion(at index: LogIndex, base: UInt64) -> LogIndex {
     LogIndex(index.rawValue + base)
   }

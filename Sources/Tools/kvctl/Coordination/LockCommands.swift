@@ -39,7 +39,7 @@ enum LockCommands {
     let words = context.settings.positionals
     // The signal that has ended the wait, or 0 once the command gets the signals.
     let interruption = Locked<Int32?>(nil)
-    Signals.catchAll([SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2, SIGALRM])
+    Signals.catchAll([SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2, SIGALRM, SIGABRT])
     let isInterrupted: @Sendable () -> Bool = {
       interruption.withLock { number in
         number = number ?? Signals.take().first

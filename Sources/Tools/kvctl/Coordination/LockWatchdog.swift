@@ -56,7 +56,7 @@ enum LockWatchdog {
       var origin = unsafe siginfo_t()
       unsafe sigaddset(&set, number)
       guard unsafe sigtimedwait(&set, &origin, &noWait) == number,
-        unsafe origin._sifields._kill.si_pid != getppid(), Signals.hasDefaultAction(number)
+        unsafe origin._sifields._kill.si_pid != getppid(), !Signals.isIgnored(number)
       else { continue }
       kill(-command, number)
       if number == SIGINT || number == SIGQUIT { interrupt = number }

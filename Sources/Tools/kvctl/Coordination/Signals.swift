@@ -27,7 +27,7 @@ enum Signals {
       }
       Signals.pending.bitwiseOr(1 << number, ordering: .relaxed)
     }
-    for number in numbers where hasDefaultAction(number) { unsafe sigaction(number, &action, nil) }
+    for number in numbers where !isIgnored(number) { unsafe sigaction(number, &action, nil) }
   }
 
   /// Lets the current thread handle a signal at once. The threads that run tasks block signals.
@@ -37,10 +37,12 @@ enum Signals {
     unsafe pthread_sigmask(SIG_UNBLOCK, &set, nil)
   }
 
-  static func hasDefaultAction(_ number: Int32) -> Bool {
+  /// The Swift runtime installs handlers of its own for some signals, such as SIGQUIT.
+  static func isIgnored(_ number: Int32) -> Bool {
     var action = sigaction()
     unsafe sigaction(number, nil, &action)
-    return unsafe action.__sigaction_handler.sa_handler == nil
+    let handler = unsafe unsafeBitCast(action.__sigaction_handler.sa_handler, to: Int.self)
+    return unsafe handler == unsafeBitCast(SIG_IGN, to: Int.self)
   }
 
   /// Removes and returns the signals that have arrived.

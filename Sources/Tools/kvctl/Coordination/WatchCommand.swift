@@ -56,12 +56,20 @@ enum WatchCommand {
 
   private static func follow(_ watch: Watch, _ context: Context) async throws {
     var token = watch.startToken
-    defer { if !Signals.isOutputClosed { Console.err("to continue, use --from \(token)") } }
+    var canContinue = true
+    defer {
+      if canContinue, !Signals.isOutputClosed { Console.err("to continue, use --from \(token)") }
+    }
     let showsProgress = context.settings.isOn("progress")
-    for try await event in watch {
-      if Task.isCancelled { return }
-      if event.kind != .progress || showsProgress { Console.out(line(event, context) + "\n") }
-      token = event.token
+    do throws(KVError) {
+      for try await event in watch {
+        if Task.isCancelled { return }
+        if event.kind != .progress || showsProgress { Console.out(line(event, context) + "\n") }
+        token = event.token
+      }
+    } catch {
+      canContinue = error.kind != .outOfRange && error.kind != .notFound
+      throw error
     }
   }
 
