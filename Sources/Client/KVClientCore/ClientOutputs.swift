@@ -39,6 +39,8 @@ package struct ClientOutputs: Sendable {
 
   package mutating func removeAll() {
     steps.empty()
+    // The buffer of a burst is released, because the front ends keep many clients.
+    if sendBytes.count > Limits.frameBytes / 2 { sendBytes = ByteWriter() }
     sendBytes.removeAll()
     completions.empty()
   }

@@ -118,7 +118,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
       }
       steps += 1
       if let batch {
-        guard memory.resize(to: batch.bytes) || isOverdue(batch) else {
+        guard memory.admit(batch.bytes) || isOverdue(batch) else {
           awaitMemory()
           break
         }

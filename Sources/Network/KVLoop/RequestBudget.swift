@@ -18,12 +18,18 @@ package final class RequestBudget: Sendable {
 
     deinit { release() }
 
+    /// Reserves the arguments of a command that can still wait. It gets only a quarter of the
+    /// limit, so that running commands can grow, and their writes fit in a connection's output.
+    package func admit(_ needed: Int) -> Bool { resize(to: needed, limit: budget.workingLimit / 4) }
+
     /// Returns false and keeps the previous size if the budget has no room.
-    package func resize(to needed: Int) -> Bool {
+    package func resize(to needed: Int) -> Bool { resize(to: needed, limit: budget.workingLimit) }
+
+    private func resize(to needed: Int, limit: Int) -> Bool {
       let change = max(0, needed - Self.freeBytes) - bytes.load(ordering: .relaxed)
       guard change != 0 else { return true }
       let total = budget.working.add(change, ordering: .relaxed).newValue
-      guard change < 0 || total <= budget.workingLimit else {
+      guard change < 0 || total <= limit else {
         budget.working.subtract(change, ordering: .relaxed)
         return false
       }

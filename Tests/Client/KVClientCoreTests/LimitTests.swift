@@ -10,6 +10,13 @@ import Testing
     .mutate(key: Bytes(key), .put(value: Bytes(value)))
   }
 
+  @Test func theBufferOfABurstIsReleased() {
+    var outputs = ClientOutputs()
+    outputs.sendBytes.append(raw: Bytes(Array(repeating: 0, count: 8 << 20)))
+    outputs.removeAll()
+    #expect(outputs.sendBytes.bytes.capacity < 1 << 20)
+  }
+
   @Test func withoutAQuorumItFailsEarlyAndSaysWhy() {
     let cluster = FakeCluster()
     _ = cluster.run(put("a"))

@@ -34,6 +34,13 @@ import Testing
     #expect(closed == ["other"])
   }
 
+  @Test func newCommandsLeaveRoomForRunningOnes() {
+    let running = RequestBudget.Reservation(in: budget)
+    #expect(running.admit(1 << 20))
+    #expect(!RequestBudget.Reservation(in: budget).admit(1 << 20))
+    #expect(running.resize(to: 4 << 20))
+  }
+
   @Test func onlyLargeReservationsAreRefused() {
     let first = RequestBudget.Reservation(in: budget)
     let second = RequestBudget.Reservation(in: budget)
