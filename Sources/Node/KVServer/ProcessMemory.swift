@@ -15,7 +15,7 @@ enum ProcessMemory {
   private static let mapThreshold: Int32 = 32 << 20
   /// The minimum number of bytes by which the main arena grows.
   private static let growth: Int32 = 1 << 20
-  /// The growth of the resident memory after which all free pages are returned to the kernel.
+  /// The growth of the resident memory after which the free pages inside the arenas are released.
   private static let growthPerTrim = 64 << 20
   /// Starts the trimming once per process.
   private static let trimming: Void = trimAfterGrowth(from: 0)

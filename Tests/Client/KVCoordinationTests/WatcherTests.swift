@@ -60,7 +60,6 @@ import Testing
     }
   }
 
-  /// Writes race with the pages, calls fail, and the consumer restarts from random tokens.
   @Test func aPendingPageDoesNotOutliveARestore() {
     var model = Model()
     model.map.version = .third
@@ -88,6 +87,25 @@ import Testing
     #expect(items.filter { $0.key == "d" }.map(\.value) == ["kept"])
   }
 
+  @Test func aListingEndsIfARestoreDiscardsItsPosition() {
+    var model = Model()
+    model.map.version = .third
+    model.write([("a", "v"), ("b", "v"), ("c", "v"), ("d", "v")])
+    var driven = watcher(.initial)
+    for round in 0..<10 {
+      driven.answerAll {
+        let outcome = refusing(.otherHistory, model)($0)
+        guard case .page(var page) = outcome else { return outcome }
+        page.receipt?.history = round < 3 ? 1 : 2
+        return .page(page)
+      }
+      _ = driven.machine.take()
+      driven.advance(by: .seconds(1))
+    }
+    if case .otherHistory? = driven.machine.error {} else { Issue.record("the watch continues") }
+  }
+
+  /// Writes race with the pages, calls fail, and the consumer restarts from random tokens.
   @Test(arguments: 0..<40) func theListingHasNoGapAndNoDuplicate(seed: UInt64) throws {
     var random = SeededRandom(seed: seed)
     var model = Model(partitions: 2)

@@ -125,6 +125,9 @@ struct ListingPage: Sendable {
   let history: UInt32
   var index: LogIndex?
 
+  /// Another mark may mean that a restore has discarded the records, so they must be read again.
+  func conflicts(with mark: UInt32) -> Bool { history != 0 && mark != 0 && mark != history }
+
   /// Applies a change, unless its key is beyond the page.
   mutating func apply(_ change: Change) {
     guard lastKey.map({ change.key <= $0 }) ?? true else { return }

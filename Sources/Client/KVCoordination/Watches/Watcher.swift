@@ -234,8 +234,8 @@ package struct Watcher: CoordinationMachine {
     var position = queue.positions[slot]
     if page != nil {
       page?.index = receipt.index
-      discardPage(unlessReadUnder: receipt.history)
-      return releasePage()
+      if page?.conflicts(with: receipt.history) == true { page = nil }
+      return releasePage(isAfterPoll: false)
     }
     if position.listedThrough?.isEmpty ?? true {
       (position.after, position.history) = (receipt.index, receipt.history)
@@ -249,17 +249,17 @@ package struct Watcher: CoordinationMachine {
     if origin == nil, reads.isEmpty { origin = queue.cursor }
   }
 
-  /// Another mark may mean that a restore has discarded the page's records, so they are read again.
-  private mutating func discardPage(unlessReadUnder history: UInt32) {
-    if history != 0, page?.history != 0, page?.history != history { page = nil }
-  }
-
   /// Delivers the page if the watch has caught up with it.
-  private mutating func releasePage() {
+  private mutating func releasePage(isAfterPoll: Bool) {
     guard let ready = page, let index = ready.index, queue.positions[ready.slot].after >= index
     else { return }
-    discardPage(unlessReadUnder: queue.positions[ready.slot].history)
-    if page.take() != nil { queue.add(ready, partition: polls.routes[ready.slot].partition) }
+    guard !ready.conflicts(with: queue.positions[ready.slot].history) else {
+      // Only a poll reveals whether a restore has discarded the position itself.
+      if isAfterPoll { page = nil }
+      return
+    }
+    queue.add(ready, partition: polls.routes[ready.slot].partition)
+    page = nil
   }
 
   private mutating func pollEnded(_ poll: WatchPolls.Poll, _ outcome: Outcome, _ now: Instant) {
@@ -308,8 +308,8 @@ package struct Watcher: CoordinationMachine {
     if page?.slot == slot {
       for change in part.changes where !before.delivers(change.key) { page?.apply(change) }
       let history = queue.positions[slot].history
-      if history != before.history { discardPage(unlessReadUnder: history) }
-      releasePage()
+      if history != before.history, history != page?.history { page = nil }
+      releasePage(isAfterPoll: true)
     }
     let position = queue.positions[slot]
     // Polls do not wait at the node during the listing, so they need a delay.
