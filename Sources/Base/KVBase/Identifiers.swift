@@ -82,12 +82,13 @@ package struct KeyspaceID: RawRepresentable, Hashable, Comparable, Sendable,
   /// Built-in keyspace for internal saga bookkeeping, such as write intents and executed steps.
   /// Only the Raft group that stores this data reads it; clients do not.
   @inlinable package static var sagaState: KeyspaceID { KeyspaceID(.max) }
-  /// Built-in keyspaces for a group's leases, and for its index of deadlines. Clients cannot read
-  /// them.
+  /// Built-in keyspaces for a group's leases, its index of deadlines and its idempotency keys.
+  /// Clients cannot read them.
   @inlinable package static var leases: KeyspaceID { KeyspaceID(.max - 2) }
   @inlinable package static var deadlines: KeyspaceID { KeyspaceID(.max - 3) }
+  @inlinable package static var idempotencyKeys: KeyspaceID { KeyspaceID(.max - 4) }
   /// Whether this is one of the built-in keyspaces that the cluster map does not list.
-  @inlinable package var isInternal: Bool { rawValue >= Self.deadlines.rawValue }
+  @inlinable package var isInternal: Bool { rawValue >= Self.idempotencyKeys.rawValue }
   @inlinable package static func < (a: Self, b: Self) -> Bool { a.rawValue < b.rawValue }
   @usableFromInline package var description: String { "k\(rawValue)" }
 }

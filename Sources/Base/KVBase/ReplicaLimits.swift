@@ -9,6 +9,9 @@ package struct ReplicaLimits: Sendable {
   /// the least recently used one if none has ended. Clients created ahead of the log's clock are
   /// spared. A client without a session is then rejected unless it is newer than the evicted one.
   package var sessionsPerGroup = 4096
+  /// Maximum number of idempotency keys per partition and keyspace. Another key is refused until
+  /// one expires, because a retry would run again after an eviction.
+  package var idempotencyKeys = 1_000_000
 
   /// Bytes written, or bytes of records read, at which an apply batch ends. The remaining entries
   /// are applied in later event loop iterations. Must be positive.

@@ -22,6 +22,7 @@ extension Command {
     case expireDue = 26
     case expire = 27
     case raiseVersions = 28
+    case idempotentTransaction = 29
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -56,7 +57,9 @@ extension Command {
       encodeHeader(Kind.restore.rawValue, into: &writer)
       entry.encode(into: &writer)
     case .transaction(let transaction):
-      encodeHeader(Kind.transaction.rawValue, into: &writer)
+      let kind: Kind = transaction.idempotencyKey == nil ? .transaction : .idempotentTransaction
+      encodeHeader(kind.rawValue, into: &writer)
+      transaction.idempotencyKey?.encode(into: &writer)
       transaction.encode(into: &writer)
     case .expireDue: encodeHeader(Kind.expireDue.rawValue, into: &writer)
     case .expire(let keyspace, let keys):
@@ -127,7 +130,11 @@ extension Command {
       body = .saga(try reader.readSized(limit: Limits.sagaEntryBytes, what: "saga entry"))
     case .version: body = .version(try ClusterVersion(from: &reader))
     case .restore: body = .restore(try RestoreEntry(from: &reader))
-    case .transaction: body = .transaction(try Transaction(from: &reader))
+    case .transaction, .idempotentTransaction:
+      let key = kind == .transaction ? nil : try IdempotencyKey(from: &reader)
+      var transaction = try Transaction(from: &reader)
+      transaction.idempotencyKey = key
+      body = .transaction(transaction)
     case .expireDue: body = .expireDue
     case .raiseVersions: body = .raiseVersions(floor: try reader.read(UInt64.self))
     case .expire:
@@ -146,6 +153,11 @@ extension Command {
   /// this time is not too far in the future before it proposes the command.
   package static func createdMilliseconds(inEncoded bytes: Bytes) -> UInt64 {
     bytes.load(UInt64.self, at: 2)
+  }
+
+  /// Whether a valid encoded command is a transaction with an idempotency key.
+  package static func hasIdempotencyKey(inEncoded bytes: Bytes) -> Bool {
+    bytes[1] == Kind.idempotentTransaction.rawValue
   }
 
   /// Whether a log entry holds the command `digestState`.

@@ -17,13 +17,14 @@ extension KVError {
     case .applied(.transactionRefused(let refusal), _):
       let kind: Kind =
         switch refusal {
-        case .tooLarge, .leaseFull: .resourceExhausted
+        case .tooLarge, .leaseFull, .tooManyIdempotencyKeys: .resourceExhausted
         case .noSuchLease: .notFound
         case .usedBySaga: .aborted
-        case .oldVersion: .unimplemented
+        case .oldVersion, .idempotencyKeysUnsupported: .unimplemented
+        case .idempotencyKeyReused: .invalidArgument
         }
       self.init(.rejected, kind, refusal.text)
-      isAtFixedLimit = kind == .resourceExhausted
+      isAtFixedLimit = refusal == .tooLarge || refusal == .leaseFull
     case .applied(let result, _): self.init(result)
     case .record, .records, .page, .stored, .values, .valuesOfKeys, .keyPage, .sessionsEnded, .map,
       .status, .health, .upgrade, .compaction, .repair, .verify, .backup, .access, .watch:

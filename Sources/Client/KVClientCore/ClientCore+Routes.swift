@@ -95,10 +95,12 @@ extension ClientCore {
   private mutating func checkClusterVersion(
     _ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs
   ) -> Bool {
-    guard routes.clusterVersion == .first, calls[slot].needsSecondVersion else { return true }
+    guard let version = routes.clusterVersion, version < .newest,
+      version < calls[slot].requiredVersion
+    else { return true }
     calls[slot].mapMisses += 1
     if calls[slot].mapMisses <= ClientSettings.mapRefetches { return waitForMap(slot, now) }
-    let message = TransactionRefusal.oldVersion.text
+    let message = TransactionRefusal.needs(calls[slot].requiredVersion).text
     fail(slot, Failure(.unimplemented, .none, notStarted: true, message), now, &outputs)
     return false
   }

@@ -44,7 +44,8 @@ package struct HTTPAPI: HTTPService {
         do {
           let arguments = try Arguments(request, route, segments)
           let call = Call(
-            client: client, arguments: arguments, body: try route.decode(body), frontEnd: frontEnd)
+            client: client, arguments: arguments, body: try route.decode(body), frontEnd: frontEnd,
+            user: user.name)
           let gate = try route.isScan || arguments.flag(WatchRoute.initial) ? scans : nil
           try await gate?.enter(within: try call.options().timeout)
           defer { gate?.leave() }

@@ -83,7 +83,7 @@ package struct AccessPolicy: Sendable {
   private func principal(_ user: User) -> Principal {
     let permissions = Permissions(
       isAdmin: user.isAdmin, mayMonitor: user.isAdmin || user.roles.contains(Role.monitor),
-      grants: table.grants(of: user))
+      grants: table.grants(of: user), user: Bytes(user.name))
     return Principal(
       name: user.name, permissions: permissions, requestsPerSecond: user.requestsPerSecond)
   }

@@ -11,6 +11,8 @@ struct Permissions: Hashable, Sendable {
   var isAdmin = false
   var mayMonitor = false
   var grants: [Grant] = []
+  /// The user whose idempotency keys the client may use.
+  var user = Bytes()
 
   static var unrestricted: Permissions { Permissions(isAdmin: true, mayMonitor: true) }
 
@@ -128,6 +130,12 @@ struct Permissions: Hashable, Sendable {
   /// Both branches are checked, because the branch that runs is not known before the proposal.
   private func permits(_ transaction: Transaction) -> Bool {
     let keyspace = transaction.keyspace
+    if let id = transaction.idempotencyKey {
+      // A claim names no record, but takes space in the keyspace.
+      guard id.user == user,
+        isAdmin || grants.contains(where: { $0.covers(.write, keyspace, $0.prefix) })
+      else { return false }
+    }
     return transaction.comparisons.allSatisfy { has(.read, keyspace, $0.key) }
       && transaction.then.allSatisfy { permits($0, keyspace) }
       && transaction.otherwise.allSatisfy { permits($0, keyspace) }

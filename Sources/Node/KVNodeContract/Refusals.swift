@@ -30,10 +30,10 @@ package enum Refusals {
   }
 
   /// Returns the error for a group that has yet to follow the cluster map to version 2.
-  package static func versionNotApplied(in group: GroupID) -> Failure {
+  package static func notApplied(_ version: ClusterVersion, in group: GroupID) -> Failure {
     Failure(
       .unavailable, .starting, notStarted: true,
-      "\(name(of: group)) has not applied cluster version 2 yet; retry")
+      "\(name(of: group)) has not applied cluster version \(version) yet; retry")
   }
 
   package static let restoreInProgress = Failure(

@@ -144,14 +144,14 @@ package final class Recovery<Store: StateStore, Log: LogStore> {
       createdMilliseconds: nowMilliseconds, map: report.keyspaces.map.forBackup)
     let (map, keyspaces) = (manifest.map, manifest.map.keyspaces)
     // A restore rebuilds the deadline index from the records.
-    let internals = [KeyspaceID.leases, .sagas, .sagaState]
+    let internals = [KeyspaceID.idempotencyKeys, .leases, .sagas, .sagaState]
     var rows: UInt64 = 0
     for (at, group) in groups.enumerated() {
       let partition = PartitionID(UInt16(at))
       var cp = try BackupFileWriter(partition, .cp, in: directory)
       for keyspace in keyspaces.filter({ $0.mode == .cp }).map(\.id) + internals {
         try group?.scan(keyspace) { row throws(StorageError) in
-          if row.keyspace != .leases || map.keyspace(row.owner) != nil { try cp.append(row) }
+          if row.owner.isInternal || map.keyspace(row.owner) != nil { try cp.append(row) }
         }
       }
       for saga in orphanedSagas[at] { if let row = saga.row { try cp.append(row) } }

@@ -30,6 +30,7 @@ struct GroupState {
 
   var stagedSagaRows = StagedSagaRows()
   var deadlines = DeadlineBounds()
+  let idempotencyKeyLimit: Int
 
   /// The metadata that the current batch changed, and that must be written to the store at its end.
   var changed: Rows = []
@@ -42,6 +43,7 @@ struct GroupState {
     limits: ReplicaLimits
   ) {
     sessions = SessionTable(limit: limits.sessionsPerGroup)
+    idempotencyKeyLimit = limits.idempotencyKeys
     self.configuration = configuration
     self.meta = meta
     key = StateKey(group, generation)

@@ -41,6 +41,8 @@ package enum StateFault: String, PlantedFault {
   case transactionTorn
   /// A transaction runs its first branch without evaluating its comparisons.
   case comparisonsIgnored
+  /// A repeated transaction runs again although its idempotency key is stored.
+  case idempotencyKeyIgnored
   /// A transaction writes a key without telling the sagas, whose compensation then overwrites it.
   case sagaNotToldOfWrite
   /// Deadlines are measured in log time, which jumps with a leader's wall clock.

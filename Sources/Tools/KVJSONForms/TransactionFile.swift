@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVClient
 package import KVCommand
 internal import KVCommandLine
 package import KVSaga
@@ -131,6 +132,15 @@ package struct TransactionFile {
 
   private func lifetime(_ fields: inout SagaFields) throws(SagaProblem) -> Lifetime {
     let (keeps, hasTime) = (try fields.flag("keep_ttl"), fields.offers("ttl"))
+    if fields.offers("lease") {
+      guard !keeps, !hasTime else {
+        throw fields.problem("lease", "a lease cannot be used with ttl or keep_ttl")
+      }
+      guard let lease = Lease(try fields.text("lease")) else {
+        throw fields.problem("lease", "expected NUMBER@KEY, as returned by a grant")
+      }
+      return .lease(lease.core)
+    }
     guard hasTime else { return keeps ? .keep : .standard }
     let time = try time(&fields)
     return keeps ? .timeToLiveIfNone(milliseconds: time) : .timeToLive(milliseconds: time)

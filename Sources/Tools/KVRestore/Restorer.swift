@@ -35,7 +35,7 @@ package struct Restorer: Sendable {
   /// - Parameter versionWait: How long to wait for a new cluster to raise its version.
   package func run(versionWait: Duration = .seconds(5)) async throws -> RestoredUsers {
     let manifest = try BackupManifest(in: PosixDirectory(directory, isReadOnly: true))
-    try await awaitVersion(until: .now + versionWait)
+    try await awaitVersion(.second, for: versionWait, BackupRequest.versionMessage)
     // Refuse an unsuitable cluster early, because verifying a large backup takes long.
     _ = try await suitableMap(for: manifest)
     if manifest.map.access.isEnabled, try await !cluster.accessReport().table.isEnabled {
@@ -44,6 +44,9 @@ package struct Restorer: Sendable {
           + " client can read and change the restored data until you run 'kvctl auth enable'")
     }
     let backup = try VerifiedBackup(path: directory, manifest: manifest)
+    try await awaitVersion(
+      backup.requiredVersion, for: versionWait,
+      "cannot restore this backup: " + TransactionRefusal.needs(backup.requiredVersion).text)
     var retries = 0
     while true {
       do {
@@ -57,11 +60,12 @@ package struct Restorer: Sendable {
     }
   }
 
-  private func awaitVersion(until deadline: ContinuousClock.Instant) async throws {
-    while try await cluster.client.map(cluster.options).map.version < .second {
-      guard .now < deadline else {
-        throw KVError(.rejected, .conditionFailed, BackupRequest.versionMessage)
-      }
+  private func awaitVersion(_ version: ClusterVersion, for wait: Duration, _ message: String)
+    async throws
+  {
+    let deadline = ContinuousClock.now + wait
+    while try await cluster.client.map(cluster.options).map.version < version {
+      guard .now < deadline else { throw KVError(.rejected, .conditionFailed, message) }
       try await Task.sleep(for: .milliseconds(100))
     }
   }

@@ -15,6 +15,7 @@ struct VerifiedBackup: Sendable {
   private(set) var highestVersion: UInt64 = 0
   /// At least as late as every ap version, stable time and reserved version in the backup.
   private(set) var clock = HybridTime.zero
+  private(set) var requiredVersion = ClusterVersion.second
   /// The sagas whose current step has reserved an ap version.
   private(set) var reservations: [(saga: SagaID, version: Version)] = []
 
@@ -75,6 +76,7 @@ struct VerifiedBackup: Sendable {
       }
       return
     }
+    requiredVersion = max(requiredVersion, RestoredRows.requiredVersion(of: page))
     for (row, record) in zip(page.rows, try RestoredRows.cpRecords(in: page)) {
       highestVersion = max(highestVersion, record.version.rawValue)
       guard row.keyspace == .sagas, try EndedSaga.read(record.value) == nil else { continue }

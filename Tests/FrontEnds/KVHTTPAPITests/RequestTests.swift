@@ -49,7 +49,7 @@ private func status<Value>(_ body: () throws -> Value) -> UInt32 {
   }
 
   @Test func guaranteesAreNeverIgnored() {
-    #expect(status { try arguments("POST /v1/counters/a/b", [("idempotency-key", "x")]) } == 400)
+    #expect(status { try arguments("POST /v1/leases/a", [("idempotency-key", "x")]) } == 400)
     #expect(status { try arguments("POST /v1/append/a/b", [("if-match", "*")]) } == 400)
     #expect(status { try arguments("POST /v1/sagas", [("idempotency-key", "x")]) } == 200)
   }

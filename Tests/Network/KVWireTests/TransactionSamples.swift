@@ -26,6 +26,8 @@ enum TransactionSamples {
     let leases = Transaction(
       then: [.grantLease(anchor: "lock", milliseconds: 5, member: "m"), .renewLease(lease)],
       otherwise: [.grantLease(anchor: "lock", milliseconds: 5, member: nil), .revokeLease(lease)])
+    var repeatable = Transaction(then: [.get("k")])
+    repeatable.idempotencyKey = IdempotencyKey(user: "u", key: "i", fingerprint: 7, milliseconds: 5)
     let watch = WatchRequest(
       keyspace: .default, range: range,
       cursors: [.init(PartitionID(0), after: LogIndex(7)), .init(PartitionID(3), after: .zero)],
@@ -34,6 +36,7 @@ enum TransactionSamples {
       ("read-transaction", Request(.read(.transaction(read)))),
       ("transaction", mutate(.transaction(write))),
       ("transaction-with-leases", mutate(.transaction(leases))),
+      ("idempotent-transaction", mutate(.transaction(repeatable))),
       ("create-pinned-keyspace", mutate(.meta(.createPinnedKeyspace(name: "locks")))),
       ("watch", Request(.watch(watch))),
     ]

@@ -49,6 +49,8 @@ import Testing
     (#"{"then": [{"delete_range": {}}]}"#, "either the field prefix"),
     (#"{"then": [{"delete_range": {"prefix": "a", "to": "b"}}]}"#, "either the field prefix"),
     (#"{"then": [{"delete": {"key": "a", "ttl": 1}}]}"#, "unknown field 'ttl'"),
+    (#"{"then": [{"put": {"key": "a", "value": 1, "lease": "7"}}]}"#, "expected NUMBER@KEY"),
+    (#"{"then": [{"add": {"key": "a", "delta": 1, "lease": "7@a", "ttl": 1}}]}"#, "with ttl"),
     (#"{"then": [{"expire": {"key": "a", "ttl": 0}}]}"#, "at least 1 ms"),
     (#"{"compare": [{"key": "a", "op": "<", "exists": true}]}"#, "unknown field 'op'"),
     (#"{"compare": [{"key": "a", "op": "~", "value": ""}]}"#, "unknown operator"),

@@ -8,6 +8,9 @@ package struct Transaction: Hashable, Sendable {
   package var comparisons: [Comparison]
   package var then: [TransactionOperation]
   package var otherwise: [TransactionOperation]
+  /// It is encoded by the `Command`. With a key, an empty transaction is a *claim*, which only
+  /// stores the key in the partition that the key hashes to.
+  package var idempotencyKey: IdempotencyKey?
 
   /// The client's core replaces `keyspace` by that of the call.
   package init(
@@ -20,10 +23,18 @@ package struct Transaction: Hashable, Sendable {
     self.otherwise = otherwise
   }
 
-  package var isReadOnly: Bool { then.allSatisfy(\.isRead) && otherwise.allSatisfy(\.isRead) }
+  package var isEmpty: Bool { comparisons.isEmpty && then.isEmpty && otherwise.isEmpty }
 
-  /// The keys, lease anchors and ranges of the comparisons and of both branches.
+  package var isReadOnly: Bool {
+    idempotencyKey == nil && then.allSatisfy(\.isRead) && otherwise.allSatisfy(\.isRead)
+  }
+
+  package var requiredVersion: ClusterVersion { idempotencyKey == nil ? .second : .third }
+
+  /// The keys, lease anchors and ranges of the comparisons and of both branches. They select
+  /// the partition.
   package var footprint: (keys: [Bytes], ranges: [KeyRange]) {
+    if isEmpty, let idempotencyKey { return ([idempotencyKey.key], []) }
     var (keys, ranges) = (comparisons.map(\.key), [KeyRange]())
     for operation in [then, otherwise].joined() {
       switch operation {

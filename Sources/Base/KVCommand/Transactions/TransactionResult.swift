@@ -63,6 +63,13 @@ package struct TransactionResult: Hashable, Sendable {
 package enum TransactionRefusal: UInt8, Error, Sendable, CaseIterable {
   case tooLarge = 1
   case noSuchLease, leaseFull, usedBySaga, oldVersion
+  /// Only a transaction with an idempotency key gets these three.
+  case idempotencyKeysUnsupported, idempotencyKeyReused, tooManyIdempotencyKeys
+
+  /// The refusal by a cluster or a group that has not reached `version`.
+  package static func needs(_ version: ClusterVersion) -> Self {
+    version > .second ? .idempotencyKeysUnsupported : .oldVersion
+  }
 
   package var text: String {
     switch self {
@@ -78,6 +85,13 @@ package enum TransactionRefusal: UInt8, Error, Sendable, CaseIterable {
     case .oldVersion:
       "transactions, expiry, leases, watches and pinned keyspaces need cluster version 2: finish "
         + "the upgrade, and see 'kvctl upgrade status'"
+    case .idempotencyKeysUnsupported:
+      "idempotency keys need cluster version 3: finish the upgrade, and see 'kvctl upgrade status'"
+    case .idempotencyKeyReused:
+      "the idempotency key was already used for a different request: repeat that request "
+        + "unchanged, or use a new key"
+    case .tooManyIdempotencyKeys:
+      "idempotency key limit reached in this partition: retry when older keys have expired"
     }
   }
 

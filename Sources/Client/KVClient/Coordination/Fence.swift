@@ -65,12 +65,14 @@ extension Client {
     return response
   }
 
-  /// Performs a write with a lease or a fence, which takes a transaction. The outcome is that of
-  /// the write alone.
+  /// Performs a write with a lease, a fence or an idempotency key, which takes a transaction. The
+  /// outcome is that of the write alone.
   package func performGuarded(
-    _ mutation: KeyMutation, key: Bytes, lifetime: Lifetime, fence: Fence?, options: CallOptions
+    _ mutation: KeyMutation, key: Bytes, lifetime: Lifetime, fence: Fence?,
+    idempotencyKey: IdempotencyKey? = nil, options: CallOptions
   ) async throws(KVError) -> Outcome {
-    let transaction = Transaction(then: [.mutate(key, mutation, lifetime)])
+    var transaction = Transaction(then: [.mutate(key, mutation, lifetime)])
+    transaction.idempotencyKey = idempotencyKey
     let outcome: Outcome
     if let fence {
       outcome = try await perform(transaction, fence, key, options)

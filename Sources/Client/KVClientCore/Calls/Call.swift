@@ -292,10 +292,11 @@ struct Call: Sendable {
     return .timeToLiveIfNone(milliseconds: milliseconds)
   }
 
-  var needsSecondVersion: Bool {
+  var requiredVersion: ClusterVersion {
     switch work {
-    case .transaction, .readTransaction, .watch, .meta(.createPinnedKeyspace): true
-    default: lifetime != nil
+    case .transaction(let transaction): transaction.requiredVersion
+    case .readTransaction, .watch, .meta(.createPinnedKeyspace): .second
+    default: lifetime == nil ? .first : .second
     }
   }
 

@@ -8,7 +8,7 @@ extension Transaction {
     guard comparisons.count <= limit else {
       return "too many comparisons in a transaction: \(comparisons.count) (limit \(limit))"
     }
-    guard !(comparisons.isEmpty && then.isEmpty && otherwise.isEmpty) else {
+    guard !isEmpty || idempotencyKey != nil else {
       return "the transaction is empty; add a comparison or an operation"
     }
     for (index, comparison) in comparisons.enumerated() {

@@ -90,14 +90,18 @@ enum Components {
       [:], optional: ["prefix": scalar, "from": scalar, "to": scalar], binary: bounds),
     "put": .object(
       ["key": scalar, "value": scalar],
-      optional: ["if_absent": .boolean, "ttl": scalar, "keep_ttl": .boolean],
+      optional: ["if_absent": .boolean, "ttl": scalar, "keep_ttl": .boolean, "lease": .string],
       binary: ["key", "value"]),
     "append": .object(
-      ["key": scalar, "value": scalar], optional: ["ttl": scalar, "keep_ttl": .boolean],
+      ["key": scalar, "value": scalar],
+      optional: ["ttl": scalar, "keep_ttl": .boolean, "lease": .string],
       binary: ["key", "value"]),
     "add": .object(
       ["key": scalar, "delta": scalar],
-      optional: ["minimum": integer, "maximum": integer, "ttl": scalar, "keep_ttl": .boolean],
+      optional: [
+        "minimum": integer, "maximum": integer, "ttl": scalar, "keep_ttl": .boolean,
+        "lease": .string,
+      ],
       binary: ["key"]),
   ]
 

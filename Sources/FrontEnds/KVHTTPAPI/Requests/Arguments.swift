@@ -60,6 +60,15 @@ struct Arguments: Sendable {
 
   func bytes(_ parameter: Parameter) -> Bytes? { values.first { $0.name == parameter.name }?.value }
 
+  /// Encodes the parameters in an order that does not depend on the request's.
+  func encode(except excluded: [Parameter], into writer: inout ByteWriter) {
+    for (name, value) in values.sorted(by: { $0.name < $1.name })
+    where !excluded.contains(where: { $0.name == name }) {
+      writer.append(short: Bytes(name))
+      writer.append(sized: value)
+    }
+  }
+
   func required<Value>(_ parameter: Parameter, _ value: Value?) throws(Problem) -> Value {
     guard let value else { throw .invalid("the parameter '\(parameter.name)' is required") }
     return value

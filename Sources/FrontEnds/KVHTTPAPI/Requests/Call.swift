@@ -15,6 +15,8 @@ struct Call: Sendable {
   let arguments: Arguments
   let body: [UInt8]
   let frontEnd: FrontEnd
+  /// The caller's name, which is empty while authentication is off.
+  let user: String
 
   var key: Bytes { arguments.bytes(.key) ?? Bytes() }
 

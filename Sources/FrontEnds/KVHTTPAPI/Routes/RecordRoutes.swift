@@ -108,7 +108,7 @@ enum RecordRoutes {
 
   private static let add = Route(
     "POST", "/v1/counters/{keyspace}/{key}", name: "add", "Add to a counter",
-    writes + [delta, minimum, maximum, .timeToLive], replies: [written]
+    writes + [delta, minimum, maximum, .timeToLive, Idempotency.header], replies: [written]
   ) { call in
     let lowest = try call.arguments.integer(minimum) ?? .min
     let highest = try call.arguments.integer(maximum, in: lowest...Int64.max) ?? .max
@@ -117,8 +117,8 @@ enum RecordRoutes {
   }
 
   private static let append = Route(
-    "POST", "/v1/append/{keyspace}/{key}", name: "append", "Append to a value", writes,
-    body: .value, replies: [written]
+    "POST", "/v1/append/{keyspace}/{key}", name: "append", "Append to a value",
+    writes + [Idempotency.header], body: .value, replies: [written]
   ) { call in
     try await write(.append(suffix: Bytes(call.body)), call)
   }
@@ -167,12 +167,14 @@ enum RecordRoutes {
     return HTTPResponse(headers: headers, json: .object(members))
   }
 
-  /// A write with a lease or a fence is a transaction. Its outcome is that of the write alone.
+  /// A write with a lease, a fence or an idempotency key is a transaction. Its outcome is that of
+  /// the write alone.
   private static func perform(
     _ mutation: KeyMutation, _ call: Call, _ options: CallOptions
   ) async throws -> Outcome {
     let (lease, fence) = (try call.lease(lease), try call.fence())
-    guard lease != nil || fence != nil else {
+    let id = try await Idempotency.claim(call, route: "\(mutation.kind.rawValue)")
+    guard lease != nil || fence != nil || id != nil else {
       return await call.client.perform(.mutate(key: call.key, mutation), options)
     }
     var options = options
@@ -183,6 +185,7 @@ enum RecordRoutes {
       if case .add = mutation { lifetime = .timeToLiveIfNone(milliseconds: time) }
     }
     return try await call.client.performGuarded(
-      mutation, key: call.key, lifetime: lifetime, fence: fence, options: options)
+      mutation, key: call.key, lifetime: lifetime, fence: fence, idempotencyKey: id,
+      options: options)
   }
 }

@@ -12,22 +12,29 @@ enum TransactionRoute {
 
   static let route = Route(
     "POST", "/v1/txn/{keyspace}", name: "transaction", "Compare, read and write keys atomically",
-    [.keyspace, .fence, fenceKey] + Parameter.reads,
+    [.keyspace, .fence, fenceKey, Idempotency.header] + Parameter.reads,
     body: .json(.named("Transaction"), limit: APILimits.jsonBytes),
     replies: [
       .init(summary: "One branch ran.", schema: .named("TransactionResult"), headers: [.session])
     ]
   ) { call in
-    let transaction = try await ParserExecutor.run(bodyBytes: call.body.count) {
+    var transaction = try await ParserExecutor.run(bodyBytes: call.body.count) {
       try parse(call.body)
     }
     let options = try call.callOptions()
+    let (fence, key) = (try call.fence(), call.arguments.bytes(fenceKey))
+    guard (fence == nil) == (key == nil) else {
+      throw Problem.invalid("fence and fence_key must be used together")
+    }
+    // Repeating a read has no effect, so it needs no key.
+    if !transaction.isReadOnly || fence != nil {
+      transaction.idempotencyKey = try await Idempotency.claim(call, route: "transaction")
+    }
     let outcome: Outcome
-    switch (try call.fence(), call.arguments.bytes(fenceKey)) {
-    case (nil, nil): outcome = await call.client.perform(.transaction(transaction), options)
-    case (let fence?, let key?):
+    if let fence, let key {
       outcome = try await call.client.perform(transaction, fence, key, options)
-    default: throw Problem.invalid("fence and fence_key must be used together")
+    } else {
+      outcome = await call.client.perform(.transaction(transaction), options)
     }
     guard case .applied(.transaction(let result), _) = outcome else { throw KVError(outcome) }
     return HTTPResponse(

@@ -154,7 +154,8 @@ extension Command {
   fileprivate var addsData: Bool {
     if case .restore(let entry) = body, case .rows = entry.step { return true }
     if case .transaction(let transaction) = body {
-      return [transaction.then, transaction.otherwise].joined().contains(where: \.addsData)
+      return transaction.idempotencyKey != nil
+        || [transaction.then, transaction.otherwise].joined().contains(where: \.addsData)
     }
     guard case .mutate(let keyspace, _, let mutation) = body else { return false }
     switch mutation {

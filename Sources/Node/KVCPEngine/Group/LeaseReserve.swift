@@ -14,7 +14,7 @@ enum LeaseReserve {
   static func admits(_ encoded: Bytes) -> Bool {
     guard encoded.count <= CPLimits.reservedBytes / 16,
       case .transaction(let transaction)? = (try? Command(decoding: encoded))?.body,
-      !transaction.isReadOnly
+      !transaction.isReadOnly, transaction.idempotencyKey == nil
     else { return false }
     return [transaction.then, transaction.otherwise].joined().allSatisfy {
       switch $0 {

@@ -8,7 +8,7 @@ enum MetaValidation {
   static func problem(with command: MetaCommand, _ map: ClusterMap) -> Failure? {
     switch command {
     case .createPinnedKeyspace(let name):
-      guard map.version >= .second else { return RequestRouter.oldVersion }
+      guard map.version >= .second else { return RequestRouter.needs(.second) }
       return KeyspaceDescriptor.problem(withName: name).map(Refusals.malformed)
     case .createKeyspace(let name, _, let quorum):
       return (KeyspaceDescriptor.problem(withName: name) ?? quorum.problem).map(Refusals.malformed)

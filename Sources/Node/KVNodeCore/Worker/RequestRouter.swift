@@ -150,6 +150,7 @@ struct RequestRouter: Sendable {
     }
     if case .transaction(let transaction) = command.body,
       let failure = problem(using: "transactions", in: transaction.keyspace)
+        ?? problem(reaching: transaction.requiredVersion)
     {
       return .refused(failure)
     }
@@ -196,7 +197,11 @@ struct RequestRouter: Sendable {
       return Refusals.malformed("\(feature) cannot use an internal keyspace")
     }
     guard keyspace.mode == .cp else { return Self.needsCP(feature, keyspace) }
-    return map.version < .second ? Self.oldVersion : nil
+    return problem(reaching: .second)
+  }
+
+  private func problem(reaching version: ClusterVersion) -> Failure? {
+    map.version < version ? Self.needs(version) : nil
   }
 
   private func route(_ transaction: Transaction, as request: CPRequest) -> Route {
@@ -332,8 +337,8 @@ struct RequestRouter: Sendable {
   }
 
   /// The client library checks the version itself, so this node's map is the older one.
-  static var oldVersion: Failure {
-    Failure(.unavailable, .mapBehind, notStarted: true, TransactionRefusal.oldVersion.text)
+  static func needs(_ version: ClusterVersion) -> Failure {
+    Failure(.unavailable, .mapBehind, notStarted: true, TransactionRefusal.needs(version).text)
   }
 
   static var internalCommand: Failure {

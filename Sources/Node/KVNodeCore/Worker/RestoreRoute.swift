@@ -55,7 +55,11 @@ enum RestoreRoute {
       }
       var writer = ByteWriter()
       Command(session: .none, body: .restore(entry)).encode(into: &writer)
-      return .restore(group, .entry(writer.take()))
+      var version = ClusterVersion.second
+      if case .rows(let encoded) = entry.step, let page = try? BackupPage(decoding: encoded) {
+        version = RestoredRows.requiredVersion(of: page)
+      }
+      return .restore(group, .entry(writer.take(), version))
     case .apRows(_, let page):
       do throws(WireError) {
         let records = try RestoredRows.apRecords(in: BackupPage(decoding: page), map)
@@ -121,8 +125,8 @@ enum RestoreRoute {
 
 /// A validated step of a restore.
 enum RoutedRestore: Sendable {
-  /// An encoded command for the group's log.
-  case entry(Bytes)
+  /// An encoded command for the group's log, and the version that the group must have applied.
+  case entry(Bytes, ClusterVersion)
   case ap(APRestoreStep)
 
   /// Passes the step to its engine. Returns false if this node has no replica of the group.
@@ -131,11 +135,11 @@ enum RoutedRestore: Sendable {
     in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> Bool {
     switch self {
-    case .entry(let command):
-      guard !cp.leads(group) || cp.version(of: group) >= .second else {
+    case .entry(let command, let version):
+      guard !cp.leads(group) || cp.version(of: group) >= version else {
         let message =
-          "a restore needs cluster version 2, which \(Refusals.name(of: group)) has not reached; "
-          + "see 'kvctl upgrade'"
+          "a restore needs cluster version \(version), which \(Refusals.name(of: group)) has not "
+          + "reached; see 'kvctl upgrade'"
         outputs.fail(caller, Failure(.unavailable, .starting, notStarted: true, message))
         return true
       }

@@ -122,16 +122,16 @@ struct WorkerCore: Sendable {
       }
     case .engine(let group, let cpRequest):
       (arrival.mode, arrival.group, arrival.level) = (.cp, group, arrival.level ?? .linearizable)
-      let needsSecondVersion =
-        arrival.operation == .transaction
-        || arrival.operation == .admin && request.method == .backup
+      var version = ClusterVersion.first
+      if arrival.operation == .admin, request.method == .backup { version = .second }
+      if arrival.operation == .transaction { version = cpRequest.transactionVersion }
       let successor = turn.status.isShuttingDown ? cp.leader(of: group) : nil
       if let failure = router.refusal(
         of: group, request, successor: successor, isShuttingDown: turn.status.isShuttingDown)
       {
         outputs.fail(caller, failure)
-      } else if needsSecondVersion, cp.leads(group), cp.version(of: group) < .second {
-        outputs.fail(caller, Refusals.versionNotApplied(in: group))
+      } else if version != .first, cp.leads(group), cp.version(of: group) < version {
+        outputs.fail(caller, Refusals.notApplied(version, in: group))
       } else if sagas.waiters.hold(cpRequest, of: group, caller: caller, now: now.instant, cp) {
         return nil
       } else if !cp.request(cpRequest, of: group, from: caller, in: &turn, &outputs) {
@@ -418,5 +418,13 @@ struct WorkerCore: Sendable {
   /// Whether the node is shutting down and has no work left.
   var isDrained: Bool {
     turn.status.isShuttingDown && cp.isDrained(in: turn) && ap.isDrained
+  }
+}
+
+extension CPRequest {
+  /// The version that a group must have applied, if this request is a transaction.
+  fileprivate var transactionVersion: ClusterVersion {
+    guard case .mutate(let encoded) = self else { return .second }
+    return Command.hasIdempotencyKey(inEncoded: encoded) ? .third : .second
   }
 }

@@ -27,6 +27,9 @@ struct PartitionLedger {
   private var history = [(state: ReferenceState(), elapsed: UInt64(0))]
   /// The latest result of each client command, which a retry may return again.
   private var results: [Attempt: CommandResult] = [:]
+  /// The first use of each idempotency key, by keyspace and key.
+  private var firstUses: [KeyName: (fingerprint: UInt64, deadline: UInt64, result: CommandResult)] =
+    [:]
   /// The entry at which each saga step changed its key.
   private var steps: [Step: LogIndex] = [:]
   /// The last entry at which a client changed each key.
@@ -57,6 +60,7 @@ struct PartitionLedger {
     let command = entry.kind == .command ? try? Command(decoding: entry.payload) : nil
     switch command?.body {
     case .transaction(let transaction) where runs(command, result):
+      guard isFirstUse(of: transaction, result, at: moment) else { break }
       if !transaction.footprint.keys.contains(where: TransactionKeys.isUnmodeled) {
         compare(result, after.run(transaction, at: moment), of: transaction, at: entry.index)
       }
@@ -101,10 +105,32 @@ struct PartitionLedger {
     results[attempt] = result
     switch result {
     case .locked, .transactionFailed(_, _, .locked), .transactionRefused(.oldVersion),
-      .transactionRefused(.usedBySaga):
+      .transactionRefused(.usedBySaga), .transactionRefused(.idempotencyKeysUnsupported):
       return false
     default: return true
     }
+  }
+
+  /// Returns false, after checking the result, if the transaction's idempotency key is in use.
+  private mutating func isFirstUse(
+    of transaction: Transaction, _ result: CommandResult, at moment: ReferenceState.Moment
+  ) -> Bool {
+    guard let id = transaction.idempotencyKey else { return true }
+    let name = KeyName(transaction.keyspace, id.key)
+    guard let first = firstUses[name], first.deadline > moment.elapsed else {
+      if case .transactionRefused = result { return true }
+      firstUses[name] = (id.fingerprint, moment.elapsed + id.milliseconds, result)
+      return true
+    }
+    var expected = first.result
+    if first.fingerprint != id.fingerprint {
+      expected = .transactionRefused(.idempotencyKeyReused)
+    } else if case .transaction(var outcome) = expected {
+      outcome.elapsedMilliseconds = moment.elapsed
+      expected = .transaction(outcome)
+    }
+    compare(result, expected, of: transaction, at: moment.version)
+    return false
   }
 
   /// Whether the results are equal, except that `result` may lack the results of the operations.

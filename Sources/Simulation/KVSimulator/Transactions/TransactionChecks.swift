@@ -9,6 +9,7 @@ package enum TransactionFeature: String, Sendable, CaseIterable {
   case firstBranch = "first branches"
   case secondBranch = "second branches"
   case failed = "failed transactions"
+  case repeated = "repeated transactions"
   case read = "reads"
   case compensation = "compensations"
   case expiry = "expired records"
@@ -152,14 +153,20 @@ struct TransactionChecks {
   mutating func responded(
     _ result: CommandResult, to transaction: Transaction, in group: GroupID, floor: UInt64
   ) {
-    guard case .transaction(let outcome) = result else {
+    guard case .transaction(var outcome) = result else {
       guard result.conclusion != .sessionRefused else { return }
       count(.failed)
       return close(transaction)
     }
     count(transaction.isReadOnly ? .read : outcome.succeeded ? .firstBranch : .secondBranch)
     let (at, version) = (Int(group.rawValue), outcome.version)
-    if version.rawValue < floor {
+    var result = result
+    if transaction.idempotencyKey != nil, case .transaction(let first)? = executed[at][version]?.1 {
+      // A repetition returns the first result with a later time.
+      count(.repeated, version.rawValue <= floor ? 1 : 0)
+      outcome.elapsedMilliseconds = first.elapsedMilliseconds
+      result = .transaction(outcome)
+    } else if version.rawValue < floor {
       findings.append(
         (
           .realTime,

@@ -69,6 +69,7 @@ struct TransactionWorkload {
     case 7..<10: return call(then: [leaseOperation()])
     case 10..<12:
       return call(comparisons(), then: list { $0.read() }, otherwise: list { $0.read() })
+    case 12: return repeatedTransaction()
     default:
       return call(
         comparisons(), then: list { $0.operation() }, otherwise: list { $0.operation() })
@@ -103,6 +104,18 @@ struct TransactionWorkload {
       .transaction(
         Transaction(
           keyspace: keyspace.id, comparisons: comparisons, then: then, otherwise: otherwise)))
+  }
+
+  /// Sends a transaction twice with one idempotency key. The thread has few keys, so some are still
+  /// bound to an earlier transaction.
+  private mutating func repeatedTransaction() -> Call {
+    var transaction = Transaction(
+      keyspace: keyspace.id, comparisons: comparisons(), then: list { $0.operation() })
+    transaction.idempotencyKey = IdempotencyKey(
+      user: Bytes(), key: Bytes("\(thread)/\(random.below(2))"), fingerprint: random.below(.max),
+      milliseconds: 100 + random.below(1400))
+    planned.append(call(.transaction(transaction)))
+    return call(.transaction(transaction))
   }
 
   /// Writes a record with a short time to live, and reads it several times around its deadline.

@@ -135,20 +135,20 @@ struct BatchRecords {
     }
   }
 
-  /// Deletes a keyspace's records, leases and rows of the deadline index.
+  /// Deletes a keyspace's records, leases, idempotency keys and rows of the deadline index.
   mutating func drop(_ keyspace: KeyspaceID, of state: inout GroupState) {
     let (key, range) = (state.key, state.key.records(of: keyspace))
     batch.deleteRange(from: range.from, to: range.to)
-    for isOfLeases in [true, false] {
-      let queue = DeadlineRow.Queue(isOfLeases: isOfLeases, keyspace: keyspace)
+    for kind in DeadlineRow.Kind.allCases {
+      let queue = DeadlineRow.Queue(kind: kind, keyspace: keyspace)
       guard state.deadlines.advance(queue, to: nil) else { continue }
       batch.deleteRange(
         from: key.record(.deadlines, DeadlineRow(queue: queue, deadline: 0).encoded),
         to: key.record(.deadlines, queue.end))
-      guard isOfLeases else { continue }
+      guard let rows = kind.keyspace else { continue }
       batch.deleteRange(
-        from: key.record(.leases, LeaseRow.key(keyspace, 0)),
-        to: key.record(.leases, LeaseRow.key(KeyspaceID(keyspace.rawValue + 1), 0)))
+        from: key.record(rows, keyspace.rowPrefix),
+        to: key.record(rows, KeyspaceID(keyspace.rawValue + 1).rowPrefix))
     }
   }
 

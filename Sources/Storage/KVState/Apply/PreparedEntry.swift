@@ -69,6 +69,9 @@ struct DecodedEntry {
       case .range, .deleteRange, .grantLease: break
       }
     }
+    if let id = transaction.idempotencyKey {
+      names += [IdempotencyRow.name(id, of: transaction), IdempotencyRow.counterName(keyspace)]
+    }
     return names
   }
 }
@@ -109,6 +112,10 @@ struct PreparedEntry {
     let keyspace: KeyspaceID?
     switch decoded.command.body {
     case .transaction(let transaction):
+      if transaction.idempotencyKey != nil, state.progress.version < .third {
+        prepared.effects = EntryEffects(result: .transactionRefused(.idempotencyKeysUnsupported))
+        return prepared
+      }
       (work, keyspace) = (.transaction(transaction), transaction.keyspace)
     case .expire(let id, let keys): (work, keyspace) = (.expire(id, keys: keys), id)
     case .expireDue: (work, keyspace) = (.expireDue(state.deadlines), nil)
@@ -132,8 +139,8 @@ struct PreparedEntry {
     }
     let context = EntryContext(
       version: GroupProgress.recordVersion(at: entry.index, base: state.progress.versionBase),
-      elapsedMilliseconds: now,
-      intents: state.sagas.intents)
+      elapsedMilliseconds: now, intents: state.sagas.intents,
+      idempotencyKeyLimit: state.idempotencyKeyLimit)
     let job = EntryJob(stateKey: state.key, context: context, work: work)
     let isStoreCurrent = position.entry == 0 && !state.isTouched
     try prepared.run(job, position, &reader, store, tier: tier, isStoreCurrent: isStoreCurrent)

@@ -43,6 +43,14 @@ package enum RestoredRows {
     return records
   }
 
+  /// The version that a group needs for a cp page. An older build would misread newer rows.
+  package static func requiredVersion(of page: BackupPage) -> ClusterVersion {
+    let isNew = page.rows.contains {
+      $0.keyspace == .idempotencyKeys || $0.deadlineRow?.queue.kind == .idempotencyKey
+    }
+    return isNew ? .third : .second
+  }
+
   /// Returns the records of an ap page, which must match their keyspaces in `map`.
   package static func apRecords(in page: BackupPage, _ map: ClusterMap) throws(WireError)
     -> [KeyedRecord]
@@ -62,21 +70,28 @@ package enum RestoredRows {
 extension BackupPage.Row {
   var isSagaRow: Bool { keyspace == .sagas || keyspace == .sagaState }
 
-  /// The keyspace with which the row is dropped. For a lease or a row of the deadline index, that
-  /// is the user keyspace in its key.
-  package var owner: KeyspaceID {
-    if keyspace == .leases, key.count == LeaseRow.keyBytes {
-      return LeaseRow.name(in: key).keyspace
-    }
-    return deadlineRow?.queue.keyspace ?? keyspace
-  }
+  /// The keyspace with which the row is dropped. For a lease, an idempotency key or a row of the
+  /// deadline index, that is the user keyspace in its key.
+  package var owner: KeyspaceID { deadlineRow?.queue.keyspace ?? KeyName(keyspace, key).owner }
 
   /// Decodes the record of a cp row. Throws if the expiry rules could not process the row.
   func checkedRecord() throws(WireError) -> Record {
     let record = try RecordFormat.decode(value)
     if keyspace == .leases {
-      guard !owner.isInternal, record.deadline != 0 else { throw .invalid("row of a lease") }
+      guard key.count == LeaseRow.keyBytes, !owner.isInternal, record.deadline != 0 else {
+        throw .invalid("row of a lease")
+      }
       _ = try GroupState.decode(record.value, LeaseRow.init(from:))
+    } else if keyspace == .idempotencyKeys {
+      let isCounter = key == owner.rowPrefix
+      guard !owner.isInternal, record.lease == 0, isCounter == (record.deadline == 0),
+        isCounter || IdempotencyRow.keyLengths.contains(key.count)
+      else { throw .invalid("row of an idempotency key") }
+      if isCounter {
+        _ = try GroupState.decode(record.value, IdempotencyRow.count(from:))
+      } else {
+        _ = try GroupState.decode(record.value, IdempotencyRow.init(from:))
+      }
     } else if keyspace.isInternal {
       guard !record.canExpire else { throw .invalid("internal row: it cannot expire") }
       if keyspace == .deadlines { _ = try GroupState.decode(key, DeadlineRow.init(from:)) }

@@ -2,23 +2,48 @@ internal import KVBase
 internal import KVCommand
 internal import KVLeaderless
 
-/// A row of the keyspace `deadlines`, which schedules the expiry of a record or a lease.
+/// A row of the keyspace `deadlines`, which schedules the expiry of a record, a lease or an
+/// idempotency key.
 ///
-/// The row's key is u8 kind (0: lease, 1: record), u32 user keyspace, u64 deadline, and the key of
-/// the record or of the lease's record. Its value is empty. The kind and the keyspace form a
-/// *queue*. Leases thus never wait for a mass expiry of records, and a dropped keyspace's rows are
-/// two key ranges.
+/// The row's key is u8 kind, u32 user keyspace, u64 deadline, and the key of the expiring row. Its
+/// value is empty. The kind and the keyspace form a *queue*. Leases thus never wait for a mass
+/// expiry of records, and a dropped keyspace's rows are one key range for each kind.
 struct DeadlineRow {
+  enum Kind: UInt8, CaseIterable {
+    case lease, record, idempotencyKey
+
+    /// The internal keyspace of the expiring rows, whose keys start with the u32 user keyspace.
+    var keyspace: KeyspaceID? {
+      switch self {
+      case .lease: .leases
+      case .record: nil
+      case .idempotencyKey: .idempotencyKeys
+      }
+    }
+
+    init(of keyspace: KeyspaceID) {
+      self = keyspace == .leases ? .lease : keyspace == .idempotencyKeys ? .idempotencyKey : .record
+    }
+
+    fileprivate var keyLengths: ClosedRange<Int> {
+      switch self {
+      case .lease: LeaseRow.keyBytes...LeaseRow.keyBytes
+      case .record: 1...Limits.keyBytes
+      case .idempotencyKey: IdempotencyRow.keyLengths
+      }
+    }
+  }
+
   struct Queue: Comparable, Sendable {
-    var isOfLeases: Bool
+    var kind: Kind
     var keyspace: KeyspaceID
 
-    private var rank: UInt64 { (isOfLeases ? 0 : 1 << 32) + UInt64(keyspace.rawValue) }
+    private var rank: UInt64 { UInt64(kind.rawValue) << 32 + UInt64(keyspace.rawValue) }
     static func < (a: Self, b: Self) -> Bool { a.rank < b.rank }
 
     /// A key that sorts after all rows of the queue.
     var end: Bytes {
-      let next = Queue(isOfLeases: isOfLeases, keyspace: KeyspaceID(keyspace.rawValue + 1))
+      let next = Queue(kind: kind, keyspace: KeyspaceID(keyspace.rawValue + 1))
       return DeadlineRow(queue: next, deadline: 0).encoded
     }
   }
@@ -31,11 +56,11 @@ struct DeadlineRow {
   var key = Bytes()
 
   /// The record that the row refers to.
-  var target: KeyName { KeyName(queue.isOfLeases ? .leases : queue.keyspace, key) }
+  var target: KeyName { KeyName(queue.kind.keyspace ?? queue.keyspace, key) }
 
   var encoded: Bytes {
     var writer = ByteWriter(capacity: Self.headerSize + key.count)
-    writer.append(!queue.isOfLeases)
+    writer.append(queue.kind.rawValue)
     writer.append(queue.keyspace.rawValue)
     writer.append(deadline)
     writer.append(raw: key)
@@ -45,21 +70,37 @@ struct DeadlineRow {
 
 extension DeadlineRow {
   init(_ target: KeyName, deadline: UInt64) {
-    let isLease = target.keyspace == .leases
-    let keyspace = isLease ? LeaseRow.name(in: target.key).keyspace : target.keyspace
-    self.init(
-      queue: Queue(isOfLeases: isLease, keyspace: keyspace), deadline: deadline, key: target.key)
+    let queue = Queue(kind: Kind(of: target.keyspace), keyspace: target.owner)
+    self.init(queue: queue, deadline: deadline, key: target.key)
   }
 
   init(from reader: inout ByteReader) throws(WireError) {
-    let isOfLeases = try !reader.readBool()
-    queue = Queue(isOfLeases: isOfLeases, keyspace: KeyspaceID(try reader.read(UInt32.self)))
-    deadline = try reader.read(UInt64.self)
-    key = reader.readRest()
-    let lengths = isOfLeases ? LeaseRow.keyBytes...LeaseRow.keyBytes : 1...Limits.keyBytes
-    guard !queue.keyspace.isInternal, deadline > 0, lengths.contains(key.count) else {
+    guard let kind = Kind(rawValue: try reader.read(UInt8.self)) else {
       throw .invalid("row of the deadline index")
     }
+    queue = Queue(kind: kind, keyspace: KeyspaceID(try reader.read(UInt32.self)))
+    deadline = try reader.read(UInt64.self)
+    key = reader.readRest()
+    guard !queue.keyspace.isInternal, deadline > 0, kind.keyLengths.contains(key.count) else {
+      throw .invalid("row of the deadline index")
+    }
+  }
+}
+
+extension KeyspaceID {
+  /// The start of the keys of this user keyspace's leases and idempotency keys.
+  var rowPrefix: Bytes {
+    var writer = ByteWriter(capacity: 4)
+    writer.append(rawValue)
+    return writer.take()
+  }
+}
+
+extension KeyName {
+  /// The user keyspace of a lease's or an idempotency key's row. Otherwise the row's own keyspace.
+  var owner: KeyspaceID {
+    guard DeadlineRow.Kind(of: keyspace) != .record, key.count >= 4 else { return keyspace }
+    return KeyspaceID(key.load(UInt32.self, at: 0))
   }
 }
 

@@ -10,6 +10,7 @@ struct EntryContext: Sendable {
   var intents = SagaIntents()
   /// A read expires nothing. It reports the deadlines instead (`AppliedRead.deadlines`).
   var isRead = false
+  var idempotencyKeyLimit = 0
 
   func deadline(after milliseconds: UInt64) -> UInt64 {
     let (sum, overflow) = elapsedMilliseconds.addingReportingOverflow(milliseconds)
@@ -50,6 +51,25 @@ struct EntryJob: Sendable {
 
   /// Throws any `Interruption` other than `failed`.
   func run<Store>(on overlay: inout RecordOverlay<Store>) throws(Interruption) -> EntryEffects {
+    let table = IdempotencyTable<Store>(context: context)
+    guard case .transaction(let transaction) = work else {
+      var effects = try execute(on: &overlay)
+      effects.writes += try table.writes(after: effects.writes, &overlay.source)
+      return effects
+    }
+    guard let id = transaction.idempotencyKey else { return try execute(on: &overlay) }
+    if let result = try table.response(to: transaction, id, &overlay.source) {
+      return EntryEffects(result: result)
+    }
+    var effects = try execute(on: &overlay)
+    effects.writes += try table.writes(
+      storing: effects.result, of: transaction, id, &overlay.source)
+    return effects
+  }
+
+  private func execute<Store>(on overlay: inout RecordOverlay<Store>) throws(Interruption)
+    -> EntryEffects
+  {
     var effects = EntryEffects()
     var hasFailed = false
     do throws(Interruption) {

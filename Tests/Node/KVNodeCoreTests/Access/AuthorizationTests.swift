@@ -61,6 +61,18 @@ import Testing
     }
   }
 
+  @Test(arguments: [
+    ("ann", Grant.Permission.write, true), ("bob", .write, false), ("ann", .read, false),
+  ])
+  func aClaimNeedsItsOwnUserAndAWriteGrant(user: String, granted: Grant.Permission, isAllowed: Bool)
+  {
+    var claim = Transaction(then: [])
+    claim.idempotencyKey = IdempotencyKey(user: "ann", key: "k", fingerprint: 1, milliseconds: 1)
+    let grant = Grant(granted, .default, prefix: "a/")
+    let permissions = Permissions(grants: [grant], user: Bytes(user))
+    #expect(permissions.permits(Self.mutate(.transaction(claim))) == isAllowed)
+  }
+
   private static func compare(_ key: Bytes) -> ReadCommand {
     .transaction(Transaction(comparisons: [Comparison(key, .equal, .number(1))], then: []))
   }

@@ -1,0 +1,142 @@
+internal import KVBase
+internal import KVCommand
+internal import KVLeaderless
+
+/// A row of the keyspace `idempotencyKeys`: the result of the transaction that first used a key.
+///
+/// The row's key is u32 keyspace, u8 whether the transaction is a claim, the user (u16 length,
+/// bytes) and the idempotency key. Its value is u64 fingerprint and the result. The row whose key
+/// is only the u32 keyspace has the number of the other rows, as a u64.
+struct IdempotencyRow {
+  /// The largest `approximateSize` with which a row keeps a transaction's results. It has room for
+  /// the results of a whole branch of writes.
+  static var resultBytes: Int { 8 << 10 }
+  static var keyLengths: ClosedRange<Int> {
+    8...7 + IdempotencyKey.userBytes + IdempotencyKey.keyBytes
+  }
+
+  var fingerprint: UInt64
+  var result: CommandResult
+
+  static func counterName(_ keyspace: KeyspaceID) -> KeyName {
+    KeyName(.idempotencyKeys, keyspace.rowPrefix)
+  }
+
+  static func name(_ id: IdempotencyKey, of transaction: Transaction) -> KeyName {
+    var writer = ByteWriter()
+    writer.append(transaction.keyspace.rawValue)
+    writer.append(transaction.isEmpty)
+    writer.append(short: id.user)
+    writer.append(raw: id.key)
+    return KeyName(.idempotencyKeys, writer.take())
+  }
+
+  static func count(from reader: inout ByteReader) throws(WireError) -> Int {
+    let count = try reader.read(UInt64.self)
+    guard count < 1 << 32 else { throw .invalid("number of idempotency keys") }
+    return Int(count)
+  }
+
+  var encoded: Bytes {
+    var writer = ByteWriter()
+    writer.append(fingerprint)
+    result.encode(into: &writer)
+    return writer.take()
+  }
+}
+
+extension IdempotencyRow {
+  init(from reader: inout ByteReader) throws(WireError) {
+    fingerprint = try reader.read(UInt64.self)
+    result = try CommandResult(from: &reader)
+  }
+}
+
+/// The apply rules of idempotency keys. The rows bypass the `RecordOverlay`, so they do not count
+/// against a transaction's limits, and are also written if one of its operations fails.
+struct IdempotencyTable<Store: StateStore> {
+  let context: EntryContext
+
+  /// Returns the result that replaces the execution of the transaction, if there is one.
+  func response(
+    to transaction: Transaction, _ id: IdempotencyKey, _ source: inout RecordSource<Store>
+  ) throws(Interruption) -> CommandResult? {
+    let name = IdempotencyRow.name(id, of: transaction)
+    guard let stored = try source.record(name.keyspace, name.key) else {
+      let isFull = try count(transaction.keyspace, &source) >= context.idempotencyKeyLimit
+      return isFull ? .transactionRefused(.tooManyIdempotencyKeys) : nil
+    }
+    guard stored.deadline > context.elapsedMilliseconds, !StateFault.idempotencyKeyIgnored.isPlanted
+    else { return nil }
+    let row = try source.decode(stored.value, IdempotencyRow.init(from:))
+    guard row.fingerprint == id.fingerprint else {
+      return .transactionRefused(.idempotencyKeyReused)
+    }
+    guard case .transaction(var result) = row.result else { return row.result }
+    // Callers compute the remaining times of the returned records from this time.
+    result.elapsedMilliseconds = context.elapsedMilliseconds
+    return .transaction(result)
+  }
+
+  /// Returns the writes that store a result. A refusal is not stored, so that a retry can run.
+  func writes(
+    storing result: CommandResult, of transaction: Transaction, _ id: IdempotencyKey,
+    _ source: inout RecordSource<Store>
+  ) throws(Interruption) -> [OverlaySlot] {
+    var row = IdempotencyRow(fingerprint: id.fingerprint, result: result)
+    switch result {
+    case .transaction(var outcome):
+      if outcome.approximateSize > IdempotencyRow.resultBytes { outcome.results = nil }
+      row.result = .transaction(outcome)
+    case .transactionFailed: break
+    default: return []
+    }
+    var record = Record(version: context.version, value: row.encoded)
+    record.deadline = context.deadline(after: id.milliseconds)
+    let name = IdempotencyRow.name(id, of: transaction)
+    let overdue = try source.record(name.keyspace, name.key)
+    let slot = OverlaySlot(
+      name: name, record: record, isStored: overdue != nil, storedDeadline: overdue?.deadline ?? 0,
+      write: .replacement)
+    return overdue == nil ? [slot, try counter(transaction.keyspace, adding: 1, &source)] : [slot]
+  }
+
+  /// Returns the writes that subtract the rows among `expired` from their counters.
+  func writes(after expired: [OverlaySlot], _ source: inout RecordSource<Store>)
+    throws(Interruption) -> [OverlaySlot]
+  {
+    var owners = expired.filter { $0.name.keyspace == .idempotencyKeys }.map(\.name.owner)
+    var writes: [OverlaySlot] = []
+    while let owner = owners.first {
+      writes.append(try counter(owner, adding: -owners.count { $0 == owner }, &source))
+      owners.removeAll { $0 == owner }
+    }
+    return writes
+  }
+
+  private func count(_ keyspace: KeyspaceID, _ source: inout RecordSource<Store>)
+    throws(Interruption) -> Int
+  {
+    let name = IdempotencyRow.counterName(keyspace)
+    guard let stored = try source.record(name.keyspace, name.key) else { return 0 }
+    return try source.decode(stored.value, IdempotencyRow.count(from:))
+  }
+
+  /// A counter that reaches 0 is deleted, so an empty table has no rows.
+  private func counter(
+    _ keyspace: KeyspaceID, adding delta: Int, _ source: inout RecordSource<Store>
+  )
+    throws(Interruption) -> OverlaySlot
+  {
+    let before = try count(keyspace, &source)
+    var record: Record?
+    if before + delta > 0 {
+      var writer = ByteWriter(capacity: 8)
+      writer.append(UInt64(before + delta))
+      record = Record(version: context.version, value: writer.take())
+    }
+    return OverlaySlot(
+      name: IdempotencyRow.counterName(keyspace), record: record, isStored: before > 0,
+      storedDeadline: 0, write: .replacement)
+  }
+}
