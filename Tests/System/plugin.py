@@ -59,7 +59,8 @@ def pytest_configure() -> None:
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     option = metafunc.config.option
     if "old_programs" in metafunc.fixturenames:
-        releases = [option.old] if option.old else RELEASES[: 1 if option.short else None]
+        is_one = option.short or metafunc.definition.get_closest_marker("last_release")
+        releases = [option.old] if option.old else RELEASES[: 1 if is_one else None]
         metafunc.parametrize("old_programs", releases, indirect=True)
 
 

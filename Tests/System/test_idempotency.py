@@ -1,5 +1,6 @@
 """`Idempotency-Key` on transactions, counters and appends, and leases in transactions."""
 
+import shutil
 import signal
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -8,7 +9,7 @@ from http.client import HTTPException
 import pytest
 
 from System.cluster import Cluster
-from System.processes import seconds_until
+from System.processes import run, seconds_until
 
 
 @pytest.fixture(scope="module")
@@ -57,7 +58,10 @@ def test_a_key_runs_once_per_user(cluster, users, path, body):
 
 def test_another_request_is_refused_in_every_partition(cluster, users):
     ann = cluster.http(1, users["ann"])
+    spread = {"then": [{"delete": {"key": f"k{number}"}} for number in range(16)]}
+    assert "one partition" in post(ann, "txn/default", "one", spread).json["detail"]
     assert post(ann, "txn/default", "one", put("first")).status == 200
+    assert post(ann, "txn/default", "one", {"then": [{"get": {"key": "first"}}]}).status == 422
     assert post(ann, "txn/default?timeout=9s", "one", put("first")).status == 200
     for number in range(16):
         assert post(ann, "txn/default", "one", put(f"other/{number}")).status == 422
@@ -103,12 +107,42 @@ def test_retries_across_crashes_count_once(cluster, users, is_short):
     assert sorted(sums) == [(number, number + 1) for number in range(rounds * size)]
 
 
-def test_a_backup_keeps_the_keys(programs, port):
-    flags = ["--http-api"]
-    with Cluster(programs, port + 50, size=1, partitions=2, has_http=True, flags=flags) as source:
+def single(programs, port):
+    return Cluster(programs, port, size=1, partitions=2, has_http=True, flags=["--http-api"])
+
+
+@pytest.fixture(scope="module")
+def saved(programs, port):
+    """A folder with a backup and a recovered backup, and the reply to their one request."""
+    with single(programs, port + 50) as source:
         first = post(source.start_all().http(), "counters/default/n", "key").json
         source.kvctl.run("backup", "create", source.folder / "backup")
-        with Cluster(programs, port + 55, size=1, partitions=2, has_http=True, flags=flags) as new:
-            new.start_all().kvctl.run("restore", source.folder / "backup")
-            assert post(new.http(), "counters/default/n", "key").json == first
-            assert post(new.http(), "counters/default/m", "key").status == 422
+        source.stop_node(1)
+        flags = ("--backup", source.folder / "recovered", "--backup-only", "--yes")
+        run(programs / "kvnode", "recover", "--from", source.data(1), *flags)
+        yield source.folder, first
+
+
+@pytest.mark.parametrize("name", ["backup", "recovered"])
+def test_a_restore_keeps_the_keys(programs, port, saved, name):
+    with single(programs, port + 55) as new:
+        new.start_all().kvctl.run("backup", "restore", saved[0] / name)
+        assert post(new.http(), "counters/default/n", "key").json == saved[1]
+        assert post(new.http(), "counters/default/m", "key").status == 422
+
+
+@pytest.mark.last_release
+def test_a_held_upgrade_refuses_keys(programs, port, saved, old_programs):
+    with Cluster(old_programs, port + 55, size=1, partitions=2) as old:
+        old.start_all()
+        for name in ("backup", "recovered"):
+            assert old.kvctl.attempt("backup", "restore", saved[0] / name)[0] != 0
+        old.stop_node(1)
+        with single(programs, port + 55) as held:
+            shutil.copytree(old.data(1), held.data(1))
+            held.start_all("--upgrade-hold")
+            code, _, errors = held.kvctl.attempt("backup", "restore", saved[0] / "recovered")
+            assert code != 0 and "cluster version" in errors
+            assert post(held.http(), "counters/default/n", "key").status == 501
+            held.kvctl.run("upgrade", "finalize")
+            assert post(held.http(), "counters/default/n", "key").json["value"] == 1

@@ -198,7 +198,8 @@ extension ClientCore {
     if case .meta(.access) = work {
       return "before repeating the request, list the users or roles to see if it took effect"
     }
-    if case .transaction = work {
+    if case .transaction(let transaction) = work {
+      if transaction.idempotencyKey != nil { return "repeat it with the same idempotency key" }
       return "read its keys before repeating the transaction, or it may be applied twice"
     }
     guard case .mutate = work else {

@@ -76,7 +76,14 @@ extension ClientCore {
         fail(slot, Failure(.invalidArgument, .none, notStarted: true, message), now, &outputs)
         return false
       }
-      group = Int(GroupID(partition: partition).rawValue)
+      guard calls[slot].options.onlyClaims, let id = transaction.idempotencyKey else {
+        group = Int(GroupID(partition: partition).rawValue)
+        break
+      }
+      var claim = Transaction(then: [])
+      claim.idempotencyKey = id
+      calls[slot].work = .transaction(claim)
+      group = routes.group(of: id.key, in: keyspace)
     case .watch(let node, _): return resolve(slot, to: node, now, &outputs)
     case .multiGet(let keys):
       beginMultiGet(slot, keys, in: keyspace, now, &outputs)

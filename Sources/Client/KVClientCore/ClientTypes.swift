@@ -104,6 +104,8 @@ package struct CallOptions: Sendable {
   /// Whether reads in cp keyspaces also return uncommitted values, which unfinished sagas have
   /// written to the records that they have locked.
   package var includesPending = false
+  /// Validates a transaction, and then sends only the claim of its idempotency key.
+  package var onlyClaims = false
   /// A summary of the session's earlier writes and reads, in keyspaces of either mode.
   ///
   /// A read at level `session` returns data that is at least as new as those writes and reads. In

@@ -29,7 +29,7 @@ package enum Refusals {
     Failure(.invalidArgument, .malformed, notStarted: true, text)
   }
 
-  /// Returns the error for a group that has yet to follow the cluster map to version 2.
+  /// Returns the error for a group that has yet to follow the cluster map to a version.
   package static func notApplied(_ version: ClusterVersion, in group: GroupID) -> Failure {
     Failure(
       .unavailable, .starting, notStarted: true,

@@ -151,7 +151,9 @@ package final class Recovery<Store: StateStore, Log: LogStore> {
       var cp = try BackupFileWriter(partition, .cp, in: directory)
       for keyspace in keyspaces.filter({ $0.mode == .cp }).map(\.id) + internals {
         try group?.scan(keyspace) { row throws(StorageError) in
-          if row.owner.isInternal || map.keyspace(row.owner) != nil { try cp.append(row) }
+          guard row.owner.isInternal || map.keyspace(row.owner) != nil else { return }
+          try cp.append(row)
+          if keyspace == .idempotencyKeys { manifest.map.raise(to: row.requiredVersion) }
         }
       }
       for saga in orphanedSagas[at] { if let row = saga.row { try cp.append(row) } }

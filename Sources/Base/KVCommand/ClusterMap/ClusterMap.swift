@@ -78,7 +78,8 @@ package struct ClusterMap: Hashable, Sendable {
   }
 
   /// The map without anything that the third version adds. A restore does not need that, and
-  /// release 0.3.0 cannot decode it.
+  /// release 0.3.0 cannot decode it. A backup with newer rows raises the version again, so that
+  /// the release refuses it.
   package var forBackup: ClusterMap {
     var map = self
     (map.version, map.formerKeyspaces) = (min(version, .second), FormerKeyspaces())

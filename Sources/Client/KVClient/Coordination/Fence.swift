@@ -77,7 +77,7 @@ extension Client {
     if let fence {
       outcome = try await perform(transaction, fence, key, options)
     } else {
-      outcome = await perform(.transaction(transaction), options)
+      outcome = await perform(claiming: transaction, options)
     }
     guard case .applied(.transaction(let whole), let receipt) = outcome,
       case .mutated(let result)? = whole.results?.first
@@ -94,7 +94,7 @@ extension Client {
     } catch {
       throw KVError(error)
     }
-    let outcome = await perform(.transaction(fenced), options)
+    let outcome = await perform(claiming: fenced, options)
     guard let higher = LockName.higherToken(in: outcome, of: transaction) else { return outcome }
     throw KVError(
       .rejected, .conditionFailed,

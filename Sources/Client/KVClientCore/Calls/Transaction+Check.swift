@@ -8,7 +8,7 @@ extension Transaction {
     guard comparisons.count <= limit else {
       return "too many comparisons in a transaction: \(comparisons.count) (limit \(limit))"
     }
-    guard !isEmpty || idempotencyKey != nil else {
+    guard !isEmpty else {
       return "the transaction is empty; add a comparison or an operation"
     }
     for (index, comparison) in comparisons.enumerated() {

@@ -173,7 +173,7 @@ enum RecordRoutes {
     _ mutation: KeyMutation, _ call: Call, _ options: CallOptions
   ) async throws -> Outcome {
     let (lease, fence) = (try call.lease(lease), try call.fence())
-    let id = try await Idempotency.claim(call, route: "\(mutation.kind.rawValue)")
+    let id = try Idempotency.key(of: call, route: "\(mutation.kind.rawValue)")
     guard lease != nil || fence != nil || id != nil else {
       return await call.client.perform(.mutate(key: call.key, mutation), options)
     }

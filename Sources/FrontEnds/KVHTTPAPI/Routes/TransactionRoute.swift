@@ -21,20 +21,14 @@ enum TransactionRoute {
     var transaction = try await ParserExecutor.run(bodyBytes: call.body.count) {
       try parse(call.body)
     }
+    transaction.idempotencyKey = try Idempotency.key(of: call, route: "transaction")
     let options = try call.callOptions()
-    let (fence, key) = (try call.fence(), call.arguments.bytes(fenceKey))
-    guard (fence == nil) == (key == nil) else {
-      throw Problem.invalid("fence and fence_key must be used together")
-    }
-    // Repeating a read has no effect, so it needs no key.
-    if !transaction.isReadOnly || fence != nil {
-      transaction.idempotencyKey = try await Idempotency.claim(call, route: "transaction")
-    }
     let outcome: Outcome
-    if let fence, let key {
+    switch (try call.fence(), call.arguments.bytes(fenceKey)) {
+    case (nil, nil): outcome = await call.client.perform(claiming: transaction, options)
+    case (let fence?, let key?):
       outcome = try await call.client.perform(transaction, fence, key, options)
-    } else {
-      outcome = await call.client.perform(.transaction(transaction), options)
+    default: throw Problem.invalid("fence and fence_key must be used together")
     }
     guard case .applied(.transaction(let result), _) = outcome else { throw KVError(outcome) }
     return HTTPResponse(

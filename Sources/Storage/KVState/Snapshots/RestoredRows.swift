@@ -43,12 +43,8 @@ package enum RestoredRows {
     return records
   }
 
-  /// The version that a group needs for a cp page. An older build would misread newer rows.
   package static func requiredVersion(of page: BackupPage) -> ClusterVersion {
-    let isNew = page.rows.contains {
-      $0.keyspace == .idempotencyKeys || $0.deadlineRow?.queue.kind == .idempotencyKey
-    }
-    return isNew ? .third : .second
+    page.rows.lazy.map(\.requiredVersion).max() ?? .second
   }
 
   /// Returns the records of an ap page, which must match their keyspaces in `map`.
@@ -73,6 +69,11 @@ extension BackupPage.Row {
   /// The keyspace with which the row is dropped. For a lease, an idempotency key or a row of the
   /// deadline index, that is the user keyspace in its key.
   package var owner: KeyspaceID { deadlineRow?.queue.keyspace ?? KeyName(keyspace, key).owner }
+
+  /// The version that a restore of the row needs, because an older build would misread it.
+  package var requiredVersion: ClusterVersion {
+    keyspace == .idempotencyKeys || deadlineRow?.queue.kind == .idempotencyKey ? .third : .second
+  }
 
   /// Decodes the record of a cp row. Throws if the expiry rules could not process the row.
   func checkedRecord() throws(WireError) -> Record {

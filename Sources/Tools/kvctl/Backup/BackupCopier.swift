@@ -52,6 +52,7 @@ struct BackupCopier {
       (entry.ap, entry.apFile) = try await copyAP(partition, allowsGap: allowsGap)
       manifest.partitions[at] = entry
     }
+    manifest.map = map
     return manifest
   }
 
@@ -156,6 +157,7 @@ struct BackupCopier {
   ) throws(StorageError) {
     guard !map.dropped.contains(row.keyspace) else { return }
     try file.append(row)
+    if row.keyspace.isInternal { map.raise(to: row.requiredVersion) }
     rows += 1
   }
 }
