@@ -246,9 +246,11 @@ def test_siblings(api, other):
 
 def test_sagas(api, other):
     once = {"Idempotency-Key": "once"}
-    assert api(202, "POST sagas", saga("sum"), once).json == {"id": "once"}
-    assert other(200, "POST sagas?wait=15s", saga("sum"), once).json["state"] == "completed"
-    api(409, "POST sagas", saga("sum", 2), once)
+    assert api(202, "POST sagas", saga("sum"), once).json == {"id": "once", "existed": False}
+    repeated = other(200, "POST sagas?wait=15s", saga("sum"), once).json
+    assert (repeated["state"], repeated["existed"]) == ("completed", True)
+    refused = api(409, "POST sagas", saga("sum", 2), once).json
+    assert (refused["saga_id"], refused["saga_existed"]) == ("once", True)
     assert api(200, "POST sagas?wait=15s", saga("sum", -2)).json["state"] == "compensated"
     assert api(200, "GET kv/cp/sum").body == b"1"
     assert api(200, "GET sagas/once").json in api(200, "GET sagas").json["sagas"], "not listed"

@@ -78,6 +78,8 @@ struct Problem: Error {
   private var outcome = KVError.Outcome.rejected
   private var isPermanent = false
   var currentVersion: UInt64?
+  /// The saga that the request tried to start.
+  var saga: SagaSubmission?
   var headers: Headers = []
 
   init(_ code: Code, _ detail: String, status: UInt32? = nil) {
@@ -134,6 +136,8 @@ struct Problem: Error {
       .init("retryable", .bool(isRetryable)),
     ]
     if let currentVersion { members.append(.init("current_version", .unsigned(currentVersion))) }
+    if let saga { members.append(.init("saga_id", .text(saga.id))) }
+    if let existed = saga?.existed { members.append(.init("saga_existed", .bool(existed))) }
     return .object(members)
   }
 

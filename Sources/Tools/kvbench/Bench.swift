@@ -104,11 +104,15 @@ enum Bench {
   static func run(_ arguments: [String]) -> ExitCode {
     do {
       if let first = arguments.first, ["version", "--version"].contains(first) {
+        IgnoredInput.report(extra: arguments.dropFirst(), after: "kvbench \(first)")
         Console.out("kvbench \(ToolVersion.current)\n")
         return .ok
       }
       let parsed = try spec.parse(arguments.first == "help" ? ["--help"] : arguments)
       if parsed.helpRequested {
+        if arguments.first == "help" {
+          IgnoredInput.report(extra: arguments.dropFirst(), after: "kvbench help")
+        }
         Console.out(spec.help(environmentPrefix: environmentPrefix))
         return .ok
       }
@@ -119,7 +123,9 @@ enum Bench {
         spec, parsed, environmentPrefix: environmentPrefix, environment: Console.environment,
         read: Console.readText)
       let plan = try Plan(settings)
-      for warning in plan.warnings(settings) { Console.err(warning) }
+      for warning in plan.warnings(settings, environment: Console.environment) {
+        Console.err(warning)
+      }
       return try run(plan)
     } catch let error as UsageError {
       Console.reportError("kvbench", "\(error)")

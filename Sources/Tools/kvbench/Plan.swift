@@ -111,14 +111,36 @@ struct Plan: Sendable {
     security = try SecurityFlags.security(settings)
   }
 
-  /// Returns a warning for each given count that is higher than the workload can use.
-  func warnings(_ settings: Settings) -> [String] {
-    [("conns", conns, "clients"), ("threads", threads, "conns")].compactMap { name, used, limit in
+  /// Returns a warning for each given count that is higher than the workload can use, and for each
+  /// flag or variable that it does not use.
+  func warnings(_ settings: Settings, environment: [String: String]) -> [String] {
+    let counts = [("conns", conns, "clients"), ("threads", threads, "conns")]
+    let reduced = counts.compactMap { name, used, limit -> String? in
       guard settings.isExplicit(name), settings.text(name).flatMap({ Int($0) }) ?? 0 > used else {
         return nil
       }
       return "warning: using --\(name) \(used), because it can't exceed --\(limit)"
     }
+    var ignored = IgnoredInput(
+      settings, flags: Bench.spec.flags, environmentPrefix: Bench.environmentPrefix,
+      environment: environment)
+    // Following these variables would send an existing script's load to another cluster.
+    for name in ["endpoints", "keyspace", "certs-dir", "ca-file", "token-file"] {
+      let variable = Settings.variable(name, prefix: "KVCTL_")
+      guard environment[variable] != nil, !settings.isExplicit(name) else { continue }
+      let own = Settings.variable(name, prefix: Bench.environmentPrefix)
+      ignored.add(variable, "kvbench reads --\(name) or \(own)")
+    }
+    let hasCounters = op == .saga || op == .steps
+    let isUsed = [
+      "steps": hasCounters, "keys": hasCounters || !op.usesTasks,
+      "seed": hasCounters || !op.usesTasks, "value-size": !op.hasSteps && op != .lock,
+      "distribution": !op.usesTasks, "threads": !op.usesTasks,
+      "no-load": op != .put && !op.usesTasks,
+      "consistency": !op.hasSteps && options.consistency != nil,
+    ]
+    ignored.add(flags: isUsed.filter { !$0.value }.map(\.key), "--op \(op.name) does not use it")
+    return reduced + ignored.warnings
   }
 
   /// Returns the reason why the ap workload cannot use this existing keyspace, or `nil` if it can.

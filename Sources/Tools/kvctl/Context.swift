@@ -22,6 +22,7 @@ struct Context: Sendable {
   ]
 
   let settings: Settings
+  let isOffline: Bool
   let security: Client.Security
   let client: Client
   let form: OutputFormat
@@ -33,7 +34,7 @@ struct Context: Sendable {
 
   init(_ settings: Settings) throws {
     self.settings = settings
-    let isOffline = Self.offlineCommands.contains { settings.command.hasPrefix("kvctl \($0)") }
+    isOffline = Self.offlineCommands.contains { settings.command.hasPrefix("kvctl \($0)") }
     security = isOffline ? Client.Security() : try SecurityFlags.security(settings)
     client = try Client(endpoints: settings.texts("endpoints"), security: security)
     let chosen = try settings.choice("output", Self.formats) ?? .simple
@@ -106,6 +107,12 @@ struct Context: Sendable {
       return false
     }
     return true
+  }
+
+  /// Warns about `--pending`. Call it when a read turns out to be in an ap keyspace.
+  func warnAboutPending() {
+    guard settings.isOn("pending") else { return }
+    Console.reportError("kvctl", IgnoredInput.warning("--pending", "an ap keyspace has no locks"))
   }
 
   private func has(_ flag: String) -> Bool { settings.all.contains { $0.name == flag } }

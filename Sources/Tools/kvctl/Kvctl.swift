@@ -130,7 +130,7 @@ enum Kvctl {
     } catch let error as KVError {
       // A read changes nothing, so omit the "outcome unknown" prefix for `get`, `scan` and
       // `export`. They are recognized by their `--after` flag, which `txn` has too.
-      let command = find(split(arguments).words)
+      let command = Invocation(arguments)?.command
       let hasAfter = command?.spec.flags.contains { $0.name == "after" } ?? false
       let isRead = hasAfter && command?.name != TransactionCommand.command.name
       let prefix = error.outcome == .unknown && !isRead ? "outcome unknown: " : ""
@@ -142,45 +142,32 @@ enum Kvctl {
     }
   }
 
-  private static func dispatch(_ arguments: [String]) async throws -> ExitCode {
-    let (words, all) = split(arguments)
-    guard let first = words.first else {
-      if all.contains("--help") || all.contains("-h") {
-        Console.out(Overview.text)
-        return .ok
-      }
-      if all.contains("--version") {
-        Console.out("kvctl \(ToolVersion.current)\n")
-        return .ok
-      }
-      Console.err(Overview.text)
-      return .usage
-    }
-    if first == "help" {
-      guard words.count > 1 else {
-        Console.out(Overview.text)
-        return .ok
-      }
-      guard let command = find(Array(words.dropFirst())) else {
-        if let overview = Overview.text(ofGroup: Array(words.dropFirst())) {
-          Console.out(overview)
-          return .ok
-        }
-        throw Overview.unknown(Array(words.dropFirst()))
-      }
-      Console.out(command.spec.help(environmentPrefix: environmentPrefix))
+  /// Handles a command line that names no command.
+  private static func showHelp(_ arguments: [String]) throws(UsageError) -> ExitCode {
+    var words = Invocation.words(in: arguments)
+    let wantsHelp = words.first == "help" || arguments.contains { $0 == "--help" || $0 == "-h" }
+    if words.first == "help" { words.removeFirst() }
+    if words.isEmpty, !wantsHelp, arguments.contains("--version") {
+      IgnoredInput.report(extra: arguments.dropFirst(), after: "kvctl --version")
+      Console.out("kvctl \(ToolVersion.current)\n")
       return .ok
     }
-    guard let command = find(words) else {
-      guard let overview = Overview.text(ofGroup: words) else { throw Overview.unknown(words) }
-      guard !all.contains("--help"), !all.contains("-h") else {
-        Console.out(overview)
-        return .ok
-      }
-      Console.err(overview)
-      return .usage
+    let text: String
+    if wantsHelp, let topic = Invocation(words) {
+      IgnoredInput.report(extra: topic.arguments, after: "kvctl help \(topic.command.name)")
+      text = topic.command.spec.help(environmentPrefix: environmentPrefix)
+    } else if let overview = words.isEmpty ? Overview.text : Overview.text(ofGroup: words) {
+      text = overview
+    } else {
+      throw Overview.unknown(words)
     }
-    let parsed = try command.spec.parse(try Self.arguments(of: command, in: all))
+    if wantsHelp { Console.out(text) } else { Console.err(text) }
+    return wantsHelp ? .ok : .usage
+  }
+
+  private static func dispatch(_ arguments: [String]) async throws -> ExitCode {
+    guard let invocation = Invocation(arguments) else { return try showHelp(arguments) }
+    let (command, parsed) = (invocation.command, try invocation.parse())
     if parsed.helpRequested {
       Console.out(command.spec.help(environmentPrefix: environmentPrefix))
       return .ok
@@ -190,6 +177,9 @@ enum Kvctl {
       environment: Console.environment, otherFlags: commands.flatMap(\.spec.flags),
       read: Console.readText)
     let context = try Context(settings)
+    for warning in UnusedFlags.warnings(command, context, environment: Console.environment) {
+      Console.reportError("kvctl", warning)
+    }
     let exitCode: ExitCode
     do {
       exitCode = try await command.run(context)
@@ -210,62 +200,5 @@ enum Kvctl {
   private static func needsReadAndWrite(_ command: Subcommand, _ settings: Settings) -> Bool {
     ["cas", "incr", "append", "txn", "saga run", "saga start"].contains(command.name)
       || settings.all.contains { $0.name.hasPrefix("if-") && $0.origin == .flag }
-  }
-
-  /// Returns the arguments without the words that name the command. For a command such as `moves`,
-  /// which prints a list and also has subcommands, a trailing `ls` or `list` is removed too.
-  private static func arguments(of command: Subcommand, in all: [String]) throws(UsageError)
-    -> [String]
-  {
-    var own = all
-    var end = 0
-    for _ in command.name.split(separator: " ") {
-      guard let at = firstWord(in: own) else { continue }
-      own.remove(at: at)
-      end = at
-    }
-    guard firstWord(in: own) == end, command.spec.positionals.isEmpty,
-      commands.contains(where: { $0.name.hasPrefix(command.name + " ") })
-    else { return own }
-    guard ["ls", "list"].contains(own[end]) else {
-      throw Overview.unknown([command.name, own[end]])
-    }
-    own.remove(at: end)
-    return own
-  }
-
-  /// Extracts the words that may name a command (see `firstWord`). `all` is the unchanged argument
-  /// list.
-  private static func split(_ arguments: [String]) -> (words: [String], all: [String]) {
-    var words: [String] = []
-    var all = arguments[...]
-    while let at = firstWord(in: Array(all)) {
-      words.append(all[all.startIndex + at])
-      all = all[(all.startIndex + at + 1)...]
-    }
-    return (words, arguments)
-  }
-
-  /// Returns the index of the first argument that is neither a flag nor the value of a common flag
-  /// or of `--keyspace`.
-  private static func firstWord(in arguments: [String]) -> Int? {
-    var index = 0
-    while index < arguments.count {
-      let argument = arguments[index]
-      if argument == "--" { return index + 1 < arguments.count ? index + 1 : nil }
-      guard CommandSpec.looksLikeFlag(argument) else { return index }
-      let takesValue = commonFlags.contains { flag in
-        flag.value != nil
-          && (argument == "--\(flag.name)" || flag.short.map { argument == "-\($0)" } ?? false)
-      }
-      index += takesValue || argument == "-k" || argument == "--keyspace" ? 2 : 1
-    }
-    return nil
-  }
-
-  /// Returns the command with the longest name that is a prefix of `words`.
-  private static func find(_ words: [String]) -> Subcommand? {
-    commands.filter { words.starts(with: $0.name.split(separator: " ").map(String.init)) }
-      .max { $0.name.count < $1.name.count }
   }
 }

@@ -47,9 +47,7 @@ enum Overview {
     if !parts.isEmpty, let second = words.dropFirst().first {
       let list = parts.map { "'kvctl \($0)'" }.joined(separator: ", ")
       // Map verbs that other tools use to the `kvctl` equivalents.
-      let synonyms = [
-        ["list", "ls"], ["drop", "remove", "delete", "rm", "del"], ["add", "create"],
-      ]
+      let synonyms = [["drop", "remove", "delete", "rm", "del"], ["add", "create"]]
       let nearest =
         synonyms.first { $0.contains(second) }?.map { "\(first) \($0)" }.first(
           where: parts.contains)
@@ -61,7 +59,9 @@ enum Overview {
     let known = Kvctl.commands.map(\.name) + ["help"]
     let typed = words.prefix(2).joined(separator: " ")
     // Map command names that other tools use to the `kvctl` equivalents.
-    let aliases = ["set": "put", "delete": "del", "rm": "del", "ls": "keyspace ls"]
+    let aliases = [
+      "set": "put", "delete": "del", "rm": "del", "ls": "keyspace ls", "list": "keyspace ls",
+    ]
     let nearest =
       aliases[first] ?? Suggestion.nearest(to: first, among: known)
       ?? Suggestion.nearest(to: typed, among: known)

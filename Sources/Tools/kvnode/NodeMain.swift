@@ -6,25 +6,35 @@ import KVServer
 
 /// The entry point of `kvnode`. Reads the settings and serves until it receives a stop signal.
 enum NodeMain {
+  private static let commands = [
+    NodeFlags.config, ExportCommand.spec, MarkRestoredCommand.spec, RecoverCommand.spec,
+  ]
+  private static let allFlags = commands.flatMap(\.flags)
+
   static func run(_ arguments: [String]) -> Never {
     do throws(UsageError) {
-      if arguments.first == "config" {
-        try showConfig(Array(arguments.dropFirst()))
-      } else if arguments.first == "export" {
-        let settings = try settings(ExportCommand.spec, Array(arguments.dropFirst()))
-        if let settings { try ExportCommand.run(settings) }
-      } else if arguments.first == "mark-restored" {
-        let settings = try settings(MarkRestoredCommand.spec, Array(arguments.dropFirst()))
+      // Flags may precede the command.
+      var rest = arguments
+      let at = CommandSpec.wordPositions(in: arguments, flags: allFlags).first
+      let word = (arguments.first == "--version" ? 0 : at).map { rest.remove(at: $0) }
+      switch word {
+      case "config": try showConfig(rest)
+      case "export":
+        if let settings = try settings(ExportCommand.spec, rest) { try ExportCommand.run(settings) }
+      case "mark-restored":
+        let settings = try settings(MarkRestoredCommand.spec, rest)
         if let settings { try MarkRestoredCommand.run(settings) }
-      } else if arguments.first == "recover" {
-        let settings = try settings(RecoverCommand.spec, Array(arguments.dropFirst()))
+      case "recover":
+        let settings = try settings(RecoverCommand.spec, rest)
         if let settings { try RecoverCommand(settings).run() }
-      } else if arguments.first == "version" || arguments.first == "--version" {
+      case "version", "--version":
+        IgnoredInput.report(extra: rest, after: "kvnode version")
         Console.out("kvnode \(ToolVersion.current)\n")
-      } else if arguments.first == "help" {
-        Console.out(NodeFlags.run.help(environmentPrefix: NodeFlags.environmentPrefix))
-      } else {
-        try serve(arguments)
+      case "help":
+        let topic = commands.first { $0.name == "kvnode \(rest.first ?? "")" }
+        IgnoredInput.report(extra: rest.dropFirst(topic == nil ? 0 : 1), after: "kvnode help")
+        Console.out((topic ?? NodeFlags.run).help(environmentPrefix: NodeFlags.environmentPrefix))
+      default: try serve(arguments)
       }
       ExitCode.ok.exit()
     } catch {
@@ -46,7 +56,31 @@ enum NodeMain {
       spec, parsed, environmentPrefix: NodeFlags.environmentPrefix, environment: Console.environment
     ) { path throws(UsageError) in try Console.readText(path, original: &file) }
     try FormerDataDirectory.check(settings, file: file)
+    // A node logs its warnings once it knows the log format.
+    if spec.name != NodeFlags.run.name { warnings(spec, settings).forEach(Console.err) }
     return settings
+  }
+
+  /// Returns a warning for each flag or variable that the command does not use.
+  private static func warnings(_ spec: CommandSpec, _ settings: Settings) -> [String] {
+    var ignored = IgnoredInput(
+      settings, flags: spec.flags, otherFlags: allFlags,
+      environmentPrefix: NodeFlags.environmentPrefix, environment: Console.environment)
+    switch spec.name {
+    case NodeFlags.run.name, NodeFlags.config.name:
+      for (flag, needed) in ["redis-keyspace": "redis", "token-file": "join", "zones": "peers"]
+        as KeyValuePairs where settings.texts(needed).isEmpty
+      {
+        ignored.add(flags: [flag], "it applies only with --\(needed)")
+      }
+    case MarkRestoredCommand.spec.name where settings.has("data-dir"):
+      ignored.add(flags: ["id"], "--data-dir names the directory")
+    case RecoverCommand.spec.name where settings.isOn("backup-only"):
+      let flags = ["id", "data-dir", "listen", "keep-tokens"] + SecurityFlags.node.map(\.name)
+      ignored.add(flags: flags, "--backup-only creates no cluster")
+    default: break
+    }
+    return ignored.warnings
   }
 
   private static func showConfig(_ arguments: [String]) throws(UsageError) {
@@ -84,6 +118,7 @@ enum NodeMain {
     let log: @Sendable (String) -> Void = { format.write($0) }
     // As an error, this message is logged at every level.
     if let planted { log("error: \(planted)") }
+    warnings(NodeFlags.run, settings).forEach(log)
     let join = try NodeSettings.join(settings, configuration)
     let service = ServiceNotifier(socketName: Console.environment["NOTIFY_SOCKET"], log: log)
     let frontEnds: FrontEnds

@@ -71,6 +71,9 @@ import Testing
     "key, value\na, 1\nb , \"2\"\n", "\"key\",\"value\",\n\"a\",\"1\",\nb,2,\n",
     "\(a)\r\(b)\r", "key,value,value_base64\na,MQ==,TRUE\nb,2,\n",
     #"{"key":"YQ==","value":"MQ==","base64":true,"written_at_ms":5}"# + "\n\(b)",
+    "a=1\nb=2", "# c\r\n\r\nexport a = '1' # d\r\nb=\"2\"\r\n", "a=1 # c\rb=2\r",
+    #"{"a":"1","b":2}"#, "{\r\n \"a\": 1,\r\n \"b\": \"2\"\r\n}\r\n",
+    #"{"key":"a","value":1}"# + "\n\(b)",
   ])
   func everyFormGivesTheSameRecords(_ text: String) {
     #expect(read(text) == Reading(records: ["a=1", "b=2"]))
@@ -109,6 +112,43 @@ import Testing
     #expect(read(text, format: .json).records == ["a=MQ=="])
   }
 
+  @Test func consulResponses() {
+    let rest = #""LockIndex":0,"Flags":0,"CreateIndex":5,"ModifyIndex":5}"#
+    let reading = read(#"[{"Key":"a","Value":"MQ==",\#(rest),{"Key":"b/","Value":null,\#(rest)]"#)
+    #expect(reading.records == ["a=1", "b/="] && !reading.warnings.contains("warning"))
+  }
+
+  @Test(arguments: [
+    (#"{"a":1.10,"b":123456789012345678901,"c":true}"#, "a=1.10|b=123456789012345678901|c=true"),
+    (#"{"a": {"x y": [1, "\" "]}}"#, #"a={"x y":[1,"\" "]}"#),
+    ("a=\"1\r\n2\\n\\\"\\d\"\nb='\\n #'\nc=#f=\nd= # e", "a=1\n2\n\"\\d|b=\\n #|c=#f=|d="),
+    ("a=1\nb=id,key,value", "a=1|b=id,key,value"),
+  ])
+  func valuesKeepTheirText(_ text: String, _ expected: String) {
+    #expect(read(text).records.joined(separator: "|") == expected)
+  }
+
+  @Test func envProblemsAreReported() {
+    let records = read("a=1\rno value\rb='1'2\rc=2").records
+    #expect(records.map { $0.prefix(6) } == ["a=1", "line 2", "line 3", "c=2"])
+    #expect(read("a=1\nb=\"2\nc=3").error.contains("starts on line 2"))
+    #expect(read("a=${B}\nb='${B}'").warnings.contains("not expanded in 1 record"))
+  }
+
+  @Test func recordsAreNotMistakenForTheNewerFormats() {
+    let long = #"{"note":"\#(String(repeating: "x", count: 70_000))","key":"a","value":"1"}"#
+    for text in ["x=y\n\(Self.a)", "{\"x\":1}\n\(Self.a)", "sep=;\na;1", long] {
+      #expect(read(Array(text.utf8), chunk: 999, "a.env", nil, nil).records.last == "a=1")
+    }
+    for (text, path) in [
+      (#"{"name":"a","value":"1"}"#, "-"), (#"{"items":[\#(Self.a)]}"#, "-"),
+      (#"{"a":1}"#, "in.json.failed"), ("a=1", "in.jsonl"),
+    ] {
+      #expect(read(text, path).records.map { $0.prefix(6) } == ["line 1"], "\(text)")
+    }
+    #expect(read(Self.a, format: .object).records == ["key=a", "value=1"])
+  }
+
   /// Earlier releases stored these lines as they are, so only `--format` decodes them.
   @Test(arguments: [
     (etcd + #","value":"MQ=="}"#, ImportFormat.etcd, "\"mod_revision\""),
@@ -135,7 +175,8 @@ import Testing
   @Test(arguments: [
     (#"{"key":"a","value":"MQ==","value_base64":"true"}"#, "must be the boolean"),
     (#"{"key":"a","value":"MQ==","key_base64":1}"#, "must be the boolean"),
-    (#"{"key":"a","value":5}"#, "\"value\" must be a string"),
+    (#"{"key":"a","value":1234,"base64":true}"#, "\"value\" must be a string"),
+    (#"{"key":"a","value":null}"#, "is null"),
     (#"{"key":{},"value":""}"#, "\"key\" must be a string"), (#"{"key":"a"}"#, "is missing"),
     (#"{"key":"a","key":"b","value":""}"#, "appears twice"), (#"{"key" 1}"#, "invalid JSON"),
     (#"{"key":"a","value":"M=Q=","value_base64":true}"#, "not valid base64"),

@@ -135,7 +135,7 @@ import Testing
   }
 
   @Test func aKeyspaceCommandOfAnotherNameIsGuessed() async throws {
-    let names = ["keyspace list": "keyspace ls", "keyspace creat": "keyspace create"]
+    let names = ["keyspace rm": "keyspace drop", "keyspace creat": "keyspace create"]
     for (typed, meant) in names {
       let error = Overview.unknown(typed.split(separator: " ").map(String.init))
       #expect(error.description.contains("did you mean 'kvctl \(meant)'?"), "\(error)")

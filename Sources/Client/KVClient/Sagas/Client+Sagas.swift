@@ -27,14 +27,24 @@ extension Client {
   /// - Throws: `KVError`: `invalidArgument` if the definition or the inputs are invalid (the
   ///   message gives the location); `aborted` if a different saga has the ID, a generated ID's
   ///   timestamp is too old, or too many sagas are unfinished; or a common error
-  ///   (see `Client`). If the outcome is `unknown`, the saga may have started. Repeating the call
-  ///   is then safe only if you passed an `id`.
+  ///   (see `Client`). If the outcome is `unknown`, the saga may have started, and the message
+  ///   has its ID. Repeating the call is then safe only with that `id`.
   @discardableResult
   public func startSaga(
     _ definition: String, inputs: [String: String] = [:], id: String? = nil,
     options: Options = Options()
   ) async throws(KVError) -> String {
     try await start(Self.parse(definition), inputs: inputs, id, CallDeadline(options))
+  }
+
+  /// Like the public method. Calls `observer` before each request is sent, and when a response
+  /// shows whether the saga existed. A generated ID changes if the cluster refuses its timestamp.
+  package func startSaga(
+    _ definition: String, inputs: [String: String], id: String?, options: Options,
+    observer: (SagaSubmission) -> Void
+  ) async throws(KVError) -> String {
+    try await start(
+      Self.parse(definition), inputs: inputs, id, CallDeadline(options), observer: observer)
   }
 
   /// Starts a saga that was built with `SagaBuilder`. Once this method returns, the cluster keeps
@@ -121,7 +131,7 @@ extension Client {
   ///   partition then coordinates the saga, which saves log entries.
   private func start(
     _ definition: SagaDefinition, inputs: [String: String], _ id: String?, isPlaced: Bool = false,
-    _ call: CallDeadline
+    _ call: CallDeadline, observer: (SagaSubmission) -> Void = { _ in }
   ) async throws(KVError) -> String {
     let names = definition.steps.map(\.mutation.keyspace)
     let cached: SagaKeyspaces? = await withCheckedContinuation { [front] continuation in
@@ -132,7 +142,7 @@ extension Client {
     if let cached {
       do throws(KVError) {
         let plan = try cached.plan(definition, inputs: inputs)
-        return try await start(plan, cached, id, isPlaced: isPlaced, call)
+        return try await start(plan, cached, id, isPlaced: isPlaced, call, observer: observer)
       } catch {
         // These errors may be due to a keyspace that was dropped and created again.
         guard error.outcome == .rejected,
@@ -142,12 +152,12 @@ extension Client {
     }
     let fetched = try await keyspaces(of: definition, call)
     let plan = try fetched.plan(definition, inputs: inputs)
-    return try await start(plan, fetched, id, isPlaced: isPlaced, call)
+    return try await start(plan, fetched, id, isPlaced: isPlaced, call, observer: observer)
   }
 
   private func start(
     _ plan: SagaPlan, _ keyspaces: SagaKeyspaces, _ id: String?, isPlaced: Bool,
-    _ call: CallDeadline
+    _ call: CallDeadline, observer: (SagaSubmission) -> Void
   ) async throws(KVError) -> String {
     var plan = plan
     let size = SagaRequest.start(plan).encoded.count
@@ -159,7 +169,7 @@ extension Client {
     if let id, let created = GeneratedSagaID.createdMilliseconds(of: id, title: plan.title) {
       var repeated = plan
       repeated.createdMilliseconds = created
-      switch await submit(.start(repeated), of: id, call.options) {
+      switch try await submit(repeated, as: id, isChosen: true, call, observer) {
       case .applied(.written, _): return id
       // The partition never accepted a generated ID with this time, so the caller chose the ID.
       case .applied(.sagaAhead, _): break
@@ -178,7 +188,7 @@ extension Client {
     }
     var name = id ?? generate()
     for _ in 0..<Self.maximumStartAttempts {
-      outcome = await submit(.start(plan), of: name, call.options)
+      outcome = try await submit(plan, as: name, isChosen: id != nil, call, observer)
       switch outcome {
       case .applied(.written, _): return name
       // The timestamp is ahead of the cluster's time. Retry with the cluster's time.
@@ -200,6 +210,27 @@ extension Client {
         partitions: partitions)
     }
     throw KVError(outcome)
+  }
+
+  /// Sends one start request. Throws if its outcome is unknown, with the ID in the message.
+  private func submit(
+    _ plan: SagaPlan, as id: String, isChosen: Bool, _ call: CallDeadline,
+    _ observer: (SagaSubmission) -> Void
+  ) async throws(KVError) -> Outcome {
+    observer(SagaSubmission(id: id))
+    let outcome = await submit(.start(plan), of: id, call.options)
+    switch outcome {
+    // The version is the index of the log entry that started the saga.
+    case .applied(.written(let first), let receipt):
+      observer(SagaSubmission(id: id, existed: isChosen && first < receipt.index))
+    case .applied(.sagaRefused(.otherBody), _): observer(SagaSubmission(id: id, existed: true))
+    default:
+      var error = KVError(outcome)
+      guard error.outcome == .unknown else { break }
+      error.message = "saga '\(id)' may have started: \(error.message)"
+      throw error
+    }
+    return outcome
   }
 
   /// Parses a JSON definition and turns it into a plan by substituting `inputs` and resolving the

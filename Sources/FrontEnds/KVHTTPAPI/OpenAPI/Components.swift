@@ -136,7 +136,7 @@ enum Components {
         "if_absent": .boolean, "minimum": integer, "maximum": integer,
       ]
     ).described("A step's operation has keyspace and key. A compensation has neither."),
-    "SagaID": .object(["id": .string]),
+    "SagaID": .object(["id": .string], optional: ["existed": .boolean]),
     "Saga": .object(
       [
         "id": .string, "name": .string,
@@ -146,7 +146,7 @@ enum Components {
         "runs": integer, "started_ms": integer,
         "steps": .array(
           .object(["name": .string, "state": .string], optional: ["left_in_place": .boolean])),
-      ], optional: ["reason": .string, "ended_ms": integer]),
+      ], optional: ["reason": .string, "ended_ms": integer, "existed": .boolean]),
     "SagaPage": .object(["sagas": .array(.named("Saga")), "next": next]),
   ]
 
@@ -175,6 +175,6 @@ enum Components {
       [
         "title": .string, "status": integer, "code": .choice(Problem.Code.allCases.map(\.rawValue)),
         "outcome": .choice(["rejected", "unknown"]), "detail": .string, "retryable": .boolean,
-      ], optional: ["current_version": integer]),
+      ], optional: ["current_version": integer, "saga_id": .string, "saga_existed": .boolean]),
   ]
 }

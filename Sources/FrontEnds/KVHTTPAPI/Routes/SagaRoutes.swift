@@ -29,18 +29,21 @@ enum SagaRoutes {
     ]
   ) { call in
     let (wait, options) = (try call.wait(), try call.options())
-    let id = try await ParserExecutor.run(bodyBytes: call.body.count) {
+    let (id, existed) = try await ParserExecutor.run(bodyBytes: call.body.count) {
       try await begin(call, options)
     }
-    let pending = HTTPResponse(status: 202, json: .object(["id": .text(id)]))
+    let pending = HTTPResponse(
+      status: 202, json: .object(["id": .text(id), "existed": .bool(existed)]))
     guard wait > .zero else { return pending }
     return try await call.frontEnd.untilStop {
       let saga = await end(of: id, within: wait, call.client, options)
-      return saga.map { HTTPResponse(json: $0.json()) } ?? pending
+      return saga.map { HTTPResponse(json: $0.json(existed: existed)) } ?? pending
     }
   }
 
-  private static func begin(_ call: Call, _ options: Options) async throws -> String {
+  private static func begin(_ call: Call, _ options: Options) async throws -> (
+    String, existed: Bool
+  ) {
     try Task.checkCancellation()
     let fields = try JSONBody.fields(
       JSONBody.tree(call.body), ["definition", "inputs"])
@@ -58,8 +61,17 @@ enum SagaRoutes {
       default: throw Problem.invalid("inputs.\(member.name): expected a string or an integer")
       }
     }
-    return try await call.client.startSaga(
-      definition.line, inputs: inputs, id: try sagaID(.idempotencyKey, call), options: options)
+    var submission: SagaSubmission?
+    do {
+      let id = try await call.client.startSaga(
+        definition.line, inputs: inputs, id: try sagaID(.idempotencyKey, call), options: options
+      ) { submission = $0 }
+      return (id, submission?.existed == true)
+    } catch {
+      var problem = Problem(error)
+      problem.saga = submission
+      throw problem
+    }
   }
 
   /// Returns `nil` if the saga is still running, or cannot be read. It has started in either case,

@@ -41,7 +41,22 @@ extension CommandSpec {
     return parsed
   }
 
-  package static func looksLikeFlag(_ argument: String) -> Bool {
+  /// Returns the positions of the arguments that are neither flags nor the values of flags. The
+  /// first of them name the command. A flag that `flags` lacks is assumed to take no value.
+  package static func wordPositions(in arguments: [String], flags: [Flag]) -> [Int] {
+    var positions: [Int] = []
+    var remaining = arguments.indices[...]
+    while let at = remaining.popFirst() {
+      let argument = arguments[at]
+      if argument == "--" { return positions + remaining }
+      if !looksLikeFlag(argument) { positions.append(at) }
+      let flag = flags.first { argument == "--\($0.name)" || argument == $0.short.map { "-\($0)" } }
+      if flag?.value != nil { _ = remaining.popFirst() }
+    }
+    return positions
+  }
+
+  private static func looksLikeFlag(_ argument: String) -> Bool {
     guard argument.hasPrefix("-"), argument.count > 1 else { return false }
     return argument.dropFirst().first.map { !$0.isNumber } ?? false
   }

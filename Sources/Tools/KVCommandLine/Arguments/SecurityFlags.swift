@@ -8,7 +8,7 @@ package import KVWire
 /// can read a command line.
 package enum SecurityFlags {
   /// The variable that holds a token, for all client programs.
-  private static let tokenVariable = "KVCTL_TOKEN"
+  static let tokenVariable = "KVCTL_TOKEN"
 
   package static let node: [Flag] = [
     Flag(

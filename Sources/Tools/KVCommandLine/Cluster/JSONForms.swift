@@ -35,7 +35,8 @@ extension Saga {
   /// The JSON field of a step or an event whose compensation changed nothing.
   package static var leftInPlaceMember: JSON.Member { .init("left_in_place", .bool(true)) }
 
-  package func json() -> JSON {
+  /// - Parameter existed: In the response to a start, whether the saga already existed.
+  package func json(existed: Bool? = nil) -> JSON {
     var members: [JSON.Member] = [
       .init("id", .text(id)), .init("name", .text(name)), .init("state", .text(state.rawValue)),
     ]
@@ -49,6 +50,7 @@ extension Saga {
           + ($0.isLeftInPlace ? [Self.leftInPlaceMember] : []))
     }
     members.append(.init("steps", .array(steps)))
+    if let existed { members.append(.init("existed", .bool(existed))) }
     return .object(members)
   }
 }

@@ -8,6 +8,11 @@ struct RecordText {
   private(set) var bytes: [UInt8] = []
   private(set) var isOversized = false
 
+  mutating func append(_ other: RecordText) {
+    isOversized = isOversized || other.isOversized
+    append(other.bytes[...])
+  }
+
   mutating func append(_ more: ArraySlice<UInt8>) {
     isOversized = isOversized || bytes.count + more.count > Self.maximumBytes
     if isOversized { bytes = [] } else { bytes += more }
@@ -68,13 +73,13 @@ struct ImportInput {
     } while try at == bytes.count && fill()
   }
 
-  /// Returns up to `lookaheadBytes` without consuming them. Stops reading as soon as `isEnough`
+  /// Returns up to `limit` bytes without consuming them. Stops reading as soon as `isEnough`
   /// holds, so that a slow pipe does not delay its first records.
   mutating func lookahead(
-    until isEnough: (ArraySlice<UInt8>) -> Bool = { _ in false }
+    limit: Int = lookaheadBytes, until isEnough: (ArraySlice<UInt8>) -> Bool = { _ in false }
   ) throws -> [UInt8] {
-    while bytes.count - at < Self.lookaheadBytes, !isEnough(bytes[at...]), try fill() {}
-    return Array(bytes[at...].prefix(Self.lookaheadBytes))
+    while bytes.count - at < limit, !isEnough(bytes[at...]), try fill() {}
+    return Array(bytes[at...].prefix(limit))
   }
 }
 

@@ -23,6 +23,7 @@ struct ImportReader {
   private var splitter = JSONSplitter(.lines)
   /// `nil` for the JSON formats.
   private var table: TableSchema?
+  private var assignments = EnvSplitter()
   private var decoder: RecordDecoder
   private let isDetected: Bool
   private var count = 0
@@ -32,6 +33,8 @@ struct ImportReader {
   private var paddedCount = 0
 
   var format: ImportFormat { decoder.format }
+  /// The format of a file of failed records.
+  var retryFormat: ImportFormat { format == .object ? .json : format }
   var line: Int { input.line }
 
   /// Detects the format unless `format` is given. The content takes precedence over the extension
@@ -40,16 +43,25 @@ struct ImportReader {
     var input = source
     isDetected = format == nil
     var layout: JSONSplitter.Layout?
-    if ![.jsonl, .csv, .tsv].contains(format) { layout = try .detect(&input) }
+    if format == .object {
+      layout = .members
+    } else if ![.jsonl, .csv, .tsv, .env].contains(format) {
+      layout = try .detect(&input)
+    }
     var format = format
-    if format == nil, let layout {
+    let name = path.lowercased()
+    if layout == .members {
+      // A file of failed records can consist of one object that lacks the fields of a record.
+      let isFlat = format == .object || !Self.isForRecords(name)
+      if isFlat, format != .etcd, format != .consul {
+        format = .object
+      } else {
+        (layout, format) = (.values, format ?? .json)
+      }
+    } else if format == nil, let layout {
       format = layout == .lines ? .jsonl : layout == .values ? .json : .etcd
     } else if format == nil {
-      let name = path.lowercased()
-      let isTable =
-        try name.hasSuffix(".csv") || hasHeader != nil
-        || TableSchema.isRecognized(input.lookahead())
-      format = name.hasSuffix(".tsv") ? .tsv : isTable ? .csv : .jsonl
+      format = try Self.textFormat(&input, name: name, hasHeader: hasHeader)
     }
     decoder = RecordDecoder(format: format ?? .jsonl)
     if format == .csv || format == .tsv {
@@ -63,6 +75,24 @@ struct ImportReader {
     self.input = input
   }
 
+  /// Whether the file's name rules out the formats `object` and `env`.
+  private static func isForRecords(_ name: String) -> Bool {
+    let suffixes = (name.split(separator: "/").last ?? "").split(separator: ".").dropFirst()
+    return suffixes.contains("jsonl")
+      || suffixes.contains { $0.hasPrefix("failed") } && !EnvSplitter.isEnvFile(name)
+  }
+
+  /// Returns the format of input that does not start like JSON.
+  private static func textFormat(_ input: inout ImportInput, name: String, hasHeader: Bool?) throws
+    -> ImportFormat
+  {
+    if name.hasSuffix(".tsv") { return .tsv }
+    if name.hasSuffix(".csv") || hasHeader != nil { return .csv }
+    let start = try input.lookahead()
+    if !isForRecords(name), EnvSplitter.isRecognized(start, path: name) { return .env }
+    return TableSchema.isRecognized(start) ? .csv : .jsonl
+  }
+
   /// Returns the next record, or `nil` at the end of the input. After an error, the rest of the
   /// input cannot be read.
   mutating func next() throws -> ImportRecord? {
@@ -72,6 +102,10 @@ struct ImportReader {
       if row.isPadded { paddedCount += 1 }
       return record(
         row.text, line: row.line, Result { () throws(TextError) in try table.fields(of: row) })
+    }
+    if format == .env {
+      guard let found = try assignments.next(&input) else { return nil }
+      return record(found.text, line: found.line, found.fields)
     }
     guard let (text, line) = try splitter.next(&input) else { return nil }
     let fields = Result { () throws(TextError) in try self.fields(of: text.bytes) }
@@ -96,7 +130,7 @@ struct ImportReader {
           "the record is longer than \(Measure.grouped(RecordText.maximumBytes)) bytes; it was"
             + " skipped and is not saved for a retry")
       }
-      return try decoder.decode(fields.get(), key: &key)
+      return try decoder.decode(fields.get(), source: text.bytes, key: &key)
     }
     return ImportRecord(
       line: line, ordinal: splitter.layout == .lines ? nil : count,
@@ -143,11 +177,19 @@ struct ImportReader {
     if paddedCount > 0 {
       warnings.append("spaces around cells were kept in \(Measure.records(paddedCount))")
     }
-    if isDetected, format == .jsonl, !hasObjects, !hasDamagedJSON, count > 1 {
-      warnings.append("no line is a JSON object; for a table, use --format csv or --format tsv")
+    if assignments.unexpandedCount > 0 {
+      warnings.append(
+        "variables were not expanded in \(Measure.records(assignments.unexpandedCount))")
     }
-    let note = "read the input as the format \(format) and decoded its base64 text"
-    return (isDetected && [.etcd, .consul].contains(format) ? [note] : [])
+    if isDetected, format == .jsonl, !hasObjects, !hasDamagedJSON, count > 1 {
+      warnings.append("no line is a JSON object; use --format csv, --format tsv or --format env")
+    }
+    if isDetected, [.json, .jsonl].contains(format), count == 2, hasObjects, !decoder.hasValues {
+      warnings.append("if each field of the object is a key, use --format object")
+    }
+    let source = decoder.hasConsulResponse ? .consul : format
+    let note = "read the input as the format \(source) and decoded its base64 text"
+    return (isDetected && [.etcd, .consul].contains(source) ? [note] : [])
       + warnings.map { "warning: \($0)" }
   }
 }

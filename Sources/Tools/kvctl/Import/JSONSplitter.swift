@@ -11,9 +11,11 @@ struct JSONSplitter {
     case values
     /// Range responses of etcd: objects whose member `kvs` is an array of records.
     case responses
+    /// Objects in which each member is a key with its value.
+    case members
   }
 
-  private enum Container { case response, array }
+  private enum Container { case object, array }
 
   let layout: Layout
   /// Whether an etcd response had `"more": true`.
@@ -31,8 +33,9 @@ struct JSONSplitter {
       try input.consume(while: \.isWhitespace)
       guard let container = containers.last else {
         guard try input.peek() != nil else { return nil }
-        if try enter(.array, &input) { continue }
-        if layout == .responses, try enter(.response, &input) { continue }
+        if layout != .members, try enter(.array, &input) { continue }
+        if layout != .values, try enter(.object, &input) { continue }
+        if layout == .members { throw try Self.expected("a JSON object", &input) }
         return try Self.value(&input)
       }
       if try input.skip(UInt8(ascii: container == .array ? "]" : "}")) {
@@ -44,6 +47,9 @@ struct JSONSplitter {
       } else if container == .array {
         needsComma = true
         return try Self.value(&input)
+      } else if layout == .members {
+        needsComma = true
+        return try Self.recordOfMember(&input)
       } else {
         try readMember(&input)
       }
@@ -68,14 +74,31 @@ struct JSONSplitter {
     return true
   }
 
+  /// Rewrites a member as a record, so that it is decoded and saved for a retry like any other.
+  private static func recordOfMember(_ input: inout ImportInput) throws -> (RecordText, Int) {
+    var (text, line) = (RecordText(), input.line)
+    text.append(ArraySlice(#"{"key":"#.utf8))
+    text.append(try name(&input))
+    text.append(ArraySlice(#","value":"#.utf8))
+    text.append(try value(&input).text)
+    text.append([UInt8(ascii: "}")])
+    return (text, line)
+  }
+
+  /// Reads the name of a member, and the colon.
+  private static func name(_ input: inout ImportInput) throws -> RecordText {
+    guard try input.peek() == .quote else { throw try expected("a field name", &input) }
+    let name = try value(&input).text
+    try input.consume(while: \.isWhitespace)
+    guard try input.skip(UInt8(ascii: ":")) else { throw try expected("a colon", &input) }
+    try input.consume(while: \.isWhitespace)
+    return name
+  }
+
   /// Reads a member of an etcd response, or only its start if it holds the records.
   private mutating func readMember(_ input: inout ImportInput) throws {
-    guard try input.peek() == .quote else { throw try Self.expected("a field name", &input) }
-    let name = String(decoding: try Self.value(&input).text.bytes, as: UTF8.self)
+    let name = String(decoding: try Self.name(&input).bytes, as: UTF8.self)
     guard name != #""key""# else { throw TextError("expected an etcd response, found a record") }
-    try input.consume(while: \.isWhitespace)
-    guard try input.skip(UInt8(ascii: ":")) else { throw try Self.expected("a colon", &input) }
-    try input.consume(while: \.isWhitespace)
     if name == #""kvs""#, try enter(.array, &input) { return }
     let value = try Self.value(&input).text.bytes
     if name == #""more""#, value.elementsEqual("true".utf8) { isPartial = true }
@@ -158,8 +181,36 @@ extension JSONSplitter.Layout {
     }
     let isEmptyResponse = end != nil && names.subtracting(["count"]) == ["header"]
     if isEmptyResponse || names.contains("kvs") && !names.contains("key") { return .responses }
+    if names.isDisjoint(with: recordNames), try isOneFlatObject(&input) { return .members }
     let spansLines = inside.at > line.endIndex || end != nil && cursor.at > line.endIndex
     let endsWithReturn = end != nil && start[cursor.at...].starts(with: "\r{".utf8)
     return spansLines || endsWithReturn ? .values : .lines
+  }
+
+  private static let recordNames: Set = ["key", "Key", "value", "Value"]
+
+  /// Whether the input is a single object that neither resembles a record nor wraps an array of
+  /// records. An object that is too large for a record is judged by its start.
+  private static func isOneFlatObject(_ input: inout ImportInput) throws -> Bool {
+    let start = try input.lookahead(limit: RecordText.maximumBytes + 1)
+    var cursor = JSONCursor(start, from: 0, to: start.count, maximumDepth: 64)
+    var hasRecord = false
+    let end: Void? = try? cursor.object { (cursor) throws(JSONError) in
+      if recordNames.contains(try cursor.name()) { hasRecord = true }
+      var inside = cursor
+      if inside.skip(UInt8(ascii: "[")) {
+        try? inside.object { (inside) throws(JSONError) in
+          if try inside.name().lowercased() == "key" { hasRecord = true }
+          try inside.skipValue()
+        }
+      }
+      try cursor.skipValue()
+    }
+    guard !hasRecord else { return false }
+    if end != nil { return cursor.peek() == nil }
+    // After a syntax error, later lines may still be records.
+    let words = start.split(separator: .quote).lazy.map { String(decoding: $0, as: UTF8.self) }
+    return !words.contains { $0.lowercased() == "key" }
+      || start.count > RecordText.maximumBytes && cursor.at > start.count - 8
   }
 }

@@ -4,7 +4,7 @@ internal import KVText
 
 /// The values of `kvctl import --format`.
 enum ImportFormat: String, CaseIterable, Sendable {
-  case jsonl, json, etcd, consul, csv, tsv
+  case jsonl, json, etcd, consul, csv, tsv, env, object
 
   /// Returns the format of a JSON array or stream whose first record has these fields.
   static func of(firstRecord fields: [JSON.Member]) -> ImportFormat {
@@ -24,7 +24,11 @@ struct RecordDecoder {
   private var suggestion: ImportFormat?
   /// The number of records with an etcd lease or with Consul flags.
   private var annotatedCount = 0
-  private var (hasRecords, hasValues) = (false, false)
+  /// The number of arrays and objects that were stored as JSON text.
+  private var nestedCount = 0
+  private(set) var hasConsulResponse = false
+  private var hasRecords = false
+  private(set) var hasValues = false
 
   /// Limits the number of names in the warning, and the bytes of each.
   private static let (maximumNames, maximumNameBytes) = (10, 40)
@@ -37,8 +41,10 @@ struct RecordDecoder {
   }
 
   /// Sets `key` as soon as it is known, so that the caller has it even if the record is invalid.
-  mutating func decode(_ fields: [JSON.Member], key: inout Bytes?) throws(TextError) -> TransferLine
-  {
+  /// `source` is the record as it is written.
+  mutating func decode(
+    _ fields: [JSON.Member], source: [UInt8], key: inout Bytes?
+  ) throws(TextError) -> TransferLine {
     let known = try collect(normalized(fields))
     let common = try Self.flag("base64", known.commonFlag)
     let isKeyEncoded = try Self.flag("key_base64", known.keyFlag) || common || format == .etcd
@@ -48,7 +54,15 @@ struct RecordDecoder {
     hasRecords = true
     hasValues = hasValues || known.value != nil
     // etcd omits an empty value.
-    let value = known.value ?? (format == .etcd ? .text("") : nil)
+    var value = known.value ?? (format == .etcd ? .text("") : nil)
+    switch value {
+    case nil, .text: break
+    case .null: throw TextError("the value is null; use \"\" for an empty value")
+    case .array where !isValueEncoded, .object where !isValueEncoded:
+      nestedCount += 1
+      fallthrough
+    default: if !isValueEncoded { value = .text(Self.valueText(in: source)) }
+    }
     return TransferLine(
       key: decodedKey, value: try bytes("value", value, isBase64: isValueEncoded),
       expiry: try Self.expiry(known.expiry))
@@ -56,19 +70,54 @@ struct RecordDecoder {
 
   private var isForeign: Bool { format == .etcd || format == .consul }
 
+  /// Returns the field `value` of a valid JSON record without the whitespace between its tokens.
+  /// Formatting the parsed value instead would change numbers such as `1.10`.
+  private static func valueText(in record: [UInt8]) -> String {
+    let start = record.firstIndex(of: UInt8(ascii: "{")) ?? 0
+    var cursor = JSONCursor(record, from: start, to: record.count, maximumDepth: 64)
+    var ranges: [String: Range<Int>] = [:]
+    try? cursor.object { (cursor) throws(JSONError) in
+      let (name, from) = (try cursor.name(), cursor.at)
+      try cursor.skipValue()
+      ranges[name] = from..<cursor.at
+    }
+    var (isInString, isEscaped) = (false, false)
+    let text = record[ranges["value"] ?? ranges["Value"] ?? 0..<0].filter { byte in
+      if byte == .quote, !isEscaped { isInString.toggle() }
+      isEscaped = !isEscaped && byte == UInt8(ascii: "\\")
+      return isInString || !byte.isWhitespace
+    }
+    return String(decoding: text, as: UTF8.self)
+  }
+
   /// Renames the fields `Key` and `Value`, which PowerShell writes. Consul's HTTP API uses the same
   /// names for a base64 value, but its records have further fields.
-  private func normalized(_ fields: [JSON.Member]) throws(TextError) -> [JSON.Member] {
-    guard fields.contains(where: { $0.name == "Key" }),
-      !fields.contains(where: { $0.name == "key" })
-    else { return fields }
+  private mutating func normalized(_ fields: [JSON.Member]) throws(TextError) -> [JSON.Member] {
+    func has(_ name: String) -> Bool { fields.contains { $0.name == name } }
+    guard has("Key"), !has("key") else { return fields }
+    if format == .consul || format != .etcd && has("Flags") && has("ModifyIndex") {
+      hasConsulResponse = true
+      return [.init("value_base64", .bool(true))] + fields.compactMap { consulField($0) }
+    }
     guard !isForeign, fields.allSatisfy({ ["Key", "Value", "value", "Name"].contains($0.name) })
     else {
       throw TextError(
-        "the field \"key\" is missing; rename \"Key\" and \"Value\" to lowercase, or use 'consul kv"
-          + " export' if the records come from Consul")
+        "the field \"key\" is missing; rename \"Key\" and \"Value\" to lowercase, or use --format"
+          + " consul if the records come from Consul")
     }
     return fields.map { $0.name == "Name" ? $0 : .init($0.name.lowercased(), $0.value) }
+  }
+
+  /// Translates a field of Consul's HTTP API, which writes an empty value as null.
+  private mutating func consulField(_ field: JSON.Member) -> JSON.Member? {
+    switch field.name {
+    case "Key": return .init("key", field.value)
+    case "Value": return .init("value", field.value == .null ? .text("") : field.value)
+    case "Flags": if field.value != .integer(0) { annotatedCount += 1 }
+    case "CreateIndex", "ModifyIndex", "LockIndex": break
+    default: return field
+    }
+    return nil
   }
 
   private mutating func collect(_ fields: [JSON.Member]) throws(TextError) -> Known {
@@ -160,6 +209,10 @@ struct RecordDecoder {
         format == .etcd
           ? "etcd leases are not imported: \(records) with a lease will not expire"
           : "Consul flags are not imported: the flags of \(records) were ignored")
+    }
+    if nestedCount > 0 {
+      warnings.append(
+        "arrays and objects were stored as JSON text in \(Measure.records(nestedCount))")
     }
     if format == .etcd, hasRecords, !hasValues {
       warnings.append("all values are empty; check that etcdctl ran without --keys-only")

@@ -2,6 +2,7 @@ internal import Glibc
 internal import KVBase
 internal import KVCommandLine
 internal import KVLeaderless
+internal import KVWire
 
 /// The wall time at which a value expires.
 struct Expiry: Hashable, Sendable {
@@ -14,6 +15,13 @@ struct Expiry: Hashable, Sendable {
   init?(_ value: VersionedValue) {
     guard value.expiry > .zero else { return nil }
     self.init(milliseconds: value.expiry.milliseconds)
+  }
+
+  /// The time at which the last sibling expires. Returns `nil` if there is a permanent one or none.
+  init?(ofKey found: FoundValues) {
+    let times = found.values.compactMap { Expiry($0)?.milliseconds }
+    guard times.count == found.values.count, let last = times.max() else { return nil }
+    self.init(milliseconds: last)
   }
 
   func hasPassed(at wallMilliseconds: UInt64) -> Bool { milliseconds <= wallMilliseconds }

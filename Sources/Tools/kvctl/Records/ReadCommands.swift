@@ -67,6 +67,7 @@ enum ReadCommands {
       let members = context.showsMeta ? context.members(receipt) : []
       return show(record.map { ShownRecord(key, $0) }, key, members, context)
     case .values(let found, let receipt):
+      context.warnAboutPending()
       context.printReceipt(receipt)
       try context.remember(receipt, key, options)
       var members = context.showsMeta ? context.members(receipt) : []
@@ -163,6 +164,7 @@ enum ReadCommands {
       for receipt in receipts { try context.remember(receipt) }
       return zip(keys, records).map { key, record in record.map { [ShownRecord(key, $0)] } ?? [] }
     case .valuesOfKeys(let values, _):
+      context.warnAboutPending()
       let all = Array(zip(keys, values))
       try context.remember(all, options)
       return all.map { ShownRecord.all($0.0, $0.1) }

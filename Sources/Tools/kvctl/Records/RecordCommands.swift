@@ -223,7 +223,16 @@ enum RecordCommands {
     if Console.isInputTerminal { Console.err("type the value, then press Ctrl-D") }
     var input = try LineReader(path: "-")
     do throws(FileError) {
-      return Bytes(try input.readAll(limit: Limits.valueBytes))
+      let bytes = try input.readAll(limit: Limits.valueBytes)
+      let digits = bytes.last == .lineFeed ? bytes.dropLast() : bytes[...]
+      if context.isHexadecimal, !digits.isEmpty,
+        Encodings.bytes(hexadecimal: String(decoding: digits, as: UTF8.self)) != nil
+      {
+        Console.err(
+          "kvctl: warning: --hex does not apply to standard input, so the digits are stored as"
+            + " text; pass them as VALUE to decode them")
+      }
+      return Bytes(bytes)
     } catch {
       // Report a usage error, so that the exit code is the same as when a node rejects an oversized
       // value.
@@ -233,7 +242,7 @@ enum RecordCommands {
     }
   }
 
-  private static func timeToLive(_ context: Context) throws(UsageError) -> TimeAmount? {
+  static func timeToLive(_ context: Context) throws(UsageError) -> TimeAmount? {
     try context.settings.duration("ttl", atLeast: .milliseconds(1)).map { TimeAmount($0) }
   }
 

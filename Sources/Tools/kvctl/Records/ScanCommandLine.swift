@@ -41,6 +41,7 @@ enum ScanCommandLine {
       query.limit = min(pageSize, limit - printed)
       let outcome = await context.client.perform(.scan(query), options)
       guard let page = ShownRecord.page(outcome) else { throw KVError(outcome) }
+      if case .keyPage = outcome, printed == 0 { context.warnAboutPending() }
       var text: [UInt8] = []
       for record in page.records {
         if context.form == .table {

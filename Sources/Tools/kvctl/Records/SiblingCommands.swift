@@ -45,6 +45,10 @@ enum SiblingCommands {
       Flag(
         "pick", value: "VERSION", isSetting: false,
         "keep the sibling with this version, as printed by 'kvctl siblings'"),
+      Flag(
+        "ttl", value: "TIME", isSetting: false,
+        "the result's time to live, such as 30s or 1h. Without it, VALUE is permanent, and a picked"
+          + " sibling keeps its expiry time"),
       Kvctl.keyspaceFlag, Kvctl.apLevelFlag, Kvctl.hexFlag, Kvctl.metaFlag,
     ],
     notes: [
@@ -58,6 +62,7 @@ enum SiblingCommands {
     guard (picked == nil) != (context.positional(1) == nil) else {
       throw UsageError("specify either VALUE or --pick VERSION")
     }
+    let timeToLive = try RecordCommands.timeToLive(context)
     let found = try await readValues(key, options, context)
     let value: Bytes
     if let picked {
@@ -71,7 +76,14 @@ enum SiblingCommands {
     } else {
       value = try context.bytes(context.positional(1) ?? "", "the value")
     }
+    options.timeToLive = timeToLive ?? options.timeToLive
     options.context = found.context
+    if options.timeToLive == nil, let expiry = Expiry(ofKey: found) {
+      Console.err(
+        "kvctl: warning: key '\(context.cell(key))'"
+          + " \(expiry.text(at: SystemClock.wallMilliseconds())), but the new value is permanent;"
+          + " pass --ttl to let it expire")
+    }
     return try await RecordCommands.write(
       .mutate(key: key, .put(value: value)), key, options, context)
   }

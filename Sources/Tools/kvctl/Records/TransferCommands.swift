@@ -9,11 +9,12 @@ enum TransferCommands {
   static let all: [Subcommand] = [importRecords, exportRecords]
 
   static let importRecords = Kvctl.command(
-    "import", "import records from JSON, CSV, etcd or Consul",
+    "import", "import records from JSON, CSV, .env, etcd or Consul",
     examples: [
       ("kvctl import data.jsonl", "import a file written by 'export'"),
       ("zcat data.gz | kvctl import -", "import from standard input"),
       ("kvctl import settings.csv", "import a table with the columns key and value"),
+      ("kvctl import app.env", "import NAME=VALUE lines"),
       ("etcdctl get '' --prefix -w json | kvctl import", "copy all keys from etcd"),
       ("kvctl import data.jsonl.failed", "retry the lines that failed earlier"),
     ],
@@ -23,7 +24,7 @@ enum TransferCommands {
     flags: [
       Flag(
         "format", value: "FORMAT", isSetting: false,
-        "jsonl, json, etcd, consul, csv or tsv. By default the format is detected"
+        "jsonl, json, etcd, consul, csv, tsv, env or object. By default the format is detected"
       ).offering(ImportFormat.allCases.map(\.rawValue)),
       Flag(
         "header", value: "WHETHER", isSetting: false,
@@ -42,6 +43,8 @@ enum TransferCommands {
         + " is base64-encoded, and \"value_base64\":true if the value is. The field"
         + " \"expires_at_ms\" sets the expiry time in milliseconds since 1970. Values that have"
         + " already expired are skipped and counted.",
+      "A value that is a number, a boolean, an array or an object is stored as its JSON text. The"
+        + " format object is one JSON object whose fields are the keys.",
       "The last record for a key wins. In a keyspace that keeps siblings, every record becomes a"
         + " sibling instead.",
       "Exits with 1 if any record failed or the input is incomplete, and with 7 if permission for"
@@ -85,9 +88,9 @@ enum TransferCommands {
     let saved = Result { try retryFile.commit() }
     let kept = try? saved.get()
     // The saved records have a header if they need one, and their format must not be guessed again.
-    let formatFlag = reader.format == .jsonl && format == nil ? [] : ["--format=\(reader.format)"]
     let again = settings.command(
-      again: [kept ?? path] + formatFlag, omitting: ["failures", "format", "header"])
+      again: [kept ?? path, "--format=\(reader.retryFormat)"],
+      omitting: ["failures", "format", "header"])
     Console.err(importer.summary(path: kept, command: again))
     _ = try saved.get()
     if importer.wasDenied { return .notAuthorised }

@@ -23,7 +23,7 @@ enum SagaCommands {
   private static let idFlag = Flag(
     "id", value: "ID", isSetting: false,
     "saga ID; generated if omitted. Running the command again with the same ID does not start a"
-      + " second saga")
+      + " second saga. The ID is printed on standard error before the saga is sent")
 
   static let run = Kvctl.command(
     "saga run", "run a saga and wait for it to end",
@@ -40,14 +40,17 @@ enum SagaCommands {
         + " with 'kvctl saga get ID'."
     ]
   ) { context in
-    let id = try await startSaga(context)
-    if context.form != .json { Console.err("saga \(id.escaped)") }
+    let (id, existed) = try await startSaga(context)
     do {
-      return try await follow(id, context)
-    } catch let error as KVError where error.kind == .permissionDenied || error.retryAfter != nil {
-      // The error's own exit code would mean that nothing was changed.
-      throw KVError(
-        .unknown, error.kind, "saga '\(id)' started, but waiting for it failed: \(error.message)")
+      return try await follow(id, existed: existed, context)
+    } catch var error as KVError {
+      if error.kind == .permissionDenied || error.retryAfter != nil {
+        // The error's own exit code would mean that nothing was changed.
+        error = KVError(
+          .unknown, error.kind, "saga '\(id)' started, but waiting for it failed: \(error.message)")
+      }
+      showFailure(error, of: id, existed: existed, context)
+      throw error
     }
   }
 
@@ -58,8 +61,9 @@ enum SagaCommands {
     ],
     positionals: inputs, flags: [idFlag]
   ) { context in
-    let id = try await startSaga(context)
-    Console.out(context.form == .json ? JSON.object(["id": .text(id)]).line + "\n" : "\(id)\n")
+    let (id, existed) = try await startSaga(context)
+    let json = JSON.object(["id": .text(id), "existed": .bool(existed)])
+    Console.out((context.form == .json ? json.line : id) + "\n")
     return .ok
   }
 
@@ -242,21 +246,58 @@ enum SagaCommands {
       guard let (name, value) = RawText.assignment(word) else {
         throw UsageError("invalid input '\(word)': expected NAME=VALUE")
       }
-      inputs[name] = value
+      if inputs.updateValue(value, forKey: name) != nil {
+        let warning = IgnoredInput.warning("an earlier value of '\(name)'", "the last one is used")
+        Console.reportError("kvctl", warning)
+      }
     }
     return (try Console.readText(context.positional(0) ?? "-"), inputs)
   }
 
-  private static func startSaga(_ context: Context) async throws -> String {
+  /// Prints the ID before the request is sent, because the saga may start even if kvctl gets no
+  /// response or is interrupted.
+  private static func startSaga(_ context: Context) async throws -> (String, existed: Bool) {
     let (text, inputs) = try definition(context)
-    return try await context.client.startSaga(
-      text, inputs: inputs, id: try context.settings.text("id").map(validated),
-      options: context.baseOptions)
+    let chosen = try context.settings.text("id").map(validated)
+    var last: SagaSubmission?
+    do throws(KVError) {
+      let id = try await context.client.startSaga(
+        text, inputs: inputs, id: chosen, options: context.baseOptions
+      ) { submission in
+        defer { last = submission }
+        guard submission.id != last?.id else { return }
+        if last != nil { Console.err("the cluster refused that ID; retrying with a new one") }
+        Console.err("saga \(submission.id.escaped)")
+      }
+      let existed = last?.existed == true
+      if existed { Console.err("saga \(id.escaped) already existed; no second saga was started") }
+      return (id, existed)
+    } catch {
+      if let last { showFailure(error, of: last.id, existed: last.existed, context) }
+      throw error
+    }
+  }
+
+  private static func showFailure(
+    _ error: KVError, of id: String, existed: Bool?, _ context: Context
+  ) {
+    if context.form == .json {
+      let json = JSON.object([
+        "id": .text(id), "existed": existed.map(JSON.bool) ?? .null,
+        "error": .text(error.message),
+      ])
+      Console.out(json.line + "\n")
+    }
+    guard error.outcome == .unknown else { return }
+    let id = Settings.quoted(id).escaped
+    Console.err("Check the saga with 'kvctl saga get \(id)', or repeat the command with --id \(id)")
   }
 
   /// Prints the saga's events as they occur, unless the output format is JSON. When the saga ends
   /// or is stuck, prints its state.
-  private static func follow(_ id: String, _ context: Context) async throws -> ExitCode {
+  private static func follow(_ id: String, existed: Bool? = nil, _ context: Context) async throws
+    -> ExitCode
+  {
     var timeline = SagaTimeline()
     var last: Saga?
     let options = context.baseOptions
@@ -267,7 +308,7 @@ enum SagaCommands {
       last = saga
     }
     guard let last else { return .other }
-    show(last, context)
+    show(last, existed: existed, context)
     return exitCode(last)
   }
 
@@ -297,8 +338,8 @@ enum SagaCommands {
     return saga.reason.map { "\($0); \(left)" } ?? left
   }
 
-  private static func show(_ saga: Saga, _ context: Context) {
-    if context.form == .json { return Console.out(saga.json().line + "\n") }
+  private static func show(_ saga: Saga, existed: Bool? = nil, _ context: Context) {
+    if context.form == .json { return Console.out(saga.json(existed: existed).line + "\n") }
     let reason = details(saga).map { ": \($0)" } ?? ""
     let line = "\(saga.id) \(saga.state.rawValue)\(reason)"
     let lines = TextLayout.wrapped(line.escaped, width: Console.outputWidth)

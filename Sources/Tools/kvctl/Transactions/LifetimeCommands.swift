@@ -4,6 +4,7 @@ internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
 internal import KVJSONForms
+internal import KVLoop
 internal import KVWire
 
 /// The `kvctl` commands `ttl`, `expire` and `persist`.
@@ -21,15 +22,22 @@ enum LifetimeCommands {
     flags: [Kvctl.keyspaceFlag] + Kvctl.readFlags + [Kvctl.sessionFlag, Kvctl.hexFlag],
     notes: [
       "Prints 'permanent' if the key does not expire, and 'leased' if it ends with a lease. JSON"
-        + " output has milliseconds in \"ttl_ms\". Exits with 3 if the key does not exist."
+        + " output has milliseconds in \"ttl_ms\". Exits with 3 if the key does not exist.",
+      "A key with siblings expires when its last sibling does.",
     ]
   ) { context in
     let key = try context.bytes(context.positional(0) ?? "", "the key")
     let options = try context.options()
-    let (found, outcome) = try await context.client.timeToLive(of: key, options)
+    let (latest, outcome) = try await context.client.timeToLive(of: key, options)
     if case .applied(_, let receipt) = outcome { try context.remember(receipt) }
     if case .values(_, let receipt) = outcome { try context.remember(receipt, key, options) }
-    guard let found else { return notFound(key, context) }
+    guard var found = latest else { return notFound(key, context) }
+    // The client reports only the sibling with the latest version.
+    if case .values(let values, _) = outcome {
+      let now = SystemClock.wallMilliseconds()
+      let left = Expiry(ofKey: values).map { $0.timeToLive(at: now).milliseconds }
+      found = left.map { .remaining(.milliseconds($0)) } ?? .permanent
+    }
     var (line, milliseconds) = (found == .leased ? "leased" : "permanent", JSON.null)
     if case .remaining(let duration) = found {
       let remaining = TimeAmount(duration).milliseconds

@@ -1,0 +1,84 @@
+internal import KVCommandLine
+
+/// A command line, divided into the command and its arguments. Flags may precede the command or
+/// stand between its words.
+struct Invocation {
+  let command: Subcommand
+  let arguments: [String]
+  /// The first argument after the command's name that is neither a flag nor the value of one.
+  private let nextWord: String?
+
+  /// The flags that take a value in every command that has them.
+  private static let valueFlags: [Flag] = {
+    let all = Kvctl.commands.flatMap(\.spec.flags)
+    let booleans = Set(all.filter { $0.value == nil }.map(\.name))
+    return all.filter { !booleans.contains($0.name) }
+  }()
+
+  /// Returns `nil` if the arguments name no command.
+  ///
+  /// Whether `--prefix` takes a value depends on the command, so each command reads the line with
+  /// its own flags. Earlier releases knew only the common flags at this point. Their reading has
+  /// priority if it is valid.
+  init?(_ arguments: [String]) {
+    let common = Kvctl.commonFlags + [Kvctl.keyspaceFlag]
+    let earlier = Self.readings(of: arguments) { _ in common }.prefix(1)
+    if let valid = earlier.first(where: \.isValid) {
+      self = valid
+      return
+    }
+    let own = Self.readings(of: arguments) { $0.spec.flags + Self.valueFlags }
+    guard let best = own.first(where: \.isValid) ?? own.first ?? earlier.first else { return nil }
+    self = best
+  }
+
+  private init?(_ command: Subcommand, in all: [String], flags: [Flag]) {
+    let positions = CommandSpec.wordPositions(in: all, flags: flags)
+    let words = positions.map { all[$0] }
+    guard let name = command.spellings.first(where: { words.starts(with: $0) }) else { return nil }
+    self.command = command
+    let removed = positions.prefix(name.count)
+    arguments = all.indices.filter { !removed.contains($0) }.map { all[$0] }
+    nextWord = words.dropFirst(name.count).first
+  }
+
+  /// Returns the possible readings. A subcommand precedes its parent.
+  private static func readings(
+    of arguments: [String], flags: (Subcommand) -> [Flag]
+  ) -> [Invocation] {
+    Kvctl.commands.filter { command in arguments.contains { $0 == command.words[0] } }
+      .compactMap { Invocation($0, in: arguments, flags: flags($0)) }
+      .sorted { $0.command.words.count > $1.command.words.count }
+  }
+
+  /// Returns the words of a command line whose command is not known.
+  static func words(in arguments: [String]) -> [String] {
+    CommandSpec.wordPositions(in: arguments, flags: valueFlags).map { arguments[$0] }
+  }
+
+  private var isValid: Bool { (try? parse()) != nil }
+
+  func parse() throws(UsageError) -> ParsedArguments {
+    if let nextWord, command.spec.positionals.isEmpty,
+      Kvctl.commands.contains(where: { $0.name.hasPrefix(command.name + " ") })
+    {
+      throw Overview.unknown([command.name, nextWord])
+    }
+    return try command.spec.parse(arguments)
+  }
+}
+
+extension Subcommand {
+  fileprivate var words: [String] { name.split(separator: " ").map(String.init) }
+
+  /// The word sequences that name the command, longest first. `ls` and `list` are synonyms, and
+  /// either may follow a command such as `moves`, which prints a list.
+  fileprivate var spellings: [[String]] {
+    let verbs = ["ls", "list"]
+    if ["members", "moves", "leader", "hints", "ring"].contains(name) {
+      return verbs.map { words + [$0] } + [words]
+    }
+    guard let last = words.last, verbs.contains(last) else { return [words] }
+    return verbs.map { words.dropLast() + [$0] }
+  }
+}

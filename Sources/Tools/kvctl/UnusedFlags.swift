@@ -1,0 +1,51 @@
+internal import KVCommandLine
+
+/// Finds the flags and variables that a `kvctl` command accepts but does not use.
+enum UnusedFlags {
+  private static let withoutJSON = [
+    "saga validate", "saga plan", "saga abort", "saga retry", "saga skip", "saga resolve", "import",
+    "lock", "completion",
+  ]
+  /// A group's name stands for all its commands.
+  private static let withTable = [
+    "get", "scan", "siblings", "hints", "status", "ring", "plan", "verify", "upgrade", "whoami",
+    "keyspace ls", "saga get", "saga history", "saga ls", "saga plan", "user list", "user show",
+    "role list", "role show", "auth status", "auth enable", "certs list",
+  ]
+
+  static func warnings(
+    _ command: Subcommand, _ context: Context, environment: [String: String]
+  ) -> [String] {
+    let (name, settings) = (command.name, context.settings)
+    var ignored = IgnoredInput(
+      settings, flags: command.spec.flags, otherFlags: Kvctl.commands.flatMap(\.spec.flags),
+      environmentPrefix: Kvctl.environmentPrefix, environment: environment)
+    let hasTable =
+      withTable.contains { name == $0 || name.hasPrefix($0 + " ") }
+      || ["members", "moves", "leader"].contains(name)
+    if context.isRaw {
+      ignored.add(flags: ["output"], "--raw prints only the value")
+    } else if context.form == .json, withoutJSON.contains(name) {
+      ignored.add(flags: ["output"], "'kvctl \(name)' has no JSON format")
+    } else if context.form == .table, !hasTable {
+      ignored.add(flags: ["output"], "'kvctl \(name)' has no table format")
+    }
+    if context.isOffline {
+      let flags = Kvctl.commonFlags.map(\.name).filter { $0 != "output" && $0 != "config" }
+      ignored.add(flags: flags, "'kvctl \(name)' contacts no node")
+    }
+    switch name {
+    case "del" where settings.isOn("prefix"):
+      ignored.add(flags: ["meta"], "--prefix prints only a count")
+    case "scan" where settings.isOn("count"):
+      let flags = ["keys-only"] + (settings.has("token") ? [] : ["desc"])
+      ignored.add(flags: flags, "--count prints only a count")
+    case "elect" where settings.isOn("observe"):
+      ignored.add(flags: ["ttl", "wait"], "--observe does not campaign")
+    case "grant" where !settings.has("prefix"), "revoke" where !settings.has("prefix"):
+      ignored.add(flags: ["hex"], "it applies only to --prefix")
+    default: break
+    }
+    return ignored.warnings
+  }
+}

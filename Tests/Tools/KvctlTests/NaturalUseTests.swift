@@ -1,0 +1,102 @@
+import KVCommandLine
+import Testing
+
+@testable import kvbench
+@testable import kvctl
+
+/// Command lines that a new user tries, and the notes that keep their results from misleading.
+@Suite struct NaturalUseTests {
+  @Test func everyFlagMayPrecedeItsCommand() {
+    for command in Kvctl.commands {
+      for flag in command.spec.flags {
+        let given = ["--\(flag.name)"] + (flag.value == nil ? [] : ["status"])
+        let rest = command.spec.positionals.map { _ in "x" }
+        let words = command.name.split(separator: " ").map(String.init)
+        let invocation = Invocation(given + words + rest)
+        #expect(invocation?.command.name == command.name, "\(given) \(words)")
+        #expect(invocation?.arguments == given + rest, "\(given) \(words)")
+      }
+    }
+  }
+
+  @Test(arguments: [
+    ("keyspace list", "keyspace ls"), ("saga --limit 5 list", "saga ls"), ("user ls", "user list"),
+    ("role ls", "role list"), ("certs ls d", "certs list"), ("hints ls", "hints"),
+    ("moves --wait 1s list", "moves"), ("-- get --a", "get"), ("--prefix del export", "del"),
+  ])
+  func otherSpellingsAreAccepted(_ line: String, _ name: String) throws {
+    let invocation = try #require(Invocation(line.split(separator: " ").map(String.init)))
+    #expect(invocation.command.name == name)
+    _ = try invocation.parse()
+  }
+
+  @Test func kvbenchNamesWhatItDoesNotUse() throws {
+    func warnings(_ arguments: [String], _ environment: [String: String] = [:]) throws -> [String] {
+      let settings = Settings(Bench.spec, try Bench.spec.parse(arguments))
+      return try Plan(settings).warnings(settings, environment: environment)
+        .map { String($0.split(separator: " ")[1]) }
+    }
+    #expect(try warnings([], ["KVCTL_ENDPOINTS": "a:1"]) == ["KVCTL_ENDPOINTS"])
+    #expect(try warnings(["--endpoints=a:1", "--keys=5"], ["KVCTL_ENDPOINTS": "a:1"]) == [])
+    #expect(try warnings(["--steps=3", "--consistency=stale"]) == ["--steps", "--consistency"])
+    #expect(try warnings(["--op=saga", "--steps=3", "--value-size=1"]) == ["--value-size"])
+  }
+
+  @Test func unusedInputGetsAWarning() throws {
+    try NodeShell().run(
+      #"""
+      start data
+      kvctl keyspace create ap --mode ap
+      has '--output is ignored' kvctl put a 1 -o table
+      has '--keys-only is ignored' kvctl scan --count --keys-only
+      has '--timeout is ignored' kvctl version --timeout 1s
+      has '--pending is ignored' kvctl scan -k ap --pending
+      has 'takes no more arguments' kvctl help get a
+      has 'did you mean KVCTL_KEYSPACE?' env KVCTL_KEYSPCE=ap kvctl get a
+      has 'pass --ttl as a flag' env KVCTL_TTL=1s kvctl put a 1
+      has 'stored as text' kvctl put 62 --hex <<<00ff
+      has '--redis-keyspace is ignored' kvnode --id 1 --redis-keyspace r config
+      has 'takes no more arguments' kvnode version 2
+      has 'usage: kvnode recover' kvnode help recover
+      exits 2 kvctl --ttl 1s get a; saw 'unknown flag --ttl for kvctl get'
+      exits 2 kvctl moves lst; saw "unknown command 'moves lst'"
+      [ "$(KVCTL_OUTPUT=table kvctl --consistency quorum put a 1 2>&1)" = OK ]
+      """#)
+  }
+
+  @Test func siblingsExpireWithTheLastOne() throws {
+    try NodeShell().run(
+      #"""
+      start data
+      kvctl keyspace create s --mode ap --conflict siblings
+      export KVCTL_KEYSPACE=s
+      kvctl put a 1 --ttl 9h; kvctl put a 2 --ttl 1h; [ "$(kvctl ttl a)" -gt 30000 ]
+      kvctl put b 1; kvctl put b 2 --ttl 1h; has permanent kvctl ttl b
+      [ "$(kvctl resolve b 3 2>&1)" = OK ]
+      [ "$(kvctl resolve a 3 --ttl 2h 2>&1)" = OK ]; [ "$(kvctl ttl a)" -le 7200 ]
+      has 'the new value is permanent' kvctl resolve a 4; has permanent kvctl ttl a
+      """#)
+  }
+
+  @Test func aSagaStaysInSight() throws {
+    try NodeShell().run(
+      #"""
+      start data
+      echo '{"name":"n","steps":[
+        {"name":"a","pivot":true,"put":{"keyspace":"default","key":"k","value":"text"}},
+        {"name":"b","add":{"keyspace":"default","key":"k","delta":1}}]}' >s.json
+      has '"stuck_sagas":{"count":0,"ids":[],"complete":true}' kvctl status -o json
+      exits 9 kvctl saga run s.json --id one -o json; saw 'saga one'; saw '"existed":false'
+      exits 9 kvctl saga run s.json --id one; saw 'saga one already existed'
+      has '{"id":"one","existed":true}' kvctl saga start s.json --id one -o json
+      sed s/text/other/ s.json >other.json
+      exits 4 kvctl saga start other.json --id one -o json; saw '{"id":"one","existed":true,'
+      has '1 stuck saga: one.' kvctl status
+      id=$(kvctl saga start s.json 2>errors); [ "$(tail -n 1 errors)" = "saga $id" ]
+      has 'already existed' kvctl saga start s.json --id $id
+      admin=$(kvctl user add root --role admin); monitor=$(kvctl user add eye --role monitor)
+      with $admin auth enable
+      has 'stuck saga' with $admin status; has 'only to the role admin' with $monitor status
+      """#)
+  }
+}
