@@ -59,7 +59,8 @@ struct Invocation {
   private var isValid: Bool { (try? parse()) != nil }
 
   func parse() throws(UsageError) -> ParsedArguments {
-    if let nextWord, command.spec.positionals.isEmpty,
+    let wantsHelp = arguments.prefix { $0 != nextWord }.contains { $0 == "--help" || $0 == "-h" }
+    if let nextWord, !wantsHelp, command.spec.positionals.isEmpty,
       Kvctl.commands.contains(where: { $0.name.hasPrefix(command.name + " ") })
     {
       throw Overview.unknown([command.name, nextWord])

@@ -27,7 +27,7 @@ import Testing
       exits 2 kvctl grant a all default
       exits 2 kvctl grant a read default --prefix ''
       exits 2 kvctl grant a read default --prefix "$(printf %5000s x)"
-      exits 2 kvctl user ls; saw "did you mean 'kvctl user list'"
+      exits 2 kvctl user lst; saw "did you mean 'kvctl user list'"
       """#)
   }
 

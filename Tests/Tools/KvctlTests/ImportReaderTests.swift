@@ -175,7 +175,7 @@ import Testing
   @Test(arguments: [
     (#"{"key":"a","value":"MQ==","value_base64":"true"}"#, "must be the boolean"),
     (#"{"key":"a","value":"MQ==","key_base64":1}"#, "must be the boolean"),
-    (#"{"key":"a","value":1234,"base64":true}"#, "\"value\" must be a string"),
+    (#"{"key":"a","value":1234,"value_base64":true}"#, "\"value\" must be a string"),
     (#"{"key":"a","value":null}"#, "is null"),
     (#"{"key":{},"value":""}"#, "\"key\" must be a string"), (#"{"key":"a"}"#, "is missing"),
     (#"{"key":"a","key":"b","value":""}"#, "appears twice"), (#"{"key" 1}"#, "invalid JSON"),

@@ -83,7 +83,8 @@ import Testing
       #"""
       start data
       echo '{"name":"n","steps":[
-        {"name":"a","pivot":true,"put":{"keyspace":"default","key":"k","value":"text"}},
+        {"name":"a","put":{"keyspace":"default","key":"k","value":"text"}},
+        {"name":"p","pivot":true,"add":{"keyspace":"default","key":"p","delta":1}},
         {"name":"b","add":{"keyspace":"default","key":"k","delta":1}}]}' >s.json
       has '"stuck_sagas":{"count":0,"ids":[],"complete":true}' kvctl status -o json
       exits 9 kvctl saga run s.json --id one -o json; saw 'saga one'; saw '"existed":false'

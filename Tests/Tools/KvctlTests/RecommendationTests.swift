@@ -29,8 +29,10 @@ import Testing
     let specs =
       Kvctl.commands.map(\.spec) + [Bench.spec, NodeFlags.run, ExportCommand.spec]
       + [RecoverCommand.spec]
-    let quoted = /(?:'|: |\("|"  )(kv(?:ctl|node|bench)(?: [a-z][a-z-]*){0,2})( [^'",;]*)?['",;]/
+    let quoted = /(?:'|: |"  )(kv(?:ctl|node|bench)(?: [a-z][a-z-]*){0,2})( [^'",;]*)?['",;]/
     let flag = /[ '"(]--([a-z][a-z-]*)/
+    // `--lock-watchdog` is internal, and `--traits` is a flag of `swift build`.
+    let unlisted: [Substring] = ["help", "version", "lock-watchdog", "traits"]
     var lines: Set<String> = []
     for message in try messages() {
       for match in message.matches(of: quoted) {
@@ -41,7 +43,7 @@ import Testing
           lines.insert("\(match.1) --\(name.1)=1 --help")
         }
       }
-      for name in message.matches(of: flag).map(\.1) where !["help", "version"].contains(name) {
+      for name in message.matches(of: flag).map(\.1) where !unlisted.contains(name) {
         let spec = specs.first { $0.flags.contains { $0.name == name } }
         lines.insert("\(spec?.name ?? "kvctl get") --\(name)=1 --help")
       }

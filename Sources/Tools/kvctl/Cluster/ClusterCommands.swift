@@ -34,7 +34,7 @@ enum ClusterCommands {
         + " hints'). The anti-entropy lag is the age of the oldest write that is not yet confirmed"
         + " on all replicas.",
       "For the role admin, a last line counts the stuck sagas and names up to 10. The search ends"
-        + " after about a second, and the output says so if it is incomplete.",
+        + " after about a second, and is then reported as incomplete.",
       "Exits with 5 if no node returns a cluster map, with 2 if the endpoints belong to different"
         + " clusters, with 7 without the role monitor or admin, and otherwise with 0, even if nodes"
         + " are down. In scripts, use 'kvctl health', which exits with 5 if any node is not ready.",
