@@ -100,6 +100,15 @@ def test_versions_leases_and_sessions(cluster, way):
     assert put(b"", {"If-Match": old["ETag"]}).status == 412
 
 
+def test_a_repeated_saga_is_reported(cluster):
+    """After a restore, the version of a saga is no longer comparable with a log index."""
+    restore(cluster, copy_directory(cluster), "replaced")
+    step = {"name": "a", "add": {"keyspace": "default", "key": "n", "delta": 1}}
+    body, key = {"definition": {"name": "s", "steps": [step]}}, {"Idempotency-Key": "once"}
+    replies = [cluster.http().send("POST /v1/sagas", body, key).json for _ in range(2)]
+    assert [reply["existed"] for reply in replies] == [False, True]
+
+
 def test_restart_keeps_versions_small(cluster):
     copy_directory(cluster)
     assert fencing_token(cluster) < 1000

@@ -309,7 +309,7 @@ package struct NodeCore: Sendable {
   }
 
   func report(now: Now) -> NodeReport {
-    NodeReport(
+    var report = NodeReport(
       node: node, directoryID: directoryID, clusterID: host.clusterID, epoch: host.map.epoch,
       version: software, uptimeMilliseconds: (now.instant - startedAt).milliseconds,
       logBytes: UInt64(max(0, host.gauges.logRetainedBytes)),
@@ -323,6 +323,8 @@ package struct NodeCore: Sendable {
         receivedBytes: worker.turn.receiveBudget.receivedBytes,
         bytesPerSecond: UInt64(host.transferBytesPerSecond)
       ))
+    report.stuckSagas = UInt32(clamping: worker.cp.statistics.stuckSagas)
+    return report
   }
 
   package func measurements(now: Now) -> NodeMeasurements {

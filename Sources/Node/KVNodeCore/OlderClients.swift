@@ -38,10 +38,11 @@ enum OlderClients {
     case .read(let result, var receipt):
       receipt.history = 0
       reply = .read(result, receipt)
-    case _ where version > .first: break
     case .status(var report):
-      for at in report.groups.indices { report.groups[at].voters = [] }
+      report.stuckSagas = 0
+      for at in report.groups.indices where version == .first { report.groups[at].voters = [] }
       reply = .status(report)
+    case _ where version > .first: break
     case .health(var report):
       report.alarms = []
       reply = .health(report)

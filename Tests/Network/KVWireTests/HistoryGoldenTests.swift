@@ -29,14 +29,21 @@ import Testing
     map.version = .third
     _ = map.apply(.createKeyspace(name: "a", mode: .cp))
     _ = map.apply(.dropKeyspace(name: "a"))
+    var report = NodeReport(
+      node: NodeID(1), directoryID: 2, clusterID: 3, epoch: Epoch(4), version: "v",
+      uptimeMilliseconds: 5, logBytes: 6, stateBytes: 7, clientConnections: 8, groups: [], peers: []
+    )
+    report.stuckSagas = 9
     let samples = [
       ("poll", bytes(Request(.watch(poll)).encode)), ("changes", bytes(Reply.watch(parts).encode)),
       ("page", bytes(Reply.read(.page([], more: false), receipt).encode)),
       ("map-with-former-keyspace", bytes(map.encode)),
+      ("status-with-stuck-sagas", bytes(Reply.status(report).encode)),
     ]
     guard case .watch(poll) = try Request(decoding: samples[0].1).body,
       case .watch(parts) = try Reply(decoding: samples[1].1),
-      case .read(_, receipt) = try Reply(decoding: samples[2].1)
+      case .read(_, receipt) = try Reply(decoding: samples[2].1),
+      case .status(report) = try Reply(decoding: samples[4].1)
     else { throw WireError.invalid("a sample does not decode to its value") }
     let problems = try GoldenBytes.problems(
       "history", version: 9, samples.map { ($0.0, $0.1.hexadecimal) })

@@ -43,8 +43,17 @@ extension Client {
     _ definition: String, inputs: [String: String], id: String?, options: Options,
     observer: (SagaSubmission) -> Void
   ) async throws(KVError) -> String {
-    try await start(
-      Self.parse(definition), inputs: inputs, id, CallDeadline(options), observer: observer)
+    let (definition, call) = (try Self.parse(definition), CallDeadline(options))
+    // The response to a start reveals an earlier one only while versions are log indexes, which
+    // ends with a restore. The lookup leaves most of the time to the start.
+    var (lookup, isKnown) = (options, false)
+    lookup.timeout /= 4
+    if let id, case .record(_?, _) = await perform(.get(key: Bytes(id)), Self.core(lookup)) {
+      isKnown = true
+    }
+    return try await start(definition, inputs: inputs, id, call) {
+      observer(SagaSubmission(id: $0.id, existed: $0.existed.map { $0 || isKnown }))
+    }
   }
 
   /// Starts a saga that was built with `SagaBuilder`. Once this method returns, the cluster keeps

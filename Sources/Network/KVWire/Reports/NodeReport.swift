@@ -77,6 +77,8 @@ package struct NodeReport: Hashable, Sendable {
   package var waitsFor: String
   package var apReport: APReport
   package var replicas: ReplicaReport
+  /// The stuck sagas of the partitions that the node leads. It needs protocol version 9.
+  package var stuckSagas: UInt32 = 0
 
   package init(
     node: NodeID, directoryID: UInt64, clusterID: UInt64, epoch: Epoch, version: String,
@@ -103,7 +105,8 @@ package struct NodeReport: Hashable, Sendable {
 
   package func encode(into writer: inout ByteWriter) {
     let hasVoters = groups.contains { !$0.voters.isEmpty }
-    writer.append(hasVoters ? Self.formatVersion : Self.formatVersion - 1)
+    let format: UInt8 = stuckSagas > 0 ? 7 : hasVoters ? 6 : 5
+    writer.append(format)
     writer.append(node.rawValue)
     writer.append(directoryID)
     writer.append(clusterID)
@@ -125,7 +128,7 @@ package struct NodeReport: Hashable, Sendable {
       writer.append(group.last.rawValue)
       writer.append(group.base.rawValue)
       writer.append(group.digest)
-      guard hasVoters else { continue }
+      guard format > 5 else { continue }
       writer.append(UInt32(group.voters.count))
       for voter in group.voters { writer.append(voter.rawValue) }
     }
@@ -139,10 +142,11 @@ package struct NodeReport: Hashable, Sendable {
     writer.append(message: waitsFor)
     apReport.encode(into: &writer)
     replicas.encode(into: &writer)
+    if format > 6 { writer.append(stuckSagas) }
   }
 
-  /// Version 5 lacks the voters of the groups.
-  private static let formatVersion: UInt8 = 6
+  /// Version 6 lacks the stuck sagas, and version 5 also the voters of the groups.
+  private static let formatVersion: UInt8 = 7
 
   package init(from reader: inout ByteReader) throws(WireError) {
     let format = try reader.read(UInt8.self)
@@ -177,6 +181,7 @@ package struct NodeReport: Hashable, Sendable {
     waitsFor = try reader.readMessage()
     apReport = try APReport(from: &reader)
     replicas = try ReplicaReport(from: &reader)
+    if format > 6 { stuckSagas = try reader.read(UInt32.self) }
   }
 }
 

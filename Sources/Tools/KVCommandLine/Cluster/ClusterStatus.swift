@@ -145,6 +145,8 @@ package struct ClusterStatus: Sendable {
     return report.groups.contains { $0.leader.rawValue == 0 } ? "waits" : "up"
   }
 
+  private var stuckSagas: Int { rows.reduce(0) { $0 + Int($1.report?.stuckSagas ?? 0) } }
+
   private var hasAPKeyspaces: Bool { view.map.keyspaces.contains { $0.mode == .ap } }
 
   /// The replication factor: the number of replicas of each partition.
@@ -181,6 +183,10 @@ package struct ClusterStatus: Sendable {
     lines += TextLayout.wrapped(summary, width: width)
     if view.map.restore != nil {
       lines += TextLayout.wrapped("unavailable: \(RestoreRefusal.inProgress.text)", width: width)
+    }
+    if stuckSagas > 0 {
+      let count = Measure.counted(stuckSagas, "stuck saga")
+      lines += TextLayout.wrapped("\(count): run 'kvctl saga ls --stuck'.", width: width)
     }
     for row in rows {
       if let report = row.report {
@@ -261,7 +267,7 @@ package struct ClusterStatus: Sendable {
       "partitions": .integer(Int64(view.map.partitions)),
       "replication": .integer(Int64(replication)),
       "groups_without_leader": .integer(Int64(leaders.count { $0 == nil })),
-      "nodes": .array(nodes),
+      "nodes": .array(nodes), "stuck_sagas": .integer(Int64(stuckSagas)),
     ])
   }
 }

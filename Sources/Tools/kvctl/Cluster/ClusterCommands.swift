@@ -33,8 +33,6 @@ enum ClusterCommands {
         + " the anti-entropy lag, the number of tombstones and the pending hints (see 'kvctl"
         + " hints'). The anti-entropy lag is the age of the oldest write that is not yet confirmed"
         + " on all replicas.",
-      "For the role admin, a last line counts the stuck sagas and names up to 10. The search ends"
-        + " after about a second, and is then reported as incomplete.",
       "Exits with 5 if no node returns a cluster map, with 2 if the endpoints belong to different"
         + " clusters, with 7 without the role monitor or admin, and otherwise with 0, even if nodes"
         + " are down. In scripts, use 'kvctl health', which exits with 5 if any node is not ready.",
@@ -53,8 +51,7 @@ enum ClusterCommands {
       else { continue }
       rows[at].clockAlarms = health.alarms.filter { [.clockSkew, .clockStep].contains($0.kind) }
     }
-    let status = ClusterStatus(view: view, rows: rows)
-    return Administration(context).show(await StatusWithSagas(status, client, options))
+    return Administration(context).show(ClusterStatus(view: view, rows: rows))
   }
 
   /// Prints the status of each endpoint, for use when no node returns a cluster map. Throws `error`
