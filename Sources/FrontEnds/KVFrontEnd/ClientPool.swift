@@ -4,7 +4,8 @@ internal import KVWire
 /// The most recently used clients of the front ends.
 ///
 /// Eviction only drops the pool's reference. A running call keeps its client alive, and the client
-/// closes when the last reference is released.
+/// closes when the last reference is released. Until then, the client can return to the pool, so
+/// the watches of one token never have several clients.
 struct ClientPool {
   struct Key: Hashable {
     let token: AccessToken?
@@ -18,11 +19,15 @@ struct ClientPool {
   private var entries: [Key: (client: Client, lastUse: UInt64)] = [:]
   private var uses: UInt64 = 0
   /// The ports limit their requests, and thus the clients that outlive their eviction.
-  private var evicted: [Evicted] = []
+  private var evicted: [Key: Evicted] = [:]
   private(set) var isClosed = false
 
   mutating func client(for key: Key) -> Client? {
-    guard let at = entries.index(forKey: key) else { return nil }
+    guard let at = entries.index(forKey: key) else {
+      guard let client = evicted.removeValue(forKey: key)?.client else { return nil }
+      insert(client, for: key)
+      return client
+    }
     uses += 1
     entries.values[at].lastUse = uses
     return entries.values[at].client
@@ -34,13 +39,14 @@ struct ClientPool {
     guard entries.count > Self.capacity else { return }
     if let oldest = entries.min(by: { $0.value.lastUse < $1.value.lastUse }) {
       entries[oldest.key] = nil
-      evicted = evicted.filter { $0.client != nil } + [Evicted(client: oldest.value.client)]
+      evicted = evicted.filter { $0.value.client != nil }
+      evicted[oldest.key] = Evicted(client: oldest.value.client)
     }
   }
 
   /// Returns every client that may have a call in progress.
   mutating func close() -> [Client] {
     isClosed = true
-    return entries.values.map(\.client) + evicted.compactMap(\.client)
+    return entries.values.map(\.client) + evicted.values.compactMap(\.client)
   }
 }

@@ -33,6 +33,11 @@ package final class FrontEnd: Sendable {
     }
   }
 
+  private struct Wait {
+    let needsMajority: Bool
+    let stop: AsyncStream<Void>.Continuation
+  }
+
   /// The file descriptors of the pooled clients, each of which may connect to every node. The
   /// figure assumes eight nodes.
   package static var descriptors: Int { 8 * ClientPool.capacity }
@@ -40,8 +45,9 @@ package final class FrontEnd: Sendable {
   package let budget: RequestBudget
   private let node: Locked<Node?>
   private let isStopping = Atomic(false)
+  private let isCutOff = Atomic(false)
   /// The calls of `untilStop` in progress.
-  private let waits = Locked((lastID: UInt64(0), stops: [UInt64: AsyncStream<Void>.Continuation]()))
+  private let waits = Locked((lastID: UInt64(0), all: [UInt64: Wait]()))
   private let pool = Locked(ClientPool())
   private let refusals = Locked((trail: AuditTrail(), isSummaryScheduled: false))
 
@@ -57,20 +63,31 @@ package final class FrontEnd: Sendable {
   /// unknown outcome, whereas a refused one can safely be sent to another node.
   package func nodeIsStopping() {
     isStopping.store(true, ordering: .sequentiallyConsistent)
-    for stop in waits.withLock({ $0.stops }).values { stop.finish() }
+    for wait in waits.withLock({ $0.all }).values { wait.stop.finish() }
+  }
+
+  /// Reports whether the node can reach a majority of the nodes. The node calls it regularly.
+  package func update(hasMajority: Bool) {
+    isCutOff.store(!hasMajority, ordering: .sequentiallyConsistent)
+    guard !hasMajority else { return }
+    for wait in waits.withLock({ $0.all }).values where wait.needsMajority { wait.stop.finish() }
   }
 
   /// Runs a wait that would outlast the node, and cancels it when the node begins to stop.
-  package func untilStop<Value: Sendable>(_ wait: @escaping @Sendable () async throws -> Value)
-    async throws -> Value
-  {
+  /// With `needsMajority`, the wait is also cancelled if the node is cut off from the majority.
+  package func untilStop<Value: Sendable>(
+    needsMajority: Bool = false, _ wait: @escaping @Sendable () async throws -> Value
+  ) async throws -> Value {
+    if needsMajority, isCutOff.load(ordering: .sequentiallyConsistent) {
+      throw KVError(.rejected, .unavailable, Self.cutOff)
+    }
     let (stopped, stop) = AsyncStream.makeStream(of: Void.self)
     let id = waits.withLock { waits in
       waits.lastID += 1
-      waits.stops[waits.lastID] = stop
+      waits.all[waits.lastID] = Wait(needsMajority: needsMajority, stop: stop)
       return waits.lastID
     }
-    defer { waits.withLock { $0.stops[id] = nil } }
+    defer { waits.withLock { $0.all[id] = nil } }
     if isStopping.load(ordering: .sequentiallyConsistent) { stop.finish() }
     return try await withThrowingTaskGroup(of: Value?.self) { group in
       group.addTask { try await wait() }
@@ -83,8 +100,9 @@ package final class FrontEnd: Sendable {
       do {
         if value == nil { value = try await group.next() ?? nil }
       } catch let error as KVError where error.kind == .cancelled {}
-      guard let value else { throw KVError(.rejected, .unavailable, Self.stopping) }
-      return value
+      if let value { return value }
+      let isStop = !needsMajority || isStopping.load(ordering: .sequentiallyConsistent)
+      throw KVError(.rejected, .unavailable, isStop ? Self.stopping : Self.cutOff)
     }
   }
 
@@ -200,6 +218,7 @@ package final class FrontEnd: Sendable {
   }
 
   private static let stopping = "the node is shutting down; use another node"
+  private static let cutOff = "the node cannot reach a majority of the nodes; use another node"
   private static let starting = "the node is starting; retry later"
 
   private func startedNode() throws(KVError) -> Node {

@@ -17,6 +17,15 @@ package final class RequestGate: Sendable {
 
   package init(_ name: String, limit: Int) { (self.name, self.limit) = (name, limit) }
 
+  /// Returns whether the request may run at once. If so, the caller must call `leave`.
+  package func enterIfOpen() -> Bool {
+    state.withLock { state in
+      guard state.running < limit else { return false }
+      state.running += 1
+      return true
+    }
+  }
+
   /// Returns when the request may run. Unless this throws, the caller must call `leave`.
   package func enter(within timeout: Duration) async throws(KVError) {
     let queued = state.withLock { state -> (UInt64, AsyncStream<Void>)? in
@@ -38,7 +47,8 @@ package final class RequestGate: Sendable {
       group.cancelAll()
     }
     let isAdmitted = state.withLock { state in
-      guard let at = state.waiters.firstIndex(where: { $0.id == id }) else { return true }
+      guard let at = state.waiters.firstIndex(where: { $0.id >= id }), state.waiters[at].id == id
+      else { return true }
       state.waiters.remove(at: at)
       return false
     }

@@ -9,8 +9,8 @@ internal import KVWire
 /// caller's rights. See docs/guides/http-api.md.
 package struct HTTPAPI: HTTPService {
   static let routes: [Route] = [
-    RecordRoutes.all, ListRoutes.all, [TransactionRoute.route], SagaRoutes.all, LeaseRoutes.all,
-    LockRoutes.all, [WatchRoute.route], KeyspaceRoutes.all,
+    RecordRoutes.all, ListRoutes.all, [PrefixRoute.route, TransactionRoute.route], SagaRoutes.all,
+    LeaseRoutes.all, LockRoutes.all, [WatchRoute.route], KeyspaceRoutes.all,
   ].flatMap { $0 }
 
   private static let documentPath = "/openapi.json"
@@ -19,6 +19,7 @@ package struct HTTPAPI: HTTPService {
   private let frontEnd: FrontEnd
   /// A scan holds a page of up to 2 MiB from each partition, and a batch read 32 values of 1 MiB.
   private let scans = RequestGate("scans and batch reads", limit: 6)
+  private let streams = StreamQuotas()
 
   package init(frontEnd: FrontEnd) { self.frontEnd = frontEnd }
 
@@ -40,11 +41,14 @@ package struct HTTPAPI: HTTPService {
       if user.token == nil { try BrowserGuard.checkHost(request) }
       try route.checkContent(request)
       let client = try frontEnd.client(for: user, on: loop)
-      return .accept(bodyLimit: route.body?.limit ?? 0) { [frontEnd] body in
+      let parsed = Result { try Arguments(request, route, segments) }
+      let wait = try? parsed.get().duration(.wait, atMost: APILimits.longestWait)
+      return .accept(bodyLimit: route.body?.limit ?? 0, waits: wait ?? .zero > .zero) { body in
         do {
-          let arguments = try Arguments(request, route, segments)
+          let arguments = try parsed.get()
           let call = Call(
-            client: client, arguments: arguments, body: try route.decode(body), frontEnd: frontEnd)
+            client: client, arguments: arguments, body: try route.decode(body), frontEnd: frontEnd,
+            streams: streams)
           let gate = try route.isScan || arguments.flag(WatchRoute.initial) ? scans : nil
           try await gate?.enter(within: try call.options().timeout)
           defer { gate?.leave() }

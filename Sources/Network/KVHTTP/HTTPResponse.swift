@@ -2,16 +2,12 @@
 /// and is cancelled if the connection closes first.
 package typealias HTTPHandler = @Sendable (HTTPRequest) async -> HTTPResponse
 
-/// Sends the next part of a streamed body, and suspends while the client is not reading. Returns
-/// false if the connection has closed. Calls must not overlap.
-package typealias HTTPWriter = @Sendable ([UInt8]) async -> Bool
-
 /// A response. The server omits the body if the request's method is HEAD.
 package struct HTTPResponse: Sendable {
   package let status: UInt32
   package let headers: [(name: String, value: String)]
   package let body: [UInt8]
-  package private(set) var stream: (@Sendable (@escaping HTTPWriter) async -> Void)?
+  package private(set) var stream: (@Sendable (ResponseStream) async -> Void)?
 
   /// `type` is `nil` for a response without content, such as one with status 204 or 304.
   package init(
@@ -42,7 +38,7 @@ package struct HTTPResponse: Sendable {
   /// too many streams. It must write at least once per `HTTPLimits.idleTimeout`.
   package init(
     type: String, headers: [(name: String, value: String)] = [],
-    stream: @escaping @Sendable (_ write: @escaping HTTPWriter) async -> Void
+    stream: @escaping @Sendable (ResponseStream) async -> Void
   ) {
     self.init(type: type, headers: headers, body: [])
     self.stream = stream

@@ -70,8 +70,9 @@ private final class Acceptor: ListenerHandler, @unchecked Sendable {
   private let daemon: Daemon
   private let buffers: PortBuffers
   private var listener: Listener?
-  /// May include closed sessions, until the next connection arrives.
+  /// May include closed sessions and streams, until the next connection arrives.
   private var sessions: [HTTPSession] = []
+  private var streams: [HTTPSession] { router.service.map { Array($0.streams.values) } ?? [] }
 
   init(_ router: Router, _ limits: HTTPLimits, _ budget: RequestBudget)
     throws(HTTPServer.StartError)
@@ -95,18 +96,18 @@ private final class Acceptor: ListenerHandler, @unchecked Sendable {
   }
 
   var isServing: Bool {
-    router.service?.handlers ?? 0 > 0 || sessions.contains { $0.hasUnsentResponse }
+    router.service?.handlers ?? 0 > 0 || (sessions + streams).contains { $0.hasUnsentResponse }
   }
 
   func stop() {
     listener.take()?.close()
-    for session in sessions { session.close() }
+    for session in sessions + streams { session.close() }
     sessions = []
     daemon.stop()
   }
 
   func listener(_ listener: Listener, didAccept connection: Connection) {
-    sessions.removeAll(where: \.isClosed)
+    sessions.removeAll { !$0.takesRequests }
     guard let session = HTTPSession(connection, daemon: daemon, router: router, limits: limits)
     else { return }
     sessions.append(session)
@@ -116,8 +117,8 @@ private final class Acceptor: ListenerHandler, @unchecked Sendable {
   }
 
   func listenerMakeRoom(_ listener: Listener) -> Bool {
-    // The listener counts a closed connection until the end of the event loop iteration.
-    sessions.removeAll(where: \.isClosed)
+    // The listener also counts streams, and a closed connection until the end of the iteration.
+    sessions.removeAll { !$0.takesRequests }
     if sessions.count >= connectionLimit {
       sessions.lazy.filter { !$0.isWithService }.min { $0.lastUsed < $1.lastUsed }?.close()
     }

@@ -22,5 +22,7 @@ package enum HTTPAdmission: Sendable {
   case respond(HTTPResponse)
   /// Reads a body of at most `bodyLimit` bytes and passes it to the handler. The handler runs in a
   /// task on the server's event loop, and is cancelled if the connection closes first.
-  case accept(bodyLimit: Int, handler: @Sendable (_ body: [UInt8]) async -> HTTPResponse)
+  /// `waits` subjects the handler to `HTTPLimits.waitingRequests`.
+  case accept(
+    bodyLimit: Int, waits: Bool = false, handler: @Sendable (_ body: [UInt8]) async -> HTTPResponse)
 }

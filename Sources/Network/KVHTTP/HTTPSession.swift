@@ -76,9 +76,13 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
     restartDeadline(limits.idleTimeout)
   }
 
+  /// Whether the session counts against `HTTPLimits.connections`.
+  var takesRequests: Bool { if case .streaming = state { false } else { !isClosed } }
+
   var hasUnsentResponse: Bool {
     switch state {
     case .handled, .responding: true
+    case .streaming(let stream) where !stream.isFinished: !isClosed
     default: !isClosed && connection.pendingBytes > 0
     }
   }
@@ -88,6 +92,7 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
     isClosed = true
     handler.take()?.cancel()
     if case .streaming(let stream) = state { stream.connectionClosed() }
+    router.service?.streams[ObjectIdentifier(self)] = nil
     detach()
     connection.share?.end()
     connection.close()
@@ -139,11 +144,11 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
         _ = loop.post { self.handlerReturned(response) }
       }
     case .accepted(.service(let call)):
-      if let refusal = call.runner.overload() { return respond(refusal, to: request) }
+      if let refusal = call.runner.overload(for: call) { return respond(refusal, to: request) }
       suspend(request)
       isWithService = true
-      handler = call.runner.start { [body = exchange.body] in
-        await self.serviceReturned(await call.handler(body), call.runner)
+      handler = call.runner.start(call) { [body = exchange.body] in
+        self.serviceReturned(await call.handler(body), call.runner)
       }
       exchange.body = []
     case .idle, .handling, .responding, .streaming, .detached: return false
@@ -199,7 +204,7 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
     wake()
   }
 
-  private func serviceReturned(_ response: HTTPResponse, _ runner: ServiceRunner) async {
+  private func serviceReturned(_ response: HTTPResponse, _ runner: ServiceRunner) {
     connection.loop.checkIsolated()
     guard case .handling = state else { return }
     if let refusal = runner.replacement(for: response, method: exchange.method) {
@@ -217,9 +222,11 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
     let stream = ResponseStream(response, on: connection, isChunked: isChunked, limits: limits)
     state = .streaming(stream)
     connection.resumeReading()
-    if hasBody { await runner.stream { await produce { await stream.write($0) } } }
-    isWithService = false
-    stream.finish()
+    runner.streams[ObjectIdentifier(self)] = self
+    handler = runner.stream {
+      if hasBody { await produce(stream) }
+      stream.finish()
+    }
   }
 
   private func countBuffered(_ bytes: Int) {

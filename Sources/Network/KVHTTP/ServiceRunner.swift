@@ -8,9 +8,10 @@ final class ServiceRunner: @unchecked Sendable {
     let runner: ServiceRunner
     let handler: @Sendable ([UInt8]) async -> HTTPResponse
     let bodyLimit: Int
+    let waits: Bool
 
     func refusal(ofBodyBytes count: Int) -> HTTPResponse? {
-      guard count > bodyLimit else { return runner.overload() }
+      guard count > bodyLimit else { return runner.overload(for: self) }
       return runner.service.refusal(
         status: 413, message: "request body too large: the limit is \(bodyLimit) bytes")
     }
@@ -23,7 +24,10 @@ final class ServiceRunner: @unchecked Sendable {
   private let limits: HTTPLimits
   /// The number of running handlers.
   private(set) var handlers = 0
-  private var streams = 0
+  /// The number of those handlers that wait for other clients.
+  private var waiters = 0
+  /// The open connections that have a stream, which may have ended.
+  var streams: [ObjectIdentifier: HTTPSession] = [:]
 
   init(_ service: any HTTPService, loop: EventLoop, limits: HTTPLimits) {
     self.service = service
@@ -40,8 +44,8 @@ final class ServiceRunner: @unchecked Sendable {
     let response: HTTPResponse
     switch service.admit(request, on: executor.loop) {
     case .respond(let immediate): response = immediate
-    case .accept(let bodyLimit, let handler):
-      let call = Call(runner: self, handler: handler, bodyLimit: bodyLimit)
+    case .accept(let bodyLimit, let waits, let handler):
+      let call = Call(runner: self, handler: handler, bodyLimit: bodyLimit, waits: waits)
       guard let refusal = call.refusal(ofBodyBytes: declaredBytes) else { return .service(call) }
       response = refusal
     }
@@ -60,9 +64,12 @@ final class ServiceRunner: @unchecked Sendable {
   }
 
   /// Returns the response to a further request, if there is no room for one.
-  func overload() -> HTTPResponse? {
+  func overload(for call: Call) -> HTTPResponse? {
     guard handlers < limits.serviceRequests else {
       return busy("too many requests are in progress (\(limits.serviceRequests))")
+    }
+    guard !call.waits || waiters < limits.waitingRequests else {
+      return busy("too many requests are waiting (\(limits.waitingRequests))")
     }
     return bufferedBytes < limits.bufferedBytes ? nil : outOfMemory()
   }
@@ -70,7 +77,8 @@ final class ServiceRunner: @unchecked Sendable {
   /// Returns a refusal if there is no room for `response`, and its request changed nothing.
   func replacement(for response: HTTPResponse, method: String) -> HTTPResponse? {
     if response.stream != nil {
-      return streams < limits.streams ? nil : busy("too many streams are open (\(limits.streams))")
+      guard streams.count >= limits.streams else { return nil }
+      return busy("too many streams are open (\(limits.streams))")
     }
     return bufferedBytes >= limits.bufferedBytes && method == "GET" ? outOfMemory() : nil
   }
@@ -84,18 +92,19 @@ final class ServiceRunner: @unchecked Sendable {
   }
 
   /// Runs `body` in a new task, which counts as a handler until it returns.
-  func start(_ body: @escaping @Sendable () async -> Void) -> Task<Void, Never> {
+  func start(_ call: Call, _ body: @escaping @Sendable () async -> Void) -> Task<Void, Never> {
+    let waiting = call.waits ? 1 : 0
     handlers += 1
+    waiters += waiting
     return Task.detached(executorPreference: executor) {
       await body()
       self.handlers -= 1
+      self.waiters -= waiting
     }
   }
 
-  /// Runs `body`, which counts as a stream until it returns.
-  func stream(_ body: () async -> Void) async {
-    streams += 1
-    await body()
-    streams -= 1
+  /// Runs a stream in a task of its own, so that the memory of its request is released.
+  func stream(_ body: @escaping @Sendable () async -> Void) -> Task<Void, Never> {
+    Task.detached(executorPreference: executor) { await body() }
   }
 }

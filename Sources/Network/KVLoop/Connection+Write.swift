@@ -75,7 +75,7 @@ extension Connection {
 
   private func clearOutput() {
     // Release a large buffer, so that connections do not keep the memory of one large response.
-    if output.bytes.capacity > LoopLimits.idleOutputBytes {
+    if output.bytes.capacity > idleOutputBytes {
       output = ByteWriter()
     } else {
       output.removeAll()
@@ -84,7 +84,7 @@ extension Connection {
 
   /// Sends the TLS session's output. No write may be in flight. Returns a libuv status.
   func sendRecords() -> Int32 {
-    unsafe tls?.session?.drainOutput(keptCapacity: LoopLimits.idleOutputBytes) { unsafe send($0) }
+    unsafe tls?.session?.drainOutput(keptCapacity: idleOutputBytes) { unsafe send($0) }
       ?? 0
   }
 

@@ -38,6 +38,8 @@ package final class Connection: LoopHandle, @unchecked Sendable {
   /// otherwise deadlock.
   package var pausesWhenCongested: Bool
   package var outputLimit = LoopLimits.connectionOutputBytes
+  /// An empty output buffer is released if its capacity exceeds this.
+  package var idleOutputBytes = LoopLimits.idleOutputBytes
   /// If set, the pending output counts against a budget.
   package var share: PortBuffers.Share?
   /// Maximum bytes of the next read.

@@ -15,7 +15,10 @@ final class FrontEnds: Sendable {
 
   private static let drainTimeout = Duration.seconds(2)
   private static let cancellationTimeout = Duration.seconds(1)
+  private static let majorityInterval = Duration.milliseconds(250)
+  private static let majorityTimeout = Duration.seconds(3)
 
+  private let servesHTTPAPI: Bool
   private let frontEnd: FrontEnd
   private let http: HTTPPort
   private let redis = Locked<RedisServer?>(nil)
@@ -33,6 +36,7 @@ final class FrontEnds: Sendable {
   ) throws {
     self.configuration = configuration
     self.log = log
+    servesHTTPAPI = settings.servesHTTPAPI
     let files = settings.isEnabled ? configuration.tlsFiles : nil
     callerTLS = try files.map { try TLSContext(TLSFiles(authority: $0.authority)) }
     frontEnd = FrontEnd(budget: configuration.budget)
@@ -87,6 +91,18 @@ final class FrontEnds: Sendable {
         policy: { server.accessPolicy }, audit: { server.audit($0) },
         callerTLS: { [callerTLS] hasToken in hasToken || alwaysUsesTLS ? callerTLS : nil }))
     http.nodeStarted(server, configuration, endpoint: endpoint, overrides: overrides)
+    if servesHTTPAPI { Task { try await monitorMajority(of: server) } }
+  }
+
+  /// The front end learns of a lost majority only after a delay, so that a reconnection between
+  /// nodes ends no watch.
+  private func monitorMajority(of server: Server) async throws {
+    var lastSeen = ContinuousClock.now
+    while true {
+      try await Task.sleep(for: Self.majorityInterval)
+      if !server.health.warnings.contains(where: { $0.code == "no_majority" }) { lastSeen = .now }
+      frontEnd.update(hasMajority: .now < lastSeen + Self.majorityTimeout)
+    }
   }
 
   /// Calls `done` when the requests in progress have their responses, and cancels those that

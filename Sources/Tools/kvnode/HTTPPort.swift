@@ -93,7 +93,8 @@ final class HTTPPort: Sendable {
     }
     let server = try HTTPServer(
       on: address, routes: routes, service: servesAPI ? HTTPAPI(frontEnd: frontEnd) : nil,
-      tls: configuration.tls, requiresTLS: mode == .require, budget: frontEnd.budget)
+      tls: configuration.tls, requiresTLS: mode == .require, limits: FrontEndSettings.httpLimits,
+      budget: frontEnd.budget)
     log("serving \(mode == .off ? "HTTP" : "HTTPS") on \(server.address)")
     http.withLock { $0 = server }
     return server.address

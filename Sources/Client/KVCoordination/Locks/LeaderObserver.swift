@@ -11,9 +11,10 @@ package struct LeaderObserver: CoordinationMachine {
   private let name: LockName
   private let options: CallOptions
   private var phase = Phase.mustRead(notBefore: .zero)
-  /// The results of the last read, and of the one that was last taken. Each has at most one record.
+  /// The result of the last read until it is taken. It has at most one record.
   private var latest: [ScannedRecord]?
-  private var taken: [ScannedRecord]?
+  /// The version in the result that was last taken, or zero if that had no record.
+  private var taken: LogIndex?
 
   private enum Phase {
     case mustRead(notBefore: Instant)
@@ -29,10 +30,18 @@ package struct LeaderObserver: CoordinationMachine {
   /// Returns `nil` if the leader has not changed since the last call. Otherwise the result holds
   /// the leader's record, whose version is the fencing token, or `nil` if there is no leader.
   package mutating func take() -> Record?? {
-    guard let latest, latest != taken else { return nil }
-    taken = latest
-    return .some(latest.first?.record)
+    guard let records = latest.take() else { return nil }
+    let version = records.first?.record.version ?? .zero
+    guard version != taken else { return nil }
+    taken = version
+    return .some(records.first?.record)
   }
+
+  /// Whether a read has succeeded since the last `take`, and whether one ever has.
+  package var hasResult: Bool { latest != nil }
+  package var hasRead: Bool { hasResult || taken != nil }
+  /// The size of the value that waits for `take`.
+  package var heldBytes: Int { latest?.first?.record.value.count ?? 0 }
 
   package mutating func stop() {
     error = error ?? .refusal(.cancelled, "the observation was cancelled")
@@ -68,7 +77,7 @@ package struct LeaderObserver: CoordinationMachine {
         case .page(let records, _)? = result.results?.first
       else {
         phase = .mustRead(notBefore: now + CoordinationLimits.retryDelay)
-        if latest == nil || !outcome.isTransient { error = error ?? .call(outcome) }
+        if !hasRead || !outcome.isTransient { error = error ?? .call(outcome) }
         return
       }
       latest = records

@@ -76,6 +76,22 @@ package struct LockContender: CoordinationMachine {
     end(.refusal(.invalidArgument, "the time to live of a lock must be at least \(shortest)"))
   }
 
+  /// Creates a contender that takes over the place of lease `number` in the queue. The plan must
+  /// have the lease's time to live, and a renewal that was sent at `renewedAt` must have succeeded.
+  package init(_ plan: LockPlan, resuming number: UInt64, renewedAt: Instant) {
+    self.init(plan, now: renewedAt)
+    keeper = LeaseKeeper(
+      member: LeaseID(anchor: plan.name.anchor, number: number), timeToLive: plan.timeToLive,
+      sentAt: renewedAt, options: plan.options)
+    (hasQueued, phase) = (true, .mustCheck(notBefore: .zero))
+  }
+
+  /// The number of the contender's lease, and the time until which it certainly exists.
+  package var place: (number: UInt64, until: Instant)? {
+    guard let keeper, let until = keeper.validUntil else { return nil }
+    return (keeper.lease.number, until)
+  }
+
   package var status: Status {
     if case .ended = phase { return .ended(error) }
     if isReleasing { return .releasing(error) }

@@ -22,6 +22,9 @@ package struct WatchItem: Sendable {
   package var value = Bytes()
   /// A watch that resumes from this cursor delivers exactly the later events.
   package var cursor = WatchCursor()
+
+  /// The event's approximate size in memory.
+  package var bytes: Int { MemoryLayout<Self>.stride + key.count + value.count }
 }
 
 /// The events that the consumer has not taken yet, and the positions that follow them.
@@ -37,6 +40,7 @@ struct WatchQueue: Sendable {
   }
 
   var isEmpty: Bool { items.isEmpty }
+  var bytes: Int { items.reduce(0) { $0 + $1.bytes } }
 
   mutating func take() -> [WatchItem] {
     defer { items = [] }
@@ -124,6 +128,12 @@ struct ListingPage: Sendable {
   /// The history mark under which the records were read, or 0 if it is unknown.
   let history: UInt32
   var index: LogIndex?
+
+  var bytes: Int {
+    records.reduce(0) {
+      $0 + MemoryLayout<ScannedRecord>.stride + $1.key.count + $1.record.value.count
+    }
+  }
 
   /// Another mark may mean that a restore has discarded the records, so they must be read again.
   func conflicts(with mark: UInt32) -> Bool { history != 0 && mark != 0 && mark != history }

@@ -71,6 +71,11 @@ package struct Watcher: CoordinationMachine {
   /// Removes and returns the events that have arrived.
   package mutating func take() -> [WatchItem] { queue.take() }
 
+  /// The approximate size of the events that wait for `take`, and of the listing's next page.
+  package var heldBytes: Int { queue.bytes + (page?.bytes ?? 0) }
+  /// The number of watched partitions. It is known once `origin` is set.
+  package var partitionCount: Int { polls.routes.count }
+
   package mutating func stop() { error = error ?? .refusal(.cancelled, "the watch was cancelled") }
 
   package var nextDeadline: Instant? {

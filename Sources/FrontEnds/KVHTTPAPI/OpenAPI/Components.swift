@@ -32,6 +32,11 @@ enum Components {
         "length": integer.described("The length after an append."),
       ], binary: ["key"]),
     "Page": .object(["records": recordList, "next": next]),
+    "Deleted": .object([
+      "deleted": integer.described("The number of keys that this request has deleted."),
+      "more": .boolean.described("Whether the remaining keys need another request."),
+      "next": .either([.string, .null]).described("The token for that request, or null."),
+    ]),
     "BatchKeys": .object([
       "keys": .array(
         .either([.key, .object(["key": .key], binary: ["key"])]), count: 1...APILimits.batchKeys)
@@ -158,6 +163,10 @@ enum Components {
   private static let others: Schema.Fields = [
     "Lease": .object(["lease": .string, "ttl_ms": integer]),
     "Lock": .object(["lock": .string, "token": integer], optional: ["ttl_ms": integer]),
+    "Leadership": .object(
+      ["election": .string, "token": integer], optional: ["ttl_ms": integer, "value": .string],
+      binary: ["value"]),
+    "Ticket": .object(["ticket": integer, "ttl_ms": integer]),
     "NewKeyspace": .object(
       ["name": .keyspaceName],
       optional: [

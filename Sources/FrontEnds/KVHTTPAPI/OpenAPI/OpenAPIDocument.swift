@@ -42,7 +42,7 @@ enum OpenAPIDocument {
     ]
     switch route.body {
     case nil: break
-    case .value:
+    case .bytes:
       let value = content("application/octet-stream", nil)
       members.append(.init("requestBody", .object(["content": value])))
     case .json(let schema, _):

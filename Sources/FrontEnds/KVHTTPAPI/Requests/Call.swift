@@ -15,6 +15,7 @@ struct Call: Sendable {
   let arguments: Arguments
   let body: [UInt8]
   let frontEnd: FrontEnd
+  let streams: StreamQuotas
 
   var key: Bytes { arguments.bytes(.key) ?? Bytes() }
 

@@ -6,10 +6,16 @@ internal import KVText
 /// description, so they cannot disagree.
 struct Route: Sendable {
   enum Body {
-    case value
+    case bytes(limit: Int)
     case json(Schema, limit: Int)
 
-    var limit: Int { if case .json(_, let limit) = self { limit } else { Limits.valueBytes } }
+    static let value = bytes(limit: Limits.valueBytes)
+
+    var limit: Int {
+      switch self {
+      case .bytes(let limit), .json(_, let limit): limit
+      }
+    }
   }
 
   /// A response other than a problem.

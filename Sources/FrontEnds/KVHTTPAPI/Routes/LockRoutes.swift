@@ -5,85 +5,177 @@ internal import KVCommand
 internal import KVCoordination
 internal import KVFrontEnd
 internal import KVHTTP
+internal import KVJSONForms
+internal import KVLoop
 
-/// Locks whose holder renews and releases them with further requests, to any node.
-enum LockRoutes {
+/// Locks and elections, whose holder renews and releases them with further requests, to any node.
+/// An election is a lock whose holder publishes a value.
+struct LockRoutes: Sendable {
   static let all = [
-    acquire, holder,
-    route("PUT", "renewLock", "Restart the time to live of a lock", isRelease: false),
-    route("DELETE", "releaseLock", "Release a lock", isRelease: true),
+    locks.acquire("acquireLock", "Acquire a lock", body: nil),
+    locks.read("getLock", "Read the fencing token of a lock's holder", hasValue: false),
+    locks.renew("renewLock", "Restart the time to live of a lock"),
+    locks.release("releaseLock", "Release a lock, or leave its queue"),
+    elections.acquire(
+      "campaign", "Campaign with the body as the value",
+      body: .bytes(limit: APILimits.candidateBytes)),
+    elections.read("getLeader", "Read the leader of an election", hasValue: true),
+    elections.renew("renewLeadership", "Restart the time to live of a leadership"),
+    elections.release("resign", "Resign, or withdraw a candidate"),
+    elections.observe,
   ]
 
-  private static let path = "/v1/locks/{keyspace}/{lock}"
-  private static let lock = Parameter(
-    "lock", in: .restOfPath, .key, "The lock's name: 1 to 1,024 bytes without braces.")
+  private static let locks = LockRoutes("lock", schema: "Lock", vacancy: "is not held")
+  private static let elections = LockRoutes(
+    "election", schema: "Leadership", vacancy: "has no leader")
   private static let token = Parameter(
-    "token", .integer(1...Int64.max), isRequired: true, "The holder's fencing token.")
-  private static let reply = Route.Reply(summary: "The lock.", schema: .named("Lock"))
+    "token", .integer(1...Int64.max), isRequired: true,
+    "The holder's fencing token, or a waiter's ticket.")
+  private static let queue = Parameter(
+    "queue", .boolean, "Keeps the place in the queue after the wait, and returns its ticket.")
+  private static let ticket = Parameter(
+    "ticket", .integer(1...Int64.max),
+    "Renews this place in the queue, and waits there. The place keeps its ttl and its value.")
+  private static let waiting = Route.Reply(
+    status: 202, summary: "The caller is still in the queue.", schema: .named("Ticket"))
 
-  private static let acquire = Route(
-    "POST", path, name: "acquireLock", "Acquire a lock", [.keyspace, lock, .timeToLive, .wait],
-    replies: [reply]
-  ) { call in
-    let name = try name(call)
-    let plan = LockPlan(
-      name, timeToLive: try call.timeToLive() ?? LeaseRoutes.defaultTimeToLive,
-      wait: TimeAmount(try call.wait()), options: try call.callOptions())
-    let held = try await call.frontEnd.untilStop {
-      try await LockAcquisition.run(plan, client: call.client)
-    }
-    return response(name, held.token, milliseconds: held.remaining.milliseconds)
+  /// The parameter with the name. The same field of the responses repeats it.
+  private let subject: Parameter
+  private let path: String
+  private let reply: Route.Reply
+  private let vacancy: String
+
+  private init(_ noun: String, schema: String, vacancy: String) {
+    subject = Parameter(
+      noun, in: .restOfPath, .key, "The \(noun)'s name: 1 to 1,024 bytes without braces.")
+    path = "/v1/\(noun)s/{keyspace}/{\(noun)}"
+    reply = Route.Reply(summary: "The \(noun).", schema: .named(schema))
+    self.vacancy = vacancy
   }
 
-  private static let holder = Route(
-    "GET", path, name: "getLock", "Read the fencing token of a lock's holder", [.keyspace, lock],
-    replies: [reply]
-  ) { call in
-    let name = try name(call)
-    var holders = try call.client.leaders(of: name.text, options: try call.options())
-    guard let holder = try await holders.next() ?? nil else {
-      throw Problem(.notFound, "lock '\(name.text)' is not held")
+  private func acquire(_ routeName: String, _ summary: String, body: Route.Body?) -> Route {
+    Route(
+      "POST", path, name: routeName, summary,
+      [.keyspace, subject, .timeToLive, .wait, Self.queue, Self.ticket], body: body,
+      replies: [reply, Self.waiting]
+    ) { call in
+      let (name, options) = (try name(call), try call.callOptions())
+      let timeToLive = try call.timeToLive() ?? LeaseRoutes.defaultTimeToLive
+      let (wait, now) = (TimeAmount(try call.wait()), SystemClock.instant())
+      let keepsPlace = try call.arguments.flag(Self.queue)
+      let acquisition: LockAcquisition
+      if let number = try call.arguments.integer(Self.ticket, in: 1...Int64.max).map(UInt64.init) {
+        let (time, _) = try await update(name, number, call, isRelease: false)
+        let plan = LockPlan(name, timeToLive: time, options: options)
+        acquisition = LockAcquisition(
+          LockContender(plan, resuming: number, renewedAt: now), keepsPlaceUntil: now + wait)
+      } else {
+        let plan = LockPlan(
+          name, value: Bytes(call.body), timeToLive: timeToLive, wait: keepsPlace ? nil : wait,
+          options: options)
+        acquisition = LockAcquisition(
+          LockContender(plan, now: now), keepsPlaceUntil: keepsPlace ? now + wait : nil)
+      }
+      let place = try await call.frontEnd.untilStop { try await acquisition.run(call.client) }
+      return response(name, place)
     }
-    return response(name, holder.token, milliseconds: nil)
   }
 
-  private static func route(
-    _ method: String, _ routeName: String, _ summary: String, isRelease: Bool
-  ) -> Route {
-    Route(method, path, name: routeName, summary, [.keyspace, lock, token], replies: [reply]) {
-      call in
+  private func read(_ routeName: String, _ summary: String, hasValue: Bool) -> Route {
+    Route("GET", path, name: routeName, summary, [.keyspace, subject], replies: [reply]) { call in
       let name = try name(call)
-      let given = try call.arguments.integer(token, in: 1...Int64.max)
-      let number = UInt64(try call.arguments.required(token, given))
-      // The lock is lost if its key is gone, even if the lease still exists.
-      let lease = LeaseID(anchor: name.anchor, number: number)
-      let transaction = Transaction(
-        comparisons: [Comparison(lease.memberKey, .notEqual, .version(.zero))],
-        then: [isRelease ? .revokeLease(lease) : .renewLease(lease)])
-      let outcome = await call.client.perform(.transaction(transaction), try call.callOptions())
-      guard let result = outcome.transaction else { throw KVError(outcome) }
-      guard let results = result.results else {
-        throw KVError(.unknown, .internal, "the response lacks the state of the lease")
+      var holders = try call.client.leaders(of: name.text, options: try call.options())
+      guard let holder = try await holders.next() ?? nil else {
+        throw Problem(.notFound, "\(subject.name) '\(name.text)' \(vacancy)")
       }
-      guard case .lease(let state?)? = results.first else {
-        throw Problem(.notFound, "lock '\(name.text)' is not held with token \(number)")
-      }
-      return response(name, number, milliseconds: isRelease ? 0 : state.milliseconds)
+      let value = hasValue ? Call.form.members("value", Bytes(holder.value)) : []
+      return HTTPResponse(json: .object(members(name, token: holder.token) + value))
     }
   }
 
-  private static func name(_ call: Call) throws -> LockName {
-    let text = try call.arguments.text(lock) ?? ""
+  private var observe: Route {
+    Route(
+      "GET", "/v1/leaders/{keyspace}/{\(subject.name)}", name: "observeLeader",
+      "Follow the leader of an election", [.keyspace, subject, WatchRoute.duration],
+      replies: [
+        .init(
+          summary: "The events leader, vacant, progress and error. The data of each is a JSON"
+            + " object.",
+          type: "text/event-stream", schema: .anything)
+      ]
+    ) { call in
+      let length = try call.arguments.duration(WatchRoute.duration, atMost: APILimits.longestStream)
+      let observer = LeaderObserver(try name(call), options: try call.callOptions())
+      let events = LeaderEvents(observer, duration: length.map { TimeAmount($0) })
+      return try await EventStream.response(events, to: call)
+    }
+  }
+
+  private func renew(_ routeName: String, _ summary: String) -> Route {
+    Route(
+      "PUT", path, name: routeName, summary, [.keyspace, subject, Self.token],
+      replies: [reply, Self.waiting]
+    ) { call in
+      let (name, number) = (try name(call), try number(call))
+      let (time, isFirst) = try await update(name, number, call, isRelease: false)
+      return response(name, .init(number: number, remaining: time, isHeld: isFirst))
+    }
+  }
+
+  private func release(_ routeName: String, _ summary: String) -> Route {
+    Route(
+      "DELETE", path, name: routeName, summary, [.keyspace, subject, Self.token], replies: [reply]
+    ) { call in
+      let (name, number) = (try name(call), try number(call))
+      _ = try await update(name, number, call, isRelease: true)
+      return response(name, .init(number: number, remaining: .zero, isHeld: true))
+    }
+  }
+
+  /// Renews or revokes the lease of a holder or a waiter.
+  private func update(
+    _ name: LockName, _ number: UInt64, _ call: Call, isRelease: Bool
+  ) async throws -> (timeToLive: TimeAmount, isFirst: Bool) {
+    // The lock is lost if its key is gone, even if the lease still exists.
+    let lease = LeaseID(anchor: name.anchor, number: number)
+    let first = TransactionOperation.range(
+      KeyRange(prefix: name.anchor), limit: 1, descending: false, keysOnly: true)
+    let transaction = Transaction(
+      comparisons: [Comparison(lease.memberKey, .notEqual, .version(.zero))],
+      then: isRelease ? [.revokeLease(lease)] : [.renewLease(lease), first])
+    let outcome = await call.client.perform(.transaction(transaction), try call.callOptions())
+    guard let result = outcome.transaction else { throw KVError(outcome) }
+    guard let results = result.results else {
+      throw KVError(.unknown, .internal, "the response lacks the state of the lease")
+    }
+    guard case .lease(let state?)? = results.first else {
+      throw Problem(.notFound, "\(subject.name) '\(name.text)' is not held with token \(number)")
+    }
+    let time = TimeAmount.milliseconds(state.milliseconds)
+    guard case .page(let records, _)? = results.last else { return (time, false) }
+    return (time, records.first?.key == lease.memberKey)
+  }
+
+  private func name(_ call: Call) throws -> LockName {
+    let text = try call.arguments.text(subject) ?? ""
     do { return try LockName(text) } catch { throw KVError(error) }
   }
 
-  private static func response(
-    _ name: LockName, _ token: UInt64, milliseconds: UInt64?
-  ) -> HTTPResponse {
-    var members: [JSON.Member] = [
-      .init("lock", .text(name.text)), .init("token", .unsigned(token)),
-    ]
-    if let milliseconds { members.append(.init("ttl_ms", .unsigned(milliseconds))) }
-    return HTTPResponse(json: .object(members))
+  private func number(_ call: Call) throws(Problem) -> UInt64 {
+    let given = try call.arguments.integer(Self.token, in: 1...Int64.max)
+    return UInt64(try call.arguments.required(Self.token, given))
+  }
+
+  private func members(_ name: LockName, token: UInt64) -> [JSON.Member] {
+    [.init(subject.name, .text(name.text)), .init("token", .unsigned(token))]
+  }
+
+  private func response(_ name: LockName, _ place: LockAcquisition.Place) -> HTTPResponse {
+    let time = JSON.Member("ttl_ms", .unsigned(place.remaining.milliseconds))
+    guard place.isHeld else {
+      return HTTPResponse(
+        status: 202, json: .object([.init("ticket", .unsigned(place.number)), time]))
+    }
+    return HTTPResponse(json: .object(members(name, token: place.number) + [time]))
   }
 }

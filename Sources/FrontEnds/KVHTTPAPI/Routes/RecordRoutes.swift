@@ -23,6 +23,12 @@ enum RecordRoutes {
   private static let entityTag = Parameter(
     "ETag", in: .header, "In a cp keyspace, the record's version in quotes.")
   private static let lease = Parameter("lease", "The lease with which the record ends.")
+  private static let withTimeToLive = Parameter(
+    "with_ttl", .boolean, "Adds the header KV-TTL-Ms or KV-Leased if the record expires.")
+  private static let remainingTime = Parameter(
+    "KV-TTL-Ms", in: .header, .integer(), "With with_ttl, the milliseconds until the expiry.")
+  private static let leased = Parameter(
+    "KV-Leased", in: .header, .boolean, "With with_ttl, true if the record ends with a lease.")
   private static let delta = Parameter("delta", .integer(), "The amount to add: 1 by default.")
   private static let minimum = Parameter("minimum", .integer(), "The lowest permitted sum.")
   private static let maximum = Parameter("maximum", .integer(), "The highest permitted sum.")
@@ -34,11 +40,11 @@ enum RecordRoutes {
 
   private static let get = Route(
     "GET", path, name: "get", "Read a record",
-    [.keyspace, .key, ifMatch, ifNoneMatch] + Parameter.reads,
+    [.keyspace, .key, withTimeToLive, ifMatch, ifNoneMatch] + Parameter.reads,
     replies: [
       .init(
         summary: "The value.", type: "application/octet-stream",
-        headers: [entityTag, context, .session]),
+        headers: [entityTag, context, .session, remainingTime, leased]),
       .init(
         status: 300, summary: "The key has several siblings.", schema: .named("Record"),
         headers: [context, .session]),
@@ -46,7 +52,7 @@ enum RecordRoutes {
     ]
   ) { call in
     let options = try call.callOptions()
-    let outcome = await call.client.perform(.get(key: call.key), options)
+    let (outcome, lifetime) = try await read(call, options)
     var headers = call.sessionHeaders(after: outcome, options)
     let (value, version): (Bytes?, LogIndex?)
     switch outcome {
@@ -66,7 +72,29 @@ enum RecordRoutes {
       problem.headers = headers
       throw problem
     }
-    return try respond(value, version, headers, call.arguments)
+    return try respond(value, version, headers + lifetime, call.arguments)
+  }
+
+  /// Returns the outcome of a get, and the headers of `with_ttl`. In a cp keyspace, those need a
+  /// transaction, because the reply to a get has no deadline.
+  private static func read(_ call: Call, _ options: CallOptions) async throws -> (Outcome, Headers)
+  {
+    guard try call.arguments.flag(withTimeToLive) else {
+      return (await call.client.perform(.get(key: call.key), options), [])
+    }
+    let (time, found) = try await call.client.timeToLive(of: call.key, options)
+    var outcome = found
+    if case .applied(.transaction(let result), let receipt) = outcome,
+      case .record(let record)? = result.results?.first
+    {
+      outcome = .record(record, receipt)
+    }
+    switch time {
+    case .remaining(let rest)?:
+      return (outcome, [(remainingTime.name, "\(TimeAmount(rest).milliseconds)")])
+    case .leased?: return (outcome, [(leased.name, "true")])
+    case .permanent?, nil: return (outcome, [])
+    }
   }
 
   /// Evaluates the conditions of a read in the order of RFC 9110, section 13.2.2.

@@ -1,0 +1,72 @@
+internal import KVBase
+internal import KVCoordination
+internal import KVJSONForms
+
+/// The events of a watch, with the fields of `kvctl watch -o json`.
+struct WatchEvents: EventSource {
+  var machine: Watcher
+  /// The stream ends with the first event after this time, so that its last token is recent.
+  private let duration: TimeAmount?
+  /// The times of the first and of the latest event.
+  private var times: (first: Instant, latest: Instant)?
+  private var hasEnded = false
+
+  init(_ plan: WatchPlan, duration: TimeAmount?) {
+    machine = Watcher(plan)
+    self.duration = duration
+  }
+
+  var isEstablished: Bool { machine.origin != nil }
+  var error: CoordinationError? { machine.error }
+  var heldBytes: Int { machine.heldBytes }
+  var partitionCount: Int { machine.partitionCount }
+  var deadline: Instant? { nil }
+
+  mutating func take(now: Instant) -> [StreamEvent]? {
+    guard !hasEnded else { return nil }
+    guard let (first, previous) = times else {
+      times = (now, now)
+      let token = machine.origin?.text ?? ""
+      return [
+        StreamEvent {
+          StreamEvent.frame("start", id: token, fields: [.init("token", .text(token))])
+        }
+      ]
+    }
+    var (events, latest) = ([StreamEvent](), previous)
+    for item in machine.take() where !hasEnded {
+      hasEnded = duration.map { now >= first + $0 } ?? false
+      // Every partition reports progress, but each token covers all of them.
+      if item.kind == .progress, !hasEnded, now < latest + APILimits.quietTime { continue }
+      latest = now
+      events.append(StreamEvent(bytes: item.bytes) { Self.frame(item) })
+    }
+    times = (first, latest)
+    return events
+  }
+
+  private static func frame(_ item: WatchItem) -> [UInt8] {
+    let name =
+      switch item.kind {
+      case .put: "put"
+      case .delete: "delete"
+      case .expire: "expire"
+      case .existing: "existing"
+      case .listed: "listed"
+      case .progress: "progress"
+      }
+    var fields: [JSON.Member] = []
+    if !item.key.isEmpty {
+      fields += Call.form.members("key", item.key)
+      if item.kind == .put || item.kind == .existing {
+        fields += Call.form.members("value", item.value)
+      }
+      fields.append(.init("version", .unsigned(item.version.rawValue)))
+    }
+    if item.kind != .listed {
+      fields.append(.init("partition", .integer(Int64(item.partition.rawValue))))
+    }
+    let token = item.cursor.text
+    return StreamEvent.frame(name, id: token, fields: fields + [.init("token", .text(token))])
+  }
+}
