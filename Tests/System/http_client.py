@@ -4,7 +4,7 @@ import json
 import re
 from contextlib import closing
 from dataclasses import dataclass
-from http.client import HTTPConnection, HTTPMessage, HTTPSConnection
+from http.client import HTTPConnection, HTTPMessage, HTTPResponse, HTTPSConnection
 from typing import Any
 
 from System.credentials import PLAINTEXT, Credentials
@@ -77,3 +77,15 @@ class HTTPClient:
 def read_reply(connection: HTTPConnection) -> Reply:
     response = connection.getresponse()
     return Reply(response.headers, response.status, response.read())
+
+
+def next_event(stream: HTTPResponse) -> tuple[str, Any]:
+    """Return the ID and the data of the next event other than `progress`."""
+    while True:
+        fields = {}
+        while line := stream.readline().decode().strip():
+            name, _, value = line.partition(": ")
+            fields[name] = value
+        assert fields, "the stream has ended"
+        if fields["event"] != "progress":
+            return fields.get("id", ""), json.loads(fields["data"])

@@ -6,7 +6,6 @@ authentication check the behavior of the routes, and the permissions of every ro
 """
 
 import base64
-import http.client
 import json
 import re
 import socket
@@ -18,13 +17,15 @@ from typing import Any
 import pytest
 
 from System.cluster import HTTP, Cluster
-from System.http_client import JSON, HTTPClient, Reply
+from System.http_client import JSON, HTTPClient, Reply, next_event, read_reply
 from System.processes import (
     HOST,
     WAIT_SECONDS,
     Failure,
+    Nodes,
     attempt,
     note,
+    run,
     seconds_until,
 )
 from System.tools import VIRTUAL_ENVIRONMENT
@@ -133,6 +134,37 @@ def test_limits(single):
         connection.close()
     api(404, "GET kv/default/slow")
     assert single.memory_mib(1, "VmHWM") < 600
+
+
+GENERATED_CLIENT = """
+import io, sys
+from generated import Client
+from generated.api.default import campaign, get, get_leader, put
+from generated.types import File
+
+client = Client(sys.argv[1], httpx_args={"trust_env": False})
+for key, value in {"plain": b"", "a/b c+%?#é": bytes(range(256)) * 4096}.items():
+    written = put.sync("default", key, client=client, body=File(io.BytesIO(value)), ttl="1h")
+    assert written.key == key, written
+    found = get.sync_detailed("default", key, client=client, with_ttl=True)
+    assert found.parsed.payload.read() == value and int(found.headers["KV-TTL-Ms"]) > 0
+campaign.sync("default", "generated", client=client, body=File(io.BytesIO(b"me")))
+print(get_leader.sync("default", "generated", client=client).value)
+"""
+
+
+@pytest.mark.pypi
+def test_generated_client(single):
+    tools = VIRTUAL_ENVIRONMENT / "bin"
+    (single.folder / "openapi.json").write_bytes(single.http().get("/openapi.json").body)
+    (single.folder / "generator.json").write_text('{"post_hooks": []}')
+    run(
+        *("env", "-C", single.folder, tools / "openapi-python-client", "generate", "--meta=none"),
+        *("--path=openapi.json", "--config=generator.json", "--output-path=generated"),
+        "--fail-on-warning",
+    )
+    url = f"http://{single.address(1, HTTP)}"
+    assert run("env", "-C", single.folder, tools / "python", "-c", GENERATED_CLIENT, url) == "me\n"
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -258,6 +290,7 @@ def test_sagas(api, other):
 def test_locks(api, other, cluster):
     lease = api(200, "POST leases/cp?key=web/1&ttl=1h").json["lease"]
     api(200, f"PUT kv/cp/web/1?lease={lease}", b"up")
+    assert api(200, "GET kv/cp/web/1?with_ttl=true").headers["KV-Leased"] == "true"
     assert other(200, f"PUT leases/cp/{lease}").json["ttl_ms"] > 3_500_000, "not renewed"
     other(200, f"DELETE leases/cp/{lease}")
     api(404, f"GET leases/cp/{lease}")
@@ -297,16 +330,91 @@ def test_locks(api, other, cluster):
     api(404, "GET locks/cp/job")
 
 
-def next_event(stream: http.client.HTTPResponse) -> tuple[str, Any]:
-    """Return the ID and the data of the next event other than `progress`."""
-    while True:
-        fields = {}
-        while line := stream.readline().decode().strip():
-            name, _, value = line.partition(": ")
-            fields[name] = value
-        assert fields, "the stream has ended"
-        if fields["event"] != "progress":
-            return fields.get("id", ""), json.loads(fields["data"])
+def test_tickets(api, other):
+    path = "locks/default/fair"
+    holder = api(200, f"POST {path}?ttl=1h&queue=true").json["token"]
+    first, second, third = (
+        api(202, f"POST {path}?ttl=1h&queue=true&wait={wait}").json["ticket"]
+        for wait in ("0", "20ms", "0")
+    )
+    assert other(202, f"POST {path}?ticket={first}&wait=20ms").json["ticket"] == first
+    assert other(202, f"PUT {path}?token={first}").json["ticket"] == first
+    other.open(f"POST {path}?ticket={first}&wait=15s").close()
+    api(200, f"DELETE {path}?token={holder}")
+    # The lock passes to the first waiter between two of its polls.
+    api(202, f"POST {path}?ticket={second}&wait=20ms")
+    assert api(200, f"POST {path}?ticket={first}").json["token"] == first
+    with closing(other.open(f"POST {path}?ticket={second}&wait=15s")) as waiter:
+        api(200, f"DELETE {path}?token={first}")
+        assert read_reply(waiter).json["token"] == second
+    api(200, f"DELETE {path}?token={third}")
+    api(404, f"POST {path}?ticket={third}")
+    api(200, f"DELETE {path}?token={second}")
+    api(404, f"GET {path}")
+
+
+def test_elections(api, other, cluster):
+    path = "elections/default/boss"
+    api(404, f"GET {path}")
+    with closing(other.open("GET leaders/default/boss")) as connection:
+        stream = connection.getresponse()
+        assert next_event(stream)[1] == {"event": "vacant"}
+        token = api(200, f"POST {path}?ttl=1h", b"\xff").json["token"]
+        leader = {"token": token, "value": "/w==", "value_base64": True}
+        assert next_event(stream)[1] == {"event": "leader", **leader}
+        assert other(200, f"GET {path}").json == {"election": "boss", **leader}
+        other(409, f"POST {path}", b"late")
+        other(200, f"PUT {path}?token={token}")
+        with Nodes() as programs:
+            observe = cluster.kvctl.command("elect", "boss", "--observe", "-o", "json")
+            programs.start(*observe, ready=f'"/w==","leader_base64":true,"token":{token}')
+            rival = programs.start(*cluster.kvctl.command("elect", "boss", "kvctl"))
+            scan = "GET kv/default?prefix=locks/%7Bboss"
+            seconds_until(lambda: len(api(200, scan).json["records"]) == 2, "the second candidate")
+            ticket = api(202, f"POST {path}?ttl=1h&queue=true", b"third").json["ticket"]
+            api(200, f"DELETE {path}?token={token}")
+            assert next_event(stream)[1]["value"] == "kvctl"
+            rival.terminate()
+            other(200, f"POST {path}?ticket={ticket}&wait=15s")
+        assert next_event(stream)[1]["value"] == "third"
+        api(200, f"DELETE {path}?token={ticket}")
+        assert next_event(stream)[1] == {"event": "vacant"}
+    api(422, "GET leaders/ap/boss")
+
+
+@pytest.mark.parametrize("keyspace", ["default", "ap"])
+def test_time_to_live(api, keyspace):
+    path = f"kv/{keyspace}/lifetime"
+    api(404, f"GET {path}?with_ttl=true")
+    written = api(200, f"PUT {path}?ttl=1h", b"1")
+    found = api(200, f"GET {path}?with_ttl=true", None, {"KV-Session": "new"})
+    assert 3_500_000 < int(found.headers["KV-TTL-Ms"]) <= 3_601_000
+    assert (found.body, found.headers["ETag"]) == (b"1", written.headers["ETag"])
+    assert found.headers["KV-Session"], "no session token"
+    api(200, f"PUT {path}/permanent", b"1")
+    headers = api(200, f"GET {path}/permanent?with_ttl=true").headers
+    assert (headers["KV-TTL-Ms"], headers["KV-Leased"]) == (None, None)
+
+
+@pytest.mark.parametrize("keyspace", ["default", "ap"])
+def test_prefix_deletion(api, other, cluster, keyspace, is_short):
+    count = 600 if is_short else 20_000
+    lines = [json.dumps({"key": f"old/{number}", "value": "v"}) for number in range(count)]
+    (file := cluster.folder / "old.jsonl").write_text("\n".join(lines))
+    cluster.kvctl.run("import", file, "-k", keyspace)
+    # In the ap keyspace, old/0 now has siblings.
+    for key in ("old/0", "old", "old0"):
+        other(200, f"PUT kv/{keyspace}/{key}", b"w")
+    for query in ("", "?prefix="):
+        api(422, f"DELETE kv/{keyspace}{query}")
+    line = f"DELETE kv/{keyspace}?prefix=old/"
+    replies = [api(200, line).json]
+    while replies[-1]["more"]:
+        replies.append(other(200, f"{line}&token={replies[-1]['next']}").json)
+    note(f"  {count:,} keys in {len(replies)} requests")
+    assert sum(reply["deleted"] for reply in replies) == count
+    left = cluster.kvctl.json("scan", "old", "-k", keyspace)
+    assert [record["key"] for record in left] == ["old", "old0"]
 
 
 def test_watches(api, other, cluster):
@@ -319,7 +427,16 @@ def test_watches(api, other, cluster):
         api(200, "PUT kv/cp/w/1", b"1")
         position, event = next_event(stream)
         assert (event["event"], event["key"], event["value"]) == ("put", "w/1", "1")
+        assert event["token"] == position
     api(200, "DELETE kv/cp/w/1")
+    with Nodes() as programs:
+        watch = cluster.kvctl.command("watch", "w/0", "--initial", "-k", "cp", "-o", "json")
+        programs.start(*watch, ready="listed")
+        printed = [json.loads(text) for text in programs.log.read_text().splitlines()]
+    with closing(api.open("GET watch/cp?key=w/0&initial=true")) as connection:
+        stream = connection.getresponse()
+        sent = [next_event(stream)[1] for _ in range(3)][1:]
+    assert [{**one, "token": ""} for one in sent] == [{**one, "token": ""} for one in printed]
     user = cluster.add_user("watcher")
     cluster.kvctl.run("grant", "watcher", "read", "cp")
     watcher = API(other.port, user)
@@ -345,6 +462,7 @@ ACCESS: dict[str, tuple[str, Any, set[str]]] = {
     "add": ("POST counters/cp/k", None, BOTH),
     "append": ("POST append/cp/k", b"1", BOTH),
     "delete": ("DELETE kv/cp/k", None, WRITERS),
+    "deletePrefix": ("DELETE kv/cp?prefix=only/", None, BOTH),
     "scan": ("GET kv/cp", None, READERS),
     "batchGet": ("POST batch-get/cp", {"keys": ["k"]}, READERS),
     "transaction": (
@@ -367,6 +485,11 @@ ACCESS: dict[str, tuple[str, Any, set[str]]] = {
     "getLock": ("GET locks/cp/k", None, READERS),
     "renewLock": ("PUT locks/cp/k?token=1", None, BOTH),
     "releaseLock": ("DELETE locks/cp/k?token=1", None, BOTH),
+    "campaign": ("POST elections/cp/e", b"v", BOTH),
+    "getLeader": ("GET elections/cp/e", None, READERS),
+    "renewLeadership": ("PUT elections/cp/e?token=1", None, BOTH),
+    "resign": ("DELETE elections/cp/e?token=1", None, BOTH),
+    "observeLeader": ("GET leaders/cp/e?duration=1ms", None, READERS),
     "watch": ("GET watch/cp?key=k&duration=1ms", None, READERS),
     "createKeyspace": ("POST keyspaces", {"name": "new"}, set()),
     "listKeyspaces": ("GET keyspaces", None, ANYONE),
@@ -378,6 +501,8 @@ ACCESS: dict[str, tuple[str, Any, set[str]]] = {
 def test_access(api, cluster):
     admin = api
     admin(200, "POST sagas?wait=15s", saga("sum"), {"Idempotency-Key": "once"})
+    # A deletion by prefix needs the permission to write only if it finds a key.
+    admin(200, "PUT kv/cp/only/1", b"1")
     anonymous = API(admin.port, cluster.anonymous)
     paths = anonymous(200, "GET /openapi.json").json["paths"]
     names = {operation["operationId"] for path in paths.values() for operation in path.values()}

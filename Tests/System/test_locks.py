@@ -1,20 +1,21 @@
-"""`kvctl lock` on a terminal, and the waiters of a node that stops."""
+"""`kvctl lock` on a terminal, the waiters of the HTTP API, and the recipes in examples/."""
 
 import os
 import pty
 import select
 import signal
 import subprocess
+import sys
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import ExitStack, closing, suppress
 
 import pytest
 
-from System.cluster import Cluster
+from System.cluster import HTTP, Cluster
 from System.http_client import read_reply
-from System.processes import WAIT_SECONDS, seconds_until
+from System.processes import ROOT, WAIT_SECONDS, Nodes, run, seconds_until
 from System.resp import encode
 
 
@@ -141,6 +142,49 @@ def test_pipeline_shares_the_terminal(cluster):
     terminal.type_after("second", b"2\n")
     assert terminal.wait() == 0
     assert (cluster.folder / "done").read_text() == "1 2\n"
+
+
+def test_waiters_leave_room_for_the_holder(cluster):
+    api, path = cluster.http(), "/v1/locks/default/job"
+    token = api.send(f"POST {path}?ttl=5m").json["token"]
+    with ExitStack() as stack:
+        for _ in range(540):
+            stack.enter_context(closing(api.open(f"POST {path}?ttl=5m&wait=15s")))
+        assert api.send(f"PUT {path}?token={token}").status == 200
+        assert "too many requests are waiting" in api.send(f"POST {path}?wait=15s").text
+        assert api.send(f"DELETE {path}?token={token}").status == 200
+
+
+def test_recipes(programs, port):
+    """The recipes start on node 1, which is killed."""
+    with Cluster(programs, port, has_http=True, flags=["--http-api"]) as three, Nodes() as recipes:
+        kvctl = three.start_all().kvctl
+        urls = ",".join(f"http://{three.address(node, HTTP)}" for node in three.ids)
+        python = ["env", "--default-signal", "-C", ROOT / "examples/recipes", "no_proxy=*"]
+        python += [f"KV_URLS={urls}", sys.executable, "-B"]
+
+        def printed(text: str) -> None:
+            seconds_until(lambda: text in recipes.log.read_text(), text)
+
+        with ThreadPoolExecutor() as pool:
+            numbers = pool.map(lambda _: int(run(*python, "lock.py")), range(3))
+        assert sorted(numbers) == [1, 2, 3]
+
+        kvctl.run("put", "w/0", "old")
+        recipes.start(*python, "watch.py", "w/", ready="existing 'w/0' 'old'")
+        first = recipes.start(*python, "election.py", "boss", "a", ready="leading")
+        recipes.start(*python, "election.py", "boss", ready="leader 'a'")
+        recipes.start(*python, "election.py", "boss", "b")
+        seconds_until(lambda: len(kvctl.json("scan", "locks/")) == 2, "the second candidate")
+        kvctl.run("put", "w/1", "before")
+        printed("put 'w/1' 'before'")
+        three.stop_node(1, signal.SIGKILL)
+        kvctl.run("put", "w/2", "during")
+        printed("put 'w/2' 'during'")
+        first.send_signal(signal.SIGINT)
+        printed("leader 'b'")
+        assert first.wait(WAIT_SECONDS) == 0
+        assert recipes.log.read_text().count("'w/") == 3, "the watch repeated an event"
 
 
 def test_stopping_node_answers_its_waiters(cluster):

@@ -4,21 +4,27 @@ watchers: Many watchers poll node 1, and one of them never reads its replies. Th
 every change once and in order, although large writes overflow the watch history. The peak memory
 of node 1 may exceed that of the other nodes by at most 128 MiB.
 
+http_watches: The same holds for HTTP watches on node 1, although a large value reaches all of them
+at once. Their extra memory is limited by the request budget and by a fixed amount for each watch.
+
 expiry: Transactions write many keys that expire at the same time. A watch must report the expiry of
 every key, and no election may occur.
 """
 
 import random
+import resource
+import signal
 import struct
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from dataclasses import dataclass, field
 
 import pytest
 
 from System.cluster import Cluster
+from System.http_client import next_event
 from System.processes import (
     STEP_SECONDS,
     Failure,
@@ -35,6 +41,8 @@ STALLED_POLLS = 1000
 BULK_VALUE = bytes(512 << 10)
 BULK_WRITES_PER_CHANGE = 16
 EXTRA_MEMORY_MIB = 128
+HTTP_WATCH_KIB = 40
+BUDGET_MIB = 256
 KEYS_PER_TRANSACTION = 128
 WRITERS = 16
 
@@ -111,7 +119,7 @@ class Watcher:
 
 @pytest.fixture
 def cluster(programs, port):
-    with Cluster(programs, port, has_http=True) as cluster:
+    with Cluster(programs, port, has_http=True, flags=["--http-api"]) as cluster:
         cluster.start_all()
         for node in cluster.ids:
             seconds_until(
@@ -159,6 +167,60 @@ def test_watchers(cluster, is_short):
     print(f"peak memory {own:.0f} MiB, {other:.0f} MiB without watchers")
     print(f"the history holds {history:.0f} MiB")
     assert own <= other + EXTRA_MEMORY_MIB, "the node with the watchers used too much memory"
+
+
+def test_http_watches(cluster, is_short):
+    count, stalled = (600, 2) if is_short else (10_000, 100)
+    hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
+    api = cluster.http()
+    with ExitStack() as stack:
+
+        def watch(query: str):
+            connection = api.connect()
+            connection.timeout = STEP_SECONDS
+            stack.enter_context(closing(connection))
+            stream = api.open(f"GET /v1/watch/default?{query}", connection=connection).getresponse()
+            assert stream.status == 200, stream.read()
+            assert next_event(stack.enter_context(stream))[1]["event"] == "start"
+            return stream
+
+        for _ in range(stalled):
+            watch("key=bulk")
+        streams = [watch("key=w" if n % 10 else "prefix=w") for n in range(count - stalled)]
+        note(f"  {count:,} idle watches: {cluster.memory_mib(1):.0f} MiB")
+        # The JSON of this value has 6 MiB, which is more than a socket takes.
+        assert api.send("PUT /v1/kv/default/bulk", bytes(1 << 20)).status == 200
+        seconds_until(lambda: api.metric("kv_request_memory_bytes") > 1 << 20, "a stalled watch")
+        for value in ("first", "x" * (32 << 10), "last"):
+            cluster.kvctl.run("put", "w", value)
+            for stream in streams:
+                assert next_event(stream)[1]["value"] == value
+    seconds_until(lambda: not api.metric("kv_request_memory_bytes"), "an unused budget")
+    own, *others = (cluster.memory_mib(node, "VmHWM") for node in cluster.ids)
+    note(f"  peak memory {own:.0f} MiB, {max(others):.0f} MiB without watches")
+    budget = min(BUDGET_MIB, 8 * stalled)
+    assert own <= max(others) + budget + EXTRA_MEMORY_MIB + count * HTTP_WATCH_KIB / 1024
+
+
+def test_http_watches_end_without_a_majority(cluster):
+    api, line = cluster.http(), "GET /v1/watch/default?key=k"
+    streams = [api.open(one).getresponse() for one in (line, "GET /v1/leaders/default/e")]
+    resume = {"Last-Event-ID": next_event(streams[0])[0]}
+    assert next_event(streams[1])[1]["event"] == "vacant"
+    for node in (2, 3):
+        cluster.running[node].send_signal(signal.SIGSTOP)
+    for stream in streams:
+        problem = next_event(stream)[1]
+        assert (problem["code"], problem["retryable"]) == ("unavailable", True)
+        assert "majority" in problem["detail"] and stream.read() == b""
+    assert api.send(line, None, resume).status == 503
+    for node in (2, 3):
+        cluster.running[node].send_signal(signal.SIGCONT)
+    cluster.kvctl.run("put", "k", "missed")
+    seconds_until(
+        lambda: b'"missed"' in api.send(f"{line}&duration=1s", None, resume).body, "the change"
+    )
 
 
 def test_expiry(cluster, is_short):

@@ -104,13 +104,16 @@ private func token(_ name: String) -> AccessToken? { AccessToken(Bytes("kvt_" + 
       let user = FrontEndUser(name: "app", token: token(name), isAdmin: false, mayMonitor: false)
       return try frontEnd.client(for: user, on: loop)
     }
-    let (busy, idle) = (try client("a", on: first), try client("b", on: first))
-    #expect(busy !== idle)
+    let (busy, watching) = (try client("a", on: first), try client("b", on: first))
+    weak var idle: Client?
+    idle = try client("c", on: first)
+    #expect(busy !== watching && idle != nil)
     #expect(try client("a", on: second) !== busy)
     for other in 0..<ClientPool.capacity {
       _ = try client("other\(other)", on: first)
       #expect(try client("a", on: first) === busy)
     }
-    #expect(try client("b", on: first) !== idle)
+    #expect(idle == nil)
+    #expect(try client("b", on: first) === watching)
   }
 }

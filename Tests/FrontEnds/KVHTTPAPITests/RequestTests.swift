@@ -40,7 +40,7 @@ private func status<Value>(_ body: () throws -> Value) -> UInt32 {
 
   @Test(arguments: [
     ("GET /v1/nothing", 404), ("GET /v1/txn/a/b", 404), ("POST /v1/kv/a/b", 405),
-    ("OPTIONS /v1/kv/a/b", 405), ("DELETE /v1/kv/a", 405), ("GET /v1/kv/a/%f", 400),
+    ("OPTIONS /v1/kv/a/b", 405), ("PUT /v1/kv/a", 405), ("GET /v1/kv/a/%f", 400),
     ("GET /v1/kv/a/%zz", 400), ("PUT /v1/kv/a/b?tll=1", 400), ("PUT /v1/kv/a/b?ttl=1&ttl=2", 400),
     ("GET /v1/kv/a/b?key=c", 400), ("PUT /v1/kv/a/b?ttl=1", 200),
   ])

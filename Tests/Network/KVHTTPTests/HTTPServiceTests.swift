@@ -19,7 +19,7 @@ private final class Service: HTTPService {
 
   func admit(_ request: HTTPRequest, on loop: EventLoop) -> HTTPAdmission {
     if request.path == "/s/denied" { return .respond(HTTPResponse(status: 401, text: "denied.")) }
-    return .accept(bodyLimit: Self.bodyLimit) { [self] body in
+    return .accept(bodyLimit: Self.bodyLimit, waits: request.query == "wait") { [self] body in
       await Task.yield()
       #expect(loop.isCurrent)
       switch request.path {
@@ -27,7 +27,7 @@ private final class Service: HTTPService {
       case "/s/held":
         await hold()
         return HTTPResponse(text: "released.")
-      case "/s/two", "/s/open", "/s/flood":
+      case "/s/two", "/s/open", "/s/flood", "/s/hoard":
         return HTTPResponse(type: "text/event-stream") { await self.stream(request.path, $0) }
       default:
         let words = [request.method, request.path, request.query, request.header("x-a") ?? "none"]
@@ -42,11 +42,15 @@ private final class Service: HTTPService {
     counts.withLock { $0.ended += 1 }
   }
 
-  private func stream(_ path: String, _ write: HTTPWriter) async {
-    for part in ["one", "", "0123456789"] { _ = await write(Array(part.utf8)) }
-    if path == "/s/open" { await hold() }
+  private func stream(_ path: String, _ output: ResponseStream) async {
+    for part in ["one", "", "0123456789"] { output.send(Array(part.utf8)) }
+    if path == "/s/hoard" { output.hold(bytes: 1 << 30) }
+    if path == "/s/open" || path == "/s/hoard" { await hold() }
     guard path == "/s/flood" else { return }
-    while await write([UInt8](repeating: 46, count: 1 << 20)) { counts.withLock { $0.parts += 1 } }
+    while output.send([UInt8](repeating: 46, count: 1 << 20)) {
+      counts.withLock { $0.parts += 1 }
+      await output.drain()
+    }
     counts.withLock { $0.ended += 1 }
   }
 }
@@ -182,8 +186,33 @@ private let chunked = "PUT /s/echo HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\
     client.disconnect()
   }
 
+  @Test func theMemoryOfAStreamCountsAgainstTheBudget() async throws {
+    try start()
+    let client = try await connect(sending: get("/s/hoard"))
+    try await wait { $0.ended == 1 }
+    client.disconnect()
+  }
+
+  @Test func waitingRequestsLeaveRoomForOthers() async throws {
+    try start { $0.serviceRequests = 4 }
+    var waiters: [RawClient] = []
+    for _ in 0..<3 { waiters.append(try await connect(sending: get("/s/held?wait"))) }
+    try await wait { $0.started == 3 }
+    #expect(try await exchange(get("/s/echo?wait")).contains("too many requests are waiting"))
+    #expect(try await exchange(get("/s/echo")).hasPrefix("HTTP/1.1 200 "))
+    for waiter in waiters { waiter.disconnect() }
+    try await wait { $0.ended == 3 }
+    #expect(try await exchange(get("/s/echo?wait")).hasPrefix("HTTP/1.1 200 "))
+  }
+
+  @Test(arguments: [(4096, 256, 1742), (20_000, 10_240, 11_984), (1 << 20, 10_240, 11_984)])
+  func streamsFollowTheLimitOfOpenFiles(files: Int, streams: Int, descriptors: Int) {
+    let limits = HTTPLimits(openFiles: files)
+    #expect(limits.streams == streams && limits.descriptors(hasService: true) == descriptors)
+  }
+
   @Test func requestsAndStreamsNeitherLockOutProbesNorAreReplaced() async throws {
-    try start { ($0.connections, $0.serviceRequests, $0.streams) = (1, 2, 1) }
+    try start { ($0.connections, $0.serviceRequests, $0.streams) = (1, 1, 1) }
     let stream = try await connect(sending: get("/s/open"))
     try await wait { $0.started == 1 }
     #expect(try await exchange(get("/s/open")).contains("too many streams"))

@@ -1,4 +1,5 @@
 import KVCommandLine
+import KVHTTP
 import KVServer
 import Testing
 
@@ -16,7 +17,9 @@ import Testing
   @Test func onlyAnEnabledFrontEndReservesDescriptors() throws {
     let http = ["--http", "127.0.0.1:8401"]
     #expect(try descriptors(["--redis", ""]) == 0)
-    #expect(try descriptors(http + ["--http-api"]) - descriptors(http) == 2048)
+    let limits = FrontEndSettings.httpLimits
+    let api = 3 * limits.serviceRequests + limits.streams + 512
+    #expect(try descriptors(http + ["--http-api"]) - descriptors(http) == api)
     #expect(try descriptors(["--redis", "127.0.0.1:9401"]) > 512)
   }
 
