@@ -408,7 +408,8 @@ def test_prefix_deletion(api, other, cluster, keyspace, is_short):
     for query in ("", "?prefix="):
         api(422, f"DELETE kv/{keyspace}{query}")
     line = f"DELETE kv/{keyspace}?prefix=old/"
-    replies = [api(200, line).json]
+    replies = [api(200, f"{line}&limit=7").json]
+    assert (replies[0]["deleted"], replies[0]["more"]) == (7, True)
     while replies[-1]["more"]:
         replies.append(other(200, f"{line}&token={replies[-1]['next']}").json)
     note(f"  {count:,} keys in {len(replies)} requests")

@@ -36,7 +36,9 @@ def failure(problem: dict[str, Any]) -> Exception:
     return Unavailable(problem["detail"])
 
 
-def lines(line: str, body: bytes | None, headers: dict[str, str], seconds: float) -> Iterator[bytes]:
+def lines(
+    line: str, body: bytes | None, headers: dict[str, str], seconds: float
+) -> Iterator[bytes]:
     """Send a request such as "GET kv/default/k", and yield the complete lines of the response."""
     method, path = line.split(" ")
     if token := os.environ.get("KV_TOKEN"):

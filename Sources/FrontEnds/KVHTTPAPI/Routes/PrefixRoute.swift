@@ -9,11 +9,13 @@ internal import KVWire
 /// Deletes the keys with a prefix one by one, for a limited time in each request.
 struct PrefixRoute: Sendable {
   private static let all = Parameter("all", .boolean, "Confirms a deletion without a prefix.")
+  private static let limit = Parameter(
+    Parameter.limit.name, Parameter.limit.schema, "Deletes at most this many keys.")
 
   static let route = Route(
     "DELETE", "/v1/kv/{keyspace}", name: "deletePrefix",
     "Delete keys with a prefix, for about one second",
-    [.keyspace, .prefix, all, .pageToken, .writeLevel],
+    [.keyspace, .prefix, all, limit, .pageToken, .writeLevel],
     replies: [.init(summary: "Some or all keys were deleted.", schema: .named("Deleted"))],
     isScan: true
   ) { call in
@@ -29,11 +31,12 @@ struct PrefixRoute: Sendable {
     // The empty token continues a deletion that has not finished its first page.
     if query.token?.isEmpty == true { query.token = nil }
     let options = try call.callOptions()
-    let keyspace = try await call.client.map(call.options().core()).map.keyspace(named: options.keyspace)
+    let keyspace = try await call.client.map(call.options().core()).map.keyspace(
+      named: options.keyspace)
     let deletion = PrefixRoute(
       client: call.client, options: options,
       keepsSiblings: keyspace.map { $0.mode == .ap && $0.apSettings.conflict == .siblings } ?? true)
-    return try await deletion.run(query)
+    return try await deletion.run(query, isOnePage: call.arguments.bytes(limit) != nil)
   }
 
   /// The result for a key or a page.
@@ -48,7 +51,7 @@ struct PrefixRoute: Sendable {
   /// It is also true if the keyspace is too new for the cluster map, which only costs reads.
   let keepsSiblings: Bool
 
-  private func run(_ first: ScanQuery) async throws -> HTTPResponse {
+  private func run(_ first: ScanQuery, isOnePage: Bool) async throws -> HTTPResponse {
     var (query, total, more) = (first, Progress(), true)
     var end: ContinuousClock.Instant?
     while more, total.isComplete, end.map({ .now < $0 }) ?? true {
@@ -65,6 +68,7 @@ struct PrefixRoute: Sendable {
       guard total.isComplete else { break }
       query.advance(past: outcome)
       more = query.token != nil
+      if isOnePage { break }
     }
     // A rejection means that the request had no effect. After a confirmed delete, it is therefore
     // left to the next request.

@@ -19,7 +19,7 @@ internal import KVWire
 final class EventStream<Source: EventSource>: @unchecked Sendable {
   private enum Step: Sendable {
     case completed(CallID, Outcome, StreamQuotas.Permit?)
-    case timer
+    case timer(Instant)
     case encoded([UInt8], events: Int)
     case drained
   }
@@ -29,8 +29,8 @@ final class EventStream<Source: EventSource>: @unchecked Sendable {
   private let quotas: StreamQuotas
   private var calls = CoordinationCalls()
   private var callsInFlight = 0
-  /// The time of the earliest timer that is known to run.
-  private var wakeTime: Instant?
+  /// The times of the running timers, in descending order.
+  private var timers: [Instant] = []
   private var events: ArraySlice<StreamEvent> = []
   /// The memory of `events`, which includes the sent ones until all are sent.
   private var eventBytes = 0
@@ -61,7 +61,7 @@ final class EventStream<Source: EventSource>: @unchecked Sendable {
   /// Runs until the source ends. Without `output`, it runs until the source is established and has
   /// no call in flight.
   private func run(to output: ResponseStream?) async throws {
-    defer { (wakeTime, events, pagePermits) = (nil, [], []) }
+    defer { (timers, events, pagePermits) = ([], [], []) }
     try await withThrowingTaskGroup(of: Step.self) { group in
       defer { group.cancelAll() }
       while !Task.isCancelled {
@@ -124,7 +124,7 @@ final class EventStream<Source: EventSource>: @unchecked Sendable {
       callsInFlight -= 1
       if let permit { pagePermits.append(permit) }
       source.machine.completed(id, outcome, now: SystemClock.instant())
-    case .timer: wakeTime = nil
+    case .timer(let time): timers.removeAll { $0 == time }
     case .drained: isWriting = false
     case .encoded(let bytes, let count):
       events = events.dropFirst(count)
@@ -141,12 +141,12 @@ final class EventStream<Source: EventSource>: @unchecked Sendable {
 
   private func startTimer(_ now: Instant, _ group: inout ThrowingTaskGroup<Step, any Error>) {
     guard let time = [source.machine.nextDeadline, source.deadline].compactMap({ $0 }).min(),
-      wakeTime.map({ time < $0 }) ?? true
+      timers.last.map({ time < $0 }) ?? true
     else { return }
-    wakeTime = time
+    timers.append(time)
     group.addTask {
       try? await Task.sleep(for: .milliseconds((max(time, now) - now).milliseconds + 1))
-      return .timer
+      return .timer(time)
     }
   }
 
