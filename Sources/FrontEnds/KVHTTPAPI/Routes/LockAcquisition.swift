@@ -110,7 +110,7 @@ struct LockAcquisition: Sendable {
   }
 
   private static let loss = KVError(
-    .rejected, .notFound, "the place in the queue has expired or was given up; queue again")
+    .rejected, .notFound, "the place in the queue has expired or was revoked; queue again")
   private static let cancellation = KVError(.rejected, .cancelled, "the request was cancelled")
   private static let abandonment = KVError(
     .unknown, .unavailable,

@@ -25,7 +25,7 @@ protocol EventSource: Sendable {
   associatedtype Machine: CoordinationMachine
 
   var machine: Machine { get set }
-  /// Whether the stream can begin. An earlier error becomes the status of the response.
+  /// Whether the stream can begin. An earlier error determines the HTTP status.
   var isEstablished: Bool { get }
   var error: CoordinationError? { get }
   /// The size of the results that the machine holds for later events.
