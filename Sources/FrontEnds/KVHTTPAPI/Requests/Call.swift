@@ -17,6 +17,7 @@ struct Call: Sendable {
   let frontEnd: FrontEnd
   /// The caller's name, which is empty while authentication is off.
   let user: String
+  let streams: StreamQuotas
 
   var key: Bytes { arguments.bytes(.key) ?? Bytes() }
 
