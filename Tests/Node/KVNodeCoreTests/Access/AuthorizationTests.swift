@@ -113,8 +113,12 @@ import Testing
       .raiseVersions(floor: 1),
     ]
     let abort = SagaRequest.command(.abort).encoded
+    // Not even an admin may use the idempotency key of another user.
+    var foreign = Transaction(then: [.get("a/k")])
+    foreign.idempotencyKey = IdempotencyKey(user: "ann", key: "k", fingerprint: 1, milliseconds: 1)
     var all: [(Need, CommandBody)] = [
-      (.user, .endSession), (.readAndWrite, saga("s", ["a/1", "a/2"])),
+      (.leader, .transaction(foreign)), (.user, .endSession),
+      (.readAndWrite, saga("s", ["a/1", "a/2"])),
       (.admin, saga("t", ["a/1", "c/1"])),
       (.admin, .mutate(keyspace: .sagas, key: "s", .put(value: abort))),
       (.admin, .mutate(keyspace: .sagas, key: "s", .delete())),
