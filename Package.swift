@@ -178,7 +178,7 @@ let package = Package(
     harness("JepsenTransactions", ["JepsenHistory"]),
     harness("JepsenReport", ["JepsenHistory"]),
     harness("JepsenSupport", ["KVCommandLine", "JepsenHistory"]),
-    harness("JepsenCheck", ["JepsenSupport", "JepsenTransactions"]),
+    harness("JepsenCheck", ["JepsenSupport", "JepsenTransactions", "JepsenReport"]),
     harness("JepsenSimulation", ["JepsenSupport", "KVSimulator"]),
     harness("JepsenCluster", ["JepsenSupport", "KVCertificates", "JepsenNetwork", "JepsenFaults"]),
     harness("JepsenCrash", ["JepsenCluster"]),

@@ -13,6 +13,12 @@ struct CheckArguments: Sendable {
   /// The limit for reading and checking together, if `--memory` was given.
   let memoryBytes: Int?
   let witnessFile: String?
+  let htmlFile: String?
+  /// Whether a read of `nil` is consistent with every state, as in Knossos.
+  let ignoresNilReads: Bool
+  /// The name that was passed to `--model`.
+  let modelName: String?
+  let hasRepeatedFlag: Bool
   let isJSON: Bool
   let leaseSeconds: Double?
   let isOverdraftAllowed: Bool
@@ -29,7 +35,16 @@ struct CheckArguments: Sendable {
     }
     self.settings = settings
     file = settings.positionals[0]
-    model = try settings.choice("model")
+    let name = settings.text("model").map { Settings.trim($0[...]).lowercased() }
+    modelName = name
+    if let alias = CheckModel.aliases.first(where: { $0.key == name }) {
+      model = alias.value
+    } else {
+      model = try settings.choice("model")
+    }
+    hasRepeatedFlag = (try? CheckCommand.spec.parse(arguments)) == nil
+    htmlFile = settings.text("html")
+    ignoresNilReads = try settings.word("nil-read", among: ["observed", "ignored"]) == "ignored"
     initial = settings.text("initial")
     seconds = try duration("seconds")
     memoryBytes = settings.has("memory") ? try Self.memoryBytes(settings) : nil
@@ -40,6 +55,10 @@ struct CheckArguments: Sendable {
     readingOptions.format = try settings.choice("format")
     readingOptions.failedCas = try settings.choice("failed-cas")
     readingOptions.isIndependent = settings.isOn("independent")
+  }
+
+  func isGiven(_ flag: String) -> Bool {
+    settings.all.contains { $0.name == flag && $0.origin == .flag }
   }
 
   private static func memoryBytes(_ settings: Settings) throws(UsageError) -> Int {
@@ -54,7 +73,7 @@ struct CheckArguments: Sendable {
   /// because the witness may lack the operations from which the model was inferred.
   func command(checking witness: String, as model: CheckModel) -> String {
     let path = witness.hasPrefix("-") ? "./" + witness : witness
-    let omitted: Set = ["witness", "model", "format", "independent", "failed-cas"]
+    let omitted: Set = ["witness", "html", "model", "format", "independent", "failed-cas"]
     return settings.command(again: [path], omitting: omitted) + " --model=\(model.rawValue)"
   }
 }

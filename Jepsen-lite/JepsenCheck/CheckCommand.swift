@@ -1,5 +1,6 @@
 internal import Glibc
 internal import JepsenHistory
+internal import JepsenReport
 package import JepsenSupport
 internal import JepsenTransactions
 package import KVCommandLine
@@ -10,18 +11,22 @@ package enum CheckCommand: HarnessCommand {
   package static let acceptsHelpAsValue = true
   package static let spec = CommandSpec(
     "jepsen-lite check", "check a recorded history",
-    examples: [("jepsen-lite check history.jsonl", "infer the model and check the history")],
+    examples: [
+      ("jepsen-lite check history.jsonl", "infer the model and check the history"),
+      ("jepsen-lite check history.edn --html history.html", "also draw its timeline"),
+    ],
     positionals: [Positional("FILE", "a recorded history; - reads standard input")],
     flags: [
       Flag(
         "model", value: "MODEL",
-        "register, list, set, counter, bank, scan, ids, locks or list-append (default: inferred "
-          + "from the operations)"
+        "register, string, list, set, counter, bank, scan, ids, locks, list-append or rw-register, "
+          + "or another tool's name: \(CheckModel.aliases.map(\.key).joined(separator: ", ")) "
+          + "(default: inferred from the operations)"
       ),
       Flag(
         "initial", value: "VALUE",
-        "initial value of every register or counter, or a JSON map of a bank's initial account "
-          + "balances (default: absent; 0 for a counter)"
+        "initial value of every register, string or counter, or a JSON map of a bank's initial "
+          + "account balances (default: absent; 0 for a counter)"
       ),
       Flag(
         "failed-cas", value: "HOW",
@@ -29,6 +34,10 @@ package enum CheckCommand: HarnessCommand {
           + "information (default: observed for kvstore's operations, ignored for Jepsen's events; "
           + "a cas that failed with an error is always ignored)"
       ),
+      Flag(
+        "nil-read", value: "HOW", default: "observed",
+        "register only: observed: a read of nil saw an absent key; ignored: it carries no "
+          + "information, as in Knossos"),
       Flag(
         "format", value: "FORMAT",
         "json (kvstore's operations or Jepsen's events, as lines or as an array) or edn (default: "
@@ -46,6 +55,7 @@ package enum CheckCommand: HarnessCommand {
           + "machine's memory, and at most 2GiB for searches)"
       ),
       Flag("witness", value: "FILE", "write a violation's operations to FILE as JSON lines"),
+      Flag("html", value: "FILE", "write the verdict and a zoomable timeline to FILE"),
       Flag("output", short: "o", value: "FORM", default: "text", "text or json"),
     ],
     notes: [
@@ -58,22 +68,49 @@ package enum CheckCommand: HarnessCommand {
     let report = try makeReportWithinMemoryLimit(arguments)
     Terminal.show(arguments.isJSON ? report.json : report.text)
     for warning in report.warnings { Terminal.printError("jepsen-lite check: warning: \(warning)") }
-    if let file = arguments.witnessFile, let witness = report.verdict.witness {
-      let operations =
-        report.model == .listAppend
-        ? ListAppendChecker.standalone(witness, in: report.recorded.operations) : witness.operations
-      do throws(UsageError) {
-        try CheckInput.write(operations.map { $0.jsonLine + "\n" }.joined(), to: file)
-        let command = arguments.command(checking: file, as: report.model)
-        Terminal.printError(
-          "wrote the witness to \(file); to check it again, run: \(command)".escaped)
-      } catch {
-        // The exit code reports the verdict, so a failure to write the witness file does not change
-        // it.
-        Terminal.printError("jepsen-lite check: \(error)".escaped)
+    if let file = arguments.witnessFile { writeWitness(of: report, to: file, arguments) }
+    if let file = arguments.htmlFile {
+      let page = HistoryPage(
+        title: CheckInput.name(report.file), report.recorded, report.verdict,
+        notes: ["\(report.size); model: \(report.model.rawValue)"]
+          + report.warnings.map { "Warning: \($0)" })
+      let kept = [arguments.file] + (arguments.witnessFile.map { [$0] } ?? [])
+      if write(page.html, to: file, flag: "html", keeping: kept) {
+        Terminal.printError("wrote the timeline to \(file)".escaped)
       }
     }
     return HarnessExit(report.verdict.status)
+  }
+
+  private static func writeWitness(
+    of report: CheckReport, to file: String, _ arguments: CheckArguments
+  ) {
+    guard let witness = report.verdict.witness else {
+      return Terminal.printError("did not write \(file), because there is no witness".escaped)
+    }
+    let operations =
+      switch report.model {
+      case .listAppend: ListAppendChecker.standalone(witness, in: report.recorded.operations)
+      case .rwRegister: RWRegisterChecker.standalone(witness, in: report.recorded.operations)
+      default: witness.operations
+      }
+    let text = operations.map { $0.jsonLine + "\n" }.joined()
+    guard write(text, to: file, flag: "witness", keeping: [arguments.file]) else { return }
+    let command = arguments.command(checking: file, as: report.model)
+    Terminal.printError("wrote the witness to \(file); to check it again, run: \(command)".escaped)
+  }
+
+  /// The exit code reports the verdict, so a failure to write a file does not change it.
+  private static func write(_ text: String, to file: String, flag: String, keeping kept: [String])
+    -> Bool
+  {
+    do throws(UsageError) {
+      try CheckInput.write(text, to: file, flag: flag, keeping: kept)
+      return true
+    } catch {
+      Terminal.printError("jepsen-lite check: \(error)".escaped)
+      return false
+    }
   }
 
   /// Ends the process with the verdict `unknown` if it exceeds its memory limit.
@@ -102,10 +139,13 @@ package enum CheckCommand: HarnessCommand {
     // A search's tables briefly need twice their size when they grow. Half of the remaining memory
     // lets a search give up on its key before the whole check exceeds the limit.
     let searchBytes = arguments.memoryBytes.map { max(0, $0 - usedBytes()) / 2 }
+    var checked = recorded.operations
+    if model == .register, arguments.ignoresNilReads { checked.removeAll(where: \.isNilRead) }
     let decided = CheckDecision.decide(
-      recorded.operations, model, initial: initial, searchBytes: searchBytes, arguments)
+      checked, model, initial: initial, searchBytes: searchBytes, arguments)
     let decision = clock.now - started
-    let verdict = CheckDecision.invalidatingIfVacuous(decided, recorded.operations, model)
+    let verdict = CheckDecision.invalidatingIfVacuous(
+      decided, recorded.operations, checked: checked, model)
     return CheckReport(
       file: arguments.file, recorded: recorded, readNanoseconds: read, model: model,
       isModelGiven: arguments.model != nil,
@@ -121,24 +161,25 @@ package enum CheckCommand: HarnessCommand {
     guard let text = arguments.initial else { return nil }
     let value: HistoryValue?
     do throws(HistoryProblem) {
-      value = try HistoryValue.typed(text, like: history)
+      value = try HistoryValue.typed(text, like: model == .string ? [] : history)
     } catch {
       throw UsageError("invalid --initial value: \(error.text); pass text, a number or JSON")
     }
     guard let value else { return nil }
     switch (model, value) {
-    case (.register, _), (.bank, .map): return value
+    case (.register, _), (.rwRegister, _), (.bank, .map), (.string, .text): return value
     case (.counter, _) where value.integer != nil: return value
     case (.counter, _):
       throw UsageError("--initial must be an integer for a counter, not \(text)")
+    case (.string, _): throw UsageError("--initial must be text for a string, not \(text)")
     case (.bank, _):
       throw UsageError(
         "--initial must be a map of balances for a bank, such as {\"a\":10,\"b\":10},"
           + " not \(text)")
     case (.list, _), (.set, _), (.scan, _), (.ids, _), (.locks, _), (.listAppend, _):
       throw UsageError(
-        "--initial applies only to registers, counters and banks; the \(model.rawValue)"
-          + " model starts empty, so record any initial contents as operations")
+        "--initial applies only to registers, strings, counters and banks; the"
+          + " \(model.rawValue) model starts empty, so record any initial contents as operations")
     }
   }
 }

@@ -57,10 +57,28 @@ package enum CheckInput {
     return descriptor
   }
 
-  static func write(_ text: String, to file: String) throws(UsageError) {
-    guard Scratch.write(text, to: file) else {
-      throw UsageError("cannot write \(file): \(reason()); pass another file to --witness")
+  /// Writes the file that `flag` names, unless it is one of the files in `kept`.
+  static func write(_ text: String, to file: String, flag: String, keeping kept: [String])
+    throws(UsageError)
+  {
+    let remedy = "pass another file to --\(flag)"
+    if let target = identity(file),
+      kept.contains(where: { identity($0 == "-" ? "/dev/stdin" : $0) == target })
+    {
+      throw UsageError("cannot write \(file): it is the history or the witness; \(remedy)")
     }
+    guard Scratch.write(text, to: file) else {
+      throw UsageError("cannot write \(file): \(reason()); \(remedy)")
+    }
+  }
+
+  /// Returns the device and the inode of a regular file.
+  private static func identity(_ file: String) -> [UInt64]? {
+    var information = stat()
+    guard unsafe stat(file, &information) == 0, information.st_mode & S_IFMT == S_IFREG else {
+      return nil
+    }
+    return [UInt64(information.st_dev), UInt64(information.st_ino)]
   }
 
   private static func reason() -> String {

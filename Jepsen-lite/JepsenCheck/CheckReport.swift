@@ -20,23 +20,24 @@ struct CheckReport {
   private var keys: Int {
     var keys: Set<String> = []
     for operation in recorded.operations {
-      if operation.kind == .txn {
-        keys.formUnion((operation.microOperations ?? []).map(\.key))
-      } else {
-        keys.insert(operation.key)
-      }
+      keys.formUnion(operation.keys)
     }
     return keys.count
   }
   private var processes: Int { Set(recorded.operations.map(\.process)).count }
 
+  var size: String {
+    let (keys, processes) = (keys, processes)
+    return "\(Measure.grouped(recorded.operations.count)) operations on"
+      + " \(Measure.grouped(keys)) \(keys == 1 ? "key" : "keys") by \(Measure.grouped(processes))"
+      + " \(processes == 1 ? "process" : "processes")"
+  }
+
   var text: String {
     let counts = counts
     var lines = heading(
-      "\(Measure.grouped(counts.total)) operations on"
-        + " \(Measure.grouped(keys)) \(keys == 1 ? "key" : "keys") by \(Measure.grouped(processes))"
-        + " \(processes == 1 ? "process" : "processes"); \(Measure.grouped(recorded.bytes)) bytes"
-        + " of \(recorded.layout) read in \(Self.seconds(readNanoseconds)) s")
+      "\(size); \(Measure.grouped(recorded.bytes)) bytes of \(recorded.layout) read in"
+        + " \(Self.seconds(readNanoseconds)) s")
     var outcomes =
       "\(Measure.grouped(counts.ok)) ok, \(Measure.grouped(counts.mismatched)) failed cas,"
       + " \(Measure.grouped(counts.refused)) refused, \(Measure.grouped(counts.unknown)) unknown"
@@ -74,7 +75,7 @@ struct CheckReport {
     let key = witness.key.isEmpty ? "\"\"" : witness.key.displayed
     let count = witness.operations.count
     let subject =
-      model == .listAppend
+      model.isTransactional
       ? (count == 1 ? "transaction, T1" : "transactions, T1 to T\(count)")
       : "\(count == 1 ? "operation" : "operations") on key \(key)"
     // Continuation lines are indented, so that a key cannot imitate the line of a verdict.
@@ -87,7 +88,17 @@ struct CheckReport {
     }
     title += WitnessPicture.wrapped(
       names.joined(separator: " "), columns: Self.columns, indent: "  ")
+    for (row, position) in positions(of: witness).enumerated().prefix(WitnessPicture.maximumRows) {
+      guard let position else { continue }
+      title += WitnessPicture.wrapped(
+        "\(model.isTransactional ? "T" : "Operation ")\(row + 1) is on \(position.text).",
+        columns: Self.columns, indent: "  ")
+    }
     return [""] + title + ["", WitnessPicture.text(witness, columns: Self.columns)]
+  }
+
+  private func positions(of witness: Witness) -> [FilePosition?] {
+    recorded.indexes(of: witness).map { $0.map { recorded.positions[$0] } }
   }
 
   /// The whole output of a check that exceeded its memory limit.
@@ -136,7 +147,7 @@ struct CheckReport {
       ("text", JSON.quoted(verdict.text)),
       ("warnings", "[\(warnings.map(JSON.quoted).joined(separator: ","))]"),
     ]
-    fields.append(("witness", verdict.witness.map(Self.json) ?? "null"))
+    fields.append(("witness", verdict.witness.map(json(of:)) ?? "null"))
     if !recorded.processNames.isEmpty {
       let names = recorded.processNames.sorted { $0.key < $1.key }
       fields.append(("process_names", Self.object(names.map { ("\($0)", JSON.quoted($1)) })))
@@ -148,11 +159,19 @@ struct CheckReport {
     "{" + fields.map { "\(JSON.quoted($0.0)):\($0.1)" }.joined(separator: ",") + "}"
   }
 
-  private static func json(_ witness: Witness) -> String {
+  private func json(of witness: Witness) -> String {
+    let places = positions(of: witness).map { position -> String in
+      guard let position else { return "null" }
+      return Self.object([
+        ("line", "\(position.first.line)"), ("index", "\(position.first.index)"),
+        ("last_line", "\(position.last.line)"), ("last_index", "\(position.last.index)"),
+      ])
+    }
     let operations = witness.operations.map(\.jsonLine).joined(separator: ",")
     let sentences = witness.explanation.map(JSON.quoted).joined(separator: ",")
     let labels = witness.cycle.map(JSON.quoted).joined(separator: ",")
     return "{\"key\":\(JSON.quoted(witness.key)),\"operations\":[\(operations)],"
+      + "\"positions\":[\(places.joined(separator: ","))],"
       + "\"explanation\":[\(sentences)]" + (labels.isEmpty ? "}" : ",\"cycle\":[\(labels)]}")
   }
 

@@ -3,17 +3,26 @@ internal import KVText
 
 /// Finds signs that a verdict covers less than the user expects, or rests on a wrong convention.
 enum CheckWarnings {
+  /// Aliases of models that check another property than the original does.
+  private static let differences = [
+    "mutex": "mutex is checked as locks: unlike in Knossos, only the holder's release frees a lock",
+    "set-full": "set-full is checked as a linearizable set, so a stale read is a violation",
+  ]
+
   static func all(
     _ recorded: RecordedHistory, _ model: CheckModel, _ verdict: Verdict,
     _ arguments: CheckArguments
   ) -> [String] {
     let history = recorded.operations
     var warnings = recorded.warnings + unsuccessfulKinds(history)
-    if model != .bank, !arguments.isOverdraftAllowed {
-      warnings.append("ignored --no-overdraft, which applies only to --model bank")
-    }
-    if model != .locks, arguments.leaseSeconds != nil {
-      warnings.append("ignored --lease, which applies only to --model locks")
+    warnings += unusedFlags(recorded, model, arguments)
+    if let warning = arguments.modelName.flatMap({ differences[$0] }) { warnings.append(warning) }
+    if model == .register, recorded.hasEvents, !arguments.isGiven("nil-read"),
+      verdict.witness?.operations.contains(where: \.isNilRead) == true
+    {
+      warnings.append(
+        "the witness has a read of nil, which Knossos accepts in every state; for its verdict, pass"
+          + " --nil-read ignored")
     }
     if model == .bank, let warning = unreadTransfers(history) { warnings.append(warning) }
     if model == .register, verdict.status == .violated, arguments.initial == nil,
@@ -27,6 +36,23 @@ enum CheckWarnings {
           + " of it, or 2GiB without the flag)")
     }
     return warnings
+  }
+
+  private static func unusedFlags(
+    _ recorded: RecordedHistory, _ model: CheckModel, _ arguments: CheckArguments
+  ) -> [String] {
+    let scopes: [(flag: String, applies: Bool, scope: String)] = [
+      ("no-overdraft", model == .bank, "--model bank"), ("lease", model == .locks, "--model locks"),
+      ("nil-read", model == .register, "--model register"),
+      ("independent", recorded.hasEvents, "Jepsen's events"),
+      ("failed-cas", recorded.operations.contains { $0.kind == .cas }, "a history with a cas"),
+      (
+        "seconds", ![.scan, .ids, .locks, .listAppend].contains(model), "models that need a search"
+      ),
+    ]
+    let unused = scopes.filter { !$0.applies && arguments.isGiven($0.flag) }
+    return unused.map { "ignored --\($0.flag), which applies only to \($0.scope)" }
+      + (arguments.hasRepeatedFlag ? ["a flag was given more than once; used its last value"] : [])
   }
 
   /// Returns a warning for each kind of operation that was attempted and never succeeded. The

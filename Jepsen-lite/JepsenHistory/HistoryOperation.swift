@@ -32,7 +32,7 @@ package struct HistoryOperation: Hashable, Sendable {
     /// The process acquires the lock `key`. `result` is the fencing token.
     case acquire
     case release
-    /// A transaction on lists. `value` holds its `microOperations`, and `key` is unused.
+    /// A transaction. `value` holds its `microOperations` or `registerSteps`, and `key` is unused.
     case txn
   }
 

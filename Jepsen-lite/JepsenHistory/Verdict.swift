@@ -44,7 +44,7 @@ package struct Verdict: Hashable, Sendable {
 package struct Witness: Hashable, Sendable {
   package var key: String
   /// Sorted by start time, except that `FencingCheck` lists them in version order, and
-  /// `ListAppendChecker` in the order of its explanation.
+  /// the checkers of transactions in the order of their explanation.
   package var operations: [HistoryOperation]
   /// Sentences that explain, step by step, why the operations are a violation.
   package var explanation: [String]

@@ -4,6 +4,7 @@ struct Anomaly {
   enum Kind: String, CaseIterable {
     case inconsistent = "internal"
     case garbage = "garbage-element"
+    case garbageValue = "garbage-value"
     case duplicate = "duplicate-element"
     case abortedRead = "G1a"
     case intermediateRead = "G1b"
@@ -14,21 +15,24 @@ struct Anomaly {
     case informationCycle = "G1c"
     case singleAntiDependency = "G-single"
     case antiDependencies = "G2"
+    case noSerialOrder = "no-serial-order"
 
     var meaning: String {
       switch self {
       case .inconsistent: "a read contradicts its own transaction"
       case .garbage: "a read of an element that was never appended"
+      case .garbageValue: "a read of a value that was never written"
       case .duplicate: "a read that contains an element twice"
       case .abortedRead: "aborted read"
       case .intermediateRead: "intermediate read"
       case .incompatibleOrder: "two reads disagree on the order of a list"
       case .misorderedAppends: "a transaction's appends are incomplete or out of order"
-      case .lostUpdate: "two transactions appended to the same version of a list"
+      case .lostUpdate: "two transactions updated the same version of a key"
       case .writeCycle: "write cycle"
       case .informationCycle: "circular information flow"
       case .singleAntiDependency: "a cycle with one anti-dependency"
       case .antiDependencies: "a cycle with several anti-dependencies"
+      case .noSerialOrder: "every order of the writes contradicts a read"
       }
     }
   }

@@ -1,18 +1,40 @@
 internal import JepsenHistory
 
+/// A model's account of its `ww`, `wr` and `rw` edges.
+protocol DependencyReasons {
+  func key(of edge: DependencyGraph.Edge) -> String
+  /// Whether the edge was inferred from real time.
+  func usesRealTime(_ edge: DependencyGraph.Edge) -> Bool
+  /// Completes the sentence "A precedes B, because". `name` adds a transaction to the witness.
+  func reason(for edge: DependencyGraph.Edge, name: (Int) -> String) -> String
+}
+
 /// Classifies a dependency cycle and explains each of its edges.
-struct CycleExplanation {
-  typealias Edge = DependencyGraph.Edge
-
-  private let orders: [VersionOrder]
-  /// The transactions of the cycle, followed by the readers that reveal the order of its appends.
-  private var transactions: [Int] = []
-  private var names: [Int: String] = [:]
-
-  static func anomaly(_ cycle: [Edge], _ orders: [VersionOrder]) -> Anomaly {
-    var explanation = CycleExplanation(orders: orders)
-    for edge in cycle { _ = explanation.name(edge.source) }
-    let steps = cycle.map { explanation.explain($0) }
+enum CycleExplanation {
+  static func anomaly(_ cycle: [DependencyGraph.Edge], _ reasons: some DependencyReasons) -> Anomaly
+  {
+    // The transactions of the cycle, followed by those that reveal the order of its writes.
+    var transactions: [Int] = []
+    var names: [Int: String] = [:]
+    func name(_ transaction: Int) -> String {
+      if let known = names[transaction] { return known }
+      transactions.append(transaction)
+      names[transaction] = "T\(transactions.count)"
+      return "T\(transactions.count)"
+    }
+    for edge in cycle { _ = name(edge.source) }
+    let steps = cycle.map { edge -> (label: String, sentence: String) in
+      let (source, target) = (name(edge.source), name(edge.target))
+      let claim = "\(source) precedes \(target), because"
+      if edge.kind == .realTime {
+        return ("real time", "\(claim) \(source) ended before \(target) started.")
+      }
+      let label = edge.kind == .writeWrite ? "ww" : edge.kind == .writeRead ? "wr" : "rw"
+      return (
+        "\(label) on \(reasons.key(of: edge).displayed)",
+        "\(claim) \(reasons.reason(for: edge, name: name))"
+      )
+    }
     let kind: Anomaly.Kind =
       switch cycle.count(where: { $0.kind == .readWrite }) {
       case 0: cycle.contains { $0.kind == .writeRead } ? .informationCycle : .writeCycle
@@ -20,32 +42,28 @@ struct CycleExplanation {
       default: .antiDependencies
       }
     return Anomaly(
-      kind: kind, key: orders[cycle[0].order].list.key, transactions: explanation.transactions,
+      kind: kind, key: reasons.key(of: cycle[0]), transactions: transactions,
       explanation: steps.map(\.sentence) + ["T1 would have to precede itself."],
-      cycle: steps.map(\.label), needsRealTime: cycle.contains { $0.kind == .realTime })
+      cycle: steps.map(\.label),
+      needsRealTime: cycle.contains { $0.kind == .realTime || reasons.usesRealTime($0) })
   }
+}
 
-  private init(orders: [VersionOrder]) { self.orders = orders }
+/// Explains the dependencies among transactions on lists.
+struct ListReasons: DependencyReasons {
+  let orders: [VersionOrder]
 
-  private mutating func name(_ transaction: Int) -> String {
-    if let known = names[transaction] { return known }
-    transactions.append(transaction)
-    let name = "T\(transactions.count)"
-    names[transaction] = name
-    return name
-  }
+  func key(of edge: DependencyGraph.Edge) -> String { orders[edge.order].list.key }
 
-  private mutating func explain(_ edge: Edge) -> (label: String, sentence: String) {
+  func usesRealTime(_ edge: DependencyGraph.Edge) -> Bool { false }
+
+  func reason(for edge: DependencyGraph.Edge, name: (Int) -> String) -> String {
     let (source, target) = (name(edge.source), name(edge.target))
-    let claim = "\(source) precedes \(target), because"
-    if edge.kind == .realTime {
-      return ("real time", "\(claim) \(source) ended before \(target) started.")
-    }
     let order = orders[edge.order]
     let key = order.list.key.displayed
     let last = edge.length > 0 ? order[edge.length - 1].element.summary : ""
     if edge.kind == .writeRead {
-      return ("wr on \(key)", "\(claim) \(target) read \(source)'s element \(last) of key \(key).")
+      return "\(target) read \(source)'s element \(last) of key \(key)."
     }
     let isObserved = edge.length < order.observed.count
     let append =
@@ -54,13 +72,10 @@ struct CycleExplanation {
     let next = "\(target)'s element \(append?.element.summary ?? "")"
     if edge.kind == .readWrite {
       let seen = edge.length > 0 ? "up to element \(last)" : "while it was empty"
-      return ("rw on \(key)", "\(claim) \(source) read key \(key) \(seen), without \(next).")
+      return "\(source) read key \(key) \(seen), without \(next)."
     }
     let observer = name(order.observers[edge.length + (isObserved ? 1 : 0)])
-    return (
-      "ww on \(key)",
-      "\(claim) \(observer) read \(source)'s element \(last) of key \(key)"
-        + (isObserved ? ", followed by \(next)." : " without \(next).")
-    )
+    return "\(observer) read \(source)'s element \(last) of key \(key)"
+      + (isObserved ? ", followed by \(next)." : " without \(next).")
   }
 }

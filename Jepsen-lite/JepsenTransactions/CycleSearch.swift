@@ -24,10 +24,7 @@ struct CycleSearch {
   /// Returns the shortest cycle that each search finds. The result is empty if and only if the
   /// graph is acyclic. `isExhaustive` is false if a search stopped at its limit.
   static func cycles(in graph: DependencyGraph) -> (cycles: [[Edge]], isExhaustive: Bool) {
-    let components = graph.components(.all)
-    guard graph.edges.contains(where: { components[$0.source] == components[$0.target] }) else {
-      return ([], true)
-    }
+    guard graph.hasCycle else { return ([], true) }
     let flow: Kinds = [.writeWrite, .writeRead]
     let shapes: [(first: Kinds, rest: Kinds)] = [
       (.writeWrite, .writeWrite), (.writeRead, flow), (.readWrite, flow),

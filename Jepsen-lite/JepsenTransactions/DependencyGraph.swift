@@ -8,11 +8,11 @@ struct DependencyGraph {
   struct Kinds: OptionSet {
     let rawValue: UInt8
 
-    /// The target appended after the source did.
+    /// The target wrote after the source did.
     static let writeWrite = Kinds(rawValue: 1)
-    /// The target read the source's append.
+    /// The target read the source's write.
     static let writeRead = Kinds(rawValue: 2)
-    /// An anti-dependency: the source's read lacks the target's append.
+    /// An anti-dependency: the source's read lacks the target's write.
     static let readWrite = Kinds(rawValue: 4)
     /// The source ended before the target started.
     static let realTime = Kinds(rawValue: 8)
@@ -25,7 +25,8 @@ struct DependencyGraph {
     var source: Int
     var target: Int
     var kind: Kinds
-    /// The index of the version order, and the length of the list between the two transactions.
+    /// For lists, the index of the version order and the length of the list between the two
+    /// transactions. For registers, `order` identifies the reason.
     var order = 0
     var length = 0
   }
@@ -49,6 +50,21 @@ struct DependencyGraph {
     for (number, order) in orders.enumerated() { addDependencies(order, number, &anomalies) }
     addRealTime(history)
     sortEdges()
+  }
+
+  /// Adds real time to dependencies that were inferred elsewhere.
+  init(_ history: [HistoryOperation], isCommitted: [Bool], junctions: Int, edges: [Edge]) {
+    transactionCount = history.count
+    nodeCount = history.count + junctions
+    self.isCommitted = isCommitted
+    self.edges = edges
+    addRealTime(history)
+    sortEdges()
+  }
+
+  var hasCycle: Bool {
+    let components = components(.all)
+    return edges.contains { components[$0.source] == components[$0.target] }
   }
 
   func edgeIndexes(from node: Int) -> Range<Int> { firstEdges[node]..<firstEdges[node + 1] }

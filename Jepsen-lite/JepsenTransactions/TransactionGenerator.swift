@@ -2,6 +2,7 @@ internal import JepsenHistory
 internal import KVBase
 
 /// Generates list-append histories from a seed, by executing random transactions in a serial order.
+/// Histories of registers are derived from them.
 struct TransactionGenerator {
   /// A full list is replaced by a new key, which bounds the size of a read.
   private static let maximumLength = 32
@@ -20,6 +21,47 @@ struct TransactionGenerator {
     var history = history(count: 2 + below(6), keys: 1 + below(3), clients: 1 + below(16))
     for _ in 0..<below(4) { corrupt(&history) }
     return history
+  }
+
+  /// Returns up to eight transactions on registers. In a third of the histories, blind writes and
+  /// reads of random versions overlap, which leaves the order of the versions to the search.
+  mutating func smallRegisterHistory() -> [HistoryOperation] {
+    guard below(3) == 0 else { return Self.registers(smallHistory()) }
+    let writes = (0..<2 + below(3)).map { number in
+      (0..<3).filter { _ in below(3) > 0 }.map {
+        RegisterStep(isWrite: true, key: "k\($0)", value: .integer(Int64(number)))
+      }
+    }
+    let versions = Dictionary(grouping: writes.joined(), by: \.key)
+    let reads = (0..<2 + below(3)).map { _ in
+      (0..<3).compactMap { key -> RegisterStep? in
+        guard let written = versions["k\(key)"], below(4) > 0 else { return nil }
+        return RegisterStep(
+          isWrite: false, key: "k\(key)", value: written[below(written.count)].value)
+      }
+    }
+    return (writes + reads).enumerated().map { process, steps in
+      let start = UInt64(process < writes.count ? below(10) : below(30))
+      return HistoryOperation(
+        process: process, kind: .txn, key: "", value: RegisterStep.transaction(steps),
+        startNanoseconds: start, endNanoseconds: start + 10 + UInt64(below(40)),
+        outcome: below(10) == 0 ? .unknown : .ok)
+    }
+  }
+
+  /// Replaces each list with a register that holds its last element. A valid history stays valid.
+  static func registers(_ history: [HistoryOperation]) -> [HistoryOperation] {
+    history.map { operation in
+      let steps = (operation.microOperations ?? []).map { step -> RegisterStep in
+        switch step {
+        case .append(let key, let element): RegisterStep(isWrite: true, key: key, value: element)
+        case .read(let key, let list): RegisterStep(isWrite: false, key: key, value: list?.last)
+        }
+      }
+      var operation = operation
+      operation.value = RegisterStep.transaction(steps)
+      return operation
+    }
   }
 
   /// Returns a strictly serializable history, including aborted and indeterminate transactions.

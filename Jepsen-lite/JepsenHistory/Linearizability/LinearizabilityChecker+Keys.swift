@@ -96,7 +96,9 @@ private struct Tally {
       let witness = decision.witness(key, history, bounds)
       let more = violatedCount > 1 ? " Other non-linearizable keys: \(violatedCount - 1)." : ""
       if let problem = decision.problem {
-        return Verdict(name, .violated, method: decision.method, text: problem.text)
+        let shown = Witness(
+          key: key, operations: [history[problem.operation]], explanation: [problem.text])
+        return Verdict(name, .violated, method: decision.method, text: problem.text, witness: shown)
       }
       let text =
         "\(size): key \(key.displayed) is not linearizable; \(decision.shortText(history)).\(more)"

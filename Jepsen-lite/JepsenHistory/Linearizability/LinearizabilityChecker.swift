@@ -147,14 +147,14 @@ package struct LinearizabilityChecker: Sendable {
 }
 
 /// A time limit for a search. With a `nil` limit it never expires and reads no clock.
-struct Deadline: Sendable {
+package struct Deadline: Sendable {
   private let clock: RunClock?
   private let nanoseconds: UInt64
 
-  init(_ seconds: Double?) {
+  package init(_ seconds: Double?) {
     clock = seconds.map { _ in RunClock() }
     nanoseconds = UInt64((seconds ?? 0) * 1e9)
   }
 
-  var hasExpired: Bool { clock.map { $0.now > nanoseconds } ?? false }
+  package var hasExpired: Bool { clock.map { $0.now > nanoseconds } ?? false }
 }

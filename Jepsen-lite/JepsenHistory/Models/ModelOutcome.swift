@@ -86,7 +86,7 @@ extension HistoryOperation {
   }
 
   /// The end time if the operation definitely took effect; otherwise `nil`.
-  var knownEnd: UInt64? { outcome == .ok ? (endNanoseconds ?? UInt64.max) : nil }
+  package var knownEnd: UInt64? { outcome == .ok ? (endNanoseconds ?? UInt64.max) : nil }
 
   /// The elements that a read returned. An absent value is an empty list; `nil` means that the
   /// value is not a list.

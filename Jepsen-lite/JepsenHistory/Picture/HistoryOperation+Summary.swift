@@ -36,22 +36,29 @@ extension HistoryOperation {
   }
 
   private var transaction: String {
-    guard let steps = microOperations, !steps.isEmpty else { return "txn \(Self.short(value))" }
-    let shown = steps.prefix(12).map { step in
-      let key = Self.truncated(step.key)
-      return switch step {
-      case .append(_, let element): "append \(key) \(element.summary)"
-      case .read(_, let elements):
-        outcome == .ok ? "r \(key) -> \(Self.short(.list(elements ?? [])))" : "r \(key)"
-      }
+    let steps = microOperations?.map(summary(of:)) ?? registerSteps?.map(summary(of:)) ?? []
+    guard !steps.isEmpty else { return "txn \(Self.short(value))" }
+    return steps.prefix(12).joined(separator: ", ")
+      + (steps.count > 12 ? ", \(steps.count - 12) more" : "")
+  }
+
+  private func summary(of step: MicroOperation) -> String {
+    switch step {
+    case .append(let key, let element): "append \(Self.truncated(key)) \(element.summary)"
+    case .read(let key, let elements):
+      summary(of: RegisterStep(isWrite: false, key: key, value: elements.map { .list($0) }))
     }
-    return shown.joined(separator: ", ") + (steps.count > 12 ? ", \(steps.count - 12) more" : "")
+  }
+
+  private func summary(of step: RegisterStep) -> String {
+    let (key, value) = (Self.truncated(step.key), Self.short(step.value))
+    return step.isWrite ? "w \(key) \(value)" : outcome == .ok ? "r \(key) -> \(value)" : "r \(key)"
   }
 
   fileprivate static func short(_ value: HistoryValue?) -> String {
     guard let value else { return "absent" }
     switch value {
-    case .text(let text): return truncated(text)
+    case .text(let text): return text.isEmpty ? "\"\"" : truncated(text)
     case .integer(let number): return String(number)
     case .list(let elements):
       // Show the last elements, because lists differ at the end.
@@ -71,11 +78,12 @@ extension HistoryOperation {
     return "transfer \(part("amount")) from \(part("from")) to \(part("to"))"
   }
 
-  /// Escapes `text` so that it fits on one line, and truncates it to 24 characters.
+  /// Escapes `text` so that it fits on one line, and shortens it to 24 characters. It keeps
+  /// the end, because strings that grow by appends differ there.
   private static func truncated(_ text: String) -> String {
     let quoted = JSON.quoted(text)
     let shown = quoted.utf8.count == text.utf8.count + 2 ? text.displayed : quoted.escaped
-    return shown.count > 24 ? String(shown.prefix(23)) + "…" : shown
+    return shown.count > 24 ? String(shown.prefix(9)) + "…" + shown.suffix(14) : shown
   }
 }
 

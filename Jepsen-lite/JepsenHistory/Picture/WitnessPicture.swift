@@ -10,7 +10,7 @@ internal import KVText
 /// ```
 package enum WitnessPicture {
   /// Maximum number of operations drawn. Any further operations are only counted.
-  private static let maximumRows = 60
+  package static let maximumRows = 60
   private static let minimumColumns = 40
   /// Length in characters at which a single word is truncated.
   private static let longestWord = 800

@@ -3,6 +3,7 @@ struct EDNEvent {
   private(set) var type: String?
   private(set) var function: String?
   private(set) var process = EDNForm.none
+  let hasProcess: Bool
   private(set) var key: EDNForm?
   private(set) var value = EDNForm.none
   private(set) var time: EDNForm?
@@ -45,9 +46,7 @@ struct EDNEvent {
       }
     }
     if error == nil { error = exception }
-    guard seen & (1 << Field.process.rawValue) != 0 else {
-      throw EDNPairing.Problem(text: "field :process is missing")
-    }
+    hasProcess = seen & (1 << Field.process.rawValue) != 0
   }
 
   /// Whether the event is a transaction. Elle's histories may omit `:f`.

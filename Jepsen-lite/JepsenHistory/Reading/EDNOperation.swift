@@ -107,7 +107,7 @@ struct EDNOperation {
   }
 
   /// Parses the steps of a transaction, such as `[[:r k nil] [:append k 1]]`. A read may omit its
-  /// value. A write is supported only as the single step.
+  /// value.
   private static func steps(_ form: EDNForm) throws(Problem) -> [Step] {
     guard let parts = form.elements else {
       throw Problem(text: "expected the operations of a :txn, found \(form.text)")
@@ -116,11 +116,11 @@ struct EDNOperation {
     for part in parts {
       guard let words = part.elements, let kind = words.first?.name.flatMap(kind),
         words.count == 3 || words.count == 2 && kind == .read,
-        kind == .read || kind == .append || kind == .write && parts.count == 1
+        kind == .read || kind == .append || kind == .write
       else {
         throw Problem(
-          text: "unsupported :txn \(form.text): a transaction must consist of :r and :append"
-            + " operations, as in [[:r 5 nil] [:append 5 1]], or of a single :w")
+          text: "unsupported :txn \(form.text): a transaction must consist of :r, :w and :append"
+            + " operations, as in [[:r 5 nil] [:append 5 1]]")
       }
       steps.append((kind, try identifier(words[1]), words.count == 3 ? words[2] : .none))
     }
@@ -130,7 +130,7 @@ struct EDNOperation {
   private static func transaction(_ steps: [Step]) throws(Problem) -> HistoryValue {
     var parts: [HistoryValue] = []
     for step in steps {
-      let name: HistoryValue = step.kind == .read ? "r" : "append"
+      let name: HistoryValue = step.kind == .read ? "r" : step.kind == .write ? "w" : "append"
       parts.append(.list([name, .text(step.key)] + (try value(step.value).map { [$0] } ?? [])))
     }
     return .list(parts)

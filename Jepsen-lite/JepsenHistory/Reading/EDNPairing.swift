@@ -24,6 +24,9 @@ struct EDNPairing {
   private var firstLineWithoutKey: Int?
   private var firstLineReadingSet: Int?
   private var hasInvocations = false
+  /// `nil` if the events have a `:process` field.
+  private var inferred: InferredProcesses?
+  private var eventsInFile: Int64 = 0
 
   /// Number of client events seen so far.
   var events: Int { clock.events }
@@ -32,20 +35,22 @@ struct EDNPairing {
 
   mutating func add(_ pairs: [EDNPair], line: Int) throws(Problem) {
     let event = try EDNEvent(pairs)
-    guard let process = try client(of: event, line) else { return }
+    let place = FilePosition.Event(line: line, index: event.index ?? eventsInFile)
+    eventsInFile += 1
+    guard try isFromClient(event, line) else { return }
     guard let type = event.type else { throw Problem(text: "field :type is missing") }
     for name in event.otherFields { history.ignore(field: name, line: line) }
     let time = try clock.time(of: event, line: line, &history)
     if type == "invoke" {
       hasInvocations = true
-      try begin(event, process, time, line)
+      try begin(event, time, place)
     } else if let completion = Completion(rawValue: type) {
       if !hasInvocations, event.isTransaction {
         // The earliest possible start imposes no real-time order.
         history.warn("a transaction has no invocation, so its start time is unknown", line: line)
-        try begin(event, process, 0, line)
+        try begin(event, 0, place)
       }
-      try complete(event, process, time, completion, line)
+      try complete(event, time, completion, place)
     } else {
       throw Problem(text: "unknown :type :\(type); expected :invoke, :ok, :fail or :info")
     }
@@ -61,7 +66,9 @@ struct EDNPairing {
       history.warn("a read of a list returned a set, which has no order", line: line)
     }
     nameAccounts()
-    return history.finish(format, layout: layout)
+    var recorded = history.finish(format, layout: layout)
+    recorded.hasEvents = true
+    return recorded
   }
 
   /// Older bank tests read the balances as a vector that is indexed by account number. Converts
@@ -77,35 +84,84 @@ struct EDNPairing {
     }
   }
 
-  /// Returns the number of the event's process, or `nil` if the event is not a client's.
-  private mutating func client(of event: EDNEvent, _ line: Int) throws(Problem) -> Int? {
-    if let number = event.process.integer { return history.process(numbered: number) }
+  /// Returns false if the event is to be skipped.
+  private mutating func isFromClient(_ event: EDNEvent, _ line: Int) throws(Problem) -> Bool {
     if event.isFromNemesis {
       history.skippedEvents += 1
       if let function = event.function, let kind = EDNOperation.kind(function), kind != .read {
         history.warn("skipped a :\(function) by the nemesis", line: line)
       }
-      return nil
+      return false
     }
-    let name = try EDNOperation.identifier(event.process)
-    let isPending = history.knownProcess(named: name).map { open[$0] != nil } ?? false
-    if event.type == "info", !isPending, hasInvocations || !event.isTransaction {
+    if event.type == "info", event.process.integer == nil, hasInvocations || !event.isTransaction,
+      try !isPending(event)
+    {
       // The event completes no operation. Monitors and additional nemeses log such events.
       history.warn("skipped an :info event of process \(event.process.text)", line: line)
-      return nil
+      return false
     }
-    guard !event.process.isNone else { throw Problem(text: "field :process is nil") }
-    return history.process(named: name)
+    if clock.events == 0, !event.hasProcess { inferred = InferredProcesses() }
+    guard event.hasProcess == (inferred == nil) else {
+      throw Problem(
+        text: event.hasProcess
+          ? "field :process is present, though earlier operations lack it"
+          : "field :process is missing, though earlier operations have it")
+    }
+    if event.hasProcess, event.process.isNone { throw Problem(text: "field :process is nil") }
+    return true
   }
 
-  private mutating func begin(
-    _ event: EDNEvent, _ process: Int, _ time: UInt64, _ line: Int
-  ) throws(Problem) {
-    if let earlier = open[process] {
+  /// Returns whether an event without a process number may complete an operation.
+  private func isPending(_ event: EDNEvent) throws(Problem) -> Bool {
+    guard event.hasProcess else {
+      let isOperation = event.function.map { EDNOperation.kind($0) != nil } ?? true
+      return isOperation && inferred?.hasPending ?? true
+    }
+    let name = try EDNOperation.identifier(event.process)
+    return history.knownProcess(named: name).map { open[$0] != nil } ?? false
+  }
+
+  private mutating func process(of event: EDNEvent) throws(Problem) -> Int {
+    if let number = event.process.integer { return history.process(numbered: number) }
+    return history.process(named: try EDNOperation.identifier(event.process))
+  }
+
+  /// Returns the process and the start time of an invocation.
+  private mutating func invoker(
+    _ event: EDNEvent, _ meaning: EDNOperation, _ time: UInt64, _ line: Int
+  ) throws(Problem) -> (process: Int, start: UInt64) {
+    guard let found = inferred?.invoke(meaning, at: time) else {
+      let process = try process(of: event)
+      guard let earlier = open[process] else { return (process, time) }
       throw Problem(
         text: "process \(event.process.text) invokes :\(event.function ?? "nil") while its"
           + " :\(earlier.function) from line \(earlier.line) is still pending")
     }
+    guard meaning.kind != .acquire, meaning.kind != .release else {
+      throw Problem(text: "field :process is missing, which identifies the holder of a lock")
+    }
+    if found.start != time {
+      history.warn(
+        "identical operations without :process overlap, so each was given the earliest start among"
+          + " them", line: line)
+    }
+    return found
+  }
+
+  /// Returns the process of a completion.
+  private mutating func completer(_ event: EDNEvent) throws(Problem) -> Int {
+    guard inferred != nil else { return try process(of: event) }
+    let meaning = try? EDNOperation(event, options, function: event.isTransaction ? "txn" : nil)
+    guard let process = inferred?.complete(meaning) else {
+      throw Problem(text: "field :process is missing, and no pending invocation matches this event")
+    }
+    return process
+  }
+
+  private mutating func begin(
+    _ event: EDNEvent, _ time: UInt64, _ place: FilePosition.Event
+  ) throws(Problem) {
+    let line = place.line
     guard history.operations.count < options.limits.operations else {
       throw Problem(text: "too many operations: the limit is \(options.limits.operations)")
     }
@@ -118,6 +174,7 @@ struct EDNPairing {
           + " pass --independent if all values in this history are such pairs")
     }
     let meaning = try EDNOperation(event, options, function: function)
+    let (process, start) = try invoker(event, meaning, time, line)
     for warning in meaning.warnings { history.warn(warning, line: line) }
     if meaning.key != nil {
       keyed += 1
@@ -127,18 +184,19 @@ struct EDNPairing {
     open[process] = Open(
       operation: history.operations.count, line: line, function: function, value: event.value,
       keyField: event.key, hasKey: meaning.key != nil)
+    history.positions.append(FilePosition(place))
     history.operations.append(
       HistoryOperation(
         process: process, kind: meaning.kind, key: meaning.key ?? EDNOperation.onlyKey,
-        value: meaning.value, expected: meaning.expected, startNanoseconds: time,
+        value: meaning.value, expected: meaning.expected, startNanoseconds: start,
         endNanoseconds: nil, outcome: .unknown))
   }
 
   private mutating func complete(
-    _ event: EDNEvent, _ process: Int, _ time: UInt64, _ completion: Completion, _ line: Int
+    _ event: EDNEvent, _ time: UInt64, _ completion: Completion, _ place: FilePosition.Event
   ) throws(Problem) {
-    var name: String { "process \(event.process.text)" }
-    guard let begun = open.removeValue(forKey: process) else {
+    var name: String { event.hasProcess ? "process \(event.process.text)" : "the event" }
+    guard let begun = open.removeValue(forKey: try completer(event)) else {
       throw Problem(text: "\(name) completes an operation that it never invoked")
     }
     if let function = event.function, function != begun.function {
@@ -162,7 +220,7 @@ struct EDNPairing {
       operation.outcome = isObservation ? .mismatch : .refused(event.error?.text ?? "failed")
     case .ok:
       operation.outcome = .ok
-      key = try readResult(of: event, begun, into: &operation, line) ?? key
+      key = try readResult(of: event, begun, into: &operation, place.line) ?? key
     }
     if let key, !begun.hasKey {
       operation.key = key
@@ -174,6 +232,7 @@ struct EDNPairing {
     }
     if completion != .info { operation.endNanoseconds = time }
     history.operations[begun.operation] = operation
+    history.positions[begun.operation].last = place
   }
 
   /// Reads the value of an `:ok` event. Returns the key of a read, if the event names one.
@@ -197,7 +256,8 @@ struct EDNPairing {
       let invoked = operation
       let meaning = try EDNOperation(event, options, function: begun.function)
       operation.value = meaning.value
-      guard meaning.kind == .txn, operation.requestedSteps == invoked.requestedSteps else {
+      guard meaning.kind == .txn, operation.value?.requestedSteps == invoked.value?.requestedSteps
+      else {
         throw Problem(
           text: "the completed :txn \(event.value.text) has other operations than its invocation"
             + " on line \(begun.line)")
@@ -223,16 +283,6 @@ struct EDNPairing {
         line: line)
     }
     return nil
-  }
-}
-
-extension HistoryOperation {
-  /// The steps of a transaction without the results of its reads.
-  fileprivate var requestedSteps: [[HistoryValue]] {
-    (elements ?? []).map { step in
-      guard case .list(let words) = step else { return [] }
-      return words.first == "r" ? Array(words.prefix(2)) : words
-    }
   }
 }
 

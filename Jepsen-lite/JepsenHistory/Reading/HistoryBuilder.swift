@@ -3,6 +3,7 @@ internal import KVText
 /// Collects the operations of a history, its process names, and warnings about ignored input.
 struct HistoryBuilder {
   var operations: [HistoryOperation] = []
+  var positions: [FilePosition] = []
   var skippedEvents = 0
   private var names: [ExactText: Int] = [:]
   /// The index in `warnings` of each text.
@@ -57,6 +58,7 @@ struct HistoryBuilder {
   mutating func finish(_ format: HistoryFormat, layout: String) -> RecordedHistory {
     let processNames = numberNamedProcesses()
     var history = RecordedHistory(format: format, layout: layout, operations: operations)
+    history.positions = positions
     history.skippedEvents = skippedEvents
     history.processNames = processNames
     history.warnings = warnings.map { text, line, count in

@@ -31,6 +31,7 @@ struct JSONRecords {
     }
     let operation = try JSONOperation.read(
       &cursor, failedCas: options.failedCas ?? .observed, line: line, &history)
+    history.positions.append(FilePosition(.init(line: line, index: Int64(history.positions.count))))
     history.operations.append(operation)
   }
 

@@ -68,7 +68,11 @@ package struct RecordedHistory: Sendable {
   /// The form of the file as a noun phrase, such as `JSON lines`.
   package var layout: String
   package var operations: [HistoryOperation]
+  /// The place in the file of each operation.
+  package var positions: [FilePosition] = []
   package var bytes = 0
+  /// Whether the file consists of Jepsen's events.
+  package var hasEvents = false
   /// Number of skipped nemesis events.
   package var skippedEvents = 0
   /// The names of the processes that have a name in the file, by their assigned numbers.

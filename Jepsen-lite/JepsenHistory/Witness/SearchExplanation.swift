@@ -1,5 +1,5 @@
 /// Builds the explanation of a violation that a search found.
-enum SearchExplanation {
+package enum SearchExplanation {
   private static let maximumSentences = 12
 
   static func facts(_ operations: [HistoryOperation]) -> [String] {
@@ -21,7 +21,7 @@ enum SearchExplanation {
     return sentences
   }
 
-  static func necessity(_ count: Int, _ isIrreducible: Bool) -> String {
+  package static func necessity(_ count: Int, _ isIrreducible: Bool) -> String {
     if !isIrreducible {
       return "This witness may not be minimal: some of its operations may be unnecessary."
     }

@@ -3,13 +3,13 @@
 ///
 /// The caller supplies the test `isViolated`. It must report whether the remaining operations are a
 /// violation on their own, assuming that nothing is known about the dropped ones.
-struct WitnessReducer {
-  struct Reduction: Sendable {
+package struct WitnessReducer {
+  package struct Reduction: Sendable {
     /// The kept operations, in ascending order of index.
-    var positions: [Int]
+    package var positions: [Int]
     /// True if the witness is known to be minimal: dropping any single operation removes the
     /// violation. False if a limit was reached or a test was inconclusive.
-    var isIrreducible: Bool
+    package var isIrreducible: Bool
     var checks: Int
   }
 
@@ -20,7 +20,7 @@ struct WitnessReducer {
   private var work = 0
   private var checks = 0
 
-  init(maximumWork: Int = 20_000_000, maximumChecks: Int = 20_000) {
+  package init(maximumWork: Int = 20_000_000, maximumChecks: Int = 20_000) {
     self.maximumWork = maximumWork
     self.maximumChecks = maximumChecks
   }
@@ -29,7 +29,7 @@ struct WitnessReducer {
   /// first and single operations last. `candidates` must be sorted with the most suspicious first.
   /// Returns `nil` if no violation is confirmed even with all candidates, or if a limit is reached
   /// before one is confirmed.
-  mutating func reduce(
+  package mutating func reduce(
     _ candidates: [Int], firstSize: Int = 16, isViolated: ([Int]) -> Bool?
   ) -> Reduction? {
     work = 0

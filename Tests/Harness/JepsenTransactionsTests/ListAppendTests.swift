@@ -9,7 +9,7 @@ private func read(_ text: String) throws -> [HistoryOperation] {
 }
 
 /// Reads concurrent transactions, each given as its type and its steps, such as `ok [:r x []]`.
-private func concurrent(_ transactions: [String]) throws -> [HistoryOperation] {
+func concurrent(_ transactions: [String]) throws -> [HistoryOperation] {
   let events = transactions.enumerated().map { process, text in
     let type = text.prefix { $0 != " " }
     return "{:process \(process) :type :\(type) :value [\(text.dropFirst(type.count))]}"
@@ -86,9 +86,10 @@ private func graph(_ history: [HistoryOperation]) throws -> DependencyGraph {
   }
 
   @Test func agreesWithBruteForce() {
-    let result = ListAppendBench.agreement(histories: 4000)
+    let result = TransactionBench.agreement(.listAppend, histories: 4000)
     #expect(result.passed, "\(result.lines)")
-    let names = Anomaly.Kind.allCases.map(\.rawValue) + ["passed", "G-single-realtime"]
+    let kinds = Anomaly.Kind.allCases.filter { $0 != .garbageValue && $0 != .noSerialOrder }
+    let names = kinds.map(\.rawValue) + ["passed", "G-single-realtime"]
     for name in names {
       #expect(result.lines.contains { $0.hasPrefix("  \(name):") }, "no history has \(name)")
     }
@@ -105,8 +106,9 @@ private func graph(_ history: [HistoryOperation]) throws -> DependencyGraph {
     }
   }
 
-  @Test func aLargeHistorySurvivesTheFileFormat() {
-    let result = ListAppendBench.timing(transactions: 300)
+  @Test(arguments: TransactionBench.Model.allCases)
+  func aLargeHistorySurvivesTheFileFormat(model: TransactionBench.Model) {
+    let result = TransactionBench.timing(model, transactions: 300)
     #expect(result.passed, "\(result.lines)")
   }
 

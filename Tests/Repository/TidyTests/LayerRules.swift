@@ -65,7 +65,7 @@ enum Layers {
     ("JepsenTransactions", ["JepsenHistory"]),
     ("JepsenReport", ["JepsenHistory"]),
     ("JepsenSupport", ["KVCommandLine", "JepsenHistory"]),
-    ("JepsenCheck", ["JepsenSupport", "JepsenTransactions"]),
+    ("JepsenCheck", ["JepsenSupport", "JepsenTransactions", "JepsenReport"]),
     ("JepsenSimulation", ["JepsenSupport", "KVSimulator"]),
     ("JepsenCluster", ["JepsenSupport", "KVCertificates", "JepsenNetwork", "JepsenFaults"]),
     ("JepsenCrash", ["JepsenCluster"]),

@@ -143,11 +143,22 @@ import Testing
       "\n {:type :invoke, :f :cas, :value 1, :process 0}",
       "line 2, column 2: expected the two values of a cas, [old new], found 1"
     ),
-    ("{:type :invoke, :f :read}", "line 1, column 1: field :process is missing"),
     (
-      "{:type :invoke, :f :txn, :process 0, :value [[:r 1 nil] [:w 2 3]]}",
-      "line 1, column 1: unsupported :txn [[:r 1 nil] [:w 2 3]]: a transaction must consist of"
-        + " :r and :append operations, as in [[:r 5 nil] [:append 5 1]], or of a single :w"
+      "{:type :invoke, :f :read, :process 0}\n{:type :ok, :f :read}",
+      "line 2, column 1: field :process is missing, though earlier operations have it"
+    ),
+    (
+      "{:type :invoke, :f :acquire}",
+      "line 1, column 1: field :process is missing, which identifies the holder of a lock"
+    ),
+    (
+      "{:type :invoke :f :read} {:type :invoke :f :w :value 1}\n{:type :ok :f :w :value 2}",
+      "line 2, column 1: field :process is missing, and no pending invocation matches this event"
+    ),
+    (
+      "{:type :invoke, :f :txn, :process 0, :value [[:r 1 nil] [:cas 2 3]]}",
+      "line 1, column 1: unsupported :txn [[:r 1 nil] [:cas 2 3]]: a transaction must consist of"
+        + " :r, :w and :append operations, as in [[:r 5 nil] [:append 5 1]]"
     ),
     (
       "{:type :invoke, :f :read, :process 0, :time 5} {:type :ok, :f :read, :process 0, :time 4}",

@@ -82,7 +82,7 @@ import Testing
     (
       ["a", "--model", "tree"],
       "invalid value 'tree' for --model: expected one of register, counter, list, set, bank, "
-        + "scan, ids, locks, list-append"
+        + "scan, ids, locks, list-append, rw-register, string"
     ),
     (
       ["a", "--failed-cas", "maybe"],

@@ -32,8 +32,8 @@ import Testing
   }
 
   @Test(arguments: [
-    ("list", "[5]", "--initial applies only to registers, counters and banks"),
-    ("set", "[5]", "--initial applies only to registers, counters and banks"),
+    ("list", "[5]", "--initial applies only to registers, strings, counters and banks"),
+    ("set", "[5]", "--initial applies only to registers, strings, counters and banks"),
     ("counter", "abc", "--initial must be an integer for a counter, not abc"),
     ("bank", "7", "--initial must be a map of balances for a bank"),
   ])

@@ -52,6 +52,82 @@ import Testing
     #expect(report.json.contains(#""process_names":{"1":"c\n1"}"#))
   }
 
+  /// Expands events such as `invoke write 1`, which have no process.
+  private func events(_ events: String) -> String {
+    events.split(separator: ",").map { event in
+      let words = event.split(separator: " ", maxSplits: 2)
+      return "{:type :\(words[0]) :f :\(words[1]) :value \(words.count > 2 ? words[2] : "nil")}\n"
+    }.joined()
+  }
+
+  private static let written = "invoke write 1,ok write 1,"
+  private static let appended = #"invoke put "a",ok put "a",invoke append "b",ok append "b","#
+  private static let skew =
+    "invoke txn [[:r 1 nil] [:w 2 7]],invoke txn [[:r 2 nil] [:w 1 8]],"
+    + "ok txn [[:r 2 nil] [:w 1 8]],ok txn [[:r 1 nil] [:w 2 7]]"
+  /// The events, the flags, the model with the verdict, and a part of the first warning.
+  private static let conventions: [(String, String, String, String?)] = [
+    (written + "invoke read,ok read 1", "--model=cas-register", "register passed", nil),
+    (written + "invoke read,ok read", "", "register violated", "pass --nil-read ignored"),
+    (written + "invoke read,ok read", "--nil-read=ignored", "register invalid", nil),
+    (
+      written + "invoke read,ok read,invoke read,ok read 1", "--nil-read=ignored",
+      "register passed", nil
+    ),
+    (written + "invoke write 2,invoke read,ok write 2,ok read 1", "", "register passed", nil),
+    (
+      written + "invoke write 2,info kill,info write 2,invoke read,ok read 2", "",
+      "register passed", "skipped"
+    ),
+    ("invoke read," + written + "invoke read,ok read 1,ok read", "", "register passed", "overlap"),
+    (appended + #"invoke get,ok get "ab""#, "", "string passed", nil),
+    (appended + #"invoke get,ok get "a""#, "--model=kv", "string violated", nil),
+    (appended + "invoke get,ok get 1", "--model=string", "string invalid", nil),
+    (
+      #"invoke append "b",ok append "b",invoke get,ok get "7b""#, "--initial=7", "string passed",
+      nil
+    ),
+    (#"invoke append "b",ok append "b",invoke get,ok get ["b"]"#, "", "list passed", nil),
+    (skew, "", "rw-register violated", nil),
+    (skew, "--nil-read=ignored", "rw-register violated", "ignored --nil-read"),
+    (skew, "--failed-cas=observed", "rw-register violated", "ignored --failed-cas"),
+    (skew, "--model=set --model=txn-rw-register", "rw-register violated", "more than once"),
+  ]
+
+  @Test(arguments: conventions)
+  func followsOtherTools(_ row: (String, String, String, String?)) throws {
+    let report = try check(events(row.0), row.1.split(separator: " ").map(String.init))
+    #expect("\(report.model.rawValue) \(report.verdict.status.rawValue)" == row.2)
+    #expect(row.3.map { report.warnings.first?.contains($0) == true } ?? report.warnings.isEmpty)
+  }
+
+  @Test(arguments: [
+    ("register", "write", "7", "nil"), ("list", "append", "7", "[]"), ("set", "add", "7", "[]"),
+    ("counter", "add", "7", "0"), ("counter", "add", "7", "x"), ("string", "append", "a", "nil"),
+    ("list-append", "append", "7", "[]"), ("rw-register", "write", "7", "nil"),
+  ])
+  func aWitnessCitesTheFile(_ row: (String, String, String, String)) throws {
+    let history =
+      "; a comment\n{:type :info :process :nemesis}\n" + pair(row.1, row.2)
+      + "{:type :invoke :f :read :process 1 :index 80}\n\n"
+      + "{:type :ok :f :read :process 1 :index 90 :value \(row.3)}"
+    let report = try check(history, ["--model", row.0])
+    #expect(report.text.contains("is on lines 5 and 7, indexes 80 and 90."))
+    #expect(report.json.contains(#"{"line":5,"index":80,"last_line":7,"last_index":90}"#))
+    #expect(report.text.contains("is on lines 3 and 4, indexes 1 and 2.") == (row.3 != "x"))
+  }
+
+  @Test func thePageKeepsTextAndTheHistoryIntact() async throws {
+    let history = operation("read", "1", at: 0, key: "</script><img>")
+    let (path, page) = (try write(history), try write(""))
+    #expect(await CheckCommand.run([path, "--html", page]) == .violated)
+    let html = try String(contentsOfFile: page, encoding: .utf8)
+    #expect(
+      html.contains("line 1, index 0") && html.contains("&lt;img&gt;") && !html.contains("<img"))
+    #expect(await CheckCommand.run([path, "--html", path, "--witness", path]) == .violated)
+    #expect(try String(contentsOfFile: path, encoding: .utf8) == history)
+  }
+
   @Test func theOrderOfASetDoesNotMatter() throws {
     let written = pair("write", "#{:a :b :c}")
     #expect(try check(written + pair("read", "#{:c :a :b}")).verdict.status == .passed)
