@@ -23,7 +23,7 @@ enum CycleDiagram {
         left, top, Double(text.count) * characterWidth + 16, boxHeight,
         kind: "operation \(operation.cssClass)", title: whole)
       drawing.text(text, left + 8, top + 16, kind: "operation-name")
-      var label = dependency
+      var label = String(dependency.prefix(maximumCharacters))
       if row == count - 1, witness.cycle.count > count {
         label += ", and \(witness.cycle.count - count) more transactions"
       }

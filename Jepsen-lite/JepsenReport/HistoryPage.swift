@@ -88,7 +88,8 @@ package struct HistoryPage {
     let fields = [
       process(operation), String(start(index)),
       operation.outcome == .unknown ? "" : operation.endNanoseconds.map { String($0) } ?? "",
-      cssClass(operation), Self.label(operation.summary), recorded.positions[index].text, mark,
+      operation.outcome == .mismatch ? "refused" : operation.cssClass,
+      Self.label(operation.summary), recorded.positions[index].text, mark,
       operation.kind == .txn ? "" : Self.label(operation.key.displayed),
     ]
     let keys =
@@ -99,12 +100,6 @@ package struct HistoryPage {
       if scalar == "<" { text += "\\u003c" } else { text.unicodeScalars.append(scalar) }
     }
     return "[\(text)]"
-  }
-
-  private func cssClass(_ operation: HistoryOperation) -> String {
-    if operation.outcome == .mismatch { return "refused" }
-    let isReadOnly = operation.registerSteps?.allSatisfy { !$0.isWrite } ?? false
-    return operation.outcome == .ok && isReadOnly ? "reading" : operation.cssClass
   }
 
   private var witness: String {

@@ -18,7 +18,8 @@ enum TimelineScript {
     <label><input id="scaled" type="checkbox"> to scale</label>
     <label>key <input id="key" size="12" placeholder="all"></label></p>
     <canvas id="axis"></canvas>
-    <div id="lanes"><canvas id="bars" tabindex="0" role="img" aria-label="Operations"></canvas></div>
+    <div id="lanes">
+    <canvas id="bars" tabindex="0" role="img" aria-label="Operations"></canvas></div>
     <p id="details" class="soft">Scroll or press + and - to zoom. Drag or press the arrow keys to
     move. Point at an operation for its details.</p>
     """
@@ -56,8 +57,8 @@ enum TimelineScript {
         if (rows[o.row].last) rows[o.row].last.next = o.from;
         Object.assign(rows[o.row], { last: o, to: o.to });
         o.next = Infinity;
-        o.label = (o.mark ? o.mark + ' ' : '') + (isPacked ? 'p' + o.process + ' ' : '')
-          + (hasKeys && o.keys[0] ? o.keys[0] + ': ' : '') + o.text;
+        o.label = (o.mark ? o.mark + ' · ' : '') + (isPacked ? 'p' + o.process + ' ' : '')
+          + (hasKeys && o.keys[0] ? 'key ' + o.keys[0] + ': ' : '') + o.text;
       }
       if (!showWitness()) show(0, places[Math.min(places.length - 1, 60)] ?? 0);
     }
@@ -141,15 +142,17 @@ enum TimelineScript {
         pen.strokeRect(left, top, size, ROW - 6);
       }
       const start = Math.max(left, LEFT) + 4;
-      const room = Math.min(Math.max(x(o.next), left + size), right) - start - 2;
+      const room = Math.min(left + size, right) - start - 2;
       if (room < 28 && !o.mark) return;
       pen.save();
       pen.beginPath();
-      pen.rect(start, top, Math.max(room, 24), ROW);
+      // A bar of the witness that is too short has its name beside it.
+      pen.rect(start, top, room < 28 ? 80 : room, ROW);
       pen.clip();
       pen.fillStyle = ink;
       if (o.mark) pen.font = 'bold ' + pen.font;
-      pen.fillText(o.label, size < 20 ? left + size + 3 : start, top + 14);
+      if (room < 28) pen.fillText(o.mark, left + size + 4, top + 14);
+      else pen.fillText(o.label, start, top + 14);
       pen.restore();
     }
 

@@ -93,7 +93,8 @@ extension HistoryOperation {
     switch outcome {
     case .unknown: "unknown"
     case .refused: "refused"
-    case .ok, .mismatch: kind == .read || kind == .scan ? "reading" : "writing"
+    case .ok, .mismatch:
+      kind == .scan || registerSteps?.contains(where: \.isWrite) == false ? "reading" : "writing"
     }
   }
 }

@@ -3,10 +3,10 @@ internal import JepsenHistory
 /// Searches for a serial order of transactions on registers whose dependency graph is acyclic.
 ///
 /// The search places one node of the graph at a time. A node waits for its predecessors, and a
-/// writer also waits for the readers of the version that it would overwrite. The second kind of wait
-/// results from a choice: the version's writer was placed before the waiting one. If waits form a
-/// deadlock, no valid order makes all of their choices. The search records these choices as a
-/// conflict, undoes the latest one, and never completes that conflict again. A deadlock without
+/// writer also waits for the readers of the version that it would overwrite. The second kind of
+/// wait results from a choice: the version's writer was placed before the waiting one. If waits
+/// form a deadlock, no valid order makes all of their choices. The search records these choices as
+/// a conflict, undoes the latest one, and never completes that conflict again. A deadlock without
 /// choices proves that no order exists.
 struct CommitOrderSearch {
   enum Result {
@@ -96,7 +96,7 @@ struct CommitOrderSearch {
     return .found
   }
 
-  /// Places a node for which `start` waits, directly or indirectly, or else undoes a choice. Returns
+  /// Places a node for which `start` waits, directly or indirectly, or undoes a choice. Returns
   /// the nodes of the deadlock if neither is possible.
   private mutating func resolveWaits(of start: Int) -> [Int]? {
     var nodes = [start]

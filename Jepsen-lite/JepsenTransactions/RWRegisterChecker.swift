@@ -9,8 +9,8 @@ package enum RWRegisterChecker {
   private static let reductionTransactions = 2_000_000
 
   /// - Parameters:
-  ///   - history: Transactions, and plain reads and writes, in any order. No value is written to the
-  ///     same key twice, and `initial` is never written.
+  ///   - history: Transactions, and plain reads and writes, in any order. No value is written to
+  ///     the same key twice, and `initial` is never written.
   ///   - seconds: The time limit of the search.
   package static func check(
     _ history: [HistoryOperation], initial: HistoryValue? = nil, seconds: Double? = nil
@@ -44,8 +44,8 @@ package enum RWRegisterChecker {
     }
   }
 
-  /// Returns the operations of a witness as a history that can be checked by itself. Each value that
-  /// the witness reads from another transaction becomes a write that may happen at any time.
+  /// Returns the operations of a witness as a history that can be checked by itself. Each value
+  /// that the witness reads from another transaction becomes a write that may happen at any time.
   package static func standalone(
     _ witness: Witness, in history: [HistoryOperation]
   ) -> [HistoryOperation] {

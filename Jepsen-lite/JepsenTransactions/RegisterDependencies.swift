@@ -8,7 +8,8 @@ struct RegisterDependencies: DependencyReasons {
   /// The use of real time to order the versions of a key. Each level includes the previous one.
   enum Inference: CaseIterable {
     case none
-    /// A version precedes another if its writer or a reader ended before the other's writer started.
+    /// A version precedes another if its writer or a reader ended before the other's writer
+    /// started.
     case writers
     /// The same holds if a reader of the other version started later.
     case readers
