@@ -48,10 +48,13 @@ enum TimelineScript {
       const processes = [...new Set(shown.map(o => o.process))];
       processes.sort((a, b) => parseInt(a) - parseInt(b));
       const isPacked = processes.length > MAXIMUM_PROCESS_ROWS;
-      rows = isPacked ? [] : processes.map(process => ({ name: 'process ' + process }));
+      // If processes share rows, the witness gets the first ones, so that it fits on one screen.
+      rows = isPacked ? shown.filter(o => o.mark).slice(0, 20).map(o => ({ name: o.mark }))
+        : processes.map(process => ({ name: 'process ' + process }));
       for (const o of shown) {
         [o.from, o.to] = [place.get(o.start), place.get(o.end ?? o.start)];
-        o.row = isPacked ? rows.findIndex(row => row.to < o.from) : processes.indexOf(o.process);
+        o.row = !isPacked ? processes.indexOf(o.process)
+          : rows.findIndex(row => row.name ? row.name === o.mark : row.to < o.from);
         if (o.row < 0) o.row = rows.length < MAXIMUM_ROWS ? rows.push({}) - 1 : MAXIMUM_ROWS - 1;
         // An operation without an end is drawn up to the next one in its row.
         if (rows[o.row].last) rows[o.row].last.next = o.from;
