@@ -112,8 +112,9 @@ struct Charts {
     return drawing.svg
   }
 
-  /// Draws one lane per node, showing when it was leader, follower, paused or down.
-  func nodes() -> String {
+  /// Draws one lane per node, showing when it was leader, follower, paused or down, and when
+  /// its links were cut.
+  func nodes(_ cuts: [NodeCut]) -> String {
     let lane = 22.0
     let lanes = max(run.nodes, run.nodeStates.map(\.node).max() ?? 1)
     let bottom = 8 + Double(lanes) * lane
@@ -135,6 +136,13 @@ struct Charts {
         title: "n\(state.node) \(state.condition.rawValue): "
           + "\(Numbers.seconds(state.startNanoseconds, 2)) – "
           + "\(Numbers.seconds(state.endNanoseconds, 2))")
+    }
+    for cut in cuts {
+      let (from, to) = (axis.x(cut.nanoseconds.lowerBound), axis.x(cut.nanoseconds.upperBound))
+      drawing.rectangle(
+        from, 16 + Double(cut.node - 1) * lane, to - from, lane - 14,
+        kind: cut.extent == .isolated ? "cut isolated" : "cut partial",
+        title: "n\(cut.node) \(cut.extent.rawValue)")
     }
     return drawing.svg
   }

@@ -28,10 +28,14 @@ package struct ComparisonAnalysis: Sendable {
   package struct Availability: Hashable, Sendable {
     package fileprivate(set) var tried = 0
     package fileprivate(set) var answered = 0
+    /// The number of answered calls that were slow.
+    package fileprivate(set) var slow = 0
     private var seconds = 0
     private var sum = 0.0
 
-    /// The availability from 0 to 1, or `nil` if no operation was attempted.
+    var failed: Int { tried - answered }
+
+    /// The availability from 0 to 1, or `nil` if every call was borderline or there was none.
     package var fraction: Double? { seconds == 0 ? nil : sum / Double(seconds) }
 
     fileprivate mutating func add(secondWith answered: Int, of all: Int) {
@@ -42,7 +46,8 @@ package struct ComparisonAnalysis: Sendable {
 
     fileprivate mutating func add(_ call: FaultPeriods.Call) {
       tried += 1
-      answered += call.isServed ? 1 : 0
+      answered += call.isCompleted ? 1 : 0
+      slow += call.isSlow ? 1 : 0
     }
   }
 
@@ -137,7 +142,7 @@ package struct ComparisonAnalysis: Sendable {
         let side = sides.firstIndex(where: { $0.nodes.contains(place) })
       else { continue }
       let isRead = operation.kind == .read
-      if call.isServed { cells[phase][side].latencies.append(call.latency) }
+      if call.isCompleted { cells[phase][side].latencies.append(call.latency) }
       cells[phase][side].calls.add(call)
       if isRead { cells[phase][side].reads.add(call) } else { cells[phase][side].writes.add(call) }
       guard !call.isBorderline else { continue }

@@ -9,20 +9,33 @@ struct ComparisonCharts {
   /// A run that is longer than this many seconds gets wider intervals.
   private static let maximumSlots: UInt64 = 140
 
+  static let callLegend: [(kind: String, name: String)] = [
+    ("bar good", "completed"), ("bar slow", "completed in over \(Numbers.slow)"),
+    ("bar refused", "failed"),
+  ]
+
+  /// One layer of a stacked bar chart.
+  private struct Layer {
+    var kind: String
+    var name: String
+    var values: [Double]
+  }
+
   /// The measurements of one side in one time interval.
   private struct Slot {
     var completed = 0
-    /// The calls that were in flight, by client.
-    var clients: [Int: (served: Int, all: Int)] = [:]
+    /// The numbers of failed, slow and quick calls that were in flight, by client.
+    var clients: [Int: [Int]] = [:]
 
     /// Every client has equal weight, as in `ComparisonAnalysis.Availability`.
-    var availability: Double? {
-      let shares = clients.values.map { Double($0.served) / Double($0.all) }.sorted()
-      return shares.isEmpty ? nil : shares.reduce(0, +) / Double(shares.count)
+    func percent(_ outcome: Int) -> Double {
+      let shares = clients.values.map { Double($0[outcome]) / Double($0.reduce(0, +)) }.sorted()
+      return shares.reduce(0, +) * 100 / Double(max(1, shares.count))
     }
   }
 
   private let faults: [FaultRecord]
+  private let cuts: [NodeCut]
   private let time: TimeAxis
   private let slotNanoseconds: UInt64
   /// Indexed by keyspace, then by entry of `ComparisonAnalysis.sides`, then by time interval.
@@ -33,6 +46,7 @@ struct ComparisonCharts {
   init(_ record: ComparisonRecord, _ analysis: ComparisonAnalysis) {
     let run = record.run
     faults = run.faults
+    cuts = record.cuts
     let end = max(1, run.loadEndNanoseconds)
     let second: UInt64 = 1_000_000_000
     let length = (end / second / Self.maximumSlots + 1) * second
@@ -52,11 +66,11 @@ struct ComparisonCharts {
         if operation.kind == .add, operation.outcome == .ok {
           added[slot(call.end)].acknowledged += 1
         }
-        guard !call.isBorderline else { continue }
+        guard !call.isBorderline || call.isSlow else { continue }
         let client = run.client(of: operation)
+        let outcome = !call.isCompleted ? 0 : call.isSlow ? 1 : 2
         for at in slot(call.time)...slot(call.end) {
-          sides[side][at].clients[client, default: (0, 0)].all += 1
-          sides[side][at].clients[client, default: (0, 0)].served += call.isServed ? 1 : 0
+          sides[side][at].clients[client, default: [0, 0, 0]][outcome] += 1
         }
       }
       for lost in keyspace.additions.lost {
@@ -67,15 +81,14 @@ struct ComparisonCharts {
     }
   }
 
-  /// Draws completed and failed calls as shares. Counts would hide an outage, because a blocked
+  /// Draws failed, slow and quick calls as shares. Counts would hide an outage, because a blocked
   /// client makes few calls.
   func availability(_ keyspace: Int, side: Int) -> String {
-    let bars = calls[keyspace][side].map { slot in
-      slot.availability.map { (good: $0 * 100, bad: (1 - $0) * 100) } ?? (0, 0)
+    let layers = [("refused", "failed"), ("slow", "slow"), ("good", "quick")].enumerated().map {
+      at, layer in
+      Layer(kind: layer.0, name: layer.1, values: calls[keyspace][side].map { $0.percent(at) })
     }
-    return chart(
-      bars, upTo: 100, label: "Completed and failed calls over time", unit: "% of calls",
-      good: ("good", "completed"), bad: ("refused", "failed"))
+    return chart(layers, upTo: 100, label: "Outcomes of calls over time", unit: "% of calls")
   }
 
   /// Draws kept and lost updates as shares, because keyspaces differ in their number of updates.
@@ -84,46 +97,45 @@ struct ComparisonCharts {
       let all = Double(max(1, acknowledged, lost))
       return (good: Double(max(0, acknowledged - lost)) / all * 100, bad: Double(lost) / all * 100)
     }
-    return chart(
-      bars, upTo: 100, label: "Kept and lost updates over time", unit: "% of updates",
-      good: ("good", "kept"), bad: ("lost", "lost"))
+    let layers = [
+      Layer(kind: "lost", name: "lost", values: bars.map(\.bad)),
+      Layer(kind: "good", name: "kept", values: bars.map(\.good)),
+    ]
+    return chart(layers, upTo: 100, label: "Kept and lost updates over time", unit: "% of updates")
   }
 
   func throughput(_ keyspace: Int, side: Int) -> String {
     let high = calls.joined().joined().map(\.completed).max() ?? 0
+    let rates = calls[keyspace][side].map { rate($0.completed) }
     return chart(
-      calls[keyspace][side].map { (rate($0.completed), 0) }, upTo: rate(high),
-      label: "Completed calls over time", unit: "calls/s", good: ("good", "completed"), bad: nil)
+      [Layer(kind: "good", name: "completed", values: rates)], upTo: rate(high),
+      label: "Completed calls over time", unit: "calls/s")
   }
 
   private func rate(_ count: Int) -> Double { Double(count) * 1e9 / Double(slotNanoseconds) }
 
-  /// Draws stacked bars, with the bad part at the bottom.
-  private func chart(
-    _ bars: [(good: Double, bad: Double)], upTo high: Double, label: String, unit: String,
-    good: (kind: String, name: String), bad: (kind: String, name: String)?
-  ) -> String {
+  /// Draws stacked bars, with the first layer at the bottom.
+  private func chart(_ layers: [Layer], upTo high: Double, label: String, unit: String) -> String {
     let (top, bottom) = (Self.top, Self.bottom)
     var drawing = Drawing(width: Self.width, height: bottom + 20, label: label)
     let values = ValueAxis(upTo: high, steps: 4, top: top, bottom: bottom)
     time.draw(in: &drawing, top: top, bottom: bottom)
     values.draw(in: &drawing, along: time, title: unit)
-    for (at, bar) in bars.enumerated() {
+    for at in layers[0].values.indices {
       let start = UInt64(at) * slotNanoseconds
       let from = time.x(start)
       let width = time.x(start + slotNanoseconds) - from
       // The load ends just after a whole second, which leaves a sliver with a few calls.
       guard width >= 0.6 else { continue }
-      var title = "\(Numbers.seconds(start, 0)), \(unit): \(Numbers.decimal(bar.good)) \(good.name)"
-      if let bad { title += ", \(Numbers.decimal(bar.bad)) \(bad.name)" }
-      if bar.good > 0 {
-        let y = values.y(bar.good + bar.bad)
-        drawing.rectangle(from, y, width, bottom - y, kind: "bar \(good.kind)", title: title)
-      }
-      if let bad, bar.bad > 0 {
-        let height = max(Drawing.minimumBarHeight, bottom - values.y(bar.bad))
+      let parts = layers.map { "\(Numbers.decimal($0.values[at])) \($0.name)" }
+      let title = "\(Numbers.seconds(start, 0)), \(unit): \(parts.joined(separator: ", "))"
+      // Each layer starts at the axis, and covers the lower part of the one above it.
+      for (number, layer) in layers.enumerated().reversed() where layer.values[at] > 0 {
+        let sum = layers[...number].map { $0.values[at] }.reduce(0, +)
+        let height = max(
+          layer.kind == "good" ? 0 : Drawing.minimumBarHeight, bottom - values.y(sum))
         drawing.rectangle(
-          from, bottom - height, width, height, kind: "bar \(bad.kind)", title: title)
+          from, bottom - height, width, height, kind: "bar \(layer.kind)", title: title)
       }
     }
     markFaults(in: &drawing)
@@ -139,7 +151,14 @@ struct ComparisonCharts {
     }
     for period in FaultPeriods(faults).intervals {
       let (from, to) = (time.x(period.lowerBound), time.x(period.upperBound))
-      if to - from > 32 { drawing.text("fault", (from + to) / 2, 10.5, anchor: "middle") }
+      // Name only the nodes that were isolated for most of the period.
+      let isolated = cuts.filter {
+        $0.extent == .isolated && $0.nanoseconds.clamped(to: period).count > period.count / 10 * 9
+      }
+      let names = ComparisonAnalysis.Side(nodes: Set(isolated.map(\.node)).sorted()).name
+      let labels = (isolated.isEmpty ? [] : ["\(names) isolated", names]) + ["fault"]
+      guard let label = labels.first(where: { Double($0.count) * 6 < to - from }) else { continue }
+      drawing.text(label, (from + to) / 2, 10.5, anchor: "middle")
     }
   }
 }

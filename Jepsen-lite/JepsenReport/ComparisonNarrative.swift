@@ -9,8 +9,8 @@ struct ComparisonNarrative {
   var failure: String {
     let faults = record.run.faults
     guard let first = faults.first else { return "no failure" }
-    let seconds = Numbers.decimal(
-      Double(first.endNanoseconds - first.startNanoseconds) / 1e9, 0)
+    let length = Double(first.endNanoseconds - first.startNanoseconds) / 1e9
+    let seconds = Numbers.decimal(length, abs(length - length.rounded()) < 0.05 ? 0 : 1)
     guard faults.count == 1 else {
       return "\(faults.count) faults (\(record.run.nemeses.joined(separator: ", ")))"
     }
@@ -18,34 +18,34 @@ struct ComparisonNarrative {
   }
 
   func sentences(_ at: Int) -> [String] {
-    [availability(at), loss(at), age(at), convergence(at)].compactMap(\.self)
+    service(at) + [loss(at), age(at), convergence(at)].compactMap(\.self)
   }
 
-  private func availability(_ at: Int) -> String? {
-    let cells = analysis.cells[at][analysis.during]
-    let ways = Set(cells.map(Self.served))
-    if ways.count == 1, let way = ways.first {
-      return analysis.sides.count == 1 ? "Clients \(way)." : "Clients on both sides \(way)."
+  /// Returns one sentence per side, about the calls that were in flight during the faults.
+  func service(_ at: Int) -> [String] {
+    zip(analysis.sides, analysis.cells[at][analysis.during]).enumerated().map { number, side in
+      let opening =
+        number > 0 || analysis.phases.count == 1
+        ? "Clients" : "During the fault\(record.run.faults.count == 1 ? "" : "s"), clients"
+      return "\(opening) at \(side.0.name) \(Self.served(side.1.calls))."
     }
-    let parts = zip(analysis.sides, cells).map { side, cell in
-      "of \(side.name) \(Self.served(cell))"
-    }
-    return "Clients " + parts.joined(separator: ", and clients ") + "."
   }
 
-  private static func served(_ cell: ComparisonAnalysis.Cell) -> String {
-    guard let reads = cell.reads.fraction, let writes = cell.writes.fraction else {
-      return "attempted too few operations to measure"
+  private static func served(_ calls: ComparisonAnalysis.Availability) -> String {
+    guard calls.tried > 0 else { return "made no calls" }
+    let all = "\(Numbers.grouped(calls.tried)) call\(calls.tried == 1 ? "" : "s")"
+    guard calls.fraction ?? 0 > 0 else {
+      let rest = ", and \(calls.answered) completed across the start or the end of a fault"
+      return "were not served: \(Numbers.grouped(calls.failed)) of \(all) failed"
+        + (calls.answered > 0 ? rest : "")
     }
-    if reads < 0.005, writes < 0.005 { return "could neither read nor write" }
-    if reads >= 0.995, writes >= 0.995 { return "continued to read and write" }
-    return
-      "completed \(Numbers.percent(reads)) of their reads and \(Numbers.percent(writes)) of "
-      + "their writes"
+    return "completed \(Numbers.grouped(calls.answered)) of \(all)"
+      + (calls.slow > 0 ? ", \(Numbers.grouped(calls.slow)) of them in over \(Numbers.slow)" : "")
   }
 
   private func loss(_ at: Int) -> String? {
-    let additions = record.keyspaces[at].additions
+    let keyspace = record.keyspaces[at]
+    let additions = keyspace.additions
     guard additions.acknowledged > 0 else { return nil }
     let all = Numbers.grouped(additions.acknowledged)
     guard !additions.lost.isEmpty else {
@@ -54,18 +54,21 @@ struct ComparisonNarrative {
     let lost =
       "\(Numbers.grouped(additions.lost.count)) of \(all) acknowledged set additions "
       + (additions.lost.count == 1 ? "was lost" : "were lost")
-    return record.keyspaces[at].lastWriteWins
-      ? lost + ": two clients changed the same record, and the last write won."
-      : lost + ", which violates this keyspace's guarantee."
+    guard keyspace.lastWriteWins else {
+      return lost + ", which violates this keyspace's guarantee."
+    }
+    let races = additions.lost.count - keyspace.lostWithoutRace
+    return lost + ", because the last write wins. Of these, \(Numbers.grouped(races)) overlapped "
+      + "another addition to the same set."
   }
 
   private func age(_ at: Int) -> String? {
     let staleness = record.keyspaces[at].staleness
     guard let oldest = staleness.times.last else { return nil }
     let stale = staleness.versions.count { $0 > 0 }
-    guard stale > 0 else { return "No read was stale." }
-    return "\(Numbers.percent(Double(stale) / Double(staleness.versions.count))) of the reads were "
-      + "stale, by at most \(Numbers.duration(oldest))."
+    guard stale > 0 else { return "No read of a set was stale." }
+    return "\(Numbers.grouped(stale)) of \(Numbers.grouped(staleness.versions.count)) reads of the "
+      + "sets \(stale == 1 ? "was" : "were") stale, by at most \(Numbers.duration(oldest))."
   }
 
   private func convergence(_ at: Int) -> String? {
@@ -74,6 +77,6 @@ struct ComparisonNarrative {
     guard let time = keyspace.convergenceNanoseconds else {
       return "The replicas did not converge in time."
     }
-    return "The replicas converged \(Numbers.duration(time)) after the failure ended."
+    return "The replicas converged within \(Numbers.duration(time)) after the last fault."
   }
 }

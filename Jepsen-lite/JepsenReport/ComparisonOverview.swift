@@ -1,16 +1,22 @@
 internal import JepsenHistory
 
 /// The table that opens a comparison, with one row per metric and one column per keyspace.
+///
+/// A mark shows a difference between the modes, so it must not depend on the speed of the machine.
+/// Slow calls are never marked, and each limit lies far from the figures that a partition causes.
 struct ComparisonOverview {
+  /// An election or a busy machine costs a few seconds, whereas an isolated side stays near zero.
+  private static let minimumAvailability = 0.5
+  /// At level quorum, a race can hide an addition from a few reads.
+  private static let markedStaleShare = 0.02
+
   struct Cell {
     var text: String
     /// The counts behind a percentage.
     var detail: String?
-    /// The share of the calls, updates or reads that were harmed, from 0 to 1.
-    var harm = 0.0
+    var isMarked = false
 
-    /// Whether to highlight the cell. A few calls fail in any leader election.
-    var isHighlighted: Bool { harm >= 0.05 }
+    var markedText: String { isMarked ? "✗ " + text : text }
   }
 
   struct Row {
@@ -29,43 +35,68 @@ struct ComparisonOverview {
     availability = analysis.sides.enumerated().map { at, side in
       Row(
         name: "availability at \(side.name)",
-        cells: analysis.cells.map { cells in
-          let share = cells[analysis.during][at].calls.fraction
-          return Cell(text: share.map(Numbers.percent) ?? "–", harm: 1 - (share ?? 1))
-        })
+        cells: analysis.cells.map { Self.availability($0[analysis.during][at].calls) })
     }
     lost = Row(
       name: "acknowledged updates lost",
-      cells: record.keyspaces.map {
-        Self.cell($0.additions.lost.count, of: $0.additions.acknowledged)
+      cells: record.keyspaces.map { keyspace in
+        let count = keyspace.additions.lost.count
+        var cell = Self.cell(count, of: keyspace.additions.acknowledged)
+        cell.isMarked = (keyspace.lastWriteWins ? keyspace.lostWithoutRace : count) > 0
+        return cell
       })
     let stale = record.keyspaces.map(\.staleness.versions).map { missed in
-      Self.cell(missed.count { $0 > 0 }, of: missed.count)
+      let count = missed.count { $0 > 0 }
+      var cell = Self.cell(count, of: missed.count)
+      cell.isMarked = count > 0 && Double(count) >= Self.markedStaleShare * Double(missed.count)
+      return cell
+    }
+    func counts(_ count: (ComparisonAnalysis.Availability) -> Int) -> [Cell] {
+      analysis.cells.map { cells in
+        let sides = cells[analysis.during].map(\.calls)
+        let all = sides.map(\.tried).reduce(0, +)
+        guard all > 0 else { return Cell(text: "–") }
+        return Cell(text: Numbers.grouped(sides.map(count).reduce(0, +)))
+      }
     }
     let latencies = analysis.duringP99.map { Cell(text: $0.map(Numbers.duration) ?? "–") }
     rows =
       availability + [
-        lost, Row(name: "stale reads", cells: stale), Row(name: "p99 latency", cells: latencies),
+        lost, Row(name: "stale reads", cells: stale),
+        Row(name: "failed calls", cells: counts(\.failed)),
+        Row(name: "slow calls (> \(Numbers.slow))", cells: counts(\.slow)),
+        Row(name: "p99 latency", cells: latencies),
         Row(name: "time to converge", cells: record.keyspaces.map(Self.convergence)),
       ]
     let period = analysis.phases.count == 1 ? "the whole run" : "the time under faults"
     note =
-      "Availability, and the p99 latency of completed calls, cover \(period). Lost updates and "
-      + "stale reads cover the shared sets in the whole run. A read that misses only lost updates "
-      + "does not count as stale."
+      "A ✗ marks availability below 50 %, updates lost without a race between two calls, and 2 % "
+      + "or more stale reads. Availability is the share of calls that completed, however slowly, "
+      + "with equal weight for each second of each client. The figures on calls cover \(period). "
+      + "Lost updates and stale reads cover the shared sets in the whole run. A read that misses "
+      + "only lost updates does not count as stale."
+  }
+
+  private static func availability(_ calls: ComparisonAnalysis.Availability) -> Cell {
+    guard calls.tried > 0 else { return Cell(text: "–") }
+    let detail = "\(Numbers.grouped(calls.failed)) of \(Numbers.grouped(calls.tried)) calls failed"
+    guard let share = calls.fraction else {
+      // No call failed, but none completed within the fault.
+      return Cell(text: calls.slow > 0 ? "blocked" : "–", detail: detail, isMarked: calls.slow > 0)
+    }
+    return Cell(text: Numbers.percent(share), detail: detail, isMarked: share < minimumAvailability)
   }
 
   private static func cell(_ count: Int, of all: Int) -> Cell {
     guard all > 0 else { return Cell(text: "–") }
     guard count > 0 else { return Cell(text: "none") }
-    let share = Double(count) / Double(all)
     return Cell(
-      text: share < 0.001 ? "< 0.1 %" : Numbers.percent(share),
-      detail: "\(Numbers.grouped(count)) of \(Numbers.grouped(all))", harm: share)
+      text: Numbers.percent(Double(count) / Double(all)),
+      detail: "\(Numbers.grouped(count)) of \(Numbers.grouped(all))")
   }
 
   private static func convergence(_ keyspace: ComparedKeyspace) -> Cell {
     if let time = keyspace.convergenceNanoseconds { return Cell(text: Numbers.duration(time)) }
-    return keyspace.probeRecords > 0 ? Cell(text: "timed out", harm: 1) : Cell(text: "–")
+    return keyspace.probeRecords > 0 ? Cell(text: "timed out", isMarked: true) : Cell(text: "–")
   }
 }

@@ -62,7 +62,7 @@ struct ComparisonPage {
       table += "<tr><th scope=\"row\">\(Markup.escaped(row.name))</th>"
       for cell in row.cells {
         table +=
-          "<td class=\"n\(cell.isHighlighted ? " harm" : "")\">"
+          "<td class=\"n\(cell.isMarked ? " harm" : "")\">"
           + Self.value(cell) + (cell.detail.map { "<small>\(Markup.escaped($0))</small>" } ?? "")
           + "</td>"
       }
@@ -77,11 +77,8 @@ struct ComparisonPage {
       "<span class=\"harm\">\(Markup.escaped(row.name)): \(Self.value(row.cells[at]))</span>"
     }
     var html = "<h2>Failed calls and lost updates over time</h2>\n"
-    html += Page.legend([
-      ("bar good", "call completed, update kept"),
-      ("bar refused", "call failed, or blocked until the fault ended"),
-      ("bar lost", "update acknowledged, then lost"),
-    ])
+    html += Page.legend(
+      ComparisonCharts.callLegend + [(kind: "bar lost", name: "update acknowledged, then lost")])
     for (at, keyspace) in record.keyspaces.enumerated() {
       let sides = overview.availability.enumerated().map { side, row in
         (caption(row, at), charts.availability(at, side: side))
@@ -93,7 +90,7 @@ struct ComparisonPage {
   }
 
   private static func value(_ cell: ComparisonOverview.Cell) -> String {
-    cell.isHighlighted ? "<b>✗ \(Markup.escaped(cell.text))</b>" : Markup.escaped(cell.text)
+    cell.isMarked ? "<b>\(Markup.escaped(cell.markedText))</b>" : Markup.escaped(cell.text)
   }
 
   private static func heading(_ keyspace: ComparedKeyspace) -> String {
@@ -101,7 +98,7 @@ struct ComparisonPage {
       + "<span class=\"soft\">\(Markup.escaped(keyspace.about))</span></h3>\n"
   }
 
-  private static func panels(_ panels: [(captionHTML: String, svg: String)]) -> String {
+  static func panels(_ panels: [(captionHTML: String, svg: String)]) -> String {
     let figures = panels.map {
       "<figure><figcaption>\($0.captionHTML)</figcaption>\n\($0.svg)</figure>\n"
     }

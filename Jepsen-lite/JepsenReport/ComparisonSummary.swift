@@ -42,6 +42,7 @@ struct ComparisonSummary {
           "{\"phase\":\(quoted(about.name)),\"nodes\":\(nodes.nodes),"
             + "\"reads\":\(cell.reads.tried),\"reads_answered\":\(cell.reads.answered),"
             + "\"writes\":\(cell.writes.tried),\"writes_answered\":\(cell.writes.answered),"
+            + "\"slow_calls\":\(cell.calls.slow),"
             + "\"p50_ns\":\(cell.median),\"p99_ns\":\(cell.p99),\"availability\":\(availability)}")
       }
     }
@@ -56,6 +57,7 @@ struct ComparisonSummary {
       + "\"during_p99_ns\":\(optional(analysis.duringP99[at])),"
       + "\"convergence_ns\":\(optional(keyspace.convergenceNanoseconds)),"
       + "\"additions\":\(keyspace.additions.acknowledged),"
+      + "\"lost_without_race\":\(keyspace.lostWithoutRace),"
       + "\"set_reads\":\(staleness.versions.count),"
       + "\"stale_set_reads\":\(staleness.versions.count { $0 > 0 }),"
       + "\"oldest_ns\":\(staleness.times.last ?? 0),\n"

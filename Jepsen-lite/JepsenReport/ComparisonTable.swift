@@ -16,9 +16,11 @@ struct ComparisonTable {
     for (phase, about) in analysis.phases.enumerated() {
       for (side, nodes) in analysis.sides.enumerated() {
         let cells = analysis.cells.map { $0[phase][side] }
-        let group = "\(about.name), clients of \(nodes.name)"
+        let group = "\(about.name), clients at \(nodes.name)"
         add(group, "reads completed", cells.map { Self.share($0.reads) })
         add(nil, "writes completed", cells.map { Self.share($0.writes) })
+        add(nil, "failed calls", cells.map { Numbers.grouped($0.calls.failed) })
+        add(nil, "slow calls", cells.map { Numbers.grouped($0.calls.slow) })
         add(nil, "p99 latency", cells.map { Self.time($0.p99) })
       }
     }
@@ -44,8 +46,8 @@ struct ComparisonTable {
           : Numbers.percent(
             Double(found.versions.count { $0 > 0 }) / Double(found.versions.count))
       })
-    add(nil, "max adds missed", staleness.map { "\($0.versions.last ?? 0)" })
-    add(nil, "max staleness", staleness.map { Numbers.duration($0.times.last ?? 0) })
+    add(nil, "max adds missed", staleness.map { $0.versions.last.map(Numbers.grouped) ?? "–" })
+    add(nil, "max staleness", staleness.map { Self.time($0.times.last ?? 0) })
   }
 
   private mutating func add(_ group: String?, _ name: String, _ cells: [String]) {
@@ -53,7 +55,7 @@ struct ComparisonTable {
   }
 
   private static func share(_ share: ComparisonAnalysis.Availability) -> String {
-    share.fraction.map(Numbers.percent) ?? "–"
+    share.tried == 0 ? "–" : Numbers.percent(Double(share.answered) / Double(share.tried))
   }
 
   private static func time(_ nanoseconds: UInt64) -> String {

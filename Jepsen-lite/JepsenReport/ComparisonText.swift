@@ -25,7 +25,7 @@ struct ComparisonText {
   private func overview(_ analysis: ComparisonAnalysis) -> String {
     let overview = ComparisonOverview(record, analysis)
     let rows: [(name: String, cells: [String])] =
-      [("", names)] + overview.rows.map { ($0.name, $0.cells.map(\.text)) }
+      [("", names)] + overview.rows.map { ($0.name, $0.cells.map(\.markedText)) }
     let nameWidth = rows.map(\.name.count).max() ?? 0
     // Five keyspaces, or a side with many nodes, need narrower columns.
     let width = min(Self.cellWidth, (TextReport.columns - nameWidth) / max(1, names.count))

@@ -3,8 +3,8 @@ internal import KVBase
 
 /// The impact of one fault on clients.
 package struct FaultEffect: Hashable, Sendable {
-  /// Among the operations that were in flight during the fault, the fraction that completed without
-  /// waiting for its end; `nil` if there were none.
+  /// Among the operations that were in flight during the fault, the fraction that completed; `nil`
+  /// if there were none. Completed operations that crossed its start or its end are left out.
   package var availability: Double?
   /// The longest period in which no operation completed. Only periods that overlap the fault count.
   package var longestGapNanoseconds: UInt64
@@ -39,7 +39,7 @@ struct ThroughputTimeline {
     let periods = FaultPeriods([fault])
     let during = Array(
       history.lazy.map(periods.call).filter { $0.period != nil && !$0.isBorderline })
-    let count = during.count { $0.isServed }
+    let count = during.count { $0.isCompleted }
     return FaultEffect(
       availability: during.isEmpty ? nil : Double(count) / Double(during.count),
       longestGapNanoseconds: longestGap(fault),

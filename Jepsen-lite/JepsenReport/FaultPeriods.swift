@@ -3,9 +3,8 @@ internal import JepsenHistory
 /// The periods in which at least one fault was active. Decides which calls belong to them, so that
 /// all tables and charts treat the start and the end of a fault alike.
 struct FaultPeriods {
-  /// A call that completes after a fault counts as served during the fault only if it took no
-  /// longer than this.
-  private static let graceNanoseconds: UInt64 = 100_000_000
+  /// A completed call that took longer than this is slow.
+  static let slowNanoseconds: UInt64 = 100_000_000
 
   /// A call, and its relation to the faults.
   struct Call {
@@ -14,13 +13,14 @@ struct FaultPeriods {
     var time: UInt64
     var end: UInt64
     var latency: UInt64
-    /// Whether the call completed, and did not have to wait for the end of a fault.
-    var isServed: Bool
-    /// Whether the call was quick and crossed the start or the end of a fault. It may have been
-    /// served outside the fault, so it is no evidence of availability.
+    var isCompleted: Bool
+    /// Whether the call completed, but crossed the start or the end of a fault. It may have been
+    /// served outside the fault, so it is no evidence for or against availability.
     var isBorderline = false
     /// The first period that the call overlaps.
     var period: Range<UInt64>?
+
+    var isSlow: Bool { isCompleted && latency > FaultPeriods.slowNanoseconds }
   }
 
   /// Disjoint intervals in ascending order, in nanoseconds since the load started.
@@ -42,15 +42,12 @@ struct FaultPeriods {
   func call(_ operation: HistoryOperation) -> Call {
     let start = operation.startNanoseconds
     let end = max(start, operation.endNanoseconds ?? start)
-    var call = Call(time: start, end: end, latency: end - start, isServed: operation.isCompleted)
+    var call = Call(time: start, end: end, latency: end - start, isCompleted: operation.isCompleted)
     guard let period = intervals.first(where: { start < $0.upperBound }), end >= period.lowerBound
     else { return call }
-    let isQuick = call.latency <= Self.graceNanoseconds
     call.period = period
     call.time = max(start, period.lowerBound)
-    if end >= period.upperBound, !isQuick { call.isServed = false }
-    call.isBorderline =
-      call.isServed && isQuick && !(period.contains(start) && period.contains(end))
+    call.isBorderline = call.isCompleted && !(period.contains(start) && period.contains(end))
     return call
   }
 }

@@ -1,5 +1,8 @@
 /// Formats numbers for display. Ignores the locale, so that a report is identical on every machine.
 enum Numbers {
+  /// The latency above which a call is slow.
+  static var slow: String { duration(FaultPeriods.slowNanoseconds) }
+
   /// Formats an integer with thousands separators, as in `12,345`.
   static func grouped(_ number: Int) -> String {
     var digits = Array(String(number.magnitude))
@@ -28,7 +31,8 @@ enum Numbers {
   }
 
   static func percent(_ share: Double) -> String {
-    share >= 0.9995 && share < 1 ? "99.9 %" : decimal(share * 100, 1) + " %"
+    if share > 0, share < 0.001 { return "< 0.1 %" }
+    return share >= 0.9995 && share < 1 ? "99.9 %" : decimal(share * 100, 1) + " %"
   }
 
   static func seconds(_ nanoseconds: UInt64, _ digits: Int = 1) -> String {

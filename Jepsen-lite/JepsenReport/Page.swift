@@ -4,15 +4,20 @@ internal import JepsenHistory
 struct Page {
   private let run: RunRecord
   private let analysis: RunAnalysis
+  private let network: NetworkView
 
-  init(_ run: RunRecord) {
+  init(_ run: RunRecord, _ network: NetworkView = NetworkView()) {
     self.run = run
+    self.network = network
     analysis = RunAnalysis(run)
   }
 
   var html: String {
     let charts = Charts(run, analysis)
-    let title = "\(run.workload) under \(run.nemeses.joined(separator: ", "))"
+    let title =
+      run.nemeses == ["schedule"] && run.faults.count == 1
+      ? "\(run.workload): \(run.faults[0].summary)"
+      : "\(run.workload) under \(run.nemeses.joined(separator: ", "))"
     var page = Self.head(title: "\(run.status.rawValue): \(title) – \(run.system)")
     page +=
       "<h1>\(Markup.escaped(title)) \(Self.badge(run.status))</h1>\n"
@@ -20,6 +25,7 @@ struct Page {
     page += cards
     page += "<h2>Verdicts</h2>\n" + verdicts
     for verdict in run.verdicts { page += Self.witness(of: verdict, in: run.history) }
+    page += SideService(run, network)?.html ?? ""
     page += "<h2>Operations per second</h2>\n"
     page += Self.legend([
       ("bar ok", "completed"), ("bar unknown", "unknown"), ("bar refused", "refused"),
@@ -31,15 +37,18 @@ struct Page {
     ])
     page += charts.latency()
     page += "<h2>Nodes</h2>\n"
-    page += Self.legend([
-      ("state leader", "leader"), ("state running", "running"), ("state paused", "paused"),
-      ("state down", "down"),
-    ])
-    page += charts.nodes()
+    let hasLeader = run.nodeStates.contains { $0.condition == .leader }
+    let states: [(kind: String, name: String)] = [
+      ("state leader", "leader of the hot key"), ("state running", "running"),
+      ("state paused", "paused"), ("state down", "down"),
+      ("cut isolated", "isolated from the majority"), ("cut partial", "partly cut"),
+    ]
+    page += Self.legend(Array(states.dropFirst(hasLeader ? 0 : 1)))
+    page += charts.nodes(network.cuts)
     page += "<h2>Injected faults</h2>\n" + faults
     page += "<h2>To reproduce</h2>\n<pre>\(Markup.escaped(run.command))</pre>\n"
     page +=
-      "<p class=\"soft\">The same seed gives the same faults at the same times. "
+      "<p class=\"soft\">The same command plans the same faults. "
       + "The exact timing of real processes and networks cannot be reproduced; for deterministic "
       + "runs, use the simulator: <code>jepsen-lite sim --replay SEED</code>.</p>\n"
     return page + "</body></html>\n"

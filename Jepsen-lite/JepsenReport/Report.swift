@@ -3,10 +3,14 @@ package import JepsenHistory
 /// Renders a run or a comparison as HTML, plain text or a machine-readable format.
 package enum Report {
   /// Returns a self-contained HTML page.
-  package static func html(_ run: RunRecord) -> String { Page(run).html }
+  package static func html(_ run: RunRecord, network: NetworkView = NetworkView()) -> String {
+    Page(run, network).html
+  }
 
   /// Returns plain text. Paragraphs are wrapped at 80 columns.
-  package static func text(_ run: RunRecord) -> String { TextReport(run).text }
+  package static func text(_ run: RunRecord, network: NetworkView = NetworkView()) -> String {
+    TextReport(run, network).text
+  }
 
   /// Returns one JSON object.
   package static func summaryJSON(_ run: RunRecord) -> String { MachineReport.summaryJSON(run) }

@@ -20,11 +20,11 @@ enum Style {
       --box: #f5f7f9; --rule: #dfe4e9; --ok: #2f7fb8; --unknown: #e0a100; --refused: #c9483c;
       --fault: #d9534f; --leader: #1f6f8b; --follower: #9cc5d6; --paused: #e0a100;
       --down: #b23b3b; --good: #1f8a4c; --bad: #c0342b; --calm: #a9cfe8;
-      --lost: #6b1140; --harm: #fbe3e0; --harm-ink: #9c2118; }
+      --slow: #ecd9a0; --lost: #6b1140; --harm: #fbe3e0; --harm-ink: #9c2118; }
     @media (prefers-color-scheme: dark) { :root { --ink: #e6ebef; --soft: #9aa7b2;
       --paper: #14181c; --box: #1c2227; --rule: #313a42; --ok: #58a6dd; --follower: #3f6675;
       --leader: #63b9d6; --refused: #e8685c; --calm: #33566f; --lost: #ff9ecb; --harm: #43201e;
-      --harm-ink: #ffb4ab; } }
+      --harm-ink: #ffb4ab; --slow: #7a6a35; } }
     * { box-sizing: border-box; }
     body { margin: 0 auto; max-width: 1120px; padding: 24px 28px 60px; color: var(--ink);
       background: var(--paper); font: 15px/1.5 system-ui, "DejaVu Sans", sans-serif; }
@@ -80,6 +80,8 @@ enum Style {
     .bar { shape-rendering: crispEdges; } .bar.ok { fill: var(--ok); }
     .bar.unknown { fill: url(#unknown); } .bar.refused { fill: url(#refused); }
     .bar.good { fill: var(--calm); } .bar.lost { fill: url(#lost); }
+    .bar.slow { fill: var(--slow); }
+    .cut.isolated { fill: url(#refused); } .cut.partial { fill: url(#unknown); }
     .line { fill: none; stroke-width: 1.4; } .line.median { stroke: var(--ok); }
     .line.high { stroke: var(--unknown); stroke-dasharray: 5 2; }
     .line.longest { stroke: var(--refused); stroke-dasharray: 1.5 2; }

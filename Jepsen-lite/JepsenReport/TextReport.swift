@@ -5,8 +5,12 @@ internal import KVText
 struct TextReport {
   static let columns = 80
   private let run: RunRecord
+  private let network: NetworkView
 
-  init(_ run: RunRecord) { self.run = run }
+  init(_ run: RunRecord, _ network: NetworkView) {
+    self.run = run
+    self.network = network
+  }
 
   var text: String {
     let analysis = RunAnalysis(run)
@@ -22,6 +26,7 @@ struct TextReport {
         + "\(Numbers.grouped(total.refused)) refused; "
         + "median latency \(Numbers.duration(total.median)), p99 \(Numbers.duration(total.p99))",
       by: 2)
+    if let sides = SideService(run, network) { out += "\n" + Self.wrapped(sides.text, by: 0) }
     for verdict in run.verdicts {
       let heading = "\(verdict.statusLabel.uppercased()): \(verdict.name) (\(verdict.method))"
       out += "\n\(heading.escaped)\n"

@@ -56,6 +56,14 @@ extension CommandSpec {
   package func settings(_ arguments: [String]) throws(UsageError) -> Settings {
     Settings(self, try parse(arguments, lastValueWins: true))
   }
+
+  /// Returns a warning for each flag whose value overrides an earlier one in `arguments`.
+  package func overrideWarnings(_ arguments: [String]) -> [String] {
+    let names = arguments.map { $0.prefix { $0 != "=" } }
+    return flags.filter { flag in
+      flag.value != nil && !flag.repeats && names.count { $0 == "--\(flag.name)" } > 1
+    }.map { "--\($0.name) is given more than once: only its last value is used" }
+  }
 }
 
 /// Accessors for flags that have a value, either from the user or by default.

@@ -104,6 +104,13 @@ package enum Scratch {
     return unsafe stat(path, &information) == 0 ? Int(information.st_size) : 0
   }
 
+  /// The absolute path of the working directory, or "." if it has none.
+  package static var workingDirectory: String {
+    guard let path = unsafe getcwd(nil, 0) else { return "." }
+    defer { unsafe free(path) }
+    return unsafe String(cString: path)
+  }
+
   /// The directory that contains this executable.
   package static var executableDirectory: String {
     var buffer = [CChar](repeating: 0, count: 4096)

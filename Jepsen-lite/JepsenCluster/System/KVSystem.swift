@@ -203,7 +203,8 @@ package final class KVSystem: SystemUnderTest {
 
   package func leader(of key: String) async -> Int? {
     if members.group(of: key) == nil { _ = await members.map() }
-    guard let group = members.group(of: key) else { return nil }
+    // An ap partition has a Raft group too, but its leader plays no part in reads and writes.
+    guard hasLeaders, let group = members.group(of: key) else { return nil }
     var newest: (term: Term, node: NodeID)?
     for report in await reports(within: HarnessLimits.quickReport).all {
       guard let found = report.groups.first(where: { $0.group == group }), found.role == .leader

@@ -3,12 +3,26 @@ internal import JepsenFaults
 package import JepsenHistory
 internal import JepsenNetwork
 package import JepsenSupport
-internal import KVBase
+package import KVBase
 
 /// An error in setting up or operating the test cluster.
 package struct ClusterFailure: Error, CustomStringConvertible {
   package var description: String
   package init(_ description: String) { self.description = description }
+}
+
+/// The start or the end of a fault.
+package struct FaultNotice: Sendable {
+  package var isStart: Bool
+  package var text: String
+  /// The targets, which are the same at the start and at the end.
+  package var nodes: [Int]
+
+  package init(isStart: Bool, text: String, nodes: [Int]) {
+    self.isStart = isStart
+    self.text = text
+    self.nodes = nodes
+  }
 }
 
 /// A test cluster on this machine. It owns the node processes, a proxy on every directed link, and
@@ -27,6 +41,8 @@ package final class LocalCluster: Sendable {
   private let network: Network?
   private let ports: [HeldPort]
   package let spawner: Spawner
+  /// Called when a fault starts or ends.
+  package let faultObserver = Locked<(@Sendable (FaultNotice) -> Void)?>(nil)
   private let runState = Locked(RunState())
 
   /// State that is set by `start` and `startMonitor`.

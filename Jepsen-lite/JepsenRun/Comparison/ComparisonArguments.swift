@@ -17,13 +17,11 @@ struct ComparisonArguments {
     ("all", KVKeyspace("all", level: .all), "an ap keyspace at level all"),
   ]
 
-  /// Length of the fault-free periods before and after the `--partition` fault, which is the
-  /// default.
-  static let faultFreeSeconds = 10
-
   /// The load that is applied to each keyspace, in the form of `jepsen-lite run` arguments.
   var load: RunArguments
   var partition: [[Int]]?
+  /// The scenario's name or path, as the user gave it.
+  private let scenarioArgument: String?
   /// The nemeses given with `--nemesis`.
   var requestedNemeses: [String] = []
   /// Duration of the network partition or of the nemesis phase.
@@ -31,20 +29,39 @@ struct ComparisonArguments {
   let columns: [(name: String, keyspace: KVKeyspace, text: String)]
 
   init(_ arguments: [String], now: String, readFile: RunArguments.FileReader) throws(UsageError) {
-    let settings = try ComparisonCommand.spec.settings(arguments)
-    if let text = settings.text("partition") { partition = try Self.groups(text) }
+    let parsed = try ComparisonCommand.spec.parse(arguments, lastValueWins: true)
+    scenarioArgument = parsed.positionals.first
+    var scenario: Scenario?
+    if let scenarioArgument { scenario = try Scenario(scenarioArgument, readFile: readFile) }
+    let settings = Settings(ComparisonCommand.spec, parsed, stored: scenario?.settings ?? [])
     faultMilliseconds = Int((try settings.duration("seconds", 1...86_400) * 1000).rounded())
     columns = try Self.columns(settings.texts("levels"))
-    var run = ["--workload=shop", "--out=comparison-\(now)"]
+    let ways = [
+      scenario != nil, settings.has("partition"), settings.has("schedule"),
+      settings.has("nemesis") && settings.texts("nemesis").map { $0.lowercased() } != ["none"],
+    ]
+    guard ways.count(where: \.self) <= 1 else {
+      throw UsageError("use only one of SCENARIO, --partition, --schedule and --nemesis")
+    }
+    let out = settings.text("out") ?? scenario.map { "runs/compare-\($0.name)-\(now)" }
+    var run = ["--workload=shop", "--local-clients", "--out=\(out ?? "comparison-\(now)")"]
+    if let scenario { run.append("--schedule=\(scenario.path)") }
     let shared = [
-      "schedule", "nemesis", "rate", "clients", "nodes", "seed", "out", "bin", "force", "timeout",
+      "schedule", "nemesis", "rate", "clients", "nodes", "seed", "bin", "force", "timeout",
     ]
     for name in shared {
       if let value = settings.text(name) { run.append("--\(name)=\(value)") }
     }
     if settings.isOn("tls") { run.append("--tls") }
-    load = try RunArguments(run, readFile: readFile)
-    if settings.has("schedule"), settings.isExplicit("seconds") {
+    load = try RunArguments(run) { [scenario] path throws(UsageError) in
+      if let scenario { return scenario.schedule }
+      return try readFile(path)
+    }
+    var warnings = ComparisonCommand.spec.overrideWarnings(arguments)
+    if load.schedule != nil, settings.isExplicit("seconds") {
+      if Double(faultMilliseconds) / 1000 < load.seconds {
+        warnings.append("--seconds has no effect: the schedule needs \(Int(load.seconds)) s")
+      }
       load.seconds = max(load.seconds, Double(faultMilliseconds) / 1000)
     }
     if !settings.has("clients") { load.clients = 2 * load.nodes }
@@ -56,15 +73,21 @@ struct ComparisonArguments {
         "compare supports at most \(Self.maximumNodes) nodes, because it stores a replica "
           + "of every key on every node")
     }
-    let ways = [
-      partition != nil, load.schedule != nil, load.nemeses != ["none"] && load.schedule == nil,
-    ]
-    guard ways.count(where: \.self) <= 1 else {
-      throw UsageError("use only one of --partition, --schedule and --nemesis")
+    if load.nemeses == ["none"] {
+      let text = settings.text("partition") ?? "n\(load.nodes)"
+      partition = try load.partition(text, milliseconds: faultMilliseconds)
+      if settings.has("nemesis") {
+        warnings.append("--nemesis none has no effect: compare injects --partition \(text)")
+      }
+    } else if load.schedule == nil {
+      try useNemeses()
     }
-    if load.schedule == nil {
-      if load.nemeses == ["none"] { try usePartition() } else { try useNemeses() }
+    for setting in scenario?.settings ?? [] where !shared.contains(setting.name) {
+      warnings.append(
+        "the setting \(setting.name) (\(setting.origin)) has no effect: compare runs the workload "
+          + "shop in each of its keyspaces")
     }
+    load.remarks = warnings.map(RunArguments.warning)
   }
 
   private static let maximumNodes = 7
@@ -91,16 +114,6 @@ struct ComparisonArguments {
     }
   }
 
-  /// Parses the value of `--partition`, such as `n3` or `n1,n2/n3`.
-  private static func groups(_ text: String) throws(UsageError) -> [[Int]] {
-    do throws(FaultSchedule.Problem) {
-      return text.contains("/")
-        ? try NetworkPartition.groups(text[...]) : [try NodeChoice.nodes(text[...])]
-    } catch {
-      throw UsageError("--partition: \(error.text)")
-    }
-  }
-
   /// Formats a duration as the value of a flag, such as `60` or `1.5`.
   private static func seconds(_ milliseconds: Int) -> String {
     milliseconds.isMultiple(of: 1000) ? "\(milliseconds / 1000)" : "\(Double(milliseconds) / 1000)"
@@ -117,32 +130,6 @@ struct ComparisonArguments {
     return known.filter { names.contains($0.name) }
   }
 
-  /// Converts the network partition to a schedule with a fault-free period before and after it.
-  private mutating func usePartition() throws(UsageError) {
-    guard load.nodes > 1 else {
-      throw UsageError("a network partition needs more than one node: use --nodes 3")
-    }
-    var groups = partition ?? [[load.nodes]]
-    if groups.count == 1 {
-      let rest = (1...load.nodes).filter { !groups[0].contains($0) }
-      groups = [rest, groups[0]]
-    }
-    let strange = groups.flatMap(\.self).first { !(1...load.nodes).contains($0) }
-    guard strange == nil, groups.allSatisfy({ !$0.isEmpty }) else {
-      throw UsageError(
-        strange.map { "--partition: no node n\($0) in a cluster of \(load.nodes) nodes" }
-          ?? "--partition lists all nodes: leave at least one for the other side")
-    }
-    partition = groups
-    load.nemeses = [NemesisCatalog.schedule]
-    load.faults = [
-      ScheduledFault(
-        startMilliseconds: Self.faultFreeSeconds * 1000, lengthMilliseconds: faultMilliseconds,
-        action: .partition(.groups(groups)))
-    ]
-    load.seconds = Double(2000 * Self.faultFreeSeconds + faultMilliseconds) / 1000
-  }
-
   /// The command line that repeats this comparison, without `--out` and `--force`.
   var command: String {
     var words = ["jepsen-lite compare"]
@@ -152,7 +139,9 @@ struct ComparisonArguments {
         "--partition \(NetworkPartition.groups(partition).scheduleText) --seconds \(faultSeconds)")
     } else if let schedule = load.schedule {
       let seconds = Self.seconds(Int((load.seconds * 1000).rounded()))
-      words.append("--schedule \(Settings.quoted(schedule)) --seconds \(seconds)")
+      let source =
+        scenarioArgument.map(Settings.quoted) ?? "--schedule \(Settings.quoted(schedule))"
+      words.append("\(source) --seconds \(seconds)")
     } else {
       words.append("--nemesis \(requestedNemeses.joined(separator: ",")) --seconds \(faultSeconds)")
     }

@@ -10,7 +10,11 @@ package enum ComparisonCommand: HarnessCommand {
     "jepsen-lite compare",
     "apply the same load and the same faults to a cp keyspace and several ap keyspaces in one "
       + "cluster, and report the availability and consistency of each",
-    examples: [("jepsen-lite compare --partition n3", "isolate n3 for a minute")],
+    examples: [
+      ("jepsen-lite compare --partition n3", "isolate n3 for a minute"),
+      ("jepsen-lite compare bridge", "apply the faults of a ready-made test"),
+    ],
+    positionals: [Scenario.positional],
     flags: [
       Flag(
         "partition", value: "G",
@@ -39,7 +43,9 @@ package enum ComparisonCommand: HarnessCommand {
         "timeout", value: "S", default: RunArguments.defaultTimeout, "timeout of each operation"),
       RunCommand.tlsFlag,
       Flag("seed", value: "N", default: "1", "random seed"),
-      Flag("out", value: "DIR", "output directory (default: comparison-TIME)"),
+      Flag(
+        "out", value: "DIR",
+        "output directory (default: comparison-TIME, or runs/compare-NAME-TIME with a scenario)"),
       Flag("force", "overwrite an earlier comparison in the output directory"),
       Flag("bin", value: "DIR", "directory of kvnode (default: that of jepsen-lite)"),
     ],
@@ -52,7 +58,7 @@ package enum ComparisonCommand: HarnessCommand {
 
   package static func execute(_ arguments: [String]) async throws -> HarnessExit {
     let parsed = try ComparisonArguments(
-      arguments, now: Console.time("%Y%m%d-%H%M%S"), readFile: RunCommand.read)
+      arguments, now: RunCommand.folderTime, readFile: RunCommand.read)
     var settings = KVSystem.Settings()
     settings.bin = parsed.load.bin
     settings.usesTLS = parsed.load.usesTLS
@@ -62,6 +68,7 @@ package enum ComparisonCommand: HarnessCommand {
     let folder = try RunFolder(
       parsed.load.out, command: parsed.command, replacing: parsed.load.replacesRun,
       schedule: parsed.load.schedule)
+    for remark in parsed.load.remarks { Terminal.printError(remark) }
     let record: ComparisonRecord
     do {
       record = try await ComparisonPlan(arguments: parsed, system: system, folder: folder)

@@ -78,6 +78,7 @@ struct ComparisonPlan {
       queried.append(liveVerdicts)
     }
     var record = ComparisonRecord(run: run, keyspaces: keyspaces)
+    record.cuts = NodeCuts.all(in: run)
     record.run.liveVerdicts = [healed]
     if let ends = RunValidity.verdict(ofEnds: cluster.unexpectedExits()) {
       record.run.liveVerdicts.append(ends)
@@ -119,12 +120,15 @@ struct ComparisonPlan {
   ) async -> (faults: [FaultRecord], [ConvergenceProbe.Result], loadEnd: UInt64) {
     let load = arguments.load
     let end = UInt64(load.seconds * 1e9)
+    let live = LiveReport(load, columns.map { ($0.name, $0.recorder) })
+    cluster.faultObserver.withLock { $0 = { live.note($0) } }
     let faults = Task {
       await cluster.inject(load.faults, clock: clock, hotKey: columns[0].workload.hotKey)
     }
     let watcher = Task {
       while !Task.isCancelled {
         try? await Task.sleep(for: .milliseconds(100))
+        if clock.now < end { live.tick() }
         guard Interrupt.isRequested, !stop.isSet else { continue }
         log(
           "interrupted: ending the faults, then checking the history so far "
@@ -163,6 +167,7 @@ struct ComparisonPlan {
     }
     let records = await faults.value
     watcher.cancel()
+    live.finish()
     return (records, converged, loadEnd.withLock { $0 })
   }
 

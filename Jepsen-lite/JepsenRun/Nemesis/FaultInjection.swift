@@ -1,5 +1,6 @@
 internal import JepsenCluster
 internal import JepsenHistory
+internal import JepsenSupport
 internal import KVBase
 
 /// The result of injecting a fault: a description, the target nodes, and evidence that it took
@@ -48,7 +49,6 @@ struct FaultInjection: Sendable {
     default: await waitForStart()
     }
     begin()
-    let choice = plan.action.choice
     let leader = sighting?.leader
     present = cluster.present
     if let obstacle = obstacle(leader) {
@@ -57,6 +57,20 @@ struct FaultInjection: Sendable {
         startNanoseconds: startNanoseconds, endNanoseconds: clock.now,
         proof: "the fault was not injected", tookEffect: false)
     }
+    let targets = targets(leader)
+    let announcement = Task { [self] in
+      await waitForStart()
+      notify(isStart: true, resolvedText(leader), targets)
+    }
+    let effect = await inject(leader)
+    if endNanoseconds == 0 { finish() }
+    announcement.cancel()
+    await announcement.value
+    notify(isStart: false, effect.what + (effect.tookEffect ? "" : " (had no effect)"), targets)
+    return record(effect, sighting)
+  }
+
+  private mutating func inject(_ leader: Int?) async -> FaultEffect {
     let effect: FaultEffect
     switch plan.action {
     case .members(let change): effect = await MemberOperation(change, on: cluster).execute()
@@ -75,11 +89,13 @@ struct FaultInjection: Sendable {
     case .disk(let choice, let fault): effect = await injectDiskFault(nodes(choice, leader), fault)
     case .flipBits(let choice, let bits): effect = await flipBits(nodes(choice, leader), bits)
     }
-    if endNanoseconds == 0 { finish() }
+    return effect
+  }
+
+  private func record(_ effect: FaultEffect, _ sighting: ObservedLeader?) -> FaultRecord {
     var record = FaultRecord(
       nemesis: plan.nemesis, summary: effect.what, nodes: effect.nodes,
-      reason: plan.isFromSchedule && !(choice?.needsLeader ?? false)
-        ? "named by the schedule" : choice?.reason(sighting?.text ?? "") ?? "chosen at random",
+      reason: reason(effect, sighting),
       startNanoseconds: startNanoseconds, endNanoseconds: endNanoseconds, proof: effect.proof,
       tookEffect: effect.tookEffect)
     record.changesMembers = plan.action.change != nil
@@ -90,10 +106,45 @@ struct FaultInjection: Sendable {
           Int((startNanoseconds + 500_000) / 1_000_000), FaultSchedule.minimumStartMilliseconds),
         lengthMilliseconds: record.changesMembers ? lasted : plan.lengthMilliseconds,
         action: plan.action.resolved(
-          of: cluster.layout.nodes, among: present, leader: isolatedNode ?? leader),
+          of: cluster.layout.nodes, among: present, leader: isolatedNode ?? sighting?.leader),
         seed: plan.seed
       ).description
     return record
+  }
+
+  /// Explains how the targets were chosen.
+  private func reason(_ effect: FaultEffect, _ sighting: ObservedLeader?) -> String {
+    guard let choice = plan.action.choice, choice.needsLeader, let sighting else {
+      if plan.hasGivenTargets { return "named by the schedule or the command line" }
+      return effect.nodes == present ? "the fault involves every node" : "chosen at random"
+    }
+    let targets = nodes(choice, sighting.leader)
+    guard cluster.system?.hasLeaders ?? true else {
+      return "this mode has no leader, so \(nodeList(targets)) "
+        + "\(targets.count == 1 ? "was" : "were") chosen at random"
+    }
+    return choice == .leader
+      ? sighting.text : "\(nodeList(targets)) as \(choice): \(sighting.text)"
+  }
+
+  /// The nodes whose clients are on the affected side. Empty if the fault has no sides.
+  private func targets(_ leader: Int?) -> [Int] {
+    if let choice = plan.action.choice { return nodes(choice, leader) }
+    switch plan.action {
+    case .partition(let partition), .flapping(let partition, _):
+      return partition.nodes(of: cluster.layout.nodes, leader: leader)
+    default: return []
+    }
+  }
+
+  private func resolvedText(_ leader: Int?) -> String {
+    // This fault selects its target later.
+    if case .rates = plan.action { return "\(plan.action)" }
+    return "\(plan.action.resolved(of: cluster.layout.nodes, among: present, leader: leader))"
+  }
+
+  private func notify(isStart: Bool, _ text: String, _ nodes: [Int]) {
+    cluster.faultObserver.withLock { $0 }?(FaultNotice(isStart: isStart, text: text, nodes: nodes))
   }
 
   /// Returns the reason why the fault cannot be injected now, or `nil` if it can.
@@ -141,8 +192,7 @@ struct FaultInjection: Sendable {
     guard cluster.system?.hasLeaders ?? true else {
       let nodes = cluster.present
       let drawn = nodes[Int(random.below(UInt64(nodes.count)))]
-      return ObservedLeader(
-        leader: drawn, text: "this mode has no leader, so n\(drawn) was chosen at random")
+      return ObservedLeader(leader: drawn, text: "")
     }
     guard plan.action.choice?.needsLeader ?? false else { return nil }
     for _ in 0..<30 {

@@ -10,8 +10,8 @@ struct FaultPlan: Hashable, Sendable, CustomStringConvertible {
   var action: FaultAction
   /// Seed for the random choices made while the fault runs.
   var seed: UInt64
-  /// Whether the fault and its targets come from an explicit schedule.
-  var isFromSchedule = false
+  /// Whether the fault's targets come from a schedule or from `--groups`.
+  var hasGivenTargets = false
 
   var description: String {
     "\(seconds(startMilliseconds)) s +\(seconds(lengthMilliseconds)) s \(nemesis): \(action)"

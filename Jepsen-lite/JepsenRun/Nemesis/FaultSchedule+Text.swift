@@ -26,7 +26,7 @@ struct ScheduledFault: Hashable, Sendable, CustomStringConvertible {
     FaultPlan(
       nemesis: String(action.scheduleText.prefix { $0 != " " }),
       startMilliseconds: startMilliseconds,
-      lengthMilliseconds: lengthMilliseconds, action: action, seed: seed, isFromSchedule: true)
+      lengthMilliseconds: lengthMilliseconds, action: action, seed: seed, hasGivenTargets: true)
   }
 
   var endMilliseconds: Int { startMilliseconds + lengthMilliseconds }

@@ -58,6 +58,7 @@ enum FaultSchedule {
       var dealt = round(nemesis, from: start, longest: longest, nodes, abilities, &deck, &random)
       if let groups, nemesis.name == NemesisCatalog.partition {
         dealt.plans[0].action = .partition(.groups(groups))
+        dealt.plans[0].hasGivenTargets = true
       }
       rounds.append(dealt)
     }

@@ -59,18 +59,6 @@ enum NodeChoice: Hashable, Sendable, CustomStringConvertible {
     }
   }
 
-  /// Explains why these nodes were targeted. `sighting` describes how the leader was determined.
-  func reason(_ sighting: String) -> String {
-    switch self {
-    case .leader: sighting
-    case .follower(let number): "follower number \(number + 1): \(sighting)"
-    case .explicit: "chosen at random"
-    case .majority(let order):
-      "a majority made of the leader and the first followers in the list \(nodeList(order)): "
-        + sighting
-    }
-  }
-
   var description: String {
     switch self {
     case .leader: "the leader"

@@ -45,23 +45,26 @@ struct RunArguments: Hashable, Sendable {
   let keepsData: Bool
   /// Whether to overwrite an earlier run in the output directory.
   var replacesRun: Bool
+  /// Whether each client belongs to a node, and is cut off together with it.
+  var hasLocalClients: Bool
+  /// The command as the user gave it, if the run has a scenario or `--partition`.
+  private(set) var shortCommand: String?
+  /// Text to print before the run: the scenario's description, and warnings about unused input.
+  var remarks: [String] = []
 
   /// Returns the text of a file, or `nil` if the file does not exist.
   typealias FileReader = (String) throws(UsageError) -> String?
 
-  init(_ arguments: [String], readFile: FileReader) throws(UsageError) {
+  /// - Parameter now: The time, for the name of the default output directory.
+  init(_ arguments: [String], now: String = "", readFile: FileReader) throws(UsageError) {
     let parsed = try RunCommand.spec.parse(arguments, lastValueWins: true)
-    var stored: [Settings.Setting] = []
-    for path in parsed.flags["config"] ?? [] {
-      guard let text = try readFile(path) else {
-        throw UsageError("can't read the config file \(path): no such file")
-      }
-      stored += try RunConfig.settings(in: text, path: path)
-    }
-    let settings = Settings(RunCommand.spec, parsed, stored: stored)
+    var scenario: Scenario?
+    if let name = parsed.positionals.first { scenario = try Scenario(name, readFile: readFile) }
+    let stored = try RunConfig.settings(inFiles: parsed.flags["config"] ?? [], readFile)
+    let settings = Settings(RunCommand.spec, parsed, stored: (scenario?.settings ?? []) + stored)
     workload = try settings.word("workload", among: WorkloadCatalog.all.map(\.name))
     nemeses = settings.texts("nemesis").map { $0.lowercased() }
-    schedule = settings.text("schedule")
+    schedule = settings.text("schedule") ?? scenario?.path
     // A scheduled fault may start after almost a day, and last almost another day.
     seconds = try settings.duration("seconds", 1...(schedule == nil ? 1 : 3) * 86_400)
     rate = try settings.number("rate", 0...1_000_000)
@@ -88,18 +91,109 @@ struct RunArguments: Hashable, Sendable {
     usesTLS = settings.isOn("tls")
     keepsData = settings.isOn("keep-data")
     replacesRun = settings.isOn("force")
+    hasLocalClients = settings.isOn("local-clients")
     do throws(FaultSchedule.Problem) {
       if let text = settings.text("groups") { groups = try NetworkPartition.groups(text[...]) }
     } catch {
       throw UsageError("--groups: \(error.text)")
     }
-    if let schedule { try read(schedule, readFile, isLengthGiven: parsed.flags["seconds"] != nil) }
+    let isLengthGiven = parsed.flags["seconds"] != nil
+    if scenario != nil || settings.has("partition") {
+      try useShortForm(scenario, settings, now: now)
+    }
+    if let schedule {
+      guard let text = scenario == nil ? try readFile(schedule) : scenario?.schedule else {
+        throw UsageError("can't read the schedule \(schedule): no such file")
+      }
+      try use(schedule, text, isLengthGiven: isLengthGiven)
+    }
     try validate(given: Array(parsed.flags.keys))
+    remarks += (RunCommand.spec.overrideWarnings(arguments) + unused(settings)).map(Self.warning)
   }
+
+  static func warning(_ text: String) -> String { Terminal.wrapped("warning: \(text)") }
+
+  /// Applies a scenario or `--partition`. Both place the clients at the nodes if that is possible,
+  /// and have a default output directory.
+  private mutating func useShortForm(
+    _ scenario: Scenario?, _ settings: Settings, now: String
+  ) throws(UsageError) {
+    let ways = [scenario != nil, settings.has("partition"), settings.has("schedule")]
+    guard ways.count(where: \.self) == 1, nemeses == ["none"] else {
+      throw UsageError("use only one of SCENARIO, --partition, --schedule and --nemesis")
+    }
+    if let about = scenario?.about, !about.isEmpty { remarks.append(about + "\n") }
+    if let text = settings.text("partition") {
+      _ = try partition(text, milliseconds: Int((seconds * 1000).rounded()))
+    }
+    if !settings.has("local-clients") { hasLocalClients = system == .kvnode && frontEnd == nil }
+    if out.isEmpty { out = "runs/\(scenario?.name ?? "partition")-\(now)" }
+    shortCommand = settings.command(again: settings.positionals, omitting: ["out", "force"])
+  }
+
+  /// Length of the fault-free periods before and after the fault of `--partition`.
+  private static let faultFreeMilliseconds = 10_000
+
+  /// Schedules the network partition `text`, such as `n3` or `n1,n2/n3`, and returns its sides.
+  mutating func partition(_ text: String, milliseconds: Int) throws(UsageError) -> [[Int]] {
+    var sides: [[Int]]
+    do throws(FaultSchedule.Problem) {
+      sides =
+        text.contains("/")
+        ? try NetworkPartition.groups(text[...]) : [try NodeChoice.nodes(text[...])]
+    } catch {
+      throw UsageError("--partition: \(error.text)")
+    }
+    guard nodes > 1 else {
+      throw UsageError("a network partition needs more than one node: use --nodes 3")
+    }
+    if sides.count == 1 { sides.insert((1...nodes).filter { !sides[0].contains($0) }, at: 0) }
+    if let strange = sides.joined().first(where: { !(1...nodes).contains($0) }) {
+      throw UsageError("--partition: no node n\(strange) in a cluster of \(nodes) nodes")
+    }
+    guard !sides[0].isEmpty else {
+      throw UsageError("--partition lists all nodes: leave at least one for the other side")
+    }
+    nemeses = [NemesisCatalog.schedule]
+    faults = [
+      ScheduledFault(
+        startMilliseconds: Self.faultFreeMilliseconds, lengthMilliseconds: milliseconds,
+        action: .partition(.groups(sides)))
+    ]
+    seconds = Double(2 * Self.faultFreeMilliseconds + milliseconds) / 1000
+    return sides
+  }
+
+  /// Describes the settings that the user gave and that have no effect on this run.
+  private func unused(_ settings: Settings) -> [String] {
+    let isLengthStored = settings.setting("seconds").origin != .flag
+    let rules: [(applies: Bool, flags: [String], reason: String)] = [
+      (system == .etcd, Self.kvnodeFlags, "with --system etcd"),
+      (system == .kvnode && mode == .cp, ["level", "conflict"], "without --mode ap"),
+      (system == .kvnode && mode == .ap, ["reads"], "on an ap keyspace"),
+      (workload == "shop" && keepsSiblings, ["keys"], "on the workload shop with siblings"),
+      (schedule != nil && isLengthStored, ["seconds"], "with a schedule: use --seconds"),
+    ]
+    return rules.filter(\.applies).flatMap { rule in
+      rule.flags.filter(settings.isExplicit).map { name in
+        "the setting \(name) (\(settings.setting(name).origin)) has no effect \(rule.reason)"
+      }
+    }
+  }
+
+  private static let kvnodeFlags = [
+    "reads", "log-keep", "plant", "mode", "level", "conflict", "tls",
+  ]
 
   /// Checks the combination of settings. `given` lists the flags on the command line.
   private func validate(given: [String]) throws(UsageError) {
-    guard !out.isEmpty else { throw UsageError("--out is missing: specify an output directory") }
+    guard !out.isEmpty else {
+      throw UsageError(
+        "--out is missing: specify an output directory, or a scenario such as isolated-node")
+    }
+    guard !hasLocalClients || system == .kvnode && frontEnd == nil else {
+      throw UsageError("--local-clients can't be combined with --system etcd or --via")
+    }
     if system == .etcd {
       guard WorkloadCatalog.named(workload)?.usesLibrary != true else {
         throw UsageError(
@@ -108,8 +202,7 @@ struct RunArguments: Hashable, Sendable {
       guard bin != nil else {
         throw UsageError("--system etcd needs --bin, the directory of the etcd executable")
       }
-      for flag in ["reads", "log-keep", "plant", "mode", "level", "conflict", "tls"]
-      where given.contains(flag) {
+      for flag in Self.kvnodeFlags where given.contains(flag) {
         throw UsageError("--\(flag) applies only to kvnode, not to --system etcd")
       }
     }
@@ -135,14 +228,11 @@ struct RunArguments: Hashable, Sendable {
       + "one of the workloads \(fitting.joined(separator: ", "))"
   }
 
-  /// Reads the schedule file. Without `--seconds`, the load continues for a while after the last
-  /// fault.
-  private mutating func read(
-    _ schedule: String, _ readFile: FileReader, isLengthGiven: Bool
+  /// Parses the text of a schedule. Without `--seconds`, the load continues for a while after the
+  /// last fault.
+  private mutating func use(
+    _ schedule: String, _ text: String, isLengthGiven: Bool
   ) throws(UsageError) {
-    guard let text = try readFile(schedule) else {
-      throw UsageError("can't read the schedule \(schedule): no such file")
-    }
     guard nemeses == ["none"] else {
       throw UsageError("--schedule and --nemesis can't be combined: omit --nemesis")
     }
@@ -207,8 +297,10 @@ struct RunArguments: Hashable, Sendable {
       .map { "\($0) contains a control character: '\($1.escaped)'" }.min()
   }
 
-  /// The shell command that repeats this run. `StoredCommand` parses it.
+  /// The shell command that repeats this run. `StoredCommand` parses it. It does not depend on a
+  /// scenario file, which may change.
   var command: String {
+    let schedule = shortCommand == nil ? schedule : "\(out)/\(StoredRun.schedule)"
     var words = [
       "jepsen-lite run", "--workload \(workload)",
       schedule.map { "--schedule \(Settings.quoted($0))" }
@@ -228,6 +320,7 @@ struct RunArguments: Hashable, Sendable {
     if let minimumRate { words.append("--min-rate \(Self.short(minimumRate))") }
     if let plant { words.append("--plant \(Settings.quoted(plant))") }
     if let frontEnd { words.append("--via \(frontEnd.rawValue)") }
+    if hasLocalClients { words.append("--local-clients") }
     if usesTLS { words.append("--tls") }
     if keepsData { words.append("--keep-data") }
     words.append("--out \(Settings.quoted(out))")

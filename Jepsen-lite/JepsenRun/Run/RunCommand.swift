@@ -14,15 +14,29 @@ package enum RunCommand: HarnessCommand {
     "start local nodes, apply load through proxies, inject faults, and check the results that the "
       + "clients observed",
     examples: [
+      ("jepsen-lite run isolated-node", "run a ready-made test"),
+      ("jepsen-lite run --partition n3 --workload bank", "isolate n3 for a minute"),
       (
         "jepsen-lite run --nemesis kill-leader --out runs/first",
         "test registers while leaders are killed"
-      )
+      ),
     ],
+    positionals: [Scenario.positional],
     flags: [
-      Flag("out", value: "DIR", "output directory (required)"),
+      Flag(
+        "out", value: "DIR",
+        "output directory (default: runs/NAME-TIME with a scenario or --partition, otherwise "
+          + "required)"),
       Flag("workload", value: "W", default: "register", "client workload; see below"),
       Flag("nemesis", value: "N,…", default: "none", "faults to inject; see below"),
+      Flag(
+        "partition", value: "G",
+        "inject one network partition instead, which lasts --seconds, with 10 s of load before and "
+          + "after it: one side ('n3') or both sides ('n1,n2/n3')"),
+      Flag(
+        "local-clients",
+        "place each client at a node, so that it is cut off with that node (default: on with a "
+          + "scenario or --partition)"),
       Flag("groups", value: "G", "sides for the partition nemesis, such as n1,n2/n3"),
       Flag("schedule", value: "FILE", "read faults from a file instead: 'at 10 s: cut n3 for 5 s'"),
       Flag(
@@ -84,8 +98,11 @@ package enum RunCommand: HarnessCommand {
   }
 
   package static func execute(_ arguments: [String]) async throws -> HarnessExit {
-    await run(try RunArguments(arguments, readFile: read))
+    await run(try RunArguments(arguments, now: folderTime, readFile: read))
   }
+
+  /// The current time, for the name of an output directory.
+  static var folderTime: String { Console.time("%Y%m%d-%H%M%S") }
 
   static func read(_ path: String) throws(UsageError) -> String? {
     Scratch.exists(path) ? try Console.readText(path) : nil
@@ -103,6 +120,11 @@ package enum RunCommand: HarnessCommand {
     } catch {
       Terminal.printError(Terminal.wrapped(error.description))
       return .usage
+    }
+    for remark in arguments.remarks { Terminal.printError(remark) }
+    if arguments.shortCommand != nil {
+      // The stored command names this file. The injected faults replace it at the end.
+      _ = folder.write(StoredRun.schedule, arguments.faults.map { "\($0)\n" }.joined())
     }
     let record: RunRecord
     do {
@@ -144,7 +166,7 @@ package enum RunCommand: HarnessCommand {
   private static func conclude(
     _ record: RunRecord, _ arguments: RunArguments, _ folder: RunFolder
   ) -> HarnessExit {
-    let written = RunReports.write(record, folder)
+    let written = RunReports.write(record, arguments, folder)
     for verdict in record.verdicts {
       Terminal.show(line(verdict, isTerminal: Console.isOutputTerminal))
     }

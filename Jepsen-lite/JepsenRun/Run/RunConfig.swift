@@ -4,6 +4,19 @@ internal import KVText
 /// Parses the config files of `jepsen-lite run`. Unlike in the files of the other tools, a flag may
 /// be set again, and the last value applies.
 enum RunConfig {
+  static func settings(
+    inFiles paths: [String], _ readFile: RunArguments.FileReader
+  ) throws(UsageError) -> [Settings.Setting] {
+    var found: [Settings.Setting] = []
+    for path in paths {
+      guard let text = try readFile(path) else {
+        throw UsageError("can't read the config file \(path): no such file")
+      }
+      found += try settings(in: text, path: path)
+    }
+    return found
+  }
+
   static func settings(in text: String, path: String) throws(UsageError) -> [Settings.Setting] {
     var found: [Settings.Setting] = []
     for line in TextLine.all(in: text) {

@@ -1,5 +1,6 @@
 internal import JepsenCluster
 internal import JepsenHistory
+internal import JepsenReport
 internal import JepsenSupport
 internal import KVBase
 internal import KVCommandLine
@@ -67,7 +68,8 @@ struct RunPlan {
     let cluster = try LocalCluster.prepare(
       folder: folder.path, system: changes.nodes, hasDirectedPorts: system.hasDirectedPorts,
       hasFramedLinks: system.hasFramedLinks, hasSeparatePeerPorts: arguments.system == .etcd,
-      usesFaultLibrary: Self.usesFaultLibrary(arguments, system))
+      usesFaultLibrary: Self.usesFaultLibrary(arguments, system),
+      hasLocalClients: arguments.hasLocalClients)
     return try await cluster.shutDownAfter { try await execute(on: cluster) }
   }
 
@@ -77,13 +79,14 @@ struct RunPlan {
     try await system.prepare()
     var connections: [any SystemClient] = []
     for number in 0...arguments.clients {
-      connections.append(try await system.connect(client: number, cluster.layout))
+      connections.append(try await connect(number, cluster.layout))
     }
     let own = connections.removeLast()
     var record = RunRecord(
       system: system.name, workload: arguments.workload, nemeses: arguments.nemeses,
       seed: arguments.seed, seconds: arguments.seconds, rate: arguments.rate,
-      clients: arguments.clients, nodes: arguments.nodes, command: arguments.command,
+      clients: arguments.clients, nodes: arguments.nodes,
+      command: arguments.shortCommand ?? arguments.command,
       startedAt: Console.time("%Y-%m-%d %H:%M:%S UTC"))
     record.settings = settings
     let clock = RunClock()
@@ -132,6 +135,15 @@ struct RunPlan {
     return record
   }
 
+  /// Connects a client. The last one is the harness's own, which reaches every node.
+  private func connect(_ number: Int, _ layout: Layout) async throws -> any SystemClient {
+    guard arguments.hasLocalClients, number < arguments.clients, let system = system as? KVSystem
+    else { return try await system.connect(client: number, layout) }
+    return try system.connect(
+      client: number, to: arguments.keyspace,
+      beside: ComparisonRecord.localNode(of: number, arguments.nodes), layout)
+  }
+
   private func checkReplicas(_ cluster: LocalCluster, _ history: [HistoryOperation]) async
     -> [Verdict]
   {
@@ -156,6 +168,8 @@ struct RunPlan {
     let clock = recorder.clock
     let end = UInt64(arguments.seconds * 1e9)
     let isOver = StopFlag()
+    let live = LiveReport(arguments, [("", recorder)])
+    cluster.faultObserver.withLock { $0 = { live.note($0) } }
     let faults = Task {
       let records = await inject(on: cluster, clock)
       if !changes.all.isEmpty {
@@ -167,7 +181,6 @@ struct RunPlan {
       return records
     }
     let watcher = Task {
-      var lastPrinted: UInt64 = 0
       var lastFlushed: UInt64 = 0
       while !Task.isCancelled {
         try? await Task.sleep(for: .milliseconds(100))
@@ -185,17 +198,13 @@ struct RunPlan {
           // Flush every second, so that little history is lost if the harness is killed.
           recorder.flush()
         }
-        guard now - lastPrinted >= 5_000_000_000 else { continue }
-        lastPrinted = now
-        let counts = recorder.counts
-        log(
-          "\(now / 1_000_000_000) s: \(counts.all) operations, \(counts.completed) completed, "
-            + "\(counts.refused) refused, \(counts.unknown) unknown")
+        live.tick()
       }
     }
     await load.run(workload, connections, recorder, until: changes.all.isEmpty ? end : .max, isOver)
     let records = await faults.value
     watcher.cancel()
+    live.finish()
     return records
   }
 
@@ -226,6 +235,7 @@ struct RunPlan {
     } else if arguments.system == .kvnode {
       all.append((name: "linearizable reads", value: arguments.reads))
     }
+    if arguments.hasLocalClients { all.append((name: "clients", value: "placed at the nodes")) }
     if let via = arguments.frontEnd { all.append((name: "front end", value: via.rawValue)) }
     if system.usesTLS { all.append((name: "security", value: "TLS, clients with a token")) }
     if let keys = arguments.keys { all.append((name: "keys", value: "\(keys)")) }

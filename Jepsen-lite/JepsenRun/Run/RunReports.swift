@@ -4,13 +4,18 @@ internal import JepsenReport
 /// Writes a run's reports to its output directory.
 enum RunReports {
   /// Returns whether all files were written.
-  static func write(_ record: RunRecord, _ folder: RunFolder) -> Bool {
+  static func write(_ record: RunRecord, _ arguments: RunArguments, _ folder: RunFolder) -> Bool {
+    let network = NetworkView(
+      cuts: NodeCuts.all(in: record), hasLocalClients: arguments.hasLocalClients)
+    var stored = record
+    stored.command = arguments.command
     var wroteAll = true
     for (name, text) in [
-      ("report.html", Report.html(record)), ("report.txt", Report.text(record)),
+      ("report.html", Report.html(record, network: network)),
+      ("report.txt", Report.text(record, network: network)),
       ("summary.json", Report.summaryJSON(record)), ("junit.xml", Report.junit(record)),
       ("row.md", Report.tableHead + Report.tableRow(record)),
-      (StoredRun.file, StoredRun.text(record)),
+      (StoredRun.file, StoredRun.text(stored)),
       (StoredRun.schedule, schedule(record.faults)),
     ] where !folder.write(name, text) {
       wroteAll = false

@@ -61,6 +61,11 @@ final class Recorder: Sendable {
 
   func flush() { state.withLock { flush(&$0) } }
 
+  /// Returns the operations that were recorded after the first `count`.
+  func operations(from count: Int) -> [HistoryOperation] {
+    state.withLock { $0.operations[count...].map(\.self) }
+  }
+
   /// Returns all recorded operations, sorted by start time.
   func history() -> [HistoryOperation] {
     state.withLock { $0.operations }.sorted {

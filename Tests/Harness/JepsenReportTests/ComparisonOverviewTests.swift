@@ -15,9 +15,11 @@ import Testing
 
                                            cp         one    siblings
         availability at n1, n2        100.0 %     100.0 %     100.0 %
-        availability at n3              0.0 %     100.0 %     100.0 %
-        acknowledged updates lost        none      11.1 %        none
-        stale reads                      none      25.0 %        none
+        availability at n3            ✗ 0.0 %     100.0 %     100.0 %
+        acknowledged updates lost        none    ✗ 11.1 %        none
+        stale reads                      none    ✗ 25.0 %        none
+        failed calls                      100           0           0
+        slow calls (> 100 ms)               0           0           0
         p99 latency                    2.0 ms      2.0 ms      2.0 ms
         time to converge               400 ms      400 ms      400 ms
 
@@ -28,7 +30,7 @@ import Testing
     let page = Report.html(record)
     let opening = page[..<(try #require(page.range(of: "<h2>"))).lowerBound]
     #expect(opening.contains("<b>✗ 11.1 %</b><small>50 of 450</small>"))
-    #expect(opening.ranges(of: "✗").count == 3)
+    #expect(opening.ranges(of: "<b>✗").count == 3)
     let body = page[(try #require(page.range(of: "<body>"))).upperBound...]
     #expect(XMLText(String(body).replacing("</body></html>", with: "")).problem == nil)
   }
@@ -40,11 +42,35 @@ import Testing
     record.keyspaces[0].convergenceNanoseconds = nil
     record.keyspaces[1].additions.acknowledged = 1_000_000
     let overview = ComparisonOverview(record, ComparisonAnalysis(record))
-    #expect(overview.rows.map(\.cells[0].text) == ["–", "–", "–", "–", "–", "timed out"])
+    #expect(overview.rows.map(\.cells[0].text) == Array(repeating: "–", count: 7) + ["timed out"])
     #expect(overview.lost.cells[1].text == "< 0.1 %")
     record.run.faults = []
     record.run.loadEndNanoseconds = 0
     #expect(Report.html(record).contains("availability at n1, n2, n3"))
+  }
+
+  /// A busy machine makes calls slow, fails some, and makes read-modify-writes overlap.
+  @Test mutating func aBusyMachineMarksNoCell() {
+    for at in record.keyspaces[1].history.indices {
+      record.keyspaces[1].history[at].endNanoseconds! += 300_000_000
+      if at % 7 == 0 { record.keyspaces[1].history[at].outcome = .refused("overloaded") }
+    }
+    record.keyspaces[1].staleness.versions = Array(repeating: 0, count: 99) + [1]
+    let rows = ComparisonOverview(record, ComparisonAnalysis(record)).rows
+    #expect(rows.allSatisfy { !$0.cells[1].isMarked && $0.cells[1].text != "none" })
+    record.keyspaces[1].lastWriteWins = false
+    #expect(ComparisonOverview(record, ComparisonAnalysis(record)).lost.cells[1].isMarked)
+  }
+
+  @Test mutating func chartsMarkIsolatedNodesAndShowNoLeaderThatIsAbsent() {
+    let second = SampleComparison.second
+    record.cuts = [NodeCut(node: 3, extent: .isolated, nanoseconds: 10 * second..<20 * second)]
+    #expect(Report.html(record).contains(">n3 isolated</text>"))
+    record.run.history = record.keyspaces[0].history
+    let page = Report.html(record.run, network: .init(cuts: record.cuts, hasLocalClients: true))
+    #expect(page.contains("<title>n3 isolated</title>") && !page.contains("state leader"))
+    #expect(page.contains("Clients at n3 were not served: 100 of 100 calls failed."))
+    #expect(!Report.html(record.run).contains("Clients at n3"))
   }
 
   @Test func chartsShowFailedCallsAndLostUpdates() {

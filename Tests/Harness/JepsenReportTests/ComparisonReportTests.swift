@@ -101,16 +101,16 @@ import Testing
     }
   }
 
-  /// Who is answered once all is well again was not served before.
-  @Test func anAnswerAfterTheFailureIsNoneWhileItLasted() {
+  @Test func aCallThatCompletesAfterTheFaultIsSlowAndNotFailed() {
     var record = Self.record
     for at in record.keyspaces[1].history.indices {
       let start = record.keyspaces[1].history[at].startNanoseconds
       guard (19 * Self.second..<20 * Self.second).contains(start) else { continue }
       record.keyspaces[1].history[at].endNanoseconds = 21 * Self.second
     }
-    let parts = ComparisonAnalysis(record).cells[1][1].compactMap(\.reads.fraction)
-    #expect(parts.count == 2 && parts.allSatisfy { (0.89...0.91).contains($0) }, "\(parts)")
+    let calls = ComparisonAnalysis(record).cells[1][1].map(\.calls)
+    #expect(calls.map(\.fraction) == [1, 1] && calls.map(\.failed) == [0, 0])
+    #expect(calls.map(\.slow) == [67, 33])
   }
 
   @Test func theSentencesSayWhatEachGaveAndTook() {
@@ -119,11 +119,11 @@ import Testing
     let (cp, one) = (
       words.sentences(0).joined(separator: " "), words.sentences(1).joined(separator: " ")
     )
-    #expect(cp.contains("clients of n3 could neither read nor write"))
+    #expect(cp.contains("Clients at n3 were not served: 333 of 333 calls failed."))
     #expect(cp.contains("None of 1,400 acknowledged set additions was lost"))
-    #expect(one.contains("Clients on both sides continued to read and write"))
+    #expect(one.contains("Clients at n3 completed 333 of 333 calls."))
     #expect(one.contains("7 of 1,400 acknowledged set additions were lost"))
-    #expect(one.contains("400 ms after the failure"))
+    #expect(one.contains("400 ms after the last fault"))
   }
 
   @Test func textFitsTheScreenAndThePageIsWellFormed() throws {

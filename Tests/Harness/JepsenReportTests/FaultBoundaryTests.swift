@@ -39,16 +39,18 @@ import Testing
   @Test func aCallThatAFaultDelaysDoesNotRaiseTheLatencyBeforeIt() {
     let record = record(from: 9_990, to: 10_490, .ok)
     #expect(cells(record).map(\.p99) == [0, 500_000_000, 0])
-    #expect(RunAnalysis(record.run).effects[0].availability == 1)
+    #expect(cells(record).map(\.calls.slow) == [0, 1, 0])
   }
 
   @Test(arguments: [(9_990, 20_100), (18_500, 20_100), (19_000, 25_500)] as [(UInt64, UInt64)])
-  func aCallThatWaitsForTheEndOfAFaultIsNotServedDuringIt(start: UInt64, end: UInt64) {
+  func aCallThatWaitsForTheEndOfAFaultIsNeitherFailedNorServed(start: UInt64, end: UInt64) {
     let record = record(from: start, to: end, .ok)
-    #expect(cells(record).map(\.calls.fraction) == [nil, 0, nil])
-    #expect(RunAnalysis(record.run).effects[0].availability == 0)
+    #expect(cells(record).allSatisfy { $0.calls.fraction == nil && $0.calls.failed == 0 })
+    #expect(RunAnalysis(record.run).effects[0].availability == nil)
+    let overview = ComparisonOverview(record, ComparisonAnalysis(record))
+    #expect(overview.availability[1].cells[0].markedText == "✗ blocked")
     let chart = ComparisonCharts(record, ComparisonAnalysis(record)).availability(0, side: 1)
-    #expect(chart.contains("bar refused") && !chart.contains("bar good"))
+    #expect(chart.contains("bar slow") && !chart.contains("bar good") && !chart.contains("refused"))
   }
 
   @Test(arguments: [9_999, 19_999] as [UInt64])

@@ -107,10 +107,12 @@ private struct IdleControl: MemberControl {
 
   @Test func withoutLeadersAVictimIsDrawn() async throws {
     try await withStage(Sleepers(nodes: 3, leading: nil, hasLeaders: false)) { stage in
-      let record = await inject(stage, .kill(.leader), milliseconds: 100)
-      #expect(record.tookEffect && record.nodes.count == 1, "\(record)")
-      #expect(
-        record.reason.contains("was chosen at random") && record.scheduleLine.contains("kill n"))
+      for choice in [NodeChoice.leader, .follower(0)] {
+        let record = await inject(stage, .kill(choice), milliseconds: 100)
+        try #require(record.tookEffect && record.nodes.count == 1, "\(record)")
+        #expect(record.reason.hasSuffix("so n\(record.nodes[0]) was chosen at random"))
+        #expect(record.scheduleLine.contains("kill n\(record.nodes[0])"))
+      }
     }
   }
 
