@@ -72,7 +72,8 @@ struct ComparisonOverview {
     note =
       "A ✗ marks availability below 50 %, updates lost without a race between two calls, and 2 % "
       + "or more stale reads. Availability is the share of calls that completed, however slowly, "
-      + "with equal weight for each second of each client. The figures on calls cover \(period). "
+      + "with equal weight for each second of each client. It leaves out completed calls that "
+      + "cross the start or the end of a fault. The figures on calls cover \(period). "
       + "Lost updates and stale reads cover the shared sets in the whole run. A read that misses "
       + "only lost updates does not count as stale."
   }

@@ -238,7 +238,7 @@ def check_harness(root: Path) -> None:
     note("running jepsen-lite compare, and a power loss, which needs the fault library")
     user = Container(root, user="nobody:nogroup")
     output = user.run("mktemp", "-d").strip()
-    user.run("jepsen-lite", "compare", "--seconds", 10, "--out", f"{output}/compare")
+    user.run("jepsen-lite", "compare", "isolated-node", "--out", f"{output}/compare")
     faults = ("--workload", "list", "--nemesis", "power-loss-one", "--seconds", 20)
     load = ("--rate", 150, "--min-rate", 10, "--seed", 1)
     user.run("jepsen-lite", "run", *faults, *load, "--out", f"{output}/run")

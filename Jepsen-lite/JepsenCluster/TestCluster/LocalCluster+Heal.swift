@@ -34,11 +34,11 @@ extension LocalCluster {
     guard problems.isEmpty else {
       return Verdict(
         "heals", .invalid, method: method,
-        text: "the cluster had not recovered \(elapsed) s after all faults ended: "
+        text: "the cluster had not recovered \(elapsed) s after the final healing: "
           + problems.joined(separator: "; "))
     }
     return Verdict(
       "heals", .passed, method: method,
-      text: "all \(present.count) nodes were serving within \(elapsed) s after all faults ended")
+      text: "all \(present.count) nodes were serving within \(elapsed) s after the final healing")
   }
 }

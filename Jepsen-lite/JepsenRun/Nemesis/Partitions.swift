@@ -162,9 +162,16 @@ enum NetworkPartition: Hashable, Sendable, CustomStringConvertible {
       choice.nodes(of: count, leader: leader)
     case .halves(let order): order.prefix(order.count / 2).sorted()
     case .groups(let groups): groups.min { $0.count < $1.count } ?? []
-    case .links(let links): Set(links.flatMap { [$0.from, $0.to] }).sorted()
+    case .links(let links): Self.targets(of: links)
     case .bridge(let order), .ring(let order): order.sorted()
     }
+  }
+
+  /// Returns the nodes that are an end of every link, or else the ends of all links.
+  private static func targets(of links: [NodeLink]) -> [Int] {
+    let ends = Set(links.flatMap { [$0.from, $0.to] }).sorted()
+    let common = ends.filter { node in links.allSatisfy { $0.from == node || $0.to == node } }
+    return common.isEmpty ? ends : common
   }
 
   /// Describes the network partition with explicit node names.

@@ -22,18 +22,18 @@ final class LiveReport: Sendable {
   private let arguments: RunArguments
   /// The names are empty if there is only one keyspace.
   private let keyspaces: [(name: String, recorder: Recorder)]
-  private let print: @Sendable (String) -> Void
+  private let show: @Sendable (String) -> Void
   private let state: Locked<State>
 
   init(
     _ arguments: RunArguments, _ keyspaces: [(name: String, recorder: Recorder)],
-    print: @escaping @Sendable (String) -> Void = { Terminal.printError($0) }
+    show: @escaping @Sendable (String) -> Void = { Terminal.printError($0) }
   ) {
     self.arguments = arguments
     self.keyspaces = keyspaces
-    self.print = print
+    self.show = show
     state = Locked(State(reported: keyspaces.map(\.recorder.counts.all)))
-    print("starting the load; N/M means that N of M calls completed, and the others failed")
+    show("starting the load; N/M means that N of M calls completed, and the others failed")
   }
 
   private var now: UInt64 { keyspaces[0].recorder.clock.now }
@@ -49,7 +49,7 @@ final class LiveReport: Sendable {
   func note(_ notice: FaultNotice) {
     state.withLock { state in
       printService(&state)
-      print("\(Self.time(now))  fault \(notice.isStart ? "starts" : "ends"): \(notice.text)")
+      show("\(Self.time(now))  fault \(notice.isStart ? "starts" : "ends"): \(notice.text)")
       if notice.isStart {
         state.targets.append(notice.nodes)
       } else if let at = state.targets.firstIndex(of: notice.nodes) {
@@ -76,7 +76,7 @@ final class LiveReport: Sendable {
           + "\(counts.completed)/\(counts.all)"
       }
       let name = side == all ? "all clients" : "at \(nodeList(side))"
-      print("\(Self.time(state.since))    \(name): \(counts.joined(separator: ", "))")
+      show("\(Self.time(state.since))    \(name): \(counts.joined(separator: ", "))")
     }
   }
 

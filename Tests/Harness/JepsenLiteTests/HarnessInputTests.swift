@@ -146,7 +146,7 @@ import Testing
 
   @Test(arguments: ["my run", "it's", "a \"b\" #c", " a  --seed 2 ", "$x`y`\\", "\"", "ü"])
   func aPathSurvivesTheMetadataFile(path: String) throws {
-    let parsed = try run("--bin", path, "--out", path, "--keep-data")
+    let parsed = try RunArguments(["--bin", path, "--out", path, "--keep-data"]) { _ in nil }
     try write("\(parsed.command)\n".utf8, to: StoredRun.file)
     #expect(try StoredRun(folder: folder).arguments == parsed)
   }

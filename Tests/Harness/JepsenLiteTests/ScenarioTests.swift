@@ -90,6 +90,9 @@ import Testing
   func onlyANodeWithoutAMajorityIsIsolated(fault: String, expected: String) throws {
     let action = try FaultSchedule.parse("at 1 s: \(fault) for 1 s")[0].action
     let found = NodeCuts.extents(of: action, among: [1, 2, 3])
+    if expected == "3 isolated", case .partition(let partition) = action {
+      #expect(partition.nodes(of: 3, leader: nil) == [3])
+    }
     #expect(found.map { "\($0.node) \($0.extent.rawValue)" }.joined(separator: ", ") == expected)
   }
 

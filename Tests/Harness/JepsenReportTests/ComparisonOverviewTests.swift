@@ -52,7 +52,7 @@ import Testing
   /// A busy machine makes calls slow, fails some, and makes read-modify-writes overlap.
   @Test mutating func aBusyMachineMarksNoCell() {
     for at in record.keyspaces[1].history.indices {
-      record.keyspaces[1].history[at].endNanoseconds! += 300_000_000
+      record.keyspaces[1].history[at].endNanoseconds! += 500_000_000
       if at % 7 == 0 { record.keyspaces[1].history[at].outcome = .refused("overloaded") }
     }
     record.keyspaces[1].staleness.versions = Array(repeating: 0, count: 99) + [1]

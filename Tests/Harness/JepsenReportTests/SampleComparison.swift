@@ -39,7 +39,8 @@ enum SampleComparison {
     let history = (0..<900).map { number in
       let start = UInt64(number / 3) * second / 10
       return HistoryOperation(
-        process: number % 3, kind: number.isMultiple(of: 2) ? .read : .add, key: "set-1",
+        process: number % 3, kind: number.isMultiple(of: 2) ? .read : .add,
+        key: "set-\(number % 3)",
         value: .text("\(number)"), startNanoseconds: start, endNanoseconds: start + 2_000_000,
         outcome: .ok)
     }
