@@ -116,7 +116,7 @@ struct FaultInjection: Sendable {
   private func reason(_ effect: FaultEffect, _ sighting: ObservedLeader?) -> String {
     guard let choice = plan.action.choice, choice.needsLeader, let sighting else {
       if plan.hasGivenTargets { return "named by the schedule or the command line" }
-      return effect.nodes == present ? "the fault involves every node" : "chosen at random"
+      return effect.nodes == present ? "the fault has no single target" : "chosen at random"
     }
     let targets = nodes(choice, sighting.leader)
     guard cluster.system?.hasLeaders ?? true else {

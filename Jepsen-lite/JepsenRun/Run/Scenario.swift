@@ -4,7 +4,7 @@ internal import KVText
 
 /// A ready-made test: a schedule file that may also contain settings of `jepsen-lite run`.
 ///
-///     # The opening comment says what to expect.
+///     # The opening comment describes the expected result.
 ///     workload = bank
 ///     at 5 s: cut n3 for 15 s
 struct Scenario {
