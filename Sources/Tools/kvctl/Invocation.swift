@@ -7,6 +7,15 @@ struct Invocation {
   let arguments: [String]
   /// The first argument after the command's name that is neither a flag nor the value of one.
   private let nextWord: String?
+  /// The command that the line names if this command's name is read as the value of a flag.
+  private var alternative: String?
+
+  var warning: String? {
+    alternative.map {
+      "warning: the command line is ambiguous and runs 'kvctl \(command.name)'; to run"
+        + " 'kvctl \($0)', put the command before its flags"
+    }
+  }
 
   /// The flags that take a value in every command that has them.
   private static let valueFlags: [Flag] = {
@@ -23,13 +32,13 @@ struct Invocation {
   init?(_ arguments: [String]) {
     let common = Kvctl.commonFlags + [Kvctl.keyspaceFlag]
     let earlier = Self.readings(of: arguments) { _ in common }.prefix(1)
-    if let valid = earlier.first(where: \.isValid) {
-      self = valid
-      return
-    }
     let own = Self.readings(of: arguments) { $0.spec.flags + Self.valueFlags }
-    guard let best = own.first(where: \.isValid) ?? own.first ?? earlier.first else { return nil }
+    let valid = (Array(earlier) + own).first(where: \.isValid)
+    guard let best = valid ?? own.first ?? earlier.first else { return nil }
     self = best
+    let withValues = Kvctl.commands.flatMap(\.spec.flags).filter { $0.value != nil }
+    let others = Self.readings(of: arguments) { _ in withValues }.map(\.command)
+    alternative = others.first { $0.words[0] != best.command.words[0] }?.name
   }
 
   private init?(_ command: Subcommand, in all: [String], flags: [Flag]) {

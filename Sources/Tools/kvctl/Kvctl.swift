@@ -177,6 +177,7 @@ enum Kvctl {
       environment: Console.environment, otherFlags: commands.flatMap(\.spec.flags),
       read: Console.readText)
     let context = try Context(settings)
+    if let warning = invocation.warning { Console.reportError("kvctl", warning) }
     for warning in UnusedFlags.warnings(command, context, environment: Console.environment) {
       Console.reportError("kvctl", warning)
     }

@@ -25,6 +25,8 @@ enum UnusedFlags {
       || ["members", "moves", "leader"].contains(name)
     if context.isRaw {
       ignored.add(flags: ["output"], "--raw prints only the value")
+    } else if context.form != .json, name == "export" {
+      ignored.add(flags: ["output"], "'kvctl export' always writes JSON Lines")
     } else if context.form == .json, withoutJSON.contains(name) {
       ignored.add(flags: ["output"], "'kvctl \(name)' has no JSON format")
     } else if context.form == .table, !hasTable {

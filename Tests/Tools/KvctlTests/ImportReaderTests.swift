@@ -61,6 +61,7 @@ import Testing
   }
 
   private static let (a, b) = (#"{"key":"a","value":"1"}"#, #"{"key":"b","value":"2"}"#)
+  private static let pem = "-----BEGIN KEY-----\r\nYWJj\r\nYQ==\r\n-----END KEY-----"
   private static let etcd = #"{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1"#
 
   @Test(arguments: [
@@ -71,12 +72,43 @@ import Testing
     "key, value\na, 1\nb , \"2\"\n", "\"key\",\"value\",\n\"a\",\"1\",\nb,2,\n",
     "\(a)\r\(b)\r", "key,value,value_base64\na,MQ==,TRUE\nb,2,\n",
     #"{"key":"YQ==","value":"MQ==","base64":true,"written_at_ms":5}"# + "\n\(b)",
-    "a=1\nb=2", "# c\r\n\r\nexport a = '1' # d\r\nb=\"2\"\r\n", "a=1 # c\rb=2\r",
-    #"{"a":"1","b":2}"#, "{\r\n \"a\": 1,\r\n \"b\": \"2\"\r\n}\r\n",
     #"{"key":"a","value":1}"# + "\n\(b)",
   ])
   func everyFormGivesTheSameRecords(_ text: String) {
     #expect(read(text) == Reading(records: ["a=1", "b=2"]))
+  }
+
+  @Test(arguments: [
+    ("a=1\nb=2", "-", "env"), ("a=1 # c\rb=`2`\r", "s.txt", "env"),
+    ("# c\r\n\r\nexport a = '1' # d\r\nb=\"2\"\r\n", "-", "env"),
+    ("# columns: a,key,value\na=1\nb=2", ".env.local", "env"),
+    (#"{"a":"1","b":2}"#, "s.json", "object"),
+    ("{\r\n \"a\": 1,\r\n \"b\": \"2\"\r\n}\r\n", "s", "object"),
+  ])
+  func detectedSettingsGetANote(_ text: String, _ path: String, _ format: String) {
+    let note = "read the input as the format \(format)"
+    #expect(read(text, path) == Reading(records: ["a=1", "b=2"], warnings: note))
+  }
+
+  @Test(arguments: [
+    (#"{"error":"denied","code":7}"#, "-", "object"), (#"{"a":1}"#, "/dev/fd/63", "object"),
+    (#"{"KEY":"a","VALUE":"1"}"#, "s.json", "object"), (#"{"kvs":"x","port":2}"#, "s", "object"),
+    (#"{"header":"X-Auth"}"#, "s", "object"), ("YQ==,1", "s.txt", "env"), ("YWI=\t1", "-", "env"),
+    ("a=1\nno value", "-", "env"), ("a=\(pem)", "s.txt", "env"),
+  ])
+  func doubtfulSettingsNeedTheFormat(_ text: String, _ path: String, _ format: String) {
+    let reading = read(text, path)
+    #expect(reading.records.allSatisfy { $0.hasPrefix("line ") })
+    #expect(reading.warnings.contains("--format \(format)"))
+  }
+
+  @Test func anEnvFileIsATableOnlyIfItsRowsFit() {
+    #expect(read("C=id,key,value\na=1", "a.env").records == ["C=id,key,value", "a=1"])
+    #expect(read("C=id,key,value", ".envrc").records == ["C=id,key,value"])
+    for text in ["C=id,key,value\nD=x,a,1", "key,value\na,1\nb"] {
+      let reading = read(text, "a.env")
+      #expect(reading.records.first == "a=1" && reading.warnings.contains("--format env"))
+    }
   }
 
   @Test func stringsMayContainBracketsAndQuotes() {
@@ -122,17 +154,18 @@ import Testing
     (#"{"a":1.10,"b":123456789012345678901,"c":true}"#, "a=1.10|b=123456789012345678901|c=true"),
     (#"{"a": {"x y": [1, "\" "]}}"#, #"a={"x y":[1,"\" "]}"#),
     ("a=\"1\r\n2\\n\\\"\\d\"\nb='\\n #'\nc=#f=\nd= # e", "a=1\n2\n\"\\d|b=\\n #|c=#f=|d="),
-    ("a=1\nb=id,key,value", "a=1|b=id,key,value"),
+    ("a=1\nb=id,key,value", "a=1|b=id,key,value"), ("a=`x # 'y\n\\n` # c", "a=x # 'y\n\\n"),
   ])
   func valuesKeepTheirText(_ text: String, _ expected: String) {
-    #expect(read(text).records.joined(separator: "|") == expected)
+    #expect(read(text, "settings").records.joined(separator: "|") == expected)
   }
 
   @Test func envProblemsAreReported() {
-    let records = read("a=1\rno value\rb='1'2\rc=2").records
-    #expect(records.map { $0.prefix(6) } == ["a=1", "line 2", "line 3", "c=2"])
-    #expect(read("a=1\nb=\"2\nc=3").error.contains("starts on line 2"))
-    #expect(read("a=${B}\nb='${B}'").warnings.contains("not expanded in 1 record"))
+    let records = read("a=1\rno value\rb='1'2\rd=\(Self.pem)\rc=2", "a.env").records
+    #expect(records.map { $0.prefix(6) } == ["a=1", "line 2", "line 3", "line 4", "c=2"])
+    #expect(read("a=1\nb=\"2\nc=3", "a.env").error.contains("starts on line 2"))
+    let variables = "a=${B}\nb='${B}'\nc=$(pwd)\nd=$home\ne=$5"
+    #expect(read(variables).warnings.contains("not expanded in 3 records"))
   }
 
   @Test func recordsAreNotMistakenForTheNewerFormats() {
@@ -141,12 +174,14 @@ import Testing
       #expect(read(Array(text.utf8), chunk: 999, "a.env", nil, nil).records.last == "a=1")
     }
     for (text, path) in [
-      (#"{"name":"a","value":"1"}"#, "-"), (#"{"items":[\#(Self.a)]}"#, "-"),
+      (#"{"name":"a","value":"1"}"#, "s"), (#"{"items":[\#(Self.a)]}"#, "s"),
       (#"{"a":1}"#, "in.json.failed"), ("a=1", "in.jsonl"),
     ] {
       #expect(read(text, path).records.map { $0.prefix(6) } == ["line 1"], "\(text)")
     }
     #expect(read(Self.a, format: .object).records == ["key=a", "value=1"])
+    let explicit = read(#"{"a":1}"#, "s.json", format: .json)
+    #expect(explicit.records[0].hasPrefix("line 1") && explicit.warnings.contains("format object"))
   }
 
   /// Earlier releases stored these lines as they are, so only `--format` decodes them.

@@ -27,6 +27,7 @@ import Testing
   func otherSpellingsAreAccepted(_ line: String, _ name: String) throws {
     let invocation = try #require(Invocation(line.split(separator: " ").map(String.init)))
     #expect(invocation.command.name == name)
+    #expect((invocation.warning != nil) == line.hasPrefix("--prefix"))
     _ = try invocation.parse()
   }
 
@@ -48,6 +49,11 @@ import Testing
       start data
       kvctl keyspace create ap --mode ap
       has '--output is ignored' kvctl put a 1 -o table
+      has '--output is ignored' kvctl export -o simple
+      has "to run 'kvctl scan'" kvctl --prefix del scan
+      has 'did you mean KVNODE_ID?' env KVNODE_DI=1 kvnode --id 1 config
+      KVNODE_IP=1 KVNODE_PID=1 KVNODE_UID=1 kvnode --id 1 config >out 2>&1
+      [ "$(grep -c 'is ignored' out)" = 0 ]
       has '--keys-only is ignored' kvctl scan --count --keys-only
       has '--timeout is ignored' kvctl version --timeout 1s
       has '--pending is ignored' kvctl scan -k ap --pending
@@ -91,7 +97,8 @@ import Testing
       exits 9 kvctl saga run s.json --id one; saw 'saga one already existed'
       has '{"id":"one","existed":true}' kvctl saga start s.json --id one -o json
       sed s/text/other/ s.json >other.json
-      exits 4 kvctl saga start other.json --id one -o json; saw '{"id":"one","existed":true,'
+      exits 4 kvctl saga start other.json --id one -o json
+      saw '{"saga_id":"one","saga_existed":true,"error":'
       has '1 stuck saga: one.' kvctl status
       id=$(kvctl saga start s.json 2>errors); [ "$(tail -n 1 errors)" = "saga $id" ]
       has 'already existed' kvctl saga start s.json --id $id

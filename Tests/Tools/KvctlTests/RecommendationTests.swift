@@ -1,17 +1,20 @@
 import Foundation
-import KVCommandLine
 import TestSupport
 import Testing
 
+@testable import KVCommandLine
 @testable import kvbench
 @testable import kvctl
 @testable import kvnode
 
 /// Runs the commands and flags that the programs' messages and help texts recommend.
 @Suite struct RecommendationTests {
-  /// The string literals of the three programs and their libraries, with concatenations joined.
-  private func messages() throws -> [Substring] {
-    let root = Repository.url(of: "Sources").path
+  private let specs =
+    Kvctl.commands.map(\.spec) + [Bench.spec, NodeFlags.run, ExportCommand.spec]
+    + [RecoverCommand.spec]
+
+  /// The string literals of the programs and libraries in `folder`, with concatenations joined.
+  private func messages(in folder: String = "") throws -> [Substring] {
     let source = try TestProgram.bash(
       [
         "-c",
@@ -20,19 +23,50 @@ import Testing
           -not -path '*/Page/*' -print0 | xargs -0 grep -h '"' | grep -v '^ *//' |
           sed -zE 's/"\s*\+\s*"//g' | grep -E 'kv(ctl|node|bench) |--[a-z]'
         """#,
-      ], environment: [:], in: root
+      ], environment: [:], in: Repository.url(of: "Sources/" + folder).path
     ).run().text
     return source.split(separator: "\n")
   }
 
-  @Test func everyRecommendedCommandAndFlagExists() throws {
-    let specs =
-      Kvctl.commands.map(\.spec) + [Bench.spec, NodeFlags.run, ExportCommand.spec]
-      + [RecoverCommand.spec]
+  /// `commands` has the first words of the commands whose flags the messages in `folder` may name.
+  /// Any other command must be named in the message.
+  @Test(arguments: [
+    ("", "kvctl|kvnode|kvbench"), ("Tools/kvnode", "kvnode"), ("Tools/kvbench", "kvbench|keyspace"),
+    ("Tools/kvctl/Import", "import"), ("Tools/kvctl/Sagas", "saga"),
+    ("Tools/kvctl/Backup", "backup"), ("Tools/kvctl/Certificates", "certs|kvnode"),
+    ("Tools/kvctl/Access", "user|role|auth|grant|kvnode"),
+    ("Tools/kvctl/Coordination", "lease|lock|elect|watch|put"),
+    ("Tools/kvctl/Records", "get|put|del|incr|scan|resolve|import|export"),
+    ("Tools/kvctl/Cluster", "members|moves|plan|repair|keyspace|health|kvnode"),
+  ])
+  func aFlagAndItsValueFitTheCommandsOfTheFolder(_ folder: String, _ commands: String) throws {
+    let words = commands.split(separator: "|")
+    let own = specs.filter {
+      $0.name.split(separator: " ").prefix(2).contains(where: words.contains)
+    }
+    // Internal flags, and those of `swift build` and `etcdctl`.
+    let unlisted: [Substring] = ["help", "version", "lock-watchdog", "traits"]
+    let ofEtcdctl: [Substring] = ["limit", "keys-only"]
+    let prose: [Substring] = ["and", "or", "is", "applies", "cannot", "requires"]
+    let pattern = /[ '"(]--([a-z][a-z-]*)(?:[ =]([a-z]+))?/
+    for message in try messages(in: folder) {
+      var flags = (own + specs.filter { message.contains($0.name) }).flatMap(\.flags)
+      if message.contains("kvctl") { flags += Kvctl.commonFlags }
+      for match in message.matches(of: pattern) where !unlisted.contains(match.1) {
+        if message.contains("etcdctl"), ofEtcdctl.contains(match.1) { continue }
+        let named = flags.filter { $0.name == match.1 }
+        #expect(!named.isEmpty, "--\(match.1) in \(message)")
+        guard let value = match.2.map(String.init), !prose.contains(value[...]) else { continue }
+        var choices = specs.flatMap(\.flags).filter { $0.name == match.1 }.flatMap(\.choices)
+        if match.1 == "op" { choices = Plan.Operation.allCases.map(\.name) }
+        #expect(choices.isEmpty || choices.contains(value), "\(match.0) in \(message)")
+      }
+    }
+  }
+
+  @Test func everyRecommendedCommandRuns() throws {
     let quoted = /(?:'|: |"  )(kv(?:ctl|node|bench)(?: [a-z][a-z-]*){0,2})( [^'",;]*)?['",;]/
     let flag = /[ '"(]--([a-z][a-z-]*)/
-    // `--lock-watchdog` is internal, and `--traits` is a flag of `swift build`.
-    let unlisted: [Substring] = ["help", "version", "lock-watchdog", "traits"]
     var lines: Set<String> = []
     for message in try messages() {
       for match in message.matches(of: quoted) {
@@ -42,10 +76,6 @@ import Testing
         where name.1 != "help" {
           lines.insert("\(match.1) --\(name.1)=1 --help")
         }
-      }
-      for name in message.matches(of: flag).map(\.1) where !unlisted.contains(name) {
-        let spec = specs.first { $0.flags.contains { $0.name == name } }
-        lines.insert("\(spec?.name ?? "kvctl get") --\(name)=1 --help")
       }
     }
     #expect(lines.isSuperset(of: ["kvctl moves abort", "kvctl saga ls --stuck=1 --help"]))

@@ -28,7 +28,9 @@ package struct IgnoredInput {
         guard settings.setting(flags[at].name).origin != .flag else { continue }
         add(variable, "pass --\(flags[at].name) as a flag")
       } else if !names(all).contains(name),
-        let meant = Suggestion.nearest(to: name, among: names(all.filter(\.isSetting)))
+        let meant = Suggestion.nearest(to: name, among: names(all.filter(\.isSetting))),
+        // One edit turns a short name into another word, such as `ID` into `IP`.
+        meant.count > 3 || meant.sorted() == name.sorted()
       {
         add(variable, "did you mean \(prefix)\(meant.uppercased())?")
       }

@@ -10,42 +10,62 @@ struct EnvSplitter {
     var fields: Result<[JSON.Member], TextError> = .success([])
   }
 
-  /// The number of values in which a shell would have expanded a variable.
+  /// The number of values in which a shell would have expanded a variable or a command.
   private(set) var unexpandedCount = 0
 
   private static let (apostrophe, backslash) = (UInt8(ascii: "'"), UInt8(ascii: "\\"))
   private static let (equals, hash, dollar) = (
     UInt8(ascii: "="), UInt8(ascii: "#"), UInt8(ascii: "$")
   )
+  /// The bytes after `$` that start a variable or a command.
+  private static let expansionStarts = Set(
+    "{(_ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz".utf8)
   /// The escape sequences inside double quotes. Any other backslash is part of the value.
   private static let escapes: [UInt8: UInt8] = [
     UInt8(ascii: "n"): .lineFeed, UInt8(ascii: "r"): .carriageReturn, UInt8(ascii: "t"): .tab,
     .quote: .quote, backslash: backslash, dollar: dollar,
   ]
 
-  /// Whether `start` begins with an assignment, or `path` names a `.env` file. A JSON record or a
-  /// leading table header takes precedence, because earlier releases imported such files.
+  /// Whether `start` consists of assignments, or `path` names a `.env` file. A JSON record or a
+  /// table takes precedence, because earlier releases imported such files.
   static func isRecognized(_ start: [UInt8], path: String) -> Bool {
-    let lines = start.split(whereSeparator: \.isLineBreak).map { $0.drop(while: \.isWhitespace) }
-      .filter { !$0.isEmpty }
-    let hasRecord = lines.contains { line in
+    let hasRecord = start.split(whereSeparator: \.isLineBreak).contains { line in
       let names = line.split(separator: .quote).map { String(decoding: $0, as: UTF8.self) }
-      return line.first == UInt8(ascii: "{") && names.contains { $0.lowercased() == "key" }
+      return line.first { !$0.isWhitespace } == UInt8(ascii: "{")
+        && names.contains { $0.lowercased() == "key" }
     }
-    guard !hasRecord, let first = lines.first(where: { $0.first != hash }) else {
-      return !hasRecord && isEnvFile(path)
+    if hasRecord { return false }
+    let isCut = start.count == ImportInput.lookaheadBytes
+    let end = isCut ? start.lastIndex(where: \.isLineBreak) : nil
+    let sample = Array(start[..<(end ?? start.count)])
+    let rows = TableSchema.rowValidity(sample)
+    if hasOnlyAssignments(sample, isCut: isCut) {
+      return rows.map { $0.isEmpty || $0.contains(false) } ?? true
     }
-    guard !TableSchema.isRecognized(Array(first)), !TableSchema.isRecognized(Array(lines[0])) else {
-      return false
-    }
-    if first.contains(equals), name(Array(first.prefix { $0 != equals })) != nil { return true }
-    return isEnvFile(path) && !TableSchema.isRecognized(start)
+    return isEnvFile(path) && rows.map { !$0.isEmpty && !$0.contains(true) } ?? true
   }
 
-  /// Whether the file has a name such as `app.env` or `.env.local`.
+  /// A row such as `YQ==,1` does not count, because its `=` is probably base64 padding.
+  private static func hasOnlyAssignments(_ sample: [UInt8], isCut: Bool) -> Bool {
+    var (splitter, input, hasAssignment) = (Self(), ImportInput(sample), false)
+    do {
+      while let found = try splitter.next(&input) {
+        let first = found.text.bytes.drop { $0 != equals }.dropFirst().first ?? .space
+        guard case .success = found.fields, first != equals, !TableSchema.delimiters.contains(first)
+        else { return false }
+        hasAssignment = true
+      }
+      return hasAssignment
+    } catch {
+      // The sample ends inside a quoted value.
+      return isCut
+    }
+  }
+
+  /// Whether the file has a name such as `app.env`, `.env.local` or `.envrc`.
   static func isEnvFile(_ path: String) -> Bool {
-    let parts = path.split(separator: "/").last?.split(separator: ".")
-    return parts?.contains("env") == true
+    let name = path.split(separator: "/").last ?? ""
+    return name.hasPrefix(".env") || name.split(separator: ".").contains("env")
   }
 
   /// Returns the name in the text before `=`, or `nil` if it is not valid.
@@ -80,10 +100,7 @@ struct EnvSplitter {
     }
     let value = try value(&found, &input)
     found.fields = Result { () throws(TextError) in
-      guard let value else {
-        throw TextError("text follows the closing quote; put the whole value in one pair of quotes")
-      }
-      guard let text = String(validating: value, as: UTF8.self) else {
+      guard let text = String(validating: try value.get(), as: UTF8.self) else {
         throw TextError("the value is not valid UTF-8; save the file as UTF-8")
       }
       return [.init("key", .text(name)), .init("value", .text(text))]
@@ -91,12 +108,11 @@ struct EnvSplitter {
     return found
   }
 
-  /// Returns `nil` if more than a comment follows a quoted value.
   private mutating func value(_ found: inout Assignment, _ input: inout ImportInput) throws
-    -> [UInt8]?
+    -> Result<[UInt8], TextError>
   {
     let padding = try read(&found, &input) { $0 == .space || $0 == .tab }
-    let quote = try input.peek().flatMap { $0 == .quote || $0 == Self.apostrophe ? $0 : nil }
+    let quote = try input.peek().flatMap { "\"'`".utf8.contains($0) ? $0 : nil }
     let inside = try quote.map { try quoted(by: $0, &found, &input) }
     // A comment starts at a `#` that follows whitespace or the closing quote.
     var previous = quote == nil ? padding.last : .space
@@ -107,12 +123,36 @@ struct EnvSplitter {
     }
     try input.consume(while: { !$0.isLineBreak })
     while rest.last?.isWhitespace == true { rest.removeLast() }
+    if inside == nil, try skipPEMBlock(startingWith: rest, &found, &input) {
+      return .failure(TextError("the value starts a PEM block; put the whole block in quotes"))
+    }
+    guard inside == nil || rest.isEmpty else {
+      return .failure(
+        TextError("text follows the closing quote; put the whole value in one pair of quotes"))
+    }
     let value = inside ?? rest
-    let hasVariable = zip(value, value.dropFirst()).contains {
-      $0 == Self.dollar && ($1 == UInt8(ascii: "{") || (65...90).contains($1))
+    let hasVariable = zip(value, value.dropFirst()).contains { (byte: UInt8, next: UInt8) in
+      byte == Self.dollar && Self.expansionStarts.contains(next)
     }
     if hasVariable, quote != Self.apostrophe { unexpandedCount += 1 }
-    return inside == nil || rest.isEmpty ? value : nil
+    return .success(value)
+  }
+
+  /// Reads the other lines of an unquoted PEM block, if `first` starts one. Otherwise the value
+  /// would be truncated, and a line with base64 padding would become a key.
+  private func skipPEMBlock(
+    startingWith first: [UInt8], _ found: inout Assignment, _ input: inout ImportInput
+  ) throws -> Bool {
+    func isLast(_ line: [UInt8]) -> Bool {
+      line.indices.contains { line[$0...].starts(with: "-----END ".utf8) }
+    }
+    guard first.starts(with: "-----BEGIN ".utf8), !isLast(first) else { return false }
+    while try input.peek() != nil {
+      let hasReturn = try skip(.carriageReturn, &found, &input)
+      if try !skip(.lineFeed, &found, &input), hasReturn { input.line += 1 }
+      if isLast(try read(&found, &input, while: { !$0.isLineBreak })) { break }
+    }
+    return true
   }
 
   /// Reads a value with its quotes. Each line ending inside becomes LF.

@@ -26,6 +26,8 @@ struct ImportReader {
   private var assignments = EnvSplitter()
   private var decoder: RecordDecoder
   private let isDetected: Bool
+  /// The format that the input may have instead of the one in which it is read.
+  private var alternative: ImportFormat?
   private var count = 0
   private var hasObjects = false
   /// Whether a line that is not a JSON object has a more likely cause than a wrong format.
@@ -51,17 +53,19 @@ struct ImportReader {
     var format = format
     let name = path.lowercased()
     if layout == .members {
-      // A file of failed records can consist of one object that lacks the fields of a record.
-      let isFlat = format == .object || !Self.isForRecords(name)
-      if isFlat, format != .etcd, format != .consul {
+      // A pipe can carry the error response of a failed command, and a file of failed records can
+      // consist of one object that lacks the fields of a record.
+      if format == .object || format == nil && !Self.isPipe(name) && !Self.isForRecords(name) {
         format = .object
       } else {
-        (layout, format) = (.values, format ?? .json)
+        (layout, format, alternative) = (.values, format ?? .json, .object)
       }
     } else if format == nil, let layout {
       format = layout == .lines ? .jsonl : layout == .values ? .json : .etcd
     } else if format == nil {
       format = try Self.textFormat(&input, name: name, hasHeader: hasHeader)
+      let isTableByContent = format == .csv && hasHeader == nil && !name.hasSuffix(".csv")
+      if isTableByContent, EnvSplitter.isEnvFile(name) { alternative = .env }
     }
     decoder = RecordDecoder(format: format ?? .jsonl)
     if format == .csv || format == .tsv {
@@ -73,6 +77,11 @@ struct ImportReader {
     }
     splitter = JSONSplitter(layout ?? .lines)
     self.input = input
+  }
+
+  /// Whether `name` is standard input or a shell's process substitution.
+  private static func isPipe(_ name: String) -> Bool {
+    name == "-" || ["/dev/stdin", "/dev/fd/", "/proc/"].contains { name.hasPrefix($0) }
   }
 
   /// Whether the file's name rules out the formats `object` and `env`.
@@ -179,17 +188,26 @@ struct ImportReader {
     }
     if assignments.unexpandedCount > 0 {
       warnings.append(
-        "variables were not expanded in \(Measure.records(assignments.unexpandedCount))")
+        "variables and commands were not expanded in \(Measure.records(assignments.unexpandedCount))"
+      )
     }
     if isDetected, format == .jsonl, !hasObjects, !hasDamagedJSON, count > 1 {
       warnings.append("no line is a JSON object; use --format csv, --format tsv or --format env")
     }
-    if isDetected, [.json, .jsonl].contains(format), count == 2, hasObjects, !decoder.hasValues {
-      warnings.append("if each field of the object is a key, use --format object")
+    if alternative == .env {
+      warnings.append("the file was read as a table; for NAME=VALUE lines, use --format env")
+    }
+    let lacksRecord =
+      splitter.layout == .responses
+      ? !hasObjects : [.json, .jsonl].contains(format) && count == 2 && hasObjects
+    if alternative == .object || isDetected && lacksRecord && !decoder.hasValues {
+      warnings.append("no record was found; if each field is a key, use --format object")
     }
     let source = decoder.hasConsulResponse ? .consul : format
-    let note = "read the input as the format \(source) and decoded its base64 text"
-    return (isDetected && [.etcd, .consul].contains(source) ? [note] : [])
+    let isEncoded = source == .etcd || source == .consul
+    let note =
+      "read the input as the format \(source)" + (isEncoded ? " and decoded its base64 text" : "")
+    return (isDetected && (isEncoded || source == .env || source == .object) ? [note] : [])
       + warnings.map { "warning: \($0)" }
   }
 }

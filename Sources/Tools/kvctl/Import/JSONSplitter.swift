@@ -181,13 +181,15 @@ extension JSONSplitter.Layout {
     }
     let isEmptyResponse = end != nil && names.subtracting(["count"]) == ["header"]
     if isEmptyResponse || names.contains("kvs") && !names.contains("key") { return .responses }
-    if names.isDisjoint(with: recordNames), try isOneFlatObject(&input) { return .members }
+    if !names.contains(where: isRecordField), try isOneFlatObject(&input) { return .members }
     let spansLines = inside.at > line.endIndex || end != nil && cursor.at > line.endIndex
     let endsWithReturn = end != nil && start[cursor.at...].starts(with: "\r{".utf8)
     return spansLines || endsWithReturn ? .values : .lines
   }
 
-  private static let recordNames: Set = ["key", "Key", "value", "Value"]
+  private static func isRecordField(_ name: String) -> Bool {
+    ["key", "value"].contains(name.lowercased())
+  }
 
   /// Whether the input is a single object that neither resembles a record nor wraps an array of
   /// records. An object that is too large for a record is judged by its start.
@@ -196,7 +198,7 @@ extension JSONSplitter.Layout {
     var cursor = JSONCursor(start, from: 0, to: start.count, maximumDepth: 64)
     var hasRecord = false
     let end: Void? = try? cursor.object { (cursor) throws(JSONError) in
-      if recordNames.contains(try cursor.name()) { hasRecord = true }
+      if isRecordField(try cursor.name()) { hasRecord = true }
       var inside = cursor
       if inside.skip(UInt8(ascii: "[")) {
         try? inside.object { (inside) throws(JSONError) in

@@ -12,7 +12,7 @@ struct TableSchema {
   /// The cells of a detected header. A row that repeats them may be a record or a second header.
   private var header: [[UInt8]]?
 
-  private static let delimiters = Array(",;\t|".utf8)
+  static let delimiters = Array(",;\t|".utf8)
   private static let sampleRows = 20
   /// A first row that consists of these words could be a header as well as a record.
   private static let headerWords: Set = [
@@ -24,6 +24,18 @@ struct TableSchema {
   static func isRecognized(_ start: [UInt8]) -> Bool {
     declaredDelimiter(start) != nil
       || delimiters.contains { sample(start, $0, line: 1).contains(where: \.isHeader) }
+  }
+
+  /// Returns whether each row after the header is valid, or `nil` if `start` is not a table.
+  static func rowValidity(_ start: [UInt8]) -> [Bool]? {
+    var input = ImportInput(start)
+    guard isRecognized(start), let table = try? Self(&input, isTabSeparated: false, hasHeader: nil)
+    else { return nil }
+    var validity: [Bool] = []
+    while let row = try? table.splitter.next(&input) {
+      validity.append((try? table.fields(of: row)) != nil)
+    }
+    return validity
   }
 
   /// Whether the input starts with the `#TYPE` line of PowerShell's `Export-Csv`. A line with a

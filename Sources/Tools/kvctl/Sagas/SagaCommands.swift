@@ -282,11 +282,11 @@ enum SagaCommands {
     _ error: KVError, of id: String, existed: Bool?, _ context: Context
   ) {
     if context.form == .json {
-      let json = JSON.object([
-        "id": .text(id), "existed": existed.map(JSON.bool) ?? .null,
-        "error": .text(error.message),
-      ])
-      Console.out(json.line + "\n")
+      // Scripts take the field `id` as a sign of success.
+      var members: [JSON.Member] = [.init("saga_id", .text(id))]
+      if let existed { members.append(.init("saga_existed", .bool(existed))) }
+      members.append(.init("error", .text(error.message)))
+      Console.out(JSON.object(members).line + "\n")
     }
     guard error.outcome == .unknown else { return }
     let id = Settings.quoted(id).escaped
