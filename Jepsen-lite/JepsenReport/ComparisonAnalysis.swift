@@ -30,6 +30,8 @@ package struct ComparisonAnalysis: Sendable {
     package fileprivate(set) var answered = 0
     /// The number of answered calls that were slow.
     package fileprivate(set) var slow = 0
+    /// Whether the clients spent most of the faults in slow calls that `fraction` leaves out.
+    fileprivate(set) var isBlocked = false
     private var seconds = 0
     private var sum = 0.0
 
@@ -135,6 +137,8 @@ package struct ComparisonAnalysis: Sendable {
     var cells = phases.map { _ in sides.map { _ in Cell() } }
     var seconds: [Second: (reads: Availability, writes: Availability)] = [:]
     let periods = FaultPeriods(record.run.faults)
+    // By side and client: the time under faults that was spent in slow borderline calls.
+    var waits = sides.map { _ in [Int: Int]() }
     for operation in record.run.withEnds(history) {
       let call = periods.call(operation)
       let place = record.localNode(of: operation)
@@ -145,6 +149,11 @@ package struct ComparisonAnalysis: Sendable {
       if call.isCompleted { cells[phase][side].latencies.append(call.latency) }
       cells[phase][side].calls.add(call)
       if isRead { cells[phase][side].reads.add(call) } else { cells[phase][side].writes.add(call) }
+      if let period = call.period {
+        let wait =
+          call.isBorderline && call.isSlow ? (call.time..<call.end).clamped(to: period) : 0..<0
+        waits[side][record.run.client(of: operation), default: 0] += wait.count
+      }
       guard !call.isBorderline else { continue }
       let last = min(call.end, (call.period?.upperBound ?? .max) - 1)
       for number in call.time / 1_000_000_000...last / 1_000_000_000 {
@@ -161,6 +170,11 @@ package struct ComparisonAnalysis: Sendable {
       cells[phase][side].writes.add(secondWith: writes.answered, of: writes.tried)
       cells[phase][side].calls.add(
         secondWith: reads.answered + writes.answered, of: reads.tried + writes.tried)
+    }
+    let length = periods.intervals.map(\.count).reduce(0, +)
+    for (side, clients) in waits.enumerated() {
+      let waited = clients.values.reduce(0, +)
+      cells[phases.count / 2][side].calls.isBlocked = 2 * waited > length * clients.count
     }
     for phase in cells.indices {
       for side in cells[phase].indices { cells[phase][side].summarize() }

@@ -34,7 +34,7 @@ struct ComparisonNarrative {
   private static func served(_ calls: ComparisonAnalysis.Availability) -> String {
     guard calls.tried > 0 else { return "made no calls" }
     let all = "\(Numbers.grouped(calls.tried)) call\(calls.tried == 1 ? "" : "s")"
-    guard calls.fraction ?? 0 > 0 else {
+    guard calls.fraction.map({ $0 > 0 }) ?? (calls.slow == 0) else {
       let rest = ", and \(calls.answered) completed across the start or the end of a fault"
       return "were not served: \(Numbers.grouped(calls.failed)) of \(all) failed"
         + (calls.answered > 0 ? rest : "")

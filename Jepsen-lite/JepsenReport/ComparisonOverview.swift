@@ -73,7 +73,8 @@ struct ComparisonOverview {
       "A ✗ marks availability below 50 %, updates lost without a race between two calls, and 2 % "
       + "or more stale reads. Availability is the share of calls that completed, however slowly, "
       + "with equal weight for each second of each client. It leaves out completed calls that "
-      + "cross the start or the end of a fault. The figures on calls cover \(period). "
+      + "cross the start or the end of a fault, and shows \"blocked\" if the clients mostly waited "
+      + "in those. The figures on calls cover \(period). "
       + "Lost updates and stale reads cover the shared sets in the whole run. A read that misses "
       + "only lost updates does not count as stale."
   }
@@ -84,6 +85,9 @@ struct ComparisonOverview {
     guard let share = calls.fraction else {
       // No call failed, but none completed within the fault.
       return Cell(text: calls.slow > 0 ? "blocked" : "–", detail: detail, isMarked: calls.slow > 0)
+    }
+    if calls.isBlocked, share >= minimumAvailability {
+      return Cell(text: "blocked", detail: detail, isMarked: true)
     }
     return Cell(text: Numbers.percent(share), detail: detail, isMarked: share < minimumAvailability)
   }

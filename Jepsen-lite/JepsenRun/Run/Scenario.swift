@@ -45,7 +45,8 @@ struct Scenario {
     let file = path.split(separator: "/").last ?? ""
     name = String(file.hasSuffix(Self.suffix) ? file.dropLast(Self.suffix.count) : file)
     let lines = text.split(omittingEmptySubsequences: false) { $0 == "\n" || $0 == "\r\n" }
-    about = lines.prefix { $0.first == "#" }.map { $0.dropFirst().trimmed }.joined(separator: "\n")
+    about = lines.prefix { $0.first == "#" }.map { $0.dropFirst().trimmed.escaped }
+      .joined(separator: "\n")
     let assignments = Set(TextLine.all(in: text).filter { $0.text.contains("=") }.map(\.number))
     func part(hasSettings: Bool) -> String {
       lines.enumerated().map { assignments.contains($0 + 1) == hasSettings ? $1 : "" }

@@ -10,7 +10,7 @@ import Testing
 
 @Suite struct ScenarioTests {
   private static let files = [
-    "./mine": "# Mine.\r\nrate = 7\r\nmode = ap # why\r\nat 2 s: cut n1 for 3 s",
+    "./mine": "# Mine.\u{1B}[2J\r\nrate = 7\r\nmode = ap # why\r\nat 2 s: cut n1 for 3 s",
     "./bad": "rate = 7\nat once", "./bin": "bin = x", "long": "seconds = 99\nlevel = one",
     "faults": "at 2 s: cut n1 for 3 s",
   ]
@@ -46,6 +46,7 @@ import Testing
   @Test func flagsOverrideAScenarioAndTheStoredCommandDoesNotNeedIt() throws {
     let parsed = try run("./mine --rate 9 --out x")
     #expect(parsed.rate == 9 && parsed.mode == .ap && parsed.seconds == 15)
+    #expect(parsed.remarks[0].hasPrefix("Mine.") && !parsed.remarks[0].utf8.contains(0x1B))
     #expect(parsed.shortCommand == "jepsen-lite run ./mine --rate=9")
     #expect(parsed.command.contains("--schedule x/schedule.txt --seconds 15 --rate 9"))
     #expect(try compare("./mine").load.rate == 7)

@@ -53,10 +53,20 @@ import Testing
     #expect(chart.contains("bar slow") && !chart.contains("bar good") && !chart.contains("refused"))
   }
 
+  @Test(arguments: [(10_010, "✗ blocked"), (19_000, "100.0 %")] as [(UInt64, String)])
+  func oneQuickCallDoesNotHideALongWait(start: UInt64, expected: String) {
+    var waiting = record(from: start, to: 20_100, .ok)
+    waiting.keyspaces[0].history += record(from: 10_001, to: 10_003, .ok).run.history
+    let overview = ComparisonOverview(waiting, ComparisonAnalysis(waiting))
+    #expect(overview.availability[1].cells[0].markedText == expected)
+  }
+
   @Test(arguments: [9_999, 19_999] as [UInt64])
   func aQuickCallAcrossABoundaryDoesNotAffectAvailability(start: UInt64) {
     let record = record(from: start, to: start + 2, .ok)
     #expect(cells(record).map(\.reads.answered) == [0, 1, 0])
+    let words = ComparisonNarrative(record: record, analysis: ComparisonAnalysis(record))
+    #expect(words.service(0)[1] == "Clients at n3 completed 1 of 1 call.")
     #expect(cells(record).allSatisfy { $0.calls.fraction == nil })
     #expect(RunAnalysis(record.run).effects[0].availability == nil)
   }
