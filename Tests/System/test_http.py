@@ -8,6 +8,7 @@ authentication check the behavior of the routes, and the permissions of every ro
 import base64
 import json
 import re
+import select
 import socket
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -338,18 +339,30 @@ def test_tickets(api, other):
         for wait in ("0", "20ms", "0")
     )
     assert other(202, f"POST {path}?ticket={first}&wait=20ms").json["ticket"] == first
-    assert other(202, f"PUT {path}?token={first}").json["ticket"] == first
-    other.open(f"POST {path}?ticket={first}&wait=15s").close()
+    assert other(202, f"PUT {path}?ticket={first}").json["ticket"] == first
+    for line in (
+        f"PUT kv/default/fenced?fence=fair={first}",
+        f"PUT {path}?token={first}",
+        f"DELETE {path}?token={first}",
+        f"POST {path}?ticket={holder}",
+        f"PUT {path}?token={holder}&ticket={first}",
+        f"DELETE {path}",
+    ):
+        api(422, line)
+    api(404, f"PUT {path}?token={first[1:]}")
+    # A waiter that disconnects during a poll keeps its place.
+    with closing(other.open(f"POST {path}?ticket={first}&wait=15s")) as poll:
+        assert not select.select([poll.sock], [], [], 1)[0], "the poll did not wait"
     api(200, f"DELETE {path}?token={holder}")
     # The lock passes to the first waiter between two of its polls.
     api(202, f"POST {path}?ticket={second}&wait=20ms")
-    assert api(200, f"POST {path}?ticket={first}").json["token"] == first
+    token = api(200, f"POST {path}?ticket={first}").json["token"]
     with closing(other.open(f"POST {path}?ticket={second}&wait=15s")) as waiter:
-        api(200, f"DELETE {path}?token={first}")
-        assert read_reply(waiter).json["token"] == second
-    api(200, f"DELETE {path}?token={third}")
+        api(200, f"DELETE {path}?token={token}")
+        token = read_reply(waiter).json["token"]
+    api(204, f"DELETE {path}?ticket={third}")
     api(404, f"POST {path}?ticket={third}")
-    api(200, f"DELETE {path}?token={second}")
+    api(200, f"DELETE {path}?token={token}")
     api(404, f"GET {path}")
 
 
@@ -377,7 +390,7 @@ def test_elections(api, other, cluster):
             rival.terminate()
             other(200, f"POST {path}?ticket={ticket}&wait=15s")
         assert next_event(stream)[1]["value"] == "third"
-        api(200, f"DELETE {path}?token={ticket}")
+        api(204, f"DELETE {path}?ticket={ticket}")
         assert next_event(stream)[1] == {"event": "vacant"}
     api(422, "GET leaders/ap/boss")
 
@@ -408,6 +421,7 @@ def test_prefix_deletion(api, other, cluster, keyspace, is_short):
     for query in ("", "?prefix="):
         api(422, f"DELETE kv/{keyspace}{query}")
     line = f"DELETE kv/{keyspace}?prefix=old/"
+    api(400, f"{line}&fence=job=1")
     replies = [api(200, f"{line}&limit=7").json]
     assert (replies[0]["deleted"], replies[0]["more"]) == (7, True)
     while replies[-1]["more"]:

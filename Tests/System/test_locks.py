@@ -147,12 +147,56 @@ def test_pipeline_shares_the_terminal(cluster):
 def test_waiters_leave_room_for_the_holder(cluster):
     api, path = cluster.http(), "/v1/locks/default/job"
     token = api.send(f"POST {path}?ttl=5m").json["token"]
+    ticket = api.send(f"POST {path}?ttl=5m&queue=true").json["ticket"]
+
+    def entries() -> int:
+        return len(cluster.kvctl.json("scan", "locks/"))
+
     with ExitStack() as stack:
-        for _ in range(540):
+        for _ in range(512):
             stack.enter_context(closing(api.open(f"POST {path}?ttl=5m&wait=15s")))
+        seconds_until(lambda: entries() == 2 + 512, "all waiters")
         assert api.send(f"PUT {path}?token={token}").status == 200
         assert "too many requests are waiting" in api.send(f"POST {path}?wait=15s").text
+        poll = api.send(f"POST {path}?ticket={ticket}&wait=15s")
+        assert (poll.status, poll.json["ticket"]) == (202, ticket)
+        assert entries() == 2 + 512, "the poll outlasted the other waits"
         assert api.send(f"DELETE {path}?token={token}").status == 200
+
+
+# The responses come from a script. The renewal gets none.
+SLOW_RENEWAL = """
+import threading, time, lock
+
+def call(line, *_, **__):
+    if line.startswith("PUT"):
+        threading.Event().wait()
+    return {"token": 1, "ttl_ms": 100}
+
+lock.call = call
+before = time.monotonic()
+assert before < lock.acquire("locks/a/b", None)[1] <= time.monotonic() + 0.1
+with lock.holding("locks/a/b") as (_, lost):
+    lost.wait()
+"""
+PYTHON = ["env", "--default-signal", "-C", ROOT / "examples/recipes", "no_proxy=*"]
+
+
+def test_recipe_reports_a_loss_during_a_slow_renewal(cluster):
+    urls = f"KV_URLS=http://{cluster.address(1, HTTP)}"
+    run(*PYTHON, urls, sys.executable, "-B", "-c", SLOW_RENEWAL)
+
+
+def test_recipe_queues_again_after_a_revocation(cluster):
+    api, path = cluster.http(), "/v1/locks/default/invoices"
+    token = api.send(f"POST {path}?ttl=5m").json["token"]
+    urls = f"KV_URLS=http://{cluster.address(1, HTTP)}"
+    with ThreadPoolExecutor() as pool:
+        number = pool.submit(run, *PYTHON, urls, sys.executable, "-B", "lock.py")
+        revoke = f"DELETE {path}?ticket=t{token + 1}"
+        seconds_until(lambda: api.send(revoke).status == 204, "the waiter")
+        api.send(f"DELETE {path}?token={token}")
+        assert number.result() == "1\n"
 
 
 def test_recipes(programs, port):
@@ -160,8 +204,7 @@ def test_recipes(programs, port):
     with Cluster(programs, port, has_http=True, flags=["--http-api"]) as three, Nodes() as recipes:
         kvctl = three.start_all().kvctl
         urls = ",".join(f"http://{three.address(node, HTTP)}" for node in three.ids)
-        python = ["env", "--default-signal", "-C", ROOT / "examples/recipes", "no_proxy=*"]
-        python += [f"KV_URLS={urls}", sys.executable, "-B"]
+        python = [*PYTHON, f"KV_URLS={urls}", sys.executable, "-B"]
 
         def printed(text: str) -> None:
             seconds_until(lambda: text in recipes.log.read_text(), text)

@@ -203,6 +203,47 @@ def test_http_watches(cluster, is_short):
     assert own <= max(others) + budget + EXTRA_MEMORY_MIB + count * HTTP_WATCH_KIB / 1024
 
 
+def test_http_watches_share_descriptors_with_clients(programs, port):
+    hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
+    with Cluster(programs, port, size=1, has_http=True, flags=["--http-api"]) as one:
+        one.start_node(1, wrapper=["prlimit", "--nofile=3274"])
+        one.wait_ready()
+        api, line = one.http(), "GET /v1/watch/default?key=k"
+        assert api.metric("kv_client_connections_limit") == 3274 - 546 - 280 - 1536 - 512 == 400
+
+        def connect(stack: ExitStack) -> int:
+            """Open clients until the node refuses one."""
+            for count in range(401):
+                try:
+                    stack.enter_context(Link(one.port(1))).greeted()
+                except Failure as error:
+                    assert "client limit reached" in str(error)
+                    return count
+            raise Failure("no client was refused")
+
+        def watch(stack: ExitStack) -> int:
+            """Open watches until the node refuses one."""
+            for count in range(1000):
+                stream = stack.enter_context(closing(api.open(line))).getresponse()
+                if stack.enter_context(stream).status != 200:
+                    assert b"too many streams" in stream.read()
+                    return count
+            raise Failure("no watch was refused")
+
+        def most_clients() -> int:
+            with ExitStack() as stack:
+                return connect(stack)
+
+        with ExitStack() as stack:
+            assert watch(stack) == 256 + 300
+            assert 90 < connect(stack) <= 100
+        seconds_until(lambda: most_clients() > 390, "the return of the descriptors")
+        with ExitStack() as stack:
+            connect(stack)
+            assert 256 <= watch(stack) < 266
+
+
 def test_http_watches_end_without_a_majority(cluster):
     api, line = cluster.http(), "GET /v1/watch/default?key=k"
     streams = [api.open(one).getresponse() for one in (line, "GET /v1/leaders/default/e")]
@@ -214,7 +255,10 @@ def test_http_watches_end_without_a_majority(cluster):
         problem = next_event(stream)[1]
         assert (problem["code"], problem["retryable"]) == ("unavailable", True)
         assert "majority" in problem["detail"] and stream.read() == b""
-    assert api.send(line, None, resume).status == 503
+    assert api.send(line).status == 503
+    refusal = api.send(line, None, resume)
+    assert (refusal.status, refusal.headers["Content-Type"]) == (200, "text/event-stream")
+    assert refusal.text.startswith("event: error") and "majority" in refusal.text
     for node in (2, 3):
         cluster.running[node].send_signal(signal.SIGCONT)
     cluster.kvctl.run("put", "k", "missed")

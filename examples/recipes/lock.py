@@ -6,52 +6,64 @@ python3 examples/recipes/lock.py
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from threading import Event, Thread
+from threading import Event, Thread, Timer
 
 from kvhttp import Refused, Unavailable, call, urls
 
 TTL_SECONDS = 10
+# The rest of a time to live allows for the drift between clocks.
+USABLE = 0.9
 
 
-def acquire(path: str, value: bytes | None) -> int:
-    """Wait in the queue for as long as it takes, and return the fencing token."""
+def acquire(path: str, value: bytes | None) -> tuple[int, float]:
+    """Wait in the queue for as long as it takes. Return the fencing token and its deadline."""
+    # The first request does not wait, so only a request with a ticket can lose its place.
     place = "queue=true"
     while True:
         try:
-            # The wait is short, so that the place outlasts a node that stops responding.
-            reply = call(f"POST {path}?ttl={TTL_SECONDS}s&wait=2s&{place}", value, seconds=4)
+            sent = time.monotonic()
+            reply = call(f"POST {path}?ttl={TTL_SECONDS}s&{place}", value, seconds=4)
             if "token" in reply:
-                return int(reply["token"])
-            place = f"ticket={reply['ticket']}"
+                return int(reply["token"]), sent + USABLE * reply["ttl_ms"] / 1000
+            # The wait is short, so that the place outlasts a node that stops responding.
+            place = f"ticket={reply['ticket']}&wait=2s"
         except Unavailable:
-            time.sleep(0.2)
+            pass
         except Refused as error:
             if error.code != "not_found" or place == "queue=true":
                 raise
             place = "queue=true"
+        # A busy node responds without waiting.
+        time.sleep(max(0, sent + 0.2 - time.monotonic()))
 
 
-def renew(line: str, ended: Event) -> None:
-    """Set `ended` if the lock is lost, or if no renewal is confirmed in time."""
-    # A node reports a lock as held only while half of its time to live remains.
-    valid_until, pause = time.monotonic() + TTL_SECONDS / 3, 0.0
-    while not ended.wait(pause) and (sent := time.monotonic()) < valid_until:
+def renew(line: str, valid_until: float, ended: Event) -> None:
+    """Set `ended` if the lock is lost, or if no renewal is confirmed before its deadline."""
+    pause = 0.0
+    while not ended.is_set():
+        # A slow response can outlast the timeout of its socket, so a timer enforces the deadline.
+        alarm = Timer(valid_until - time.monotonic(), ended.set)
+        alarm.start()
         try:
-            call(line, seconds=min(2, valid_until - sent))
-            # A tenth of the time allows for the drift between clocks.
-            valid_until, pause = sent + 0.9 * TTL_SECONDS, TTL_SECONDS / 3
+            if not ended.wait(pause):
+                sent = time.monotonic()
+                call(line, seconds=2)
+                valid_until, pause = sent + USABLE * TTL_SECONDS, TTL_SECONDS / 3
         except Unavailable:
             pause = 0.1
         except Refused:
-            break
-    ended.set()
+            ended.set()
+        alarm.cancel()
 
 
 @contextmanager
 def holding(path: str, value: bytes | None = None) -> Iterator[tuple[int, Event]]:
     """Hold a lock or a leadership. Yield its token, and an event that is set if it is lost."""
-    token, ended = acquire(path, value), Event()
-    Thread(target=renew, args=(f"PUT {path}?token={token}", ended), daemon=True).start()
+    (token, valid_until), ended = acquire(path, value), Event()
+    if time.monotonic() >= valid_until:
+        ended.set()
+    line = f"PUT {path}?token={token}"
+    Thread(target=renew, args=(line, valid_until, ended), daemon=True).start()
     try:
         yield token, ended
     finally:

@@ -43,22 +43,34 @@ package struct HTTPAPI: HTTPService {
       let client = try frontEnd.client(for: user, on: loop)
       let parsed = Result { try Arguments(request, route, segments) }
       let wait = try? parsed.get().duration(.wait, atMost: APILimits.longestWait)
-      return .accept(bodyLimit: route.body?.limit ?? 0, waits: wait ?? .zero > .zero) { body in
-        do {
-          let arguments = try parsed.get()
-          let call = Call(
-            client: client, arguments: arguments, body: try route.decode(body), frontEnd: frontEnd,
-            streams: streams)
-          let gate = try route.isScan || arguments.flag(WatchRoute.initial) ? scans : nil
-          try await gate?.enter(within: try call.options().timeout)
-          defer { gate?.leave() }
-          return try await route.handler(call)
-        } catch {
-          return Problem(error).response
-        }
-      }
+      let waits = wait ?? .zero > .zero
+      // A poll that cannot wait must still renew its place in the queue.
+      let hasTicket = waits && (try? parsed.get().bytes(LockRoutes.ticket)) != nil
+      return .accept(
+        bodyLimit: route.body?.limit ?? 0, waits: waits,
+        withoutWait: hasTicket ? handler(route, client, parsed.map { $0.removing(.wait) }) : nil,
+        handler: handler(route, client, parsed))
     } catch {
       return .respond(Problem(error).response)
+    }
+  }
+
+  private func handler(_ route: Route, _ client: Client, _ parsed: Result<Arguments, any Error>)
+    -> HTTPAdmission.Handler
+  {
+    { body in
+      do {
+        let arguments = try parsed.get()
+        let call = Call(
+          client: client, arguments: arguments, body: try route.decode(body), frontEnd: frontEnd,
+          streams: streams)
+        let gate = try route.isScan || arguments.flag(WatchRoute.initial) ? scans : nil
+        try await gate?.enter(within: try call.options().timeout)
+        defer { gate?.leave() }
+        return try await route.handler(call)
+      } catch {
+        return Problem(error).response
+      }
     }
   }
 

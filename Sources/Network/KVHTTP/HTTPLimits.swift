@@ -8,13 +8,19 @@ package struct HTTPLimits: Sendable {
   /// Maximum number of running handlers per route. Further requests get status 503. The handler of
   /// a closed connection is cancelled, but it counts until it returns.
   package var handlersPerRoute = 64
-  /// Maximum number of running handlers of the service. Further requests get status 503. A server
-  /// with a service accepts as many additional connections, and never replaces one whose request is
-  /// with the service.
+  /// The number of handlers and streams of the service that have reserved descriptors. It is also
+  /// the maximum number of handlers that wait for other clients. A server with a service accepts as
+  /// many additional connections, and never replaces one whose request is with the service.
   package var serviceRequests = 512
-  /// Maximum number of streamed responses. Further ones are replaced by status 503. A stream counts
-  /// neither as a handler nor against `connections`.
+  /// Maximum number of further handlers, so that the requests that end a wait have room.
+  package var extraRequests = 128
+  /// Maximum number of streamed responses that count against `serviceRequests`.
   package var streams = 256
+  /// Maximum number of further streams.
+  package var extraStreams = 9984
+  /// Sets the total number of descriptors that the server uses beyond its reserved ones. If it
+  /// returns false, the request or stream that needs them gets status 503.
+  package var borrow: @Sendable (_ total: Int) -> Bool = { $0 == 0 }
   /// Maximum bytes of all request and response bodies of the service. Further requests get status
   /// 503.
   package var bufferedBytes = 128 << 20
@@ -43,28 +49,11 @@ package struct HTTPLimits: Sendable {
   /// Maximum bytes of output buffer that an idle stream keeps.
   static var idleStreamBytes: Int { 2 << 10 }
 
-  /// Maximum number of handlers that wait for other clients. Further ones get status 503, so the
-  /// requests that end those waits always have room.
-  var waitingRequests: Int { serviceRequests - serviceRequests / 4 }
-
   package init() {}
 
-  /// The limits for a process that may open this many files. Streams get two thirds of the files
-  /// beyond 4,096. If there are none, the streams' files are taken from those of the requests.
-  package init(openFiles: Int) {
-    let spare = openFiles - 4096
-    if spare > 0 {
-      streams = min(10_240, streams + spare / 3 * 2)
-    } else {
-      serviceRequests -= (streams + 2) / 3
-    }
-  }
-
-  /// The file descriptors that a server needs. A connection has a TCP socket and a socket pair, and
-  /// a stream only the socket. The remainder is for the listener, the event loop and the library.
-  package func descriptors(hasService: Bool) -> Int {
-    3 * connections(hasService: hasService) + (hasService ? streams : 0) + 16
-  }
+  /// The file descriptors that a server reserves. A connection has a TCP socket and a socket pair.
+  /// The remainder is for the listener, the event loop and the library.
+  package func descriptors(hasService: Bool) -> Int { 3 * connections(hasService: hasService) + 16 }
 
   func connections(hasService: Bool) -> Int { connections + (hasService ? serviceRequests : 0) }
 }

@@ -119,7 +119,7 @@ private final class Acceptor: ListenerHandler, @unchecked Sendable {
   func listenerMakeRoom(_ listener: Listener) -> Bool {
     // The listener also counts streams, and a closed connection until the end of the iteration.
     sessions.removeAll { !$0.takesRequests }
-    if sessions.count >= connectionLimit {
+    if sessions.count >= router.service?.connectionLimit ?? connectionLimit {
       sessions.lazy.filter { !$0.isWithService }.min { $0.lastUsed < $1.lastUsed }?.close()
     }
     return true

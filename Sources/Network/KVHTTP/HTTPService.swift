@@ -18,11 +18,14 @@ package protocol HTTPService: Sendable {
 
 /// The decision of a service on the head of a request.
 package enum HTTPAdmission: Sendable {
+  package typealias Handler = @Sendable (_ body: [UInt8]) async -> HTTPResponse
+
   /// Sends this response without reading the body. If there is a body, the connection then closes.
   case respond(HTTPResponse)
   /// Reads a body of at most `bodyLimit` bytes and passes it to the handler. The handler runs in a
   /// task on the server's event loop, and is cancelled if the connection closes first.
-  /// `waits` subjects the handler to `HTTPLimits.waitingRequests`.
+  /// If it `waits` for other clients and too many handlers do, `withoutWait` runs in its place.
+  /// Without that, the request is refused.
   case accept(
-    bodyLimit: Int, waits: Bool = false, handler: @Sendable (_ body: [UInt8]) async -> HTTPResponse)
+    bodyLimit: Int, waits: Bool = false, withoutWait: Handler? = nil, handler: Handler)
 }

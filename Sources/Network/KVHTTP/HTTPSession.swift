@@ -71,6 +71,7 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
     self.limits = limits
     socket = daemon.attach(self)
     guard socket != nil else { return nil }
+    router.service?.sessions += 1
     deadline = LoopTimer(loop: connection.loop) { [weak self] in self?.close() }
     nextTurn = LoopTimer(loop: connection.loop) { [weak self] in self?.wake() }
     restartDeadline(limits.idleTimeout)
@@ -94,6 +95,7 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
     if case .streaming(let stream) = state { stream.connectionClosed() }
     router.service?.streams[ObjectIdentifier(self)] = nil
     detach()
+    router.service?.returnUnusedDescriptors()
     connection.share?.end()
     connection.close()
   }
@@ -147,8 +149,8 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
       if let refusal = call.runner.overload(for: call) { return respond(refusal, to: request) }
       suspend(request)
       isWithService = true
-      handler = call.runner.start(call) { [body = exchange.body] in
-        self.serviceReturned(await call.handler(body), call.runner)
+      handler = call.runner.start(call, body: exchange.body) {
+        self.serviceReturned($0, call.runner)
       }
       exchange.body = []
     case .idle, .handling, .responding, .streaming, .detached: return false
@@ -347,6 +349,7 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
 
   private func detach() {
     guard socket != nil else { return }
+    router.service?.sessions -= 1
     daemon.detach(self)
     if case .handling(let request) = state { request.resume() }
     resetExchange()

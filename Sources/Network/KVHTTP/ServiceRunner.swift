@@ -6,9 +6,10 @@ final class ServiceRunner: @unchecked Sendable {
   /// A request that the service has accepted.
   struct Call: Sendable {
     let runner: ServiceRunner
-    let handler: @Sendable ([UInt8]) async -> HTTPResponse
+    let handler: HTTPAdmission.Handler
     let bodyLimit: Int
     let waits: Bool
+    let withoutWait: HTTPAdmission.Handler?
 
     func refusal(ofBodyBytes count: Int) -> HTTPResponse? {
       guard count > bodyLimit else { return runner.overload(for: self) }
@@ -28,6 +29,8 @@ final class ServiceRunner: @unchecked Sendable {
   private var waiters = 0
   /// The open connections that have a stream, which may have ended.
   var streams: [ObjectIdentifier: HTTPSession] = [:]
+  /// The number of sessions that have a socket pair.
+  var sessions = 0
 
   init(_ service: any HTTPService, loop: EventLoop, limits: HTTPLimits) {
     self.service = service
@@ -44,8 +47,10 @@ final class ServiceRunner: @unchecked Sendable {
     let response: HTTPResponse
     switch service.admit(request, on: executor.loop) {
     case .respond(let immediate): response = immediate
-    case .accept(let bodyLimit, let waits, let handler):
-      let call = Call(runner: self, handler: handler, bodyLimit: bodyLimit, waits: waits)
+    case .accept(let bodyLimit, let waits, let withoutWait, let handler):
+      let call = Call(
+        runner: self, handler: handler, bodyLimit: bodyLimit, waits: waits,
+        withoutWait: withoutWait)
       guard let refusal = call.refusal(ofBodyBytes: declaredBytes) else { return .service(call) }
       response = refusal
     }
@@ -63,22 +68,42 @@ final class ServiceRunner: @unchecked Sendable {
     }
   }
 
+  /// Maximum number of connections without a stream. Each has its descriptors.
+  var connectionLimit: Int {
+    limits.connections + max(handlers, limits.serviceRequests - min(streams.count, limits.streams))
+  }
+
+  /// Borrows exactly the descriptors that these numbers need beyond the reserved ones.
+  private func borrow(handlers: Int, sessions: Int, streams: Int) -> Bool {
+    let counted = min(streams, limits.streams)
+    let connections = max(sessions, handlers + limits.connections) + counted
+    let excess = max(0, connections - limits.connections(hasService: true))
+    return limits.borrow(3 * excess + streams - counted)
+  }
+
+  func returnUnusedDescriptors() {
+    _ = borrow(handlers: handlers, sessions: sessions, streams: streams.count)
+  }
+
   /// Returns the response to a further request, if there is no room for one.
   func overload(for call: Call) -> HTTPResponse? {
-    guard handlers < limits.serviceRequests else {
-      return busy("too many requests are in progress (\(limits.serviceRequests))")
+    guard !call.waits || call.withoutWait != nil || waiters < limits.serviceRequests else {
+      return busy("too many requests are waiting (\(limits.serviceRequests))")
     }
-    guard !call.waits || waiters < limits.waitingRequests else {
-      return busy("too many requests are waiting (\(limits.waitingRequests))")
-    }
+    guard handlers < limits.serviceRequests + limits.extraRequests,
+      borrow(handlers: handlers + 1, sessions: sessions, streams: streams.count)
+    else { return busy("too many requests are in progress (\(handlers))") }
     return bufferedBytes < limits.bufferedBytes ? nil : outOfMemory()
   }
 
   /// Returns a refusal if there is no room for `response`, and its request changed nothing.
   func replacement(for response: HTTPResponse, method: String) -> HTTPResponse? {
     if response.stream != nil {
-      guard streams.count >= limits.streams else { return nil }
-      return busy("too many streams are open (\(limits.streams))")
+      // The stream takes the place of its handler and its session.
+      let hasRoom =
+        streams.count < limits.streams + limits.extraStreams
+        && borrow(handlers: handlers - 1, sessions: sessions - 1, streams: streams.count + 1)
+      return hasRoom ? nil : busy("too many streams are open (\(streams.count))")
     }
     return bufferedBytes >= limits.bufferedBytes && method == "GET" ? outOfMemory() : nil
   }
@@ -91,15 +116,19 @@ final class ServiceRunner: @unchecked Sendable {
     service.refusal(status: 503, message: "overloaded: \(reason); retry later")
   }
 
-  /// Runs `body` in a new task, which counts as a handler until it returns.
-  func start(_ call: Call, _ body: @escaping @Sendable () async -> Void) -> Task<Void, Never> {
-    let waiting = call.waits ? 1 : 0
+  /// Runs a handler of `call` in a new task, which counts until `done` has its response.
+  func start(_ call: Call, body: [UInt8], done: @escaping @Sendable (HTTPResponse) -> Void)
+    -> Task<Void, Never>
+  {
+    let substitute = waiters < limits.serviceRequests ? nil : call.withoutWait
+    let waiting = call.waits && substitute == nil ? 1 : 0
     handlers += 1
     waiters += waiting
     return Task.detached(executorPreference: executor) {
-      await body()
+      done(await (substitute ?? call.handler)(body))
       self.handlers -= 1
       self.waiters -= waiting
+      self.returnUnusedDescriptors()
     }
   }
 

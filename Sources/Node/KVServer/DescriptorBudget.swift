@@ -4,7 +4,7 @@ internal import KVRocks
 
 /// Divides the process's file descriptors between storage, peers and clients, so that clients
 /// cannot take those that storage needs.
-package struct DescriptorBudget {
+struct DescriptorBudget {
   /// For the standard streams, the event loop, small files, and the SST files that are being
   /// written or that stay open outside RocksDB's table cache.
   private static let others = 96
@@ -42,7 +42,7 @@ package struct DescriptorBudget {
   }
 
   /// Raises the soft limit of open files to the hard limit, and returns the resulting limit.
-  package static func raiseLimit() -> Int {
+  static func raiseLimit() -> Int {
     let resource = __rlimit_resource_t(RLIMIT_NOFILE.rawValue)
     var limit = rlimit()
     unsafe getrlimit(resource, &limit)

@@ -22,6 +22,7 @@ package struct ServerConfiguration: Sendable {
   package var reservedDescriptors = 0
   /// The node's port shares this budget with the front ends.
   package let budget = RequestBudget()
+  package let clientDescriptors = ClientDescriptors()
   package var eventsFile: String?
   /// The file of the audit log, or `nil` to write audit records to the node's log output.
   package var auditFile: String?

@@ -176,7 +176,23 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
         return driver.withCore { $1.reject(caller, failure, now: SystemClock.instant()) }
       }
     }
+    if frame.type == .hello, dialed == nil, worker.configuration.clientDescriptors.excess > 0,
+      (try? Hello(decoding: frame.payload))?.role == .client
+    {
+      return refuseClient()
+    }
     driver.step(.frame(id, frame))
+  }
+
+  /// The core knows only the fixed client limit, which a loan to the HTTP port lowers.
+  private func refuseClient() {
+    let message =
+      "client limit reached: the node's clients and HTTP requests use all its file descriptors: "
+      + "raise its limit of open files, or use fewer connections"
+    var writer = ByteWriter()
+    Goaway(.tooManyClients, message).encode(into: &writer)
+    send(.init(connection: id, type: .goaway, stream: 0, payload: writer.take()))
+    connection?.closeAfterFlush(within: .milliseconds(500))
   }
 
   func connectionDidDrain(_ connection: Connection) { driver.drained(id) }
@@ -218,6 +234,9 @@ final class Acceptor: ListenerHandler {
   }
 
   func listener(_ listener: Listener, didAccept connection: Connection) {
+    let descriptors = worker.configuration.clientDescriptors
+    descriptors.setConnections(listener.connections)
+    if descriptors.excess > ServerLimits.connectionsForNodes, !listenerMakeRoom(listener) { return }
     let transport = Transport(accepted: connection, worker: worker, buffers: buffers)
     worker.assumeIsolated { worker in
       connection.handler = transport

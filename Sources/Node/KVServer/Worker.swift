@@ -212,6 +212,7 @@ actor Worker {
   private func endTurn() {
     if !driver.endTurn() { nextTurn?.start(after: .zero) }
     publishPolicy()
+    configuration.clientDescriptors.setConnections(listener?.connections ?? 0)
     // Check for shutdown last, after the final replies have been handed to their connections.
     guard let deadline = shutdownDeadline else { return }
     if driver.withCore({ core, _ in core.isDrained }) || SystemClock.instant() >= deadline {

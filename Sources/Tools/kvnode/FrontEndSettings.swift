@@ -3,7 +3,6 @@ import KVCommandLine
 import KVFrontEnd
 import KVHTTP
 import KVRedis
-import KVServer
 
 /// The flags of `kvnode` for the HTTP API and the Redis port.
 struct FrontEndSettings {
@@ -18,8 +17,6 @@ struct FrontEndSettings {
       "keyspace of Redis database 0; database N uses NAME-N. A missing one is created at its first"
         + " use, as a pinned cp keyspace"),
   ]
-
-  static let httpLimits = HTTPLimits(openFiles: DescriptorBudget.raiseLimit())
 
   let servesHTTPAPI: Bool
   /// The address of the Redis port as `host:port`, or `nil` if there is none.
@@ -51,7 +48,7 @@ struct FrontEndSettings {
 
   /// The file descriptors that the front ends need in addition to those of `--http`.
   var descriptors: Int {
-    let http = Self.httpLimits
+    let http = HTTPLimits()
     let api = http.descriptors(hasService: servesHTTPAPI) - http.descriptors(hasService: false)
     return api + (redis == nil ? 0 : RedisLimits().descriptors)
       + (isEnabled ? FrontEnd.descriptors : 0)

@@ -91,10 +91,12 @@ final class HTTPPort: Sendable {
     for route in Route.allCases {
       routes[route.rawValue] = { await self.response(to: $0, route, mode: mode) }
     }
+    var limits = HTTPLimits()
+    limits.borrow = { [lender = configuration.clientDescriptors] in lender.lend(total: $0) }
     let server = try HTTPServer(
       on: address, routes: routes, service: servesAPI ? HTTPAPI(frontEnd: frontEnd) : nil,
-      tls: configuration.tls, requiresTLS: mode == .require, limits: FrontEndSettings.httpLimits,
-      budget: frontEnd.budget)
+      tls: configuration.tls, requiresTLS: mode == .require, limits: limits, budget: frontEnd.budget
+    )
     log("serving \(mode == .off ? "HTTP" : "HTTPS") on \(server.address)")
     http.withLock { $0 = server }
     return server.address

@@ -194,7 +194,7 @@ private let chunked = "PUT /s/echo HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\
   }
 
   @Test func waitingRequestsLeaveRoomForOthers() async throws {
-    try start { $0.serviceRequests = 4 }
+    try start { ($0.serviceRequests, $0.borrow) = (3, { $0 <= 3 }) }
     var waiters: [RawClient] = []
     for _ in 0..<3 { waiters.append(try await connect(sending: get("/s/held?wait"))) }
     try await wait { $0.started == 3 }
@@ -205,14 +205,28 @@ private let chunked = "PUT /s/echo HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\
     #expect(try await exchange(get("/s/echo?wait")).hasPrefix("HTTP/1.1 200 "))
   }
 
-  @Test(arguments: [(4096, 256, 1742), (20_000, 10_240, 11_984), (1 << 20, 10_240, 11_984)])
-  func streamsFollowTheLimitOfOpenFiles(files: Int, streams: Int, descriptors: Int) {
-    let limits = HTTPLimits(openFiles: files)
-    #expect(limits.streams == streams && limits.descriptors(hasService: true) == descriptors)
+  @Test func extraStreamsBorrowDescriptorsAndReturnThem() async throws {
+    let loan = Locked(0)
+    try start {
+      $0.streams = 1
+      $0.borrow = { total in
+        if total <= 1 { loan.withLock { $0 = total } }
+        return total <= 1
+      }
+    }
+    var streams: [RawClient] = []
+    for count in 1...2 {
+      streams.append(try await connect(sending: get("/s/open")))
+      try await wait { $0.started == count }
+      #expect(loan.withLock { $0 } == count - 1)
+    }
+    #expect(try await exchange(get("/s/open")).contains("too many streams"))
+    for stream in streams { stream.disconnect() }
+    try await eventually { loan.withLock { $0 } == 0 }
   }
 
   @Test func requestsAndStreamsNeitherLockOutProbesNorAreReplaced() async throws {
-    try start { ($0.connections, $0.serviceRequests, $0.streams) = (1, 1, 1) }
+    try start { ($0.connections, $0.serviceRequests, $0.streams) = (1, 2, 1) }
     let stream = try await connect(sending: get("/s/open"))
     try await wait { $0.started == 1 }
     #expect(try await exchange(get("/s/open")).contains("too many streams"))

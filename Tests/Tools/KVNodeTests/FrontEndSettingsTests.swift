@@ -1,5 +1,4 @@
 import KVCommandLine
-import KVHTTP
 import KVServer
 import Testing
 
@@ -17,9 +16,7 @@ import Testing
   @Test func onlyAnEnabledFrontEndReservesDescriptors() throws {
     let http = ["--http", "127.0.0.1:8401"]
     #expect(try descriptors(["--redis", ""]) == 0)
-    let limits = FrontEndSettings.httpLimits
-    let api = 3 * limits.serviceRequests + limits.streams + 512
-    #expect(try descriptors(http + ["--http-api"]) - descriptors(http) == api)
+    #expect(try descriptors(http + ["--http-api"]) - descriptors(http) == 2048)
     #expect(try descriptors(["--redis", "127.0.0.1:9401"]) > 512)
   }
 

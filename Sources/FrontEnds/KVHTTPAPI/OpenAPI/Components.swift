@@ -166,7 +166,7 @@ enum Components {
     "Leadership": .object(
       ["election": .string, "token": integer], optional: ["ttl_ms": integer, "value": .string],
       binary: ["value"]),
-    "Ticket": .object(["ticket": integer, "ttl_ms": integer]),
+    "Ticket": .object(["ticket": .string, "ttl_ms": integer]),
     "NewKeyspace": .object(
       ["name": .keyspaceName],
       optional: [

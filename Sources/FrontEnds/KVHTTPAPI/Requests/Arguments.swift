@@ -60,6 +60,12 @@ struct Arguments: Sendable {
 
   func bytes(_ parameter: Parameter) -> Bytes? { values.first { $0.name == parameter.name }?.value }
 
+  func removing(_ parameter: Parameter) -> Arguments {
+    var rest = self
+    rest.values.removeAll { $0.name == parameter.name }
+    return rest
+  }
+
   func required<Value>(_ parameter: Parameter, _ value: Value?) throws(Problem) -> Value {
     guard let value else { throw .invalid("the parameter '\(parameter.name)' is required") }
     return value

@@ -29,13 +29,14 @@ struct LockRoutes: Sendable {
   private static let elections = LockRoutes(
     "election", schema: "Leadership", vacancy: "has no leader")
   private static let token = Parameter(
-    "token", .integer(1...Int64.max), isRequired: true,
-    "The holder's fencing token, or a waiter's ticket.")
+    "token", .integer(1...Int64.max), "The holder's fencing token. A waiter gives ticket instead.")
   private static let queue = Parameter(
     "queue", .boolean, "Keeps the place in the queue after the wait, and returns its ticket.")
-  private static let ticket = Parameter(
-    "ticket", .integer(1...Int64.max),
-    "Renews this place in the queue, and waits there. The place keeps its ttl and its value.")
+  /// A ticket is not a number, because as a fence it would lock out the holder.
+  static let ticket = Parameter(
+    "ticket", .string, "A place in the queue, from status 202. It keeps its ttl and its value.")
+  private static let left = Route.Reply(
+    status: 204, summary: "The waiter has left the queue.", type: nil)
   private static let waiting = Route.Reply(
     status: 202, summary: "The caller is still in the queue.", schema: .named("Ticket"))
 
@@ -64,7 +65,7 @@ struct LockRoutes: Sendable {
       let (wait, now) = (TimeAmount(try call.wait()), SystemClock.instant())
       let keepsPlace = try call.arguments.flag(Self.queue)
       let acquisition: LockAcquisition
-      if let number = try call.arguments.integer(Self.ticket, in: 1...Int64.max).map(UInt64.init) {
+      if let number = try ticket(call) {
         let (time, _) = try await update(name, number, call, isRelease: false)
         let plan = LockPlan(name, timeToLive: time, options: options)
         acquisition = LockAcquisition(
@@ -113,21 +114,24 @@ struct LockRoutes: Sendable {
 
   private func renew(_ routeName: String, _ summary: String) -> Route {
     Route(
-      "PUT", path, name: routeName, summary, [.keyspace, subject, Self.token],
+      "PUT", path, name: routeName, summary, [.keyspace, subject, Self.token, Self.ticket],
       replies: [reply, Self.waiting]
     ) { call in
-      let (name, number) = (try name(call), try number(call))
+      let (name, (number, isTicket)) = (try name(call), try entry(call))
       let (time, isFirst) = try await update(name, number, call, isRelease: false)
+      guard isFirst || isTicket else { throw absence(name, number, isTicket: false) }
       return response(name, .init(number: number, remaining: time, isHeld: isFirst))
     }
   }
 
   private func release(_ routeName: String, _ summary: String) -> Route {
     Route(
-      "DELETE", path, name: routeName, summary, [.keyspace, subject, Self.token], replies: [reply]
+      "DELETE", path, name: routeName, summary, [.keyspace, subject, Self.token, Self.ticket],
+      replies: [reply, Self.left]
     ) { call in
-      let (name, number) = (try name(call), try number(call))
+      let (name, (number, isTicket)) = (try name(call), try entry(call))
       _ = try await update(name, number, call, isRelease: true)
+      if isTicket { return HTTPResponse(status: 204, type: nil, body: []) }
       return response(name, .init(number: number, remaining: .zero, isHeld: true))
     }
   }
@@ -149,7 +153,7 @@ struct LockRoutes: Sendable {
       throw KVError(.unknown, .internal, "the response lacks the state of the lease")
     }
     guard case .lease(let state?)? = results.first else {
-      throw Problem(.notFound, "\(subject.name) '\(name.text)' is not held with token \(number)")
+      throw absence(name, number, isTicket: call.arguments.bytes(Self.ticket) != nil)
     }
     let time = TimeAmount.milliseconds(state.milliseconds)
     guard case .page(let records, _)? = results.last else { return (time, false) }
@@ -161,9 +165,26 @@ struct LockRoutes: Sendable {
     do { return try LockName(text) } catch { throw KVError(error) }
   }
 
-  private func number(_ call: Call) throws(Problem) -> UInt64 {
-    let given = try call.arguments.integer(Self.token, in: 1...Int64.max)
-    return UInt64(try call.arguments.required(Self.token, given))
+  private func absence(_ name: LockName, _ number: UInt64, isTicket: Bool) -> Problem {
+    let state = isTicket ? "has no waiter with ticket t" : "is not held with token "
+    return Problem(.notFound, "\(subject.name) '\(name.text)' \(state)\(number)")
+  }
+
+  private func ticket(_ call: Call) throws(Problem) -> UInt64? {
+    try call.arguments.value(Self.ticket, expected: "the ticket of an earlier response") { text in
+      guard text.first == "t", let number = Int64(text.dropFirst()), number > 0 else { return nil }
+      return UInt64(number)
+    }
+  }
+
+  /// The number of the lease that the request's token or ticket names.
+  private func entry(_ call: Call) throws(Problem) -> (number: UInt64, isTicket: Bool) {
+    let token = try call.arguments.integer(Self.token, in: 1...Int64.max)
+    guard let number = try ticket(call) else {
+      return (UInt64(try call.arguments.required(Self.token, token)), false)
+    }
+    guard token == nil else { throw .invalid("token cannot be used with ticket") }
+    return (number, true)
   }
 
   private func members(_ name: LockName, token: UInt64) -> [JSON.Member] {
@@ -174,7 +195,7 @@ struct LockRoutes: Sendable {
     let time = JSON.Member("ttl_ms", .unsigned(place.remaining.milliseconds))
     guard place.isHeld else {
       return HTTPResponse(
-        status: 202, json: .object([.init("ticket", .unsigned(place.number)), time]))
+        status: 202, json: .object([.init("ticket", .text("t\(place.number)")), time]))
     }
     return HTTPResponse(json: .object(members(name, token: place.number) + [time]))
   }

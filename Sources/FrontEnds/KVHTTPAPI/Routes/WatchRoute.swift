@@ -2,6 +2,7 @@ internal import KVBase
 internal import KVClient
 internal import KVCommand
 internal import KVCoordination
+internal import KVHTTP
 
 /// A watch as a stream of server-sent events. The ID of an event is its resume token.
 enum WatchRoute {
@@ -42,6 +43,15 @@ enum WatchRoute {
     let plan = WatchPlan(
       range, start: start, progress: TimeAmount(pace), options: try call.callOptions())
     let events = WatchEvents(plan, duration: length.map { TimeAmount($0) })
-    return try await EventStream.response(events, to: call)
+    do {
+      return try await EventStream.response(events, to: call)
+    } catch {
+      // A browser's EventSource reconnects after a stream ends, but never after an error status.
+      let problem = Problem(error)
+      guard cursor != nil, problem.response.status >= 503 else { throw error }
+      return HTTPResponse(
+        type: "text/event-stream", headers: BrowserGuard.headers,
+        body: StreamEvent.frame("error", problem.json))
+    }
   }
 }
