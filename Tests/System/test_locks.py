@@ -193,10 +193,11 @@ def test_recipe_queues_again_after_a_revocation(cluster):
     urls = f"KV_URLS=http://{cluster.address(1, HTTP)}"
     with ThreadPoolExecutor() as pool:
         number = pool.submit(run, *PYTHON, urls, sys.executable, "-B", "lock.py")
-        revoke = f"DELETE {path}?ticket=t{token + 1}"
-        seconds_until(lambda: api.send(revoke).status == 204, "the waiter")
+        seconds_until(lambda: len(cluster.kvctl.json("scan", "locks/")) == 2, "the waiter")
+        entry = int(cluster.kvctl.json("scan", "locks/")[1]["key"][-16:], 16)
+        revocation = api.send(f"DELETE {path}?ticket=t{entry}")
         api.send(f"DELETE {path}?token={token}")
-        assert number.result() == "1\n"
+        assert (revocation.status, number.result()) == (204, "1\n")
 
 
 def test_recipes(programs, port):
