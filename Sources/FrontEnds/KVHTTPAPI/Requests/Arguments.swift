@@ -69,6 +69,12 @@ struct Arguments: Sendable {
     }
   }
 
+  func removing(_ parameter: Parameter) -> Arguments {
+    var rest = self
+    rest.values.removeAll { $0.name == parameter.name }
+    return rest
+  }
+
   func required<Value>(_ parameter: Parameter, _ value: Value?) throws(Problem) -> Value {
     guard let value else { throw .invalid("the parameter '\(parameter.name)' is required") }
     return value
