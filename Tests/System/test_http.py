@@ -427,6 +427,7 @@ def test_prefix_deletion(api, other, cluster, keyspace, is_short):
     replies = [api(200, f"{line}&limit=7").json]
     assert (replies[0]["deleted"], replies[0]["more"]) == (7, True)
     while replies[-1]["more"]:
+        assert replies[-1]["next"], "an empty token would end a loop on it"
         replies.append(other(200, f"{line}&token={replies[-1]['next']}").json)
     note(f"  {count:,} keys in {len(replies)} requests")
     assert sum(reply["deleted"] for reply in replies) == count

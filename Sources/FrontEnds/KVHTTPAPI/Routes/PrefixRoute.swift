@@ -28,8 +28,7 @@ struct PrefixRoute: Sendable {
     }
     var query = try call.page(of: KeyRange(prefix: prefix))
     query.keysOnly = true
-    // The empty token continues a deletion that has not finished its first page.
-    if query.token?.isEmpty == true { query.token = nil }
+    if query.token == firstPage { query.token = nil }
     let options = try call.callOptions()
     let keyspace = try await call.client.map(call.options().core()).map.keyspace(
       named: options.keyspace)
@@ -38,6 +37,10 @@ struct PrefixRoute: Sendable {
       keepsSiblings: keyspace.map { $0.mode == .ap && $0.apSettings.conflict == .siblings } ?? true)
     return try await deletion.run(query, isOnePage: call.arguments.bytes(limit) != nil)
   }
+
+  /// Continues a deletion that has not finished its first page. No page token starts with this
+  /// byte. An empty token would end a caller's loop on `next`.
+  private static let firstPage = Bytes([0])
 
   /// The result for a key or a page.
   private struct Progress {
@@ -75,7 +78,7 @@ struct PrefixRoute: Sendable {
     if let failure = total.failure, failure.outcome == .unknown || total.deleted == 0 {
       throw failure
     }
-    let next = more ? JSON.text(query.token?.hexadecimal ?? "") : .null
+    let next = more ? JSON.text((query.token ?? Self.firstPage).hexadecimal) : .null
     return HTTPResponse(
       json: .object(["deleted": .integer(Int64(total.deleted)), "more": .bool(more), "next": next]))
   }
