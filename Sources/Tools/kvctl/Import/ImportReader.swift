@@ -187,9 +187,8 @@ struct ImportReader {
       warnings.append("spaces around cells were kept in \(Measure.records(paddedCount))")
     }
     if assignments.unexpandedCount > 0 {
-      warnings.append(
-        "variables and commands were not expanded in \(Measure.records(assignments.unexpandedCount))"
-      )
+      let records = Measure.records(assignments.unexpandedCount)
+      warnings.append("variables and commands were not expanded in \(records)")
     }
     if isDetected, format == .jsonl, !hasObjects, !hasDamagedJSON, count > 1 {
       warnings.append("no line is a JSON object; use --format csv, --format tsv or --format env")
