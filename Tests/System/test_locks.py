@@ -255,7 +255,7 @@ def test_stopping_node_reports_a_running_saga(cluster):
     seconds_until(lambda: cluster.http().get("/v1/sagas/a").status == 200, "the saga")
     cluster.stop_node(1)
     reply = read_reply(waiter)
-    assert (reply.status, reply.json) == (202, {"id": "a"})
+    assert (reply.status, reply.json) == (202, {"id": "a", "existed": False})
 
 
 @pytest.fixture
