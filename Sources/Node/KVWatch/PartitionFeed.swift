@@ -89,13 +89,3 @@ struct PartitionFeed: Sendable {
     firstPosition(below: chunkCount) { chunk($0).lastIndex > index }
   }
 }
-
-/// Returns the first position at which a monotonic condition holds, or `count`.
-private func firstPosition(below count: Int, where holds: (Int) -> Bool) -> Int {
-  var (low, high) = (0, count)
-  while low < high {
-    let middle = (low + high) / 2
-    if holds(middle) { high = middle } else { low = middle + 1 }
-  }
-  return low
-}
