@@ -5,25 +5,27 @@ import signal
 import subprocess
 import time
 from collections.abc import Collection
+from contextlib import closing
 from functools import cached_property
 from hashlib import sha256
 from pathlib import Path
 from typing import Any, Self
 
 from System.credentials import PLAINTEXT, Credentials
+from System.etcd_clients import EtcdClient, GatewayClient
 from System.http_client import HTTPClient
 from System.kvctl import Kvctl
 from System.processes import HOST, STEP_SECONDS, Command, Nodes, attempt, memory_mib, require, run
 from System.resp import RESPClient
 
 # The distances of a node's other ports from its native port.
-HTTP, REDIS = 10, 20
+HTTP, REDIS, ETCD = 10, 20, 30
 
 
 class Cluster(Nodes):
     """Nodes that can be stopped and restarted, each with any build.
 
-    Node N listens on `port` + N, and optionally on the ports that are HTTP and REDIS higher.
+    Node N listens on `port` + N, and optionally on ports that are HTTP, REDIS and ETCD higher.
     Without `port`, the system assigns the ports. With `partitions=None`, kvnode's default applies.
     A secure cluster requires TLS and authentication. Every node gets `flags`.
     """
@@ -38,6 +40,8 @@ class Cluster(Nodes):
         is_secure: bool = False,
         has_http: bool = False,
         has_redis: bool = False,
+        has_etcd: bool = False,
+        etcd_keyspace: str = "",
         has_audit_log: bool = False,
         flags: Command = (),
     ) -> None:
@@ -45,6 +49,7 @@ class Cluster(Nodes):
         self.programs, self.first_port, self.partitions = programs, port, partitions
         self.is_secure, self.has_http, self.has_redis = is_secure, has_http, has_redis
         self.has_audit_log, self.flags = has_audit_log, flags
+        self.has_etcd, self.etcd_keyspace = has_etcd, etcd_keyspace
         self.ids = range(1, size + 1)
         self.assigned_ports: dict[tuple[int, int], int] = {}
         self.peers = ",".join(f"{node}={self.address(node)}" for node in self.ids)
@@ -75,6 +80,8 @@ class Cluster(Nodes):
             words += ["--certs-dir", self.certs] if self.is_secure else []
         words += ["--http", self.address(node, HTTP)] if self.has_http else []
         words += ["--redis", self.address(node, REDIS)] if self.has_redis else []
+        keyspace = self.etcd_keyspace and f"={self.etcd_keyspace}"
+        words += ["--etcd", self.address(node, ETCD) + keyspace] if self.has_etcd else []
         words += ["--audit-log", self.folder / f"audit-{node}"] if self.has_audit_log else []
         return words
 
@@ -141,6 +148,12 @@ class Cluster(Nodes):
 
     def redis(self, node: int = 1, user: Credentials = PLAINTEXT) -> RESPClient:
         return RESPClient(self.port(node, REDIS), user)
+
+    def etcd(self, node: int = 1, user: Credentials = PLAINTEXT) -> EtcdClient:
+        return self.enter_context(closing(EtcdClient(self.port(node, ETCD), user)))
+
+    def gateway(self, node: int = 1, user: Credentials = PLAINTEXT) -> GatewayClient:
+        return GatewayClient(self.port(node, ETCD), user)
 
     def kvbench(
         self,

@@ -86,7 +86,11 @@ def prepare(config: pytest.Config, items: list[pytest.Item]) -> None:
             tools.install_debian(sorted(packages))
         for package in {mark.args[0] for mark in marks if mark.name == "unpacked"}:
             tools.unpacked(package)
-        if "pypi" in names:
+        for name in {mark.args[0] for mark in marks if mark.name == "conda"}:
+            tools.conda_programs(name)
+        if "etcd" in names:
+            tools.etcd_programs()
+        if names & {"etcd", "pypi"}:
             tools.use_virtual_environment()
         if "valkey" in names:
             tools.valkey_server()

@@ -18,6 +18,12 @@ from System.processes import BUILD_SECONDS, ROOT, note, run, shell
 TOOLS = ROOT / ".build-system"
 VIRTUAL_ENVIRONMENT = TOOLS / "python"
 REQUIREMENTS = Path(__file__).with_name("requirements.txt")
+# The packages of conda-forge, by the name of their folder.
+CONDA = {
+    "coredns": "coredns=1.8.4",
+    "kubernetes": "kubernetes-server=1.34.3 kubernetes-client=1.34.3",
+    "valkey": "valkey-server=9.1",
+}
 
 
 @contextmanager
@@ -60,18 +66,54 @@ def use_virtual_environment() -> None:
     sys.path.insert(0, sysconfig.get_path("purelib", "venv", {"base": str(VIRTUAL_ENVIRONMENT)}))
 
 
+def conda_programs(name: str) -> Path | None:
+    """Return the folder with the programs of an entry of CONDA, unless micromamba is missing."""
+    folder = TOOLS / name
+    if not (folder / "installed").exists():
+        if not shutil.which("micromamba"):
+            return None
+        note(f"installing {CONDA[name]} in {folder}")
+        shutil.rmtree(folder, ignore_errors=True)
+        run("micromamba", "create", "-y", "-p", folder, "-c", "conda-forge", *CONDA[name].split())
+        (folder / "installed").touch()
+    return folder / "bin"
+
+
+def required_conda_programs(name: str) -> Path:
+    return conda_programs(name) or skip_outside_ci(f"installing {name} needs micromamba")
+
+
 def valkey_server() -> Path | None:
     """Return the valkey-server on the PATH, or else that of conda-forge if micromamba exists."""
     if found := shutil.which("valkey-server"):
         return Path(found)
-    folder = TOOLS / "valkey"
-    if not (folder / "bin/valkey-server").exists():
-        if not shutil.which("micromamba"):
-            return None
-        note(f"installing Valkey in {folder}")
-        shutil.rmtree(folder, ignore_errors=True)
-        run("micromamba", "create", "-y", "-p", folder, "-c", "conda-forge", "valkey-server=9.1")
-    return folder / "bin/valkey-server"
+    folder = conda_programs("valkey")
+    return folder and folder / "valkey-server"
+
+
+def etcd_programs() -> Path:
+    """Return the folder with etcd and etcdctl of Debian unstable, because Debian 12 has only 3.4.
+
+    The download uses the system's mirror, but leaves its package lists unchanged.
+    """
+    folder = TOOLS / "etcd"
+    if not folder.exists():
+        note(f"unpacking etcd of Debian unstable in {folder}")
+        with tempfile.TemporaryDirectory(dir=TOOLS) as scratch:
+            script = """cd "$1"
+                mirror=$(apt-get indextargets --no-release-info --format '$(REPO_URI)' |
+                    grep '/debian/$' | sed -n 1p)
+                keyring=/usr/share/keyrings/debian-archive-keyring.gpg
+                echo "deb [signed-by=$keyring] $mirror sid main" >sid.list
+                mkdir -p lists/partial
+                apt=(apt-get -o "Dir::Etc::SourceList=$1/sid.list" -o Dir::Etc::SourceParts=-
+                    -o "Dir::State::Lists=$1/lists" -o "Dir::Cache=$1" -o Acquire::Languages=none)
+                "${apt[@]}" update
+                "${apt[@]}" download etcd-server etcd-client
+                for package in ./*.deb; do dpkg-deb --extract "$package" files; done"""
+            shell(script, scratch)
+            Path(scratch, "files").rename(folder)
+    return folder / "usr/bin"
 
 
 def skip_outside_ci(reason: str) -> NoReturn:
