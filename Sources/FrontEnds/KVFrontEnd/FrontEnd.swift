@@ -1,13 +1,14 @@
 package import KVAccess
-internal import KVBase
+package import KVBase
 package import KVClient
+internal import KVCommand
 package import KVLoop
 package import KVNodeContract
 package import KVTLS
 package import KVWire
 internal import Synchronization
 
-/// Authenticates the callers of the HTTP API and the Redis port, and supplies the clients that
+/// Authenticates the callers of the HTTP, Redis and etcd ports, and supplies the clients that
 /// forward their requests. See docs/internals/front-ends.md.
 package final class FrontEnd: Sendable {
   /// The running node, as the front ends see it.
@@ -16,6 +17,11 @@ package final class FrontEnd: Sendable {
     let policy: @Sendable () -> AccessPolicy
     let audit: @Sendable (AuditRecord) -> Void
     let callerTLS: @Sendable (_ hasToken: Bool) -> TLSContext?
+    package var id = NodeID(0)
+    /// The context with the node's certificate. Only callers with a certificate may use it.
+    package var ownTLS: TLSContext?
+    /// Returns the known etcd ports of all nodes.
+    package var etcdURLs: @Sendable () -> [(NodeID, EtcdURL)] = { [] }
 
     /// - Parameters:
     ///   - endpoints: The endpoints of the clients, starting with this node.
@@ -66,6 +72,19 @@ package final class FrontEnd: Sendable {
     for wait in waits.withLock({ $0.all }).values { wait.stop.finish() }
   }
 
+  /// Zero until the node has started.
+  package var nodeID: NodeID { node.withLock { $0?.id } ?? NodeID(0) }
+
+  /// The URLs at which nodes serve `keyspace` to etcd clients. A node is missing if it has been
+  /// unreachable since this one started.
+  package func etcdURLs(keyspace: String) -> [NodeID: [String]] {
+    let all = node.withLock { $0?.etcdURLs }?() ?? []
+    let matching = all.filter { $0.1.keyspace == keyspace }
+    return Dictionary(matching.map { ($0.0, [$0.1.url]) }, uniquingKeysWith: +)
+  }
+
+  package var hasMajority: Bool { !isCutOff.load(ordering: .relaxed) }
+
   /// Reports whether the node can reach a majority of the nodes. The node calls it regularly.
   package func update(hasMajority: Bool) {
     isCutOff.store(!hasMajority, ordering: .sequentiallyConsistent)
@@ -114,11 +133,16 @@ package final class FrontEnd: Sendable {
   /// Identifies the owner of `token`, and audits a failure under the name `action`. While
   /// authentication is off, it ignores the token and returns `FrontEndUser.anonymous`.
   ///
+  /// - Parameter commonName: The name in the caller's verified certificate. A token overrides it.
   /// - Parameter isConfidential: Whether the connection is encrypted or on loopback.
   package func authenticate(
-    _ token: AccessToken?, isConfidential: Bool, remote: String, action: String
+    _ token: AccessToken?, commonName: String? = nil, isConfidential: Bool, remote: String,
+    action: String
   ) throws(FrontEndRefusal) -> FrontEndUser {
-    try identify(token, hash: nil, isConfidential: isConfidential, remote: remote, action: action)
+    let subject = token == nil ? commonName.map(CertificateSubject.init(commonName:)) : nil
+    return try identify(
+      token, credential: subject.map(Credential.certificate), isConfidential: isConfidential,
+      remote: remote, action: action)
   }
 
   /// Checks an earlier result of `authenticate` against the current users, without hashing the
@@ -127,11 +151,13 @@ package final class FrontEnd: Sendable {
     -> FrontEndUser
   {
     try identify(
-      user.token, hash: user.tokenHash, isConfidential: true, remote: remote, action: "disconnect")
+      user.token, credential: user.credential, isConfidential: true, remote: remote,
+      action: "disconnect")
   }
 
   private func identify(
-    _ token: AccessToken?, hash: Bytes?, isConfidential: Bool, remote: String, action: String
+    _ token: AccessToken?, credential: Credential?, isConfidential: Bool, remote: String,
+    action: String
   ) throws(FrontEndRefusal) -> FrontEndUser {
     guard let policy = node.withLock({ $0?.policy })?() else {
       throw FrontEndRefusal(kind: .notReady, message: Self.starting)
@@ -154,15 +180,19 @@ package final class FrontEnd: Sendable {
       throw refusal(
         .notConfidential, "tokens are not accepted in plaintext from other machines: use TLS")
     }
-    guard let token else { throw refusal(.noCredentials, "authentication required: send a token") }
-    let hash = hash ?? Crypto.sha256(token.secret)
+    guard let credential = credential ?? token.map({ .token(hash: Crypto.sha256($0.secret)) })
+    else { throw refusal(.noCredentials, "authentication required: send a token") }
     let now = SystemClock.wallMilliseconds()
-    switch policy.authenticate(.token(hash: hash), wallMilliseconds: now) {
+    switch policy.authenticate(credential, wallMilliseconds: now) {
     case .failure(let failure): throw refusal(.invalidCredentials, failure.message)
     case .success(let owner):
+      // Without a token, the forwarding client would have the rights of the node's certificate.
+      guard let token = token ?? AccessToken(actingFor: owner.name) else {
+        throw refusal(.invalidCredentials, AuthenticationFailure.unknownUser(owner.name).message)
+      }
       var user = FrontEndUser(
         name: owner.name, token: token, isAdmin: owner.isAdmin, mayMonitor: owner.mayMonitor)
-      user.tokenHash = hash
+      (user.credential, user.principal) = (credential, owner)
       return user
     }
   }
@@ -201,7 +231,11 @@ package final class FrontEnd: Sendable {
     let key = ClientPool.Key(token: user.token, loop: ObjectIdentifier(loop))
     if let client = pool.withLock({ $0.client(for: key) }) { return client }
     let node = try startedNode()
-    let security = Client.Security(tls: node.callerTLS(user.token != nil), token: user.token)
+    let tls =
+      if case .certificate = user.credential { node.ownTLS } else {
+        node.callerTLS(!user.isAnonymous)
+      }
+    let security = Client.Security(tls: tls, token: user.token)
     let client = try Client(endpoints: node.endpoints, security: security, loop: loop, seed: nil)
     let isClosed = pool.withLock { pool in
       if !pool.isClosed { pool.insert(client, for: key) }

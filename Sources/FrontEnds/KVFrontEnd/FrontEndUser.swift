@@ -1,23 +1,34 @@
-internal import KVBase
+package import KVAccess
+package import KVBase
+package import KVCommand
 package import KVWire
 
 /// An authenticated caller of a protocol front end.
 package struct FrontEndUser: Sendable {
   /// Empty while authentication is off.
   package let name: String
-  /// `nil` while authentication is off, even if the caller has presented a token.
+  /// The token of the forwarding client. `nil` while authentication is off, even if the caller has
+  /// presented one.
   package let token: AccessToken?
   /// Both are true while authentication is off.
   package let isAdmin: Bool
   package let mayMonitor: Bool
-  /// The SHA-256 hash of the token.
-  var tokenHash: Bytes?
+  var credential: Credential?
+  /// `nil` while authentication is off.
+  package internal(set) var principal: Principal?
 
   package init(name: String, token: AccessToken?, isAdmin: Bool, mayMonitor: Bool) {
     self.name = name
     self.token = token
     self.isAdmin = isAdmin
     self.mayMonitor = mayMonitor
+  }
+
+  package var isAnonymous: Bool { token == nil }
+
+  /// The key prefixes for which the user has a permission.
+  package func prefixes(_ permission: Grant.Permission, in keyspace: KeyspaceID) -> [Bytes] {
+    principal?.prefixes(permission, in: keyspace) ?? (isAdmin ? [Bytes()] : [])
   }
 
   /// Every caller while authentication is off.

@@ -20,6 +20,14 @@ package struct Principal: Hashable, Sendable {
   /// Whether the principal has the role `monitor` or `admin`.
   package var mayMonitor: Bool { permissions.mayMonitor }
   package var isAdmin: Bool { permissions.isAdmin }
+
+  /// The key prefixes for which the principal has a permission in a keyspace that is not internal.
+  package func prefixes(_ permission: Grant.Permission, in keyspace: KeyspaceID) -> [Bytes] {
+    guard !isAdmin else { return [Bytes()] }
+    return permissions.grants.compactMap {
+      $0.permission == permission && ($0.keyspace ?? keyspace) == keyspace ? $0.prefix : nil
+    }
+  }
 }
 
 /// A node's copy of the access table, indexed for authentication.

@@ -74,6 +74,8 @@ package struct Host: Sendable {
   package var ballastBytes: UInt64? { resources.space.ballastBytes }
   package var transferBytesPerSecond: Int { transferRate.bytesPerSecond }
 
+  package var etcdURLs: [(NodeID, EtcdURL)] { links.peers.etcdURLs }
+
   package func peerReports(now: Instant) -> [NodeReport.Peer] {
     links.peers.reports(now: now, wiped: membership.wiped).map {
       var report = $0

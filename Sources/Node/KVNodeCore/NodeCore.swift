@@ -9,7 +9,7 @@ package import KVNodeContract
 internal import KVSaga
 internal import KVState
 package import KVWatch
-internal import KVWire
+package import KVWire
 
 /// A whole node as a pure state machine that turns inputs into outputs. The server and the
 /// simulator run this same code.
@@ -359,6 +359,9 @@ package struct NodeCore: Sendable {
 
   /// For front ends that authenticate their own clients, such as the HTTP port.
   package var accessPolicy: AccessPolicy { gate.policy }
+
+  /// The etcd ports that each peer last announced to this process.
+  package var peerEtcdURLs: [(NodeID, EtcdURL)] { host.etcdURLs }
 
   /// The alarm about replicas whose state has diverged, if any.
   package var divergenceAlarm: Alarm? { worker.verifier.alarm }

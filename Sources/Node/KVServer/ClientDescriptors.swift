@@ -1,6 +1,6 @@
 internal import Synchronization
 
-/// The file descriptors of the node's clients. The HTTP port can borrow unused ones.
+/// The file descriptors of the node's clients. The HTTP and etcd ports can borrow unused ones.
 ///
 /// Each side stores its own count before it loads the other's, so both cannot take the same
 /// descriptor.
@@ -9,13 +9,23 @@ package final class ClientDescriptors: Sendable {
   private let connections = Atomic(0)
   private let lent = Atomic(0)
 
-  /// Sets the size of the loan, or returns false if it cannot grow that far. A quarter is never
-  /// lent, because the HTTP API itself needs clients. Only one thread may call this.
-  package func lend(total: Int) -> Bool {
-    let previous = lent.exchange(total, ordering: .sequentiallyConsistent)
+  /// Returns a function that sets the size of a new loan, or returns false if that cannot grow so
+  /// far. Only one thread may call the function.
+  package func makeLoan() -> @Sendable (_ total: Int) -> Bool {
+    let size = Atomic(0)
+    return { total in
+      guard self.lend(total - size.load(ordering: .relaxed)) else { return false }
+      size.store(total, ordering: .relaxed)
+      return true
+    }
+  }
+
+  /// A quarter is never lent, because the front ends themselves need clients.
+  private func lend(_ change: Int) -> Bool {
+    let total = lent.add(change, ordering: .sequentiallyConsistent).newValue
     let limit = limit.load(ordering: .relaxed)
-    if total <= previous || total <= limit - limit / 4 && excess == 0 { return true }
-    lent.store(previous, ordering: .sequentiallyConsistent)
+    if change <= 0 || total <= limit - limit / 4 && excess == 0 { return true }
+    lent.subtract(change, ordering: .sequentiallyConsistent)
     return false
   }
 

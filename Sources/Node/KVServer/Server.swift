@@ -1,6 +1,6 @@
 internal import Glibc
 package import KVAccess
-internal import KVBase
+package import KVBase
 internal import KVCommand
 internal import KVDriver
 internal import KVFiles
@@ -12,7 +12,7 @@ package import KVNodeContract
 internal import KVNodeCore
 internal import KVRocks
 internal import KVState
-internal import KVWire
+package import KVWire
 
 /// A running node with its event loop, threads and stores.
 package final class Server: Sendable {
@@ -125,6 +125,9 @@ package final class Server: Sendable {
 
   /// The node's copy of the users and roles. Does not wait for the event loop.
   package var accessPolicy: AccessPolicy { worker.accessPolicy.withLock { $0 } }
+
+  /// The etcd ports of the other nodes. Does not wait for the event loop.
+  package var peerEtcdURLs: [(NodeID, EtcdURL)] { worker.peerEtcdURLs.withLock { $0 } }
 
   /// Appends a record to the audit log. Can be called from any thread, and does not block.
   package func audit(_ record: AuditRecord) {

@@ -12,6 +12,7 @@ internal import KVState
 internal import KVTLS
 internal import KVTracing
 internal import KVWatch
+internal import KVWire
 
 /// The event loop of a server. It is an actor that runs on that loop, passes socket events and
 /// ticks to the `NodeDriver`, measures the disk, and stops the process.
@@ -28,6 +29,7 @@ actor Worker {
   nonisolated let auditLog: AuditLog
   /// A copy of the core's access policy, for other threads.
   nonisolated let accessPolicy = Locked(AccessPolicy(AccessTable(), .pending))
+  nonisolated let peerEtcdURLs = Locked<[(NodeID, EtcdURL)]>([])
   nonisolated let configuration: ServerConfiguration
   private let stores: OpenedStores
   private let reports: WriterThread<String>
@@ -186,6 +188,8 @@ actor Worker {
         isRestoring: core.map.restore != nil)
     }
     healthMonitor.record(sample, now: SystemClock.instant())
+    let urls = driver.withCore { core, _ in core.peerEtcdURLs }
+    peerEtcdURLs.withLock { $0 = urls }
   }
 
   /// The policy changes only with the cluster map. The event loop flushes replies after `endTurn`,

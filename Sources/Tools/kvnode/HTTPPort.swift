@@ -92,7 +92,7 @@ final class HTTPPort: Sendable {
       routes[route.rawValue] = { await self.response(to: $0, route, mode: mode) }
     }
     var limits = HTTPLimits()
-    limits.borrow = { [lender = configuration.clientDescriptors] in lender.lend(total: $0) }
+    limits.borrow = configuration.clientDescriptors.makeLoan()
     let server = try HTTPServer(
       on: address, routes: routes, service: servesAPI ? HTTPAPI(frontEnd: frontEnd) : nil,
       tls: configuration.tls, requiresTLS: mode == .require, limits: limits, budget: frontEnd.budget

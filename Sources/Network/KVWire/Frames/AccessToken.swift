@@ -13,6 +13,20 @@ package struct AccessToken: Hashable, Sendable, CustomStringConvertible, CustomR
     self.secret = secret.detached()
   }
 
+  private static var delegationPrefix: Bytes { "for:" }
+
+  /// Creates the token with which a node acts for the holder of a certificate. It is not a secret,
+  /// and is valid only together with a node's certificate.
+  package init?(actingFor commonName: String) {
+    self.init(Bytes(Self.delegationPrefix.array + commonName.utf8))
+  }
+
+  /// The common name in a token from `init(actingFor:)`.
+  package var actsFor: String? {
+    let prefix = Self.delegationPrefix
+    return secret.hasPrefix(prefix) ? secret[prefix.count..<secret.count].text : nil
+  }
+
   package var description: String { "(token)" }
   package var customMirror: Mirror { Mirror(self, children: []) }
 }

@@ -27,6 +27,8 @@ package struct Hello: Hashable, Sendable {
   static let hasToken: UInt32 = 1 << 10
   /// Feature bit: the sender has no UDP port, so all gossip with it must use the links.
   package static let lacksDatagrams: UInt32 = 1 << 11
+  /// Feature bit: `etcdURLs` follow. The encoder sets it if there are any.
+  static let hasEtcdURLs: UInt32 = 1 << 12
 
   /// The protocol versions that this build speaks. A connection uses the highest version that both
   /// sides support. Each version only adds to the one before it.
@@ -56,6 +58,7 @@ package struct Hello: Hashable, Sendable {
   package var starts = StartHistory()
   /// The token with which a client authenticates.
   package var token: AccessToken?
+  package var etcdURLs: [EtcdURL] = []
 
   package var isEmptyNode: Bool { bootstrapState == .empty }
   /// The highest protocol version that the sender and this build share, or `nil` if there is none.
@@ -82,14 +85,15 @@ package struct Hello: Hashable, Sendable {
 
   /// Encoding: u8 role, u16 lowest version, u16 highest version, u32 features, u64 cluster, u64
   /// digest, u32 node, u64 data directory ID, u8 bootstrap state, u32 frame limit, software and
-  /// address (each u16 length, bytes), `starts` if the feature `comparesStarts` is set, and
-  /// the token (u16 length, bytes) if the feature `hasToken` is set.
+  /// address (each u16 length, bytes), `starts` if the feature `comparesStarts` is set, the token
+  /// (u16 length, bytes) if `hasToken` is set, and `etcdURLs` if `hasEtcdURLs` is set.
   /// Trailing bytes are ignored, so that later versions can add fields.
   package func encode(into writer: inout ByteWriter) {
     writer.append(role.rawValue)
     writer.append(lowestVersion)
     writer.append(highestVersion)
-    writer.append(token == nil ? features & ~Self.hasToken : features | Self.hasToken)
+    let parts = (token == nil ? 0 : Self.hasToken) | (etcdURLs.isEmpty ? 0 : Self.hasEtcdURLs)
+    writer.append(features & ~(Self.hasToken | Self.hasEtcdURLs) | parts)
     writer.append(clusterID)
     writer.append(creationDigest)
     writer.append(node.rawValue)
@@ -100,6 +104,7 @@ package struct Hello: Hashable, Sendable {
     writer.append(short: address)
     if features & Self.comparesStarts != 0 { starts.encode(into: &writer) }
     if let token { writer.append(short: token.secret) }
+    if !etcdURLs.isEmpty { EtcdURL.encode(etcdURLs, into: &writer) }
   }
 
   package init(decoding bytes: Bytes) throws(WireError) {
@@ -125,10 +130,12 @@ package struct Hello: Hashable, Sendable {
     software = try reader.readText(limit: Limits.addressBytes, what: "software")
     address = try reader.readText(limit: Limits.addressBytes, what: "address")
     if features & Self.comparesStarts != 0 { starts = try StartHistory(from: &reader) }
-    guard features & Self.hasToken != 0 else { return }
-    features &= ~Self.hasToken
-    token = AccessToken(try reader.readShort(limit: AccessLimits.tokenBytes, what: "token"))
-    guard token != nil else { throw .invalid("token: must consist of visible ASCII characters") }
+    if features & Self.hasToken != 0 {
+      token = AccessToken(try reader.readShort(limit: AccessLimits.tokenBytes, what: "token"))
+      guard token != nil else { throw .invalid("token: must consist of visible ASCII characters") }
+    }
+    if features & Self.hasEtcdURLs != 0 { etcdURLs = try EtcdURL.list(from: &reader) }
+    features &= ~(Self.hasToken | Self.hasEtcdURLs)
   }
 }
 

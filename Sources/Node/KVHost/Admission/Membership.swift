@@ -86,6 +86,7 @@ struct Membership: Sendable {
     if configuration.joining != nil { hello.features |= Hello.joins }
     if upgrade.isHeld { hello.features |= Hello.holdsUpgrade }
     if configuration.security.mode != .off { hello.features |= Hello.lacksDatagrams }
+    hello.etcdURLs = configuration.etcdURLs
     hello.starts = configuration.history.starts
     if hello.starts.count > 0 { hello.features |= Hello.comparesStarts }
     return hello

@@ -27,6 +27,7 @@ struct PeerDirectory: Sendable {
     var comparesStarts = false
     var acceptsFeatures = false
     var lacksDatagrams = false
+    var etcdURLs: [EtcdURL] = []
     /// When a HELLO of the peer was last accepted, on a link in either direction.
     var helloAt = Instant.zero
     /// This node's feature bits as last sent on the link.
@@ -34,6 +35,7 @@ struct PeerDirectory: Sendable {
 
     mutating func record(_ hello: Hello, now: Instant) {
       helloAt = now
+      etcdURLs = hello.etcdURLs
       advertised.directoryID = hello.directoryID
       advertised.address = hello.address
       comparesStarts = hello.features & Hello.comparesStarts != 0
@@ -71,6 +73,9 @@ struct PeerDirectory: Sendable {
   }
 
   var nodes: [NodeID] { peers.map(\.node) }
+  var etcdURLs: [(NodeID, EtcdURL)] {
+    peers.flatMap { peer in peer.etcdURLs.map { (peer.node, $0) } }
+  }
   func owns(_ connection: ConnectionID) -> Bool { connection.rawValue >= 1 << 63 }
   func node(at connection: ConnectionID) -> NodeID? { find(connection).map { peers[$0].node } }
   func advertised(by node: NodeID) -> MemberRecord {

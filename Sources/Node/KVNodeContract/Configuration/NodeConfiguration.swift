@@ -1,7 +1,7 @@
 package import KVBase
 package import KVCommand
 package import KVRaft
-internal import KVWire
+package import KVWire
 
 /// The startup configuration of a node. `members`, `partitions`, `replication` and `defaultMode`
 /// define a new cluster. Once it is bootstrapped, the cluster map is authoritative, and the
@@ -74,6 +74,8 @@ package struct NodeConfiguration: Sendable {
   /// settings. A node that joins an existing cluster stores the cluster ID instead of a hash.
   package var recordedDigest: UInt64?
   package var software: String = ""
+  /// The node's etcd ports, which it announces to its peers.
+  package var etcdURLs: [EtcdURL] = []
   /// Addresses at which this node reaches specific peers. They override all other sources of
   /// addresses.
   package var peerAddresses: [(node: NodeID, address: String)] = []
