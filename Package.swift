@@ -103,6 +103,9 @@ let package = Package(
       name: "CMicroHTTPD", path: "Sources/System/CMicroHTTPD", pkgConfig: "libmicrohttpd",
       providers: [.apt(["libmicrohttpd-dev"])]),
     .systemLibrary(
+      name: "CNGHTTP2", path: "Sources/System/CNGHTTP2", pkgConfig: "libnghttp2",
+      providers: [.apt(["libnghttp2-dev"])]),
+    .systemLibrary(
       name: "COpenSSL", path: "Sources/System/COpenSSL", pkgConfig: "openssl",
       providers: [.apt(["libssl-dev"])]),
     .systemLibrary(name: "CMalloc", path: "Sources/System/CMalloc"),
@@ -145,6 +148,7 @@ let package = Package(
     // Layer 5.
     library("KVCoordination", in: .client, ["KVClientCore"]),
     library("KVHTTP", in: .network, ["KVLoop", "CMicroHTTPD"]),
+    library("KVGRPC", in: .network, ["KVHTTP", "KVWire", "CNGHTTP2"]),
     library("KVCertificates", in: .tools, ["KVCommand", "KVFiles", "KVTLS", "COpenSSL"]),
     library("KVDriver", in: .node, ["KVNodeCore", "KVMetrics"]),
     library("KVTracing", in: .node, ["KVLoop", "KVMetrics", "CCurl"]),

@@ -13,11 +13,13 @@ package struct HTTPRequest: Sendable {
   package var isLoopback: Bool
   /// The client's address.
   package var remote: String
+  /// The common name of the client's verified certificate, on a port that asks for one.
+  package var peerCommonName: String?
 
   package init(
     method: String = "GET", path: String = "/", query: String = "",
     headers: [(name: String, value: String)] = [], isEncrypted: Bool, isLoopback: Bool,
-    remote: String
+    remote: String, peerCommonName: String? = nil
   ) {
     self.method = method
     self.path = path
@@ -26,6 +28,7 @@ package struct HTTPRequest: Sendable {
     self.isEncrypted = isEncrypted
     self.isLoopback = isLoopback
     self.remote = remote
+    self.peerCommonName = peerCommonName
   }
 
   /// Returns the value of the header with the lowercase `name`. The values of a repeated header are

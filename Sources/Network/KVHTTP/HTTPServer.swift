@@ -1,4 +1,3 @@
-internal import KVBase
 package import KVLoop
 package import KVTLS
 
@@ -11,7 +10,7 @@ package final class HTTPServer: Sendable {
 
   private let loop: EventLoop
   private let thread: NamedThread
-  private let acceptor: Acceptor
+  private let acceptor: HTTPAcceptor
   /// The address that the server listens on, with the chosen port if port 0 was requested.
   package let address: HostPort
 
@@ -30,7 +29,7 @@ package final class HTTPServer: Sendable {
     let router = Router(
       routes, service: service.map { ServiceRunner($0, loop: loop, limits: limits) },
       limit: limits.handlersPerRoute, requiresTLS: requiresTLS)
-    let acceptor = try Acceptor(router, limits, budget)
+    let acceptor = try HTTPAcceptor(router, limits, PortBuffers(budget))
     let (thread, port) = loop.start(name: "kv-http") {
       try acceptor.listen(on: address, tls: tls, loop: loop)
     }
@@ -46,10 +45,7 @@ package final class HTTPServer: Sendable {
 
   /// Whether a handler of the service is running, or a response has yet to be sent.
   package func isServing() async -> Bool {
-    await withCheckedContinuation { result in
-      let isPosted = loop.post { [acceptor] in result.resume(returning: acceptor.isServing) }
-      if !isPosted { result.resume(returning: true) }
-    }
+    await loop.result { [acceptor] in acceptor.isServing } ?? true
   }
 
   /// Closes all connections, cancels their handlers without waiting for them, and joins the thread.
@@ -59,73 +55,4 @@ package final class HTTPServer: Sendable {
     loop.stop()
     thread.join()
   }
-}
-
-/// Owns the listener, the library's daemon and the sessions. After its creation, it is confined to
-/// the event loop's thread.
-private final class Acceptor: ListenerHandler, @unchecked Sendable {
-  private let router: Router
-  private let limits: HTTPLimits
-  private let connectionLimit: Int
-  private let daemon: Daemon
-  private let buffers: PortBuffers
-  private var listener: Listener?
-  /// May include closed sessions and streams, until the next connection arrives.
-  private var sessions: [HTTPSession] = []
-  private var streams: [HTTPSession] { router.service.map { Array($0.streams.values) } ?? [] }
-
-  init(_ router: Router, _ limits: HTTPLimits, _ budget: RequestBudget)
-    throws(HTTPServer.StartError)
-  {
-    guard let daemon = Daemon(connectionBytes: HTTPLimits.headerBytes) else {
-      throw .init(description: "can't start libmicrohttpd: out of memory or file descriptors")
-    }
-    self.router = router
-    self.limits = limits
-    connectionLimit = limits.connections(hasService: router.service != nil)
-    self.daemon = daemon
-    buffers = PortBuffers(budget)
-  }
-
-  func listen(on address: HostPort, tls: TLSContext?, loop: EventLoop) throws(LoopError) -> UInt16 {
-    let listener = try Listener(
-      loop: loop, on: address, connectionLimit: connectionLimit, tls: tls,
-      asksForCertificate: false, handler: self)
-    self.listener = listener
-    return listener.port
-  }
-
-  var isServing: Bool {
-    router.service?.handlers ?? 0 > 0 || (sessions + streams).contains { $0.hasUnsentResponse }
-  }
-
-  func stop() {
-    listener.take()?.close()
-    for session in sessions + streams { session.close() }
-    sessions = []
-    daemon.stop()
-  }
-
-  func listener(_ listener: Listener, didAccept connection: Connection) {
-    sessions.removeAll { !$0.takesRequests }
-    guard let session = HTTPSession(connection, daemon: daemon, router: router, limits: limits)
-    else { return }
-    sessions.append(session)
-    connection.handler = session
-    // The session closes later, because an eviction can happen inside a callback of the library.
-    connection.share = PortBuffers.Share(of: buffers) { [weak connection] in connection?.close() }
-  }
-
-  func listenerMakeRoom(_ listener: Listener) -> Bool {
-    // The listener also counts streams, and a closed connection until the end of the iteration.
-    sessions.removeAll { !$0.takesRequests }
-    if sessions.count >= router.service?.connectionLimit ?? connectionLimit {
-      sessions.lazy.filter { !$0.isWithService }.min { $0.lastUsed < $1.lastUsed }?.close()
-    }
-    return true
-  }
-
-  /// Called only if the process is out of memory or file descriptors, which the node's own listener
-  /// reports.
-  func listener(_ listener: Listener, didRefuse error: LoopError) {}
 }

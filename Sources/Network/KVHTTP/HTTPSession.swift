@@ -149,6 +149,7 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
       if let refusal = call.runner.overload(for: call) { return respond(refusal, to: request) }
       suspend(request)
       isWithService = true
+      if call.waits, limits.allowsEndlessWaits { deadline?.stop() }
       handler = call.runner.start(call, body: exchange.body) {
         self.serviceReturned($0, call.runner)
       }
@@ -182,7 +183,7 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
       method: exchange.method, path: mark.map { String(target[..<$0]) } ?? target,
       query: mark.map { String(target[target.utf8.index(after: $0)...]) } ?? "",
       headers: request.headers(), isEncrypted: connection.isEncrypted,
-      isLoopback: connection.isLoopback, remote: remote)
+      isLoopback: connection.isLoopback, remote: remote, peerCommonName: connection.peerCommonName)
   }
 
   private func suspend(_ request: Daemon.Request) {
@@ -201,6 +202,7 @@ final class HTTPSession: ConnectionHandler, @unchecked Sendable {
     guard case .handling(let request) = state else { return }
     handler = nil
     isWithService = false
+    if limits.allowsEndlessWaits { deadline?.start(after: limits.requestTimeout) }
     state = .handled(response)
     request.resume()
     wake()

@@ -20,7 +20,7 @@ package final class ResponseStream: @unchecked Sendable {
     self.limits = limits
     connection.idleOutputBytes = HTTPLimits.idleStreamBytes
     deadline = LoopTimer(loop: connection.loop) { connection.close() }
-    deadline.start(after: limits.idleTimeout)
+    becameIdle()
     let framing = isChunked ? ("Transfer-Encoding", "chunked") : nil
     connection.write(Bytes(response.closingHead(framing: framing)))
   }
@@ -39,7 +39,7 @@ package final class ResponseStream: @unchecked Sendable {
     if isChunked { connection.write(Bytes(String(part.count, radix: 16) + "\r\n")) }
     connection.write(Bytes(part))
     if isChunked { connection.write(Bytes("\r\n")) }
-    deadline.start(after: limits.idleTimeout)
+    becameIdle()
     return connection.isOpen
   }
 
@@ -48,7 +48,11 @@ package final class ResponseStream: @unchecked Sendable {
     guard isCongested else { return }
     deadline.start(after: limits.requestTimeout)
     await withCheckedContinuation { writer = $0 }
-    deadline.start(after: limits.idleTimeout)
+    becameIdle()
+  }
+
+  private func becameIdle() {
+    limits.allowsEndlessWaits ? deadline.stop() : deadline.start(after: limits.idleTimeout)
   }
 
   func finish() {

@@ -55,6 +55,13 @@ extension EventLoop {
     }
   }
 
+  /// Returns the result of `body` on the loop's thread, or `nil` if it could not be posted.
+  package func result<Value: Sendable>(of body: @escaping @Sendable () -> Value) async -> Value? {
+    await withCheckedContinuation { (result: CheckedContinuation<Value?, Never>) in
+      if !post({ result.resume(returning: body()) }) { result.resume(returning: nil) }
+    }
+  }
+
   package func isIsolatingCurrentContext() -> Bool? { isCurrent }
 
   package func checkIsolated() { checkCurrent() }

@@ -55,15 +55,15 @@ final class HandshakeScheduler {
 /// A listener's TLS settings and its handshakes in progress.
 final class InboundTLS {
   let context: TLSContext
-  let asksForCertificate: Bool
+  let role: TLSSession.Role
   var handshakeLimit = LoopLimits.handshakesPerListener
   var handshakeTimeout = LoopLimits.handshakeTimeout
   /// Oldest first.
   private var handshakes: [(layer: TLSLayer, start: Instant)] = []
 
-  init(context: TLSContext, asksForCertificate: Bool) {
+  init(context: TLSContext, role: TLSSession.Role) {
     self.context = context
-    self.asksForCertificate = asksForCertificate
+    self.role = role
   }
 
   /// Returns whether the handshake may start. At the limit, it replaces one whose peer has stalled.

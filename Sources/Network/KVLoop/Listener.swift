@@ -44,9 +44,10 @@ package final class Listener: LoopHandle, @unchecked Sendable {
   ///   by the first byte. The handler must check `Connection.isEncrypted` if it requires TLS.
   /// - Parameter asksForCertificate: Whether TLS clients are asked for a certificate. They may
   ///   always omit it.
+  /// - Parameter protocols: The names for ALPN, with the preferred one first.
   package init(
     loop: EventLoop, on address: HostPort, connectionLimit: Int, tls: TLSContext? = nil,
-    asksForCertificate: Bool = true, handler: any ListenerHandler
+    asksForCertificate: Bool = true, protocols: [String] = [], handler: any ListenerHandler
   ) throws(LoopError) {
     let attempt = "listen on \(address)"
     guard !loop.isStopping else { throw LoopError(.loopStopped, attempt: attempt) }
@@ -57,7 +58,8 @@ package final class Listener: LoopHandle, @unchecked Sendable {
     guard tls == nil || tls?.certificateExpiry != nil else {
       throw LoopError(.tls, attempt: attempt, detail: "a TLS server needs a certificate and a key")
     }
-    self.tls = tls.map { InboundTLS(context: $0, asksForCertificate: asksForCertificate) }
+    let role = TLSSession.Role.server(asksForCertificate: asksForCertificate, protocols: protocols)
+    self.tls = tls.map { InboundTLS(context: $0, role: role) }
     self.handler = handler
     self.connectionLimit = connectionLimit
     super.init(loop: loop)

@@ -43,7 +43,7 @@ final class TLSLayer {
     self.connection = connection
     self.inbound = inbound
     context = inbound.context
-    role = .server(asksForCertificate: inbound.asksForCertificate)
+    role = inbound.role
     phase = .undecided
   }
 

@@ -20,6 +20,7 @@ final class LoadedContext: @unchecked Sendable {
     unsafe self.raw = raw
     self.files = files
     try restrictProtocol()
+    enableALPN()
     try trust(PEMFile(role: "CA", path: files.authority))
     switch (files.certificate, files.key) {
     case (nil, nil): break
@@ -64,6 +65,20 @@ final class LoadedContext: @unchecked Sendable {
       unsafe SSL_CTX_set_ciphersuites(raw, suites) == 1,
       unsafe SSL_CTX_set_cipher_list(raw, "ECDHE+AESGCM+AES128:ECDHE+AESGCM:ECDHE+CHACHA20") == 1
     else { throw Self.setupError() }
+  }
+
+  private func enableALPN() {
+    unsafe SSL_CTX_set_alpn_select_cb(
+      raw,
+      { ssl, name, length, offers, count, _ in
+        let list = unsafe Array(UnsafeBufferPointer(start: offers, count: Int(count)))
+        guard let choice = unsafe SessionIO.selectProtocol(ssl, from: list) else {
+          return SSL_TLSEXT_ERR_NOACK
+        }
+        unsafe name?.pointee = offers?.advanced(by: choice.lowerBound)
+        unsafe length?.pointee = UInt8(choice.count)
+        return SSL_TLSEXT_ERR_OK
+      }, nil)
   }
 
   private func trust(_ file: PEMFile) throws(TLSError) {

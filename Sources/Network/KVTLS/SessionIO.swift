@@ -8,6 +8,8 @@ final class SessionIO {
   @exclusivity(unchecked) var input = unsafe UnsafeRawBufferPointer(start: nil, count: 0)
   @safe @exclusivity(unchecked) var output: [UInt8] = []
   var rejection: VerificationFailure?
+  /// The application protocols of a server, with the preferred one first.
+  var protocols: [String] = []
 
   /// Returns a BIO that refers to this object without retaining it.
   func makeBIO() -> OpaquePointer? {
@@ -23,6 +25,19 @@ final class SessionIO {
     let ssl = unsafe X509_STORE_CTX_get_ex_data(check, SSL_get_ex_data_X509_STORE_CTX_idx())
     unsafe of(SSL_get_rbio(OpaquePointer(ssl))).rejection = VerificationFailure(check)
     return 0
+  }
+
+  /// Chooses from a client's ALPN list (RFC 7301, section 3.1). The result is a part of that list.
+  static func selectProtocol(_ ssl: OpaquePointer?, from list: [UInt8]) -> Range<Int>? {
+    for name in unsafe of(SSL_get_rbio(ssl)).protocols {
+      var rest = list[...]
+      while let length = rest.popFirst() {
+        let offer = rest.prefix(Int(length))
+        if offer.elementsEqual(name.utf8) { return offer.indices }
+        rest = rest.dropFirst(offer.count)
+      }
+    }
+    return nil
   }
 
   private static func of(_ bio: OpaquePointer?) -> SessionIO {

@@ -12,7 +12,8 @@ package final class TLSSession {
     /// The server's certificate must contain `host`, which is an IP address if `isAddress` is true.
     case client(host: String, isAddress: Bool)
     /// A client may always omit its certificate. One that it presents must be valid.
-    case server(asksForCertificate: Bool)
+    /// `protocols` are the names for ALPN, with the preferred one first.
+    case server(asksForCertificate: Bool, protocols: [String] = [])
   }
 
   /// The state of the incoming stream after `decrypt`.
@@ -53,7 +54,8 @@ package final class TLSSession {
         ERR_clear_error()
         throw TLSError("can't verify a certificate for '\(host)'; use a host name or an IP address")
       }
-    case .server(let asksForCertificate):
+    case .server(let asksForCertificate, let protocols):
+      io.protocols = protocols
       unsafe SSL_set_accept_state(ssl)
       if !asksForCertificate { unsafe SSL_set_verify(ssl, SSL_VERIFY_NONE, nil) }
     }

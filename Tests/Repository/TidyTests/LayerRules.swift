@@ -2,7 +2,7 @@
 enum Layers {
   static let table: [(module: String, imports: [String])] = [
     ("CRocksDB", []), ("CLibUV", []), ("CXXHash", []), ("CMalloc", []), ("CStatx", []),
-    ("CEpoll", []), ("CCurl", []), ("CMicroHTTPD", []), ("COpenSSL", []),
+    ("CEpoll", []), ("CCurl", []), ("CMicroHTTPD", []), ("COpenSSL", []), ("CNGHTTP2", []),
     ("KVBase", ["CXXHash"]),
     ("KVText", []),
     ("KVMetrics", []),
@@ -32,6 +32,7 @@ enum Layers {
     ("KVTLS", ["KVBase", "COpenSSL"]),
     ("KVLoop", ["KVBase", "KVTLS", "CLibUV"]),
     ("KVHTTP", ["KVLoop", "CMicroHTTPD"]),
+    ("KVGRPC", ["KVHTTP", "KVWire", "CNGHTTP2"]),
     ("KVBackup", ["KVState", "KVLog"]),
     ("KVDriver", ["KVNodeCore", "KVMetrics"]),
     ("KVTracing", ["KVLoop", "KVMetrics", "CCurl"]),
@@ -89,7 +90,8 @@ enum Layers {
   /// Modules that call the system: files, sockets, threads, signals.
   static let system: Set<String> = [
     "KVBase", "KVRocks", "KVFiles", "KVLoop", "KVServer", "KVClient", "KVCommandLine", "KVHTTP",
-    "JepsenSupport", "JepsenCheck", "JepsenSimulation", "JepsenCluster", "JepsenCrash", "JepsenRun",
+    "KVGRPC", "JepsenSupport", "JepsenCheck", "JepsenSimulation", "JepsenCluster", "JepsenCrash",
+    "JepsenRun",
     "JepsenHistory", "JepsenNetwork", "JepsenFaults", "JepsenReport", "JepsenTransactions",
     "kvnode", "kvctl", "kvbench", "jepsen-lite", "KVCertificates",
     "KVTracing", "KVTLS", "KVRedis",

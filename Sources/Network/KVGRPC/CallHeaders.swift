@@ -1,0 +1,48 @@
+internal import KVBase
+
+/// The request headers that the server uses. All others only count against the size limit.
+struct CallHeaders {
+  private(set) var path = ""
+  private(set) var token: Bytes?
+  private(set) var requiresLeader = false
+  private(set) var timeout: TimeAmount?
+  private(set) var hasMalformedTimeout = false
+  private(set) var isPost = false
+  private(set) var isGRPC = false
+  private(set) var bytes = 0
+
+  mutating func add(name: UnsafeRawBufferPointer, value whole: UnsafeRawBufferPointer) {
+    bytes += name.count + whole.count + 32
+    let value = unsafe UnsafeRawBufferPointer(rebasing: whole.prefix(GRPCLimits.valueBytes))
+    // A string of up to 15 bytes needs no allocation.
+    switch unsafe String(decoding: name.prefix(15), as: UTF8.self) {
+    case ":path": path = unsafe String(decoding: value, as: UTF8.self)
+    case ":method": isPost = unsafe value.elementsEqual("POST".utf8)
+    case "content-type": isGRPC = unsafe value.starts(with: "application/grpc".utf8)
+    case "hasleader": requiresLeader = unsafe value.elementsEqual("true".utf8)
+    case "token": token = Bytes(unsafe Array(value))
+    case "authorization" where token == nil:
+      let text = unsafe String(decoding: value, as: UTF8.self)
+      token = Bytes(text.prefix(7).lowercased() == "bearer " ? String(text.dropFirst(7)) : text)
+    case "grpc-timeout":
+      timeout = Self.timeout(unsafe String(decoding: value, as: UTF8.self))
+      hasMalformedTimeout = timeout == nil
+    default: break
+    }
+  }
+
+  /// Parses up to eight digits and a unit.
+  private static func timeout(_ text: String) -> TimeAmount? {
+    guard text.utf8.count <= 9, let count = UInt64(text.dropLast()) else { return nil }
+    return switch text.last {
+    case "n": TimeAmount(nanoseconds: count)
+    case "u": .microseconds(count)
+    case "m": .milliseconds(count)
+    case "S": .seconds(count)
+    case "M": .seconds(60 * count)
+    // More hours would overflow a time in nanoseconds.
+    case "H": .seconds(3600 * min(count, 1_000_000))
+    default: nil
+    }
+  }
+}

@@ -1,0 +1,253 @@
+package import KVBase
+package import KVLoop
+internal import KVWire
+internal import Synchronization
+
+/// One call, confined to the thread of its port's event loop.
+///
+/// It counts against the port's limits until it is released. Work that outlasts a cancellation must
+/// retain it, so that a client cannot pile up such work by resetting its streams.
+package final class GRPCCall: @unchecked Sendable {
+  private struct Input {
+    var messages = IncomingMessages()
+    /// Received bytes that have not been returned to the stream's window.
+    var withheldBytes = 0
+    /// The size of the only request, once it has been delivered.
+    var requestBytes: Int?
+    var isPaused = false
+    var hasEnded = false
+    var hasReportedEnd = false
+  }
+
+  private struct Output {
+    var messages = OutgoingMessages()
+    var hasStarted = false
+    var awaitsDrain = false
+    /// Set when the call ends.
+    var status: GRPCStatus?
+  }
+
+  /// The service may lower this in `accept`.
+  package var messageLimit = GRPCLimits.messageBytes
+  /// The server cancels the call at this time.
+  package let deadline: Instant?
+  let kind: GRPCMethodKind?
+  private let stream: Int32
+  private let headers: CallHeaders
+  private let owner: GRPCConnection
+  private var handler: (any GRPCHandler)?
+  private var input = Input()
+  private var output = Output()
+  /// When the client must have completed a message or, after the call's end, accepted more output.
+  private var stallDeadline: Instant?
+  private var memory = (service: 0, charged: 0)
+
+  init(stream: Int32, _ headers: CallHeaders, on owner: GRPCConnection) {
+    (self.stream, self.headers, self.owner) = (stream, headers, owner)
+    deadline = headers.timeout.map { owner.lastHeard + $0 }
+    kind = owner.port.service.kind(ofMethod: headers.path)
+    owner.port.usage.calls.add(1, ordering: .relaxed)
+    owner.port.usage.streams.add(1, ordering: .relaxed)
+  }
+
+  deinit {
+    owner.port.usage.calls.subtract(1, ordering: .relaxed)
+    owner.port.usage.requestBytes.subtract(input.requestBytes ?? 0, ordering: .relaxed)
+  }
+
+  // MARK: For the service
+
+  package var path: String { headers.path }
+  /// The metadata `token`, or otherwise `authorization` without a leading `Bearer`.
+  package var token: Bytes? { headers.token }
+  /// Whether the metadata `hasleader` is true.
+  package var requiresLeader: Bool { headers.requiresLeader }
+  package var remote: String { owner.remote }
+  package var isConfidential: Bool { owner.connection.isEncrypted || owner.connection.isLoopback }
+  /// The common name of the client's verified certificate.
+  package var peerCommonName: String? { owner.connection.peerCommonName }
+  package var loop: EventLoop { executor.loop }
+  package var executor: LoopTaskExecutor { owner.port.executor }
+  package var isOpen: Bool { output.status == nil }
+  /// Whether the service should wait for `callDidDrain`. No message is delivered until then.
+  package var isCongested: Bool { output.awaitsDrain }
+
+  /// Queues a message, unless the call has ended.
+  package func send(_ message: [UInt8]) {
+    guard isOpen else { return }
+    output.messages.append(message)
+    if output.messages.heldBytes >= GRPCLimits.congestedBytes { output.awaitsDrain = true }
+    output.hasStarted ? owner.http2?.resumeResponse(on: stream) : owner.http2?.respond(on: stream)
+    output.hasStarted = true
+    recount()
+    owner.schedule()
+  }
+
+  /// Sends the status after the queued messages, unless the call has ended.
+  package func finish(_ status: GRPCStatus = .ok) {
+    guard isOpen else { return }
+    end(status)
+    if output.hasStarted {
+      owner.http2?.resumeResponse(on: stream)
+    } else {
+      let httpStatus = !headers.isGRPC ? "415" : headers.isPost ? "200" : "405"
+      owner.http2?.finish(stream, status, httpStatus: httpStatus)
+    }
+    recount()
+    owner.schedule()
+  }
+
+  package func pauseReading() { input.isPaused = true }
+
+  package func resumeReading() {
+    if input.isPaused { owner.schedule(self) }
+    input.isPaused = false
+  }
+
+  /// Sets the memory that the service holds for this call. It counts against the request budget, so
+  /// an increase can close this connection or others.
+  package func hold(bytes: Int) {
+    guard isOpen else { return }
+    memory.service = bytes
+    recount()
+  }
+
+  // MARK: Events of the stream
+
+  func start() {
+    do throws(GRPCStatus) {
+      try owner.port.check(headers, isEncrypted: owner.connection.isEncrypted)
+      let accepted = try owner.port.service.accept(self)
+      guard isOpen else { return }
+      handler = accepted
+      if kind != .bidirectional { stallDeadline = owner.lastHeard + GRPCLimits.receiveTimeout }
+      recount()
+    } catch {
+      finish(error)
+    }
+  }
+
+  func receive(_ bytes: UnsafeRawBufferPointer) {
+    guard isOpen else { return }
+    unsafe input.messages.append(bytes)
+    input.withheldBytes += bytes.count
+    recount()
+    owner.schedule(self)
+  }
+
+  func inputEnded() {
+    input.hasEnded = true
+    owner.schedule(self)
+  }
+
+  func moveOutput(into target: UnsafeMutableRawBufferPointer) -> (count: Int, isLast: Bool) {
+    let count = unsafe output.messages.move(into: target)
+    recount()
+    if !isOpen { stallDeadline = nil }
+    if hasDrained { owner.schedule(self) }
+    guard output.messages.isEmpty, let status = output.status else { return (count, false) }
+    owner.http2?.finish(stream, status, httpStatus: nil)
+    return (count, true)
+  }
+
+  func streamClosed() {
+    let handler = handler
+    if isOpen { end(GRPCStatus(.cancelled)) }
+    output.messages = OutgoingMessages()
+    owner.connection.share?.heldBytes -= memory.charged
+    owner.port.usage.streams.subtract(1, ordering: .relaxed)
+    handler?.callWasCancelled(self)
+  }
+
+  func cancel(_ status: GRPCStatus) {
+    let handler = handler
+    finish(status)
+    handler?.callWasCancelled(self)
+  }
+
+  /// Acts on an expired timeout, and returns the time of the next one.
+  func checkTimeouts(now: Instant) -> Instant {
+    let isStalled = stallDeadline.map { $0 <= now } ?? false
+    if !isOpen {
+      if isStalled { owner.http2?.reset(stream) }
+      if isStalled || stallDeadline == nil { stallDeadline = now + GRPCLimits.sendTimeout }
+    } else if let deadline, deadline <= now {
+      cancel(GRPCStatus(.deadlineExceeded, "context deadline exceeded"))
+    } else if isStalled, isReading {
+      let limit = GRPCLimits.receiveTimeout
+      cancel(GRPCStatus(.deadlineExceeded, "the request message was incomplete after \(limit)"))
+    } else if isStalled {
+      stallDeadline = nil
+    }
+    return min(stallDeadline ?? .distantFuture, (isOpen ? deadline : nil) ?? .distantFuture)
+  }
+
+  // MARK: Delivery
+
+  private var isReading: Bool { isOpen && !input.isPaused && !isCongested }
+  private var hasDrained: Bool {
+    output.awaitsDrain && output.messages.heldBytes <= GRPCLimits.congestedBytes / 2
+  }
+
+  /// Passes the pending events to the handler.
+  func deliver() {
+    if hasDrained {
+      output.awaitsDrain = false
+      handler?.callDidDrain(self)
+    }
+    do throws(GRPCStatus) {
+      while isReading, let message = try input.messages.next(limit: messageLimit) {
+        stallDeadline = nil
+        if kind != .bidirectional { try admitRequest(bytes: message.count) }
+        recount()
+        handler?.call(self, didReceive: message)
+      }
+      guard isReading else { return }
+      try input.hasEnded ? reportEnd() : awaitInput()
+    } catch {
+      cancel(error)
+    }
+  }
+
+  private func admitRequest(bytes: Int) throws(GRPCStatus) {
+    guard input.requestBytes == nil else {
+      throw GRPCStatus(.internal, "the method takes one request message, but got several")
+    }
+    let usage = owner.port.usage
+    guard usage.requestBytes.load(ordering: .relaxed) + bytes <= GRPCLimits.requestBytes else {
+      throw GRPCPort.overloaded("the requests in progress exceed \(GRPCLimits.requestBytes) bytes")
+    }
+    usage.requestBytes.add(bytes, ordering: .relaxed)
+    input.requestBytes = bytes
+  }
+
+  private func awaitInput() {
+    owner.http2?.consume(input.withheldBytes, on: stream)
+    input.withheldBytes = 0
+    guard stallDeadline == nil, !input.messages.isEmpty else { return }
+    stallDeadline = SystemClock.instant() + GRPCLimits.receiveTimeout
+  }
+
+  private func reportEnd() throws(GRPCStatus) {
+    guard input.messages.isEmpty, kind == .bidirectional || input.requestBytes != nil else {
+      throw GRPCStatus(.internal, "the request ended without a complete message")
+    }
+    guard kind == .bidirectional, !input.hasReportedEnd else { return }
+    input.hasReportedEnd = true
+    handler?.callDidEndInput(self)
+  }
+
+  private func end(_ status: GRPCStatus) {
+    (output.status, stallDeadline, memory.service) = (status, nil, 0)
+    input.messages = IncomingMessages()
+    owner.port.usage.record(status.code, method: kind == nil ? "unknown" : path)
+    handler = nil
+  }
+
+  private func recount() {
+    let buffered = input.messages.heldBytes + output.messages.heldBytes
+    let change = GRPCLimits.callBytes + buffered + memory.service - memory.charged
+    memory.charged += change
+    owner.connection.share?.heldBytes += change
+  }
+}
