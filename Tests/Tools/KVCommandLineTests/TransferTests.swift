@@ -1,4 +1,5 @@
 import Foundation
+import KVBase
 import TestSupport
 import Testing
 
