@@ -24,7 +24,7 @@ struct IncomingMessages {
     guard buffer[start] == 0 else {
       throw GRPCStatus(.unimplemented, "compressed messages are not supported: disable compression")
     }
-    let length = Int(Bytes(buffer).load(UInt32.self, at: start + 1).byteSwapped)
+    let length = Int(Bytes(buffer).load(UInt32.self, at: start + 1))
     guard length <= limit else {
       // Clients recognize this text of grpc-go.
       throw GRPCStatus(
