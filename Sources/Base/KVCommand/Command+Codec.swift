@@ -7,7 +7,7 @@ package import KVBase
 extension Command {
   package static let formatVersion: UInt8 = 1
 
-  /// Kinds below 16 belong to `KeyMutation`, and kinds from 32 up belong to `MetaCommand`.
+  /// Kinds below 16 belong to `KeyMutation`, and kinds from 32 to 127 belong to `MetaCommand`.
   private enum Kind: UInt8 {
     case dropKeyspaceRecords = 16
     case expireSessions = 17
@@ -23,6 +23,9 @@ extension Command {
     case expire = 27
     case raiseVersions = 28
     case idempotentTransaction = 29
+    case history = 30
+    case openHistory = 128
+    case raiseRevisions = 129
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -70,6 +73,17 @@ extension Command {
     case .raiseVersions(let floor):
       encodeHeader(Kind.raiseVersions.rawValue, into: &writer)
       writer.append(floor)
+    case .history(let keyspace, let request):
+      encodeHeader(Kind.history.rawValue, into: &writer)
+      writer.append(keyspace.rawValue)
+      request.encode(into: &writer)
+    case .openHistory(let keyspace, let seconds):
+      encodeHeader(Kind.openHistory.rawValue, into: &writer)
+      writer.append(keyspace.rawValue)
+      writer.append(seconds)
+    case .raiseRevisions(let time):
+      encodeHeader(Kind.raiseRevisions.rawValue, into: &writer)
+      writer.append(time)
     case .meta(let command):
       encodeHeader(command.kind.rawValue, into: &writer)
       command.encode(into: &writer)
@@ -137,6 +151,12 @@ extension Command {
       body = .transaction(transaction)
     case .expireDue: body = .expireDue
     case .raiseVersions: body = .raiseVersions(floor: try reader.read(UInt64.self))
+    case .history:
+      body = .history(KeyspaceID(try reader.read(UInt32.self)), try HistoryRequest(from: &reader))
+    case .openHistory:
+      let keyspace = KeyspaceID(try reader.read(UInt32.self))
+      body = .openHistory(keyspace, retentionSeconds: try reader.read())
+    case .raiseRevisions: body = .raiseRevisions(copiedAt: try reader.read())
     case .expire:
       let keyspace = KeyspaceID(try reader.read(UInt32.self))
       let count = try reader.readCount(limit: Limits.pageRecords, minimumSize: 3, what: "keys")

@@ -62,6 +62,13 @@ package enum CommandBody: Hashable, Sendable {
   /// Makes the versions of later entries higher than `floor`, because clients may hold lower ones
   /// from a discarded history. Idempotent. Requires `ClusterVersion.third`.
   case raiseVersions(floor: UInt64)
+  /// This case and the next two require `ClusterVersion.third`.
+  indirect case history(KeyspaceID, HistoryRequest)
+  /// Starts a keyspace's history, and precedes its first write. Idempotent.
+  case openHistory(KeyspaceID, retentionSeconds: UInt32)
+  /// Raises the revisions of all history keyspaces, because a data directory was found to be a copy
+  /// at this time, in microseconds. Idempotent.
+  case raiseRevisions(copiedAt: UInt64)
   /// Meta group only.
   case meta(MetaCommand)
 }

@@ -57,6 +57,9 @@ extension CommandResult {
       writer.append(raw: [30, succeeded ? 1 : 0, operation] as [UInt8])
       result.encode(into: &writer)
     case .transactionRefused(let refusal): append(31, refusal.rawValue)
+    case .history(let reply):
+      writer.append(UInt8(32))
+      reply.encode(into: &writer)
     }
   }
 
@@ -67,6 +70,7 @@ extension CommandResult {
       let (succeeded, operation) = (try reader.readBool(), try reader.read(UInt8.self))
       self = .transactionFailed(
         succeeded: succeeded, operation: operation, try CommandResult(nestedIn: &reader))
+    case 32: self = .history(try HistoryReply(from: &reader))
     case let kind: try self.init(kind, from: &reader)
     }
   }

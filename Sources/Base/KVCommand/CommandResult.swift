@@ -67,6 +67,7 @@ package enum CommandResult: Hashable, Sendable {
   /// `operation` counts from 0 in the branch that `succeeded` selects.
   indirect case transactionFailed(succeeded: Bool, operation: UInt8, CommandResult)
   case transactionRefused(TransactionRefusal)
+  indirect case history(HistoryReply)
 }
 
 /// The reason why a membership change or a related cluster map change was rejected.
@@ -186,6 +187,8 @@ extension CommandResult {
     case .transaction(let result): .effective(version: result.version)
     case .transactionFailed(_, _, let result): result.conclusion
     case .transactionRefused(let refusal): .refused(refusal.text)
+    case .history(let reply):
+      if case .refused(let refusal) = reply.body { .refused(refusal.text) } else { .other }
     case .sagaAhead:
       .refused("the timestamp in the saga ID is ahead of the nodes' clocks")
     case .done, .keyspace, .keyspaceExists, .noSuchKeyspace, .tooManyKeyspaces, .invalidName,

@@ -11,10 +11,12 @@ package enum ReadCommand: Hashable, Sendable {
   indirect case pending(ReadCommand)
   /// Runs a transaction that only reads, on one view of the state.
   indirect case transaction(Transaction)
+  /// Runs a request that only reads.
+  indirect case history(KeyspaceID, HistoryRequest)
 
   package var keyspace: KeyspaceID {
     switch self {
-    case .get(let keyspace, _), .multiGet(let keyspace, _): keyspace
+    case .get(let keyspace, _), .multiGet(let keyspace, _), .history(let keyspace, _): keyspace
     case .scan(let scan): scan.keyspace
     case .pending(let read): read.keyspace
     case .transaction(let transaction): transaction.keyspace
@@ -47,6 +49,9 @@ package enum ReadCommand: Hashable, Sendable {
       transaction.encode(into: &writer)
       var reader = ByteReader(writer.take())
       return .transaction((try? Transaction(from: &reader)) ?? transaction)
+    case .history(let keyspace, let request):
+      var reader = ByteReader(request.encoded)
+      return .history(keyspace, (try? HistoryRequest(from: &reader)) ?? request)
     }
   }
 }
@@ -85,6 +90,8 @@ package struct Record: Hashable, Sendable {
   package var deadline: UInt64 = 0
   /// The number of the lease whose end deletes the record, or 0.
   package var lease: UInt64 = 0
+  /// Only a `HistoryReply` carries the stamp to clients.
+  package var stamp = RevisionStamp()
 
   package init(version: LogIndex, value: Bytes) {
     self.version = version
@@ -116,6 +123,6 @@ package enum ReadResult: Hashable, Sendable {
   case keyspaceDropped
   /// The values of a multi-get and their record headers exceed `Limits.multiGetBytes` in total.
   case tooLarge
-  /// The result of a read-only transaction, as that of a command.
+  /// The result of a read-only transaction or `HistoryRequest`, as that of a command.
   indirect case transaction(CommandResult)
 }

@@ -52,7 +52,7 @@ extension ClientCore {
       calls[slot].route = .group(group)
       return true
     case .mutate, .get, .transaction, .readTransaction, .watch, .multiGet, .scan, .gets, .page,
-      .repair:
+      .repair, .history:
       guard let keyspace = resolveKeyspace(slot, now, &outputs),
         checkClusterVersion(slot, now, &outputs)
       else { return false }
@@ -84,6 +84,15 @@ extension ClientCore {
       claim.idempotencyKey = id
       calls[slot].work = .transaction(claim)
       group = routes.group(of: id.key, in: keyspace)
+    case .history:
+      guard keyspace.hasHistory else {
+        // The keyspace may have been replaced by one with history.
+        fetchMap(now)
+        let message = keyspace.noHistoryMessage
+        fail(slot, Failure(.invalidArgument, .wrongMode, notStarted: true, message), now, &outputs)
+        return false
+      }
+      group = routes.group(of: Bytes(), in: keyspace)
     case .watch(let node, _): return resolve(slot, to: node, now, &outputs)
     case .multiGet(let keys):
       beginMultiGet(slot, keys, in: keyspace, now, &outputs)

@@ -44,6 +44,8 @@ package enum ClientOperation: Sendable {
   /// Runs a transaction in a cp keyspace. The outcome is `applied`. A transaction without a write
   /// in either branch is sent as a read, so the options of reads apply to it.
   indirect case transaction(Transaction)
+  /// Runs a request in a history keyspace. The outcome is `applied`, also for a read.
+  indirect case history(HistoryRequest)
   /// Makes one attempt at the node, which may hold the request until the call's timeout. The
   /// request keeps its keyspace ID, so that it never reaches a newer keyspace of the same name.
   indirect case watch(NodeID, WatchRequest)
@@ -55,6 +57,7 @@ package enum ClientOperation: Sendable {
     name: String, mode: KeyspaceMode, quorum: APSettings = APSettings())
   /// Creates a cp keyspace whose keys are all in one partition.
   case createPinnedKeyspace(name: String)
+  case createHistoryKeyspace(name: String, retentionSeconds: UInt32)
   case dropKeyspace(name: String)
   /// Sends a command to the meta group, such as adding a node or a user.
   case changeMembers(MetaCommand)

@@ -45,6 +45,8 @@ package enum Reply: Sendable {
       return keys.reduce(header) { $0 + $1.key.count + $1.found.encodedSize }
     case .applied(.transaction(let result), _), .read(.transaction(.transaction(let result)), _):
       return header + result.approximateSize
+    case .applied(.history(let reply), _), .read(.transaction(.history(let reply)), _):
+      return header + reply.approximateSize
     case .watch(let parts):
       return parts.reduce(header) { $1.changes.reduce($0 + perRecord) { $0 + $1.encodedSize } }
     case .compaction: return header
@@ -84,6 +86,7 @@ extension Reply {
       Self.encodeHeader(.applied, into: &writer)
       receipt.encode(into: &writer)
       result.encode(into: &writer)
+      if case .history = result { writer.append(receipt.history) }
     case .read(let result, let receipt):
       Self.encode(result, receipt, into: &writer)
     case .stored(let receipt):
@@ -208,8 +211,7 @@ extension Reply {
     }
     switch kind {
     case .applied:
-      let receipt = try Receipt(from: &reader)
-      self = .applied(try CommandResult(from: &reader), receipt)
+      self = try Self.applied(from: &reader)
     case .record:
       let receipt = try Receipt(from: &reader)
       self = .read(.record(try Self.record(from: &reader)), receipt)
@@ -258,11 +260,18 @@ extension Reply {
     try reader.finish()
   }
 
+  private static func applied(from reader: inout ByteReader) throws(WireError) -> Reply {
+    var receipt = try Receipt(from: &reader)
+    let result = try CommandResult(from: &reader)
+    if case .history = result { receipt.history = try reader.read(UInt32.self) }
+    return .applied(result, receipt)
+  }
+
   private static func record(from reader: inout ByteReader) throws(WireError) -> Record? {
     guard try reader.readBool() else { return nil }
     let version = LogIndex(try reader.read(UInt64.self))
     return Record(
-      version: version, value: try reader.readSized(limit: Limits.valueBytes, what: "value"))
+      version: version, value: try reader.readStoredValue())
   }
 
   private static func page(from reader: inout ByteReader) throws(WireError) -> ReadResult {
@@ -273,7 +282,7 @@ extension Reply {
     for _ in 0..<count {
       let key = try reader.readShort(limit: Limits.keyBytes, what: "key")
       let version = LogIndex(try reader.read(UInt64.self))
-      let value = try reader.readSized(limit: Limits.valueBytes, what: "value")
+      let value = try reader.readStoredValue()
       records.append(ScannedRecord(key: key, record: Record(version: version, value: value)))
     }
     return .page(records, more: more)

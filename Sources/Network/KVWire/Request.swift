@@ -10,6 +10,7 @@ package enum Method: UInt16, Sendable, CaseIterable {
   case mutate = 0x0104
   case readTransaction = 0x0105
   case watch = 0x0106
+  case readHistory = 0x0107
   case map = 0x0201
   case status = 0x0202
   case health = 0x0203
@@ -205,6 +206,11 @@ extension Request {
     case .restore: body = .restore(try RestoreRequest(from: &reader))
     case .access: body = .access(try AccessQuery(from: &reader))
     case .watch: body = .watch(try WatchRequest(from: &reader))
+    case .readHistory:
+      let keyspace = KeyspaceID(try reader.read(UInt32.self))
+      let request = try HistoryRequest(from: &reader)
+      guard request.isReadOnly else { throw .invalid("history read: it has a write") }
+      body = .read(.history(keyspace, request))
     case .readTransaction:
       let transaction = try Transaction(from: &reader)
       guard transaction.isReadOnly else { throw .invalid("read transaction: it has a write") }
@@ -265,6 +271,7 @@ extension ReadCommand {
     case .scan: .scan
     case .pending(let read): read.method
     case .transaction: .readTransaction
+    case .history: .readHistory
     }
   }
 
@@ -277,6 +284,9 @@ extension ReadCommand {
     switch self {
     case .pending(let read): read.encode(into: &writer)
     case .transaction(let transaction): transaction.encode(into: &writer)
+    case .history(let keyspace, let request):
+      writer.append(keyspace.rawValue)
+      request.encode(into: &writer)
     case .get(let keyspace, let key):
       writer.append(keyspace.rawValue)
       writer.append(short: key)

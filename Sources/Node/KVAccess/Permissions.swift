@@ -51,6 +51,7 @@ struct Permissions: Hashable, Sendable {
       keyspace == .sagas || keys.allSatisfy { has(.read, keyspace, $0) }
     case .scan(let scan): has(.read, scan.keyspace, KeyRange(from: scan.from, to: scan.to))
     case .transaction(let transaction): permits(transaction)
+    case .history(let keyspace, let request): isAdmin || permits(request, keyspace)
     case .pending(let plain): permits(plain)
     }
   }
@@ -78,10 +79,11 @@ struct Permissions: Hashable, Sendable {
     case .mutate(.sagas, _, let mutation): isAdmin || permits(saga: mutation)
     case .mutate(let keyspace, let key, let mutation): permits(mutation, keyspace, key)
     case .transaction(let transaction): permits(transaction)
+    case .history(let keyspace, let request): isAdmin || permits(request, keyspace)
     case .endSession: true
     case .meta(let command): permits(command)
     case .dropKeyspaceRecords, .expireSessions, .saga, .version, .digestState, .backupHold,
-      .backupRelease, .restore, .expireDue, .expire, .raiseVersions:
+      .backupRelease, .restore, .expireDue, .expire, .raiseVersions, .openHistory, .raiseRevisions:
       false
     }
   }
@@ -103,7 +105,7 @@ struct Permissions: Hashable, Sendable {
     switch command {
     case .createKeyspace, .dropKeyspace, .addMember, .removeMember, .replaceMember, .drainMember,
       .undrainMember, .preferLeaders, .pauseMoves, .limitMoves, .abortMoves, .access,
-      .createPinnedKeyspace:
+      .createPinnedKeyspace, .createHistoryKeyspace:
       isAdmin
     case .registerMember, .abortMove, .move, .advanceMove, .completeMove, .deleteMember, .bootstrap:
       false
@@ -132,9 +134,7 @@ struct Permissions: Hashable, Sendable {
     let keyspace = transaction.keyspace
     if let id = transaction.idempotencyKey {
       // A claim names no record, but takes space in the keyspace.
-      guard id.user == user,
-        isAdmin || grants.contains(where: { $0.covers(.write, keyspace, $0.prefix) })
-      else { return false }
+      guard id.user == user, hasAny(.write, keyspace) else { return false }
     }
     return transaction.comparisons.allSatisfy { has(.read, keyspace, $0.key) }
       && transaction.then.allSatisfy { permits($0, keyspace) }
@@ -165,7 +165,48 @@ struct Permissions: Hashable, Sendable {
     }
   }
 
+  // MARK: History keyspaces
+
+  private func permits(_ request: HistoryRequest, _ keyspace: KeyspaceID) -> Bool {
+    var isTenant: Bool { hasAny(.read, keyspace) || hasAny(.write, keyspace) }
+    return switch request {
+    case .operation(let operation): isTenant && operation.allSatisfy { permits($0, keyspace) }
+    case .head, .size: mayMonitor || isTenant
+    case .changes(let range, _, _): has(.read, keyspace, range)
+    case .versions(let key, _, _): has(.read, keyspace, key)
+    case .compact: has(.write, keyspace, Bytes())
+    case .grant, .renew: hasAny(.write, keyspace)
+    // A grant that covers a prefix as a key also covers all keys with that prefix.
+    case .revoke(_, let prefixes):
+      !prefixes.isEmpty && prefixes.allSatisfy { has(.write, keyspace, $0) }
+    case .lease(_, let prefixes):
+      isTenant && (prefixes ?? []).allSatisfy { has(.read, keyspace, $0) }
+    case .leases: isTenant
+    case .beginImport, .load, .finishImport: isAdmin
+    }
+  }
+
+  /// As in etcd, a write needs read permission only if it returns records.
+  private func permits(_ operation: RevisionOperation, _ keyspace: KeyspaceID) -> Bool {
+    func may(_ permission: Grant.Permission, _ keys: KeySelector) -> Bool {
+      switch keys {
+      case .key(let key): has(permission, keyspace, key)
+      case .range(let range): has(permission, keyspace, range)
+      }
+    }
+    return switch operation {
+    case .range(let query): may(.read, query.keys)
+    case .put(let key, _, _, let reads): may(.write, .key(key)) && (!reads || may(.read, .key(key)))
+    case .delete(let keys, let reads): may(.write, keys) && (!reads || may(.read, keys))
+    case .transaction(let comparisons, _, _): comparisons.allSatisfy { may(.read, $0.keys) }
+    }
+  }
+
   // MARK: Grants
+
+  private func hasAny(_ permission: Grant.Permission, _ keyspace: KeyspaceID) -> Bool {
+    isAdmin || grants.contains { $0.covers(permission, keyspace, $0.prefix) }
+  }
 
   /// One grant must cover the whole range.
   private func has(_ permission: Grant.Permission, _ keyspace: KeyspaceID, _ range: KeyRange)

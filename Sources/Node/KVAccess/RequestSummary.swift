@@ -30,6 +30,7 @@ struct RequestSummary: Hashable, Sendable {
     case .read, .watch: return true
     case .mutate(let command, _):
       if case .mutate(let keyspace, _, _) = command.body { return keyspace != .sagas }
+      if case .history(_, let request) = command.body { return action(of: request) == nil }
       guard case .transaction = command.body else { return false }
       return true
     default: return false
@@ -70,6 +71,7 @@ struct RequestSummary: Hashable, Sendable {
     case .scan(let scan): Self("scan", name(scan.keyspace, map), .ordinary)
     case .pending(let plain): of(plain, map)
     case .transaction(let transaction): of(.transaction(transaction) as CommandBody, map)
+    case .history(let keyspace, _): Self("history", name(keyspace, map), .ordinary)
     }
   }
 
@@ -85,11 +87,22 @@ struct RequestSummary: Hashable, Sendable {
       return Self(mutation.name, name(keyspace, map), .ordinary)
     case .transaction(let transaction):
       return Self("transaction", name(transaction.keyspace, map), .ordinary)
+    case .history(let keyspace, let request):
+      let action = action(of: request)
+      return Self(action ?? "history", name(keyspace, map), action == nil ? .ordinary : .action)
     case .endSession: return Self("end_session", "", .ordinary)
     case .meta(let command): return of(command, map)
     case .dropKeyspaceRecords, .expireSessions, .saga, .version, .digestState, .backupHold,
-      .backupRelease, .restore, .expireDue, .expire, .raiseVersions:
+      .backupRelease, .restore, .expireDue, .expire, .raiseVersions, .openHistory, .raiseRevisions:
       return Self("internal_command")
+    }
+  }
+
+  private static func action(of request: HistoryRequest) -> String? {
+    switch request {
+    case .compact: "history_compact"
+    case .beginImport: "history_import"
+    default: nil
     }
   }
 
@@ -105,7 +118,8 @@ struct RequestSummary: Hashable, Sendable {
 
   private static func of(_ command: MetaCommand, _ map: ClusterMap) -> Self {
     switch command {
-    case .createKeyspace(let name, _, _), .createPinnedKeyspace(let name):
+    case .createKeyspace(let name, _, _), .createPinnedKeyspace(let name),
+      .createHistoryKeyspace(let name, _):
       Self("keyspace_create", name)
     case .dropKeyspace(let name): Self("keyspace_drop", name)
     case .addMember(let member): Self("member_add", "node \(member.node.rawValue)")

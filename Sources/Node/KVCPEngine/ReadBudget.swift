@@ -31,7 +31,16 @@ struct ReadBudget: Sendable {
     case .scan(let scan): overhead + scan.from.count + (scan.to?.count ?? 0)
     case .pending(let read): cost(of: read)
     case .transaction(let transaction): cost(of: transaction)
+    case .history(_, let request): cost(of: request)
     }
+  }
+
+  private static func cost(of request: HistoryRequest) -> Int {
+    if case .operation(.range(let query)) = request, case .key(let key) = query.keys {
+      return overhead + operationOverhead + key.count
+    }
+    // A decoded operation takes a few times the memory of its encoding.
+    return overhead + 4 * request.encoded.count
   }
 
   private static func cost(of transaction: Transaction) -> Int {

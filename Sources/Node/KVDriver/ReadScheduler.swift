@@ -62,7 +62,12 @@ final class ReadScheduler<IO: NodeIO> {
     if let found = try machines.readInMemory(read.group, read.command) {
       return runner.step(.readDone(read.number, found))
     }
-    let kind: JobKind = if case .get = read.command { .recordRead } else { .pageRead }
+    let kind: JobKind =
+      switch read.command {
+      case .get: .recordRead
+      case .history(_, let request) where !request.scans: .recordRead
+      default: .pageRead
+      }
     guard queue[kind].begin(.group(read)) else { return }
     // Copy the command, because a slice would keep the request's whole receive buffer alive.
     let started = try machines.beginRead(read.group, read.command.detached())

@@ -17,6 +17,8 @@ package struct NodeStatus: Sendable {
   /// New versions must exceed this: the node's own floor or that of the cluster map. It is 0 before
   /// the third cluster version.
   package var versionFloor: UInt64 = 0
+  /// The node's own floor, which is the time at which it found its directory to be a copy.
+  package var copiedAt: UInt64 = 0
   package var isUnderPressure = false
   package var isDiskStalled = false
   package var disk = DiskStatus()

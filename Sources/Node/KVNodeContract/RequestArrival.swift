@@ -69,6 +69,7 @@ package struct RequestArrival: Sendable {
     case .mutate(let command, _):
       switch command.body {
       case .transaction(let transaction): (.transaction, transaction.keyspace, true)
+      case .history(let keyspace, _): (.transaction, keyspace, true)
       case .endSession: (.endSession, nil, true)
       default: (.admin, nil, false)
       }
@@ -88,7 +89,7 @@ package struct RequestArrival: Sendable {
     case .multiGet: .multiGet
     case .scan: .scan
     case .pending(let plain): classify(plain)
-    case .transaction: .transaction
+    case .transaction, .history: .transaction
     }
   }
 }

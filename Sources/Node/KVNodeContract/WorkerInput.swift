@@ -49,8 +49,8 @@ package enum WorkerInput: Sendable {
   /// everything committed before this node started, so it is safe to create and remove replicas
   /// based on it.
   case reconcileWithMap(isCurrent: Bool)
-  /// Propose to delete the records of dropped keyspaces.
-  case dropRecords
+  /// Propose to delete the records of dropped keyspaces, and to open histories.
+  case maintainKeyspaces
   /// Propose the command to the meta group, if this node is its leader.
   case propose(CommandBody)
   /// The state has been flushed to disk, so the logs can be compacted. Only a limited window of

@@ -177,8 +177,8 @@ package struct NodeCore: Sendable {
   private mutating func route(
     _ request: Request, from caller: Caller, now: Now, _ outputs: inout NodeOutputs
   ) {
-    if worker.hasPinnedKeyspaces, host.newestVersion(of: caller.connection) == .first,
-      let failure = OlderClients.refusal(of: request, host.map)
+    if worker.hasPinnedKeyspaces, case let version = host.newestVersion(of: caller.connection),
+      version < .newest, let failure = OlderClients.refusal(of: request, from: version, host.map)
     {
       outputs.arrivals.append(RequestArrival(request, from: caller, at: now.instant))
       return outputs.fail(caller, failure)
@@ -308,7 +308,7 @@ package struct NodeCore: Sendable {
         + host.gauges.alarms + [divergenceAlarm].compactMap { $0 })
   }
 
-  func report(now: Now) -> NodeReport {
+  func report(now: Now, statistics: CPStatistics? = nil) -> NodeReport {
     var report = NodeReport(
       node: node, directoryID: directoryID, clusterID: host.clusterID, epoch: host.map.epoch,
       version: software, uptimeMilliseconds: (now.instant - startedAt).milliseconds,
@@ -323,14 +323,16 @@ package struct NodeCore: Sendable {
         receivedBytes: worker.turn.receiveBudget.receivedBytes,
         bytesPerSecond: UInt64(host.transferBytesPerSecond)
       ))
-    report.stuckSagas = UInt32(clamping: worker.cp.statistics.stuckSagas)
+    report.stuckSagas = UInt32(clamping: (statistics ?? worker.cp.statistics).stuckSagas)
     return report
   }
 
   package func measurements(now: Now) -> NodeMeasurements {
-    NodeMeasurements(
-      report: report(now: now), health: health, gauges: host.gauges, map: host.map,
-      cp: worker.cp.statistics, isDiskStalled: worker.turn.status.isDiskStalled,
+    let statistics = worker.cp.statistics
+    return NodeMeasurements(
+      report: report(now: now, statistics: statistics), health: health, gauges: host.gauges,
+      map: host.map,
+      cp: statistics, isDiskStalled: worker.turn.status.isDiskStalled,
       watchPolls: watches.pollCount, watchHistoryBytes: watches.feedBytes)
   }
 

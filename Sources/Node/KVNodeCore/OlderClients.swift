@@ -7,21 +7,26 @@ internal import KVWire
 ///
 /// The clients of protocols 1 and 7 can neither decode the descriptor of a pinned keyspace nor
 /// route to it. Such a client sees a plain cp keyspace and cannot use it.
+/// Likewise, a client of protocol 8 sees a history keyspace as a pinned one, and cannot use it.
 enum OlderClients {
-  /// Returns the error for a first-version client that reads or writes a pinned keyspace.
-  static func refusal(of request: Request, _ map: ClusterMap) -> Failure? {
+  /// Returns the error for a client that uses a keyspace which its version does not know.
+  static func refusal(of request: Request, from version: ClusterVersion, _ map: ClusterMap)
+    -> Failure?
+  {
     let used = keyspaces(of: request).compactMap { map.keyspace($0) }
-    guard let pinned = used.first(where: { $0.pinnedPartition != nil }) else { return nil }
+    guard let newer = used.first(where: { adapted($0, to: version) != $0 }) else { return nil }
+    let kind = newer.hasHistory ? "history" : "pinned"
     return Failure(
       .unimplemented, .wrongMode, notStarted: true,
-      "this client is too old for the pinned keyspace '\(pinned.name)': upgrade the client")
+      "this client is too old for the \(kind) keyspace '\(newer.name)': upgrade the client")
   }
 
   private static func keyspaces(of request: Request) -> [KeyspaceID] {
     if case .read(let read) = request.body { return [read.keyspace] }
-    guard case .mutate(let command, _) = request.body,
-      case .mutate(let keyspace, _, let mutation) = command.body
-    else { return [] }
+    if case .watch(let watch) = request.body { return [watch.keyspace] }
+    guard case .mutate(let command, _) = request.body else { return [] }
+    if case .transaction(let transaction) = command.body { return [transaction.keyspace] }
+    guard case .mutate(let keyspace, _, let mutation) = command.body else { return [] }
     guard keyspace == .sagas, case .put(let put) = mutation,
       case .start(let plan)? = try? SagaRequest(decoding: put.value)
     else { return [keyspace] }
@@ -33,7 +38,7 @@ enum OlderClients {
     switch reply {
     case .map(var view):
       view.map.version = min(view.map.version, version)
-      if version == .first { view.map.keyspaces = view.map.keyspaces.map(unpinned) }
+      view.map.keyspaces = view.map.keyspaces.map { adapted($0, to: version) }
       reply = .map(view)
     case .read(let result, var receipt):
       receipt.history = 0
@@ -42,21 +47,23 @@ enum OlderClients {
       report.stuckSagas = 0
       for at in report.groups.indices where version == .first { report.groups[at].voters = [] }
       reply = .status(report)
-    case _ where version > .first: break
-    case .health(var report):
+    case .health(var report) where version == .first:
       report.alarms = []
       reply = .health(report)
     case .applied(.keyspace(let keyspace), let receipt):
-      reply = .applied(.keyspace(unpinned(keyspace)), receipt)
+      reply = .applied(.keyspace(adapted(keyspace, to: version)), receipt)
     case .applied(.keyspaceExists(let keyspace), let receipt):
-      reply = .applied(.keyspaceExists(unpinned(keyspace)), receipt)
+      reply = .applied(.keyspaceExists(adapted(keyspace, to: version)), receipt)
     default: break
     }
   }
 
-  private static func unpinned(_ keyspace: KeyspaceDescriptor) -> KeyspaceDescriptor {
+  private static func adapted(_ keyspace: KeyspaceDescriptor, to version: ClusterVersion)
+    -> KeyspaceDescriptor
+  {
     var keyspace = keyspace
-    keyspace.pinnedPartition = nil
+    if version < .third { keyspace.retentionSeconds = nil }
+    if version < .second { keyspace.pinnedPartition = nil }
     return keyspace
   }
 }

@@ -13,10 +13,12 @@ package struct KeyspaceRepair: Sendable {
     var partition: PartitionID?
     /// Whether one of their keys hashes to another partition.
     var isPinned = false
+    var retentionSeconds: UInt32?
 
     fileprivate func fits(_ descriptor: KeyspaceDescriptor) -> Bool {
       policy == (descriptor.mode == .ap ? descriptor.apSettings.conflict : nil)
         && descriptor.pinnedPartition.map { $0 == partition } ?? !isPinned
+        && descriptor.retentionSeconds == retentionSeconds
     }
   }
 
@@ -37,7 +39,7 @@ package struct KeyspaceRepair: Sendable {
       let held = holdings.filter { $0.keyspace == id }
       // The descriptor may come from an uncommitted entry that a later leader has replaced.
       if let known = map.keyspace(id), held.contains(where: { $0.fits(known) }) { continue }
-      add(id, policy: held.first?.policy, pinnedTo: held.first(where: \.isPinned)?.partition)
+      add(id, policy: held.first?.policy, pinnedBy: held.first(where: \.isPinned))
     }
     // A grant on a replaced descriptor would apply to the records of another keyspace.
     let gone = Set((added + removed).map(\.id))
@@ -47,13 +49,14 @@ package struct KeyspaceRepair: Sendable {
     }
   }
 
-  private mutating func add(_ id: KeyspaceID, policy: ConflictPolicy?, pinnedTo: PartitionID?) {
+  private mutating func add(_ id: KeyspaceID, policy: ConflictPolicy?, pinnedBy holding: Holding?) {
     var name = "recovered-\(id.rawValue)"
     while map.keyspace(named: name) != nil { name += "_" }
     var descriptor = KeyspaceDescriptor(
       id: id, name: name, mode: policy == nil ? .cp : .ap,
       apSettings: APSettings(conflict: policy ?? .lastWriteWins))
-    descriptor.pinnedPartition = pinnedTo
+    descriptor.pinnedPartition = holding?.partition
+    descriptor.retentionSeconds = holding?.retentionSeconds
     map.keyspaces = (map.keyspaces.filter { $0.id != id } + [descriptor]).sorted { $0.id < $1.id }
     if policy != nil { map.hasHadAPKeyspace = true }
     added.append(descriptor)

@@ -45,7 +45,7 @@ struct RecoveredGroup<Store: StateStore> {
 
   /// Returns the user keyspaces that have records, with one seek for each.
   func keyspaces() throws(StorageError) -> [KeyspaceID] {
-    let (view, end) = (try store.makeView(), key.records(of: .idempotencyKeys).from)
+    let (view, end) = (try store.makeView(), key.records(of: .history).from)
     var found: [KeyspaceID] = []
     var from = key.start(of: .record)
     while from < end {
@@ -59,6 +59,10 @@ struct RecoveredGroup<Store: StateStore> {
       }
     }
     return found
+  }
+
+  func histories() throws(StorageError) -> [HistoryHead] {
+    try HistoryHead.all(of: key, in: store.makeView())
   }
 
   /// Whether the keyspace has a record whose key hashes to another partition, which shows that the

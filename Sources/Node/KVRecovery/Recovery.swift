@@ -102,14 +102,21 @@ package final class Recovery<Store: StateStore, Log: LogStore> {
     var holdings: [KeyspaceRepair.Holding] = []
     var dropped: Set<KeyspaceID> = []
     for case (let at, let group?) in groups.enumerated() {
-      holdings += try group.keyspaces().map {
-        .init(keyspace: $0, partition: PartitionID(UInt16(at)))
+      let (partition, heads) = (PartitionID(UInt16(at)), try group.histories())
+      holdings += try group.keyspaces().filter { !heads.map(\.keyspace).contains($0) }
+        .map { .init(keyspace: $0, partition: partition) }
+      holdings += heads.map {
+        .init(
+          keyspace: $0.keyspace, partition: partition, isPinned: true,
+          retentionSeconds: $0.retentionSeconds)
       }
       dropped.formUnion(group.status.droppedKeyspaces)
     }
     let holders = Dictionary(grouping: holdings, by: \.keyspace)
     for (at, holding) in holdings.enumerated() where holders[holding.keyspace]?.count == 1 {
-      guard let partition = holding.partition, let group = groups[Int(partition.rawValue)] else {
+      guard !holding.isPinned, let partition = holding.partition,
+        let group = groups[Int(partition.rawValue)]
+      else {
         continue
       }
       holdings[at].isPinned = try group.hasForeignKey(
@@ -144,13 +151,22 @@ package final class Recovery<Store: StateStore, Log: LogStore> {
       createdMilliseconds: nowMilliseconds, map: report.keyspaces.map.forBackup)
     let (map, keyspaces) = (manifest.map, manifest.map.keyspaces)
     // A restore rebuilds the deadline index from the records.
-    let internals = [KeyspaceID.idempotencyKeys, .leases, .sagas, .sagaState]
+    let internals = [KeyspaceID.history, .idempotencyKeys, .leases, .sagas, .sagaState]
     var rows: UInt64 = 0
     for (at, group) in groups.enumerated() {
       let partition = PartitionID(UInt16(at))
       var cp = try BackupFileWriter(partition, .cp, in: directory)
+      // A keyspace whose history is lost needs a head, so that the restore raises its revision.
+      let open = try group?.histories().map(\.keyspace) ?? []
+      var lost = keyspaces.filter { $0.pinnedPartition == partition && !open.contains($0.id) }
+        .compactMap { own in own.retentionSeconds.map { HistoryHead(own.id, retentionSeconds: $0) }
+        }
       for keyspace in keyspaces.filter({ $0.mode == .cp }).map(\.id) + internals {
+        if keyspace > .history { while !lost.isEmpty { try cp.append(lost.removeFirst().row) } }
         try group?.scan(keyspace) { row throws(StorageError) in
+          while keyspace == .history, lost.first.map({ $0.keyspace < row.owner }) == true {
+            try cp.append(lost.removeFirst().row)
+          }
           guard row.owner.isInternal || map.keyspace(row.owner) != nil else { return }
           try cp.append(row)
           if keyspace == .idempotencyKeys { manifest.map.raise(to: row.requiredVersion) }

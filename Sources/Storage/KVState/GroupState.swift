@@ -30,6 +30,7 @@ struct GroupState {
 
   var stagedSagaRows = StagedSagaRows()
   var deadlines = DeadlineBounds()
+  var histories = HistoryTable()
   let idempotencyKeyLimit: Int
 
   /// The metadata that the current batch changed, and that must be written to the store at its end.
@@ -83,8 +84,23 @@ struct GroupState {
     meta?.skipDiscardedHistory(floor: floor)
   }
 
+  /// Applies `CommandBody.openHistory` or `CommandBody.raiseRevisions`.
+  mutating func changeHistories(by command: CommandBody, wallMilliseconds: UInt64) {
+    let time = min(wallMilliseconds, .max / 1000) * 1000
+    if case .openHistory(let keyspace, let seconds) = command, !isDropped(keyspace) {
+      histories.open(keyspace, retentionSeconds: seconds, at: time)
+    }
+    if case .raiseRevisions(let copiedAt) = command, !progress.isRestoring {
+      histories.restore(copiedAt: copiedAt, entryTime: time, now: progress.elapsedMilliseconds)
+    }
+  }
+
   /// See `ApplyResult.nextDeadline`. Nothing expires during a restore.
-  var nextDeadline: UInt64? { progress.isRestoring ? nil : deadlines.nextDeadline }
+  var nextDeadline: UInt64? {
+    guard !progress.isRestoring else { return nil }
+    guard !histories.isEmpty, let head = histories.nextToTrim else { return deadlines.nextDeadline }
+    return min(head.trimAt, deadlines.nextDeadline ?? .max)
+  }
 
   var status: GroupStatus {
     var status = GroupStatus(
@@ -190,6 +206,9 @@ extension GroupState {
       throw .damaged("state of \(group), generation \(generation): \(error)")
     }
     if loaded.progress.version >= .second { loaded.deadlines = try DeadlineBounds(key, in: view) }
+    if loaded.progress.version >= .third {
+      loaded.histories = HistoryTable(try HistoryHead.all(of: key, in: view))
+    }
     let sagaRows = try view.sagaRows(of: key)
     if loaded.progress.isRestoring {
       for row in sagaRows { loaded.stagedSagaRows.add(row) }

@@ -61,6 +61,8 @@ package struct ApplyResult: Sendable {
 
   /// The changes of records in user keyspaces that readers can see, in log order.
   package var changes: [Change] = []
+  /// The history keyspaces whose new revisions `changes` does not list completely and in order.
+  package var historyGaps: [KeyspaceID] = []
   /// No record or lease of the group expires before this elapsed time. It is a lower bound, which
   /// a `CommandBody.expireDue` entry raises. `nil` if nothing has a deadline.
   package var nextDeadline: UInt64?

@@ -35,10 +35,13 @@ package struct PinnedRead<Store: StateStore> {
   private let group: GroupID
   private let command: ReadCommand
   private let state: PublishedGroup
+  private let history: HistoryRead<Store>
 
   fileprivate init(
-    _ view: Store.View, _ group: GroupID, _ command: ReadCommand, _ state: PublishedGroup
+    _ view: Store.View, _ group: GroupID, _ command: ReadCommand, _ state: PublishedGroup,
+    _ history: HistoryRead<Store>
   ) {
+    self.history = history
     self.view = view
     self.group = group
     self.command = command
@@ -48,8 +51,14 @@ package struct PinnedRead<Store: StateStore> {
   package func finish() throws(StorageError) -> AppliedRead {
     let source = RecordSource<Store>(StateKey(group, state.generation), .view(view))
     var result: ReadResult?
-    if case .transaction = command {} else { result = try read() }
+    switch command {
+    case .transaction, .history: break
+    case .get, .multiGet, .scan, .pending: result = try read()
+    }
     do throws(Interruption) {
+      if case .history(let keyspace, let request) = command, !state.dropped.contains(keyspace) {
+        return try history.run(request, in: keyspace, state.progress, on: source)
+      }
       return try state.complete(command, result, from: source)
     } catch {
       throw error.storageError
@@ -91,7 +100,7 @@ package struct PinnedRead<Store: StateStore> {
       return try page(scan, stateKey, try pending?.all(in: scan) ?? [])
     case .pending(let plain): return try read(plain, pending: pending)
     // A transaction cannot read pending values, so it is never wrapped.
-    case .transaction: return .transaction(.noSuchKeyspace)
+    case .transaction, .history: return .transaction(.noSuchKeyspace)
     }
   }
 
@@ -159,7 +168,7 @@ private struct RecordPage {
 
 extension StateMachines {
   /// Reads from the group's current state. Returns `nil` if that needs file I/O, if `command` is
-  /// neither a `get` nor a transaction, or if the group is not open. Call on the apply thread.
+  /// a multi-get or a scan, or if the group is not open. Call on the apply thread.
   package func readInMemory(
     _ group: GroupID, _ command: ReadCommand
   ) throws(StorageError) -> AppliedRead? {
@@ -181,6 +190,10 @@ extension StateMachines {
       case .absent: return AppliedRead(.record(nil), at: index)
       case .incomplete: return nil
       }
+    case .history(let keyspace, let request):
+      guard let head = groups[slot: slot].histories[keyspace] else { return nil }
+      return try HistoryRead.runInMemory(
+        request, head, groups[slot: slot].progress, stateKey, store)
     case .transaction: break
     case .multiGet, .scan, .pending: return nil
     }
@@ -207,7 +220,7 @@ extension StateMachines {
       let after = published.withLock { $0[group] }
       guard after?.generation == state.generation, after?.dropped.count == state.dropped.count
       else { continue }
-      return PinnedRead(view, group, command, state)
+      return PinnedRead(view, group, command, state, HistoryRead(store: store, counts: counts))
     }
     return nil
   }

@@ -59,6 +59,7 @@ package final class StateMachines<Store: StateStore> {
   /// data for other groups, unless they are open. `nil` means that any group may have had data.
   var groupsAtStart: [GroupID]?
   let published = Locked(GroupSlots<PublishedGroup>())
+  let counts = CountCache()
   @safe @exclusivity(unchecked) var applier: BatchApplier
   /// The store key of the current `readInMemory`.
   @safe @exclusivity(unchecked) var readKey = ByteWriter()

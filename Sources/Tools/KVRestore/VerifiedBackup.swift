@@ -22,6 +22,7 @@ struct VerifiedBackup: Sendable {
   init(path: String, manifest: BackupManifest) throws {
     self.path = path
     self.manifest = manifest
+    if manifest.map.keyspaces.contains(where: \.hasHistory) { requiredVersion = .third }
     var meter = RowMeter("verify", manifest)
     defer { meter.clear() }
     for (partition, stored) in zip(partitions, manifest.partitions) {

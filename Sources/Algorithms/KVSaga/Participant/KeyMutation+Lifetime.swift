@@ -8,6 +8,7 @@ extension KeyMutation {
     var record = Record(version: index, value: value)
     if kind != .put, let current {
       (record.deadline, record.lease) = (current.deadline, current.lease)
+      record.stamp.lease = current.stamp.lease
     }
     return record
   }

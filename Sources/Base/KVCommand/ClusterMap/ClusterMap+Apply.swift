@@ -9,7 +9,9 @@ extension ClusterMap {
     return switch command {
     case .createKeyspace(let name, let mode, let quorum):
       createKeyspace(name, mode, quorum, at: time)
-    case .createPinnedKeyspace(let name): createPinnedKeyspace(name, at: time)
+    case .createPinnedKeyspace(let name): createPinnedKeyspace(name, retention: nil, at: time)
+    case .createHistoryKeyspace(let name, let seconds):
+      createPinnedKeyspace(name, retention: seconds, at: time)
     case .dropKeyspace(let name): dropKeyspace(name)
     case .registerMember(let member): register(member)
     case .addMember(let member): add(member)
@@ -54,7 +56,7 @@ extension ClusterMap {
 
   private mutating func createKeyspace(
     _ name: String, _ mode: KeyspaceMode, _ quorum: APSettings, pinnedTo: PartitionID? = nil,
-    at time: UInt64
+    retention: UInt32? = nil, at time: UInt64
   ) -> CommandResult {
     guard KeyspaceDescriptor.problem(withName: name) == nil else { return .invalidName }
     if let existing = keyspace(named: name) { return .keyspaceExists(existing) }
@@ -64,7 +66,7 @@ extension ClusterMap {
     }
     var descriptor = KeyspaceDescriptor(
       id: nextKeyspace, name: name, mode: mode, apSettings: quorum)
-    descriptor.pinnedPartition = pinnedTo
+    (descriptor.pinnedPartition, descriptor.retentionSeconds) = (pinnedTo, retention)
     // Keyspace IDs are never reused, so that an in-flight entry for a dropped keyspace cannot
     // modify a newer keyspace.
     nextKeyspace = KeyspaceID(nextKeyspace.rawValue + 1)
@@ -75,8 +77,11 @@ extension ClusterMap {
     return .keyspace(descriptor)
   }
 
-  private mutating func createPinnedKeyspace(_ name: String, at time: UInt64) -> CommandResult {
-    guard version >= .second else { return .transactionRefused(.oldVersion) }
+  private mutating func createPinnedKeyspace(_ name: String, retention: UInt32?, at time: UInt64)
+    -> CommandResult
+  {
+    let required: ClusterVersion = retention == nil ? .second : .third
+    guard version >= required else { return .transactionRefused(.needs(required)) }
     var counts = [Int](repeating: 0, count: partitions)
     for partition in keyspaces.compactMap(\.pinnedPartition) {
       counts[Int(partition.rawValue)] += 1
@@ -84,7 +89,8 @@ extension ClusterMap {
     let emptiest = counts.indices.min { counts[$0] < counts[$1] } ?? 0
     let partition =
       formerKeyspaces.entry(named: name)?.pinnedPartition ?? PartitionID(UInt16(emptiest))
-    return createKeyspace(name, .cp, APSettings(), pinnedTo: partition, at: time)
+    return createKeyspace(
+      name, .cp, APSettings(), pinnedTo: partition, retention: retention, at: time)
   }
 
   /// Removes the keyspace from the map and returns its descriptor. Each group still has to delete

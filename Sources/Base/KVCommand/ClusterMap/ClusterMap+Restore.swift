@@ -93,7 +93,7 @@ extension MetaCommand {
   package var conflictsWithRestore: Bool {
     switch self {
     case .createKeyspace, .dropKeyspace, .addMember, .removeMember, .replaceMember, .move,
-      .createPinnedKeyspace:
+      .createPinnedKeyspace, .createHistoryKeyspace:
       true
     case .registerMember, .drainMember, .undrainMember, .preferLeaders, .pauseMoves, .limitMoves,
       .abortMoves, .abortMove, .advanceMove, .completeMove, .deleteMember, .bootstrap, .access:

@@ -83,6 +83,7 @@ package struct ClusterMap: Hashable, Sendable {
   package var forBackup: ClusterMap {
     var map = self
     (map.version, map.formerKeyspaces) = (min(version, .second), FormerKeyspaces())
+    if keyspaces.contains(where: \.hasHistory) { map.version = .third }
     return map
   }
 

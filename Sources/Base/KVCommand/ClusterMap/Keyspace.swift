@@ -25,6 +25,14 @@ package struct KeyspaceDescriptor: Hashable, Sendable {
   package var apSettings: APSettings
   /// The partition that holds all keys of a pinned cp keyspace; `nil` for any other keyspace.
   package var pinnedPartition: PartitionID?
+  /// How long a history keyspace keeps a replaced record, or 0 for no limit. Such a keyspace is
+  /// pinned. `nil` for any other keyspace.
+  package var retentionSeconds: UInt32?
+
+  package var hasHistory: Bool { retentionSeconds != nil }
+  package var noHistoryMessage: String {
+    "keyspace '\(name)' has no history: use one from 'kvctl keyspace create NAME --history'"
+  }
 
   package init(
     id: KeyspaceID, name: String, mode: KeyspaceMode, apSettings: APSettings = APSettings()
@@ -43,12 +51,15 @@ package struct KeyspaceDescriptor: Hashable, Sendable {
   }
 
   /// Encoding: u32 id, name (u16 length, bytes), u8 mode; in mode `ap`, followed by `APSettings`.
-  /// A pinned keyspace has the mode 3, followed by its u16 partition.
+  /// A pinned keyspace has the mode 3, followed by its u16 partition. A history keyspace has
+  /// the mode 4, followed by its partition and its u32 retention.
   package func encode(into writer: inout ByteWriter) {
     writer.append(id.rawValue)
     writer.append(short: name)
-    writer.append(pinnedPartition == nil ? mode.rawValue : Self.pinnedMode)
+    let pinnedMode = hasHistory ? Self.historyMode : Self.pinnedMode
+    writer.append(pinnedPartition == nil ? mode.rawValue : pinnedMode)
     if let pinnedPartition { writer.append(pinnedPartition.rawValue) }
+    if let retentionSeconds { writer.append(retentionSeconds) }
     if mode == .ap { apSettings.encode(into: &writer) }
   }
 
@@ -56,8 +67,10 @@ package struct KeyspaceDescriptor: Hashable, Sendable {
     id = KeyspaceID(try reader.read(UInt32.self))
     name = try reader.readText(limit: MapLimits.keyspaceNameBytes, what: "keyspace name")
     var ahead = reader
-    if try ahead.read(UInt8.self) == Self.pinnedMode {
+    let raw = try ahead.read(UInt8.self)
+    if raw == Self.pinnedMode || raw == Self.historyMode {
       (mode, pinnedPartition) = (.cp, PartitionID(try ahead.read(UInt16.self)))
+      if raw == Self.historyMode { retentionSeconds = try ahead.read(UInt32.self) }
       reader = ahead
     } else {
       mode = try KeyspaceMode(from: &reader)
@@ -66,6 +79,7 @@ package struct KeyspaceDescriptor: Hashable, Sendable {
   }
 
   private static var pinnedMode: UInt8 { 3 }
+  private static var historyMode: UInt8 { 4 }
 
   /// Returns a message that explains why `name` is not a valid keyspace name, or `nil` if it is
   /// valid.

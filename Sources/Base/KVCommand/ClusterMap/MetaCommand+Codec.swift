@@ -23,6 +23,7 @@ extension MetaCommand {
     case abortMove = 50
     case access = 51
     case createPinnedKeyspace = 52
+    case createHistoryKeyspace = 53
   }
 
   var kind: Kind {
@@ -47,6 +48,7 @@ extension MetaCommand {
     case .abortMove: .abortMove
     case .access: .access
     case .createPinnedKeyspace: .createPinnedKeyspace
+    case .createHistoryKeyspace: .createHistoryKeyspace
     }
   }
 
@@ -56,6 +58,9 @@ extension MetaCommand {
       writer.append(short: name)
       writer.append(mode.rawValue)
       if mode == .ap { quorum.encode(into: &writer) }
+    case .createHistoryKeyspace(let name, let seconds):
+      writer.append(short: name)
+      writer.append(seconds)
     case .dropKeyspace(let name), .createPinnedKeyspace(let name): writer.append(short: name)
     case .registerMember(let member), .addMember(let member): member.encode(into: &writer)
     case .removeMember(let node), .deleteMember(let node), .drainMember(let node),
@@ -95,6 +100,9 @@ extension MetaCommand {
       let mode = try KeyspaceMode(from: &reader)
       let quorum = mode == .ap ? try APSettings(from: &reader) : APSettings()
       self = .createKeyspace(name: name, mode: mode, quorum: quorum)
+    case .createHistoryKeyspace:
+      let name = try reader.readText(limit: MapLimits.keyspaceNameBytes, what: "keyspace name")
+      self = .createHistoryKeyspace(name: name, retentionSeconds: try reader.read())
     case .dropKeyspace, .createPinnedKeyspace:
       let name = try reader.readText(limit: MapLimits.keyspaceNameBytes, what: "keyspace name")
       self = kind == .dropKeyspace ? .dropKeyspace(name: name) : .createPinnedKeyspace(name: name)

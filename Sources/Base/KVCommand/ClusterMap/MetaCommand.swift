@@ -8,6 +8,8 @@ package enum MetaCommand: Hashable, Sendable {
   /// Creates a cp keyspace in the partition that has the fewest pinned keyspaces. Requires
   /// `ClusterVersion.second`.
   case createPinnedKeyspace(name: String)
+  /// Creates a pinned keyspace with history. Requires `ClusterVersion.third`.
+  case createHistoryKeyspace(name: String, retentionSeconds: UInt32)
   case dropKeyspace(name: String)
   /// Records a member's data directory ID and address, at first contact or after an address change.
   /// Rejected if the node is not a member, the ID was declared lost, or a different ID is recorded.
@@ -58,7 +60,7 @@ package enum MetaCommand: Hashable, Sendable {
     switch self {
     case .createKeyspace, .dropKeyspace, .addMember, .removeMember, .replaceMember, .drainMember,
       .undrainMember, .preferLeaders, .pauseMoves, .limitMoves, .abortMoves, .access,
-      .createPinnedKeyspace:
+      .createPinnedKeyspace, .createHistoryKeyspace:
       false
     case .registerMember, .abortMove, .move, .advanceMove, .completeMove, .deleteMember, .bootstrap:
       true

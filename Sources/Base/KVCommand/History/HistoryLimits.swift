@@ -19,6 +19,8 @@ package enum HistoryLimits {
   /// is refused as `tooLarge`.
   package static var visitedRows: Int { 1 << 19 }
   package static var visitedBytes: Int { 256 << 20 }
+  /// A read runs beside other work, and may visit this many times as much.
+  package static var readFactor: Int { 64 }
   /// Maximum size of the records in a reply. More is refused as `tooLarge`, unless the reply can be
   /// continued.
   package static var returnedBytes: Int { 3 << 20 }

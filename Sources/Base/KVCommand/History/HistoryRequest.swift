@@ -68,13 +68,37 @@ package enum HistoryRequest: Hashable, Sendable {
     case .grant(let lease): lease.isValid
     case .renew(let ids): ids.count <= HistoryLimits.leases
     case .revoke(_, let prefixes), .lease(_, let prefixes?):
-      prefixes.count <= HistoryLimits.prefixes && prefixes.allSatisfy { $0.count <= Limits.keyBytes }
+      prefixes.count <= HistoryLimits.prefixes
+        && prefixes.allSatisfy { $0.count <= Limits.keyBytes }
     case .beginImport(let revision): (1...HistoryLimits.revision).contains(revision)
     case .load(let records, let leases):
       records.allSatisfy { fits(.key($0.key), $0.value) && $0.stamp.isValid }
         && leases.count <= HistoryLimits.leases && leases.allSatisfy(\.isValid)
     case .head, .size, .compact, .lease(_, nil), .leases, .finishImport: true
     }
+  }
+
+  /// Whether the request may have to scan rows, which takes longer than reading single keys.
+  package var scans: Bool {
+    switch self {
+    case .operation(let operation):
+      !operation.allSatisfy {
+        switch $0 {
+        case .range(let query): query.keys.isKey
+        case .put: true
+        case .delete(let keys, _): keys.isKey
+        case .transaction(let comparisons, _, _): comparisons.allSatisfy { $0.keys.isKey }
+        }
+      }
+    case .changes, .versions, .revoke, .lease, .leases, .load, .size: true
+    case .head, .compact, .grant, .renew, .beginImport, .finishImport: false
+    }
+  }
+
+  package var encoded: Bytes {
+    var writer = ByteWriter(capacity: 128)
+    encode(into: &writer)
+    return writer.take()
   }
 
   /// The encoding follows the rules of `RevisionOperation`.

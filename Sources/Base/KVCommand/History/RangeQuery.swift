@@ -20,6 +20,8 @@ package enum KeySelector: Hashable, Sendable {
     }
   }
 
+  var isKey: Bool { if case .key = self { true } else { false } }
+
   var isValid: Bool {
     switch self {
     case .key(let key): (1...Limits.keyBytes).contains(key.count)

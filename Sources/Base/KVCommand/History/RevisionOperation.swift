@@ -80,9 +80,13 @@ package enum RevisionOperation: Hashable, Sendable {
 
   /// The reason why the operation is refused in any state: `tooManyOperations` or `duplicateKey`.
   package var refusal: HistoryRefusal? {
-    var total = 0
-    guard fits(in: HistoryLimits.operations, depth: 0, &total) else { return .tooManyOperations }
+    guard isWithinLimits else { return .tooManyOperations }
     return WriteSet.hasConflict(in: self) ? .duplicateKey : nil
+  }
+
+  package var isWithinLimits: Bool {
+    var total = 0
+    return fits(in: HistoryLimits.operations, depth: 0, &total)
   }
 
   private func fits(in limit: Int, depth: Int, _ total: inout Int) -> Bool {

@@ -18,6 +18,8 @@ package struct Change: Hashable, Sendable {
   package var key: Bytes
   /// Empty unless the kind is `put`.
   package var value: Bytes
+  /// In a history keyspace, the encoded `RevisionEvent` without the new value. It is not encoded.
+  package var event: Bytes?
 
   package init(
     _ kind: Kind, index: LogIndex, version: LogIndex, keyspace: KeyspaceID, key: Bytes, value: Bytes
@@ -45,15 +47,11 @@ package struct Change: Hashable, Sendable {
   }
 
   package init(from reader: inout ByteReader) throws(WireError) {
-    let raw = try reader.read(UInt8.self)
-    guard let kind = Kind(rawValue: raw) else {
-      throw .unknownValue(what: "kind of change", value: UInt64(raw))
-    }
-    self.kind = kind
+    kind = try reader.readCase(what: "kind of change")
     index = LogIndex(try reader.read(UInt64.self))
     version = LogIndex(try reader.read(UInt64.self))
     keyspace = KeyspaceID(try reader.read(UInt32.self))
     key = try reader.readKey()
-    value = try reader.readSized(limit: Limits.valueBytes, what: "value")
+    value = try reader.readStoredValue()
   }
 }

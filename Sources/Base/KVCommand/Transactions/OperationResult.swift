@@ -84,7 +84,9 @@ package enum OperationResult: Hashable, Sendable {
   }
 
   private static func encode(_ record: Record, into writer: inout ByteWriter) {
-    for number in [record.version.rawValue, record.deadline, record.lease] { writer.append(number) }
+    // A record has at most one kind of lease.
+    let lease = record.lease | UInt64(bitPattern: record.stamp.lease)
+    for number in [record.version.rawValue, record.deadline, lease] { writer.append(number) }
     writer.append(sized: record.value)
   }
 
@@ -92,7 +94,7 @@ package enum OperationResult: Hashable, Sendable {
     var record = Record(version: LogIndex(try reader.read(UInt64.self)), value: Bytes())
     record.deadline = try reader.read(UInt64.self)
     record.lease = try reader.read(UInt64.self)
-    record.value = try reader.readSized(limit: Limits.valueBytes, what: "value")
+    record.value = try reader.readStoredValue()
     return record
   }
 }

@@ -63,7 +63,7 @@ package struct TransactionResult: Hashable, Sendable {
 package enum TransactionRefusal: UInt8, Error, Sendable, CaseIterable {
   case tooLarge = 1
   case noSuchLease, leaseFull, usedBySaga, oldVersion
-  /// Only a transaction with an idempotency key gets these three.
+  /// A client of the second cluster version never gets these three.
   case idempotencyKeysUnsupported, idempotencyKeyReused, tooManyIdempotencyKeys
 
   /// The refusal by a cluster or a group that has not reached `version`.
@@ -86,7 +86,8 @@ package enum TransactionRefusal: UInt8, Error, Sendable, CaseIterable {
       "transactions, expiry, leases, watches and pinned keyspaces need cluster version 2: finish "
         + "the upgrade, and see 'kvctl upgrade status'"
     case .idempotencyKeysUnsupported:
-      "idempotency keys need cluster version 3: finish the upgrade, and see 'kvctl upgrade status'"
+      "history keyspaces and idempotency keys need cluster version 3: finish the upgrade, and see "
+        + "'kvctl upgrade status'"
     case .idempotencyKeyReused:
       "the idempotency key was already used for a different request: repeat that request "
         + "unchanged, or use a new key"

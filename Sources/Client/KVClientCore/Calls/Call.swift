@@ -18,6 +18,7 @@ enum Work: Sendable {
   /// A transaction that can write.
   indirect case transaction(Transaction)
   indirect case readTransaction(Transaction)
+  indirect case history(HistoryRequest, writes: Bool)
   indirect case watch(NodeID, WatchRequest)
   case get(key: Bytes)
   /// The keys of a multi-get that are sent in one request. `positions` holds the index of each key
@@ -46,6 +47,7 @@ enum Work: Sendable {
   var isMutation: Bool {
     switch self {
     case .mutate, .meta, .transaction: true
+    case .history(_, let writes): writes
     case .get, .gets, .page, .multiGet, .scan, .endSessions, .endSession, .map, .status, .statusAt,
       .health, .upgrade, .compact, .repair, .verify, .backup, .restore, .access, .readTransaction,
       .watch:
@@ -67,6 +69,7 @@ enum Work: Sendable {
   var isLong: Bool {
     switch self {
     case .gets, .page, .repair, .backup, .restore: true
+    case .history(let request, _): request.scans
     default: false
     }
   }
@@ -76,8 +79,10 @@ enum Work: Sendable {
     switch self {
     case .mutate(_, let mutation): mutation.name
     case .transaction, .readTransaction: "transaction"
+    case .history: "history request"
     case .watch: "watch"
-    case .meta(.createKeyspace), .meta(.createPinnedKeyspace): "create keyspace"
+    case .meta(.createKeyspace), .meta(.createPinnedKeyspace), .meta(.createHistoryKeyspace):
+      "create keyspace"
     case .meta(.dropKeyspace): "drop keyspace"
     case .meta(.access): "change of users and roles"
     case .meta: "membership change"
@@ -296,6 +301,7 @@ struct Call: Sendable {
     switch work {
     case .transaction(let transaction): transaction.requiredVersion
     case .readTransaction, .watch, .meta(.createPinnedKeyspace): .second
+    case .history, .meta(.createHistoryKeyspace): .third
     default: lifetime == nil ? .first : .second
     }
   }
@@ -306,7 +312,7 @@ struct Call: Sendable {
   mutating func expected(_ result: CommandResult) -> CommandResult? {
     switch work {
     case .mutate: break
-    case .meta, .transaction, .readTransaction: return result
+    case .meta, .transaction, .readTransaction, .history: return result
     default: return nil
     }
     switch result {

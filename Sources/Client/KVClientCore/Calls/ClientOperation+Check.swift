@@ -13,6 +13,9 @@ extension ClientOperation {
       .meta(.createKeyspace(name: name, mode: mode, quorum: quorum))
     case .transaction(let transaction):
       transaction.isReadOnly ? .readTransaction(transaction) : .transaction(transaction)
+    case .history(let request): .history(request, writes: !request.isReadOnly)
+    case .createHistoryKeyspace(let name, let seconds):
+      .meta(.createHistoryKeyspace(name: name, retentionSeconds: seconds))
     case .watch(let node, let request): .watch(node, request)
     case .partitionPage(let partition, let scan): .page(scan, partition: Int(partition.rawValue))
     case .createPinnedKeyspace(let name): .meta(.createPinnedKeyspace(name: name))
@@ -53,11 +56,19 @@ extension ClientOperation {
     case .scan(let query): return Self.problem(query: query)
     case .createKeyspace(let name, _, let quorum):
       return KeyspaceDescriptor.problem(withName: name) ?? quorum.problem
-    case .dropKeyspace(let name), .createPinnedKeyspace(let name):
+    case .dropKeyspace(let name), .createPinnedKeyspace(let name),
+      .createHistoryKeyspace(let name, _):
       return KeyspaceDescriptor.problem(withName: name)
     case .transaction(let transaction):
       if options.includesPending { return "a transaction cannot read the pending values of sagas" }
       return transaction.problem
+    case .history(let request):
+      if case .operation(let operation) = request, !operation.isWithinLimits {
+        return HistoryRefusal.tooManyOperations.text
+      }
+      guard !request.isValid else { return nil }
+      return "invalid request: a key must have 1 to \(Limits.keyBytes) bytes, a value at most "
+        + "\(HistoryLimits.valueBytes), and revisions and times to live must be in range"
     case .watch(_, let request): return request.range.problem
     case .partitionPage(_, let scan): return KeyRange(from: scan.from, to: scan.to).problem
     case .compact, .backup, .restore, .access: return nil

@@ -21,6 +21,10 @@ extension Call {
     request.epoch = epoch
     request.traceparent = options.traceparent
     if mode == .ap { request.apOptions = apRequestOptions(clock: clock) }
+    func send(_ body: Request.Body) {
+      request.body = body
+      request.encode(into: &writer)
+    }
     switch work {
     case .mutate(let key, let change):
       encode(command(key, change), mode == .ap ? SessionStamp.none : stamp, &request, into: &writer)
@@ -28,9 +32,10 @@ extension Call {
       encode(.transaction(inKeyspace(transaction)), stamp, &request, into: &writer)
     case .readTransaction(let transaction):
       encode(.transaction(inKeyspace(transaction)), &request, into: &writer)
-    case .watch(_, let watch):
-      request.body = .watch(watch)
-      request.encode(into: &writer)
+    case .history(let history, true):
+      encode(.history(keyspace, history), stamp, &request, into: &writer)
+    case .history(let history, false): encode(.history(keyspace, history), &request, into: &writer)
+    case .watch(_, let watch): send(.watch(watch))
     case .meta(let change):
       encode(.meta(change), stamp, &request, into: &writer)
     case .get(let key):
@@ -54,28 +59,16 @@ extension Call {
     case .verify(let group, let after):
       (request.body, request.group, request.after) = (.verify, group, after)
       request.encode(into: &writer)
-    case .backup(_, let backup):
-      request.body = .backup(backup)
-      request.encode(into: &writer)
+    case .backup(_, let backup): send(.backup(backup))
     case .restore(let step, let group, _):
       (request.body, request.group) = (.restore(step), group)
       request.encode(into: &writer)
-    case .access(_, let query):
-      request.body = .access(query)
-      request.encode(into: &writer)
+    case .access(_, let query): send(.access(query))
     case .map: request.encode(into: &writer)
-    case .status, .statusAt:
-      request.body = .status
-      request.encode(into: &writer)
-    case .compact(_, let id):
-      request.body = .compact(id: id)
-      request.encode(into: &writer)
-    case .health:
-      request.body = .health
-      request.encode(into: &writer)
-    case .upgrade(_, let action):
-      request.body = .upgrade(action)
-      request.encode(into: &writer)
+    case .status, .statusAt: send(.status)
+    case .compact(_, let id): send(.compact(id: id))
+    case .health: send(.health)
+    case .upgrade(_, let action): send(.upgrade(action))
     case .multiGet, .scan, .endSessions:
       preconditionFailure(
         "cannot encode '\(work.name)' as one request: it must first be split "

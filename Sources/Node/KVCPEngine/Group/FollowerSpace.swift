@@ -148,11 +148,31 @@ extension TransactionOperation {
   }
 }
 
+extension HistoryRequest {
+  /// A delete copies its records into the history, so that of a range could use up the reserve.
+  fileprivate var addsData: Bool {
+    switch self {
+    case .operation(let operation):
+      !operation.allSatisfy {
+        switch $0 {
+        case .put, .delete(.range, _): false
+        case .range, .delete(.key, _), .transaction: true
+        }
+      }
+    case .grant, .beginImport, .load: true
+    case .head, .size, .changes, .versions, .compact, .renew, .revoke, .lease, .leases,
+      .finishImport:
+      false
+    }
+  }
+}
+
 extension Command {
   /// Whether this is a client's write that can add data. An operator's command to a saga is sent as
   /// a put, but only helps the saga to end.
   fileprivate var addsData: Bool {
     if case .restore(let entry) = body, case .rows = entry.step { return true }
+    if case .history(_, let request) = body { return request.addsData }
     if case .transaction(let transaction) = body {
       return transaction.idempotencyKey != nil
         || [transaction.then, transaction.otherwise].joined().contains(where: \.addsData)

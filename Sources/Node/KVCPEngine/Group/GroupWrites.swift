@@ -16,6 +16,8 @@ struct GroupWrites: Sendable {
   private var uncommitted = UncommittedBytes.Share()
   /// The last version floor that this replica has proposed, and the term in which it did.
   private var raised = (floor: UInt64(0), term: Term.zero)
+  /// The history keyspaces for which this replica has proposed `openHistory` in that term.
+  private var opened = (keyspaces: KeyspaceIDSet(), term: Term.zero)
 
   var isEmpty: Bool { proposals.isEmpty && !hold.isActive }
   var isHeld: Bool { hold.isActive }
@@ -86,10 +88,29 @@ struct GroupWrites: Sendable {
     let floor = turn.status.versionFloor
     guard floor > 0, replica.isLeader, raised != (floor, replica.raft.term) else { return true }
     if CPEngineFault.restoreKeepsVersions.isPlanted { return true }
-    let body = CommandBody.raiseVersions(floor: floor)
-    guard proposals.proposeInternal(body, usesReserve: true, to: &replica, now: turn.now) != nil
-    else { return false }
+    var bodies = [CommandBody.raiseVersions(floor: floor)]
+    if turn.status.copiedAt > 0 { bodies.append(.raiseRevisions(copiedAt: turn.status.copiedAt)) }
+    for body in bodies {
+      guard proposals.proposeInternal(body, usesReserve: true, to: &replica, now: turn.now) != nil
+      else { return false }
+    }
     raised = (floor, replica.raft.term)
+    return true
+  }
+
+  /// Makes a leader propose `openHistory` once per term. Apply rules cannot read the cluster map, so
+  /// this entry must precede the keyspace's writes. Returns false if that is not possible now.
+  mutating func openHistory(
+    of keyspace: KeyspaceID, retentionSeconds: UInt32, on replica: inout RaftReplica, now: Now
+  ) -> Bool {
+    guard replica.isLeader else { return true }
+    if opened.term != replica.raft.term { opened = (KeyspaceIDSet(), replica.raft.term) }
+    guard !opened.keyspaces.contains(keyspace) else { return true }
+    let body = CommandBody.openHistory(keyspace, retentionSeconds: retentionSeconds)
+    guard replica.applying.version >= .third,
+      proposeInternal(body, usesReserve: true, to: &replica, now: now) != nil
+    else { return false }
+    opened.keyspaces.insert(keyspace)
     return true
   }
 

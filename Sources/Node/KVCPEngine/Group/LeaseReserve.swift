@@ -12,8 +12,10 @@ enum LeaseReserve {
 
   /// Whether a client's command may use the reserve: it must be small and only maintain leases.
   static func admits(_ encoded: Bytes) -> Bool {
-    guard encoded.count <= CPLimits.reservedBytes / 16,
-      case .transaction(let transaction)? = (try? Command(decoding: encoded))?.body,
+    guard encoded.count <= CPLimits.reservedBytes / 16 else { return false }
+    let body = (try? Command(decoding: encoded))?.body
+    if case .history(_, .renew)? = body { return true }
+    guard case .transaction(let transaction)? = body,
       !transaction.isReadOnly, transaction.idempotencyKey == nil
     else { return false }
     return [transaction.then, transaction.otherwise].joined().allSatisfy {

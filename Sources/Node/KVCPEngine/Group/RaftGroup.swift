@@ -138,6 +138,10 @@ struct RaftGroup: Sendable {
     return index
   }
 
+  mutating func openHistory(of keyspace: KeyspaceID, retentionSeconds: UInt32, now: Now) -> Bool {
+    writes.openHistory(of: keyspace, retentionSeconds: retentionSeconds, on: &replica, now: now)
+  }
+
   // MARK: Messages
 
   mutating func message(

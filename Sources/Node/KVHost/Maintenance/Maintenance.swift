@@ -53,6 +53,6 @@ struct Maintenance: Sendable {
     let isCurrent = meta.currentAsOf.map { $0 >= startedAt } ?? false
     if isCurrent { readiness.makeReplicas(map, &workerInputs) }
     workerInputs.append(.reconcileWithMap(isCurrent: isCurrent))
-    workerInputs.append(.dropRecords)
+    workerInputs.append(.maintainKeyspaces)
   }
 }

@@ -56,7 +56,7 @@ struct APRoute: Sendable {
       body = .scan(range, keysOnly: scan.keysOnly)
     case .pending(let plain):
       return read(keyspace, plain, request, partition: partition, now: now)
-    case .transaction: return .refused(RequestRouter.needsCP("transactions", keyspace))
+    case .transaction, .history: return .refused(RequestRouter.needsCP("transactions", keyspace))
     }
     return .partition(partition, apRequest(body, keyspace, level, request, now: now))
   }

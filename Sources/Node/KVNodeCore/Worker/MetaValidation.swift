@@ -10,6 +10,9 @@ enum MetaValidation {
     case .createPinnedKeyspace(let name):
       guard map.version >= .second else { return RequestRouter.needs(.second) }
       return KeyspaceDescriptor.problem(withName: name).map(Refusals.malformed)
+    case .createHistoryKeyspace(let name, _):
+      guard map.version >= .third else { return RequestRouter.needs(.third) }
+      return KeyspaceDescriptor.problem(withName: name).map(Refusals.malformed)
     case .createKeyspace(let name, _, let quorum):
       return (KeyspaceDescriptor.problem(withName: name) ?? quorum.problem).map(Refusals.malformed)
     case .addMember(let new):

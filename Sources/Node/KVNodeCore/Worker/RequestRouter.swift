@@ -40,6 +40,7 @@ struct RequestRouter: Sendable {
   /// The cp keyspaces whose gets and mutations need no further checks against the cluster map.
   private var plainKeyspaces: [KeyspaceID] = []
   private(set) var hasPinnedKeyspaces = false
+  private(set) var histories: [KeyspaceDescriptor] = []
   /// Whether the node has been admitted to participate in the cluster.
   private(set) var isAdmitted = false
   private var isFenced = false
@@ -57,6 +58,7 @@ struct RequestRouter: Sendable {
     epochs = map.replicaSets.map(\.epoch)
     partitions = map.partitions
     hasPinnedKeyspaces = map.keyspaces.contains { $0.pinnedPartition != nil }
+    histories = map.keyspaces.filter(\.hasHistory)
     let candidates = map.isBootstrapped && map.restore == nil ? map.keyspaces : []
     plainKeyspaces = candidates.filter { $0.mode == .cp && $0.pinnedPartition == nil }.map(\.id)
   }
@@ -163,6 +165,7 @@ struct RequestRouter: Sendable {
     }
     switch command.body {
     case .transaction(let transaction): return route(transaction, as: .mutate(encoded))
+    case .history(let keyspace, _): return route(history: keyspace, as: .mutate(encoded))
     case .meta(let change):
       return MetaValidation.problem(with: change, map).map(Route.refused)
         ?? .engine(.meta, .mutate(encoded))
@@ -217,6 +220,14 @@ struct RequestRouter: Sendable {
           : Transaction.severalPartitionsMessage))
   }
 
+  private func route(history id: KeyspaceID, as request: CPRequest) -> Route {
+    guard let partition = histories.first(where: { $0.id == id })?.pinnedPartition else {
+      let message = (map.keyspace(id) ?? .sagas).noHistoryMessage
+      return .refused(problem(withKeyspace: id) ?? Refusals.wrongMode(message))
+    }
+    return .engine(GroupID(partition: partition), request)
+  }
+
   // MARK: Reads
 
   private func route(_ command: ReadCommand, _ request: Request, now: Instant) -> Route {
@@ -242,6 +253,8 @@ struct RequestRouter: Sendable {
     case .transaction(let transaction):
       return problem(using: "transactions", in: transaction.keyspace).map(Route.refused)
         ?? route(transaction, as: .read(command, constraints(of: request, now: now)))
+    case .history(let keyspace, _):
+      return route(history: keyspace, as: .read(command, constraints(of: request, now: now)))
     case .pending(let plain):
       let route = route(plain, request, now: now)
       // Only cp keyspaces have values that are pending under a saga's lock. In an ap keyspace,
@@ -339,6 +352,13 @@ struct RequestRouter: Sendable {
   /// The client library checks the version itself, so this node's map is the older one.
   static func needs(_ version: ClusterVersion) -> Failure {
     Failure(.unavailable, .mapBehind, notStarted: true, TransactionRefusal.needs(version).text)
+  }
+
+  static var historyNotOpen: Failure {
+    Failure(
+      .unavailable, .starting, notStarted: true,
+      "the leader cannot accept writes to the history keyspace yet; retry",
+      retryAfter: .milliseconds(20))
   }
 
   static var internalCommand: Failure {

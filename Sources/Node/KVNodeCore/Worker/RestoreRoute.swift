@@ -19,7 +19,7 @@ enum RestoreRoute {
       case .mutate(let command, _):
         switch command.body {
         case .meta(let change): !change.conflictsWithRestore
-        case .mutate, .transaction: false
+        case .mutate, .transaction, .history: false
         default: true
         }
       case .map, .status, .health, .upgrade, .compact, .verify, .restore, .access: true
@@ -55,8 +55,11 @@ enum RestoreRoute {
       }
       var writer = ByteWriter()
       Command(session: .none, body: .restore(entry)).encode(into: &writer)
-      var version = ClusterVersion.second
-      if case .rows(let encoded) = entry.step, let page = try? BackupPage(decoding: encoded) {
+      // No row needs more than the newest version, so only an older cluster must look at them.
+      var version = max(map.version, .second)
+      if version < .newest, case .rows(let encoded) = entry.step,
+        let page = try? BackupPage(decoding: encoded)
+      {
         version = RestoredRows.requiredVersion(of: page)
       }
       return .restore(group, .entry(writer.take(), version))
@@ -85,6 +88,9 @@ enum RestoreRoute {
       }
       guard keyspaces.compactMap(\.pinnedPartition).allSatisfy({ $0.rawValue < map.partitions })
       else { return "a keyspace is pinned to a partition that does not exist" }
+      guard map.version >= .third || !keyspaces.contains(where: \.hasHistory) else {
+        return TransactionRefusal.needs(.third).text
+      }
       return keyspaces.compactMap { KeyspaceDescriptor.problem(withName: $0.name) }.first
         ?? problem(with: access, keyspaces: Set(ids), target: map.access)
     case .activate(let activation):

@@ -36,6 +36,9 @@ enum SagaValidation {
           "keyspace mode mismatch: a saga step is marked as cp but uses an ap keyspace, or "
             + "vice versa")
       }
+      if keyspace?.hasHistory == true {
+        return Refusals.wrongMode("saga steps cannot use a history keyspace: use a transaction")
+      }
       if keyspace?.mode == .ap, keyspace?.apSettings.conflict == .siblings {
         return Refusals.wrongMode("saga steps cannot use a keyspace that keeps siblings")
       }

@@ -132,6 +132,8 @@ struct WorkerCore: Sendable {
         outputs.fail(caller, failure)
       } else if version != .first, cp.leads(group), cp.version(of: group) < version {
         outputs.fail(caller, Refusals.notApplied(version, in: group))
+      } else if !router.histories.isEmpty, !openHistory(for: arrival) {
+        outputs.fail(caller, RequestRouter.historyNotOpen)
       } else if sagas.waiters.hold(cpRequest, of: group, caller: caller, now: now.instant, cp) {
         return nil
       } else if !cp.request(cpRequest, of: group, from: caller, in: &turn, &outputs) {
@@ -139,6 +141,13 @@ struct WorkerCore: Sendable {
       }
     }
     return nil
+  }
+
+  @inline(never) private mutating func openHistory(for arrival: RequestArrival) -> Bool {
+    guard arrival.isWrite,
+      let keyspace = router.histories.first(where: { $0.id == arrival.keyspace })
+    else { return true }
+    return cp.openHistory(of: keyspace, now: turn.now)
   }
 
   var hasPinnedKeyspaces: Bool { router.hasPinnedKeyspaces }
@@ -313,12 +322,11 @@ struct WorkerCore: Sendable {
         ap.clearMovedPartitions(router.map, own: turn.status.node)
       }
       moves.advance(router.map, &cp, &ap, &verifier, in: &turn, &outputs)
-    case .dropRecords:
-      guard !router.map.dropped.isEmpty, router.map.restore == nil, !turn.status.isShuttingDown
-      else {
-        return
-      }
-      cp.dropRecords(of: router.map.dropped, now: now)
+    case .maintainKeyspaces:
+      guard router.map.restore == nil, !turn.status.isShuttingDown else { return }
+      if !router.map.dropped.isEmpty { cp.dropRecords(of: router.map.dropped, now: now) }
+      // A restore can raise the revision of an unwritten keyspace only if its history is open.
+      for keyspace in router.histories { _ = cp.openHistory(of: keyspace, now: now) }
     case .propose(let command): cp.propose(command, to: .meta, in: &turn)
     case .flushed(let groups): cp.compact(groups, in: &turn, &outputs)
     case .shutdown:
@@ -339,6 +347,7 @@ struct WorkerCore: Sendable {
     turn.status.clusterVersion = map.version
     if map.version >= .third {
       turn.status.versionFloor = max(versionFloor, map.formerKeyspaces.versionFloor)
+      turn.status.copiedAt = versionFloor
     }
     turn.status.isRestoring = map.restore != nil
     turn.status.disk.droppedKeyspaces = map.dropped.count

@@ -57,8 +57,8 @@ struct BatchApplier {
       if applied > 0, groups[slot: slot].beginBatch() { touched.append(slot) }
       if applied > 0 || count == 0 { outcome.results.append(result) }
       if applied < count {
-        let key = groups[slot: slot].key
-        outcome.parked.append(try ParkedApply(request, after: applied, key, prepared?.obstacle))
+        let state = groups[slot: slot]
+        outcome.parked.append(try ParkedApply(request, after: applied, state, prepared?.obstacle))
       }
       if prepared != nil { prepared = nil }
     }
@@ -96,13 +96,14 @@ struct BatchApplier {
             + "\(entry.term) after entry \(state.progress.index) of term \(state.progress.term)")
       }
       guard !records.batch.isFull else { break }
-      guard let decoded = try DecodedEntry.of(entry, in: state.group) else {
+      guard var decoded = try DecodedEntry.of(entry, in: state.group) else {
         advance(&state, to: entry, isOfSaga: false, isImported: false)
         if entry.kind == .configuration { try configure(&state, by: entry) }
         results.append(.done)
         continue
       }
       let at = BatchWrites.Position(request: request, entry: position)
+      if !state.histories.isEmpty { decoded.check(against: state.histories) }
       let isBlindPut = decoded.isBlindPut
       if prepared != nil { prepared = nil }
       if !isBlindPut, try !prepare(decoded, at, state, store) { break }
@@ -142,6 +143,9 @@ struct BatchApplier {
     result.sagas = state.sagas.takeUpdates()
     result.sagas?.versionBase = state.progress.versionBase
     result.changes = records.takeChanges()
+    if !state.histories.isEmpty {
+      result.historyGaps = state.histories.write(to: &records, of: state.key)
+    }
     result.nextDeadline = state.nextDeadline
     (result.history, result.isLoading) = (state.progress.history, state.progress.isLoading)
     swap(&result.marks, &marks)
@@ -171,6 +175,9 @@ struct BatchApplier {
     state.progress.index = entry.index
     let beginsTerm = entry.term != state.progress.term
     if beginsTerm { state.sagas.termStarted() }
+    if beginsTerm, HistoryFault.electionEndsLeases.isPlanted {
+      state.progress.elapsedMilliseconds += 3_600_000
+    }
     state.progress.term = entry.term
     state.progress.logTimeMilliseconds = max(
       state.progress.logTimeMilliseconds, entry.logTimeMilliseconds)
@@ -257,7 +264,9 @@ struct BatchApplier {
       if !state.sagas.intents.isEmpty, let saga = state.sagas.lock(keyspace, key) {
         return .locked(saga: saga.name)
       }
-      if mutation.needsRecord { return execute(mutation, KeyName(keyspace, key), on: &state) }
+      if mutation.needsRecord || decoded.hasHistory {
+        return execute(mutation, KeyName(keyspace, key), on: &state)
+      }
       let effect = mutation.effect(on: nil, at: index)
       guard case .put(let value) = effect.change, !isLost(effect.change, state) else {
         return effect.result
@@ -285,7 +294,11 @@ struct BatchApplier {
     // Only reached if the command has no client, so there is no session to end.
     case .endSession: return .done
     case .version, .raiseVersions: return raise(&state, by: decoded.command.body)
-    case .transaction, .expireDue, .expire: return commitEffects(to: &state)
+    case .openHistory, .raiseRevisions:
+      let entry = records.reader.requests[position.request].entries[position.entry]
+      state.changeHistories(by: decoded.command.body, wallMilliseconds: entry.wallMilliseconds)
+      return .done
+    case .transaction, .history, .expireDue, .expire: return commitEffects(to: &state)
     case .digestState, .backupHold, .backupRelease: return .done
     case .meta(let command):
       // Only the meta group has a cluster map. In any other group the command has nothing to act
@@ -318,6 +331,7 @@ struct BatchApplier {
   private mutating func execute(
     _ mutation: KeyMutation, _ name: KeyName, on state: inout GroupState
   ) -> CommandResult {
+    if let refusal = state.histories.refusal(ofWriteTo: name.keyspace) { return refusal }
     commitEffects(to: &state)
     let (current, index) = (prepared?.record, state.progress.recordVersion)
     let mutation = StateFault.conditionIgnored.isPlanted ? unconditional(mutation) : mutation

@@ -49,6 +49,7 @@ struct BatchRecords {
   var batch = ApplyBatch<Record>()
   var reader = BatchReader()
   private var changes: [Change] = []
+  private var history = HistoryWriter()
   private var row = ByteWriter(capacity: 64)
 
   mutating func removeAll() {
@@ -66,7 +67,7 @@ struct BatchRecords {
   ///   change replaces the earlier one, which is the expiry of the record that it overwrites.
   mutating func publish(
     _ kind: Change.Kind, _ keyspace: KeyspaceID, _ key: Bytes, value: Bytes,
-    at progress: GroupProgress, isFirst: Bool
+    at progress: GroupProgress, isFirst: Bool, event: Bytes? = nil
   ) {
     guard !keyspace.isInternal else { return }
     var at = changes.count - 1
@@ -78,6 +79,7 @@ struct BatchRecords {
       Change(
         kind, index: progress.index, version: progress.recordVersion, keyspace: keyspace, key: key,
         value: value))
+    if let event { changes[changes.count - 1].event = event }
   }
 
   /// Returns the changes since the last call.
@@ -104,12 +106,15 @@ struct BatchRecords {
   mutating func replace(
     _ before: Record?, by record: Record?, _ name: KeyName, of state: inout GroupState
   ) {
+    var record = record
+    let kind: Change.Kind = record == nil ? .delete : .put
+    let event = history.add(kind, name, from: before, to: &record, of: &state, &batch)
     store(record, name.keyspace, name.key, of: state.key)
     reader.writes.note(state.group, name.keyspace, name.key, record)
     reschedule(name, from: before?.deadline ?? 0, to: record?.deadline ?? 0, of: &state)
     publish(
-      record == nil ? .delete : .put, name.keyspace, name.key, value: record?.value ?? Bytes(),
-      at: state.progress, isFirst: false)
+      kind, name.keyspace, name.key, value: record?.value ?? Bytes(),
+      at: state.progress, isFirst: false, event: event)
   }
 
   /// Updates the deadline index for a record. A deadline of 0 has no row.
@@ -135,20 +140,24 @@ struct BatchRecords {
     }
   }
 
-  /// Deletes a keyspace's records, leases, idempotency keys and rows of the deadline index.
+  /// Deletes a keyspace's records, history, leases, idempotency keys and rows of the deadline index.
   mutating func drop(_ keyspace: KeyspaceID, of state: inout GroupState) {
     let (key, range) = (state.key, state.key.records(of: keyspace))
     batch.deleteRange(from: range.from, to: range.to)
+    func deleteRows(in rows: KeyspaceID) {
+      batch.deleteRange(
+        from: key.record(rows, keyspace.rowPrefix),
+        to: key.record(rows, KeyspaceID(keyspace.rawValue + 1).rowPrefix))
+    }
+    if state.histories[keyspace] != nil { deleteRows(in: .history) }
+    state.histories.remove(keyspace)
     for kind in DeadlineRow.Kind.allCases {
       let queue = DeadlineRow.Queue(kind: kind, keyspace: keyspace)
       guard state.deadlines.advance(queue, to: nil) else { continue }
       batch.deleteRange(
         from: key.record(.deadlines, DeadlineRow(queue: queue, deadline: 0).encoded),
         to: key.record(.deadlines, queue.end))
-      guard let rows = kind.keyspace else { continue }
-      batch.deleteRange(
-        from: key.record(rows, keyspace.rowPrefix),
-        to: key.record(rows, KeyspaceID(keyspace.rawValue + 1).rowPrefix))
+      if let rows = kind.keyspace, rows != .history { deleteRows(in: rows) }
     }
   }
 
@@ -157,16 +166,35 @@ struct BatchRecords {
   /// Commits the effects of the group's current entry. They must be the entry's first writes.
   mutating func commit(_ effects: EntryEffects, to state: inout GroupState) {
     let version = state.progress.recordVersion
-    for slot in effects.writes where slot.isStored || slot.record != nil {
-      let (keyspace, key, record) = (slot.name.keyspace, slot.name.key, slot.record)
-      let isSmall = record?.value.count ?? 0 <= Self.copiedBytes
-      store(record, keyspace, key, of: state.key, isBlind: isSmall)
+    for own in effects.history { commit(own, to: &state) }
+    // In a history keyspace, the entry's expiries precede its other changes.
+    var expiries: [Bytes?] = []
+    for slot in effects.writes where slot.hasExpired && slot.replaced != nil {
+      var none: Record?
+      expiries.append(
+        history.add(.expire, slot.name, from: slot.replaced, to: &none, of: &state, &batch))
+    }
+    expiries.reverse()
+    for var slot in effects.writes where slot.isStored || slot.record != nil {
+      let (keyspace, key) = (slot.name.keyspace, slot.name.key)
+      let kind: Change.Kind = slot.record != nil ? .put : slot.hasExpired ? .expire : .delete
+      var event = slot.hasExpired && slot.replaced.take() != nil ? expiries.removeLast() : nil
+      // A new lifetime is a change only if it ends a lease that the record's stamp shows.
+      let isChange = slot.write != .lifetime || slot.replaced?.stamp.lease ?? 0 != 0
+      if isChange, kind != .expire, !state.histories.isEmpty {
+        let (name, before) = (slot.name, slot.replaced)
+        event = history.add(kind, name, from: before, to: &slot.record, of: &state, &batch)
+      }
+      let record = slot.record
+      // History rows copy every version anyway.
+      let isCopied = record?.value.count ?? 0 <= Self.copiedBytes || event != nil
+      store(record, keyspace, key, of: state.key, isBlind: isCopied)
       reader.writes.note(state.group, keyspace, key, record)
       reschedule(slot.name, from: slot.storedDeadline, to: record?.deadline ?? 0, of: &state)
-      guard slot.write != .lifetime else { continue }
+      guard isChange else { continue }
       publish(
-        record != nil ? .put : slot.hasExpired ? .expire : .delete, keyspace, key,
-        value: record?.value ?? Bytes(), at: state.progress, isFirst: true)
+        kind, keyspace, key, value: record?.value ?? Bytes(), at: state.progress, isFirst: true,
+        event: event)
     }
     for slot in effects.writes where !StateFault.sagaNotToldOfWrite.isPlanted {
       let (keyspace, key) = (slot.name.keyspace, slot.name.key)
@@ -179,5 +207,20 @@ struct BatchRecords {
     writeSagas(of: &state)
     for row in effects.staleRows { store(nil, .deadlines, row.encoded, of: state.key) }
     for (queue, first) in effects.scannedQueues { state.deadlines.advance(queue, to: first) }
+  }
+
+  private mutating func commit(_ effects: HistoryEffects, to state: inout GroupState) {
+    let keyspace = effects.head.keyspace
+    state.histories.set(effects.head)
+    for row in effects.trimmedRows { store(nil, .history, row, of: state.key) }
+    for imported in effects.imported {
+      var record = Record(version: state.progress.recordVersion, value: imported.value)
+      record.stamp = imported.stamp
+      store(record, keyspace, imported.key, of: state.key, isBlind: true)
+      reader.writes.note(state.group, keyspace, imported.key, record)
+      let name = KeyName(keyspace, imported.key)
+      history.index(name, from: RevisionStamp(), to: record.stamp, state.key, &batch)
+      publish(.put, keyspace, name.key, value: record.value, at: state.progress, isFirst: true)
+    }
   }
 }

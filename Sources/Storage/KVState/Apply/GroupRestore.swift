@@ -48,6 +48,9 @@ enum GroupRestore {
       if StateFault.loadingGroupServesReads.isPlanted { state.progress.isLoading = false }
       for (row, record) in zip(page.rows, records) {
         writes.append((row.keyspace, row.key, record))
+        if row.keyspace == .history, let head = try? HistoryRow.check(row.key, record) {
+          state.histories.set(head)
+        }
         if row.isSagaRow { state.stagedSagaRows.add(row) }
         if let scheduled = row.deadlineRow { state.deadlines.inserted(scheduled) }
       }
@@ -68,6 +71,7 @@ enum GroupRestore {
       state.progress.logTimeMilliseconds, activation.logTimeMilliseconds)
     // The restored deadlines and the end times of sagas are on the backup's scale.
     state.progress.elapsedMilliseconds = activation.elapsedMilliseconds
+    state.histories.restore(at: activation.versionBase, now: activation.elapsedMilliseconds)
     try state.sagas.replace(by: state.stagedSagaRows.rows, dropped: activation.dropped)
     state.stagedSagaRows = StagedSagaRows()
     guard !activation.dropped.isEmpty else { return }

@@ -32,14 +32,17 @@ package struct ParkedApply: Sendable {
   /// Defers the entries of a request after the first `applied`. Unless the next entry has a job,
   /// the lookups are the records that the entries name, up to about `StateLimits.applyLookups`.
   init(
-    _ whole: ApplyRequest, after applied: Int, _ key: StateKey, _ obstacle: PreparedEntry.Obstacle?
+    _ whole: ApplyRequest, after applied: Int, _ state: GroupState,
+    _ obstacle: PreparedEntry.Obstacle?
   ) throws(StorageError) {
+    let key = state.key
     request = whole
     request.entries.removeFirst(applied)
     request.records = LookedUpRecords()
     request.wasParked = true
     for entry in request.entries where lookups.count < StateLimits.applyLookups {
-      let decoded = try DecodedEntry.of(entry, in: key.group)
+      var decoded = try DecodedEntry.of(entry, in: key.group)
+      decoded?.check(against: state.histories)
       if case .job(let job)? = obstacle {
         let row = decoded?.recordNeeded.map { key.record($0.keyspace, $0.key) }
         lookups = [ApplyLookup(row: row, job: job)]

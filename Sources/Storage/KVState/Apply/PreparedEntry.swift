@@ -9,6 +9,12 @@ struct DecodedEntry {
   var saga: SagaEntry?
   /// Whether the command comes from an `ImportedEntry`.
   var isImported = false
+  /// Whether the command is a mutation in a history keyspace, where every write reads its record.
+  private(set) var hasHistory = false
+
+  mutating func check(against histories: HistoryTable) {
+    hasHistory = command.target.map { histories[$0.keyspace] != nil } ?? false
+  }
 
   /// Returns `nil` if the entry is not a command.
   static func of(_ entry: LogEntry, in group: GroupID) throws(StorageError) -> DecodedEntry? {
@@ -27,7 +33,8 @@ struct DecodedEntry {
 
   /// Whether the command is a mutation that reads nothing, which is the most common command.
   var isBlindPut: Bool {
-    if case .mutate(_, _, let mutation) = command.body { !mutation.needsRecord } else { false }
+    guard case .mutate(_, _, let mutation) = command.body else { return false }
+    return !mutation.needsRecord && !hasHistory
   }
 
   /// Whether the command is a request to a saga's coordinator or an entry of a saga.
@@ -43,13 +50,13 @@ struct DecodedEntry {
     if case .message(let message, _)? = saga {
       return KeyName(message.operation.keyspace, message.operation.key)
     }
-    guard case .mutate(let keyspace, let key, let mutation) = command.body, mutation.needsRecord
-    else { return nil }
+    guard case .mutate(let keyspace, let key, _) = command.body, !isBlindPut else { return nil }
     return KeyName(keyspace, key)
   }
 
   /// The records that the command names, which are worth reading in advance.
   var recordsNamed: [KeyName] {
+    if case .history(let id, let request) = command.body { return request.recordsNamed(in: id) }
     guard case .transaction(let transaction) = command.body else {
       return recordNeeded.map { [$0] } ?? []
     }
@@ -112,13 +119,21 @@ struct PreparedEntry {
     let keyspace: KeyspaceID?
     switch decoded.command.body {
     case .transaction(let transaction):
+      if let refusal = state.histories.refusal(ofWriteTo: transaction.keyspace) {
+        return PreparedEntry(effects: EntryEffects(result: refusal))
+      }
       if transaction.idempotencyKey != nil, state.progress.version < .third {
         prepared.effects = EntryEffects(result: .transactionRefused(.idempotencyKeysUnsupported))
         return prepared
       }
       (work, keyspace) = (.transaction(transaction), transaction.keyspace)
     case .expire(let id, let keys): (work, keyspace) = (.expire(id, keys: keys), id)
-    case .expireDue: (work, keyspace) = (.expireDue(state.deadlines), nil)
+    case .expireDue: (work, keyspace) = (.expireDue(state.deadlines, state.histories), nil)
+    case .history(let id, let request):
+      guard let head = state.histories[id] else {
+        return PreparedEntry(effects: .init(result: refusal(of: id, by: state) ?? .noSuchKeyspace))
+      }
+      (work, keyspace) = (.history(request, head), id)
     default:
       guard let name = decoded.recordNeeded, !state.isDropped(name.keyspace) else { return nil }
       let records = reader.requests[position.request].records
@@ -169,7 +184,7 @@ struct PreparedEntry {
       if case .storage(let error) = error { throw error }
       if tier != .memory {
         if isStoreCurrent { effects = try job.run(in: store) } else { obstacle = .records }
-      } else if case .needsRow = error, case .transaction = job.work, mayPrefetch {
+      } else if case .needsRow = error, job.work.namesRecords, mayPrefetch {
         obstacle = .records
       } else {
         obstacle = .job(job)

@@ -29,8 +29,8 @@ package struct BackupPage: Hashable, Sendable {
 
   /// A page ends before it exceeds this size, unless it has only one row.
   package static let targetBytes = 512 << 10
-  /// The longest key is that of a row of the deadline index, which embeds a user's key.
-  package static let rowKeyBytes = Limits.keyBytes + DeadlineRow.headerSize
+  /// The longest key is that of a `HistoryRow`, which embeds a user's key.
+  package static let rowKeyBytes = HistoryRow.longestKey
   /// The largest row that fits in a frame. Only an ap record with many siblings can exceed it.
   package static let rowValueBytes = Limits.frameBytes - 64 << 10
   package static let maximumBytes = 10 + rowKeyBytes + rowValueBytes

@@ -9,7 +9,7 @@ package enum RestoredRows {
   package static func cpRecords(in page: BackupPage) throws(WireError) -> [Record] {
     var records: [Record] = []
     for row in page.rows {
-      let embedsKey = row.keyspace == .sagaState || row.keyspace == .deadlines
+      let embedsKey = [.sagaState, .deadlines, .history].contains(row.keyspace)
       let limit = embedsKey ? BackupPage.rowKeyBytes : Limits.keyBytes
       guard (1...limit).contains(row.key.count) else { throw .invalid("length of a row's key") }
       records.append(try row.checkedRecord())
@@ -66,13 +66,16 @@ package enum RestoredRows {
 extension BackupPage.Row {
   var isSagaRow: Bool { keyspace == .sagas || keyspace == .sagaState }
 
-  /// The keyspace with which the row is dropped. For a lease, an idempotency key or a row of the
-  /// deadline index, that is the user keyspace in its key.
+  /// The keyspace with which the row is dropped. For an internal row other than a saga's,
+  /// that is the user keyspace in its key.
   package var owner: KeyspaceID { deadlineRow?.queue.keyspace ?? KeyName(keyspace, key).owner }
 
   /// The version that a restore of the row needs, because an older build would misread it.
   package var requiredVersion: ClusterVersion {
-    keyspace == .idempotencyKeys || deadlineRow?.queue.kind == .idempotencyKey ? .third : .second
+    switch deadlineRow?.queue.kind ?? DeadlineRow.Kind(of: keyspace) {
+    case .idempotencyKey, .historyLease: .third
+    case .lease, .record: .second
+    }
   }
 
   /// Decodes the record of a cp row. Throws if the expiry rules could not process the row.
@@ -93,6 +96,8 @@ extension BackupPage.Row {
       } else {
         _ = try GroupState.decode(record.value, IdempotencyRow.init(from:))
       }
+    } else if keyspace == .history {
+      _ = try HistoryRow.check(key, record)
     } else if keyspace.isInternal {
       guard !record.canExpire else { throw .invalid("internal row: it cannot expire") }
       if keyspace == .deadlines { _ = try GroupState.decode(key, DeadlineRow.init(from:)) }

@@ -139,7 +139,7 @@ package enum SnapshotFormat {
   }
 
   /// Large enough for a record with its header, or a session with all of its results.
-  private static var maximumValueBytes: Int { Limits.valueBytes + 65_536 }
+  private static var maximumValueBytes: Int { HistoryLimits.valueBytes + 65_536 }
 
   private static func checkDigest(_ bytes: Bytes, _ chunk: inout SnapshotChunk) throws(WireError) {
     guard bytes.count >= 8 else { throw .truncated(needed: 8, available: bytes.count) }

@@ -7,22 +7,33 @@ package import KVCommand
 ///
 /// A record with a deadline or a lease has format 2 instead: u8 2, u64 key version, u64 deadline,
 /// u64 lease, value. It exists only from `ClusterVersion.second` on.
+///
+/// From `ClusterVersion.third` on, a record with a `RevisionStamp` has format 3: u8 3, u64 key
+/// version, u8 flags, the optional parts, value. Bit 0 announces the deadline and the lease, and
+/// bit 1 the stamp.
 package enum RecordFormat {
   package static let formatVersion: UInt8 = 1
   package static let headerSize = 17
   private static let expiringFormat: UInt8 = 2
-  package static let longestHeaderSize = 25
+  private static let flaggedFormat: UInt8 = 3
 
   static func headerSize(of record: Record) -> Int {
-    record.canExpire ? longestHeaderSize : headerSize
+    guard record.hasStamp else { return record.canExpire ? 25 : headerSize }
+    return (record.canExpire ? 26 : 10) + RevisionStamp.encodedSize
   }
 
   package static func appendHeader(of record: Record, to writer: inout ByteWriter) {
-    guard record.canExpire else { return appendHeader(version: record.version, to: &writer) }
-    writer.append(expiringFormat)
+    guard record.canExpire || record.hasStamp else {
+      return appendHeader(version: record.version, to: &writer)
+    }
+    writer.append(record.hasStamp ? flaggedFormat : expiringFormat)
     writer.append(record.version.rawValue)
-    writer.append(record.deadline)
-    writer.append(record.lease)
+    if record.hasStamp { writer.append(UInt8(record.canExpire ? 3 : 2)) }
+    if record.canExpire {
+      writer.append(record.deadline)
+      writer.append(record.lease)
+    }
+    if record.hasStamp { record.stamp.encode(into: &writer) }
   }
 
   package static func appendHeader(
@@ -39,6 +50,7 @@ package enum RecordFormat {
   package static func decode(_ stored: Bytes) throws(WireError) -> Record {
     var reader = ByteReader(stored)
     let format = try reader.read(UInt8.self)
+    if format == flaggedFormat { return try decodeFlagged(&reader) }
     guard format == formatVersion || format == expiringFormat else {
       throw .unknownValue(what: "record version", value: UInt64(format))
     }
@@ -57,6 +69,18 @@ package enum RecordFormat {
     }
     var record = Record(version: version, value: reader.readRest())
     (record.deadline, record.lease) = (deadline, lease)
+    return record
+  }
+
+  private static func decodeFlagged(_ reader: inout ByteReader) throws(WireError) -> Record {
+    var record = Record(version: LogIndex(try reader.read(UInt64.self)), value: Bytes())
+    let flags = try reader.read(UInt8.self)
+    guard flags | 1 == 3 else { throw .unknownValue(what: "record flags", value: UInt64(flags)) }
+    if flags & 1 != 0 { (record.deadline, record.lease) = (try reader.read(), try reader.read()) }
+    (record.stamp, record.value) = (try RevisionStamp(from: &reader), reader.readRest())
+    guard record.stamp.isValid,
+      record.value.count <= HistoryLimits.valueBytes + PastRecord.headerSize
+    else { throw .invalid("record: its revisions or its size are out of range") }
     return record
   }
 

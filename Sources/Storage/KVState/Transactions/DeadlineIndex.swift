@@ -10,7 +10,7 @@ internal import KVLeaderless
 /// expiry of records, and a dropped keyspace's rows are one key range for each kind.
 struct DeadlineRow {
   enum Kind: UInt8, CaseIterable {
-    case lease, record, idempotencyKey
+    case lease, record, idempotencyKey, historyLease
 
     /// The internal keyspace of the expiring rows, whose keys start with the u32 user keyspace.
     var keyspace: KeyspaceID? {
@@ -18,11 +18,13 @@ struct DeadlineRow {
       case .lease: .leases
       case .record: nil
       case .idempotencyKey: .idempotencyKeys
+      case .historyLease: .history
       }
     }
 
     init(of keyspace: KeyspaceID) {
-      self = keyspace == .leases ? .lease : keyspace == .idempotencyKeys ? .idempotencyKey : .record
+      self =
+        keyspace.isInternal ? Self.allCases.first { $0.keyspace == keyspace } ?? .record : .record
     }
 
     fileprivate var keyLengths: ClosedRange<Int> {
@@ -30,6 +32,7 @@ struct DeadlineRow {
       case .lease: LeaseRow.keyBytes...LeaseRow.keyBytes
       case .record: 1...Limits.keyBytes
       case .idempotencyKey: IdempotencyRow.keyLengths
+      case .historyLease: HistoryRow.prefixSize + 8...HistoryRow.prefixSize + 8
       }
     }
   }
@@ -88,7 +91,7 @@ extension DeadlineRow {
 }
 
 extension KeyspaceID {
-  /// The start of the keys of this user keyspace's leases and idempotency keys.
+  /// The start of the keys of this user keyspace's leases, idempotency keys and history.
   var rowPrefix: Bytes {
     var writer = ByteWriter(capacity: 4)
     writer.append(rawValue)
@@ -97,7 +100,7 @@ extension KeyspaceID {
 }
 
 extension KeyName {
-  /// The user keyspace of a lease's or an idempotency key's row. Otherwise the row's own keyspace.
+  /// The user keyspace of a row whose key starts with a `rowPrefix`. Otherwise the row's own keyspace.
   var owner: KeyspaceID {
     guard DeadlineRow.Kind(of: keyspace) != .record, key.count >= 4 else { return keyspace }
     return KeyspaceID(key.load(UInt32.self, at: 0))

@@ -11,6 +11,9 @@ struct EntryContext: Sendable {
   /// A read expires nothing. It reports the deadlines instead (`AppliedRead.deadlines`).
   var isRead = false
   var idempotencyKeyLimit = 0
+  /// Only a read of a view has these two, because they differ between replicas.
+  var counts: CountCache?
+  var keyspaceBytes: Int?
 
   func deadline(after milliseconds: UInt64) -> UInt64 {
     let (sum, overflow) = elapsedMilliseconds.addingReportingOverflow(milliseconds)
@@ -26,6 +29,7 @@ struct EntryEffects: Sendable {
   var staleRows: [DeadlineRow] = []
   /// The first remaining row of each queue that was scanned.
   var scannedQueues: [(queue: DeadlineRow.Queue, first: DeadlineRow?)] = []
+  var history: [HistoryEffects] = []
 }
 
 /// The part of a log entry that can depend on many records: a transaction or an expiry.
@@ -37,7 +41,16 @@ struct EntryJob: Sendable {
   enum Work {
     case transaction(Transaction)
     case expire(KeyspaceID, keys: [Bytes])
-    case expireDue(DeadlineBounds)
+    case expireDue(DeadlineBounds, HistoryTable)
+    indirect case history(HistoryRequest, HistoryHead)
+
+    /// Whether `DecodedEntry.recordsNamed` can supply the records that the work needs.
+    var namesRecords: Bool {
+      switch self {
+      case .transaction, .history: true
+      case .expire, .expireDue: false
+      }
+    }
   }
 
   /// An `expireDue` entry starts no further row once it has visited this number of records,
@@ -51,6 +64,7 @@ struct EntryJob: Sendable {
 
   /// Throws any `Interruption` other than `failed`.
   func run<Store>(on overlay: inout RecordOverlay<Store>) throws(Interruption) -> EntryEffects {
+    if case .history = work { return try execute(on: &overlay) }
     let table = IdempotencyTable<Store>(context: context)
     guard case .transaction(let transaction) = work else {
       var effects = try execute(on: &overlay)
@@ -79,10 +93,13 @@ struct EntryJob: Sendable {
         effects.result = try executor.run(on: &overlay)
       case .expire(let keyspace, let keys):
         for key in keys { _ = try overlay.load(KeyName(keyspace, key)) }
-      case .expireDue(let index):
+      case .history(let request, let head):
+        return try HistoryJob.run(request, head, context, on: &overlay.source)
+      case .expireDue(let index, let histories):
+        try HistoryJob.expireDue(index, histories, context, on: overlay.source, &effects)
         for bound in index.bounds
         where bound.isLoose || bound.first.deadline <= context.elapsedMilliseconds {
-          guard !isExhausted(overlay) else { break }
+          guard !isExhausted(overlay), bound.first.queue.kind != .historyLease else { break }
           let first = try expire(from: bound.first, &overlay, staleRows: &effects.staleRows)
           effects.scannedQueues.append((bound.first.queue, first))
         }
@@ -92,7 +109,8 @@ struct EntryJob: Sendable {
       hasFailed = true
       if case .transaction = work { effects.result = result }
     }
-    effects.writes = overlay.takeWrites(hasFailed: hasFailed)
+    let writes = overlay.takeWrites(hasFailed: hasFailed)
+    effects.writes = effects.writes.isEmpty ? writes : effects.writes + writes
     return effects
   }
 

@@ -23,9 +23,7 @@ extension PublishedGroup {
     _ transaction: Transaction, on source: RecordSource<Store>, met: inout [ScannedRecord]
   ) throws(Interruption) -> CommandResult {
     if let refusal = progress.transactionRefusal { return refusal }
-    let context = EntryContext(
-      version: progress.recordVersion, elapsedMilliseconds: progress.elapsedMilliseconds,
-      isRead: true)
+    let context = progress.readContext
     var overlay = RecordOverlay(source, context)
     var executor = TransactionExecutor<Store>(transaction, context)
     let result: CommandResult
@@ -40,6 +38,12 @@ extension PublishedGroup {
       met.append(ScannedRecord(key: slot.name.key, record: record))
     }
     return result
+  }
+}
+
+extension GroupProgress {
+  var readContext: EntryContext {
+    EntryContext(version: recordVersion, elapsedMilliseconds: elapsedMilliseconds, isRead: true)
   }
 }
 

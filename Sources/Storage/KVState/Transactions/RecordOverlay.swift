@@ -14,6 +14,16 @@ struct OverlaySlot: Sendable {
   let storedDeadline: UInt64
   var write = Write.none
   var hasExpired = false
+  /// The stored record, only in a history keyspace.
+  var replaced: Record?
+}
+
+extension OverlaySlot {
+  init(_ name: KeyName, stored: Record?) {
+    self.init(
+      name: name, record: stored, isStored: stored != nil, storedDeadline: stored?.deadline ?? 0)
+    if stored?.hasStamp == true { replaced = stored }
+  }
 }
 
 /// The records that one log entry or one read has visited, with its writes to them. Nothing reaches
@@ -49,9 +59,7 @@ struct RecordOverlay<Store: StateStore> {
   /// Adds the slot of a record that has none.
   private mutating func add(_ name: KeyName, stored: Record?) -> Int {
     if slots.count >= Self.linearSlots { positions[name] = slots.count }
-    slots.append(
-      OverlaySlot(
-        name: name, record: stored, isStored: stored != nil, storedDeadline: stored?.deadline ?? 0))
+    slots.append(OverlaySlot(name, stored: stored))
     return slots.count - 1
   }
 

@@ -59,22 +59,43 @@ struct RecordSource<Store: StateStore> {
   func records(
     _ keyspace: KeyspaceID, in range: KeyRange, descending: Bool, limit: Int
   ) throws(Interruption) -> (records: [ScannedRecord], isComplete: Bool) {
+    var (records, bytes) = ([ScannedRecord](), 0)
+    let isComplete = try scan(keyspace, in: range, descending: descending) { key, record in
+      records.append(ScannedRecord(key: key, record: record))
+      bytes += StateKey.prefixSize + 5 + key.count + record.encodedSize
+      return records.count < limit && bytes < Limits.pageBytes
+    }
+    return (records, isComplete)
+  }
+
+  /// Visits the records of a range until `visit` returns false. Returns whether it never did.
+  func scan(
+    _ keyspace: KeyspaceID, in range: KeyRange, descending: Bool,
+    visit: (Bytes, Record) throws(Interruption) -> Bool
+  ) throws(Interruption) -> Bool {
     guard case .view(let view) = origin else { throw .needsView }
     let to = range.to.map { stateKey.record(keyspace, $0) } ?? stateKey.records(of: keyspace).to
-    var rows: [(key: Bytes, stored: Bytes)] = []
-    var (bytes, isComplete) = (0, true)
+    var (isComplete, interruption) = (true, Interruption?.none)
     do throws(StorageError) {
       try view.scan(from: stateKey.record(keyspace, range.from), to: to, descending: descending) {
-        rows.append((StateKey.userKey(in: $0), $1))
-        bytes += $0.count + $1.count
-        isComplete = rows.count < limit && bytes < Limits.pageBytes
+        do throws(Interruption) {
+          let key = StateKey.userKey(in: $0)
+          isComplete = try visit(key, record(key, stored: $1))
+        } catch {
+          (isComplete, interruption) = (false, error)
+        }
         return isComplete
       }
-      let records = try rows.map { (row) throws(StorageError) in
-        ScannedRecord(
-          key: row.key, record: try RecordFormat.record(row.stored, of: stateKey.group, row.key))
-      }
-      return (records, isComplete)
+    } catch {
+      throw .storage(error)
+    }
+    if let interruption { throw interruption }
+    return isComplete
+  }
+
+  private func record(_ key: Bytes, stored: Bytes) throws(Interruption) -> Record {
+    do throws(StorageError) {
+      return try RecordFormat.record(stored, of: stateKey.group, key)
     } catch {
       throw .storage(error)
     }

@@ -123,6 +123,7 @@ struct TransactionExecutor<Store: StateStore> {
       var record = mutation.record(value, replacing: current, at: context.version)
       if lifetime != .standard {
         (record.deadline, record.lease) = (current?.deadline ?? 0, current?.lease ?? 0)
+        record.stamp.lease = current?.stamp.lease ?? 0
         _ = try set(lifetime, of: &record, key, &overlay)
       }
       overlay.set(at, to: record, mutation.kind == .add ? .addition : .replacement)
@@ -136,7 +137,7 @@ struct TransactionExecutor<Store: StateStore> {
   ) throws(Interruption) -> Bool {
     switch lifetime {
     case .standard, .keep: return false
-    case .timeToLiveIfNone where record.canExpire: return false
+    case .timeToLiveIfNone where record.canExpire || record.stamp.lease != 0: return false
     case .permanent: (record.deadline, record.lease) = (0, 0)
     case .timeToLive(let milliseconds), .timeToLiveIfNone(let milliseconds):
       (record.deadline, record.lease) = (context.deadline(after: milliseconds), 0)
@@ -144,6 +145,7 @@ struct TransactionExecutor<Store: StateStore> {
       try attach(key, to: id, &overlay)
       (record.deadline, record.lease) = (0, id.number)
     }
+    record.stamp.lease = 0
     return true
   }
 
@@ -225,6 +227,7 @@ extension CommandResult {
 
   /// The result that a client session keeps for retries. It refers to no large buffer.
   var forSession: CommandResult {
+    if case .history(let reply) = self { return reply.forSession.map { .history($0) } ?? self }
     guard case .transaction(var result) = self else { return self }
     guard result.approximateSize <= TransactionResult.sessionBytes else {
       result.results = nil
@@ -235,6 +238,21 @@ extension CommandResult {
     result.encode(into: &writer)
     var reader = ByteReader(writer.take().detached())
     return .transaction((try? TransactionResult(from: &reader)) ?? result)
+  }
+}
+
+extension HistoryReply {
+  /// `nil` if the session can keep the reply as it is, because it is too small to have a record.
+  fileprivate var forSession: HistoryReply? {
+    let size = approximateSize
+    guard size > RevisionStamp.encodedSize else { return nil }
+    guard size <= TransactionResult.sessionBytes else {
+      return HistoryReply(.forgotten, keyspace: keyspace, revision: revision, floor: floor)
+    }
+    var writer = ByteWriter(capacity: size + 32)
+    encode(into: &writer)
+    var reader = ByteReader(writer.take())
+    return try? HistoryReply(from: &reader)
   }
 }
 

@@ -53,7 +53,7 @@ import Testing
     bench.give(.map(map))
     var refused = 0
     for _ in 0..<20 {
-      bench.give(.dropRecords)
+      bench.give(.maintainKeyspaces)
       let (asked, batch) = bench.endTurn()
       bench.persisted(batch)
       for request in asked.applies {

@@ -97,7 +97,7 @@ import Testing
       map.dropped = KeyspaceIDSet()
       for keyspace in dropped { map.dropped.insert(keyspace) }
       bench.give(.map(map))
-      bench.give(.dropRecords)
+      bench.give(.maintainKeyspaces)
       let records = bench.endTurn().batch?.records ?? []
       return records.count { record in if case .data = record { false } else { true } }
     }

@@ -1,0 +1,83 @@
+internal import KVBase
+package import KVClientCore
+package import KVCommand
+internal import KVWire
+
+extension Client {
+  /// Runs a query of any size, by joining pages of one revision. The timeout applies to each page.
+  ///
+  /// - Parameter reserve: Receives the size of each page of a result that has several. If it returns
+  ///   false, the query is refused as `tooLarge`.
+  package func range(_ query: RangeQuery, _ options: CallOptions, reserve: (Int) -> Bool) async
+    -> Outcome
+  {
+    var (step, options) = (query, options)
+    // If the result has all keys of the range, the node need not count them in advance.
+    let returnsAll = query.limit <= 0 && query.content != .countOnly && !query.hasRevisionBounds
+    if returnsAll { step.counts = false }
+    var first: (reply: HistoryReply, receipt: KVWire.Receipt)?
+    var whole = RangePage()
+    while true {
+      let outcome = await perform(.history(.operation(.range(step))), options)
+      guard case .applied(.history(let reply), let receipt) = outcome else { return outcome }
+      if reply.body == .refused(.tooLarge), step.sortField != .key {
+        // Only pages in key order can be continued, so the sort happens here.
+        (step.sortField, step.descending, step.limit) = (.key, false, 0)
+        if query.sortField == .value { step.content = .records }
+        continue
+      }
+      guard case .result(.range(let page)) = reply.body else { return outcome }
+      var result = first ?? (reply, receipt)
+      guard reply.keyspace == result.reply.keyspace else {
+        return .applied(.keyspaceDropped, receipt)
+      }
+      let rest = step.continued(after: page, at: result.reply.revision)
+      guard first == nil && rest == nil || reserve(reply.approximateSize) else {
+        result.reply.body = .refused(.tooLarge)
+        return .applied(.history(result.reply), result.receipt)
+      }
+      if first == nil { whole = page } else { whole.records += page.records }
+      guard let rest else {
+        whole.more = page.more
+        if returnsAll, query.counts { whole.count = Int64(whole.records.count) }
+        if step.sortField != query.sortField { whole.sort(as: query) }
+        result.reply.body = .result(.range(whole))
+        return .applied(.history(result.reply), result.receipt)
+      }
+      (first, step) = (result, rest)
+      // Another replica may not have reached the revision yet.
+      if options.consistency == .stale || options.consistency == .session {
+        (options.consistency, options.after, options.afterGroup) = (.session, receipt.index, nil)
+      }
+    }
+  }
+}
+
+extension RangeQuery {
+  fileprivate var hasRevisionBounds: Bool {
+    minimumModified | maximumModified | minimumCreated | maximumCreated != 0
+  }
+
+  /// Returns the query for the rest of a page that has ended before the limit.
+  fileprivate func continued(after page: RangePage, at current: Int64) -> RangeQuery? {
+    guard page.more, page.records.count != limit, let last = page.records.last?.key else {
+      return nil
+    }
+    var (next, range) = (self, keys.range)
+    // A key follows `last`, so `last` has a successor.
+    if descending { range.to = last } else { range.from = KeyOrder.successor(of: last) ?? last }
+    next.keys = .range(range)
+    if revision <= 0 { next.revision = current }
+    if limit > 0 { next.limit -= Int64(page.records.count) }
+    return next
+  }
+}
+
+extension RangePage {
+  fileprivate mutating func sort(as query: RangeQuery) {
+    records.sort(by: query.precedes)
+    more = query.limit > 0 && records.count > query.limit
+    if more { records.removeLast(records.count - Int(query.limit)) }
+    for at in records.indices where query.content == .keysOnly { records[at].value = Bytes() }
+  }
+}

@@ -1,0 +1,106 @@
+package import KVBase
+internal import KVCommand
+
+/// The state of one history keyspace apart from its keys. See docs/internals/history.md.
+package struct HistoryHead: Hashable, Sendable {
+  package let keyspace: KeyspaceID
+  package let retentionSeconds: UInt32
+  var revision: Int64 = 1
+  var floor: Int64 = 0
+  /// No change row precedes this position. Only an import puts it above the floor.
+  var oldest = RevisionPosition(0)
+  /// The last revision that deleted a key.
+  var lastDelete: Int64 = 0
+  /// The elapsed time at which there are rows to trim, or 0.
+  var trimAt: UInt64 = 0
+  /// The wall time in microseconds up to which restores have raised the revision.
+  var restoredAt: UInt64 = 0
+  var isImporting = false
+
+  package init(_ keyspace: KeyspaceID, retentionSeconds: UInt32) {
+    (self.keyspace, self.retentionSeconds) = (keyspace, retentionSeconds)
+  }
+
+  func reply(_ body: HistoryReply.Body) -> CommandResult {
+    .history(HistoryReply(body, keyspace: keyspace, revision: revision, floor: floor))
+  }
+
+  func refusal(_ refusal: HistoryRefusal) -> Interruption { .failed(reply(.refused(refusal))) }
+
+  /// The elapsed time at which the retention of a change ends. It is rounded up to a second, so
+  /// that one entry trims many changes.
+  func retentionEnd(ofChangeAt time: UInt64) -> UInt64 {
+    (min(time, 1 << 62) / 1000 + UInt64(retentionSeconds) + 1) * 1000
+  }
+
+  mutating func compact(to floor: Int64, now: UInt64) {
+    (self.floor, trimAt) = (floor, max(1, now))
+  }
+
+  /// Skips every revision that the discarded history can have used, and makes clients list again.
+  ///
+  /// The new revision counts steps of 16 µs since 2025. That outruns the average rate of any
+  /// keyspace, and stays within the 14 digits that Lua's JSON encoders keep until 2075.
+  mutating func restore(atMicroseconds time: UInt64, now: UInt64) {
+    guard !HistoryFault.restoreKeepsRevisions.isPlanted else { return }
+    let (start, margin): (UInt64, Int64) = (1_735_689_600_000_000, 1 << 32)
+    let steps = Int64(min(max(time, start) - start, 1 << 56) / 16)
+    // A revision that is ahead of the clock comes from an import or from a wrong clock.
+    revision = steps > revision ? steps : revision + max(steps, margin)
+    restoredAt = time
+    compact(to: revision, now: now)
+  }
+
+  /// Encoding: the fields in the order of their declarations.
+  var record: Record {
+    var writer = ByteWriter(capacity: 64)
+    writer.append(keyspace.rawValue)
+    writer.append(retentionSeconds)
+    writer.append(revision)
+    writer.append(floor)
+    oldest.encode(into: &writer)
+    writer.append(lastDelete)
+    writer.append(trimAt)
+    writer.append(restoredAt)
+    writer.append(isImporting)
+    return Record(version: .zero, value: writer.take())
+  }
+
+  init(from reader: inout ByteReader) throws(WireError) {
+    (keyspace, retentionSeconds) = (KeyspaceID(try reader.read(UInt32.self)), try reader.read())
+    (revision, floor) = (try reader.read(), try reader.read())
+    (oldest, lastDelete) = (try RevisionPosition(from: &reader), try reader.read())
+    (trimAt, restoredAt, isImporting) = (
+      try reader.read(), try reader.read(), try reader.readBool()
+    )
+    guard (1..<1 << 62).contains(revision), (0...revision).contains(floor) else {
+      throw .invalid("revision of a history keyspace")
+    }
+  }
+
+  /// The head as a backup has it.
+  package var row: BackupPage.Row {
+    var writer = ByteWriter()
+    let value = record.encodeHeader(into: &writer)
+    writer.append(raw: value)
+    return BackupPage.Row(
+      keyspace: .history, key: HistoryRow.head.key(keyspace), value: writer.take())
+  }
+
+  /// Reads the heads of a group, with one seek for each.
+  package static func all(of key: StateKey, in view: some StateView) throws(StorageError) -> [Self]
+  {
+    var (heads, range) = ([Self](), key.records(of: .history))
+    while let found = try view.firstRow(from: range.from, to: range.to) {
+      let (name, stored) = (StateKey.userKey(in: found), try view.get(found) ?? Bytes())
+      do throws(WireError) {
+        // During a restore, other rows can exist before their head does.
+        if let head = try HistoryRow.check(name, RecordFormat.decode(stored)) { heads.append(head) }
+      } catch {
+        throw .damaged("cannot decode the history of \(key.group): \(error)")
+      }
+      range.from = key.record(.history, KeyspaceID(name.load(UInt32.self, at: 0) + 1).rowPrefix)
+    }
+    return heads
+  }
+}

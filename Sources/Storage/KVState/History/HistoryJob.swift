@@ -1,0 +1,143 @@
+internal import KVBase
+internal import KVCommand
+internal import KVLeaderless
+
+/// The effects of an entry on a history keyspace, other than changes of keys and leases.
+struct HistoryEffects: Sendable {
+  var head: HistoryHead
+  /// Keys in the keyspace `history`.
+  var trimmedRows: [Bytes] = []
+  var imported: [RevisionedRecord] = []
+}
+
+/// Runs a `HistoryRequest`, for a log entry or for a read. Like any `EntryJob`, it changes nothing.
+enum HistoryJob<Store: StateStore> {
+  /// Throws any `Interruption` other than `failed`.
+  static func run(
+    _ request: HistoryRequest, _ head: HistoryHead, _ context: EntryContext,
+    on store: inout RecordSource<Store>
+  ) throws(Interruption) -> EntryEffects {
+    let source = HistorySource(store, head, context)
+    // The batch's tables must have one owner, or the first lookup would copy them.
+    store.reader = BatchReader()
+    defer { swap(&store.reader, &source.store.reader) }
+    var effects = EntryEffects()
+    do throws(Interruption) {
+      var own = HistoryEffects(head: head)
+      let body = try execute(request, on: source, &own)
+      if own.head != head || head.isImporting { effects.history = [own] }
+      if source.changed.keys > 0 { own.head.revision += 1 }
+      (effects.result, effects.writes) = (own.head.reply(body), source.writes)
+    } catch {
+      guard case .failed(let result) = error else { throw error }
+      effects.result = result
+    }
+    return effects
+  }
+
+  private static func execute(
+    _ request: HistoryRequest, on source: HistorySource<Store>, _ effects: inout HistoryEffects
+  ) throws(Interruption) -> HistoryReply.Body {
+    let (head, leases) = (source.head, HistoryLeases(source))
+    switch request {
+    case .load where !head.isImporting, .finishImport where !head.isImporting:
+      throw head.refusal(.cannotImport)
+    case .load(let records, let granted):
+      guard records.allSatisfy({ $0.stamp.modified <= head.revision }) else {
+        throw head.refusal(.futureRevision)
+      }
+      effects.imported = records
+      for lease in granted { try leases.grant(lease) }
+    case .finishImport: effects.head.isImporting = false
+    case _ where head.isImporting: throw head.refusal(.importing)
+    case .beginImport(let revision):
+      guard head.revision == 1 else { throw head.refusal(.cannotImport) }
+      (effects.head.revision, effects.head.floor) = (revision, revision)
+      (effects.head.oldest, effects.head.isImporting) = (RevisionPosition(revision + 1), true)
+    case .operation(let operation): return .result(try OperationExecutor.run(operation, on: source))
+    case .head: break
+    case .size:
+      guard let bytes = source.context.keyspaceBytes else { throw .needsView }
+      return .size(Int64(bytes))
+    case .changes(let range, let first, let withPrevious):
+      return try ChangeLog(source).changes(in: range, from: first, withPrevious: withPrevious)
+    case .versions(let key, let last, let limit):
+      return try ChangeLog(source).versions(of: key, through: last, limit: Int(limit))
+    case .compact(let floor):
+      guard floor > head.floor || floor == 0 && head.floor == 0 else {
+        throw head.refusal(.compacted)
+      }
+      guard floor <= head.revision else { throw head.refusal(.futureRevision) }
+      effects.head.compact(to: floor, now: source.context.elapsedMilliseconds)
+      if HistoryFault.compactionLowersRevision.isPlanted { effects.head.revision = max(1, floor) }
+    case .grant(let lease): try leases.grant(lease)
+    case .renew(let ids): return .leases(try leases.renew(ids))
+    case .revoke(let id, let prefixes): try leases.revoke(id, prefixes: prefixes)
+    case .lease(let id, let prefixes): return try leases.describe(id, prefixes: prefixes)
+    case .leases(let after): return .leases(try leases.list(after: after))
+    }
+    return .done
+  }
+
+  /// Performs the part of an `expireDue` entry that concerns history keyspaces. It ends the leases
+  /// of the keyspace that has waited longest, and trims one keyspace.
+  static func expireDue(
+    _ index: DeadlineBounds, _ table: HistoryTable, _ context: EntryContext,
+    on store: RecordSource<Store>, _ effects: inout EntryEffects
+  ) throws(Interruption) {
+    let now = context.elapsedMilliseconds
+    // Bounds differ between replicas, so only the actual first rows may decide.
+    var firsts: [(queue: DeadlineRow.Queue, first: DeadlineRow?)] = []
+    var earliest: (at: Int, row: DeadlineRow)?
+    for bound in index.bounds where bound.first.queue.kind == .historyLease {
+      guard bound.isLoose || bound.first.deadline <= now else { continue }
+      var first: DeadlineRow?
+      let rows = KeyRange(from: bound.first.encoded, to: bound.first.queue.end)
+      _ = try store.scan(.deadlines, in: rows, descending: false) { (key, _) throws(Interruption) in
+        first = try store.decode(key, DeadlineRow.init(from:))
+        return false
+      }
+      if let first, first.deadline <= now, first.deadline < earliest?.row.deadline ?? .max {
+        earliest = (firsts.count, first)
+      }
+      firsts.append((bound.first.queue, first))
+    }
+    if let (at, row) = earliest {
+      let head = table[row.queue.keyspace] ?? HistoryHead(row.queue.keyspace, retentionSeconds: 0)
+      let source = HistorySource(store, head, context)
+      firsts[at].first = try HistoryLeases(source).expire(from: row, staleRows: &effects.staleRows)
+      effects.writes += source.writes
+    }
+    effects.scannedQueues += firsts
+    guard let head = table.nextToTrim, head.trimAt <= now else { return }
+    effects.history = [try ChangeLog(HistorySource(store, head, context)).trim()]
+  }
+}
+
+extension HistoryRequest {
+  /// The records that the request names, which are worth reading in advance.
+  func recordsNamed(in keyspace: KeyspaceID) -> [KeyName] {
+    var (names, leases) = ([KeyName](), [Int64]())
+    func add(_ keys: KeySelector) {
+      if case .key(let key) = keys, names.last?.key != key { names.append(KeyName(keyspace, key)) }
+    }
+    switch self {
+    case .operation(let operation):
+      _ = operation.allSatisfy {
+        switch $0 {
+        case .range(let query): add(query.keys)
+        case .delete(let keys, _): add(keys)
+        case .transaction(let comparisons, _, _): for each in comparisons { add(each.keys) }
+        case .put(let key, _, let lease, _):
+          add(.key(key))
+          if let lease, lease != 0 { leases.append(lease) }
+        }
+        return names.count < HistoryLimits.operations
+      }
+    case .grant(let lease): leases = [lease.id]
+    case .renew(let ids): leases = ids
+    default: break
+    }
+    return names + leases.map { KeyName(.history, HistoryRow.lease.key(keyspace, $0)) }
+  }
+}

@@ -1,0 +1,144 @@
+internal import KVBase
+internal import KVCommand
+internal import KVLeaderless
+
+/// The rules of `HistoryLease`s. An overdue lease cannot be used, but its keys remain until an
+/// `expireDue` entry deletes them.
+struct HistoryLeases<Store: StateStore> {
+  /// An `expireDue` entry starts no further lease once it has written this number of rows.
+  private static var dueRows: Int { 1024 }
+
+  private let source: HistorySource<Store>
+
+  init(_ source: HistorySource<Store>) { self.source = source }
+
+  private var now: UInt64 { source.context.elapsedMilliseconds }
+
+  private func name(_ id: Int64) -> KeyName {
+    KeyName(.history, HistoryRow.lease.key(source.keyspace, id))
+  }
+
+  private func lease(_ id: Int64, _ row: Record) throws(Interruption) -> HistoryLease {
+    HistoryLease(id: id, seconds: try source.store.decode(row.value, HistoryRow.seconds(from:)))
+  }
+
+  func require(_ id: Int64) throws(Interruption) -> Record {
+    guard let row = try source.stored(name(id)), row.deadline > now else {
+      throw source.head.refusal(.leaseNotFound)
+    }
+    return row
+  }
+
+  /// Gives a lease its full time to live.
+  private func start(_ lease: HistoryLease, replacing stored: Record?) {
+    guard case .none = source.written(name(lease.id)) else { return }
+    var value = ByteWriter(capacity: 8)
+    value.append(lease.seconds)
+    var row = Record(version: .zero, value: value.take())
+    row.deadline = source.context.deadline(after: UInt64(lease.seconds) * 1000)
+    source.write(name(lease.id), from: stored, to: row)
+  }
+
+  func grant(_ lease: HistoryLease) throws(Interruption) {
+    guard try source.stored(name(lease.id)) == nil else { throw source.head.refusal(.leaseExists) }
+    start(lease, replacing: nil)
+  }
+
+  func renew(_ ids: [Int64]) throws(Interruption) -> [HistoryLease] {
+    var renewed: [HistoryLease] = []
+    for id in ids {
+      guard let row = try source.stored(name(id)), row.deadline > now else { continue }
+      let lease = try lease(id, row)
+      start(lease, replacing: row)
+      renewed.append(lease)
+    }
+    return renewed
+  }
+
+  func list(after id: Int64) throws(Interruption) -> [HistoryLease] {
+    var leases: [HistoryLease] = []
+    let from = Bytes(name(id).key.array + [0])
+    try source.scan(from: from, to: HistoryRow.lease.end(source.keyspace)) {
+      (key, row) throws(Interruption) in
+      let id = key.load(Int64.self, at: HistoryRow.prefixSize)
+      if row.deadline > now { leases.append(try lease(id, row)) }
+      return leases.count < HistoryLimits.leases
+    }
+    return leases
+  }
+
+  /// Visits a lease's keys in order. Returns false if `visit` has ended the scan.
+  @discardableResult
+  private func scanKeys(
+    of id: Int64, within prefixes: [Bytes] = [Bytes()], visit: (Bytes) throws(Interruption) -> Bool
+  ) throws(Interruption) -> Bool {
+    let rows = KeyRange(prefix: HistoryRow.attachment.key(source.keyspace, id))
+    return try source.scan(from: rows.from, to: rows.to) { (row, _) throws(Interruption) in
+      let key = HistoryRow.fields(of: row, after: 8)
+      guard prefixes.contains(where: key.hasPrefix) else {
+        throw source.head.refusal(.outsidePrefixes)
+      }
+      return try visit(key)
+    }
+  }
+
+  func describe(_ id: Int64, prefixes: [Bytes]?) throws(Interruption) -> HistoryReply.Body {
+    let row = try require(id)
+    var (keys, bytes) = ([Bytes](), 0)
+    if let prefixes {
+      let fits = try scanKeys(of: id, within: prefixes) { key in
+        keys.append(key)
+        bytes += 2 + key.count
+        return bytes <= HistoryLimits.returnedBytes
+      }
+      guard fits else { throw source.head.refusal(.tooLarge) }
+    }
+    return .lease(try lease(id, row), remainingMilliseconds: row.deadline - now, keys: keys)
+  }
+
+  // MARK: Ending
+
+  /// Deletes a lease's keys and then the lease. Returns false if the entry has no room for all.
+  private func end(_ id: Int64, _ row: Record, isExpiry: Bool) throws(Interruption) -> Bool {
+    let isComplete = try scanKeys(of: id) { (key) throws(Interruption) in
+      if isExpiry, HistoryFault.leaseLeavesKeys.isPlanted { return true }
+      let name = KeyName(source.keyspace, key)
+      guard let record = try source.stored(name), record.stamp.lease == id else { return true }
+      guard source.hasRoom(toReplace: key, record) else { return false }
+      source.write(name, from: record, to: nil, isExpiry: isExpiry)
+      return true
+    }
+    if isComplete { source.write(name(id), from: row, to: nil) }
+    return isComplete
+  }
+
+  /// If the lease has too many keys for one entry, it becomes overdue, and the rest expire.
+  func revoke(_ id: Int64, prefixes: [Bytes]) throws(Interruption) {
+    let row = try require(id)
+    if !prefixes.contains(Bytes()) { try scanKeys(of: id, within: prefixes) { _ in true } }
+    guard try !end(id, row, isExpiry: false) else { return }
+    var overdue = row
+    overdue.deadline = max(1, now)
+    source.write(name(id), from: row, to: overdue)
+  }
+
+  /// Ends the due leases of the keyspace's queue, and returns the queue's first remaining row.
+  func expire(from first: DeadlineRow, staleRows: inout [DeadlineRow]) throws(Interruption)
+    -> DeadlineRow?
+  {
+    var next: DeadlineRow?
+    let isEmpty = try source.scan(.deadlines, from: first.encoded, to: first.queue.end) {
+      (key, _) throws(Interruption) in
+      let due = try source.store.decode(key, DeadlineRow.init(from:))
+      next = due
+      guard due.deadline <= now, source.writes.count < Self.dueRows else { return false }
+      let id = due.key.load(Int64.self, at: HistoryRow.prefixSize)
+      guard let row = try source.stored(name(id)), row.deadline == due.deadline else {
+        staleRows.append(due)
+        return true
+      }
+      return try end(id, row, isExpiry: true)
+    }
+    return isEmpty ? nil : next
+  }
+}

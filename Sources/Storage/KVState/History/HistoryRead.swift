@@ -1,0 +1,45 @@
+internal import KVBase
+internal import KVCommand
+
+/// Runs the `HistoryRequest`s that only read.
+struct HistoryRead<Store: StateStore> {
+  let store: Store
+  let counts: CountCache
+
+  /// Returns `nil` if the request needs a view.
+  static func runInMemory(
+    _ request: HistoryRequest, _ head: HistoryHead, _ progress: GroupProgress, _ key: StateKey,
+    _ store: Store
+  ) throws(StorageError) -> AppliedRead? {
+    var source = RecordSource(key, .batch(LookedUpRecords(), store, .memory))
+    do throws(Interruption) {
+      let effects = try HistoryJob.run(request, head, progress.readContext, on: &source)
+      return AppliedRead(.transaction(effects.result), at: progress.index)
+    } catch {
+      if case .storage(let error) = error { throw error }
+      return nil
+    }
+  }
+
+  /// Reads a view, and may block.
+  func run(
+    _ request: HistoryRequest, in keyspace: KeyspaceID, _ progress: GroupProgress,
+    on source: consuming RecordSource<Store>
+  ) throws(Interruption) -> AppliedRead {
+    // A keyspace without a head has not been written yet.
+    var (head, context) = (HistoryHead(keyspace, retentionSeconds: 0), progress.readContext)
+    let (key, first) = (source.stateKey, HistoryRow.head.key(keyspace))
+    if let row = try source.record(.history, first) {
+      head = try source.decode(row.value, HistoryHead.init(from:))
+    }
+    context.counts = counts
+    if case .size = request {
+      let (records, end) = (key.records(of: keyspace), HistoryRow.change.end(keyspace))
+      context.keyspaceBytes =
+        store.approximateBytes(from: records.from, to: records.to)
+        + store.approximateBytes(from: key.record(.history, first), to: key.record(.history, end))
+    }
+    let effects = try HistoryJob.run(request, head, context, on: &source)
+    return AppliedRead(.transaction(effects.result), at: progress.index)
+  }
+}

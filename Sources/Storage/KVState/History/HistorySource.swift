@@ -1,0 +1,98 @@
+internal import KVBase
+internal import KVCommand
+internal import KVLeaderless
+
+/// The rows of one history keyspace as one request sees them, with the request's own writes and a
+/// bound on its work. Nothing reaches the store until the applier commits `writes`.
+final class HistorySource<Store: StateStore> {
+  @safe @exclusivity(unchecked) var store: RecordSource<Store>
+  let head: HistoryHead
+  let context: EntryContext
+  @safe @exclusivity(unchecked) private(set) var writes: [OverlaySlot] = []
+  /// Positions in `writes`, apart from the first. Used only for lookups, never iterated.
+  private var positions: [KeyName: Int] = [:]
+  /// A guarded update reads its key twice.
+  @safe @exclusivity(unchecked) private var lastRead: (name: KeyName, record: Record?)?
+  @safe @exclusivity(unchecked) private var visited = (rows: 0, bytes: 0)
+  @safe @exclusivity(unchecked) private(set) var changed = (keys: 0, bytes: 0)
+
+  init(_ store: RecordSource<Store>, _ head: HistoryHead, _ context: EntryContext) {
+    (self.store, self.head, self.context) = (store, head, context)
+  }
+
+  var keyspace: KeyspaceID { head.keyspace }
+
+  // MARK: Stored rows
+
+  private func countVisit(bytes: Int) throws(Interruption) {
+    visited = (visited.rows + 1, visited.bytes + bytes)
+    let factor = context.isRead ? HistoryLimits.readFactor : 1
+    guard visited.rows <= HistoryLimits.visitedRows * factor,
+      visited.bytes <= HistoryLimits.visitedBytes * factor
+    else { throw head.refusal(.tooLarge) }
+  }
+
+  func stored(_ name: KeyName) throws(Interruption) -> Record? {
+    if let lastRead, lastRead.name == name { return lastRead.record }
+    let record = try store.record(name.keyspace, name.key)
+    try countVisit(bytes: record?.value.count ?? 0)
+    lastRead = (name, record)
+    return record
+  }
+
+  /// Visits stored records until `visit` returns false. Returns whether it has reached the end.
+  @discardableResult
+  func scan(
+    _ keyspace: KeyspaceID = .history, from: Bytes, to: Bytes?, descending: Bool = false,
+    visit: (Bytes, Record) throws(Interruption) -> Bool
+  ) throws(Interruption) -> Bool {
+    // `visit` may read other rows, which mutates `store`.
+    let store = store
+    return try store.scan(keyspace, in: KeyRange(from: from, to: to), descending: descending) {
+      (key, record) throws(Interruption) in
+      try countVisit(bytes: key.count + record.value.count)
+      return try visit(key, record)
+    }
+  }
+
+  /// Visits a key's replaced records that were written up to `revision`, newest first.
+  func scanPast(
+    of key: Bytes, through revision: Int64, visit: (Record, PastRecord) -> Bool
+  ) throws(Interruption) {
+    let from = HistoryRow.past.key(keyspace, key: key)
+    let to = HistoryRow.past.key(keyspace, key: key, min(revision, head.revision) + 1)
+    try scan(from: from, to: to, descending: true) { (_, row) throws(Interruption) in
+      let past = try store.decode(row.value, PastRecord.init(from:))
+      var record = row
+      record.value = past.value
+      return visit(record, past)
+    }
+  }
+
+  // MARK: The request's writes
+
+  /// Returns `.some(nil)` if the request has deleted the record, and `.none` if it has not written
+  /// it.
+  func written(_ name: KeyName) -> Record?? {
+    guard !writes.isEmpty, let at = writes[0].name == name ? 0 : positions[name] else {
+      return .none
+    }
+    return .some(writes[at].record)
+  }
+
+  func hasRoom(toReplace key: Bytes, _ stored: Record?) -> Bool {
+    changed.keys < HistoryLimits.changedKeys
+      && changed.bytes + key.count + (stored?.value.count ?? 0) <= HistoryLimits.replacedBytes
+  }
+
+  /// Writes a record that the request has not written yet.
+  func write(_ name: KeyName, from stored: Record?, to record: Record?, isExpiry: Bool = false) {
+    if name.keyspace == keyspace {
+      changed = (changed.keys + 1, changed.bytes + name.key.count + (stored?.value.count ?? 0))
+    }
+    if !writes.isEmpty { positions[name] = writes.count }
+    var slot = OverlaySlot(name, stored: stored)
+    (slot.record, slot.write, slot.hasExpired) = (record, .replacement, isExpiry)
+    writes.append(slot)
+  }
+}

@@ -1,0 +1,64 @@
+internal import KVBase
+internal import KVCommand
+
+/// Filters, sorts and limits the records of a `RangeQuery`, in bounded memory.
+struct PageBuilder {
+  /// The size of the visited values after which a page may end, even if it omits them.
+  private static var visitedBytes: Int { 32 << 20 }
+
+  private let query: RangeQuery
+  private let limit: Int
+  private let mayEndEarly: Bool
+  private var page = RangePage()
+  private var bytes = 0
+  private var visited = (records: Int64(0), bytes: 0)
+
+  init(_ query: RangeQuery, mayEndEarly: Bool) {
+    (self.query, self.mayEndEarly) = (query, mayEndEarly)
+    limit = query.limit > 0 ? Int(query.limit) : .max
+  }
+
+  /// The number of records to read at first. One more than the limit shows whether more follow.
+  var expected: Int { min(limit, Limits.pageRecords) + 1 }
+
+  /// Returns false if the page needs no further record.
+  mutating func add(_ record: consuming RevisionedRecord) -> Bool {
+    visited = (visited.records + 1, visited.bytes + record.value.count)
+    guard query.content != .countOnly, query.admits(record.stamp) else { return true }
+    if query.content == .keysOnly, query.sortField != .value { record.value = Bytes() }
+    if query.sortField == .key, !page.records.isEmpty {
+      let isLarge =
+        bytes + record.encodedSize > Limits.pageBytes || visited.bytes > Self.visitedBytes
+      page.more = page.records.count == limit || mayEndEarly && isLarge
+      if page.more { return false }
+    }
+    bytes += record.encodedSize
+    page.records.append(record)
+    page.count = visited.records
+    guard page.records.count / 2 >= limit || bytes > 2 * HistoryLimits.returnedBytes else {
+      return true
+    }
+    return sortAndLimit()
+  }
+
+  /// Returns false if the remaining records are too large.
+  private mutating func sortAndLimit() -> Bool {
+    if query.sortField != .key { page.records.sort(by: query.precedes) }
+    while page.records.count > limit {
+      bytes -= page.records.removeLast().encodedSize
+      page.more = true
+    }
+    return bytes <= HistoryLimits.returnedBytes
+  }
+
+  /// Returns `nil` if the page is too large. If a page in key order has `more`, its count ends at
+  /// its last record.
+  mutating func finish() -> RangePage? {
+    guard sortAndLimit() else { return nil }
+    if query.sortField != .key || !page.more { page.count = visited.records }
+    for at in page.records.indices where query.content == .keysOnly {
+      page.records[at].value = Bytes()
+    }
+    return page
+  }
+}
