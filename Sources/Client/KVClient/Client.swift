@@ -34,7 +34,7 @@ package import KVLoop
 ///   cancelled sends nothing, and the outcome is `rejected`.
 /// - `internal`: a node failed internally or violated the protocol.
 public final class Client: Sendable {
-  let loop: EventLoop
+  package let loop: EventLoop
   let front: ClientFront
   let sagaPlacement = Locked(SagaPlacement())
 

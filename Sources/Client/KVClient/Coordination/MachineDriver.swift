@@ -83,7 +83,7 @@ final class MachineDriver<Machine: CoordinationMachine>: @unchecked Sendable {
     }
     // A call can complete at once, which starts another step.
     for call in calls.take() {
-      client.front.begin(client.front.nextID(), call.operation, call.options) { outcome in
+      client.start(call.operation, call.options) { outcome in
         self.machine.completed(call.id, outcome, now: SystemClock.instant())
         self.step()
       }

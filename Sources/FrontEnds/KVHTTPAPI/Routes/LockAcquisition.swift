@@ -1,7 +1,7 @@
 internal import KVBase
 internal import KVClient
-internal import KVClientCore
 internal import KVCoordination
+internal import KVFrontEnd
 internal import KVLoop
 
 /// Drives a `LockContender` until it holds its lock or its wait ends, and then leaves the lease to
@@ -12,12 +12,6 @@ struct LockAcquisition: Sendable {
     let number: UInt64
     let remaining: TimeAmount
     let isHeld: Bool
-  }
-
-  private enum Event {
-    case completed(CallID, Outcome)
-    case timer
-    case cancelled
   }
 
   private var contender: LockContender
@@ -31,62 +25,27 @@ struct LockAcquisition: Sendable {
     (self.contender, self.end, isResumed) = (contender, end, contender.place != nil)
   }
 
-  /// If the task is cancelled, a new contender leaves the queue. That takes another call, so the
-  /// contender runs in a task that is never cancelled.
+  /// If the task is cancelled, a new contender leaves the queue, which takes another call.
   func run(_ client: Client) async throws -> Place {
-    let (events, sink) = AsyncStream.makeStream(of: Event.self)
-    let task = Task {
-      var running = self
-      return await running.drive(client, events, sink)
-    }
-    let result = await withTaskCancellationHandler {
-      await task.value
-    } onCancel: {
-      sink.yield(.cancelled)
-    }
-    return try result.get()
-  }
-
-  private mutating func drive(
-    _ client: Client, _ events: AsyncStream<Event>, _ sink: AsyncStream<Event>.Continuation
-  ) async -> Result<Place, KVError> {
-    await withDiscardingTaskGroup { group in
-      var calls = CoordinationCalls()
-      var timer: Task<Void, any Error>?
-      // A resumed contender knows only after one read whether it holds the lock.
-      var hasOutcome = false
-      defer {
-        timer?.cancel()
-        group.cancelAll()
+    let runner = MachineRunner(client)
+    defer { runner.stop() }
+    var state = self
+    // A resumed contender knows only after one read whether it holds the lock.
+    var hasOutcome = false
+    var isLeaving = false
+    while true {
+      let now = SystemClock.instant()
+      if runner.deliver(to: &state.contender, now: now) { hasOutcome = true }
+      if Task.isCancelled, !isLeaving {
+        guard !isResumed else { throw Self.cancellation }
+        state.contender.release()
+        isLeaving = true
       }
-      sink.yield(.timer)
-      for await event in events {
-        let now = SystemClock.instant()
-        switch event {
-        case .completed(let id, let outcome):
-          hasOutcome = true
-          contender.completed(id, outcome, now: now)
-        case .cancelled where isResumed: return .failure(Self.cancellation)
-        case .cancelled: contender.release()
-        case .timer: break
-        }
-        contender.advance(now: now, into: &calls)
-        if let result = result(at: now, mayEnd: hasOutcome) { return result }
-        for call in calls.take() {
-          group.addTask {
-            sink.yield(.completed(call.id, await client.perform(call.operation, call.options)))
-          }
-        }
-        timer?.cancel()
-        let deadlines = [contender.nextDeadline, end.flatMap { $0 > now ? $0 : nil }]
-        timer = deadlines.compactMap { $0 }.min().map { deadline in
-          Task {
-            try await Task.sleep(for: .milliseconds((max(deadline, now) - now).milliseconds + 1))
-            sink.yield(.timer)
-          }
-        }
-      }
-      return .failure(Self.cancellation)
+      runner.advance(&state.contender, now: now)
+      if let result = state.result(at: now, mayEnd: hasOutcome) { return try result.get() }
+      let deadlines = [state.contender.nextDeadline, end.flatMap { $0 > now ? $0 : nil }]
+      runner.start(wakingAt: deadlines, now: now)
+      await runner.wait()
     }
   }
 

@@ -17,29 +17,21 @@ internal import KVWire
 /// prompt readers. A large page therefore needs a permit until it is encoded or its reader stalls.
 /// Without one, the stream discards the page, waits for a permit, and repeats the read.
 final class EventStream<Source: EventSource>: @unchecked Sendable {
-  private enum Step: Sendable {
-    case completed(CallID, Outcome, StreamQuotas.Permit?)
-    case timer(Instant)
-    case encoded([UInt8], events: Int)
-    case drained
-  }
-
   private var source: Source
   private let client: Client
   private let quotas: StreamQuotas
-  private var calls = CoordinationCalls()
-  private var callsInFlight = 0
-  /// The times of the running timers, in descending order.
-  private var timers: [Instant] = []
+  private let runner: MachineRunner
   private var events: ArraySlice<StreamEvent> = []
   /// The memory of `events`, which includes the sent ones until all are sent.
   private var eventBytes = 0
   /// Whether events are being encoded, or the connection is draining.
   private var isWriting = false
   private var pagePermits: [StreamQuotas.Permit] = []
+  private var permitFailure: KVError?
 
   private init(_ source: Source, _ call: Call) {
     (self.source, client, quotas) = (source, call.client, call.streams)
+    runner = MachineRunner(call.client)
   }
 
   static func response(_ source: Source, to call: Call) async throws -> HTTPResponse {
@@ -61,110 +53,95 @@ final class EventStream<Source: EventSource>: @unchecked Sendable {
   /// Runs until the source ends. Without `output`, it runs until the source is established and has
   /// no call in flight.
   private func run(to output: ResponseStream?) async throws {
-    defer { (timers, events, pagePermits) = ([], [], []) }
-    try await withThrowingTaskGroup(of: Step.self) { group in
-      defer { group.cancelAll() }
-      while !Task.isCancelled {
-        let now = SystemClock.instant()
-        if let output {
-          guard try write(to: output, now, &group) else { return }
-        } else if source.isEstablished {
-          if callsInFlight == 0 { return }
-        } else {
-          if let error = source.error { throw KVError(error) }
-          source.machine.advance(now: now, into: &calls)
-        }
-        startCalls(needsPermits: output != nil, &group)
-        if !isWriting { startTimer(now, &group) }
-        guard let step = try await group.next() else { break }
-        finish(step, output, &group)
-      }
-      throw KVError(.rejected, .cancelled, "the stream was cancelled")
+    defer {
+      runner.stop()
+      (events, pagePermits) = ([], [])
     }
+    while !Task.isCancelled {
+      if let permitFailure { throw permitFailure }
+      let now = SystemClock.instant()
+      runner.deliver(to: &source.machine, now: now)
+      if let output {
+        guard try write(to: output, now) else { return }
+      } else if source.isEstablished {
+        if runner.isIdle { return }
+      } else {
+        if let error = source.error { throw KVError(error) }
+        runner.advance(&source.machine, now: now)
+      }
+      let deadlines = isWriting ? [] : [source.machine.nextDeadline, source.deadline]
+      runner.start(wakingAt: deadlines, now: now) {
+        await self.perform($0, $1, needsPermit: output != nil)
+      }
+      await runner.wait()
+    }
+    throw KVError(.rejected, .cancelled, "the stream was cancelled")
   }
 
   /// Starts to encode the next events, or advances the source. Returns false at its end.
-  private func write(
-    to output: ResponseStream, _ now: Instant, _ group: inout ThrowingTaskGroup<Step, any Error>
-  ) throws -> Bool {
+  private func write(to output: ResponseStream, _ now: Instant) throws -> Bool {
     if !isWriting, events.isEmpty {
-      source.machine.advance(now: now, into: &calls)
+      runner.advance(&source.machine, now: now)
       guard let taken = source.take(now: now) else { return false }
       (events, eventBytes) = (taken[...], taken.reduce(0) { $0 + $1.bytes })
       if events.isEmpty {
         if let error = source.error { throw KVError(error) }
         pagePermits = []
-        source.machine.advance(now: now, into: &calls)
+        runner.advance(&source.machine, now: now)
       }
     }
     if output.isCongested { pagePermits = [] }
     output.hold(bytes: eventBytes + source.heldBytes)
     guard !isWriting, !events.isEmpty else { return true }
     isWriting = true
-    group.addTask { [events, eventBytes] in
-      let step = try? await ParserExecutor.run(bodyBytes: eventBytes) { Self.encode(events) }
-      return step ?? .encoded([], events: 0)
+    runner.spawn { [self] in
+      await sendNextEvents(to: output)
+      // The stream returns its permits while its reader stalls.
+      if output.isCongested { runner.wake() }
+      if !Task.isCancelled { await output.drain() }
+      isWriting = false
     }
     return true
   }
 
-  private static func encode(_ events: ArraySlice<StreamEvent>) -> Step {
+  private func sendNextEvents(to output: ResponseStream) async {
+    let step = try? await ParserExecutor.run(bodyBytes: eventBytes) { [events] in
+      Self.encode(events)
+    }
+    guard let step, !Task.isCancelled else { return }
+    events = events.dropFirst(step.events)
+    if events.isEmpty { (events, eventBytes) = ([], 0) }
+    output.send(step.bytes)
+  }
+
+  private static func encode(_ events: ArraySlice<StreamEvent>) -> (bytes: [UInt8], events: Int) {
     var (bytes, rest) = ([UInt8](), events)
     while !Task.isCancelled, bytes.count < APILimits.streamStepBytes, let event = rest.popFirst() {
       if bytes.isEmpty { bytes = event.encode() } else { bytes += event.encode() }
     }
-    return .encoded(bytes, events: events.count - rest.count)
+    return (bytes, events.count - rest.count)
   }
 
-  private func finish(
-    _ step: Step, _ output: ResponseStream?, _ group: inout ThrowingTaskGroup<Step, any Error>
-  ) {
-    switch step {
-    case .completed(let id, let outcome, let permit):
-      callsInFlight -= 1
-      if let permit { pagePermits.append(permit) }
-      source.machine.completed(id, outcome, now: SystemClock.instant())
-    case .timer(let time): timers.removeAll { $0 == time }
-    case .drained: isWriting = false
-    case .encoded(let bytes, let count):
-      events = events.dropFirst(count)
-      if events.isEmpty { (events, eventBytes) = ([], 0) }
-      output?.send(bytes)
-      isWriting = output?.isCongested == true
-      guard isWriting else { return }
-      group.addTask {
-        await output?.drain()
-        return .drained
-      }
+  private func perform(
+    _ operation: ClientOperation, _ options: CallOptions, needsPermit: Bool
+  ) async -> Outcome {
+    do {
+      let outcome = await client.perform(operation, options)
+      guard needsPermit, Self.bytes(of: outcome) > APILimits.smallPageBytes else { return outcome }
+      if let permit = quotas.pagePermit() { return keep(outcome, permit) }
+    }
+    do {
+      let permit = try await quotas.waitForPagePermit()
+      return keep(await client.perform(operation, options), permit)
+    } catch {
+      permitFailure = error
+      return .rejected(Failure(.unavailable, .overloaded, notStarted: true, error.message))
     }
   }
 
-  private func startTimer(_ now: Instant, _ group: inout ThrowingTaskGroup<Step, any Error>) {
-    guard let time = [source.machine.nextDeadline, source.deadline].compactMap({ $0 }).min(),
-      timers.last.map({ time < $0 }) ?? true
-    else { return }
-    timers.append(time)
-    group.addTask {
-      try? await Task.sleep(for: .milliseconds((max(time, now) - now).milliseconds + 1))
-      return .timer(time)
-    }
-  }
-
-  private func startCalls(needsPermits: Bool, _ group: inout ThrowingTaskGroup<Step, any Error>) {
-    for call in calls.take() {
-      callsInFlight += 1
-      group.addTask { [client, quotas] in
-        do {
-          let outcome = await client.perform(call.operation, call.options)
-          guard needsPermits, Self.bytes(of: outcome) > APILimits.smallPageBytes else {
-            return .completed(call.id, outcome, nil)
-          }
-          if let permit = quotas.pagePermit() { return .completed(call.id, outcome, permit) }
-        }
-        let permit = try await quotas.waitForPagePermit()
-        return .completed(call.id, await client.perform(call.operation, call.options), permit)
-      }
-    }
+  private func keep(_ page: Outcome, _ permit: StreamQuotas.Permit) -> Outcome {
+    if !Task.isCancelled { pagePermits.append(permit) }
+    return page
   }
 
   private static func bytes(of outcome: Outcome) -> Int {
