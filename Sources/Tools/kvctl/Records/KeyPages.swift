@@ -1,8 +1,6 @@
 internal import KVBase
 internal import KVClient
 internal import KVClientCore
-internal import KVCommand
-internal import KVWire
 
 /// Lists the keys of a range page by page, without their values. A key with siblings appears once.
 struct KeyPages {
@@ -21,13 +19,8 @@ struct KeyPages {
   /// Returns the next page, which may be empty, or `nil` after the last one.
   mutating func next() async throws(KVError) -> [Bytes]? {
     guard !isAtEnd else { return nil }
-    let keys: [Bytes]
     let outcome = await client.perform(.scan(query), options)
-    switch outcome {
-    case .page(let page): keys = page.records.map(\.key)
-    case .keyPage(let page): keys = page.records.filter { !$0.found.values.isEmpty }.map(\.key)
-    default: throw KVError(outcome)
-    }
+    guard let keys = outcome.scannedKeys else { throw KVError(outcome) }
     query.advance(past: outcome)
     isAtEnd = query.token == nil
     return keys
