@@ -1,7 +1,7 @@
 internal import KVBase
 internal import KVClientCore
 internal import KVCommand
-internal import KVCoordination
+package import KVCoordination
 
 /// The position of a watch after an event. A watch of the same keys that starts from the token
 /// delivers exactly the later events. Store its `description`, and restore it with `init(_:)`.
@@ -57,7 +57,7 @@ public struct WatchEvent: Hashable, Sendable {
   /// The key as a string, or `nil` if it is not valid UTF-8.
   public var keyText: String? { String(validating: key, as: UTF8.self) }
 
-  init(_ item: WatchItem) {
+  package init(_ item: WatchItem) {
     kind =
       switch item.kind {
       case .put: .put

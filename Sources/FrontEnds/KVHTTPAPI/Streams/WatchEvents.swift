@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVClient
 internal import KVCoordination
 internal import KVJSONForms
 
@@ -46,27 +47,8 @@ struct WatchEvents: EventSource {
   }
 
   private static func frame(_ item: WatchItem) -> [UInt8] {
-    let name =
-      switch item.kind {
-      case .put: "put"
-      case .delete: "delete"
-      case .expire: "expire"
-      case .existing: "existing"
-      case .listed: "listed"
-      case .progress: "progress"
-      }
-    var fields: [JSON.Member] = []
-    if !item.key.isEmpty {
-      fields += Call.form.members("key", item.key)
-      if item.kind == .put || item.kind == .existing {
-        fields += Call.form.members("value", item.value)
-      }
-      fields.append(.init("version", .unsigned(item.version.rawValue)))
-    }
-    if item.kind != .listed {
-      fields.append(.init("partition", .integer(Int64(item.partition.rawValue))))
-    }
-    let token = item.cursor.text
-    return StreamEvent.frame(name, id: token, fields: fields + [.init("token", .text(token))])
+    let event = WatchEvent(item)
+    return StreamEvent.frame(
+      event.kind.rawValue, id: event.token.description, Call.form.json(event))
   }
 }
