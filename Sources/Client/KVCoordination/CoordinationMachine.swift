@@ -51,6 +51,8 @@ package enum CoordinationError: Error, Sendable {
   case tooOld(PartitionID)
   /// The watch's cursor belongs to a history that a restore has discarded.
   case otherHistory(PartitionID)
+  /// The watch's next revision is below the floor of its history keyspace.
+  case compacted(floor: Int64)
   /// The lock was still held by another client when the wait ended.
   case lockBusy
   /// The lease has ended, or may have ended because no renewal was confirmed in time.
@@ -75,6 +77,8 @@ enum CoordinationLimits {
   static var leaderAvoidance: TimeAmount { .seconds(10) }
   /// How long a watch waits for unavailable replicas after the others have reported `tooOld`.
   static var tooOldWait: TimeAmount { .seconds(60) }
+  /// A watch by revision returns to the state store after more consecutive failures than this.
+  static var failedPolls: UInt64 { 2 }
   /// The number of records that a watch requests for each page of its initial listing.
   static var pageRecords: Int { 1024 }
   static var lockNameBytes: Int { 1024 }

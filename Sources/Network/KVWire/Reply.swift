@@ -48,7 +48,7 @@ package enum Reply: Sendable {
     case .applied(.history(let reply), _), .read(.transaction(.history(let reply)), _):
       return header + reply.approximateSize
     case .watch(let parts):
-      return parts.reduce(header) { $1.changes.reduce($0 + perRecord) { $0 + $1.encodedSize } }
+      return parts.reduce(header) { $0 + perRecord + $1.contentSize }
     case .compaction: return header
     case .access(let report): return header + report.table.encodedSize
     case .backup(let reply): return header + reply.approximateSize

@@ -19,6 +19,12 @@ package struct WatchRequest: Hashable, Sendable {
     }
   }
 
+  package enum Content: UInt8, Sendable {
+    case changes
+    /// The `RevisionEvent`s of a history keyspace. They require `hasMarks`.
+    case events, eventsWithPrevious
+  }
+
   package var keyspace: KeyspaceID
   package var range: KeyRange
   /// In ascending order of partition.
@@ -26,6 +32,7 @@ package struct WatchRequest: Hashable, Sendable {
   package var waitMilliseconds: UInt32
   /// Whether the request and its reply carry history marks. Requires `ClusterVersion.third`.
   package var hasMarks = false
+  package var content = Content.changes
 
   package init(keyspace: KeyspaceID, range: KeyRange, cursors: [Cursor], waitMilliseconds: UInt32) {
     self.keyspace = keyspace
@@ -36,6 +43,7 @@ package struct WatchRequest: Hashable, Sendable {
 
   /// Encoding: u32 keyspace, `KeyRange`, u32 wait, u32 count; then u16 partition and u64 index.
   /// With `hasMarks`, a `HistoryMark` for each cursor follows, whose value is 0 if it has none.
+  /// Then the u8 content follows, unless it is `changes`.
   func encode(into writer: inout ByteWriter) {
     writer.append(keyspace.rawValue)
     range.encode(into: &writer)
@@ -47,6 +55,7 @@ package struct WatchRequest: Hashable, Sendable {
     }
     guard hasMarks else { return }
     for cursor in cursors { (cursor.mark ?? HistoryMark(0, at: .zero)).encode(into: &writer) }
+    if content != .changes { writer.append(content.rawValue) }
   }
 
   init(from reader: inout ByteReader) throws(WireError) {
@@ -72,6 +81,9 @@ package struct WatchRequest: Hashable, Sendable {
       }
       cursors[at].mark = mark
     }
+    guard !reader.isAtEnd else { return }
+    content = try reader.readCase(what: "watch content")
+    guard content != .changes else { throw .invalid("watch: the default content must be omitted") }
   }
 }
 
@@ -98,6 +110,16 @@ package struct WatchProgress: Hashable, Sendable {
   /// The marks of `changes` and of `through`, if the request has asked for them and the node has
   /// applied that far.
   package var marks = HistoryMarks()
+  /// Replaces `changes` if the request has asked for events.
+  package var events: [RevisionEvent] = []
+  /// If the request has asked for events, a lower bound of the keyspace's revision at `through`.
+  /// It is at least the revision of the last event, and 0 if the node knows none.
+  package var revision: Int64 = 0
+
+  /// The encoded size of the changes and events.
+  package var contentSize: Int {
+    changes.reduce(0) { $0 + $1.encodedSize } + events.reduce(0) { $0 + $1.encodedSize }
+  }
 
   package init(
     _ partition: PartitionID, _ status: Status, through: LogIndex, leader: NodeID? = nil,
@@ -112,6 +134,8 @@ package struct WatchProgress: Hashable, Sendable {
 
   /// Encoding: u32 count; then for each partition u16 partition, u8 status, u64 index, u32 leader
   /// (0: unknown), u32 count, changes. If any part has marks, the `HistoryMarks` of all follow.
+  /// If any has a revision, the marks are followed by each part's i64 revision, u32 count and
+  /// events.
   static func encode(_ parts: [WatchProgress], into writer: inout ByteWriter) {
     writer.append(UInt32(parts.count))
     for part in parts {
@@ -122,8 +146,13 @@ package struct WatchProgress: Hashable, Sendable {
       writer.append(UInt32(part.changes.count))
       for change in part.changes { change.encode(into: &writer) }
     }
-    guard parts.contains(where: { !$0.marks.all.isEmpty }) else { return }
+    let hasRevisions = parts.contains { $0.revision != 0 }
+    guard hasRevisions || parts.contains(where: { !$0.marks.all.isEmpty }) else { return }
     for part in parts { part.marks.encode(into: &writer) }
+    for part in parts where hasRevisions {
+      writer.append(part.revision)
+      writer.append(list: part.events) { $0.encode(into: &$1) }
+    }
   }
 
   static func list(from reader: inout ByteReader) throws(WireError) -> [WatchProgress] {
@@ -144,6 +173,15 @@ package struct WatchProgress: Hashable, Sendable {
     }
     guard !reader.isAtEnd else { return parts }
     for at in parts.indices { parts[at].marks = try HistoryMarks(from: &reader) }
+    guard !reader.isAtEnd else { return parts }
+    for at in parts.indices {
+      let revision = try reader.read(Int64.self)
+      let events = try reader.readList(RevisionEvent.init(from:))
+      guard revision >= 0, events.allSatisfy({ $0.revision > 0 && $0.revision <= revision }) else {
+        throw .invalid("watch: a revision is out of range")
+      }
+      (parts[at].revision, parts[at].events) = (revision, events)
+    }
     return parts
   }
 }

@@ -50,6 +50,11 @@ struct ChangeFeed: Sendable {
     partitions[partition].marks = marks
   }
 
+  subscript(revisionsOf partition: Int) -> FeedRevisions {
+    get { partitions[partition].revisions }
+    _modify { yield &partitions[partition].revisions }
+  }
+
   /// Raises the floor if the partition has too many marks.
   mutating func limitMarks(of partition: Int) {
     let all = partitions[partition].marks.all
@@ -78,6 +83,11 @@ struct ChangeFeed: Sendable {
       let added = partitions[partition].open.append(changes[at])
       openBytes += added
       bytes += added
+      guard let event = changes[at].event else { continue }
+      let keyspace = changes[at].keyspace
+      if at + 1 == changes.count || changes[at + 1].keyspace != keyspace {
+        partitions[partition].revisions.add(event, of: keyspace, at: last)
+      }
     }
     partitions[partition].applied = index
     partitions[partition].term = term

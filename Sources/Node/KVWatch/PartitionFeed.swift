@@ -12,6 +12,8 @@ struct FeedChunk: Sendable {
     let valueCount: UInt32
     let keyCount: UInt16
     let kind: Change.Kind
+    /// Whether `Change.event` follows the value.
+    let hasEvent: Bool
 
     func key(in data: Bytes) -> Bytes { data[Int(offset)..<Int(offset) + Int(keyCount)] }
 
@@ -20,6 +22,15 @@ struct FeedChunk: Sendable {
       return Change(
         kind, index: index, version: version, keyspace: keyspace, key: key(in: data),
         value: data[start..<start + Int(valueCount)])
+    }
+
+    func event(in data: Bytes) -> RevisionEvent? {
+      guard hasEvent else { return nil }
+      let start = Int(offset) + Int(keyCount)
+      var reader = ByteReader(data[start + Int(valueCount)..<data.count])
+      var event = try? RevisionEvent(from: &reader)
+      event?.record.value = data[start..<start + Int(valueCount)]
+      return event
     }
   }
 
@@ -40,14 +51,15 @@ struct FeedChunk: Sendable {
 
   /// Returns the growth of `bytes`, apart from `overhead`.
   mutating func append(_ change: borrowing Change) -> Int {
-    let offset = buffer.count
+    let (offset, event) = (buffer.count, change.event)
     headers.append(
       Header(
         index: change.index, version: change.version, keyspace: change.keyspace,
         offset: UInt32(offset), valueCount: UInt32(change.value.count),
-        keyCount: UInt16(change.key.count), kind: change.kind))
+        keyCount: UInt16(change.key.count), kind: change.kind, hasEvent: event != nil))
     buffer.append(raw: change.key)
     buffer.append(raw: change.value)
+    if let event { buffer.append(raw: event) }
     return MemoryLayout<Header>.stride + buffer.count - offset
   }
 
@@ -79,6 +91,7 @@ struct PartitionFeed: Sendable {
   /// The chunks of sealed segments, oldest first. The feed's byte budget bounds the queue.
   var sealed = RingQueue<FeedChunk>(limit: .max)
   var open = FeedChunk()
+  var revisions = FeedRevisions()
 
   var chunkCount: Int { sealed.count + (open.headers.isEmpty ? 0 : 1) }
 

@@ -23,6 +23,9 @@ struct ReplyBuilder {
     self.request = request
     self.limits = limits
     var unread: [(segment: UInt64, part: Int, after: LogIndex)] = []
+    let skipsGaps =
+      request.content == .changes
+      ? WatchFault.watchSkipsGap.isPlanted : WatchFault.watchSkipsRevisions.isPlanted
     parts.reserveCapacity(request.cursors.count)
     for cursor in request.cursors {
       let at = Int(cursor.partition.rawValue)
@@ -34,12 +37,18 @@ struct ReplyBuilder {
       let needed = mark?.index ?? (request.hasMarks ? cursor.after : .zero)
       if replicas[at]?.isAvailable != true || needed > feed.partitions[at].applied {
         part.status = .unavailable
-      } else if cursor.after < feed.partitions[at].floor, !WatchFault.watchSkipsGap.isPlanted {
+      } else if cursor.after < feed.partitions[at].floor, !skipsGaps {
         part.status = .tooOld
       } else if let mark, mark.index >= feed.partitions[at].floor,
         feed.partitions[at].marks.value(at: mark.index) != mark.value
       {
         part.status = .otherHistory
+      } else if request.content != .changes, !skipsGaps,
+        feed.partitions[at].revisions.hasGap(in: request.keyspace, after: cursor.after)
+      {
+        part.status = .tooOld
+        // A parked poll has advanced to the gap, so the client need not read the store before it.
+        part.revision = feed.partitions[at].revisions.revision(request.keyspace, at: cursor.after)
       } else {
         let after = WatchFault.watchRepeatsChange.isPlanted ? cursor.after.previous : cursor.after
         if let segment = Self.firstSegment(after: after, in: feed.partitions[at]) {
@@ -64,16 +73,19 @@ struct ReplyBuilder {
         isIdle = false
       }
     }
-    if request.hasMarks { addMarks(from: feed) }
+    if request.hasMarks { addMarksAndRevisions(from: feed) }
   }
 
-  private mutating func addMarks(from feed: ChangeFeed) {
+  private mutating func addMarksAndRevisions(from feed: ChangeFeed) {
     for (at, cursor) in request.cursors.enumerated() where parts[at].status == .ok {
       let partition = feed.partitions[Int(cursor.partition.rawValue)]
       guard parts[at].through <= partition.applied else { continue }
       // Without a change, the client needs only the mark of its new cursor.
       let first = parts[at].changes.first?.index ?? parts[at].through
       parts[at].marks = partition.marks.covering(first...parts[at].through)
+      guard request.content != .changes else { continue }
+      let known = partition.revisions.revision(request.keyspace, at: parts[at].through)
+      parts[at].revision = max(parts[at].revision, known)
     }
   }
 
@@ -87,7 +99,7 @@ struct ReplyBuilder {
   private mutating func read(
     _ feed: PartitionFeed, after: LogIndex, into part: Int, _ share: WatchWork
   ) -> Bool {
-    var entry: [Change] = []
+    var entry: [FeedChunk.Header] = []
     for position in feed.chunkPosition(after: after)..<feed.chunkCount {
       let chunk = feed.chunk(position)
       let (headers, data) = (chunk.headers, chunk.data)
@@ -98,12 +110,12 @@ struct ReplyBuilder {
         while at < headers.count, headers[at].index == index {
           let header = headers[at]
           if header.keyspace == request.keyspace, request.range.contains(header.key(in: data)) {
-            entry.append(header.change(in: data))
+            entry.append(header)
           }
           at += 1
           work.visits += 1
         }
-        guard entry.isEmpty || add(entry, to: part) else { return false }
+        guard entry.isEmpty || add(entry, in: data, to: part) else { return false }
         entry.removeAll(keepingCapacity: true)
         parts[part].through = max(parts[part].through, index)
       }
@@ -112,15 +124,29 @@ struct ReplyBuilder {
   }
 
   /// Returns false if the entry's changes do not fit in the reply.
-  private mutating func add(_ entry: [Change], to part: Int) -> Bool {
-    let bytes = entry.reduce(0) { $0 + $1.encodedSize }
+  private mutating func add(_ entry: [FeedChunk.Header], in data: Bytes, to part: Int) -> Bool {
+    var found = WatchProgress(parts[part].partition, .ok, through: .zero)
+    for header in entry {
+      if request.content == .changes {
+        found.changes.append(header.change(in: data))
+      } else if var event = header.event(in: data) {
+        if request.content == .events { event.previous = nil }
+        found.events.append(event)
+      } else {
+        parts[part].status = .tooOld
+        return false
+      }
+    }
+    let bytes = found.contentSize
     guard work.bytes == 0 || work.bytes + bytes <= limits.reply.bytes else { return false }
     let markBytes = (request.cursors.count + HistoryMarks.limit) * (4 + HistoryMark.encodedSize)
     guard bytes + (request.hasMarks ? markBytes : 0) <= limits.entryBytes else {
       parts[part].status = .tooOld
       return false
     }
-    parts[part].changes += entry
+    parts[part].changes += found.changes
+    parts[part].events += found.events
+    parts[part].revision = found.events.last?.revision ?? 0
     work.bytes += bytes
     isIdle = false
     return true

@@ -1,7 +1,8 @@
 internal import KVBase
 internal import KVCommand
 
-/// A copy of the change feed, which a node saves at a clean shutdown.
+/// A copy of the change feed, which a node saves at a clean shutdown. It omits `Change.event`,
+/// because the state store has the events too.
 ///
 /// Encoding:
 /// - u32 format, u64 cluster ID, u64 data directory ID.
@@ -101,6 +102,7 @@ package struct SavedFeed: Sendable {
     for at in matches.indices where matches[at] {
       feed.append(
         [], to: at, through: empty.partitions[at].applied, term: empty.partitions[at].term)
+      feed[revisionsOf: at].floor = empty.partitions[at].applied
     }
     feed.evict()
     return feed

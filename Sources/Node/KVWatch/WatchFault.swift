@@ -8,4 +8,6 @@ package enum WatchFault: String, PlantedFault {
   case watchRepeatsChange
   /// A watch continues from a cursor of a history that a restore has discarded.
   case watchIgnoresHistory
+  /// A watch by revision continues past revisions whose events the feed does not have.
+  case watchSkipsRevisions
 }

@@ -74,11 +74,16 @@ package struct Watches: Sendable {
     }
     let before = LogIndex(result.index.rawValue - UInt64(result.results.count))
     skip(partition, to: before, history: result.marks.all.first?.value ?? result.history)
+    if !result.historyGaps.isEmpty {
+      wakePolls(of: partition)
+      feed[revisionsOf: at].addGaps(in: result.historyGaps, through: result.index)
+    }
     if polls.isWatched(at) { wakePolls(matching: result.changes, in: partition) }
     let hasMarks = !result.marks.all.isEmpty
     if hasMarks { feed.add(result.marks, to: at) }
     feed.append(result.changes, to: at, through: result.index, term: result.term)
     if hasMarks { feed.limitMarks(of: at) }
+    if let dropped = result.droppedKeyspaces { feed[revisionsOf: at].remove(dropped) }
   }
 
   /// Reports the state of a partition's replica. `nil` means that the node cannot serve it.

@@ -80,6 +80,25 @@ import Testing
     let parts = try bench.read(after: [0, 0, 0])
     #expect(parts.map(\.status) == [.ok, .tooOld, .tooOld])
     #expect(parts[0].changes == bench.logs[0])
+    bench.content = .events
+    let statuses = try [3, 4].map { try bench.read(KeyRange(key: "x"), after: [$0])[0].status }
+    #expect(statuses == [.tooOld, .ok])
+  }
+
+  @Test func aParkedPollReportsTheRevisionBeforeAGapInItsKeyspace() throws {
+    var bench = WatchBench()
+    bench.content = .events
+    try bench.poll(KeyRange(key: "a"))
+    bench.turn()
+    bench.put("b", gaps: [KeyspaceID(77)])
+    #expect(bench.turn().isEmpty)
+    bench.put("b", gaps: [.default])
+    let part = bench.turn().first?.parts[0]
+    #expect(part?.status == .tooOld && part?.revision == 11)
+    bench.put("a")
+    bench.put("b")
+    let later = try bench.read(KeyRange(key: "a"), after: [2])[0]
+    #expect(later.events.map(\.revision) + [later.revision] == [13, 14])
   }
 
   @Test func aFeedWithMarksHasFormat2() {

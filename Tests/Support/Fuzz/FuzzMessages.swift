@@ -140,11 +140,14 @@ extension FuzzTarget {
   let changes = Change.Kind.allCases.map {
     Change($0, index: LogIndex(4), version: LogIndex(4), keyspace: .default, key: "k", value: "v")
   }
+  let stamped = RevisionedRecord(key: "k", value: "v", stamp: .init().written(at: 2, lease: 1))
+  var events = WatchProgress(PartitionID(0), .ok, through: LogIndex(4))
+  (events.events, events.revision) = ([RevisionEvent(.put, stamped, previous: stamped)], 3)
   return resultSamples().map { .applied($0, receipt) } + [
     .read(.record(record), receipt), .read(.record(nil), receipt),
     .read(.records([record, nil]), receipt),
     .read(.page([ScannedRecord(key: "key", record: record)], more: true), receipt),
-    .map(view), .status(report),
+    .map(view), .status(report), .watch([events]),
     .watch([
       WatchProgress(PartitionID(0), .ok, through: LogIndex(4), leader: NodeID(1), changes: changes),
       WatchProgress(PartitionID(1), .tooOld, through: LogIndex(2)),

@@ -146,7 +146,7 @@ final class EventStream<Source: EventSource>: @unchecked Sendable {
 
   private static func bytes(of outcome: Outcome) -> Int {
     switch outcome {
-    case .watch(let parts): parts.lazy.flatMap(\.changes).reduce(0) { $0 + $1.encodedSize }
+    case .watch(let parts): parts.reduce(0) { $0 + $1.contentSize }
     case .page(let page): page.records.reduce(0) { $0 + $1.key.count + $1.record.value.count }
     default: outcome.transaction?.approximateSize ?? 0
     }

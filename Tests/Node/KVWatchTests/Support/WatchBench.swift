@@ -11,6 +11,8 @@ import Testing
 struct WatchBench {
   var watches: Watches
   var now = Instant.zero
+  /// Unless this is `changes`, the entry at each index also has events of the revision index + 10.
+  var content = WatchRequest.Content.changes
   /// Every change of each partition.
   private(set) var logs: [[Change]]
   private(set) var applied: [LogIndex]
@@ -41,7 +43,8 @@ struct WatchBench {
 
   /// Applies one entry that puts the keys.
   @discardableResult mutating func put(
-    _ keys: Bytes..., in partition: Int = 0, keyspace: KeyspaceID = .default, bytes: Int = 1
+    _ keys: Bytes..., in partition: Int = 0, keyspace: KeyspaceID = .default, bytes: Int = 1,
+    gaps: [KeyspaceID] = []
   ) -> ApplyResult {
     let index = applied[partition].next
     var result = ApplyResult(
@@ -51,6 +54,14 @@ struct WatchBench {
     result.changes = keys.map {
       Change(.put, index: index, version: index + 100, keyspace: keyspace, key: $0, value: value)
     }
+    for at in keys.indices where content != .changes {
+      let stamp = RevisionStamp().written(at: Int64(index.rawValue) + 10, lease: 0)
+      let record = RevisionedRecord(key: keys[at], value: "", stamp: stamp)
+      var writer = ByteWriter()
+      RevisionEvent(.put, record, previous: record).encode(into: &writer)
+      result.changes[at].event = writer.take()
+    }
+    result.historyGaps = gaps
     applied[partition] = index
     logs[partition] += result.changes
     watches.applied(result)
@@ -65,8 +76,9 @@ struct WatchBench {
     let cursors = after.enumerated().compactMap { partition, index in
       index.map { WatchRequest.Cursor(PartitionID(UInt16(partition)), after: LogIndex($0)) }
     }
-    let request = WatchRequest(
+    var request = WatchRequest(
       keyspace: .default, range: range, cursors: cursors, waitMilliseconds: wait)
+    (request.hasMarks, request.content) = (content != .changes, content)
     let caller = Caller(connection: ConnectionID(connection), stream: nextStream)
     nextStream += 1
     if let failure = watches.poll(request, deadline: deadline, caller: caller, now: now, status) {
