@@ -168,6 +168,8 @@ let package = Package(
     library("KVFrontEnd", in: .frontEnds, ["KVClient", "KVAccess"]),
     library("KVRedisStore", in: .frontEnds, ["KVRedisCommands", "KVFrontEnd"]),
     library("KVRedis", in: .frontEnds, ["KVRedisStore"]),
+    library("KVEtcdWire", in: .frontEnds, ["KVWire"]),
+    library("KVEtcd", in: .frontEnds, ["KVEtcdWire", "KVFrontEnd", "KVGRPC"]),
     library("KVHTTPAPI", in: .frontEnds, ["KVFrontEnd", "KVHTTP", "KVJSONForms"]),
     tool("kvnode", ["KVServer", "KVRecovery", "KVRestore", "KVDashboard", "KVHTTPAPI", "KVRedis"]),
     tool("kvctl", ["KVClient", "KVJSONForms", "KVRestore", "KVCertificates"]),
@@ -192,7 +194,7 @@ let package = Package(
       path: "Jepsen-lite/jepsen-lite"),
     // Tests.
     .executableTarget(
-      name: "wire-fuzz", dependencies: ["KVDriver", "KVProtocol1", "KVRESP"],
+      name: "wire-fuzz", dependencies: ["KVDriver", "KVProtocol1", "KVRESP", "KVEtcdWire"],
       path: "Tests/Support/Fuzz", swiftSettings: settings + fuzzing),
     // A program on which the tests inject disk and clock faults.
     .executableTarget(name: "fault-probe", path: "Tests/Support/FaultProbe"),
@@ -248,6 +250,7 @@ let package = Package(
     tests("KVRedisCommandsTests", in: .frontEnds, ["KVRedisCommands"]),
     tests("KVFrontEndTests", in: .frontEnds, ["KVFrontEnd"]),
     tests("KVRedisStoreTests", in: .frontEnds, ["KVRedisStore"]),
+    tests("KVEtcdTests", in: .frontEnds, ["KVEtcd"]),
     tests("KVRedisTests", in: .frontEnds, ["KVRedis", "TestSupport"]),
     tests("KVHTTPAPITests", in: .frontEnds, ["KVHTTPAPI"]),
     tests("KVRecoveryTests", in: .node, ["KVRecovery"]),

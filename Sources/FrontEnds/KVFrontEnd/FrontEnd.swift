@@ -127,6 +127,12 @@ package final class FrontEnd: Sendable {
 
   // MARK: Authentication
 
+  /// Whether callers can authenticate, instead of being refused with `notReady`.
+  package var isReady: Bool {
+    let enforcement = node.withLock { $0?.policy }?().enforcement
+    return !isStopping.load(ordering: .relaxed) && (enforcement == .on || enforcement == .off)
+  }
+
   /// Whether every caller is accepted. Unlike `authenticate`, this audits nothing.
   package var isAuthenticationOff: Bool { node.withLock { $0?.policy }?().enforcement == .off }
 

@@ -93,6 +93,7 @@ struct Problem: Error {
     switch error {
     case let problem as Problem: self = problem
     case let problem as SagaProblem: self.init(.invalidArgument, problem.description)
+    case let refusal as BrowserGuard.Refusal: self.init(.permissionDenied, refusal.message)
     case let error as KVError: self.init(call: error)
     default: self.init(call: KVError(.unknown, .internal, "\(error)"))
     }

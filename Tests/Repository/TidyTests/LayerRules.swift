@@ -54,6 +54,8 @@ enum Layers {
     ("KVRESP", ["KVBase"]),
     ("KVRedisCommands", ["KVRESP", "KVCommand"]),
     ("KVFrontEnd", ["KVClient", "KVAccess"]),
+    ("KVEtcdWire", ["KVWire"]),
+    ("KVEtcd", ["KVEtcdWire", "KVFrontEnd", "KVGRPC"]),
     ("KVRedisStore", ["KVRedisCommands", "KVFrontEnd"]),
     ("KVRedis", ["KVRedisStore"]),
     ("KVHTTPAPI", ["KVFrontEnd", "KVHTTP", "KVJSONForms"]),

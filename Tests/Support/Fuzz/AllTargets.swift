@@ -45,7 +45,7 @@ extension FuzzTarget {
           var reader = ByteReader(bytes)
           return (try? GroupConfiguration(from: &reader)) != nil
         }),
-    ] + messages + stored + sagas + [gossip] + protocol1 + access + [
+    ] + messages + stored + sagas + [gossip] + protocol1 + access + etcd + [
       accessNode, appliedTransaction, resp,
     ]
 }

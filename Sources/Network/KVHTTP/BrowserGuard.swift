@@ -1,9 +1,9 @@
-internal import KVHTTP
+/// Keeps web pages from using an API through the browser of someone who can reach the node.
+package enum BrowserGuard {
+  package struct Refusal: Error { package let message: String }
 
-/// Keeps web pages from using the API through the browser of someone who can reach the node.
-enum BrowserGuard {
   /// These keep another origin from embedding a response, and a browser from running one.
-  static let headers: Headers = [
+  package static let headers: [(name: String, value: String)] = [
     ("Content-Security-Policy", "sandbox; default-src 'none'"),
     ("Cross-Origin-Resource-Policy", "same-origin"),
   ]
@@ -13,7 +13,7 @@ enum BrowserGuard {
 
   /// A browser sends some cross-origin writes without a CORS preflight, so it is not enough to omit
   /// the CORS headers.
-  static func checkOrigin(_ request: HTTPRequest) throws(Problem) {
+  package static func checkOrigin(_ request: HTTPRequest) throws(Refusal) {
     let site = request.header("sec-fetch-site") ?? "none"
     var isOwn = site == "none" || site == "same-origin"
     if let origin = request.header("origin") {
@@ -21,17 +21,17 @@ enum BrowserGuard {
       isOwn = isOwn && origin.lowercased() == own.lowercased()
     }
     guard isOwn else {
-      throw Problem(.permissionDenied, "cross-origin request refused: call the API from a server")
+      throw Refusal(message: "cross-origin request refused: call the API from a server")
     }
   }
 
   /// A page whose DNS name is rebound to the node's address has the API's origin, but its requests
   /// still carry that name. With TLS, the browser rejects the node's certificate for that name.
-  static func checkHost(_ request: HTTPRequest) throws(Problem) {
+  package static func checkHost(_ request: HTTPRequest) throws(Refusal) {
     guard !request.isEncrypted, let host = request.header("host"), !isPrivate(host) else { return }
-    throw Problem(
-      .permissionDenied,
-      "host '\(host)' refused to prevent DNS rebinding: use the node's IP address, or enable TLS")
+    throw Refusal(
+      message:
+        "host '\(host)' refused to prevent DNS rebinding: use the node's IP address, or enable TLS")
   }
 
   private static func isPrivate(_ host: String) -> Bool {

@@ -1,0 +1,34 @@
+internal import KVBase
+internal import KVEtcdWire
+internal import KVFrontEnd
+internal import KVWire
+
+/// The metadata and the connection of a call.
+struct Caller {
+  var token: Bytes?
+  let commonName: String?
+  let isConfidential: Bool
+  let remote: String
+  /// Whether the call must fail instead of waiting for a leader.
+  let requiresLeader: Bool
+  let deadline: Instant?
+
+  func authenticate(with frontEnd: FrontEnd) throws(EtcdError) -> FrontEndUser {
+    do {
+      return try frontEnd.authenticate(
+        token.flatMap(AccessToken.init), commonName: token == nil ? commonName : nil,
+        isConfidential: isConfidential, remote: remote, action: "etcd")
+    } catch {
+      throw self.error(for: error)
+    }
+  }
+
+  func error(for refusal: FrontEndRefusal) -> EtcdError {
+    switch refusal.kind {
+    case .noCredentials: token == nil ? .noCredentials : .invalidToken
+    case .invalidCredentials: token == nil ? .permissionDenied : .invalidToken
+    case .notConfidential: EtcdError(.permissionDenied, refusal.message)
+    case .notReady: EtcdError(.unavailable, refusal.message)
+    }
+  }
+}

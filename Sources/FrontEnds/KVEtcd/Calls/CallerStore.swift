@@ -1,0 +1,84 @@
+internal import KVBase
+internal import KVClient
+internal import KVClientCore
+internal import KVCommand
+internal import KVEtcdWire
+internal import KVFrontEnd
+internal import KVLoop
+internal import KVWire
+
+/// Sends requests to the port's keyspace with the rights of one caller.
+final class CallerStore: Sendable {
+  /// A reply that is not a refusal.
+  struct Reply {
+    let header: ResponseHeader
+    let body: HistoryReply.Body
+    let keyspace: KeyspaceID
+    let receipt: KVWire.Receipt
+
+    func result() throws(EtcdError) -> RevisionResult {
+      guard case .result(let result) = body else { throw .unexpectedReply }
+      return result
+    }
+  }
+
+  let user: FrontEndUser
+  let client: Client
+  let keyspace: ServedKeyspace
+
+  init(_ caller: Caller, _ service: EtcdService, on loop: EventLoop) throws(EtcdError) {
+    let user = try caller.authenticate(with: service.frontEnd)
+    do {
+      client = try service.frontEnd.client(for: user, on: loop)
+    } catch {
+      throw EtcdError(.unavailable, error.message)
+    }
+    (self.user, keyspace) = (user, service.keyspace)
+  }
+
+  func options(timeout: TimeAmount = EtcdLimits.timeout, isSerializable: Bool = false)
+    -> CallOptions
+  {
+    CallOptions(
+      keyspace: keyspace.name, timeout: timeout, consistency: isSerializable ? .stale : nil)
+  }
+
+  func map() async throws -> ClusterMap {
+    let outcome = await client.perform(.map, options())
+    guard case .map(let view) = outcome else { throw EtcdError(outcome) }
+    return view.map
+  }
+
+  func send(_ request: HistoryRequest, _ custom: CallOptions? = nil) async throws -> Reply {
+    try await perform { await client.perform(.history(request), custom ?? options()) }
+  }
+
+  /// Repeats the attempt once if the keyspace has to be created first.
+  func perform(_ attempt: () async -> Outcome) async throws -> Reply {
+    if keyspace.isOpen {
+      let outcome = await attempt()
+      guard outcome.lacksKeyspace else { return try reply(from: outcome) }
+    }
+    try await keyspace.open(with: self)
+    return try reply(from: await attempt())
+  }
+
+  func reply(from outcome: Outcome) throws(EtcdError) -> Reply {
+    guard case .applied(.history(let reply), let receipt) = outcome else {
+      throw EtcdError(outcome)
+    }
+    let header = keyspace.header(for: reply, receipt)
+    switch reply.body {
+    case .refused(let refusal): throw EtcdError(refusal)
+    case .forgotten: throw .timedOut
+    default:
+      return Reply(header: header, body: reply.body, keyspace: reply.keyspace, receipt: receipt)
+    }
+  }
+}
+
+extension Outcome {
+  var lacksKeyspace: Bool {
+    if case .rejected(let failure) = self { failure.reason == .unknownKeyspace } else { false }
+  }
+}

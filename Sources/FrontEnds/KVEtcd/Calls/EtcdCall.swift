@@ -1,0 +1,134 @@
+internal import KVBase
+internal import KVClient
+internal import KVEtcdWire
+internal import KVFrontEnd
+internal import KVLoop
+internal import KVWire
+
+/// One call in either protocol. It authenticates the caller, and routes requests to the services.
+final class EtcdCall: @unchecked Sendable {
+  let method: EtcdMethod
+  let caller: Caller
+  let service: EtcdService
+  let transport: any CallTransport
+  let executor: LoopTaskExecutor
+  /// `nil` if the method needs no credentials.
+  let store: CallerStore?
+  var stream: (any StreamHandler)?
+  /// The number of a stream's requests that have no response yet.
+  var backlog = 0 {
+    didSet {
+      backlog < EtcdLimits.streamBacklog ? transport.resumeReading() : transport.pauseReading()
+    }
+  }
+  private(set) var isOpen = true
+
+  init(
+    _ method: EtcdMethod, from caller: Caller, to service: EtcdService,
+    transport: any CallTransport, on executor: LoopTaskExecutor
+  ) throws(EtcdError) {
+    if caller.requiresLeader, !service.frontEnd.hasMajority { throw .noLeader }
+    store = method.needsCredentials ? try CallerStore(caller, service, on: executor.loop) : nil
+    (self.method, self.caller, self.service) = (method, caller, service)
+    (self.transport, self.executor) = (transport, executor)
+  }
+
+  // MARK: Events of the transport
+
+  func receive(_ request: Bytes) {
+    guard isOpen else { return }
+    do {
+      if stream == nil { try route(request) }
+      try stream?.receive(request)
+    } catch {
+      finish(error)
+    }
+  }
+
+  func endInput() { if let stream { stream.endInput() } else { finish(nil) } }
+
+  func drained() { stream?.drained() }
+
+  func close() {
+    isOpen = false
+    if method.isLongLived { service.streams.remove(self) }
+    stream.take()?.stop()
+  }
+
+  // MARK: Responses
+
+  func finish(_ error: EtcdError?) {
+    guard isOpen else { return }
+    close()
+    transport.end(error)
+  }
+
+  func respond(_ response: [UInt8]) {
+    guard isOpen else { return }
+    transport.send(response)
+    finish(nil)
+  }
+
+  /// Runs `body` in a task on the event loop, and ends the call if it throws. The task is never
+  /// cancelled, because each of its requests has a timeout.
+  func run(_ body: @escaping @Sendable () async throws -> Void) {
+    Task.detached(executorPreference: executor) {
+      do {
+        try await body()
+      } catch {
+        self.finish(EtcdError(any: error))
+      }
+    }
+  }
+
+  // MARK: Routing
+
+  private func route(_ bytes: Bytes) throws(EtcdError) {
+    guard let store else {
+      let request = try ProtoMessage(bytes)
+      return respond(
+        method == .authenticate
+          ? try AuthCalls.authenticate(request, self) : try HealthStream.check(request, service))
+    }
+    if method.isLongLived { try service.streams.add(self, client: store.client) }
+    func reply(_ serve: @escaping @Sendable (ProtoMessage) async throws -> [UInt8]) {
+      run { self.respond(try await serve(ProtoMessage(bytes))) }
+    }
+    var keys: KeyCalls { KeyCalls(call: self, store: store) }
+    switch method {
+    case .range: try keys.start(.range, bytes)
+    case .put: try keys.start(.put, bytes)
+    case .delete: try keys.start(.delete, bytes)
+    case .transaction: try keys.start(.transaction, bytes)
+    case .compact: reply(keys.compact)
+    case .watch: stream = WatchStream(self, store)
+    case .keepAlive: stream = KeepAliveStream(self, store)
+    case .grant: reply(LeaseCalls(store: store).grant)
+    case .revoke: reply(LeaseCalls(store: store).revoke)
+    case .timeToLive: reply(LeaseCalls(store: store).timeToLive)
+    case .leases:
+      reply { _ in try await LeaseCalls(store: store).list(self.service.frontEnd.budget) }
+    case .lock, .campaign: reply(ElectionCalls(call: self, store: store).acquire)
+    case .unlock: reply(ElectionCalls(call: self, store: store).unlock)
+    case .proclaim, .resign: reply(ElectionCalls(call: self, store: store).changeLeaderKey)
+    case .leader: reply(ElectionCalls(call: self, store: store).leader)
+    case .observe:
+      run { try await ElectionCalls(call: self, store: store).observe(ProtoMessage(bytes)) }
+    case .members:
+      reply { _ in try await ClusterCalls(store: store).members(self.service.frontEnd) }
+    case .status: reply { _ in try await ClusterCalls(store: store).status() }
+    case .alarm: reply(ClusterCalls(store: store).alarms)
+    case .defragment: respond(try ClusterCalls(store: store).defragment())
+    case .authStatus: respond(AuthCalls.status(store))
+    case .watchHealth: stream = HealthStream(try ProtoMessage(bytes), self)
+    case .authenticate, .checkHealth: preconditionFailure("\(method) has no store")
+    }
+  }
+}
+
+extension EtcdMethod {
+  var needsCredentials: Bool { self != .authenticate && self != .checkHealth }
+  var streamsResponses: Bool { streamsRequests || self == .observe || self == .watchHealth }
+  var waitsForOthers: Bool { self == .lock || self == .campaign }
+  var isLongLived: Bool { streamsResponses || waitsForOthers }
+}

@@ -1,0 +1,39 @@
+internal import KVClient
+internal import KVClientCore
+internal import KVEtcdWire
+internal import KVWire
+
+extension EtcdError {
+  static let unexpectedReply = Self(.internal, "the response type does not match the request")
+  static let outOfMemory = Self(
+    .resourceExhausted, "the response exceeds the node's free request memory: set a limit or retry")
+
+  init(any error: any Error) { self = error as? EtcdError ?? Self(.internal, "\(error)") }
+
+  /// Describes a failed call. Only "request timed out" means that a write may have taken effect.
+  init(_ outcome: Outcome) {
+    guard case .rejected(let failure) = outcome else {
+      let error = KVError(outcome)
+      self = error.outcome == .unknown ? .timedOut : Self(.failedPrecondition, error.message)
+      return
+    }
+    self =
+      switch (failure.code, failure.reason) {
+      case (.permissionDenied, _): .permissionDenied
+      case (.unauthenticated, _): .invalidToken
+      case (.resourceExhausted, _) where failure.message.contains("disk full"):
+        Self(.resourceExhausted, server: "mvcc: database space exceeded")
+      case (.resourceExhausted, _): .tooManyRequests
+      case (_, .noLeader), (_, .notLeader), (_, .noQuorum): .noLeader
+      case (.deadlineExceeded, _): .timedOut
+      case (.cancelled, _): Self(.unavailable, server: "server stopped")
+      default: Self(failure.code, failure.message)
+      }
+  }
+
+  /// The error for a watch. etcd's Go client resumes its watches after UNAVAILABLE, but abandons
+  /// them after "too many requests".
+  var resumable: Self {
+    self == .tooManyRequests ? Self(.unavailable, "overloaded: retry later") : self
+  }
+}

@@ -1,0 +1,49 @@
+internal import KVBase
+internal import KVClient
+internal import KVEtcdWire
+internal import KVFrontEnd
+internal import KVLoop
+
+/// The streams and lock waiters of a port. It ends those whose credentials have become invalid, or
+/// that require a leader on a node without a majority.
+final class OpenStreams {
+  private var calls: [ObjectIdentifier: (call: EtcdCall, client: ObjectIdentifier)] = [:]
+  private var callsByClient: [ObjectIdentifier: Int] = [:]
+  private var timer: LoopTimer?
+  /// The number of watchers on all streams.
+  var watchers = 0
+
+  func add(_ call: EtcdCall, client: Client) throws(EtcdError) {
+    let id = ObjectIdentifier(client)
+    guard callsByClient[id] != nil || callsByClient.count < EtcdLimits.streamClients else {
+      throw .tooManyRequests
+    }
+    callsByClient[id, default: 0] += 1
+    calls[ObjectIdentifier(call)] = (call, id)
+    guard timer == nil else { return }
+    timer = LoopTimer(loop: call.executor.loop) { self.tick() }
+    timer?.start(after: EtcdLimits.tick, every: EtcdLimits.tick)
+  }
+
+  func remove(_ call: EtcdCall) {
+    guard let id = calls.removeValue(forKey: ObjectIdentifier(call))?.client else { return }
+    callsByClient[id] = callsByClient[id].flatMap { $0 > 1 ? $0 - 1 : nil }
+  }
+
+  private func tick() {
+    if calls.isEmpty { timer.take()?.close() }
+    let now = SystemClock.instant()
+    for (call, _) in calls.values {
+      let frontEnd = call.service.frontEnd
+      do {
+        if let user = call.store?.user {
+          _ = try frontEnd.revalidate(user, remote: call.caller.remote)
+        }
+      } catch {
+        call.finish(call.caller.error(for: error))
+      }
+      if call.caller.requiresLeader, !frontEnd.hasMajority { call.finish(.noLeader) }
+      call.stream?.tick(now: now)
+    }
+  }
+}

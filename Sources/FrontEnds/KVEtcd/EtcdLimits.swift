@@ -1,0 +1,39 @@
+internal import KVBase
+
+/// The limits and intervals of an etcd port. `HistoryLimits` has those of a single request.
+enum EtcdLimits {
+  /// The longest time for one request to the cluster, which is etcd's.
+  static var timeout: TimeAmount { .seconds(7) }
+  /// How long a call that also works without a leader waits for one.
+  static var probeTimeout: TimeAmount { .seconds(2) }
+  /// The interval at which streams and lock waiters are authenticated again.
+  static var tick: TimeAmount { .milliseconds(500) }
+  /// Maximum size of a request that needs no credentials, and of a gateway request's JSON. A larger
+  /// one is refused.
+  static var anonymousBytes: Int { 4 << 10 }
+  static var jsonBytes: Int { 3 << 20 }
+  /// Maximum number of requests in the body of a gateway stream. More is malformed.
+  static var jsonRequests: Int { 1024 }
+  /// The unconverted bytes from which a gateway stream is congested.
+  static var gatewayQueueBytes: Int { 64 << 10 }
+  /// The number of unanswered requests at which a gRPC stream is no longer read.
+  static var streamBacklog: Int { 64 }
+  /// Maximum number of running reads of several keys. Further ones wait.
+  static var ranges: Int { 64 }
+  /// Maximum number of watchers. Further ones are cancelled at their creation.
+  static var watchers: Int { 16_000 }
+  /// Maximum number of credentials with streams or lock waiters, because each needs a client with
+  /// its own connections. Further calls get "too many requests".
+  static var streamClients: Int { 256 }
+  /// The bytes of events that a congested stream keeps. It reads further ones again later.
+  static var stalledBytes: Int { 8 << 20 }
+  /// The size at which a response is split for a watcher that allows fragments.
+  static var fragmentBytes: Int { 3 << 19 }
+  static var progressInterval: TimeAmount { .seconds(5) }
+  /// How long a progress request waits for lagging watchers. It then stays unanswered, as in etcd.
+  static var progressWait: TimeAmount { .seconds(2) }
+  /// A shorter lease is extended to this time, so that it outlasts an election.
+  static var shortestLeaseSeconds: Int64 { 2 }
+  /// The lease of a lock or campaign whose request names none.
+  static var implicitLeaseSeconds: Int64 { 60 }
+}

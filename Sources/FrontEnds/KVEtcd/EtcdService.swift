@@ -1,0 +1,56 @@
+internal import KVBase
+internal import KVEtcdWire
+package import KVFrontEnd
+package import KVGRPC
+package import KVHTTP
+package import KVLoop
+internal import KVWire
+
+/// Serves one history keyspace as an etcd cluster, over gRPC and as JSON. The state of all types in
+/// this module is confined to the port's event loop. See docs/internals/etcd.md.
+package final class EtcdService: GRPCService, HTTPService, @unchecked Sendable {
+  let frontEnd: FrontEnd
+  let keyspace: ServedKeyspace
+  let streams = OpenStreams()
+  let renewals = LeaseRenewals()
+  let ranges = RequestGate("range reads", limit: EtcdLimits.ranges)
+
+  package init(frontEnd: FrontEnd, keyspace: String) {
+    self.frontEnd = frontEnd
+    self.keyspace = ServedKeyspace(name: keyspace, frontEnd: frontEnd)
+  }
+
+  var isHealthy: Bool { frontEnd.isReady && frontEnd.hasMajority }
+
+  package func kind(ofMethod path: String) -> GRPCMethodKind? {
+    EtcdMethod(rawValue: path).map {
+      $0.streamsRequests ? .bidirectional : $0.streamsResponses ? .serverStream : .unary
+    }
+  }
+
+  package func accept(_ call: GRPCCall) throws(GRPCStatus) -> any GRPCHandler {
+    do throws(EtcdError) {
+      guard let method = EtcdMethod(rawValue: call.path) else {
+        throw EtcdMethod.unimplemented(call.path)
+      }
+      let caller = Caller(
+        token: call.token, commonName: call.peerCommonName, isConfidential: call.isConfidential,
+        remote: call.remote, requiresLeader: call.requiresLeader, deadline: call.deadline)
+      if !method.needsCredentials { call.messageLimit = EtcdLimits.anonymousBytes }
+      return try EtcdCall(method, from: caller, to: self, transport: call, on: call.executor)
+    } catch {
+      throw GRPCStatus(error.code, error.message)
+    }
+  }
+
+  package func serves(_ path: String) -> Bool { Gateway.serves(path) }
+
+  package func admit(_ request: HTTPRequest, on loop: EventLoop) -> HTTPAdmission {
+    Gateway.admit(request, to: self, on: loop)
+  }
+
+  package func refusal(status: UInt32, message: String) -> HTTPResponse {
+    let error = EtcdError(status >= 500 ? .unavailable : .invalidArgument, message)
+    return Gateway.response(error.json(inStream: false), status: status)
+  }
+}

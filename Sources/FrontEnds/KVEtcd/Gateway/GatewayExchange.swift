@@ -1,0 +1,116 @@
+internal import KVBase
+internal import KVCommand
+internal import KVEtcdWire
+internal import KVHTTP
+internal import KVLoop
+
+/// Runs one call for an HTTP request, and converts its messages from and to JSON. Large messages
+/// are converted off the event loop.
+final class GatewayExchange: CallTransport, @unchecked Sendable {
+  private let requests: JSONTranscoder
+  private let responses: JSONTranscoder
+  private var queue: [[UInt8]] = []
+  /// The size of the queued messages and of the one that is being converted.
+  private var queuedBytes = 0
+  private var heldBytes = 0
+  private var requestBytes = 0
+  /// Covers a response that is not streamed, while it waits for its conversion.
+  private let memory: RequestBudget.Reservation
+  private var error: EtcdError?
+  private var output: ResponseStream?
+  private let signals = AsyncStream.makeStream(of: Void.self, bufferingPolicy: .bufferingNewest(1))
+
+  init(request: Schema, response: Schema, budget: RequestBudget) {
+    memory = RequestBudget.Reservation(in: budget)
+    (requests, responses) = (JSONTranscoder(request), JSONTranscoder(response))
+  }
+
+  func respond(to body: [UInt8], _ call: EtcdCall) async -> HTTPResponse {
+    let method = call.method
+    defer { memory.release() }
+    do {
+      let parsed = try await ParserExecutor.run(bodyBytes: body.count) { [requests] in
+        try requests.messages(
+          from: body, limit: method.streamsRequests ? EtcdLimits.jsonRequests : 1)
+      }
+      let messages = parsed.isEmpty && !method.streamsRequests ? [Bytes()] : parsed
+      // Renewals end by themselves, so their connection can be reused.
+      if method.streamsResponses, method != .keepAlive { return stream(call, messages) }
+      var json: [UInt8] = []
+      try await run(call, messages) { if json.isEmpty { json = $0 } else { json += $0 } }
+      return Gateway.response(body: json)
+    } catch {
+      return Gateway.response(EtcdError(any: error), to: method)
+    }
+  }
+
+  private func stream(_ call: EtcdCall, _ messages: [Bytes]) -> HTTPResponse {
+    HTTPResponse(type: "application/json", headers: BrowserGuard.headers) { [self] output in
+      self.output = output
+      requestBytes = messages.reduce(0) { $0 + $1.count }
+      hold(bytes: 0)
+      do {
+        try await run(call, messages) {
+          output.send($0)
+          await output.drain()
+        }
+      } catch {
+        output.send(Array("\(EtcdError(any: error).json(inStream: true).line)\n".utf8))
+      }
+    }
+  }
+
+  /// Returns when the call has ended, or the connection has closed.
+  private func run(_ call: EtcdCall, _ messages: [Bytes], write: ([UInt8]) async -> Void)
+    async throws
+  {
+    defer { call.close() }
+    for message in messages { call.receive(message) }
+    if call.method.streamsRequests { call.endInput() }
+    let isLine = call.method.streamsResponses
+    for await _ in signals.stream {
+      while !queue.isEmpty, !Task.isCancelled {
+        let message = queue.removeFirst()
+        let json = try await ParserExecutor.run(bodyBytes: message.count) { [responses] in
+          var json = Array((isLine ? "{\"result\":" : "").utf8)
+          responses.write(Bytes(message), into: &json)
+          if isLine { json += "}\n".utf8 }
+          return json
+        }
+        await write(json)
+        queuedBytes -= message.count
+      }
+      hold(bytes: heldBytes)
+      call.drained()
+    }
+    if let error { throw error }
+    if Task.isCancelled { throw EtcdError.timedOut }
+  }
+
+  // MARK: CallTransport
+
+  var isCongested: Bool { queuedBytes >= EtcdLimits.gatewayQueueBytes }
+
+  func send(_ message: [UInt8]) {
+    queue.append(message)
+    queuedBytes += message.count
+    signals.continuation.yield()
+    guard output == nil, !memory.resize(to: queuedBytes) else { return }
+    // Only a read can have such a response, so the error hides no effect.
+    if message.count > 2 * HistoryLimits.returnedBytes { (queue, error) = ([], .outOfMemory) }
+  }
+
+  func end(_ error: EtcdError?) {
+    self.error = self.error ?? error
+    signals.continuation.finish()
+  }
+
+  func hold(bytes: Int) {
+    heldBytes = bytes
+    output?.hold(bytes: requestBytes + heldBytes + queuedBytes)
+  }
+
+  // All requests have arrived with the body.
+  func pauseReading() {}
+  func resumeReading() {}
+}

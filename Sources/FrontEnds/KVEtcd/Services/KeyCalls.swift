@@ -1,0 +1,69 @@
+internal import KVBase
+internal import KVClient
+internal import KVClientCore
+internal import KVCommand
+internal import KVEtcdWire
+internal import KVFrontEnd
+internal import KVLoop
+
+/// The KV service.
+struct KeyCalls {
+  let call: EtcdCall
+  let store: CallerStore
+
+  /// Needs a task only for a read of several keys, and for the first use of the keyspace.
+  func start(_ kind: OperationDecoder.Kind, _ bytes: Bytes) throws(EtcdError) {
+    let (operation, isSerializable) = try OperationDecoder.decode(kind, from: bytes)
+    let options = store.options(timeout: timeout, isSerializable: isSerializable)
+    if case .range(let query) = operation, case .range = query.keys {
+      return call.run { try await read(query, options) }
+    }
+    func startWithKeyspace() {
+      call.run { try respond(await store.send(.operation(operation), options)) }
+    }
+    guard store.keyspace.isOpen else { return startWithKeyspace() }
+    store.client.start(.history(.operation(operation)), options) { outcome in
+      guard !outcome.lacksKeyspace else { return startWithKeyspace() }
+      do throws(EtcdError) {
+        try respond(store.reply(from: outcome))
+      } catch {
+        call.finish(error)
+      }
+    }
+  }
+
+  func compact(_ request: ProtoMessage) async throws -> [UInt8] {
+    try await store.send(.compact(request.integer(1))).header.response()
+  }
+
+  /// A write is not retried after its caller's deadline.
+  private var timeout: TimeAmount {
+    guard let deadline = call.caller.deadline else { return EtcdLimits.timeout }
+    let now = SystemClock.instant()
+    return min(EtcdLimits.timeout, max(deadline, now) - now + .milliseconds(1))
+  }
+
+  private func read(_ query: RangeQuery, _ options: CallOptions) async throws {
+    let gate = call.service.ranges
+    guard (try? await gate.enter(within: .milliseconds(options.timeout.milliseconds))) != nil else {
+      throw EtcdError.tooManyRequests
+    }
+    defer { gate.leave() }
+    guard call.isOpen else { return }
+    let memory = RequestBudget.Reservation(in: call.service.frontEnd.budget)
+    defer { memory.release() }
+    var total = 0
+    let reply = try await store.perform {
+      await store.client.range(query, options) { bytes in
+        total += bytes
+        if !memory.resize(to: total) { call.finish(.outOfMemory) }
+        return call.isOpen
+      }
+    }
+    try respond(reply)
+  }
+
+  private func respond(_ reply: CallerStore.Reply) throws(EtcdError) {
+    call.respond(reply.header.response(try reply.result()))
+  }
+}

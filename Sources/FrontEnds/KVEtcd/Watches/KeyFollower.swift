@@ -1,0 +1,46 @@
+internal import KVBase
+internal import KVCommand
+internal import KVCoordination
+internal import KVEtcdWire
+internal import KVFrontEnd
+internal import KVLoop
+internal import KVWire
+
+/// Watches keys for the task of a lock waiter or an observer.
+final class KeyFollower: StreamHandler {
+  private let runner: MachineRunner
+
+  private init(_ runner: MachineRunner) { self.runner = runner }
+
+  /// Passes events to `continues` until that returns false, or a compaction has removed some. In
+  /// both cases, the caller reads the current state again. It throws if the call ends.
+  static func follow(
+    _ range: KeyRange, after revision: Int64, _ call: EtcdCall, _ store: CallerStore,
+    while continues: (RevisionEvent) -> Bool
+  ) async throws {
+    let runner = MachineRunner(store.client)
+    var watcher = RevisionWatcher(
+      range, from: revision + 1, withPrevious: false, options: store.options())
+    call.stream = KeyFollower(runner)
+    defer { runner.stop() }
+    while call.isOpen {
+      if !call.transport.isCongested {
+        let now = SystemClock.instant()
+        runner.deliver(to: &watcher, now: now)
+        guard watcher.take()?.events.allSatisfy(continues) ?? true else { return }
+        if let error = watcher.error {
+          guard case .call(let outcome) = error else { return }
+          throw EtcdError(outcome).resumable
+        }
+        if watcher.isUnavailable, call.caller.requiresLeader { throw EtcdError.noLeader }
+        runner.advance(&watcher, now: now)
+        runner.start(wakingAt: [watcher.nextDeadline], now: now)
+      }
+      await runner.wait()
+    }
+    throw EtcdError(.cancelled, server: "request canceled")
+  }
+
+  func drained() { runner.wake() }
+  func stop() { runner.wake() }
+}

@@ -1,0 +1,70 @@
+internal import KVBase
+internal import KVCommand
+internal import KVCoordination
+internal import KVEtcdWire
+internal import KVFrontEnd
+
+/// One watcher of a stream. It fills its buffer from a `RevisionWatcher`. It can be suspended at
+/// any time, because the keyspace retains the events.
+final class Subscription {
+  let id: Int64
+  let request: WatchCommand.Creation
+  var buffer = EventBuffer()
+  /// Whether events were sent since the last progress interval began.
+  var wasActive = false
+  /// The revision at which a progress notification is due.
+  var notifiesAt: Int64?
+  /// Whether it is in its stream's queue of stalled watchers.
+  var isStalled = false
+  private let first: Int64
+  private let keyspace: KeyspaceID
+  /// Both are `nil` while it is suspended.
+  private var machine: RevisionWatcher?
+  private var runner: MachineRunner?
+
+  init(id: Int64, _ request: WatchCommand.Creation, at head: CallerStore.Reply) {
+    (self.id, self.request, keyspace) = (id, request, head.keyspace)
+    first = request.start == 0 ? head.header.revision + 1 : request.start
+  }
+
+  var isSuspended: Bool { runner == nil }
+  var hasFirstReply: Bool { machine?.origin != nil }
+  var isUnavailable: Bool { machine?.isUnavailable ?? false }
+  var error: CoordinationError? { machine?.error }
+  /// Whether another keyspace has taken the name of the watched one.
+  var isReplaced: Bool { machine?.origin.map { $0.keyspace != keyspace } ?? false }
+
+  func resume(_ store: CallerStore, onWake: @escaping () -> Void) {
+    machine = RevisionWatcher(
+      request.range, from: max(first, buffer.delivered + 1), withPrevious: request.withPrevious,
+      options: store.options())
+    runner = MachineRunner(store.client)
+    runner?.onWake = onWake
+  }
+
+  func suspend() {
+    runner.take()?.stop()
+    machine = nil
+    buffer.discard()
+  }
+
+  /// Moves the events that have arrived to the buffer.
+  func collect(now: Instant) {
+    guard var watcher = machine.take() else { return }
+    runner?.deliver(to: &watcher, now: now)
+    if var page = watcher.take() {
+      page.events.removeAll { !request.admits($0) }
+      buffer.add(page.events, through: page.revision)
+    }
+    machine = watcher
+  }
+
+  /// Requests further events. It reaches the revision `target` without waiting for one.
+  func poll(target: Int64, now: Instant) {
+    guard var watcher = machine.take() else { return }
+    watcher.catchUp(to: max(target, notifiesAt ?? 0))
+    runner?.advance(&watcher, now: now)
+    machine = watcher
+    runner?.start(wakingAt: [watcher.nextDeadline], now: now)
+  }
+}

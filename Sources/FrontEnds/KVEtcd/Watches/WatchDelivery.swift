@@ -1,0 +1,179 @@
+internal import KVBase
+internal import KVCommand
+internal import KVCoordination
+internal import KVEtcdWire
+internal import KVLoop
+internal import KVWire
+
+/// Sends the events and the progress of a stream's watchers.
+///
+/// No watcher polls while the stream is congested. The polls in flight can still return one large
+/// write for each watcher, so watchers are suspended above `EtcdLimits.stalledBytes`. New and
+/// suspended watchers start one at a time.
+final class WatchDelivery {
+  /// A progress response makes the client resume every watcher after its revision. It must
+  /// therefore follow all earlier events and precede all later ones, which are held back for it.
+  private struct Barrier {
+    let revision: Int64
+    let deadline: Instant
+    var lagging: Set<Int64>
+    let done: CheckedContinuation<Void, Never>
+  }
+
+  private let call: EtcdCall
+  private let store: CallerStore
+  private(set) var watchers: [Int64: Subscription] = [:]
+  private var stalled: [Subscription] = []
+  /// The suspended watchers. The first one stays here until it has a reply.
+  private var starting: [Subscription] = []
+  private var barrier: Barrier?
+  private var highestSent: Int64 = 0
+  private var heldBytes = 0
+
+  init(_ call: EtcdCall, _ store: CallerStore) { (self.call, self.store) = (call, store) }
+
+  func add(_ watcher: Subscription) {
+    watchers[watcher.id] = watcher
+    call.service.streams.watchers += 1
+    starting.append(watcher)
+    startNext()
+  }
+
+  func remove(_ watcher: Subscription) {
+    guard watchers.removeValue(forKey: watcher.id) != nil else { return }
+    call.service.streams.watchers -= 1
+    changeBuffer(of: watcher) { watcher.suspend() }
+    if watcher.isStalled { stalled.removeAll { $0 === watcher } }
+    starting.removeAll { $0 === watcher }
+    passBarrier(watcher)
+    startNext()
+  }
+
+  func stop() {
+    (stalled, starting) = ([], [])
+    barrier.take()?.done.resume()
+    for watcher in watchers.values { remove(watcher) }
+  }
+
+  func drained() {
+    startNext()
+    while !call.transport.isCongested, !stalled.isEmpty {
+      let watcher = stalled.removeFirst()
+      watcher.isStalled = false
+      step(watcher)
+    }
+  }
+
+  // MARK: Events
+
+  private func startNext() {
+    guard let next = starting.first, next.isSuspended, !call.transport.isCongested else { return }
+    next.resume(store) { self.step(next) }
+    next.poll(target: 0, now: SystemClock.instant())
+  }
+
+  private func step(_ watcher: Subscription) {
+    guard !watcher.isSuspended else { return }
+    let now = SystemClock.instant()
+    // Suspending a watcher at its first reply, or within a large revision, could starve it.
+    let maySuspend = watcher !== starting.first && watcher.buffer.bytes == 0
+    changeBuffer(of: watcher) { watcher.collect(now: now) }
+    if watcher === starting.first, watcher.hasFirstReply { starting.removeFirst() }
+    if watcher.isReplaced {
+      call.finish(EtcdError(.notFound, "keyspace '\(store.keyspace.name)' was dropped"))
+    } else if watcher.isUnavailable, call.caller.requiresLeader {
+      call.finish(.noLeader)
+    } else if !call.transport.isCongested {
+      deliver(watcher, now)
+    } else if maySuspend, watcher.buffer.bytes > 0, heldBytes > EtcdLimits.stalledBytes {
+      changeBuffer(of: watcher) { watcher.suspend() }
+      starting.append(watcher)
+    } else if !watcher.isStalled {
+      watcher.isStalled = true
+      stalled.append(watcher)
+    }
+    call.transport.hold(bytes: heldBytes)
+    startNext()
+  }
+
+  private func deliver(_ watcher: Subscription, _ now: Instant) {
+    let revision = min(watcher.buffer.complete, barrier?.revision ?? .max)
+    var events = changeBuffer(of: watcher) { watcher.buffer.take(through: revision) }
+    if !events.isEmpty || revision >= watcher.notifiesAt ?? .max {
+      (watcher.wasActive, watcher.notifiesAt) = (!events.isEmpty, nil)
+      highestSent = max(highestSent, revision)
+      let header = store.keyspace.header(at: revision)
+      let limit = watcher.request.allowsFragments ? EtcdLimits.fragmentBytes : .max
+      // etcd's Go client loses fragments if a response for another watcher comes between them.
+      repeat {
+        let part = EventBuffer.fragment(of: &events, limit: limit)
+        call.transport.send(header.response(watch: watcher.id, part, isFragment: !events.isEmpty))
+      } while !events.isEmpty
+    }
+    if !watcher.buffer.hasRevision {
+      if let error = watcher.error { return end(watcher, error) }
+      watcher.poll(target: barrier?.revision ?? 0, now: now)
+    }
+    if revision == barrier?.revision { passBarrier(watcher) }
+  }
+
+  private func end(_ watcher: Subscription, _ error: CoordinationError) {
+    var floor = watcher.buffer.delivered + 1
+    if case .call(let outcome) = error { return call.finish(EtcdError(outcome).resumable) }
+    if case .compacted(let revision) = error { floor = revision }
+    call.transport.send(
+      store.keyspace.header(at: 0).response {
+        $0.append(2, watcher.id)
+        $0.append(4, true)
+        $0.append(5, floor)
+      })
+    remove(watcher)
+  }
+
+  private func changeBuffer<Value>(of watcher: Subscription, _ change: () -> Value) -> Value {
+    heldBytes -= watcher.buffer.bytes
+    defer { heldBytes += watcher.buffer.bytes }
+    return change()
+  }
+
+  // MARK: Progress
+
+  /// Notifies each idle watcher that has asked for it, once it has reached the revision `head`.
+  func notifyIdleWatchers(at head: Int64) {
+    for watcher in watchers.values where watcher.request.notifiesProgress {
+      let isDue = !watcher.wasActive && watcher.request.start <= head
+      watcher.wasActive = false
+      guard isDue else { continue }
+      watcher.notifiesAt = head
+      step(watcher)
+    }
+  }
+
+  /// Sends one response for all watchers, with at least the revision `head`. There is none if a
+  /// watcher starts in the future, because its client would then resume too early.
+  func reportProgress(at head: Int64) async {
+    let revision = max(head, highestSent)
+    guard !watchers.isEmpty, watchers.values.allSatisfy({ $0.request.start <= revision }) else {
+      return
+    }
+    await withCheckedContinuation { done in
+      barrier = Barrier(
+        revision: revision, deadline: SystemClock.instant() + EtcdLimits.progressWait,
+        lagging: Set(watchers.keys), done: done)
+      for watcher in watchers.values { step(watcher) }
+    }
+    for watcher in watchers.values where watcher.buffer.hasRevision { step(watcher) }
+  }
+
+  func tick(now: Instant) {
+    if now >= barrier?.deadline ?? .distantFuture { barrier.take()?.done.resume() }
+  }
+
+  private func passBarrier(_ watcher: Subscription) {
+    barrier?.lagging.remove(watcher.id)
+    guard barrier?.lagging.isEmpty == true, let passed = barrier.take() else { return }
+    let header = store.keyspace.header(at: passed.revision)
+    call.transport.send(header.response(watch: WatchStream.noID, [], isFragment: false))
+    passed.done.resume()
+  }
+}

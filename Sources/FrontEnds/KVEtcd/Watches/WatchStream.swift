@@ -1,0 +1,119 @@
+internal import KVBase
+internal import KVCommand
+internal import KVEtcdWire
+internal import KVLoop
+internal import KVWire
+
+/// A stream of the Watch service. It runs the requests one at a time, because clients match the
+/// responses to their creations by order.
+final class WatchStream: StreamHandler, @unchecked Sendable {
+  private enum Work {
+    case request(WatchCommand)
+    case notifyIdleWatchers
+  }
+
+  /// The watch ID of a response that belongs to no single watcher.
+  static var noID: Int64 { -1 }
+
+  private let call: EtcdCall
+  private let store: CallerStore
+  private let delivery: WatchDelivery
+  /// The first element is running.
+  private var queue: [Work] = [] { didSet { call.backlog = queue.count } }
+  private var nextID: Int64 = 0
+  private var nextNotification = SystemClock.instant() + EtcdLimits.progressInterval
+
+  init(_ call: EtcdCall, _ store: CallerStore) {
+    (self.call, self.store, delivery) = (call, store, WatchDelivery(call, store))
+  }
+
+  func receive(_ request: Bytes) throws(EtcdError) {
+    if let command = try WatchCommand(request) { enqueue(.request(command)) }
+  }
+
+  func drained() { delivery.drained() }
+  func stop() { delivery.stop() }
+
+  func tick(now: Instant) {
+    delivery.tick(now: now)
+    guard now >= nextNotification, queue.isEmpty else { return }
+    nextNotification = now + EtcdLimits.progressInterval
+    if delivery.watchers.values.contains(where: \.request.notifiesProgress) {
+      enqueue(.notifyIdleWatchers)
+    }
+  }
+
+  private func enqueue(_ work: Work) {
+    queue.append(work)
+    guard queue.count == 1 else { return }
+    call.run { [self] in
+      while call.isOpen, let next = queue.first {
+        try await run(next)
+        queue.removeFirst()
+      }
+    }
+  }
+
+  /// Progress is optional, so a failed read of the revision only omits it.
+  private func run(_ work: Work) async throws {
+    switch work {
+    case .request(.create(let request)): try await create(request)
+    case .request(.refuse(let reason)): refuse(reason, try await store.send(.head).header)
+    case .request(.cancel(let id)):
+      guard let watcher = delivery.watchers[id] else { return }
+      delivery.remove(watcher)
+      call.transport.send(
+        store.keyspace.latest.response {
+          $0.append(2, id)
+          $0.append(4, true)
+        })
+    case .request(.progress):
+      guard !delivery.watchers.isEmpty, let head = try? await store.send(.head) else { return }
+      await delivery.reportProgress(at: head.header.revision)
+    case .notifyIdleWatchers:
+      guard let head = try? await store.send(.head) else { return }
+      delivery.notifyIdleWatchers(at: head.header.revision)
+    }
+  }
+
+  private func create(_ request: WatchCommand.Creation) async throws {
+    let head: CallerStore.Reply
+    do {
+      // This read finds no changes, but returns the revision and checks the permission.
+      let end = RevisionPosition(HistoryLimits.revision)
+      head = try await store.send(.changes(request.range, from: end, withPrevious: false))
+    } catch let error as EtcdError {
+      guard error == .permissionDenied else { throw error.resumable }
+      let reason = "rpc error: code = PermissionDenied desc = \(error.message)"
+      return refuse(reason, store.keyspace.identity)
+    }
+    guard call.isOpen else { return }
+    guard call.service.streams.watchers < EtcdLimits.watchers else {
+      return refuse("too many watchers (\(EtcdLimits.watchers)): use another node", head.header)
+    }
+    var id = request.id
+    if id == 0 {
+      while delivery.watchers[nextID] != nil { nextID += 1 }
+      (id, nextID) = (nextID, nextID + 1)
+    }
+    guard delivery.watchers[id] == nil else {
+      return refuse("mvcc: duplicate watch ID provided on the WatchStream", head.header)
+    }
+    delivery.add(Subscription(id: id, request, at: head))
+    call.transport.send(
+      head.header.response {
+        $0.append(2, id)
+        $0.append(3, true)
+      })
+  }
+
+  private func refuse(_ reason: String, _ header: ResponseHeader) {
+    call.transport.send(
+      header.response {
+        $0.append(2, Self.noID)
+        $0.append(3, true)
+        $0.append(4, true)
+        $0.append(6, Bytes(reason))
+      })
+  }
+}

@@ -1,0 +1,131 @@
+"""Watches, locks and elections of the etcd port, with slow, cancelled and cut-off callers."""
+
+from collections import defaultdict
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+import pytest
+
+from System.cluster import ETCD, Cluster
+from System.etcd_clients import EtcdError, prefix
+from System.http_client import HTTPClient
+from System.processes import seconds_until
+
+pytestmark = pytest.mark.etcd
+
+
+@pytest.fixture(scope="module")
+def cluster(programs):
+    with Cluster(programs, size=1, has_etcd=True) as cluster:
+        yield cluster.start_all()
+
+
+@pytest.fixture
+def etcd(cluster):
+    return cluster.etcd()
+
+
+@pytest.fixture
+def watch(cluster):
+    with closing(cluster.etcd().stream("Watch")) as stream:
+        yield stream
+
+
+def test_a_slow_reader_gets_more_than_the_request_budget(etcd, watch):
+    watchers = 300
+    for _ in range(watchers):
+        watch.send(create_request={"key": b"large"})
+    assert [watch.receive().watch_id for _ in range(watchers)] == list(range(watchers))
+    values = (bytes(1 << 20), b"small")
+    written = [etcd.call("Put", key=b"large", value=value).header.revision for value in values]
+    seen = defaultdict(list)
+    while sum(map(len, seen.values())) < watchers * len(written):
+        response = watch.receive()
+        seen[response.watch_id] += [event.kv.mod_revision for event in response.events]
+    assert seen == dict.fromkeys(range(watchers), written)
+
+
+def test_a_large_revision_is_split_only_on_request(etcd, watch):
+    for number in range(6):
+        etcd.call("Put", key=b"f/%d" % number, value=bytes(700_000))
+    start = etcd.call("DeleteRange", **prefix(b"f/")).header.revision
+    request = {**prefix(b"f/"), "start_revision": start, "prev_kv": True}
+    for fragment, parts in ((False, [(6, False)]), (True, [(2, True), (2, True), (2, False)])):
+        watch.send(create_request={**request, "fragment": fragment})
+        assert watch.receive().created
+        responses = [watch.receive() for _ in parts]
+        assert [(len(response.events), response.fragment) for response in responses] == parts
+
+
+def test_progress_separates_earlier_from_later_events(etcd, watch):
+    for key in (b"busy", b"idle"):
+        watch.send(create_request={"key": key})
+        last = watch.receive().header.revision
+    end = last + 200
+    with ThreadPoolExecutor(4) as pool:
+        puts = [pool.submit(etcd.call, "Put", key=b"busy") for _ in range(last, end)]
+        while last < end:
+            watch.send(progress_request={})
+            while (response := watch.receive()).events:
+                last = response.events[-1].kv.mod_revision
+            assert (response.watch_id, response.header.revision) == (-1, last)
+    assert max(put.result().header.revision for put in puts) == end
+
+
+def test_an_idle_watcher_is_notified(etcd, watch):
+    watch.send(create_request={"key": b"idle", "progress_notify": True})
+    assert watch.receive().created
+    revision = etcd.call("Put", key=b"other").header.revision
+    while (response := watch.receive()).header.revision < revision:
+        assert not response.events
+    assert (response.watch_id, response.header.revision, len(response.events)) == (0, revision, 0)
+
+
+def test_cancelled_and_expired_candidates_are_skipped(etcd):
+    def wait_for_queue(length: int) -> None:
+        seconds_until(lambda: etcd.call("Range", **prefix(b"e/")).count == length, "the queue")
+
+    observer, *candidates = (etcd.stream(method) for method in ["Observe"] + 4 * ["Campaign"])
+    observer.send(name=b"e")
+    for lease, candidate in enumerate(candidates, 1):
+        etcd.call("LeaseGrant", ID=lease, TTL=600)
+        candidate.send(name=b"e", lease=lease, value=b"%d" % lease)
+        wait_for_queue(lease)
+    first, cancelled, expired, last = candidates
+    leader = first.receive().leader
+    assert observer.receive().kv.value == b"1"
+    cancelled.close()
+    wait_for_queue(3)
+    etcd.call("LeaseRevoke", ID=3)
+    etcd.call("Proclaim", leader=leader, value=b"new")
+    resigned = etcd.call("Resign", leader=leader).header.revision
+    assert last.receive().header.revision == resigned
+    assert [observer.receive().kv.value for _ in range(2)] == [b"new", b"4"]
+    with pytest.raises(EtcdError, match="session is expired"):
+        expired.receive()
+    with pytest.raises(EtcdError, match="not leader"):
+        etcd.call("Proclaim", leader=leader)
+    for stream in (observer, *candidates):
+        stream.close()
+
+
+@pytest.mark.parametrize("headers", [{"Origin": "http://page.example"}, {"Host": "page.example"}])
+def test_web_pages_are_refused(cluster, headers):
+    client = HTTPClient(cluster.port(1, ETCD))
+    assert client.send("POST /v3beta/kv/put", {"key": "YQ=="}).status == 200
+    assert client.send("POST /v3beta/kv/put", {"key": "YQ=="}, headers).status == 403
+
+
+def test_a_stream_that_requires_a_leader_ends_without_one(programs):
+    with Cluster(programs, size=2, partitions=1, has_etcd=True) as cluster:
+        etcd = cluster.start_all().etcd()
+        etcd.call("Put", key=b"a")
+        etcd.metadata.append(("hasleader", "true"))
+        with closing(etcd.stream("Watch")) as watch:
+            watch.send(create_request={"key": b"a"})
+            assert watch.receive().created
+            cluster.stop_node(2)
+            with pytest.raises(EtcdError, match="no leader"):
+                watch.receive()
+        health = HTTPClient(cluster.port(1, ETCD))
+        seconds_until(lambda: health.get("/health").status == 503, "an unhealthy node")
