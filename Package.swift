@@ -171,7 +171,9 @@ let package = Package(
     library("KVEtcdWire", in: .frontEnds, ["KVWire"]),
     library("KVEtcd", in: .frontEnds, ["KVEtcdWire", "KVFrontEnd", "KVGRPC"]),
     library("KVHTTPAPI", in: .frontEnds, ["KVFrontEnd", "KVHTTP", "KVJSONForms"]),
-    tool("kvnode", ["KVServer", "KVRecovery", "KVRestore", "KVDashboard", "KVHTTPAPI", "KVRedis"]),
+    tool(
+      "kvnode",
+      ["KVServer", "KVRecovery", "KVRestore", "KVDashboard", "KVHTTPAPI", "KVRedis", "KVEtcd"]),
     tool("kvctl", ["KVClient", "KVJSONForms", "KVRestore", "KVCertificates"]),
     tool("kvbench", ["KVClient", "KVCommandLine"]),
     // The harness.

@@ -41,12 +41,7 @@ package final class RedisServer: Sendable {
 
   /// Whether a command has yet to get its reply.
   package func isServing() async -> Bool {
-    await withCheckedContinuation { result in
-      let isPosted = loop.post { [table] in
-        result.resume(returning: table.sessions.contains { $0.hasPendingReply })
-      }
-      if !isPosted { result.resume(returning: true) }
-    }
+    await loop.result { [table] in table.sessions.contains { $0.hasPendingReply } } ?? true
   }
 
   /// Closes all connections without waiting for their commands, and joins the thread. Call it at

@@ -66,7 +66,6 @@ package final class GRPCCall: @unchecked Sendable {
   package var isConfidential: Bool { owner.connection.isEncrypted || owner.connection.isLoopback }
   /// The common name of the client's verified certificate.
   package var peerCommonName: String? { owner.connection.peerCommonName }
-  package var loop: EventLoop { executor.loop }
   package var executor: LoopTaskExecutor { owner.port.executor }
   package var isOpen: Bool { output.status == nil }
   /// Whether the service should wait for `callDidDrain`. No message is delivered until then.

@@ -15,18 +15,17 @@ package final class GRPCServer: Sendable {
   private let loop: EventLoop
   private let acceptor: SharedPortAcceptor?
 
-  /// Blocks until the server listens on the numeric `address`. `makeService` runs on its thread.
+  /// Blocks until the server listens on the numeric `address`.
   ///
   /// With `tls`, the port also accepts TLS, and verifies the certificate of a client that has one.
   package init(
     on address: HostPort, tls: TLSContext?, requiresTLS: Bool, budget: RequestBudget,
     makeLoan: @escaping @Sendable () -> Loan,
-    makeService: @escaping @Sendable (EventLoop) -> any GRPCService & HTTPService
+    service: any GRPCService & HTTPService
   ) throws {
     let (loop, usage) = (try EventLoop(), GRPCUsage())
     let created = Locked<SharedPortAcceptor?>(nil)
     let (thread, bound) = loop.start(name: "kv-grpc") {
-      let service = makeService(loop)
       let port = GRPCPort(
         service: service, executor: LoopTaskExecutor(loop: loop), usage: usage,
         requiresTLS: requiresTLS)

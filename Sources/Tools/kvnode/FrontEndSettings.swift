@@ -1,11 +1,17 @@
 import KVCommand
 import KVCommandLine
 import KVFrontEnd
+import KVGRPC
 import KVHTTP
+import KVLoop
 import KVRedis
+import KVText
+import KVWire
 
-/// The flags of `kvnode` for the HTTP API and the Redis port.
+/// The flags of `kvnode` for the HTTP API, the Redis port and the etcd ports.
 struct FrontEndSettings {
+  typealias Etcd = (address: HostPort, keyspace: String)
+
   static let flags = [
     Flag("http-api", "also serve the HTTP/JSON API for keys and values on the --http port"),
     Flag(
@@ -16,12 +22,18 @@ struct FrontEndSettings {
       "redis-keyspace", value: "NAME", default: "redis",
       "keyspace of Redis database 0; database N uses NAME-N. A missing one is created at its first"
         + " use, as a pinned cp keyspace"),
+    Flag(
+      "etcd", value: "HOST:PORT[=KEYSPACE]", repeats: true,
+      "address for etcd clients, and the history keyspace that it serves, which is 'etcd' if"
+        + " omitted. A missing keyspace is created at its first use. Repeat the flag for more"
+        + " ports (default: no etcd port)"),
   ]
 
   let servesHTTPAPI: Bool
   /// The address of the Redis port as `host:port`, or `nil` if there is none.
   let redis: String?
   let redisKeyspace: String
+  let etcd: [Etcd]
 
   init(_ settings: Settings) throws(UsageError) {
     servesHTTPAPI = settings.isOn("http-api")
@@ -33,24 +45,45 @@ struct FrontEndSettings {
       throw settings.invalidValue(
         "redis-keyspace", "1 to 61 ASCII letters, digits, '-', '_' or '.'")
     }
+    etcd = try settings.texts("etcd").filter { !$0.isEmpty }.map(Self.etcdPort)
+    guard etcd.count <= EtcdURL.limits.count else {
+      throw UsageError("--etcd has \(etcd.count) addresses; the limit is \(EtcdURL.limits.count)")
+    }
+  }
+
+  private static func etcdPort(_ text: String) throws(UsageError) -> Etcd {
+    let parts = text.split(separator: "=", maxSplits: 1, omittingEmptySubsequences: false)
+    let subject = "--etcd: '\(text.escaped)'"
+    let keyspace = parts.count == 2 ? String(parts[1]) : "etcd"
+    guard let address = HostPort(parsing: try NodeSettings.address(String(parts[0]), subject)),
+      !keyspace.isEmpty, KeyspaceDescriptor.problem(withName: keyspace) == nil
+    else {
+      throw UsageError(
+        "\(subject) has an invalid keyspace: use 1 to 64 ASCII letters, digits, '-', '_' or '.'")
+    }
+    return (address, keyspace)
   }
 
   /// Checks the settings against the node's other addresses.
   func check(listen: String, http: String?) throws(UsageError) {
     if servesHTTPAPI, http == nil { throw UsageError("--http-api needs --http HOST:PORT") }
-    if let redis, redis == listen || redis == http {
-      let other = redis == listen ? "listen" : "HTTP"
-      throw UsageError("--redis \(redis) is the node's \(other) address: choose another port")
+    var used = [listen: "listen"]
+    if let http, http != listen { used[http] = "HTTP" }
+    let ports: [(String, String, String?)] =
+      [("redis", "Redis", redis)] + etcd.map { ("etcd", "etcd", "\($0.address)") }
+    for case (let flag, let name, let address?) in ports {
+      guard let other = used.updateValue(name, forKey: address) else { continue }
+      throw UsageError("--\(flag) \(address) is the node's \(other) address: choose another port")
     }
   }
 
-  var isEnabled: Bool { servesHTTPAPI || redis != nil }
+  var isEnabled: Bool { servesHTTPAPI || redis != nil || !etcd.isEmpty }
 
   /// The file descriptors that the front ends need in addition to those of `--http`.
   var descriptors: Int {
     let http = HTTPLimits()
     let api = http.descriptors(hasService: servesHTTPAPI) - http.descriptors(hasService: false)
-    return api + (redis == nil ? 0 : RedisLimits().descriptors)
-      + (isEnabled ? FrontEnd.descriptors : 0)
+    let ports = (redis == nil ? 0 : RedisLimits().descriptors) + etcd.count * GRPCLimits.descriptors
+    return api + ports + (isEnabled ? FrontEnd.descriptors : 0)
   }
 }

@@ -2,6 +2,7 @@ import Dispatch
 import KVBase
 import KVCommand
 import KVFrontEnd
+import KVGRPC
 import KVLoop
 import KVNodeContract
 import KVRedis
@@ -9,15 +10,16 @@ import KVServer
 import KVTLS
 import KVWire
 
-/// Opens the HTTP port and the Redis port, and connects them to the node once it has started.
+/// Opens the HTTP, Redis and etcd ports, and connects them to the node once it has started.
 final class FrontEnds: Sendable {
-  private struct StartError: Error, CustomStringConvertible { let description: String }
+  struct StartError: Error, CustomStringConvertible { let description: String }
 
   private static let drainTimeout = Duration.seconds(2)
   private static let cancellationTimeout = Duration.seconds(1)
   private static let majorityInterval = Duration.milliseconds(250)
   private static let majorityTimeout = Duration.seconds(3)
 
+  let etcd: EtcdPorts
   private let servesHTTPAPI: Bool
   private let frontEnd: FrontEnd
   private let http: HTTPPort
@@ -40,7 +42,12 @@ final class FrontEnds: Sendable {
     let files = settings.isEnabled ? configuration.tlsFiles : nil
     callerTLS = try files.map { try TLSContext(TLSFiles(authority: $0.authority)) }
     frontEnd = FrontEnd(budget: configuration.budget)
-    http = HTTPPort(frontEnd)
+    etcd = try EtcdPorts(settings.etcd, frontEnd, configuration)
+    http = HTTPPort(frontEnd, etcd: etcd)
+    for (server, url) in etcd.all {
+      log("serving the keyspace '\(url.keyspace)' to etcd clients at \(url.url)")
+      warnOfPlaintext("the etcd port", server.address)
+    }
     if let bound = try http.open(configuration, servesAPI: settings.servesHTTPAPI, log: log),
       settings.servesHTTPAPI
     {
@@ -85,13 +92,16 @@ final class FrontEnds: Sendable {
     // In the mode `accept`, other nodes may have no certificate yet. TLS is then used only for a
     // token, which must not be forwarded in plaintext.
     let alwaysUsesTLS = configuration.outboundTLS != nil
-    frontEnd.nodeStarted(
-      FrontEnd.Node(
-        endpoints: ["\(configuration.node.node.rawValue)=\(endpoint)"] + overrides,
-        policy: { server.accessPolicy }, audit: { server.audit($0) },
-        callerTLS: { [callerTLS] hasToken in hasToken || alwaysUsesTLS ? callerTLS : nil }))
+    var node = FrontEnd.Node(
+      endpoints: ["\(configuration.node.node.rawValue)=\(endpoint)"] + overrides,
+      policy: { server.accessPolicy }, audit: { server.audit($0) },
+      callerTLS: { [callerTLS] hasToken in hasToken || alwaysUsesTLS ? callerTLS : nil })
+    let ownURLs = etcd.urls.map { (configuration.node.node, $0) }
+    (node.id, node.ownTLS) = (configuration.node.node, configuration.tls)
+    node.etcdURLs = { ownURLs + server.peerEtcdURLs }
+    frontEnd.nodeStarted(node)
     http.nodeStarted(server, configuration, endpoint: endpoint, overrides: overrides)
-    if servesHTTPAPI { Task { try await monitorMajority(of: server) } }
+    if servesHTTPAPI || !etcd.all.isEmpty { Task { try await monitorMajority(of: server) } }
   }
 
   /// The front end learns of a lost majority only after a delay, so that a reconnection between
@@ -109,6 +119,7 @@ final class FrontEnds: Sendable {
   /// outlast `drainTimeout`. The node must serve until then, because a lock's waiter leaves its
   /// queue with a write. This does not block, so that the caller can time further signals.
   func drain(then done: @escaping @Sendable () -> Void) {
+    for port in etcd.all { port.server.beginShutdown() }
     frontEnd.nodeIsStopping()
     Task {
       if await !becomesIdle(within: Self.drainTimeout) {
@@ -121,7 +132,8 @@ final class FrontEnds: Sendable {
 
   private func becomesIdle(within timeout: Duration) async -> Bool {
     let end = ContinuousClock.now + timeout
-    while await [redis.withLock { $0 }?.isServing(), http.isServing()].contains(true) {
+    let redis = redis.withLock { $0 }
+    while await [redis?.isServing(), http.isServing(), etcd.isServing()].contains(true) {
       guard .now < end else { return false }
       try? await Task.sleep(for: .milliseconds(2))
     }
@@ -136,13 +148,13 @@ final class FrontEnds: Sendable {
       guard let next = try? TLSContext(files), next.commonName == configuration.tls?.commonName
       else { return }
       do { try callerTLS.reload() } catch {
-        log("error: can't reload the CA file for the HTTP API and the Redis port: \(error)")
+        log("error: can't reload the CA file for the HTTP, Redis and etcd ports: \(error)")
       }
     }
   }
 
   /// Replaces a wildcard host with the loopback address of its family.
-  private static func connectable(_ address: String) -> String {
+  static func connectable(_ address: String) -> String {
     guard let bound = HostPort(parsing: address),
       let host = ["0.0.0.0": "127.0.0.1", "::": "::1"][bound.host]
     else { return address }

@@ -18,6 +18,7 @@ final class HTTPPort: Sendable {
     let server: Server
     let overview: ClusterOverview
     let configuration: ServerConfiguration
+    let etcd: EtcdPorts
 
     /// In the mode `accept`, other nodes may have no certificate yet. The node's certificate is
     /// then used only if the request needed a token, which must not be forwarded in plaintext.
@@ -48,7 +49,8 @@ final class HTTPPort: Sendable {
       case .dashboard: .monitor { _, _, _ in HTTPPort.page }
       case .metrics:
         .monitor { node, _, _ in
-          HTTPResponse(type: HTTPPort.metricsType, body: Array(await node.server.metrics().utf8))
+          let page = await node.server.metrics() + node.etcd.metrics
+          return HTTPResponse(type: HTTPPort.metricsType, body: Array(page.utf8))
         }
       case .status:
         .monitor { node, isAdmin, token in
@@ -77,8 +79,9 @@ final class HTTPPort: Sendable {
   private let node = Locked<Node?>(nil)
   private let http = Locked<HTTPServer?>(nil)
   private let frontEnd: FrontEnd
+  private let etcd: EtcdPorts
 
-  init(_ frontEnd: FrontEnd) { self.frontEnd = frontEnd }
+  init(_ frontEnd: FrontEnd, etcd: EtcdPorts) { (self.frontEnd, self.etcd) = (frontEnd, etcd) }
 
   /// Serves the routes until the process exits, and returns the port's address. Does nothing
   /// without `--http`.
@@ -109,7 +112,9 @@ final class HTTPPort: Sendable {
     _ server: Server, _ configuration: ServerConfiguration, endpoint: String, overrides: [String]
   ) {
     let overview = ClusterOverview(endpoint: endpoint, overrides: overrides)
-    node.withLock { $0 = Node(server: server, overview: overview, configuration: configuration) }
+    node.withLock {
+      $0 = Node(server: server, overview: overview, configuration: configuration, etcd: etcd)
+    }
   }
 
   private func response(to request: HTTPRequest, _ route: Route, mode: TLSMode) async

@@ -125,6 +125,7 @@ enum NodeMain {
     do {
       try configuration.loadCertificates(log: log)
       frontEnds = try FrontEnds(FrontEndSettings(settings), configuration, log: log)
+      configuration.node.etcdURLs = frontEnds.etcd.urls
     } catch {
       log("error: can't start: \(error)")
       ExitCode.other.exit()

@@ -286,7 +286,7 @@ enum NodeSettings {
     }
   }
 
-  private static func address(_ text: String, _ subject: String) throws(UsageError) -> String {
+  static func address(_ text: String, _ subject: String) throws(UsageError) -> String {
     do { return try Endpoint.address(text) } catch { throw UsageError("\(subject) \(error)") }
   }
 

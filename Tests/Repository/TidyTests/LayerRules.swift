@@ -59,7 +59,10 @@ enum Layers {
     ("KVRedisStore", ["KVRedisCommands", "KVFrontEnd"]),
     ("KVRedis", ["KVRedisStore"]),
     ("KVHTTPAPI", ["KVFrontEnd", "KVHTTP", "KVJSONForms"]),
-    ("kvnode", ["KVServer", "KVRecovery", "KVRestore", "KVDashboard", "KVHTTPAPI", "KVRedis"]),
+    (
+      "kvnode",
+      ["KVServer", "KVRecovery", "KVRestore", "KVDashboard", "KVHTTPAPI", "KVRedis", "KVEtcd"]
+    ),
     ("kvctl", ["KVClient", "KVJSONForms", "KVRestore", "KVCertificates"]),
     ("kvbench", ["KVClient", "KVCommandLine"]),
     ("JepsenNetwork", ["KVBase", "CEpoll"]),

@@ -24,6 +24,8 @@ import Testing
     (["--http-api"], "needs --http"), (["--redis", "9401"], "has no host"),
     (["--redis", "127.0.0.1:7401"], "listen address"),
     (["--redis", "127.0.0.1:8401", "--http", "127.0.0.1:8401"], "HTTP address"),
+    (["--etcd", "2379=a"], "has no host"), (["--etcd", "127.0.0.1:2379="], "invalid keyspace"),
+    (["--etcd", "127.0.0.1:2379=a", "--etcd", "127.0.0.1:2379=b"], "etcd address"),
     (["--redis-keyspace", "a b"], "--redis-keyspace"),
     (["--redis-keyspace", String(repeating: "k", count: 62)], "1 to 61"),
   ])

@@ -73,7 +73,7 @@ package struct RequestResult: Sendable {
   package var codeName: String { Self.label("\(code)") }
 
   /// Converts the name of an enum case to snake case.
-  static func label(_ name: String) -> String {
+  package static func label(_ name: String) -> String {
     name.map { $0.isUppercase ? "_" + $0.lowercased() : String($0) }.joined()
   }
 }
