@@ -66,6 +66,8 @@ public struct KVError: Error, Hashable, Sendable, CustomStringConvertible {
   /// Whether a `resourceExhausted` error is due to the size of the request or of the stored data,
   /// so that waiting and retrying does not help.
   public package(set) var isAtFixedLimit = false
+  /// If a revision of a history keyspace was compacted, the oldest one that can still be read.
+  public var revisionFloor: Int64?
   /// Whether the cause of an `aborted` error does not pass by itself.
   package var isPermanentConflict = false
 

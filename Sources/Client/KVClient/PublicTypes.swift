@@ -78,6 +78,8 @@ public struct Keyspace: Hashable, Sendable {
   public var mode: KeyspaceMode
   /// Whether all keys are in one partition. See `Client.createPinnedKeyspace`.
   public var isPinned = false
+  /// `nil` unless this is a history keyspace. See `Client.createHistoryKeyspace`.
+  public var retention: KeyspaceHistory.Retention?
 
   /// Creates a description of a keyspace, for example in a test double.
   public init(id: UInt32, name: String, mode: KeyspaceMode = .cp) {
@@ -91,6 +93,7 @@ public struct Keyspace: Hashable, Sendable {
     name = descriptor.name
     mode = KeyspaceMode(descriptor)
     isPinned = descriptor.pinnedPartition != nil
+    retention = descriptor.retentionSeconds.map { $0 == 0 ? .forever : .seconds($0) }
   }
 }
 

@@ -15,11 +15,7 @@ extension KVError {
         .rejected, .outOfRange,
         "watch position discarded: partition \(partition.rawValue) was restored to an earlier"
           + " state; start a new watch with the initial records")
-    case .compacted(let floor):
-      self.init(
-        .rejected, .outOfRange,
-        "revision compacted: the oldest retained revision is \(floor); read the keys again, and"
-          + " watch from the revision of that read")
+    case .compacted(let floor): self.init(compactedAt: floor)
     case .lockBusy:
       self.init(.rejected, .aborted, "lock not acquired: the time to wait for it has passed")
     case .leaseLost:

@@ -170,9 +170,14 @@ extension Client {
     _ key: some KeyConvertible, from start: Watch.Start = .now, progress: Duration? = nil,
     options: Options = Options()
   ) async throws(KVError) -> Watch {
+    try await watch(try ScanRange(only: key), from: start, progress: progress, options: options)
+  }
+}
+
+extension ScanRange {
+  init(only key: some KeyConvertible) throws(KVError) {
     let key = Bytes(key.keyBytes)
     guard !key.isEmpty else { throw KVError(.rejected, .invalidArgument, "the key is empty") }
-    let range = ScanRange(from: key.array, to: KeyOrder.successor(of: key)?.array)
-    return try await watch(range, from: start, progress: progress, options: options)
+    self.init(from: key.array, to: KeyOrder.successor(of: key)?.array)
   }
 }

@@ -80,7 +80,7 @@ package struct WatchCursor: Hashable, Sendable {
     return text + "." + Self.checksum(text)
   }
 
-  private static func checksum(_ text: String) -> String {
+  static func checksum(_ text: String) -> String {
     String(XXH3.hash(Bytes(text)) & 0xFF_FFFF, radix: 16)
   }
 
