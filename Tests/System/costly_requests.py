@@ -1,7 +1,7 @@
 """The most expensive allowed input of every HTTP route, Redis command and native method.
 
 The node has the keyspaces `default`, `redis` (pinned) and `ap`, with the IDs 1 to 3. Each has
-values of 1 MiB under `LARGE_KEYS`.
+values of 1 MiB under `LARGE_KEYS`. So does the history keyspace `past`, with the ID 4.
 """
 
 import json
@@ -109,6 +109,13 @@ ROUTES = [
     named("observeLeader", "GET leaders/default/*?duration=1ms", 1024),
     named("watch", "GET watch/default?initial=true&duration=1ms&key=*"),
     named("watch range", "GET watch/default?initial=true&duration=1ms&to=*"),
+    named("watch revision", "GET watch/past?revision=1&previous=true&duration=1ms&to=*"),
+    Case(HTTP, "scan revision", 1024, lambda n: http(f"GET kv/past?revision=3&limit={n}")),
+    Case(HTTP, "getHistory", 1024, lambda n: http(f"GET history/past/big0?limit={n}")),
+    Case(HTTP, "getRevision", 0, lambda n: http("GET revisions/past", size=n)),
+    Case(
+        HTTP, "compactHistory", 0, lambda n: http("POST revisions/past/compact?revision=1", size=n)
+    ),
     Case(HTTP, "createKeyspace", 4096, lambda n: http("POST keyspaces", {"name": "ap"}, n)),
     Case(HTTP, "listKeyspaces", 0, lambda n: http("GET keyspaces", size=n), needs_grant=False),
     named("getKeyspace", "GET keyspaces/*", 64, needs_grant=False),

@@ -41,6 +41,9 @@ def cluster(programs, port) -> Iterator[Cluster]:
         one.start_all()
         one.kvctl.run("keyspace", "create", "redis", "--pinned")
         one.kvctl.run("keyspace", "create", "ap", "--mode", "ap")
+        one.kvctl.run("keyspace", "create", "past", "--history")
+        for key in LARGE_KEYS[:2] * 2:
+            assert one.http().send(f"PUT /v1/kv/past/{key}", LARGE_VALUE).status == 200
         for keyspace in ("default", "redis", "ap"):
             for key in (*LARGE_KEYS[: 4 if keyspace == "redis" else None], "k" * KEY):
                 assert one.http().send(f"PUT /v1/kv/{keyspace}/{key}", LARGE_VALUE).status == 200

@@ -208,6 +208,7 @@ def api(cluster):
     api, other = (API(cluster.port(node, HTTP), root) for node in (1, 2))
     seconds_until(lambda: {n.send("GET sagas").status for n in (api, other)} == {200}, "roles")
     api(201, "POST keyspaces", {"name": "cp", "pinned": True})
+    api(201, "POST keyspaces", {"name": "past", "history": True})
     other(201, "POST keyspaces", {"name": "ap", "mode": "ap", "conflict": "siblings"})
     return api
 
@@ -509,6 +510,9 @@ ACCESS: dict[str, tuple[str, Any, set[str]]] = {
     "resign": ("DELETE elections/cp/e?token=1", None, BOTH),
     "observeLeader": ("GET leaders/cp/e?duration=1ms", None, READERS),
     "watch": ("GET watch/cp?key=k&duration=1ms", None, READERS),
+    "getRevision": ("GET revisions/past", None, READERS | WRITERS),
+    "getHistory": ("GET history/past/k", None, READERS),
+    "compactHistory": ("POST revisions/past/compact?revision=1", None, WRITERS),
     "createKeyspace": ("POST keyspaces", {"name": "new"}, set()),
     "listKeyspaces": ("GET keyspaces", None, ANYONE),
     "getKeyspace": ("GET keyspaces/cp", None, ANYONE),
@@ -527,7 +531,8 @@ def test_access(api, cluster):
     assert names == set(ACCESS), f"routes without a row, or the reverse: {names ^ set(ACCESS)}"
     users = {name: API(admin.port, cluster.add_user(name)) for name in sorted(ANYONE)}
     for name in ("read", "write", "readwrite"):
-        cluster.kvctl.run("grant", name, name, "cp")
+        for keyspace in ("past", "cp"):
+            cluster.kvctl.run("grant", name, name, keyspace)
     seconds_until(lambda: users["readwrite"].send("GET kv/cp").status == 200, "the grants")
     basic = base64.b64encode(f"root:{admin.user.token}".encode()).decode()
     for line, body, permitted in ACCESS.values():
@@ -569,6 +574,7 @@ def test_schema(api, cluster, is_short, seed):
     for keyspace, selection in (
         ("cp", "--exclude-path-regex=^/v1/keyspaces"),
         ("ap", "--include-path-regex=^/v1/(kv|batch-get)/"),
+        ("past", "--include-path-regex=^/v1/(history|revisions)"),
         ("cp", "--include-path-regex=^/v1/keyspaces"),
     ):
         config = cluster.folder / "schemathesis.toml"

@@ -10,7 +10,7 @@ internal import KVWire
 package struct HTTPAPI: HTTPService {
   static let routes: [Route] = [
     RecordRoutes.all, ListRoutes.all, [PrefixRoute.route, TransactionRoute.route], SagaRoutes.all,
-    LeaseRoutes.all, LockRoutes.all, [WatchRoute.route], KeyspaceRoutes.all,
+    LeaseRoutes.all, LockRoutes.all, [WatchRoute.route], HistoryRoutes.all, KeyspaceRoutes.all,
   ].flatMap { $0 }
 
   private static let documentPath = "/openapi.json"
@@ -67,7 +67,7 @@ package struct HTTPAPI: HTTPService {
         let call = Call(
           client: client, arguments: arguments, body: try route.decode(body), frontEnd: frontEnd,
           user: user, streams: streams)
-        let gate = try route.isScan || arguments.flag(WatchRoute.initial) ? scans : nil
+        let gate = try route.isScan || WatchRoute.startsWithPage(route, arguments) ? scans : nil
         try await gate?.enter(within: try call.options().timeout)
         defer { gate?.leave() }
         return try await route.handler(call)

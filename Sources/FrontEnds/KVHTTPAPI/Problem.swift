@@ -77,6 +77,7 @@ struct Problem: Error {
   private var status: UInt32
   private var outcome = KVError.Outcome.rejected
   private var isPermanent = false
+  private var floor: Int64?
   var currentVersion: UInt64?
   /// The saga that the request tried to start.
   var saga: SagaSubmission?
@@ -102,7 +103,7 @@ struct Problem: Error {
   private init(call error: KVError) {
     self.init(Code(error.kind), error.message)
     (outcome, isPermanent) = (error.outcome, error.isAtFixedLimit || error.isPermanentConflict)
-    currentVersion = error.currentVersion
+    (currentVersion, floor) = (error.currentVersion, error.revisionFloor)
     if outcome == .unknown {
       // Clients and proxies assume that a request with status 4xx or 503 had no effect.
       if code != .internal { status = 504 }
@@ -137,6 +138,7 @@ struct Problem: Error {
       .init("retryable", .bool(isRetryable)),
     ]
     if let currentVersion { members.append(.init("current_version", .unsigned(currentVersion))) }
+    if let floor { members.append(.init("floor", .integer(floor))) }
     if let saga { members.append(.init("saga_id", .text(saga.id))) }
     if let existed = saga?.existed { members.append(.init("saga_existed", .bool(existed))) }
     return .object(members)

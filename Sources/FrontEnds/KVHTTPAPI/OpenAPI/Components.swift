@@ -3,7 +3,7 @@ internal import KVCommand
 
 /// The schemas of the JSON bodies.
 enum Components {
-  static let schemas = [records, transactions, sagas, others].flatMap { $0 }
+  static let schemas = [records, history, transactions, sagas, others].flatMap { $0 }
 
   private static let integer = Schema.integer()
   private static let scalar = Schema.either([.string, integer])
@@ -19,7 +19,8 @@ enum Components {
       optional: [
         "value": .either([.string, .null]).described("It is null if the key does not exist."),
         "version": version, "expires_at_ms": integer, "leased": .boolean,
-        "siblings": .array(.named("Sibling")), "context": .string,
+        "siblings": .array(.named("Sibling")), "context": .string, "revision": integer,
+        "create_revision": integer, "writes": integer, "etcd_lease": .string,
       ], binary: ["key", "value"]),
     "Sibling": .object(
       ["version": .string], optional: ["value": .string, "expires_at_ms": integer],
@@ -31,7 +32,7 @@ enum Components {
         "value": integer.described("The new value of a counter."),
         "length": integer.described("The length after an append."),
       ], binary: ["key"]),
-    "Page": .object(["records": recordList, "next": next]),
+    "Page": .object(["records": recordList, "next": next], optional: ["revision": integer]),
     "Deleted": .object([
       "deleted": integer.described("The number of keys that this request has deleted."),
       "more": .boolean.described("Whether the remaining keys need another request."),
@@ -44,6 +45,22 @@ enum Components {
     "Batch": .object([
       "records": recordList,
       "more": .boolean.described("Whether the remaining keys need another request."),
+    ]),
+  ]
+
+  private static let history: Schema.Fields = [
+    "Revisions": .object([
+      "revision": integer,
+      "floor": integer.described("The oldest readable revision, or 0 before the first compaction."),
+    ]),
+    "Change": .object(
+      ["event": .choice(["put", "delete", "expire"]), "key": .string, "revision": integer],
+      optional: [
+        "value": .string, "create_revision": integer, "writes": integer, "etcd_lease": .string,
+      ], binary: ["key", "value"]),
+    "Changes": .object([
+      "changes": .array(.named("Change")),
+      "next": .either([integer, .null]).described("The revision of the next page, or null."),
     ]),
   ]
 
@@ -162,6 +179,7 @@ enum Components {
   private static let mode = Schema.choice(["cp", "ap"])
   private static let conflict = Schema.choice(ConflictPolicy.allCases.map(\.name))
   private static let level = Schema.choice(QuorumLevel.allCases.map(\.name))
+  private static let retention = Schema.string.described("A duration such as 1h, or forever.")
   private static let durability = Schema.choice(["synced", "periodic"])
 
   private static let others: Schema.Fields = [
@@ -175,19 +193,22 @@ enum Components {
       ["name": .keyspaceName],
       optional: [
         "mode": mode, "pinned": .boolean, "conflict": conflict, "level": level,
-        "durability": durability,
+        "durability": durability, "history": .boolean, "retain": retention,
       ]),
     "Keyspace": .object(
       ["name": .string, "mode": mode, "id": integer],
       optional: [
         "pinned": .boolean, "partition": integer, "conflict": conflict, "level": level,
-        "durability": durability,
+        "durability": durability, "history": .boolean, "retain": retention,
       ]),
     "Keyspaces": .object(["keyspaces": .array(.named("Keyspace"))]),
     "Problem": .object(
       [
         "title": .string, "status": integer, "code": .choice(Problem.Code.allCases.map(\.rawValue)),
         "outcome": .choice(["rejected", "unknown"]), "detail": .string, "retryable": .boolean,
-      ], optional: ["current_version": integer, "saga_id": .string, "saga_existed": .boolean]),
+      ],
+      optional: [
+        "current_version": integer, "saga_id": .string, "saga_existed": .boolean, "floor": integer,
+      ]),
   ]
 }

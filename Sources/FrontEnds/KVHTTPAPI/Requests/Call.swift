@@ -100,12 +100,15 @@ struct Call: Sendable {
     return KeyRange(prefix: prefix)
   }
 
+  func revision() throws(Problem) -> Int64? { try arguments.integer(.revision, in: 0...Int64.max) }
+
+  func pageSize() throws(Problem) -> Int {
+    Int(try arguments.integer(.limit, in: 1...Int64(Limits.pageRecords)) ?? 256)
+  }
+
   /// The query for one page of `range`.
   func page(of range: KeyRange) throws(Problem) -> ScanQuery {
-    var query = ScanQuery(from: range.from, to: range.to)
-    if let limit = try arguments.integer(.limit, in: 1...Int64(Limits.pageRecords)) {
-      query.limit = Int(limit)
-    }
+    var query = ScanQuery(from: range.from, to: range.to, limit: try pageSize())
     // Unlike base64, hexadecimal digits need no escapes in a query.
     query.token = try arguments.value(.pageToken, expected: "the field 'next' of a page") {
       Encodings.bytes(hexadecimal: $0).map { Bytes($0) }

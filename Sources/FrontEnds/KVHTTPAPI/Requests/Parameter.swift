@@ -67,5 +67,8 @@ extension Parameter {
   static let to = Parameter("to", "The exclusive end of the range, instead of a prefix.")
   static let limit = Parameter(
     "limit", .integer(1...Int64(Limits.pageRecords)), "The size of the page: 256 by default.")
+  static let revision = Parameter(
+    "revision", .integer(0...Int64.max),
+    "In a history keyspace, reads at this revision. 0 is the current one.")
   static let pageToken = Parameter("token", "The field 'next' of the previous page.")
 }

@@ -4,6 +4,7 @@ internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
 internal import KVHTTP
+internal import KVJSONForms
 internal import KVWire
 
 /// Creates, lists and drops keyspaces.
@@ -54,7 +55,7 @@ enum KeyspaceRoutes {
   static func creation(_ body: [UInt8]) throws -> ClientOperation {
     let settingNames = ["conflict", "level", "durability"]
     let fields = try JSONBody.fields(
-      JSONBody.tree(body), ["name", "mode", "pinned"] + settingNames)
+      JSONBody.tree(body), ["name", "mode", "pinned", "history", "retain"] + settingNames)
     func choice<Value>(_ field: String, _ all: [(name: String, value: Value)]) throws -> Value? {
       guard let given = fields[field] else { return nil }
       if let found = all.first(where: { .text($0.name) == given }) { return found.value }
@@ -63,13 +64,16 @@ enum KeyspaceRoutes {
     guard case .text(let name)? = fields["name"],
       case .bool(let isPinned) = fields["pinned"] ?? .bool(false)
     else { throw Problem.invalid("expected a string in name, and true or false in pinned") }
+    let retention = try retentionSeconds(fields)
     guard try choice("mode", [("cp", false), ("ap", true)]) == true else {
       if let extra = settingNames.first(where: { fields[$0] != nil }) {
         throw Problem.invalid("\(extra) requires the mode ap")
       }
+      if let retention { return .createHistoryKeyspace(name: name, retentionSeconds: retention) }
       return isPinned ? .createPinnedKeyspace(name: name) : .createKeyspace(name: name, mode: .cp)
     }
     guard !isPinned else { throw Problem.invalid("pinned requires the mode cp") }
+    guard retention == nil else { throw Problem.invalid("history requires the mode cp") }
     var settings = APSettings()
     let policies = KVBase.ConflictPolicy.allCases.map { (name: $0.name, value: $0) }
     settings.conflict = try choice("conflict", policies) ?? settings.conflict
@@ -77,5 +81,20 @@ enum KeyspaceRoutes {
     settings.isPeriodic =
       try choice("durability", [("synced", false), ("periodic", true)]) ?? false
     return .createKeyspace(name: name, mode: .ap, quorum: settings)
+  }
+
+  /// Returns `nil` for a keyspace without history.
+  private static func retentionSeconds(_ fields: [String: JSON]) throws(Problem) -> UInt32? {
+    guard case .bool(let hasHistory) = fields["history"] ?? .bool(false) else {
+      throw .invalid("expected true or false in history")
+    }
+    guard let given = fields["retain"] else {
+      return hasHistory ? HistoryLimits.defaultRetentionSeconds : nil
+    }
+    guard hasHistory else { throw .invalid("retain requires history") }
+    guard case .text(let text) = given, let seconds = RetentionText.seconds(text) else {
+      throw .invalid("retain: expected \(RetentionText.format)")
+    }
+    return seconds
   }
 }

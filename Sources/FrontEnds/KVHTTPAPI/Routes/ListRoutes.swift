@@ -17,13 +17,17 @@ enum ListRoutes {
 
   private static let scan = Route(
     "GET", "/v1/kv/{keyspace}", name: "scan", "Read one page of a key range",
-    [.keyspace, .prefix, .from, .to, .limit, .pageToken, descending, keysOnly] + Parameter.reads,
+    [.keyspace, .prefix, .from, .to, .limit, .pageToken, descending, keysOnly, .revision]
+      + Parameter.reads,
     replies: [.init(summary: "The records in key order.", schema: .named("Page"))],
     isScan: true
   ) { call in
     var query = try call.page(of: try call.range())
     query.descending = try call.arguments.flag(descending)
     query.keysOnly = try call.arguments.flag(keysOnly)
+    if let revision = try call.revision() {
+      return HTTPResponse(json: try await HistoryRoutes.scan(call, query, at: revision))
+    }
     let outcome = await call.client.perform(.scan(query), try call.callOptions())
     let records: [JSON]
     switch outcome {

@@ -40,17 +40,23 @@ enum RecordRoutes {
 
   private static let get = Route(
     "GET", path, name: "get", "Read a record",
-    [.keyspace, .key, withTimeToLive, ifMatch, ifNoneMatch] + Parameter.reads,
+    [.keyspace, .key, .revision, withTimeToLive, ifMatch, ifNoneMatch] + Parameter.reads,
     replies: [
       .init(
         summary: "The value.", type: "application/octet-stream",
-        headers: [entityTag, context, .session, remainingTime, leased]),
+        headers: [entityTag, context, .session, remainingTime, leased, HistoryRoutes.header]),
       .init(
         status: 300, summary: "The key has several siblings.", schema: .named("Record"),
         headers: [context, .session]),
       .init(status: 304, summary: "The record is unchanged.", type: nil, headers: [entityTag]),
     ]
   ) { call in
+    if let revision = try call.revision() {
+      guard try !call.arguments.flag(withTimeToLive), call.arguments.bytes(ifMatch) == nil,
+        call.arguments.bytes(ifNoneMatch) == nil
+      else { throw Problem.invalid("revision cannot be used with with_ttl or a condition") }
+      return try await HistoryRoutes.get(call, at: revision)
+    }
     let options = try call.callOptions()
     let (outcome, lifetime) = try await read(call, options)
     var headers = call.sessionHeaders(after: outcome, options)

@@ -7,14 +7,19 @@ internal import KVHTTP
 /// A watch as a stream of server-sent events. The ID of an event is its resume token.
 enum WatchRoute {
   private static let key = Parameter("key", .key, "Watches this key instead of a range.")
-  static let initial = Parameter("initial", .boolean, "First lists the existing records.")
+  private static let initial = Parameter("initial", .boolean, "First lists the existing records.")
   static let duration = Parameter("duration", .duration, "Ends the stream after this time.")
   private static let lastEventID = Parameter(
-    "Last-Event-ID", in: .header, "Resumes after this event. It takes precedence over initial.")
+    "Last-Event-ID", in: .header, "Resumes after this event. It overrides initial and revision.")
+  private static let revision = Parameter(
+    "revision", Parameter.revision.schema,
+    "In a history keyspace, starts with the changes of this revision. 0 is the next one.")
+  private static let previous = Parameter(
+    "previous", .boolean, "In a history keyspace, adds the replaced record to each change.")
 
   static let route = Route(
     "GET", "/v1/watch/{keyspace}", name: "watch", "Follow the changes of a key or a range",
-    [.keyspace, key, .prefix, .from, .to, initial, duration, lastEventID],
+    [.keyspace, key, .prefix, .from, .to, initial, revision, previous, duration, lastEventID],
     replies: [
       .init(
         summary: "The events start, put, delete, expire, existing, listed, progress and error."
@@ -23,15 +28,7 @@ enum WatchRoute {
     ]
   ) { call in
     let arguments = call.arguments
-    let cursor = try arguments.value(lastEventID, expected: "the ID of an event") {
-      WatchCursor(text: $0)
-    }
-    let isInitial = try arguments.flag(initial)
-    let start = cursor.map { WatchPlan.Start.resume($0) } ?? (isInitial ? .initial : .now)
     let length = try arguments.duration(duration, atMost: APILimits.longestStream)
-    // An idle stream notices the end of its duration at a progress mark.
-    let pace = min(
-      APILimits.heartbeat, max(.milliseconds(50), (length ?? APILimits.longestStream) / 10))
     var range = try call.range()
     if let key = arguments.bytes(key) {
       guard range.from.isEmpty, range.to == nil else {
@@ -40,18 +37,60 @@ enum WatchRoute {
       guard !key.isEmpty else { throw Problem.invalid("the key is empty") }
       range = KeyRange(key: key)
     }
-    let plan = WatchPlan(
-      range, start: start, progress: TimeAmount(pace), options: try call.callOptions())
-    let events = WatchEvents(plan, duration: length.map { TimeAmount($0) })
     do {
-      return try await EventStream.response(events, to: call)
+      return try await hasRevisions(arguments)
+        ? EventStream.response(historyEvents(call, range, length), to: call)
+        : EventStream.response(events(call, range, length), to: call)
     } catch {
       // A browser's EventSource reconnects after a stream ends, but never after an error status.
       let problem = Problem(error)
-      guard cursor != nil, problem.response.status >= 503 else { throw error }
+      guard arguments.bytes(lastEventID) != nil, problem.response.status >= 503 else { throw error }
       return HTTPResponse(
         type: "text/event-stream", headers: BrowserGuard.headers,
         body: StreamEvent.frame("error", problem.json))
     }
+  }
+
+  /// Whether a request is a watch that can hold a large page before its stream begins.
+  static func startsWithPage(_ route: Route, _ arguments: Arguments) throws -> Bool {
+    try route.name == self.route.name && (arguments.flag(initial) || hasRevisions(arguments))
+  }
+
+  private static func hasRevisions(_ arguments: Arguments) throws -> Bool {
+    try arguments.flag(previous) || arguments.bytes(revision) != nil
+      || arguments.bytes(lastEventID)?.text.flatMap { HistoryCursor(text: $0) } != nil
+  }
+
+  private static func events(
+    _ call: Call, _ range: KeyRange, _ length: Duration?
+  ) throws -> WatchEvents {
+    let cursor = try call.arguments.value(lastEventID, expected: "the ID of an event") {
+      WatchCursor(text: $0)
+    }
+    let isInitial = try call.arguments.flag(initial)
+    let start = cursor.map { WatchPlan.Start.resume($0) } ?? (isInitial ? .initial : .now)
+    // An idle stream notices the end of its duration at a progress mark.
+    let pace = min(
+      APILimits.heartbeat, max(.milliseconds(50), (length ?? APILimits.longestStream) / 10))
+    let plan = WatchPlan(
+      range, start: start, progress: TimeAmount(pace), options: try call.callOptions())
+    return WatchEvents(plan, duration: length.map { TimeAmount($0) })
+  }
+
+  private static func historyEvents(
+    _ call: Call, _ range: KeyRange, _ length: Duration?
+  ) throws -> HistoryEvents {
+    guard try !call.arguments.flag(initial) else {
+      throw Problem.invalid("initial cannot be used with revisions: scan at a revision instead")
+    }
+    let first = try call.revision() ?? 0
+    let cursor = try call.arguments.value(lastEventID, expected: "an ID of a watch with revisions")
+    {
+      HistoryCursor(text: $0)
+    }
+    let watcher = HistoryWatcher(
+      range, start: cursor.map { .resume($0) } ?? .revision(first),
+      withPrevious: try call.arguments.flag(previous), options: try call.callOptions())
+    return HistoryEvents(watcher, duration: length.map { TimeAmount($0) })
   }
 }

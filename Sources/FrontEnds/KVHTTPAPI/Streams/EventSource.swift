@@ -14,6 +14,11 @@ struct StreamEvent: Sendable {
     return frame
   }
 
+  /// The first event of a watch.
+  static func start(token: String) -> StreamEvent {
+    StreamEvent { frame("start", id: token, fields: [.init("token", .text(token))]) }
+  }
+
   /// Returns a frame whose data repeats the name in the field `event`.
   static func frame(_ name: String, id: String? = nil, fields: [JSON.Member]) -> [UInt8] {
     frame(name, id: id, .object([JSON.Member("event", .text(name))] + fields))

@@ -148,6 +148,7 @@ final class EventStream<Source: EventSource>: @unchecked Sendable {
     switch outcome {
     case .watch(let parts): parts.reduce(0) { $0 + $1.contentSize }
     case .page(let page): page.records.reduce(0) { $0 + $1.key.count + $1.record.value.count }
+    case .applied(.history(let reply), _): reply.approximateSize
     default: outcome.transaction?.approximateSize ?? 0
     }
   }

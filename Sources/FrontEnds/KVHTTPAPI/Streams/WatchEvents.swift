@@ -27,12 +27,7 @@ struct WatchEvents: EventSource {
     guard !hasEnded else { return nil }
     guard let (first, previous) = times else {
       times = (now, now)
-      let token = machine.origin?.text ?? ""
-      return [
-        StreamEvent {
-          StreamEvent.frame("start", id: token, fields: [.init("token", .text(token))])
-        }
-      ]
+      return [.start(token: machine.origin?.text ?? "")]
     }
     var (events, latest) = ([StreamEvent](), previous)
     for item in machine.take() where !hasEnded {

@@ -20,9 +20,20 @@ extension KeyspaceDescriptor {
     ]
   }
 
+  /// The retention of a history keyspace, as a value of `--retain`.
+  package var retentionText: String? {
+    guard let seconds = retentionSeconds else { return nil }
+    let units: [(name: String, seconds: UInt32)] = [("d", 86_400), ("h", 3600), ("m", 60)]
+    let unit = units.first { seconds % $0.seconds == 0 } ?? ("s", 1)
+    return seconds == 0 ? "forever" : "\(seconds / unit.seconds)\(unit.name)"
+  }
+
   package var jsonMembers: [JSON.Member] {
-    let pinned: [JSON.Member]? = pinnedPartition.map {
+    var pinned: [JSON.Member]? = pinnedPartition.map {
       [.init("pinned", .bool(true)), .init("partition", .unsigned(UInt64($0.rawValue)))]
+    }
+    if let retentionText {
+      pinned? += [.init("history", .bool(true)), .init("retain", .text(retentionText))]
     }
     return [
       .init("name", .text(name)), .init("mode", .text(mode == .cp ? "cp" : "ap")),
