@@ -164,6 +164,7 @@ let package = Package(
     library("KVCommandLine", in: .tools, ["KVClient", "KVMoves", "KVText"]),
     library("KVJSONForms", in: .tools, ["KVCommandLine"]),
     library("KVDashboard", in: .tools, ["KVCommandLine"]),
+    library("KVEtcdImport", in: .tools, ["KVCommandLine", "CCurl"]),
     library("KVRestore", in: .tools, ["KVCommandLine", "KVBackup", "KVFiles"]),
     library("KVFrontEnd", in: .frontEnds, ["KVClient", "KVAccess"]),
     library("KVRedisStore", in: .frontEnds, ["KVRedisCommands", "KVFrontEnd"]),
@@ -174,7 +175,7 @@ let package = Package(
     tool(
       "kvnode",
       ["KVServer", "KVRecovery", "KVRestore", "KVDashboard", "KVHTTPAPI", "KVRedis", "KVEtcd"]),
-    tool("kvctl", ["KVClient", "KVJSONForms", "KVRestore", "KVCertificates"]),
+    tool("kvctl", ["KVClient", "KVJSONForms", "KVRestore", "KVCertificates", "KVEtcdImport"]),
     tool("kvbench", ["KVClient", "KVCommandLine"]),
     // The harness.
     .target(name: "FaultControl", path: "Jepsen-lite/FaultControl"),

@@ -30,32 +30,66 @@ static inline size_t kv_curl_keep(char *data, size_t size, size_t count, void *c
   return size * count;
 }
 
-// Posts a protobuf message over http or https. It uses no proxy and follows no redirect.
-static inline CURLcode kv_curl_post(CURL *handle, const char *url, const void *body, long bytes,
-                                    long timeout_milliseconds, kv_curl_response *response) {
-  if (!handle) return CURLE_FAILED_INIT;
-  struct curl_slist *headers = curl_slist_append(NULL, "Content-Type: application/x-protobuf");
+// Posts over http or https, and frees `headers`. It uses no proxy and follows no redirect.
+static inline CURLcode kv_curl_send(CURL *handle, const char *url, struct curl_slist *headers,
+                                    const void *body, long bytes, long timeout_milliseconds,
+                                    long *status, void *context, curl_write_callback receive) {
   if (!headers) return CURLE_OUT_OF_MEMORY;
   // Do not wait for "100 Continue" before a large body.
   curl_slist_append(headers, "Expect:");
   curl_easy_setopt(handle, CURLOPT_HTTPHEADER, headers);
-  curl_easy_setopt(handle, CURLOPT_USERAGENT, "kvnode");
   curl_easy_setopt(handle, CURLOPT_FOLLOWLOCATION, 0L);
   curl_easy_setopt(handle, CURLOPT_NOSIGNAL, 1L);
   curl_easy_setopt(handle, CURLOPT_TIMEOUT_MS, timeout_milliseconds);
-  curl_easy_setopt(handle, CURLOPT_WRITEFUNCTION, kv_curl_keep);
-  curl_easy_setopt(handle, CURLOPT_WRITEDATA, response);
+  curl_easy_setopt(handle, CURLOPT_WRITEFUNCTION, receive);
+  curl_easy_setopt(handle, CURLOPT_WRITEDATA, context);
   curl_easy_setopt(handle, CURLOPT_POSTFIELDSIZE, bytes);
   curl_easy_setopt(handle, CURLOPT_POSTFIELDS, body);
   CURLcode code = curl_easy_setopt(handle, CURLOPT_URL, url);
   if (code == CURLE_OK) code = curl_easy_setopt(handle, CURLOPT_PROXY, "");
   if (code == CURLE_OK) code = curl_easy_setopt(handle, CURLOPT_PROTOCOLS_STR, "http,https");
   if (code == CURLE_OK) code = curl_easy_perform(handle);
-  curl_off_t retry_after = 0;
-  curl_easy_getinfo(handle, CURLINFO_RESPONSE_CODE, &response->status);
-  curl_easy_getinfo(handle, CURLINFO_RETRY_AFTER, &retry_after);
-  response->retry_after = (long)retry_after;
+  curl_easy_getinfo(handle, CURLINFO_RESPONSE_CODE, status);
   curl_easy_setopt(handle, CURLOPT_HTTPHEADER, NULL);
   curl_slist_free_all(headers);
+  return code;
+}
+
+// Posts a protobuf message.
+static inline CURLcode kv_curl_post(CURL *handle, const char *url, const void *body, long bytes,
+                                    long timeout_milliseconds, kv_curl_response *response) {
+  if (!handle) return CURLE_FAILED_INIT;
+  struct curl_slist *headers = curl_slist_append(NULL, "Content-Type: application/x-protobuf");
+  curl_easy_setopt(handle, CURLOPT_USERAGENT, "kvnode");
+  CURLcode code = kv_curl_send(handle, url, headers, body, bytes, timeout_milliseconds,
+                               &response->status, response, kv_curl_keep);
+  curl_off_t retry_after = 0;
+  curl_easy_getinfo(handle, CURLINFO_RETRY_AFTER, &retry_after);
+  response->retry_after = (long)retry_after;
+  return code;
+}
+
+// Posts JSON, and passes the response to `receive`. The header and the paths of the PEM files may
+// be empty. `failure` has CURL_ERROR_SIZE bytes for the description of an error.
+static inline CURLcode kv_curl_post_json(CURL *handle, const char *url, const char *body,
+                                         const char *header, const char *authority,
+                                         const char *certificate, const char *key,
+                                         long timeout_milliseconds, long *status, char *failure,
+                                         void *context, curl_write_callback receive) {
+  if (!handle) return CURLE_FAILED_INIT;
+  struct curl_slist *headers = curl_slist_append(NULL, "Content-Type: application/json");
+  if (headers && *header) curl_slist_append(headers, header);
+  if (*authority) {
+    curl_easy_setopt(handle, CURLOPT_CAINFO, authority);
+    curl_easy_setopt(handle, CURLOPT_CAPATH, NULL);
+  }
+  if (*certificate) curl_easy_setopt(handle, CURLOPT_SSLCERT, certificate);
+  if (*key) curl_easy_setopt(handle, CURLOPT_SSLKEY, key);
+  curl_easy_setopt(handle, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
+  curl_easy_setopt(handle, CURLOPT_ERRORBUFFER, failure);
+  CURLcode code = kv_curl_send(handle, url, headers, body, (long)strlen(body),
+                               timeout_milliseconds, status, context, receive);
+  if (!*failure) strncpy(failure, curl_easy_strerror(code), CURL_ERROR_SIZE - 1);
+  curl_easy_setopt(handle, CURLOPT_ERRORBUFFER, NULL);
   return code;
 }

@@ -21,6 +21,7 @@ enum Kvctl {
     ("Records", ReadCommands.all + [ScanCommandLine.scan] + RecordCommands.all),
     ("Transactions and expiry", [TransactionCommand.command] + LifetimeCommands.all),
     ("Keyspaces", KeyspaceCommands.all + TransferCommands.all),
+    ("History keyspaces", HistoryCommands.all + [EtcdImportCommand.command]),
     ("Siblings and repair (ap keyspaces)", SiblingCommands.all + RepairCommands.all),
     ("Watches, leases and locks", [WatchCommand.watch] + LeaseCommands.all + LockCommands.all),
     ("Sagas", SagaCommands.all),

@@ -50,6 +50,7 @@ enum Layers {
     ("KVJSONForms", ["KVCommandLine"]),
     ("KVDashboard", ["KVCommandLine"]),
     ("KVCertificates", ["KVCommand", "KVFiles", "KVTLS", "COpenSSL"]),
+    ("KVEtcdImport", ["KVCommandLine", "CCurl"]),
     ("KVRestore", ["KVCommandLine", "KVBackup", "KVFiles"]),
     ("KVRESP", ["KVBase"]),
     ("KVRedisCommands", ["KVRESP", "KVCommand"]),
@@ -63,7 +64,7 @@ enum Layers {
       "kvnode",
       ["KVServer", "KVRecovery", "KVRestore", "KVDashboard", "KVHTTPAPI", "KVRedis", "KVEtcd"]
     ),
-    ("kvctl", ["KVClient", "KVJSONForms", "KVRestore", "KVCertificates"]),
+    ("kvctl", ["KVClient", "KVJSONForms", "KVRestore", "KVCertificates", "KVEtcdImport"]),
     ("kvbench", ["KVClient", "KVCommandLine"]),
     ("JepsenNetwork", ["KVBase", "CEpoll"]),
     ("FaultControl", []),
@@ -98,7 +99,7 @@ enum Layers {
     "KVGRPC", "JepsenSupport", "JepsenCheck", "JepsenSimulation", "JepsenCluster", "JepsenCrash",
     "JepsenRun",
     "JepsenHistory", "JepsenNetwork", "JepsenFaults", "JepsenReport", "JepsenTransactions",
-    "kvnode", "kvctl", "kvbench", "jepsen-lite", "KVCertificates",
+    "kvnode", "kvctl", "kvbench", "jepsen-lite", "KVCertificates", "KVEtcdImport",
     "KVTracing", "KVTLS", "KVRedis",
   ]
   private static let systemLibraries: Set<String> = ["Glibc", "Musl", "Darwin", "Dispatch"]

@@ -14,6 +14,7 @@ enum KeyspaceCommands {
     examples: [
       ("kvctl keyspace create accounts", "create a linearizable (cp) keyspace"),
       ("kvctl keyspace create config --pinned", "keep all keys in one partition"),
+      ("kvctl keyspace create audit --history", "keep replaced values for an hour"),
       (
         "kvctl keyspace create carts --mode ap --conflict siblings",
         "create a leaderless (ap) keyspace that keeps concurrent writes"
@@ -30,6 +31,11 @@ enum KeyspaceCommands {
         "pinned", isSetting: false,
         "keep all keys of a cp keyspace in one partition, so that its writes have one order and a"
           + " transaction can use any of its keys"),
+      Flag(
+        "history", isSetting: false,
+        "number the changes with revisions and keep replaced values, for reads and watches at a"
+          + " revision. Implies --pinned"),
+      HistoryCommands.retainFlag,
       Flag(
         "conflict", value: "POLICY", isSetting: false,
         "with --mode ap, how to handle concurrent writes: lww (last write wins, the default) or"
@@ -55,11 +61,19 @@ enum KeyspaceCommands {
     if mode == .cp, let extra = ["conflict", "level", "durability"].first(where: settings.has) {
       throw UsageError("--\(extra) requires --mode ap")
     }
-    if mode == .ap, settings.isOn("pinned") { throw UsageError("--pinned requires --mode cp") }
-    let operation: ClientOperation =
+    if mode == .ap, let extra = ["pinned", "history"].first(where: settings.isOn) {
+      throw UsageError("--\(extra) requires --mode cp")
+    }
+    var operation: ClientOperation =
       settings.isOn("pinned")
       ? .createPinnedKeyspace(name: name)
       : .createKeyspace(name: name, mode: mode, quorum: try APFlags.settings(settings))
+    if settings.isOn("history") {
+      let seconds = try context.retentionSeconds()
+      operation = .createHistoryKeyspace(name: name, retentionSeconds: seconds)
+    } else if settings.has("retain") {
+      throw UsageError("--retain requires --history")
+    }
     let outcome = await context.client.perform(operation, try context.options())
     guard case .applied(.keyspace(let created), _) = outcome else { throw KVError(outcome) }
     Console.out(context.form == .json ? JSON.object(created.jsonMembers).line + "\n" : "OK\n")
@@ -106,8 +120,9 @@ enum KeyspaceCommands {
     case .simple, .table:
       var table = Table([.elastic("NAME"), .left("MODE"), .right("ID"), .left("SETTINGS")])
       for keyspace in view.map.keyspaces {
+        let history = keyspace.retentionText.map { ", history retained \($0)" } ?? ""
         let settings =
-          keyspace.pinnedPartition.map { "pinned to partition \($0.rawValue)" }
+          keyspace.pinnedPartition.map { "pinned to partition \($0.rawValue)\(history)" }
           ?? keyspace.settings.map(\.value).joined(separator: ", ")
         table.add([
           keyspace.name, keyspace.mode == .cp ? "cp" : "ap", "\(keyspace.id.rawValue)", settings,

@@ -21,7 +21,7 @@ enum ReadCommands {
     ],
     positionals: [Positional("KEY", repeats: true, "keys to read")],
     flags: [
-      Kvctl.keyspaceFlag,
+      Kvctl.keyspaceFlag, HistoryCommands.revisionFlag,
       Flag(
         "raw", isSetting: false,
         "write the exact bytes of one value, without a newline or escaping. Overrides --output."
@@ -42,7 +42,13 @@ enum ReadCommands {
     var keys: [Bytes] = []
     for typed in context.settings.positionals { keys.append(try context.bytes(typed, "the key")) }
     if context.isRaw, keys.count > 1 { throw UsageError("--raw requires a single key") }
-    guard keys.count == 1 else { return try await getSeveral(keys, context) }
+    if let revision = try context.revision(excluding: ["context", "pending"]) {
+      return try await getAtRevision(keys, revision, context)
+    }
+    guard keys.count == 1 else {
+      if context.settings.isOn("context") { throw UsageError("--context requires a single key") }
+      return showSeveral(keys, try await read(keys, context), context)
+    }
     let key = keys[0]
     let options = try context.options()
     if !context.settings.isOn("context"),
@@ -172,9 +178,25 @@ enum ReadCommands {
     }
   }
 
-  private static func getSeveral(_ keys: [Bytes], _ context: Context) async throws -> ExitCode {
-    if context.settings.isOn("context") { throw UsageError("--context requires a single key") }
-    let found = try await read(keys, context)
+  private static func getAtRevision(
+    _ keys: [Bytes], _ revision: Int64, _ context: Context
+  ) async throws -> ExitCode {
+    let calls = HistoryCalls(context.client, try context.options())
+    let first = try await calls.get(keys[0], at: revision)
+    try context.remember(first.receipt)
+    var found = [first.records.map { ShownRecord($0) }]
+    for key in keys.dropFirst() {
+      found.append(try await calls.get(key, at: first.revision).records.map { ShownRecord($0) })
+    }
+    guard keys.count == 1 else { return showSeveral(keys, found, context) }
+    context.printReceipt(first.receipt, version: nil)
+    let members = context.showsMeta ? context.members(first.receipt) : []
+    return show(found[0].first, keys[0], members, context)
+  }
+
+  private static func showSeveral(
+    _ keys: [Bytes], _ found: [[ShownRecord]], _ context: Context
+  ) -> ExitCode {
     var missing: [String] = []
     for (key, records) in zip(keys, found) {
       if context.form != .table { for record in records { Console.out(record.line(context)) } }

@@ -24,13 +24,15 @@ enum ScanCommandLine {
         "count", isSetting: false, "print only the number of keys; siblings count as one key"),
       Flag("desc", isSetting: false, "scan in descending key order"),
       Flag("keys-only", isSetting: false, "print keys without values"), Kvctl.keyspaceFlag,
+      HistoryCommands.revisionFlag,
     ] + Kvctl.readFlags + [Kvctl.pendingFlag, Kvctl.hexFlag],
     notes: [
-      "A scan is not a snapshot, because each page is read at a different time. In an ap keyspace,"
-        + " each sibling is printed as a separate record."
+      "Without --revision, a scan is not a snapshot, because each page is read at a different time."
+        + " In an ap keyspace, each sibling is printed as a separate record."
     ]
   ) { context in
-    if context.settings.isOn("count") { return try await count(context) }
+    let revision = try context.revision(excluding: ["pending"])
+    if context.settings.isOn("count") { return try await count(at: revision, context) }
     var query = try query(context)
     let options = try context.options()
     let limit = try context.settings.integer("limit", in: 1...Int.max) ?? Int.max
@@ -39,11 +41,19 @@ enum ScanCommandLine {
     var rows: [ShownRecord] = []
     repeat {
       query.limit = min(pageSize, limit - printed)
-      let outcome = await context.client.perform(.scan(query), options)
-      guard let page = ShownRecord.page(outcome) else { throw KVError(outcome) }
-      if case .keyPage = outcome, printed == 0 { context.warnAboutPending() }
+      let records: [ShownRecord]
+      if let revision {
+        let page = try await HistoryCalls(context.client, options).page(query, at: revision)
+        (records, query.token) = (page.records.map { ShownRecord($0) }, page.next)
+      } else {
+        let outcome = await context.client.perform(.scan(query), options)
+        guard let page = ShownRecord.page(outcome) else { throw KVError(outcome) }
+        if case .keyPage = outcome, printed == 0 { context.warnAboutPending() }
+        records = page.records
+        query.advance(past: outcome)
+      }
       var text: [UInt8] = []
-      for record in page.records {
+      for record in records {
         if context.form == .table {
           rows.append(record)
         } else {
@@ -51,8 +61,7 @@ enum ScanCommandLine {
         }
       }
       Console.out(text)
-      printed += page.records.count
-      query.advance(past: outcome)
+      printed += records.count
     } while query.token != nil && printed < limit && rows.count < tableLimit
     if context.form == .table {
       Console.out(ShownRecord.table(rows, keysOnly: query.keysOnly, context))
@@ -63,15 +72,20 @@ enum ScanCommandLine {
     return .ok
   }
 
-  private static func count(_ context: Context) async throws -> ExitCode {
+  private static func count(at revision: Int64?, _ context: Context) async throws -> ExitCode {
     if context.settings.has("limit") {
       throw UsageError("--limit cannot be used together with --count")
     }
     var query = try query(context)
     if !context.settings.isExplicit("page-size") { query.limit = Limits.pageRecords }
-    var pages = KeyPages(query, try context.options(), context.client)
     var count: Int64 = 0
-    while let keys = try await pages.next() { count += Int64(keys.count) }
+    if let revision {
+      let calls = HistoryCalls(context.client, try context.options())
+      count = try await calls.page(query, at: revision, counts: true).count
+    } else {
+      var pages = KeyPages(query, try context.options(), context.client)
+      while let keys = try await pages.next() { count += Int64(keys.count) }
+    }
     let json = JSON.object(["count": .integer(count)])
     Console.out((context.form == .json ? json.line : "\(count)") + "\n")
     return .ok

@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVClient
 internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
@@ -16,6 +17,13 @@ struct ShownRecord: Sendable {
   /// The expiry time, or `nil` if the value has no time to live.
   var expiry: Expiry?
   var isLeased = false
+  /// For a record that was read at a revision, these fields replace the version.
+  private var revisionMembers: [JSON.Member]?
+
+  init(_ record: HistoryRecord) {
+    (key, value, version) = (Bytes(record.key), Bytes(record.value), .integer(record.revision))
+    revisionMembers = record.revisionMembers
+  }
 
   /// For a record that a transaction has read. Its deadline is converted with this machine's clock.
   init(_ key: Bytes, _ record: KVCommand.Record, elapsedMilliseconds: UInt64) {
@@ -69,7 +77,7 @@ struct ShownRecord: Sendable {
 
   /// The JSON fields for the version and, with `--meta`, for the expiry time or the lease.
   func versionMembers(_ context: Context) -> [JSON.Member] {
-    [.init("version", version)]
+    (revisionMembers ?? [.init("version", version)])
       + context.jsonForm.lifetimeMembers(expiry: expiry?.milliseconds, isLeased: isLeased)
   }
 
@@ -94,10 +102,11 @@ struct ShownRecord: Sendable {
   static func table(
     _ records: [ShownRecord], keysOnly: Bool = false, _ context: Context
   ) -> String {
+    let version = records.first?.revisionMembers == nil ? "VERSION" : "REVISION"
     var table = Table(
       keysOnly
-        ? [.elastic("KEY"), .right("VERSION")]
-        : [.elastic("KEY"), .right("VERSION"), .elastic("VALUE")])
+        ? [.elastic("KEY"), .right(version)]
+        : [.elastic("KEY"), .right(version), .elastic("VALUE")])
     for record in records {
       let head = [context.cell(record.key), record.versionText]
       table.add(keysOnly ? head : head + [context.cell(record.value)])
