@@ -89,6 +89,26 @@ import Testing
       """#)
   }
 
+  @Test func historyIsReadInPagesAtOneRevision() async throws {
+    try await withClient { client in
+      let created = try await client.createHistoryKeyspace("past", retention: .forever)
+      #expect(created.retention == .forever)
+      let past = client.keyspace("past")
+      for key in ["a", "b"] { try await past.put(key, "old") }
+      var records: [HistoryRecord] = []
+      for try await record in past.history.scan(pageSize: 1) {
+        records.append(record)
+        try await past.put("b", "new")
+      }
+      let expected = [("a", 2), ("b", 3)].map { HistoryRecord(key: $0, value: "old", revision: $1) }
+      #expect(records == expected)
+      try await past.history.compact(to: 3)
+      #expect(try await past.history.get("b", at: 3) == expected[1])
+      let error = await #expect(throws: KVError.self) { try await past.history.get("b", at: 2) }
+      #expect(error?.revisionFloor == 3)
+    }
+  }
+
   private func withClient(_ body: (Client) async throws -> Void) async throws {
     let temporary = try TemporaryDirectory()
     let address = "127.0.0.1:\(try LoopbackSocket.freePort())"
