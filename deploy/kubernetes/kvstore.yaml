@@ -17,6 +17,8 @@ data:
   # The HTTP API and the Redis port. Both require TLS and a token.
   # KVNODE_HTTP_API: "true"
   # KVNODE_REDIS: 0.0.0.0:9401
+  # The etcd port. It requires TLS, and a user's certificate or token.
+  # KVNODE_ETCD: 0.0.0.0:2379
 ---
 # Gives each pod the name that the other nodes and the clients find in the cluster map.
 apiVersion: v1
@@ -48,6 +50,7 @@ spec:
     - {name: kv, port: 7401, targetPort: kv}
     - {name: http, port: 8401, targetPort: http}
     # - {name: redis, port: 9401}
+    # - {name: etcd, port: 2379}
   # A SCAN cursor is valid only on the node that issued it, so a Redis client must stay on one pod.
   # sessionAffinity: ClientIP
 ---

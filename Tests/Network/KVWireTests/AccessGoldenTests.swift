@@ -46,6 +46,12 @@ import Testing
     (hello.highestVersion, hello.token) = (8, AccessToken("kvt_00"))
     #expect(try Hello(decoding: sample("hello-with-a-token", hello.encode)) == hello)
     #expect(!"\(hello)".contains("kvt_"))
+    var writer = ByteWriter()
+    hello.etcdURLs = [EtcdURL(keyspace: "k", url: "u")]
+    hello.encode(into: &writer)
+    let withURLs = writer.take()
+    #expect(withURLs.hexadecimal.hasSuffix("0000000100016b000175"))
+    #expect(try Hello(decoding: withURLs) == hello)
     for (name, change) in Self.commands {
       let command = Command(session: .none, body: .meta(.access(change)))
       #expect(try Command(decoding: sample(name, command.encode)) == command)

@@ -57,6 +57,20 @@ import Testing
     }
   }
 
+  @Test func onlyANodeCanActForACertificate() throws {
+    let cluster = try TestCluster.secured()
+    try cluster.admin().addUser("app")
+    let claims: [(String?, String)] = [(nil, "admin"), ("app", "admin"), ("kvnode-1", "ghost")]
+    for (certificate, name) in claims {
+      let client = try TestConnection(cluster, token: "for:\(name)", certificate: certificate)
+      #expect(client.goaway?.reason == .unauthenticated)
+    }
+    let delegate = try TestConnection(cluster, token: "for:app", certificate: "kvnode-1")
+    _ = try delegate.ask(cluster.put("k", "v"))
+    let record = try #require(cluster.nodes[0].audits.last)
+    #expect(record.user == "app" && record.outcome == .denied)
+  }
+
   @Test func tokensAndStrictNodesNeedTLS() throws {
     let strict = try TestCluster.secured()
     #expect(try TestConnection(strict, channel: loopback).goaway?.reason == .tlsRequired)

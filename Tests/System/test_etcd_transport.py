@@ -1,0 +1,237 @@
+"""The etcd port bounds malformed and costly streams, identifies certificates and stops cleanly."""
+
+import ssl
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing
+from dataclasses import replace
+
+import pytest
+
+from System import http2
+from System.cluster import ETCD, Cluster
+from System.credentials import PLAINTEXT, Credentials
+from System.etcd_clients import EtcdClient, EtcdError
+from System.http2 import HTTP2Client, frame, headers, message, reset
+from System.processes import HOST, Failure, note, run, seconds_until
+
+pytestmark = pytest.mark.etcd
+
+RANGE, TXN, WATCH = "/etcdserverpb.KV/Range", "/etcdserverpb.KV/Txn", "/etcdserverpb.Watch/Watch"
+# A RangeRequest and a WatchRequest for the key "k".
+GET, CREATE_WATCH = b"\x0a\x01k", b"\x0a\x03\x0a\x01k"
+DENIED, EXHAUSTED, UNAVAILABLE = 7, 8, 14
+Connect = Callable[[], HTTP2Client]
+
+
+@pytest.fixture(scope="module")
+def node(programs, port) -> Iterator[Cluster]:
+    with Cluster(programs, port, size=1, has_http=True, has_etcd=True) as one:
+        one.start_all().etcd().call("Put", key=b"k", value=b"v")
+        yield one
+
+
+@pytest.fixture
+def connect(node) -> Iterator[Connect]:
+    """Open connections, and check afterwards that the node has released their resources."""
+    node.reset_peak_memory(1)
+    before = node.memory_mib(1)
+    with ExitStack() as stack:
+        yield lambda: stack.enter_context(closing(HTTP2Client(node.port(1, ETCD))))
+    for name in ("kv_etcd_open_streams", "kv_request_memory_bytes"):
+        await_metric(node, name, 0)
+    assert node.etcd().call("Range", key=b"k").count == 1
+    growth = node.memory_mib(1, "VmHWM") - before
+    note(f"the node's memory grew by up to {growth:.0f} MiB")
+    assert growth < 512
+
+
+def await_metric(node: Cluster, name: str, value: int) -> None:
+    seconds_until(lambda: node.http().metric(name) == value, f"{name} to be {value}")
+
+
+def ended(node: Cluster, method: str, code: str) -> int:
+    name = f'kv_etcd_calls_total{{method="{method}",code="{code}"}} '
+    lines = node.http().get("/metrics").text.splitlines()
+    return sum(int(line.removeprefix(name)) for line in lines if line.startswith(name))
+
+
+def refusal(call: Callable[[], object]) -> EtcdError:
+    with pytest.raises(EtcdError) as raised:
+        call()
+    return raised.value
+
+
+def test_large_messages_pass_flow_control_up_to_the_limit(node):
+    client, value = node.etcd(), bytes(range(256)) * 5000
+    client.call("Put", key=b"large", value=value)
+    assert client.call("Range", key=b"large").kvs[0].value == value
+    error = refusal(lambda: client.call_raw(RANGE, bytes(3 << 20)))
+    assert error.args == (EXHAUSTED, "grpc: received message larger than max (3145728 vs. 2097152)")
+
+
+REFUSALS = {
+    "oversized": (RANGE, [], message(1, b"", declared=0xFFFF_FFFF), "resource_exhausted"),
+    "metadata": (RANGE, [("a", "b")] * 500, b"", "resource_exhausted"),
+    "compressed": (RANGE, [], frame(http2.DATA, 0, 1, b"\1\0\0\0\1"), "unimplemented"),
+    "truncated": (RANGE, [], frame(http2.DATA, http2.END_STREAM, 1, b"\0\0"), "internal"),
+    "two requests": (RANGE, [], message(1, GET) * 2, "internal"),
+    "bad timeout": (RANGE, [("grpc-timeout", "9" * 19 + "H")], b"", "internal"),
+    "timeout": (WATCH, [("grpc-timeout", "50m")], b"", "deadline_exceeded"),
+    "unknown": ("/no/Method", [("grpc-timeout", "99999999H")], b"", "unimplemented"),
+}
+
+
+@pytest.mark.parametrize("case", REFUSALS)
+def test_a_refusal_ends_only_its_stream(node, connect, case):
+    path, metadata, body, code = REFUSALS[case]
+    method = "unknown" if case == "unknown" else path
+    client, before = connect(), ended(node, method, code)
+    client.send(headers(1, path, *metadata), body)
+    assert client.wait_for(http2.HEADERS).flags & http2.END_STREAM
+    assert ended(node, method, code) == before + 1
+    client.send(headers(3, RANGE), message(3, GET))
+    assert client.wait_for(http2.DATA).stream == 3
+
+
+def test_deep_nesting_is_refused(node):
+    # TxnRequest.success and RequestOp.request_txn alternate, with lengths of three bytes.
+    levels = [
+        bytes([0x12 if size % 8 else 0x22, size & 127 | 128, size >> 7 & 127 | 128, size >> 14])
+        for size in range(0, 800_000, 4)
+    ]
+    error = refusal(lambda: node.etcd().call_raw(TXN, b"".join(reversed(levels))))
+    assert error.text == "etcdserver: too many operations in txn request"
+
+
+def test_endless_headers_close_the_connection(connect):
+    client = connect()
+    client.send(headers(1, RANGE, flags=0), frame(http2.CONTINUATION, 0, 1) * 100)
+    client.send(frame(http2.CONTINUATION, http2.END_HEADERS, 1))
+    assert not client.ping()
+
+
+def test_thousands_of_watches_can_be_cancelled_at_once(node, connect):
+    client, streams = connect(), range(1, 4000, 2)
+    client.send(*(headers(n, WATCH) + message(n, CREATE_WATCH) for n in streams))
+    await_metric(node, "kv_etcd_open_streams", len(streams))
+    client.send(*map(reset, streams), headers(4001, WATCH))
+    assert client.ping()
+    await_metric(node, "kv_etcd_open_streams", 1)
+
+
+def test_rapid_resets_close_the_connection(connect):
+    client = connect()
+    for first in range(1, 2_000_000, 2000):
+        streams = range(first, first + 2000, 2)
+        client.send(*(headers(n, RANGE) + message(n, GET) + reset(n) for n in streams))
+        if not client.ping():
+            return
+    pytest.fail("the connection survived a million resets")
+
+
+@pytest.mark.parametrize("kind", ["incomplete requests", "unread responses"])
+def test_buffers_stay_within_the_budget(node, connect, kind):
+    node.etcd().call("Put", key=b"m", value=bytes(1 << 20))
+    bystander, client = connect(), connect()
+    before = node.http().metric("kv_connections_evicted_total")
+    for n in range(1, 8000, 2):
+        if kind == "incomplete requests":
+            client.send(headers(n, RANGE), message(n, bytes(250_000), declared=1 << 20))
+        else:
+            client.send(headers(n, RANGE), message(n, b"\x0a\x01m"))
+            client.wait_for(http2.HEADERS)
+        if not client.ping():
+            break
+    assert node.http().metric("kv_connections_evicted_total") == before + 1
+    assert bystander.ping()
+
+
+@pytest.mark.full
+def test_slow_clients_time_out_but_idle_watches_do_not(node, connect):
+    in_headers, in_message, watcher = connect(), connect(), connect()
+    watcher.send(headers(1, WATCH), message(1, CREATE_WATCH))
+    in_headers.send(headers(1, RANGE, flags=0))
+    in_message.send(headers(1, RANGE), headers(3, WATCH), message(3, b"a", declared=9))
+    with PLAINTEXT.connect(node.port(1, ETCD), seconds=30) as silent:
+        assert silent.recv(1) == b""
+    assert in_headers.wait_for(http2.HEADERS) is None
+    assert {in_message.wait_for(http2.RESET).stream for _ in range(2)} == {1, 3}
+    assert watcher.wait_for(http2.PING).flags == 0
+    assert node.http().metric("kv_etcd_open_streams") == 1
+
+
+def certificate(cluster: Cluster, name: str) -> Credentials:
+    run(cluster.programs / "kvctl", "certs", "add-user", cluster.certs, name)
+    return replace(cluster.anonymous, certificate=cluster.certs / f"user-{name}.crt")
+
+
+def test_a_certificate_has_only_the_rights_of_its_user(programs):
+    with Cluster(programs, is_secure=True, has_etcd=True, has_audit_log=True) as cluster:
+        cluster.start_all().etcd(1, cluster.admin).call("Put", key=b"secret")
+        cluster.add_user("app")
+        cluster.kvctl.run("grant", "app", "readwrite", "etcd", "--prefix", "app/")
+        app = certificate(cluster, "app")
+        for client, put in ((cluster.etcd(2, app), "Put"), (cluster.gateway(3, app), "kv/put")):
+            cluster.wait_until(lambda c=client, p=put: c.call(p, key=b"app/1"))
+            assert refusal(lambda c=client, p=put: c.call(p, key=b"secret")).code == DENIED
+        seconds_until(
+            lambda: (
+                ("app", "denied") in {(r["user"], r["outcome"]) for r in cluster.audit_records()}
+            ),
+            "the audit record",
+        )
+
+        claim = replace(app, token_file=cluster.folder / "claim")
+        claim.token_file.touch(0o600)
+        claim.token_file.write_text("for:admin")
+        with pytest.raises(Failure, match="invalid token"):
+            cluster.kvctl.using(user=claim).run("whoami")
+        foreign = replace(app, certificate=cluster.create_authority("other") / "user-admin.crt")
+        for user in (claim, foreign, certificate(cluster, "ghost"), cluster.anonymous, PLAINTEXT):
+            refusal(lambda user=user: cluster.etcd(1, user).call("Range", key=b"secret"))
+
+        for offers in (["h2", "http/1.1"], ["other", "h2"]):
+            cluster.anonymous.context.set_alpn_protocols(offers)
+            with cluster.anonymous.connect(cluster.port(1, ETCD)) as connection:
+                assert isinstance(connection, ssl.SSLSocket)
+                assert connection.selected_alpn_protocol() == offers[1]
+
+        urls = {n: [f"https://{cluster.address(n, ETCD)}"] for n in cluster.ids}
+        assert member_urls(cluster.etcd(2, app)) == urls
+        with closing(cluster.etcd(2, app).stream("Watch", seconds=20)) as watch:
+            watch.send(create_request={"key": b"app/1"})
+            assert not watch.receive().canceled
+            cluster.kvctl.run("user", "remove", "app")
+            assert "etcdserver" in refusal(lambda: [watch.receive(), watch.receive()]).text
+
+
+def member_urls(client: EtcdClient) -> dict[int, list[str]]:
+    return {member.ID: list(member.clientURLs) for member in client.call("MemberList").members}
+
+
+def test_each_keyspace_lists_its_own_ports(programs):
+    with Cluster(programs) as cluster:
+        first, second, other = (cluster.reserve_port() for _ in range(3))
+        cluster.start_node(1, "--etcd", f"{HOST}:{first}", "--etcd", f"{HOST}:{other}=other")
+        cluster.start_node(2, "--etcd", f"{HOST}:{second}")
+        cluster.start_node(3)
+        cluster.wait_ready()
+        for ports in ([first, second], [other]):
+            client = cluster.enter_context(closing(EtcdClient(ports[0])))
+            assert client.call("Put", key=b"k").header.revision == 2
+            urls = {n: [f"http://{HOST}:{port}"] for n, port in enumerate(ports, 1)}
+            seconds_until(lambda c=client, urls=urls: member_urls(c) == urls, f"the URLs {urls}")
+
+
+def test_a_stopping_node_sends_goaway_and_ends_its_watches(programs):
+    with Cluster(programs, size=1, has_etcd=True) as cluster:
+        watch = cluster.enter_context(closing(cluster.start_all().etcd().stream("Watch")))
+        watch.send(create_request={"key": b"k"})
+        assert watch.receive().created
+        client = cluster.enter_context(closing(HTTP2Client(cluster.port(1, ETCD))))
+        client.send(headers(5, RANGE), message(5, GET))
+        assert client.wait_for(http2.DATA)
+        cluster.stop_node(1)
+        assert client.wait_for(http2.GOAWAY).payload == (5).to_bytes(4) + bytes(4)
+        error = refusal(watch.receive)
+        assert error.args == (UNAVAILABLE, "the node is shutting down; use another node")
