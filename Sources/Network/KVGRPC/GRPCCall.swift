@@ -5,14 +5,14 @@ internal import Synchronization
 
 /// One call, confined to the thread of its port's event loop.
 ///
-/// It counts against the port's limits until it is released. Work that outlasts a cancellation must
-/// retain it, so that a client cannot pile up such work by resetting its streams.
+/// It counts against the port's limits from its first message until it is released. Work that
+/// outlasts a cancellation must retain it, so that a client cannot pile up such work with resets.
 package final class GRPCCall: @unchecked Sendable {
   private struct Input {
     var messages = IncomingMessages()
     /// Received bytes that have not been returned to the stream's window.
     var withheldBytes = 0
-    /// The size of the only request, once it has been delivered.
+    /// The size of the first message, once it has been delivered.
     var requestBytes: Int?
     var isPaused = false
     var hasEnded = false
@@ -46,14 +46,10 @@ package final class GRPCCall: @unchecked Sendable {
     (self.stream, self.headers, self.owner) = (stream, headers, owner)
     deadline = headers.timeout.map { owner.lastHeard + $0 }
     kind = owner.port.service.kind(ofMethod: headers.path)
-    owner.port.usage.calls.add(1, ordering: .relaxed)
     owner.port.usage.streams.add(1, ordering: .relaxed)
   }
 
-  deinit {
-    owner.port.usage.calls.subtract(1, ordering: .relaxed)
-    owner.port.usage.requestBytes.subtract(input.requestBytes ?? 0, ordering: .relaxed)
-  }
+  deinit { if let bytes = input.requestBytes { owner.port.usage.release(requestBytes: bytes) } }
 
   // MARK: For the service
 
@@ -197,7 +193,7 @@ package final class GRPCCall: @unchecked Sendable {
     do throws(GRPCStatus) {
       while isReading, let message = try input.messages.next(limit: messageLimit) {
         stallDeadline = nil
-        if kind != .bidirectional { try admitRequest(bytes: message.count) }
+        try admitRequest(bytes: message.count)
         recount()
         handler?.call(self, didReceive: message)
       }
@@ -210,13 +206,10 @@ package final class GRPCCall: @unchecked Sendable {
 
   private func admitRequest(bytes: Int) throws(GRPCStatus) {
     guard input.requestBytes == nil else {
+      if kind == .bidirectional { return }
       throw GRPCStatus(.internal, "the method takes one request message, but got several")
     }
-    let usage = owner.port.usage
-    guard usage.requestBytes.load(ordering: .relaxed) + bytes <= GRPCLimits.requestBytes else {
-      throw GRPCPort.overloaded("the requests in progress exceed \(GRPCLimits.requestBytes) bytes")
-    }
-    usage.requestBytes.add(bytes, ordering: .relaxed)
+    try owner.port.usage.admit(requestBytes: bytes)
     input.requestBytes = bytes
   }
 

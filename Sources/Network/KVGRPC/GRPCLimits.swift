@@ -21,7 +21,7 @@ package enum GRPCLimits {
   static var valueBytes: Int { 256 }
   static var statusBytes: Int { 1024 }
   /// The estimated memory of a call without its messages, for the request budget.
-  static var callBytes: Int { 1024 }
+  static var callBytes: Int { 2048 }
   /// The bytes that a client may send ahead on a stream, and on a connection.
   static var streamWindowBytes: UInt32 { 256 << 10 }
   static var connectionWindowBytes: Int32 { 16 << 20 }

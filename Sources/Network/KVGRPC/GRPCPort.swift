@@ -1,6 +1,5 @@
 internal import KVLoop
 internal import KVWire
-internal import Synchronization
 
 /// The service of a port, and the conditions under which a call may reach it.
 struct GRPCPort: Sendable {
@@ -8,10 +7,6 @@ struct GRPCPort: Sendable {
   let executor: LoopTaskExecutor
   let usage: GRPCUsage
   let requiresTLS: Bool
-
-  static func overloaded(_ reason: String) -> GRPCStatus {
-    GRPCStatus(.resourceExhausted, "overloaded: \(reason); retry later")
-  }
 
   func check(_ headers: CallHeaders, isEncrypted: Bool) throws(GRPCStatus) {
     guard isEncrypted || !requiresTLS else {
@@ -27,9 +22,6 @@ struct GRPCPort: Sendable {
     }
     guard !headers.hasMalformedTimeout else {
       throw GRPCStatus(.internal, "malformed grpc-timeout: expected up to 8 digits and a unit")
-    }
-    guard usage.calls.load(ordering: .relaxed) <= GRPCLimits.calls else {
-      throw Self.overloaded("too many calls are in progress (\(GRPCLimits.calls))")
     }
   }
 }

@@ -10,14 +10,30 @@ package final class GRPCUsage: Sendable {
     package let code: StatusCode
   }
 
-  /// The `GRPCCall` objects that exist, and the size of the single requests that they delivered.
-  let calls = Atomic(0)
-  let requestBytes = Atomic(0)
+  private let admitted = Locked((calls: 0, bytes: 0))
   let streams = Atomic(0)
   private let ended = Locked<[Ending: UInt64]>([:])
 
   package var openStreams: Int { streams.load(ordering: .relaxed) }
   package var endedCalls: [Ending: UInt64] { ended.withLock { $0 } }
+
+  /// Unless this throws, the caller must call `release`. A call without a message is not admitted
+  /// yet, so stalled calls cannot lock out others. The request budget limits those.
+  func admit(requestBytes bytes: Int) throws(GRPCStatus) {
+    let total = admitted.withLock {
+      $0 = ($0.calls + 1, $0.bytes + bytes)
+      return $0
+    }
+    guard total.calls > GRPCLimits.calls || total.bytes > GRPCLimits.requestBytes else { return }
+    release(requestBytes: bytes)
+    throw GRPCStatus(
+      .resourceExhausted,
+      "overloaded: \(total.calls) calls with \(total.bytes) bytes are in progress; retry later")
+  }
+
+  func release(requestBytes bytes: Int) {
+    admitted.withLock { $0 = ($0.calls - 1, $0.bytes - bytes) }
+  }
 
   func record(_ code: StatusCode, method: String) {
     ended.withLock { $0[Ending(method: method, code: code), default: 0] += 1 }
