@@ -209,7 +209,7 @@ package final class GRPCCall: @unchecked Sendable {
       if kind == .bidirectional { return }
       throw GRPCStatus(.internal, "the method takes one request message, but got several")
     }
-    try owner.port.usage.admit(requestBytes: bytes)
+    try owner.port.usage.admit(requestBytes: bytes, isStream: kind != .unary)
     input.requestBytes = bytes
   }
 

@@ -10,7 +10,7 @@ package enum GRPCLimits {
   /// Maximum number of open calls on a connection. The client queues further ones.
   static var streamsPerConnection: UInt32 { 16_384 }
   /// Maximum number of calls, and maximum size of their requests, including the cancelled calls
-  /// that the service is still working on. Further calls get RESOURCE_EXHAUSTED.
+  /// that the service is still working on. Further calls are refused.
   static var calls: Int { 65_536 }
   static var requestBytes: Int { 128 << 20 }
   /// Maximum size of a request message, and of a call's headers as RFC 9113 counts it. A larger one

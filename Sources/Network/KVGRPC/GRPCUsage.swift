@@ -19,15 +19,16 @@ package final class GRPCUsage: Sendable {
 
   /// Unless this throws, the caller must call `release`. A call without a message is not admitted
   /// yet, so stalled calls cannot lock out others. The request budget limits those.
-  func admit(requestBytes bytes: Int) throws(GRPCStatus) {
+  func admit(requestBytes bytes: Int, isStream: Bool) throws(GRPCStatus) {
     let total = admitted.withLock {
       $0 = ($0.calls + 1, $0.bytes + bytes)
       return $0
     }
     guard total.calls > GRPCLimits.calls || total.bytes > GRPCLimits.requestBytes else { return }
     release(requestBytes: bytes)
+    // etcd's Go client resumes its watches after UNAVAILABLE, but not after RESOURCE_EXHAUSTED.
     throw GRPCStatus(
-      .resourceExhausted,
+      isStream ? .unavailable : .resourceExhausted,
       "overloaded: \(total.calls) calls with \(total.bytes) bytes are in progress; retry later")
   }
 

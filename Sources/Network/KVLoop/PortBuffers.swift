@@ -38,8 +38,9 @@ package final class PortBuffers {
       port.charge(change, to: self, isEmpty: chargedBytes == 0)
     }
 
+    /// The age is capped, so that the few bytes of a long-lived stream never outweigh a burst.
     fileprivate func cost(at now: Instant) -> Double {
-      Double(chargedBytes) * Double((now - lastProgress).milliseconds + 10)
+      Double(chargedBytes) * Double(min((now - lastProgress).milliseconds, 5000) + 10)
     }
   }
 
