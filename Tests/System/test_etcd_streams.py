@@ -109,6 +109,13 @@ def test_cancelled_and_expired_candidates_are_skipped(etcd):
         stream.close()
 
 
+def test_a_repeated_campaign_replaces_a_large_value(etcd):
+    request = {"name": b"large", "lease": etcd.call("LeaseGrant", TTL=600).ID}
+    first = etcd.call("Campaign", **request, value=b"a" * 1_500_000)
+    assert etcd.call("Campaign", **request, value=b"b" * 1_500_000).leader == first.leader
+    assert set(etcd.call("Leader", name=b"large").kv.value) == set(b"b")
+
+
 @pytest.mark.parametrize("headers", [{"Origin": "http://page.example"}, {"Host": "page.example"}])
 def test_web_pages_are_refused(cluster, headers):
     client = HTTPClient(cluster.port(1, ETCD))

@@ -12,7 +12,7 @@ package struct EtcdError: Error, Equatable {
 
   package init(_ code: StatusCode, server text: String) { self.init(code, "etcdserver: " + text) }
 
-  static let emptyKey = Self(.invalidArgument, server: "key is not provided")
+  package static let emptyKey = Self(.invalidArgument, server: "key is not provided")
   package static let tooLarge = Self(.invalidArgument, server: "request is too large")
   package static let tooManyRequests = Self(.resourceExhausted, server: "too many requests")
   package static let noLeader = Self(.unavailable, server: "no leader")

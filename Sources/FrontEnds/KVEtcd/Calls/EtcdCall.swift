@@ -108,10 +108,8 @@ final class EtcdCall: @unchecked Sendable {
     case .timeToLive: reply(LeaseCalls(store: store).timeToLive)
     case .leases:
       reply { _ in try await LeaseCalls(store: store).list(self.service.frontEnd.budget) }
-    case .lock, .campaign: reply(ElectionCalls(call: self, store: store).acquire)
-    case .unlock: reply(ElectionCalls(call: self, store: store).unlock)
-    case .proclaim, .resign: reply(ElectionCalls(call: self, store: store).changeLeaderKey)
-    case .leader: reply(ElectionCalls(call: self, store: store).leader)
+    case .lock, .unlock, .campaign, .proclaim, .resign, .leader:
+      reply(ElectionCalls(call: self, store: store).respond)
     case .observe:
       run { try await ElectionCalls(call: self, store: store).observe(ProtoMessage(bytes)) }
     case .members:

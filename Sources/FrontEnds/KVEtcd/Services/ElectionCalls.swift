@@ -6,11 +6,26 @@ internal import KVWire
 /// The Lock and Election services. Each contender has the key `NAME/LEASE`, and the oldest key
 /// wins. etcd's client libraries use the same keys, so both kinds of contenders exclude each other.
 struct ElectionCalls {
+  private static let notLeader = EtcdError(.unknown, "election: not leader")
+
   let call: EtcdCall
   let store: CallerStore
 
-  /// Serves Lock and Campaign.
-  func acquire(_ request: ProtoMessage) async throws -> [UInt8] {
+  /// Serves the unary calls. In these, etcd reports two errors without their codes.
+  func respond(to request: ProtoMessage) async throws -> [UInt8] {
+    do {
+      switch call.method {
+      case .lock, .campaign: return try await acquire(request)
+      case .proclaim, .resign: return try await changeLeaderKey(request)
+      case .unlock: return try await unlock(request)
+      default: return try await leader(request)
+      }
+    } catch let error as EtcdError where error == .emptyKey || error == EtcdError(.leaseNotFound) {
+      throw EtcdError(.unknown, error.message)
+    }
+  }
+
+  private func acquire(_ request: ProtoMessage) async throws -> [UInt8] {
     let (name, isLock) = (request.bytes(1), call.method == .lock)
     var lease = request.integer(2)
     if lease == 0 {
@@ -18,35 +33,45 @@ struct ElectionCalls {
       _ = try await store.send(.grant(.init(id: lease, seconds: EtcdLimits.implicitLeaseSeconds)))
     }
     let key = Bytes(name.array + Array("/\(String(lease, radix: 16))".utf8))
-    let value = isLock ? Bytes() : request.bytes(3)
-    let put = RevisionOperation.put(key: key, value: value, lease: lease, returnsPrevious: false)
-    let get = RevisionOperation.range(RangeQuery(.key(key)))
-    let differs = RevisionComparison(.key(key), .value, .notEqual, bytes: value)
-    let update = RevisionOperation.transaction([differs], then: isLock ? [] : [put], otherwise: [])
-    // Reading the leader also checks the permission for the wait before the key is written.
-    let joined = try await transaction(
-      if: [Self.created(key, at: 0)], then: [put, get, .range(Self.oldest(name))],
-      else: [update, get, .range(Self.oldest(name))])
-    guard let own = joined.records.first else { throw EtcdError.unexpectedReply }
-    let header = joined.records.last?.key == key ? joined.header : try await wait(as: own, in: name)
+    let own = try await join(name, as: key, lease: lease, value: isLock ? nil : request.bytes(3))
+    let header = own.hasWon ? own.header : try await wait(in: name, as: key, created: own.created)
     return header.response { writer in
       guard !isLock else { return writer.append(2, key) }
       writer.message(2) {
         $0.append(1, name)
         $0.append(2, key)
-        $0.append(3, own.stamp.created)
+        $0.append(3, own.created)
         $0.append(4, lease)
       }
     }
   }
 
-  /// Returns once `own` is the oldest key.
-  private func wait(as own: RevisionedRecord, in name: Bytes) async throws -> ResponseHeader {
+  /// Writes a contender's key. An existing key keeps its place, but takes the `value`.
+  private func join(_ name: Bytes, as key: Bytes, lease: Int64, value: Bytes?) async throws
+    -> (header: ResponseHeader, created: Int64, hasWon: Bool)
+  {
+    let put = RevisionOperation.put(
+      key: key, value: value ?? Bytes(), lease: lease, returnsPrevious: false)
+    var leader = Self.oldest(name)
+    leader.content = .keysOnly
+    // Reading the leader also checks the permission for the wait before the key is written.
+    let state = try await transaction(
+      if: [Self.created(key, at: 0)], then: [put, .range(leader)],
+      else: [.range(RangeQuery(.key(key))), .range(leader)])
+    let existing = state.succeeded ? nil : state.records.first
+    let created = existing?.stamp.created ?? state.header.revision
+    if let value, let existing, existing.value != value {
+      let update = try await transaction(if: [Self.created(key, at: created)], then: [put])
+      guard update.succeeded else { throw Self.notLeader }
+    }
+    return (state.header, created, state.records.last?.key == key)
+  }
+
+  /// Returns once `key` is the oldest one.
+  private func wait(in name: Bytes, as key: Bytes, created: Int64) async throws -> ResponseHeader {
     var query = Self.oldest(name)
-    (query.descending, query.maximumCreated, query.content) = (
-      true, own.stamp.created - 1, .keysOnly
-    )
-    let isQueued = Self.created(own.key, at: own.stamp.created)
+    (query.descending, query.maximumCreated, query.content) = (true, created - 1, .keysOnly)
+    let isQueued = Self.created(key, at: created)
     do {
       while true {
         let state = try await transaction(if: [isQueued], then: [.range(query)])
@@ -61,20 +86,19 @@ struct ElectionCalls {
       // A key that has won stays, because a repeated call with its lease may have reported that.
       // If the removal fails, the key ends with its lease.
       let hasWon = RevisionComparison(query.keys, .created, .greater, number: query.maximumCreated)
-      let delete = RevisionOperation.delete(.key(own.key), returnsPrevious: false)
+      let delete = RevisionOperation.delete(.key(key), returnsPrevious: false)
       _ = try? await transaction(
         if: [isQueued], then: [.transaction([hasWon], then: [], otherwise: [delete])])
       throw error
     }
   }
 
-  func unlock(_ request: ProtoMessage) async throws -> [UInt8] {
+  private func unlock(_ request: ProtoMessage) async throws -> [UInt8] {
     let delete = RevisionOperation.delete(try KeySelector(request.bytes(1)), returnsPrevious: false)
     return try await store.send(.operation(delete)).header.response()
   }
 
-  /// Serves Proclaim and Resign.
-  func changeLeaderKey(_ request: ProtoMessage) async throws -> [UInt8] {
+  private func changeLeaderKey(_ request: ProtoMessage) async throws -> [UInt8] {
     guard let leader = try request.message(1) else {
       throw EtcdError(.unknown, "\"leader\" field must be provided")
     }
@@ -87,11 +111,11 @@ struct ElectionCalls {
       : .put(key: key, value: request.bytes(2), lease: lease, returnsPrevious: false)
     let state = try await transaction(
       if: [Self.created(key, at: leader.integer(3))], then: [change])
-    guard state.succeeded || resigns else { throw EtcdError(.unknown, "election: not leader") }
+    guard state.succeeded || resigns else { throw Self.notLeader }
     return state.header.response()
   }
 
-  func leader(_ request: ProtoMessage) async throws -> [UInt8] {
+  private func leader(_ request: ProtoMessage) async throws -> [UInt8] {
     let state = try await transaction(then: [.range(Self.oldest(request.bytes(1)))])
     guard let leader = state.records.first else { throw EtcdError(.unknown, "election: no leader") }
     return state.header.response { $0.append(2, record: leader) }
@@ -105,11 +129,12 @@ struct ElectionCalls {
         store.keyspace.header(at: revision).response { $0.append(2, record: leader) })
     }
     while true {
-      let state = try await transaction(then: [.range(query)])
-      if let first = state.records.first { report(first, at: state.header.revision) }
-      var leader = state.records.first?.key
+      var state = try await transaction(then: [.range(query)])
+      // The leader's value must not stay in memory during the wait.
+      var leader = state.records.first?.key.detached()
+      if let record = state.records.popLast() { report(record, at: state.header.revision) }
       try await KeyFollower.follow(query.keys.range, after: state.header.revision, call, store) {
-        leader = leader ?? $0.record.key
+        leader = leader ?? $0.record.key.detached()
         guard $0.record.key == leader else { return true }
         if $0.kind == .put { report($0.record, at: $0.revision) }
         return $0.kind == .put

@@ -24,9 +24,10 @@ final class KeyFollower: StreamHandler {
     call.stream = KeyFollower(runner)
     defer { runner.stop() }
     while call.isOpen {
+      let now = SystemClock.instant()
+      runner.deliver(to: &watcher, now: now)
+      call.transport.hold(bytes: call.transport.isCongested ? watcher.heldBytes : 0)
       if !call.transport.isCongested {
-        let now = SystemClock.instant()
-        runner.deliver(to: &watcher, now: now)
         guard watcher.take()?.events.allSatisfy(continues) ?? true else { return }
         if let error = watcher.error {
           guard case .call(let outcome) = error else { return }

@@ -10,7 +10,7 @@ final class Subscription {
   let id: Int64
   let request: WatchCommand.Creation
   var buffer = EventBuffer()
-  /// Whether events were sent since the last progress interval began.
+  /// Whether events were sent in the current progress interval.
   var wasActive = false
   /// The revision at which a progress notification is due.
   var notifiesAt: Int64?
