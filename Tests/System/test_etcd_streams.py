@@ -7,7 +7,7 @@ from contextlib import closing
 import pytest
 
 from System.cluster import ETCD, Cluster
-from System.etcd_clients import EtcdError, prefix
+from System.etcd_clients import EtcdError, EtcdStream, prefix
 from System.http_client import HTTPClient
 from System.processes import seconds_until
 
@@ -43,6 +43,21 @@ def test_a_slow_reader_gets_more_than_the_request_budget(etcd, watch):
         response = watch.receive()
         seen[response.watch_id] += [event.kv.mod_revision for event in response.events]
     assert seen == dict.fromkeys(range(watchers), written)
+
+
+def test_a_large_write_reaches_many_streams(etcd):
+    def sizes(stream: EtcdStream) -> list[int]:
+        with closing(stream):
+            return [len(event.kv.value) for event in stream.receive().events]
+
+    streams = [etcd.stream("Watch") for _ in range(400)]
+    for stream in streams:
+        stream.send(create_request={"key": b"shared"})
+        assert stream.receive().created
+    with ThreadPoolExecutor(len(streams)) as pool:
+        received = pool.map(sizes, streams)
+        etcd.call("Put", key=b"shared", value=bytes(1 << 20))
+        assert list(received) == len(streams) * [[1 << 20]]
 
 
 def test_a_large_revision_is_split_only_on_request(etcd, watch):

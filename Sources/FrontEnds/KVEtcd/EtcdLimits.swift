@@ -27,6 +27,11 @@ enum EtcdLimits {
   static var streamClients: Int { 256 }
   /// The bytes of events that a congested stream keeps. It reads further ones again later.
   static var stalledBytes: Int { 8 << 20 }
+  /// Maximum number of streams with a page of events above `smallPageBytes`, and how long each one
+  /// counts. Further streams read their pages again later.
+  static var largePages: Int { 32 }
+  static var largePageTime: TimeAmount { .seconds(1) }
+  static var smallPageBytes: Int { 64 << 10 }
   /// The size at which a response is split for a watcher that allows fragments.
   static var fragmentBytes: Int { 3 << 19 }
   static var progressInterval: TimeAmount { .seconds(5) }

@@ -61,6 +61,8 @@ extension FuzzTarget {
       case .scan(let scan):
         return user == "reader" && isGranted(scan.keyspace, scan.from) && scan.to ?? "m" <= "l"
       case .transaction(let transaction): return user == "reader" && isWithinGrant(transaction)
+      // The only keyspace with grants has no history.
+      case .history: return false
       }
     }
     switch (user, request.body) {

@@ -12,6 +12,7 @@ final class OpenStreams {
   private var timer: LoopTimer?
   /// The number of watchers on all streams.
   var watchers = 0
+  let permits = PagePermits()
 
   func add(_ call: EtcdCall, client: Client) throws(EtcdError) {
     let id = ObjectIdentifier(client)
@@ -33,6 +34,7 @@ final class OpenStreams {
   private func tick() {
     if calls.isEmpty { timer.take()?.close() }
     let now = SystemClock.instant()
+    permits.tick(now: now)
     for (call, _) in calls.values {
       let frontEnd = call.service.frontEnd
       do {

@@ -16,6 +16,8 @@ final class Subscription {
   var notifiesAt: Int64?
   /// Whether it is in its stream's queue of stalled watchers.
   var isStalled = false
+  /// Whether it has dropped events, and has not read them again yet.
+  var isRereading = false
   private let first: Int64
   private let keyspace: KeyspaceID
   /// Both are `nil` while it is suspended.

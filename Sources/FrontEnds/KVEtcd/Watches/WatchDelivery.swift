@@ -8,8 +8,8 @@ internal import KVWire
 /// Sends the events and the progress of a stream's watchers.
 ///
 /// No watcher polls while the stream is congested. The polls in flight can still return one large
-/// write for each watcher, so watchers are suspended above `EtcdLimits.stalledBytes`. New and
-/// suspended watchers start one at a time.
+/// write for each watcher, so watchers are suspended above `EtcdLimits.stalledBytes`, or if
+/// they get none of the `PagePermits`. New and suspended watchers start one at a time.
 final class WatchDelivery {
   /// A progress response makes the client resume every watcher after its revision. It must
   /// therefore follow all earlier events and precede all later ones, which are held back for it.
@@ -29,6 +29,9 @@ final class WatchDelivery {
   private var barrier: Barrier?
   private var highestSent: Int64 = 0
   private var heldBytes = 0
+  private var awaitsPermit = false
+
+  private var permits: PagePermits { call.service.streams.permits }
 
   init(_ call: EtcdCall, _ store: CallerStore) { (self.call, self.store) = (call, store) }
 
@@ -51,8 +54,14 @@ final class WatchDelivery {
 
   func stop() {
     (stalled, starting) = ([], [])
+    permits.remove(self)
     barrier.take()?.done.resume()
     for watcher in watchers.values { remove(watcher) }
+  }
+
+  func permitIsFree() {
+    awaitsPermit = false
+    startNext()
   }
 
   func drained() {
@@ -67,7 +76,11 @@ final class WatchDelivery {
   // MARK: Events
 
   private func startNext() {
-    guard let next = starting.first, next.isSuspended, !call.transport.isCongested else { return }
+    guard !call.transport.isCongested, starting.first?.isSuspended ?? true else { return }
+    permits.release(for: self)
+    guard let next = starting.first, next.isSuspended, !awaitsPermit else { return }
+    awaitsPermit = next.isRereading && !permits.acquire(for: self)
+    guard !awaitsPermit else { return permits.wait(self) }
     next.resume(store) { self.step(next) }
     next.poll(target: 0, now: SystemClock.instant())
   }
@@ -75,25 +88,36 @@ final class WatchDelivery {
   private func step(_ watcher: Subscription) {
     guard !watcher.isSuspended else { return }
     let now = SystemClock.instant()
-    // Suspending a watcher at its first reply, or within a large revision, could starve it.
-    let maySuspend = watcher !== starting.first && watcher.buffer.bytes == 0
+    // Suspending a watcher twice for one page, or within a large revision, could starve it.
+    let maySuspend = !watcher.isRereading && watcher.buffer.bytes == 0
     changeBuffer(of: watcher) { watcher.collect(now: now) }
-    if watcher === starting.first, watcher.hasFirstReply { starting.removeFirst() }
+    if watcher === starting.first, watcher.hasFirstReply {
+      starting.removeFirst()
+      watcher.isRereading = false
+    }
     if watcher.isReplaced {
       call.finish(EtcdError(.notFound, "keyspace '\(store.keyspace.name)' was dropped"))
     } else if watcher.isUnavailable, call.caller.requiresLeader {
       call.finish(.noLeader)
+    } else if maySuspend, !mayKeep(pageBytes: watcher.buffer.bytes) {
+      changeBuffer(of: watcher) { watcher.suspend() }
+      watcher.isRereading = true
+      starting.append(watcher)
     } else if !call.transport.isCongested {
       deliver(watcher, now)
-    } else if maySuspend, watcher.buffer.bytes > 0, heldBytes > EtcdLimits.stalledBytes {
-      changeBuffer(of: watcher) { watcher.suspend() }
-      starting.append(watcher)
     } else if !watcher.isStalled {
       watcher.isStalled = true
       stalled.append(watcher)
     }
     call.transport.hold(bytes: heldBytes)
     startNext()
+  }
+
+  private func mayKeep(pageBytes: Int) -> Bool {
+    guard !call.transport.isCongested else {
+      return pageBytes == 0 || heldBytes <= EtcdLimits.stalledBytes
+    }
+    return pageBytes <= EtcdLimits.smallPageBytes || permits.acquire(for: self)
   }
 
   private func deliver(_ watcher: Subscription, _ now: Instant) {
