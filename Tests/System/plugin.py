@@ -29,8 +29,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     add("--short", action="store_true", help="run the short form of each check, as CI does")
     add("--prepare", action="store_true", help="only install tools and build earlier releases")
     add("--old", metavar="COMMIT|DIR", help="upgrade only from this commit or from these programs")
-    add("--seed", type=int, default=1, help="seed of bit flips, Valkey and short schemathesis")
-    add("--port", type=int, default=20000, help="first of 2,000 loopback ports (default: 20000)")
+    add("--seed", type=int, default=1, help="seed of bit flips and of random requests")
+    add("--port", type=int, default=20000, help="first of 3,000 loopback ports (default: 20000)")
+    add("--keyspace-mib", type=int, metavar="N", help="the size for test_etcd_size.py")
     add("--packages", type=caller_path, metavar="DIR", help="the output of deploy/package")
     add(
         "--debian-root",

@@ -17,7 +17,6 @@ import pytest
 from System.cluster import Cluster
 from System.processes import (
     STEP_SECONDS,
-    attempt,
     seconds_until,
 )
 
@@ -46,11 +45,6 @@ def load(cluster: Cluster, keyspace: str, keys: Iterable[str], value_bytes: int)
             print(json.dumps({"key": key, "value": value}), file=lines)
     cluster.kvctl.using(timeout="60s").run("import", file, "-k", keyspace, "--parallel", 8)
     file.unlink()
-
-
-def disk_bytes(cluster: Cluster) -> int:
-    # du tolerates files that disappear while it runs.
-    return int(attempt("du", "-s", "-B1", cluster.data(1))[1].split()[0])
 
 
 def events(cluster: Cluster, node: int, kind: str) -> list[dict[str, int]]:
@@ -88,10 +82,10 @@ def test_drop(cluster, size):
     cluster.kvctl.run("keyspace", "create", "junk")
     load(cluster, "junk", map(str, range(size >> 16)), 64 << 10)
     time.sleep(3)
-    before = disk_bytes(cluster)
+    before = cluster.disk_bytes(1)
     cluster.kvctl.run("keyspace", "drop", "junk", "--yes")
     began = time.monotonic()
-    while (freed := before - disk_bytes(cluster)) < 0.9 * size:
+    while (freed := before - cluster.disk_bytes(1)) < 0.9 * size:
         if time.monotonic() > began + DROP_SECONDS:
             break
         time.sleep(0.5)

@@ -22,6 +22,7 @@ REQUIREMENTS = Path(__file__).with_name("requirements.txt")
 CONDA = {
     "coredns": "coredns=1.8.4",
     "kubernetes": "kubernetes-server=1.34.3 kubernetes-client=1.34.3",
+    "postgresql": "postgresql=17",
     "valkey": "valkey-server=9.1",
 }
 
