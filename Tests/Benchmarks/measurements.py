@@ -6,13 +6,14 @@ The exit code is 1 if a limit is exceeded or a step fails. deploy/bench has the 
 import argparse
 from pathlib import Path
 
-from Benchmarks import backup, hints, overload, transfer
+from Benchmarks import backup, etcd_api, hints, overload, transfer
 from System.builds import PROGRAMS, executable
 from System.processes import require
 
 # Each measurement's module, and the flag and the default of its smaller size.
 MEASUREMENTS = {
     "backup": (backup, {"megabytes": 500}),
+    "etcd-api": (etcd_api, {}),
     "hints": (hints, {"keys": 100_000}),
     "overload": (overload, {}),
     "transfer": (transfer, {"records": 1_000_000}),
@@ -39,7 +40,7 @@ def main() -> None:
         command.set_defaults(report=module.report)
         add = command.add_argument
         add("programs", type=Path, metavar="BIN", help="the folder of the programs")
-        add("--port", type=int, help="use PORT + 1 to PORT + 13; default: any free ports")
+        add("--port", type=int, help="use PORT + 1 to PORT + 33; default: any free ports")
         for flag, n in sizes.items():
             add(f"--{flag}", type=size, default=n, metavar="N", help=f"smaller size; default: {n}")
     options = vars(parser.parse_args())

@@ -2,8 +2,9 @@
 
 import pytest
 
-from Benchmarks import backup, hints, overload, transfer
+from Benchmarks import backup, etcd_api, hints, overload, transfer
 from Benchmarks.costs import Cost, growth_problems
+from Benchmarks.loads import Load
 from Benchmarks.printed import column, number, read_tables
 from System.processes import ROOT, attempt
 
@@ -12,6 +13,17 @@ def test_backup(programs, capsys):
     backup.report(programs, None, megabytes=1)
     [table] = read_tables(capsys.readouterr().out)
     assert column(table, "Data") == ["1 MB", "10 MB"]
+
+
+@pytest.mark.etcd
+def test_etcd_api(programs, capsys, monkeypatch):
+    loads = [Load(op, 2, 1).using(page=50) for op in ("list", "watch")]
+    loads.append(Load("update", 2, 1).using(compact=0.1))
+    monkeypatch.setattr(etcd_api, "CASES", [etcd_api.Case(load.op, load) for load in loads])
+    assert etcd_api.report(programs, None) == []
+    speeds, costs = read_tables(capsys.readouterr().out)
+    assert column(speeds, "Load") == ["list", "watch", "update"]
+    assert all(number(row["Client µs"]) > 0 and number(row["Servers µs"]) > 0 for row in costs)
 
 
 def test_hints(programs, capsys):

@@ -28,6 +28,7 @@ type worker struct {
 
 var coordination = map[string]func(*worker, context.Context) error{
 	"txn": (*worker).transact, "watch": (*worker).watch, "lock": (*worker).lock,
+	"update": (*worker).update, "list": (*worker).list,
 }
 
 // runCoordination ends at the first error, which counts as one failure.

@@ -25,13 +25,15 @@ var (
 	clients   = flag.Int("clients", 64, "number of clients")
 	seconds   = flag.Float64("seconds", 10, "measurement time; with fill on Valkey, the time limit")
 	warmup    = flag.Float64("warmup", 2, "seconds of load before the measurement")
-	op        = flag.String("op", "put", "put, get, mixed, scan, txn, watch, lock or fill")
+	op        = flag.String("op", "put", "put, get, mixed, scan, txn, watch, lock, update, list or fill")
 	keys      = flag.Int("keys", 100000, "number of distinct keys")
 	valueSize = flag.Int("value-size", 256, "size of each value in bytes")
 	writes    = flag.Int("writes", 0, "percentage of puts with mixed, or of inserts with scan")
 	minScan   = flag.Int("min-scan", longestScan, "smallest number of records that a scan reads")
 	skew      = flag.String("distribution", "uniform", "key distribution: uniform or zipfian")
 	rate      = flag.Int("rate", 0, "calls per second; 0 means as many as possible")
+	pageSize  = flag.Int("page", 500, "keys in each page with list, which needs -warmup 0")
+	compact   = flag.Float64("compact", 0, "seconds between etcd's compactions; 0 means none")
 	seed      = flag.Int64("seed", 1, "random seed")
 )
 
@@ -64,6 +66,8 @@ func flagsAreValid() bool {
 	return isOffered && *conns >= 1 && *clients >= 1 && *keys >= 1 && *seconds > 0 &&
 		*valueSize >= 0 && *writes >= 0 && *writes <= 100 && *minScan >= 1 &&
 		*minScan <= longestScan && *rate >= 0 && *rate <= 10_000_000 &&
+		*pageSize >= 1 && (*op != "list" || *warmup == 0) &&
+		(*compact == 0 || *compact > 0 && *system == "etcd") &&
 		(*skew == "uniform" || *skew == "zipfian")
 }
 
@@ -90,6 +94,9 @@ func runClients() (total result) {
 			peers[i] = connect(i)
 		}
 	}
+	if *compact > 0 {
+		go compactRegularly(connect(0), duration(*compact))
+	}
 	start := time.Now()
 	load.from = start.Add(duration(*warmup))
 	load.until = load.from.Add(duration(*seconds))
@@ -115,6 +122,9 @@ func runClients() (total result) {
 	}
 	for i := 0; i < *clients; i++ {
 		total.merge(<-results)
+	}
+	if *op == "list" {
+		*seconds = time.Since(start).Seconds()
 	}
 	return total
 }
