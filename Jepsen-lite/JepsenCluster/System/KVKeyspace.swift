@@ -12,6 +12,7 @@ package struct KVKeyspace: Hashable, Sendable {
   package var keepsSiblings: Bool
   /// Whether all keys are in one partition.
   package private(set) var isPinned = false
+  private(set) var hasHistory = false
 
   package init(_ name: String, level: KVBase.QuorumLevel? = nil, keepsSiblings: Bool = false) {
     self.name = name
@@ -21,6 +22,13 @@ package struct KVKeyspace: Hashable, Sendable {
 
   /// The default keyspace, which exists in every cluster and is linearizable.
   package static let defaultKeyspace = KVKeyspace("default")
+
+  package static var history: KVKeyspace {
+    var keyspace = KVKeyspace("history")
+    keyspace.isPinned = true
+    keyspace.hasHistory = true
+    return keyspace
+  }
 
   package static var pinned: KVKeyspace {
     var keyspace = KVKeyspace("pinned")

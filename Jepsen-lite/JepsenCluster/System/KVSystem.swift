@@ -133,7 +133,9 @@ package final class KVSystem: SystemUnderTest {
 
   package func prepare() async throws {
     for keyspace in settings.keyspaces where keyspace != .defaultKeyspace {
-      if keyspace.isPinned {
+      if keyspace.hasHistory {
+        try await members.admin().createHistoryKeyspace(keyspace.name)
+      } else if keyspace.isPinned {
         try await members.admin().createPinnedKeyspace(keyspace.name)
       } else {
         try await members.admin().createKeyspace(keyspace.name, mode: keyspace.mode)

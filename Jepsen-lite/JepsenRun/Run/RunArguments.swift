@@ -221,7 +221,9 @@ struct RunArguments: Hashable, Sendable {
   private var problemWithFrontEnd: String? {
     guard let frontEnd else { return nil }
     guard system == .kvnode else { return "--via applies only to kvnode, not to --system etcd" }
-    guard mode == .cp || frontEnd == .http else { return "--via redis requires --mode cp" }
+    guard mode == .cp || frontEnd == .http else {
+      return "--via \(frontEnd.rawValue) requires --mode cp"
+    }
     let fitting = WorkloadCatalog.all.filter { $0.frontEnds.contains(frontEnd) }.map(\.name)
     guard !fitting.contains(workload) else { return nil }
     return "the workload \(workload) can't run with --via \(frontEnd.rawValue): omit --via, or use "
@@ -286,6 +288,7 @@ struct RunArguments: Hashable, Sendable {
   /// The keyspace that clients use.
   var keyspace: KVKeyspace {
     if frontEnd == .redis { return .pinned }
+    if frontEnd == .etcd { return .history }
     guard mode == .ap else { return WorkloadCatalog.named(workload)?.keyspace ?? .defaultKeyspace }
     return KVKeyspace("ap", level: level, keepsSiblings: keepsSiblings)
   }

@@ -66,8 +66,8 @@ package enum RunCommand: HarnessCommand {
       Flag("conflict", value: "C", default: "lww", "conflict resolution for ap: lww or siblings"),
       Flag(
         "via", value: "P",
-        "send the workload through a front end of kvnode instead of the client library: http or "
-          + "redis. With redis, --timeout defaults to \(RunArguments.redisTimeoutSeconds)"),
+        "send the workload through a front end of kvnode instead of the client library: http, "
+          + "redis or etcd. With redis, --timeout defaults to \(RunArguments.redisTimeoutSeconds)"),
       tlsFlag,
       Flag("log-keep", value: "B", "amount of Raft log that each kvnode retains, such as 1MiB"),
       Flag(

@@ -92,7 +92,8 @@ struct WorkloadEntry: Sendable {
     if usesLibrary { return [] }
     // The others need versions, consistency levels, ordered scans or sagas, which Redis lacks.
     let fitsRedis = ["register", "list", "set", "shop", "counter", "bank", "ids"].contains(name)
-    return fitsRedis ? [.http, .redis] : [.http]
+    if fitsRedis { return [.http, .redis, .etcd] }
+    return ["locks", "scan", "stale"].contains(name) ? [.http, .etcd] : [.http]
   }
 }
 

@@ -23,6 +23,7 @@ import Testing
   @Test(arguments: [
     "--via grpc", "--via http --workload watch", "--via redis --workload locks",
     "--via redis --mode ap", "--via http --system etcd --bin bin",
+    "--via etcd --mode ap", "--via etcd --workload transfers",
   ])
   func runsThatAFrontEndCannotExpressAreRefused(flags: String) {
     #expect(throws: UsageError.self) { try arguments(flags) }

@@ -1,7 +1,7 @@
 internal import KVBase
 internal import KVLoop
 
-/// A connection to the JSON API of one etcd node.
+/// A connection to the JSON API of one etcd node, or of the etcd port of `kvnode`.
 struct EtcdEndpoint: Sendable {
   enum Result: Sendable {
     case response(JSON)
@@ -10,18 +10,23 @@ struct EtcdEndpoint: Sendable {
     case unknown(String)
   }
 
-  let port: UInt16
   private let connection: HTTPConnection
+  private let headers: [String]
+
+  init(_ connection: HTTPConnection, token: String?) {
+    self.connection = connection
+    headers = ["Content-Type: application/json"] + (token.map { ["Authorization: \($0)"] } ?? [])
+  }
 
   init(loop: EventLoop, port: UInt16) {
-    self.port = port
-    connection = HTTPConnection(loop: loop, port: port)
+    self.init(HTTPConnection(loop: loop, port: port), token: nil)
   }
+
+  var port: UInt16 { connection.port }
 
   func close() { connection.close() }
 
   func request(_ path: String, _ body: String, _ timeout: Duration) async -> Result {
-    let headers = ["Content-Type: application/json"]
     switch await connection.request("POST", path, headers: headers, body: body, within: timeout) {
     case .notSent(let why): return .refused(why)
     case .noResponse(let why): return .unknown(why)

@@ -8,11 +8,12 @@ internal import KVWire
 package enum KVFrontEndProtocol: String, Hashable, Sendable, CaseIterable {
   case http
   case redis
+  case etcd
 }
 
 /// Enables one front end on every node, and creates its clients.
 ///
-/// The clients connect without a proxy, because neither protocol detects flipped bits. Network
+/// The clients connect without a proxy, because these protocols miss flipped bits. Network
 /// faults reach the front end's own connections to other nodes, which follow `--peer-address`.
 final class KVFrontEnds: Sendable {
   private let kind: KVFrontEndProtocol
@@ -44,6 +45,7 @@ final class KVFrontEnds: Sendable {
     return switch kind {
     case .http: ["--http", address, "--http-api"]
     case .redis: ["--redis", address, "--redis-keyspace", keyspace.name]
+    case .etcd: ["--etcd", "\(address)=\(keyspace.name)"]
     }
   }
 
@@ -52,6 +54,12 @@ final class KVFrontEnds: Sendable {
     switch kind {
     case .http: return KVHTTPClient(connections(number, security), keyspace, token: token)
     case .redis: return KVRedisClient(connections(number, security), token: token)
+    case .etcd:
+      let nodes: FrontEndConnections<HTTPResponseParser> = connections(number, security)
+      let current = members.numbers
+      return EtcdClient(
+        nodes.all.map { EtcdEndpoint($0, token: token) }, first: current[number % current.count] - 1
+      )
     }
   }
 
