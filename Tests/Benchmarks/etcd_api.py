@@ -100,7 +100,7 @@ class Rounds:
         count = sum(self.values("ops"))
         threads = ", ".join(f"{name} {t / count:,.1f}" for name, t in self.threads.most_common(6))
         totals = (f"{total / count:,.1f}" for total in (self.client_time, self.threads.total()))
-        return [self.client.name, *totals, threads]
+        return [self.client.name, threads, *totals]
 
 
 def compare(*sides: tuple[Etcd, Nodes]) -> list[str]:
@@ -126,7 +126,8 @@ def compare(*sides: tuple[Etcd, Nodes]) -> list[str]:
             problems.append(f"{name}: the factor is below {case.floor}")
     columns = [side + unit for side in ("kvstore", "etcd") for unit in ("/s", " p50, p99 ms")]
     print(table(["Load", "Callers", *columns, "Factor", "Range"], speeds), end="\n\n")
-    print(table(["Load", "Callers", "System", "Client µs", "Servers µs", "By thread"], costs))
+    heading = ["Load", "Callers", "System", "µs by thread", "Client µs", "Servers µs"]
+    print(table(heading, costs, labels=4))
     return problems
 
 

@@ -125,9 +125,9 @@ class Cluster(Nodes):
     def memory_mib(self, node: int, field: str = "VmRSS") -> float:
         return memory_mib(self.running[node].pid, field)
 
-    def disk_bytes(self, node: int) -> int:
+    def disk_bytes(self, node: int, folder: str = "") -> int:
         # du tolerates files that disappear while it runs.
-        return int(attempt("du", "-s", "-B1", self.data(node))[1].split()[0])
+        return int(attempt("du", "-s", "-B1", self.data(node) / folder)[1].split()[0])
 
     def reset_peak_memory(self, node: int) -> None:
         Path(f"/proc/{self.running[node].pid}/clear_refs").write_text("5")

@@ -12,6 +12,7 @@ import pytest
 
 from System import tools
 from System.cluster import ETCD, Cluster
+from System.credentials import Credentials
 from System.http_client import HTTPClient
 from System.processes import HOST, WAIT_SECONDS, Failure, Nodes, expect, run, seconds_until
 from System.real_etcd import etcdctl
@@ -23,6 +24,14 @@ pytestmark = pytest.mark.etcd
 def cluster(programs, port) -> Iterator[Cluster]:
     with Cluster(programs, port, has_etcd=True) as cluster:
         cluster.start_all().wait_until(lambda: cluster.gateway().call("kv/range", key=b"ready"))
+        yield cluster
+
+
+@pytest.fixture
+def secure(programs, port) -> Iterator[Cluster]:
+    with Cluster(programs, port + 40, has_etcd=True, is_secure=True) as cluster:
+        gateway = cluster.start_all().gateway(1, cluster.admin)
+        cluster.wait_until(lambda: gateway.call("kv/range", key=b"ready"))
         yield cluster
 
 
@@ -76,7 +85,7 @@ def test_coredns(cluster, application, port):
 class Patroni:
     """One Patroni and its PostgreSQL, on `port` and the next port."""
 
-    def __init__(self, nodes: Nodes, cluster: Cluster, port: int) -> None:
+    def __init__(self, nodes: Nodes, cluster: Cluster, user: Credentials, port: int) -> None:
         self.nodes, self.port, self.name = nodes, port, f"member{port}"
         self.data = nodes.folder / self.name
         api, database = (
@@ -98,7 +107,13 @@ class Patroni:
         config = {
             "scope": "shop",
             "name": self.name,
-            "etcd3": {"hosts": [cluster.address(node, ETCD) for node in cluster.ids]},
+            "etcd3": {
+                "hosts": [cluster.address(node, ETCD) for node in cluster.ids],
+                "protocol": "https",
+                "cacert": str(user.authority),
+                "username": "patroni",
+                "password": user.token,
+            },
             "restapi": api,
             "postgresql": database | postgresql,
             "bootstrap": {"dcs": timing, "initdb": ["no-sync", {"encoding": "UTF8"}]},
@@ -150,24 +165,27 @@ class Patroni:
 
 
 @pytest.mark.conda("postgresql")
-def test_patroni(cluster, application, port, is_short):
+def test_patroni(secure, application, port, is_short):
     """The short form stops the primary gracefully, because its lease lasts at least 20 s."""
+    user = secure.add_user("patroni")
+    secure.kvctl.run("grant", "patroni", "readwrite", "etcd", "--prefix", "/service/")
+    secure.wait_ready()
 
     def leader() -> Any:
-        return cluster.etcd().call("Range", key=b"/service/shop/leader").kvs[0]
+        return secure.etcd(1, user).call("Range", key=b"/service/shop/leader").kvs[0]
 
-    first, second = (Patroni(application, cluster, port + offset) for offset in (60, 70))
+    first, second = (Patroni(application, secure, user, port + offset) for offset in (80, 90))
     first.start("/primary")
     second.start("/replica")
     first.query("CREATE TABLE orders AS SELECT 1 AS id")
     second.await_orders(1)
     held = leader()
     assert held.value.decode() == first.name
-    for node in () if is_short else cluster.ids:
-        cluster.stop_node(node, signal.SIGKILL)
+    for node in () if is_short else secure.ids:
+        secure.stop_node(node, signal.SIGKILL)
         application.wait_until(partial(first.store_config, {"killed": node}))
-        cluster.start_node(node)
-        cluster.wait_ready()
+        secure.start_node(node)
+        secure.wait_ready()
     assert leader() == held
     first.stop(signal.SIGTERM if is_short else signal.SIGKILL)
     second.await_role("/primary")

@@ -18,14 +18,13 @@ pytestmark = pytest.mark.etcd
 KEYS_PER_BATCH, VALUE_BYTES = 64, 16 << 10
 # The memtables and caches need not be full at the first measurement.
 MEMORY_GROWTH_MIB = 128
-# The log keeps its end and a few spare segments.
-LOG_MIB = 96
+# The last deletions can still be in a memtable.
+LEFTOVER_MIB = 32
 
 
 def test_large_keyspace(programs, port, is_short, pytestconfig):
-    size = pytestconfig.option.keyspace_mib or (160 if is_short else 10_240)
-    flags = ["--log-keep", "16MiB"]
-    with Cluster(programs, port, size=1, has_etcd=True, flags=flags) as cluster:
+    size = pytestconfig.option.keyspace_mib or (96 if is_short else 10_240)
+    with Cluster(programs, port, size=1, has_etcd=True) as cluster:
         client = cluster.start_all().etcd()
 
         def records(batch: int) -> list[dict[str, bytes]]:
@@ -56,8 +55,8 @@ def test_large_keyspace(programs, port, is_short, pytestconfig):
 
         small, large = apply(write, range(size // 10)), apply(write, range(size // 10, size))
         full = client.call("Put", key=b"kept", value=b"value").header.revision
-        assert cluster.disk_bytes(1) >> 20 >= size
         apply(delete, range(size))
+        assert cluster.disk_bytes(1, "state") >> 20 > 0.75 * size
         assert (count(full), count()) == (size * KEYS_PER_BATCH, 0)
         old = client.call("Range", **prefix(b"data/000000/"), revision=full).kvs
         assert [{"key": record.key, "value": record.value} for record in old] == records(0)
@@ -66,9 +65,9 @@ def test_large_keyspace(programs, port, is_short, pytestconfig):
         client.call("Compact", revision=client.call("Put", key=b"last").header.revision)
 
         def require_free_space() -> None:
-            used = cluster.disk_bytes(1) >> 20
-            require(used <= size // 10 + LOG_MIB, f"{used} MiB are still in use")
-            print(f"{used} MiB on disk {time.monotonic() - began:.0f} s after the compaction")
+            used = cluster.disk_bytes(1, "state") >> 20
+            require(used <= size // 10 + LEFTOVER_MIB, f"{used} MiB are still in use")
+            print(f"{used} MiB of state {time.monotonic() - began:.0f} s after the compaction")
 
         cluster.wait_until(require_free_space)
         assert client.call("Range", key=b"kept").kvs[0].value == b"value"
