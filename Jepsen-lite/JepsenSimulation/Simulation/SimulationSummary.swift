@@ -17,6 +17,7 @@ struct SimulationSummary: Sendable {
   private var restoresCluster = false
   private var controlsAccess = false
   private var hasTransactions = false
+  private var hasHistory = false
 
   init() {}
 
@@ -46,6 +47,7 @@ struct SimulationSummary: Sendable {
     restoresCluster = SimulationProfile.named(report.profile)?.restoresCluster ?? false
     controlsAccess = SimulationProfile.named(report.profile)?.controlsAccess ?? false
     hasTransactions = SimulationProfile.named(report.profile)?.workload.hasTransactions ?? false
+    hasHistory = SimulationProfile.named(report.profile)?.hasHistory ?? false
     runs += 1
     if !report.violations.isEmpty { violated.append(report.seed) }
     if !report.undecided.isEmpty { undecided.append(report.seed) }
@@ -127,9 +129,17 @@ struct SimulationSummary: Sendable {
     return found
   }
 
+  /// The features that the profile must exercise.
+  private var features: [(name: String, count: Int)] {
+    if hasHistory { return HistoryFeature.allCases.map { ($0.rawValue, counts.history[$0] ?? 0) } }
+    guard hasTransactions else { return [] }
+    return TransactionFeature.allCases.map { ($0.rawValue, counts.transactions[$0] ?? 0) }
+  }
+
   private var untestedFeatures: [String] {
-    TransactionFeature.allCases.filter { hasTransactions && counts.transactions[$0] ?? 0 == 0 }
-      .map { "\($0.rawValue) are untested: none occurred in \(runs) runs" }
+    features.filter { $0.count == 0 }.map {
+      "\($0.name) are untested: none occurred in \(runs) runs"
+    }
   }
 
   private var restoreText: String {
@@ -159,11 +169,9 @@ struct SimulationSummary: Sendable {
     }
     if restoresCluster { lines.append("restores: \(restoreText)") }
     if controlsAccess { lines.append("access: \(accessText)") }
-    if hasTransactions {
-      let features = TransactionFeature.allCases.map {
-        "\($0.rawValue) \(counts.transactions[$0] ?? 0)"
-      }
-      lines.append("transactions: " + features.joined(separator: ", "))
+    if !features.isEmpty {
+      let text = features.map { "\($0.name) \($0.count)" }.joined(separator: ", ")
+      lines.append((hasHistory ? "history: " : "transactions: ") + text)
     }
     // A profile without clients has no nodes either, so the remaining lines do not apply.
     guard !kinds.isEmpty else { return lines }

@@ -18,7 +18,7 @@ package enum NodeFaults {
   package static let names: [String] = [
     RaftFault.names, CPEngineFault.names, LogFault.names, StateFault.names, ClusterMapFault.names,
     HostFault.names, LinkFault.names, LeaderlessFault.names, APEngineFault.names, SagaFault.names,
-    WatchFault.names, AccessFault.names, NodeCoreFault.names, DriverFault.names,
+    WatchFault.names, AccessFault.names, NodeCoreFault.names, DriverFault.names, HistoryFault.names,
   ].flatMap { $0 }
 
   /// Whether rollback detection is enabled. Most faults disable it, so that their own checks catch

@@ -33,7 +33,7 @@ struct RunLimits {
     drawDriverLimits()
     drawMemoryBounds()
     if profile.workload.hasSagas { drawSagaLimits() }
-    if profile.workload.hasTransactions {
+    if profile.workload.hasTransactions || profile.hasHistory {
       draws.lower("watchHistoryBytes", &watchHistoryBytes, to: 1024...16384)
     }
     if profile.apSettings != nil { drawAPLimits() }

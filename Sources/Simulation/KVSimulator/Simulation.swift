@@ -15,6 +15,7 @@ import KVWire
 /// | `SimulatedNode` | a node's core, event loop, log, state, crashes and restarts | `World` |
 /// | `ClientRunner` | runs the clients and checks their responses | `World` |
 /// | `TransactionRunner` | runs the clients of transactions, watches and locks | `World`, nodes |
+/// | `HistoryRunner` | runs the clients of a history keyspace | `World`, nodes |
 /// | `FaultInjector` | executes the fault plan | `World`, nodes |
 /// | `MemberOperator`, `AddressOperator` | membership and address changes | `World`, nodes |
 /// | `UpgradeOperator` | releases upgrade holds | `World`, nodes |
@@ -41,6 +42,7 @@ package final class Simulation {
   private var access: AccessOperator?
   private var guests: GuestClient?
   private var transactions: TransactionRunner?
+  private var history: HistoryRunner?
   /// When a node last lost power during a log write. That can be long after the fault has ended,
   /// because the power loss waits for the node's next write.
   private var lastPowerLoss: UInt64 = 0
@@ -87,6 +89,7 @@ package final class Simulation {
       }
       transactions = TransactionRunner(clients, nodes: nodes)
     }
+    if profile.hasHistory { history = HistoryRunner(profile, nodes: nodes, &random) }
     faults = FaultInjector(plan, nodes: nodes, random: faultRandom)
   }
 
@@ -111,6 +114,7 @@ package final class Simulation {
       world.schedule(.guestStep, at: 0)
     }
     if transactions != nil { world.schedule(.transactionSetup, at: 0) }
+    if profile.hasHistory { world.schedule(.historyStep, at: 0) }
     if let (node, time) = world.options.powerLoss {
       runUntil(time)
       nodes[node].stop(losesPower: true)
@@ -149,6 +153,7 @@ package final class Simulation {
     while !world.isOver, world.time < deadline,
       !recovery.isComplete(clients, world) || !isMembershipStable || !isUpgraded
         || transactions?.unfinished(world).isEmpty == false || restores?.unfinished != nil
+        || history?.unfinished(world) != nil
     {
       let before = world.time
       clients.retryUnclearSaga(world)
@@ -174,6 +179,7 @@ package final class Simulation {
     }
     for (check, what) in transactions?.unfinished(world) ?? [] { world.violate(check, what) }
     if let (check, what) = restores?.unfinished { world.violate(check, what) }
+    if let (check, what) = history?.unfinished(world) { world.violate(check, what) }
     if !isUpgraded { world.violate(.upgrade, "the cluster version did not rise on every node") }
     return world.time
   }
@@ -205,6 +211,8 @@ package final class Simulation {
     case .clientWake(let index) where restores != nil: restores?.clients[index].wake(world)
     case .clientWake(let index) where transactions?.owns(index) == true:
       transactions?.wake(client: index, world)
+    case .clientWake(let index) where history?.client(index) != nil:
+      history?.client(index)?.wake(world)
     case .clientWake(let index): clients.wake(index, world)
     case .clientNextOperation(let index, let lane):
       clients.startNextOperation(index, lane: lane, world)
@@ -218,6 +226,7 @@ package final class Simulation {
     case .backupOperatorStep: backups?.act(world)
     case .restoreOperatorStep: restores?.act(world)
     case .accessOperatorStep: access?.act(world)
+    case .historyStep: history?.act(world)
     case .guestStep: guests?.act(world)
     case .transactionSetup: transactions?.setUp(world)
     case .threadWake(let thread): transactions?.wake(thread: thread, world)
@@ -237,6 +246,8 @@ package final class Simulation {
       guests?.receive(arrival, world)
     case .client(let index, let arrival) where transactions?.owns(index) == true:
       transactions?.receive(arrival, at: index, world)
+    case .client(let index, let arrival) where history?.client(index) != nil:
+      history?.client(index)?.receive(arrival, world)
     case .client(let index, let arrival): clients.receive(arrival, at: index, world)
     case .node(let index, .closed(let connection, let isRefused, _)):
       nodes[index].enqueue(.core(.closed(connection, isRefused: isRefused)))

@@ -28,6 +28,7 @@ enum SimulationEvent {
   case restoreOperatorStep
   case accessOperatorStep
   case guestStep
+  case historyStep
   case transactionSetup
   case threadWake(Int)
   case datagram(to: Int, Bytes)

@@ -6,7 +6,7 @@ extension SimulationProfile {
     "sagas", "restored", "ap-restored", "upgrade", "ap-upgrade", "full", "ap-full", "saga-full",
     "members", "replaced", "saga-members", "aborts", "ap-aborts", "addresses", "backup",
     "ap-backup", "access", "transactions", "transactions-members", "cluster-restored",
-    "cluster-snapshot", "cluster-backup", "cluster-recovered", SagaRulesRun.profile,
+    "cluster-snapshot", "cluster-backup", "cluster-recovered", "history", SagaRulesRun.profile,
   ]
 
   package static func named(_ name: String) -> SimulationProfile? {
@@ -32,6 +32,7 @@ extension SimulationProfile {
     case "access": sagas.controllingAccess(as: name)
     case "transactions": sagas.runningTransactions(as: name)
     case "transactions-members": sagaMembers.runningTransactions(as: name)
+    case "history": cp.keepingHistory(as: name)
     case "full": cp.fillingDisks(as: name)
     case "ap-full": ap.fillingDisks(as: name)
     case "saga-full": sagas.fillingDisks(as: name)
@@ -64,14 +65,15 @@ extension SimulationProfile {
   }
 
   /// Whether any client sends transactions, as the holder of a lock does.
-  var usesTransactions: Bool { workload.hasTransactions || restoresCluster }
+  var usesTransactions: Bool { workload.hasTransactions || restoresCluster || hasHistory }
 
   package var restoresCluster: Bool { restore != nil }
   var restoresBackups: Bool { restore == .backup || restore == .survivors }
 
   /// The number of clients that operators have for themselves.
   var operatorClients: Int {
-    restoresCluster ? RestoreOperator.clientCount : takesBackups || controlsAccess ? 1 : 0
+    if hasHistory { return HistoryRunner.clientCount }
+    return restoresCluster ? RestoreOperator.clientCount : takesBackups || controlsAccess ? 1 : 0
   }
 
   private func upgrading(as name: String) -> SimulationProfile {
@@ -89,6 +91,13 @@ extension SimulationProfile {
     if method == .survivors { profile.nodes = 5 }
     profile.faults = [(.crash, 4), (.crashAll, 1), (.isolate, 2), (.pause, 1)]
     profile.longestFaultNanoseconds = 1_000_000_000
+    return profile
+  }
+
+  private func keepingHistory(as name: String) -> SimulationProfile {
+    var profile = self
+    (profile.name, profile.hasHistory) = (name, true)
+    (profile.partitions, profile.workload.clients) = (2, 1)
     return profile
   }
 
@@ -136,6 +145,7 @@ extension SimulationProfile {
     case "access": "tokens and grants are added and revoked, under all faults"
     case "transactions": "transactions, expiry, watches and locks beside sagas, under all faults"
     case "transactions-members": "transactions, watches and locks while nodes join and leave"
+    case "history": "revisions, compaction, leases and watches by revision, under all faults"
     case "full": "disks fill up and get space again"
     case "ap-full": "an ap keyspace; disks fill up and get space again"
     case "saga-full": "sagas run while disks fill up and get space again"

@@ -25,6 +25,8 @@ package struct SimulationProfile: Sendable {
   var restore: RestoreOperator.Method?
   /// Whether the nodes require TLS and authentication (see `AccessOperator`).
   package var controlsAccess = false
+  /// Whether further clients use a history keyspace (see `HistoryRunner`).
+  package var hasHistory = false
   package var partitions = 4
   package var workload = Workload()
   /// Settings of the clients' keyspace if it is an ap keyspace; `nil` for a cp keyspace.

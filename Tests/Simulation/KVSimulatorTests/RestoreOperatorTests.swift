@@ -14,5 +14,6 @@ import Testing
     #expect(report.violations == [])
     #expect(report.counts.restoresUnderLock > 0)
     #expect(report.counts.transactions[.watchEvent, default: 0] > 0)
+    #expect((report.counts.history[.event] == nil) == (profile.restore == .snapshots))
   }
 }

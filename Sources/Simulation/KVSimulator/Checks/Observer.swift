@@ -27,6 +27,7 @@ struct Observer {
   var access: AccessChecks
   var transactions: TransactionChecks
   var locks = LockChecks()
+  var history = HistoryLedger()
 
   init(_ options: SimulationOptions) {
     trace = Trace(keepsText: options.keepsTrace)

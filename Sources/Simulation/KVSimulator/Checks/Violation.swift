@@ -99,6 +99,8 @@ package enum Check: String, Sendable, CaseIterable {
   /// A transaction has the results and the writes of a reference execution at its version, which
   /// lies between its invocation and its response. No compensation overwrites its writes.
   case transactions
+  /// A history keyspace gives the replies of a naive model, and a restore reuses no revision.
+  case revisions
   /// Nothing expires before its time to live has passed, and everything expires after healing.
   case expiry
   /// A watch delivers every change once and in order, or ends with an error.

@@ -186,6 +186,23 @@ package enum Planting {
     (["versionBaseIgnored"], "cluster-backup", [.locks]),
     (["loadingGroupServesReads"], "cluster-backup", [.readContent]),
     (["lostSagaRunsAgain"], "cluster-recovered", [.sagas]),
+    // A watch can deliver a wrong revision before any other reply shows it.
+    (
+      [
+        "revisionShared", "compactedChangesSkipped", "floorChangesTrimmed", "leaseLeavesKeys",
+        "compactionLowersRevision",
+      ], "history", [.revisions, .watches]
+    ),
+    (
+      ["ownWritesUnseen", "nestedDuplicateAllowed", "countStopsAtLimit", "deletedKeysForgotten"],
+      "history", [.revisions]
+    ),
+    (["electionEndsLeases"], "history", [.elapsedTime]),
+    (
+      ["progressAheadOfEvents", "futureWatchStartsEarly", "watchSkipsRevisions"], "history",
+      [.watches]
+    ),
+    (["restoreKeepsRevisions"], "cluster-backup", [.revisions]),
   ]
 }
 

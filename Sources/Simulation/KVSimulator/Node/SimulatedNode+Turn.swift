@@ -229,6 +229,10 @@ extension SimulatedNode {
         world.observer.effects.applied(
           request.entries[at], result.results[at], group: request.group)
       }
+      for at in firstApplied where world.options.profile.hasHistory {
+        let problem = world.observer.history.append(at, of: request.entries, result)
+        if let problem { world.violate(.revisions, problem) }
+      }
       if world.options.profile.workload.hasTransactions {
         world.observer.transactions.applied(
           request.entries, result, first: firstApplied, by: id, time: world.time)

@@ -32,6 +32,7 @@ struct RestoreWorkload {
   private var write: CallID?
   private var watchers = (0..<4).map { RestoreWatcher(pausesOften: $0 % 2 == 1) }
   private var contenders: [Contender?] = [nil, nil]
+  private var revisions = RestoredRevisions()
   private var lastToken: UInt64 = 0
   /// Whether the client belongs to a cluster that was replaced. It then starts no new work.
   var needsNewClient = false
@@ -45,12 +46,14 @@ struct RestoreWorkload {
 
   var unfinished: (check: Check, what: String)? {
     if let what = watchers.compactMap(\.unfinished).first { return (.watches, what) }
+    if let what = revisions.unfinished { return (.revisions, what) }
     return contenders.allSatisfy { $0 == nil } ? nil : (.locks, "a lock is still held or awaited")
   }
 
   /// `point` is `nil` if a new cluster replaces the old one.
   mutating func restored(to point: Point?, at time: UInt64) {
     (write, needsNewClient) = (nil, point == nil)
+    revisions.restored(keepsClient: !needsNewClient)
     for at in watchers.indices { watchers[at].restored(to: point, lastWrite: writes) }
     for case (let at, let holder?) in contenders.enumerated()
     where holder.releaseAt != nil && holder.startedAt > point?.time ?? 0 {
@@ -69,6 +72,9 @@ struct RestoreWorkload {
     }
     for at in watchers.indices where watchers[at].isRunning || !needsNewClient {
       watchers[at].advance(client, nextWrite: writes + 1, &random, world)
+    }
+    if world.options.profile.restore != .snapshots {
+      revisions.advance(client, startsWrite: startsWork && random.chance(1, in: 4), world)
     }
     for at in contenders.indices {
       if let contender = contenders[at] {
