@@ -101,6 +101,14 @@ import Testing
     #expect(later.events.map(\.revision) + [later.revision] == [13, 14])
   }
 
+  @Test func anOversizedEntryReportsTheRevisionBeforeIt() throws {
+    var bench = WatchBench { $0.entryBytes = 100 }
+    bench.content = .events
+    bench.put("a", bytes: 100)
+    let part = try bench.read()[0]
+    #expect(part.status == .tooOld && part.revision == 10)
+  }
+
   @Test func aFeedWithMarksHasFormat2() {
     var feed = ChangeFeed(budget: 1024)
     feed.include(0)
