@@ -33,7 +33,7 @@ extension Simulation {
       let drift = Int64(random.below(8_001)) - 4_000
       let clock = SimulatedClock(
         start: random.below(1 << 40), partsPerMillion: drift,
-        wallOffsetMilliseconds: Int64(random.below(200)) - 100)
+        wallOffsetMilliseconds: profile.wallOffsetMilliseconds + Int64(random.below(200)) - 100)
       let logOptions = LogOptions(segmentBytes: profile.segmentBytes, saltSeed: random.next())
       let log = try MemoryLog.create(
         node: configuration.node, creationDigest: configuration.creationDigest,
@@ -116,8 +116,8 @@ extension Simulation {
     if number == 1 { settings.attemptTimeout = .milliseconds(120) }
     return SimulatedClient(
       index: index, endpoint: profile.nodes + index, pinnedNode: pinnedNode,
-      lanes: profile.workload.lanes, groups: profile.groups, settings: settings, clockAhead: 0,
-      random: random.fork())
+      lanes: profile.workload.lanes, groups: profile.groups, settings: settings,
+      clockAhead: profile.wallOffsetMilliseconds, random: random.fork())
   }
 
   static func makeClients(

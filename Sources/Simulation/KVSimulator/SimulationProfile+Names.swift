@@ -70,6 +70,10 @@ extension SimulationProfile {
   package var restoresCluster: Bool { restore != nil }
   var restoresBackups: Bool { restore == .backup || restore == .survivors }
 
+  /// Added to `SimulatedClock.wallStart`, because a restore derives revisions from the time since
+  /// 2025. Changing the start itself would change the run of every recorded seed.
+  var wallOffsetMilliseconds: Int64 { restoresCluster ? 100_000_000_000 : 0 }
+
   /// The number of clients that operators have for themselves.
   var operatorClients: Int {
     if hasHistory { return HistoryRunner.clientCount }

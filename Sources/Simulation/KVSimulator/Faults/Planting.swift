@@ -35,7 +35,7 @@ package enum Planting {
     "readWithoutMajority": 65, "leaseReadAfterLease": 117, "compactedPastFlush": 46,
     "installBeforeDurable": 28, "allWithQuorumClocks": 26, "readWithoutWriteBack": 29,
     "staleMapObeyed": 44, "joinedMapNotReplayed": 13, "sagasJudgedEarly": 36,
-    "rewriteCutShort": 8, "watchSkipsGap": 4,
+    "rewriteCutShort": 8, "watchSkipsGap": 4, "watchSkipsRevisions": 2,
   ]
 
   /// Faults that share a profile and checks. A test verifies that each fault is listed once.

@@ -66,9 +66,10 @@ struct BackupLoader {
     } else if let map {
       if let state = map.restore { planStage(state, dropped: map.dropped) }
     } else if let newest, newest.version >= .second {
+      let offset = UInt64(world.options.profile.wallOffsetMilliseconds)
       let start = backup.manifest.startStep(
         highestVersion: backup.manifest.partitions.map(\.cp.recordVersion.rawValue).max() ?? 0,
-        wallMilliseconds: SimulatedClock.wallStart + world.time / 1_000_000)
+        wallMilliseconds: SimulatedClock.wallStart + offset + world.time / 1_000_000)
       queues = [(.meta, [RestoreEntry(newest.epoch, start)], nil)]
     }
   }

@@ -15,9 +15,9 @@ struct InterruptedSagas {
   private var read: (call: CallID, key: Bytes)?
   private var reads = 0
 
-  init(at time: UInt64) {
+  init(at time: UInt64, _ profile: SimulationProfile) {
     ids = (0..<4).map { "s/\(time)/\($0)" }
-    createdMilliseconds = Workload.sagaCreation(time)
+    createdMilliseconds = Workload.sagaCreation(time) + UInt64(profile.wallOffsetMilliseconds)
   }
 
   private static func keys(of id: String) -> [Bytes] { (0..<steps).map { Bytes("\(id)/\($0)") } }

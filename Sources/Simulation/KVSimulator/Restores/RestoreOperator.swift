@@ -113,7 +113,7 @@ struct RestoreOperator {
       // A recovery refuses a map with an unfinished restore.
       guard let map = Array(survivors).newestMap, map.restore == nil else { return }
       phase = .failing(survivors: Array(survivors))
-      sagas = InterruptedSagas(at: world.time)
+      sagas = InterruptedSagas(at: world.time, world.options.profile)
       sagas?.request(clients[Self.application], world)
     }
     rest(world)
