@@ -1,4 +1,7 @@
-"""Watches, locks and elections of the etcd port, with slow, cancelled and cut-off callers."""
+"""Watches, locks and elections of the etcd port, with slow, cancelled and cut-off callers.
+
+At full size, the large responses exceed the request budget.
+"""
 
 from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
@@ -31,8 +34,8 @@ def watch(cluster):
         yield stream
 
 
-def test_a_slow_reader_gets_more_than_the_request_budget(etcd, watch):
-    watchers = 300
+def test_a_slow_reader_misses_nothing(etcd, watch, is_short):
+    watchers = 30 if is_short else 300
     for _ in range(watchers):
         watch.send(create_request={"key": b"large"})
     assert [watch.receive().watch_id for _ in range(watchers)] == list(range(watchers))
@@ -45,12 +48,12 @@ def test_a_slow_reader_gets_more_than_the_request_budget(etcd, watch):
     assert seen == dict.fromkeys(range(watchers), written)
 
 
-def test_a_large_write_reaches_many_streams(etcd):
+def test_a_large_write_reaches_many_streams(etcd, is_short):
     def sizes(stream: EtcdStream) -> list[int]:
         with closing(stream):
             return [len(event.kv.value) for event in stream.receive().events]
 
-    streams = [etcd.stream("Watch") for _ in range(400)]
+    streams = [etcd.stream("Watch") for _ in range(50 if is_short else 400)]
     for stream in streams:
         stream.send(create_request={"key": b"shared"})
         assert stream.receive().created
@@ -70,6 +73,18 @@ def test_a_large_revision_is_split_only_on_request(etcd, watch):
         assert watch.receive().created
         responses = [watch.receive() for _ in parts]
         assert [(len(response.events), response.fragment) for response in responses] == parts
+
+
+def test_a_large_revision_reaches_many_watchers(etcd, watch, is_short):
+    count = 5 if is_short else 20
+    for number in range(count):
+        etcd.call("Put", key=b"m/%d" % number, value=bytes(1 << 20))
+    for _ in range(count):
+        watch.send(create_request={**prefix(b"m/"), "prev_kv": True})
+        assert watch.receive().created
+    etcd.call("DeleteRange", **prefix(b"m/"))
+    responses = (watch.receive() for _ in range(count))
+    assert {r.watch_id: len(r.events) for r in responses} == dict.fromkeys(range(count), count)
 
 
 def test_progress_separates_earlier_from_later_events(etcd, watch):
@@ -149,5 +164,11 @@ def test_a_stream_that_requires_a_leader_ends_without_one(programs):
             cluster.stop_node(2)
             with pytest.raises(EtcdError, match="no leader"):
                 watch.receive()
+        with closing(cluster.etcd().stream("Watch")) as watch:
+            watch.send(create_request={"key": b"a"})
+            with pytest.raises(EtcdError) as raised:
+                watch.receive()
+        # etcd's Go client resumes only after such an error.
+        assert raised.value.code == 14 and raised.value.text != "etcdserver: no leader"
         health = HTTPClient(cluster.port(1, ETCD))
         seconds_until(lambda: health.get("/health").status == 503, "an unhealthy node")

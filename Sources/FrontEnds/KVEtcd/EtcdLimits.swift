@@ -20,6 +20,9 @@ enum EtcdLimits {
   static var streamBacklog: Int { 64 }
   /// Maximum number of running reads of several keys. Further ones wait.
   static var ranges: Int { 64 }
+  /// The use of the request budget above which a large response of Range is refused. Queuing it
+  /// could close its connection, with all other calls.
+  static var rangeBudgetBytes: Int { 192 << 20 }
   /// Maximum number of watchers. Further ones are cancelled at their creation.
   static var watchers: Int { 16_000 }
   /// Maximum number of credentials with streams or lock waiters, because each needs a client with
@@ -32,6 +35,8 @@ enum EtcdLimits {
   static var largePages: Int { 32 }
   static var largePageTime: TimeAmount { .seconds(1) }
   static var smallPageBytes: Int { 64 << 10 }
+  /// A revision that spans pages counts as this many large pages, for as many times as long.
+  static var largeRevisionPages: Int { 8 }
   /// The size at which a response is split for a watcher that allows fragments.
   static var fragmentBytes: Int { 3 << 19 }
   static var progressInterval: TimeAmount { .seconds(5) }

@@ -60,7 +60,8 @@ final class EtcdCall: @unchecked Sendable {
   func finish(_ error: EtcdError?) {
     guard isOpen else { return }
     close()
-    transport.end(error)
+    transport.end(
+      method == .watch ? error?.resumable(requiresLeader: caller.requiresLeader) : error)
   }
 
   func respond(_ response: [UInt8]) {

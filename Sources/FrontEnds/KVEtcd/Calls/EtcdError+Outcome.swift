@@ -31,9 +31,10 @@ extension EtcdError {
       }
   }
 
-  /// The error for a watch. etcd's Go client resumes its watches after UNAVAILABLE, but abandons
-  /// them after "too many requests".
-  var resumable: Self {
-    self == .tooManyRequests ? Self(.unavailable, "overloaded: retry later") : self
+  /// The error for a watch stream. etcd's Go client resumes its watches after UNAVAILABLE, but
+  /// abandons them after "too many requests" and "no leader".
+  func resumable(requiresLeader: Bool) -> Self {
+    if self == .tooManyRequests { return Self(.unavailable, "overloaded: retry later") }
+    return self == .noLeader && !requiresLeader ? .timedOut : self
   }
 }

@@ -74,12 +74,19 @@ struct ElectionCalls {
     let isQueued = Self.created(key, at: created)
     do {
       while true {
-        let state = try await transaction(if: [isQueued], then: [.range(query)])
-        guard state.succeeded else { throw EtcdError(.unknown, "mutex: session is expired") }
-        guard let predecessor = state.records.first else { return state.header }
-        let range = KeyRange(key: predecessor.key)
-        try await KeyFollower.follow(range, after: state.header.revision, call, store) {
-          $0.kind == .put
+        do {
+          let state = try await transaction(if: [isQueued], then: [.range(query)])
+          guard state.succeeded else { throw EtcdError(.unknown, "mutex: session is expired") }
+          guard let predecessor = state.records.first else { return state.header }
+          let range = KeyRange(key: predecessor.key)
+          try await KeyFollower.follow(range, after: state.header.revision, call, store) {
+            $0.kind == .put
+          }
+        } catch let error as EtcdError where error.code == .unavailable || error == .tooManyRequests
+        {
+          // A waiter keeps its place during an outage.
+          guard call.isOpen, !call.caller.requiresLeader else { throw error }
+          try await Task.sleep(for: .milliseconds(EtcdLimits.tick.milliseconds))
         }
       }
     } catch {

@@ -60,10 +60,18 @@ struct KeyCalls {
         return call.isOpen
       }
     }
+    memory.release()
     try respond(reply)
   }
 
   private func respond(_ reply: CallerStore.Reply) throws(EtcdError) {
-    call.respond(reply.header.response(try reply.result()))
+    let result = try reply.result()
+    if call.method == .range, case let bytes = result.encodedSize,
+      bytes > EtcdLimits.smallPageBytes,
+      call.service.frontEnd.budget.usedBytes + bytes > EtcdLimits.rangeBudgetBytes
+    {
+      throw .tooManyRequests
+    }
+    call.respond(reply.header.response(result))
   }
 }

@@ -13,6 +13,12 @@ struct EventBuffer {
   /// All events through this revision have been taken.
   var delivered: Int64 { events.first.map { min($0.revision - 1, complete) } ?? complete }
 
+  /// The revision of the last events, if it is incomplete and already exceeds `limit` bytes.
+  func unfinishedRevision(above limit: Int) -> Int64? {
+    guard let last = events.last?.revision, last > complete else { return nil }
+    return Self.bytes(of: events.drop { $0.revision < last }) > limit ? last : nil
+  }
+
   mutating func add(_ added: [RevisionEvent], through revision: Int64) {
     if events.isEmpty { events = added } else { events += added }
     complete = max(complete, revision)

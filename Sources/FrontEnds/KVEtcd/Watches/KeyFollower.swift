@@ -31,7 +31,7 @@ final class KeyFollower: StreamHandler {
         guard watcher.take()?.events.allSatisfy(continues) ?? true else { return }
         if let error = watcher.error {
           guard case .call(let outcome) = error else { return }
-          throw EtcdError(outcome).resumable
+          throw EtcdError(outcome)
         }
         if watcher.isUnavailable, call.caller.requiresLeader { throw EtcdError.noLeader }
         runner.advance(&watcher, now: now)

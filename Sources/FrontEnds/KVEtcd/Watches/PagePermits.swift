@@ -4,15 +4,18 @@ internal import KVLoop
 /// Limits the streams of a port that are reading or sending a large page of events. One large write
 /// can reach thousands of streams at once, and the request budget would then close prompt readers.
 final class PagePermits {
-  /// The time at which each holder counts as stalled, and is left to the request budget.
-  private var holders: [ObjectIdentifier: Instant] = [:]
+  /// After its deadline, a holder counts as stalled, and is left to the request budget.
+  private var holders: [ObjectIdentifier: (pages: Int, deadline: Instant)] = [:]
   private var waiters: [WatchDelivery] = []
 
+  private var hasRoom: Bool { holders.values.reduce(0) { $0 + $1.pages } < EtcdLimits.largePages }
+
   /// Returns whether the stream has a permit.
-  func acquire(for stream: WatchDelivery) -> Bool {
+  func acquire(for stream: WatchDelivery, pages: Int = 1) -> Bool {
     guard holders[ObjectIdentifier(stream)] == nil else { return true }
-    guard holders.count < EtcdLimits.largePages else { return false }
-    holders[ObjectIdentifier(stream)] = SystemClock.instant() + EtcdLimits.largePageTime
+    guard hasRoom else { return false }
+    let deadline = SystemClock.instant() + EtcdLimits.largePageTime * UInt64(pages)
+    holders[ObjectIdentifier(stream)] = (pages, deadline)
     return true
   }
 
@@ -29,12 +32,12 @@ final class PagePermits {
   }
 
   func tick(now: Instant) {
-    holders = holders.filter { $0.value > now }
+    holders = holders.filter { $0.value.deadline > now }
     admitWaiters()
   }
 
   private func admitWaiters() {
-    while holders.count < EtcdLimits.largePages, !waiters.isEmpty {
+    while hasRoom, !waiters.isEmpty {
       waiters.removeFirst().permitIsFree()
     }
   }

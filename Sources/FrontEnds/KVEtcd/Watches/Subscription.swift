@@ -18,6 +18,8 @@ final class Subscription {
   var isStalled = false
   /// Whether it has dropped events, and has not read them again yet.
   var isRereading = false
+  /// The large revision for which it reads again.
+  var assembles: Int64?
   private let first: Int64
   private let keyspace: KeyspaceID
   /// Both are `nil` while it is suspended.
@@ -30,7 +32,8 @@ final class Subscription {
   }
 
   var isSuspended: Bool { runner == nil }
-  var hasFirstReply: Bool { machine?.origin != nil }
+  /// Whether it has read its first page, and all of the revision that it assembles.
+  var hasStarted: Bool { machine?.origin != nil && buffer.complete >= assembles ?? 0 }
   var isUnavailable: Bool { machine?.isUnavailable ?? false }
   var error: CoordinationError? { machine?.error }
   /// Whether another keyspace has taken the name of the watched one.

@@ -24,7 +24,7 @@ final class WatchDelivery {
   private let store: CallerStore
   private(set) var watchers: [Int64: Subscription] = [:]
   private var stalled: [Subscription] = []
-  /// The suspended watchers. The first one stays here until it has a reply.
+  /// The suspended watchers. The first one stays here until it has started.
   private var starting: [Subscription] = []
   private var barrier: Barrier?
   private var highestSent: Int64 = 0
@@ -79,7 +79,8 @@ final class WatchDelivery {
     guard !call.transport.isCongested, starting.first?.isSuspended ?? true else { return }
     permits.release(for: self)
     guard let next = starting.first, next.isSuspended, !awaitsPermit else { return }
-    awaitsPermit = next.isRereading && !permits.acquire(for: self)
+    let pages = next.assembles == nil ? 1 : EtcdLimits.largeRevisionPages
+    awaitsPermit = next.isRereading && !permits.acquire(for: self, pages: pages)
     guard !awaitsPermit else { return permits.wait(self) }
     next.resume(store) { self.step(next) }
     next.poll(target: 0, now: SystemClock.instant())
@@ -91,17 +92,20 @@ final class WatchDelivery {
     // Suspending a watcher twice for one page, or within a large revision, could starve it.
     let maySuspend = !watcher.isRereading && watcher.buffer.bytes == 0
     changeBuffer(of: watcher) { watcher.collect(now: now) }
-    if watcher === starting.first, watcher.hasFirstReply {
+    let large = watcher.buffer.unfinishedRevision(above: EtcdLimits.smallPageBytes)
+    let needsMorePermits = large != nil && watcher.assembles == nil
+    if !needsMorePermits, let large { watcher.assembles = large }
+    if watcher === starting.first, watcher.hasStarted {
       starting.removeFirst()
-      watcher.isRereading = false
+      (watcher.isRereading, watcher.assembles) = (false, nil)
     }
     if watcher.isReplaced {
       call.finish(EtcdError(.notFound, "keyspace '\(store.keyspace.name)' was dropped"))
     } else if watcher.isUnavailable, call.caller.requiresLeader {
       call.finish(.noLeader)
-    } else if maySuspend, !mayKeep(pageBytes: watcher.buffer.bytes) {
+    } else if needsMorePermits || maySuspend && !mayKeep(pageBytes: watcher.buffer.bytes) {
       changeBuffer(of: watcher) { watcher.suspend() }
-      watcher.isRereading = true
+      (watcher.isRereading, watcher.assembles) = (true, large)
       starting.append(watcher)
     } else if !call.transport.isCongested {
       deliver(watcher, now)
@@ -143,7 +147,7 @@ final class WatchDelivery {
 
   private func end(_ watcher: Subscription, _ error: CoordinationError) {
     var floor = watcher.buffer.delivered + 1
-    if case .call(let outcome) = error { return call.finish(EtcdError(outcome).resumable) }
+    if case .call(let outcome) = error { return call.finish(EtcdError(outcome)) }
     if case .compacted(let revision) = error { floor = revision }
     call.transport.send(
       store.keyspace.header(at: 0).response {

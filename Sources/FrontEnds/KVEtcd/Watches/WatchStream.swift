@@ -28,7 +28,10 @@ final class WatchStream: StreamHandler, @unchecked Sendable {
   }
 
   func receive(_ request: Bytes) throws(EtcdError) {
-    if let command = try WatchCommand(request) { enqueue(.request(command)) }
+    guard let command = try WatchCommand(request) else { return }
+    // Progress requests can arrive faster than a lagging watcher lets them finish.
+    if case .progress = command, queue.count > 1, case .request(.progress) = queue.last { return }
+    enqueue(.request(command))
   }
 
   func drained() { delivery.drained() }
@@ -82,8 +85,7 @@ final class WatchStream: StreamHandler, @unchecked Sendable {
       // This read finds no changes, but returns the revision and checks the permission.
       let end = RevisionPosition(HistoryLimits.revision)
       head = try await store.send(.changes(request.range, from: end, withPrevious: false))
-    } catch let error as EtcdError {
-      guard error == .permissionDenied else { throw error.resumable }
+    } catch let error as EtcdError where error == .permissionDenied {
       let reason = "rpc error: code = PermissionDenied desc = \(error.message)"
       return refuse(reason, store.keyspace.identity)
     }
