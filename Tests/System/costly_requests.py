@@ -236,6 +236,14 @@ def watch(size: int) -> bytes:
     return method(0x106, pack(">I", 1), short(b"a" * size), b"\0", pack(">I", 0), cursors)
 
 
+def history_reads(count: int) -> bytes:
+    """Nested transactions of 63 reads each."""
+    read = b"\0\0" + short(b"k") + bytes(52)
+    branch = b"\3" + listed([]) + listed([read] * 63) + listed([])
+    outer = b"\3" + listed([]) + listed([branch] * count) + listed([])
+    return method(0x107, pack(">I", 4), b"\0", outer)
+
+
 def padded(name: str, number: int) -> Case:
     """An administrative request that fills a frame."""
 
@@ -256,6 +264,7 @@ METHODS = [
     Case(NATIVE, "mutate ap", MIB, lambda n: put(3, n)),
     Case(NATIVE, "mutate reads", 3, lambda n: method(0x104, b"\1\x19", NO_SESSION, reads(n))),
     Case(NATIVE, "readTransaction", 3, lambda n: method(0x105, reads(n))),
+    Case(NATIVE, "readHistory", 64, history_reads),
     Case(NATIVE, "watch", KEY, watch),
     *(padded(name, number) for number, name in enumerate(ADMINISTRATION.split(), 0x201)),
 ]

@@ -6,8 +6,8 @@ internal import KVWire
 extension Client {
   /// Runs a query of any size, by joining pages of one revision. The timeout applies to each page.
   ///
-  /// - Parameter reserve: Receives the size of each page of a result that has several. If it returns
-  ///   false, the query is refused as `tooLarge`.
+  /// - Parameter reserve: Receives the size of each page of a result that has several. If it
+  ///   returns false, the query is refused as `tooLarge`.
   package func range(_ query: RangeQuery, _ options: CallOptions, reserve: (Int) -> Bool) async
     -> Outcome
   {

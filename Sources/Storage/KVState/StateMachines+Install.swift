@@ -16,6 +16,7 @@ struct Installation<Loader: StateLoader> {
   var sessionCount: UInt32 = 0
   var lastSuffix = Bytes()
   var deadlines = DeadlineBounds()
+  var heads: [HistoryHead] = []
   /// Whether the last chunk has been accepted.
   var isComplete = false
 }
@@ -145,7 +146,7 @@ extension StateMachines {
       limits: limits)
     state.progress = head.progress
     state.dropped = head.dropped
-    state.deadlines = install.deadlines
+    (state.deadlines, state.histories) = (install.deadlines, HistoryTable(install.heads))
     state.sessions.floorMilliseconds = head.progress.sessionFloorMilliseconds
     state.markAllChanged()
     var batch = Store.Batch()
@@ -261,7 +262,7 @@ extension Installation {
       try StateKey.checkRecord(suffix: suffix)
       let keyspace = KeyspaceID(suffix.load(UInt32.self, at: 1))
       let row = BackupPage.Row(keyspace: keyspace, key: suffix[5..<suffix.count], value: value)
-      _ = try row.checkedRecord()
+      if let head = row.head(in: try row.checkedRecord()) { heads.append(head) }
       if let scheduled = row.deadlineRow { deadlines.inserted(scheduled) }
     }
   }

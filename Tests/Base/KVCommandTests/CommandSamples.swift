@@ -64,6 +64,8 @@ enum Samples {
     ),
     (.expireDue, head("1a")),
     (.raiseVersions(floor: 0x0102), head("1c") + "0000000000000102"),
+    (.openHistory(KeyspaceID(2), retentionSeconds: 60), head("80") + "000000020000003c"),
+    (.raiseRevisions(copiedAt: 0x0102), head("81") + "0000000000000102"),
     (.expire(KeyspaceID(2), keys: ["k"]), head("1b") + "00000002" + "00000001" + "0001" + "6b"),
     (.meta(.createPinnedKeyspace(name: "cart")), head("34") + "0004" + "63617274"),
     (.meta(.dropKeyspace(name: "cart")), head("21") + "0004" + "63617274"),

@@ -32,6 +32,12 @@ enum TransactionSamples {
       keyspace: .default, range: range,
       cursors: [.init(PartitionID(0), after: LogIndex(7)), .init(PartitionID(3), after: .zero)],
       waitMilliseconds: 500)
+    var history = HistorySamples.requests.enumerated().map { number, request in
+      let read = Request(.read(.history(.default, request)))
+      return ("history-\(number)", request.isReadOnly ? read : mutate(.history(.default, request)))
+    }
+    let creation = MetaCommand.createHistoryKeyspace(name: "etcd", retentionSeconds: 60)
+    history.append(("create-history-keyspace", mutate(.meta(creation))))
     return [
       ("read-transaction", Request(.read(.transaction(read)))),
       ("transaction", mutate(.transaction(write))),
@@ -39,7 +45,7 @@ enum TransactionSamples {
       ("idempotent-transaction", mutate(.transaction(repeatable))),
       ("create-pinned-keyspace", mutate(.meta(.createPinnedKeyspace(name: "locks")))),
       ("watch", Request(.watch(watch))),
-    ]
+    ] + history
   }
 
   static var replies: [(name: String, reply: Reply)] {
@@ -63,6 +69,7 @@ enum TransactionSamples {
     all += TransactionRefusal.allCases.map {
       ("transaction-refused.\($0)", .transactionRefused($0))
     }
+    all += HistorySamples.results.enumerated().map { ("history-\($0)", $1) }
     let receipt = Receipt(
       served: .commit, node: NodeID(2), group: GroupID(4), term: Term(3), index: LogIndex(40),
       replicas: 2)

@@ -113,7 +113,7 @@ extension FuzzTarget {
         WatchRequest(
           keyspace: .default, range: KeyRange(prefix: "k"),
           cursors: [0, 1].map { .init(PartitionID($0), after: .zero) }, waitMilliseconds: 9))),
-    Request(.compact(id: 9)),
+    Request(.compact(id: 9)), Request(.read(.history(.default, HistorySamples.requests[3]))),
     Request(.restore(.entry(RestoreEntry(Epoch(2), .rows("page")))), group: GroupID(1)),
     Request(.verify, after: LogIndex(7), group: GroupID(1)),
     Request(.backup(BackupRequest(attempt: 9, .hold(GroupID(1))))),

@@ -77,9 +77,11 @@ let sampleKeyspace = KeyspaceDescriptor(id: KeyspaceID(5), name: "carts", mode: 
     .meta(.createKeyspace(name: "carts", mode: .ap)), .meta(.dropKeyspace(name: "carts")),
     .meta(.registerMember(sampleMember)), .meta(.bootstrap(mapSamples()[1])),
     .meta(.createPinnedKeyspace(name: "locks")), .expireDue, .expire(.default, keys: ["a", "b"]),
-    .raiseVersions(floor: 1 << 50),
+    .raiseVersions(floor: 1 << 50), .raiseRevisions(copiedAt: 1 << 50),
+    .openHistory(.default, retentionSeconds: 9),
   ]
   bodies += transactionSamples().map { .transaction($0) }
+  bodies += HistorySamples.requests.map { .history(.default, $0) }
   return bodies.map { Command(session: sampleSession, body: $0) }
 }
 

@@ -49,7 +49,7 @@ private let sampleLease = LeaseID(anchor: "k", number: 2)
   } + [
     .transactionFailed(succeeded: false, operation: 2, .notAnInteger),
     .transactionRefused(.noSuchLease),
-  ]
+  ] + HistorySamples.results
 }
 
 extension FuzzTarget {

@@ -181,7 +181,10 @@ package enum HistoryRequest: Hashable, Sendable {
     case let kind: throw .unknownValue(what: "history request", value: UInt64(kind))
     }
     // The decoder of an operation has already checked its fields.
-    if case .operation = self { return }
+    if case .operation(let operation) = self {
+      guard operation.isWithinLimits else { throw .invalid("transaction: too many operations") }
+      return
+    }
     guard isValid else { throw .invalid("history request: a field is out of range") }
   }
 }

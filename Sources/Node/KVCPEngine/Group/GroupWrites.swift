@@ -98,8 +98,8 @@ struct GroupWrites: Sendable {
     return true
   }
 
-  /// Makes a leader propose `openHistory` once per term. Apply rules cannot read the cluster map, so
-  /// this entry must precede the keyspace's writes. Returns false if that is not possible now.
+  /// Makes a leader propose `openHistory` once per term. Apply rules cannot read the cluster map,
+  /// so this entry must precede the keyspace's writes. Returns false if that is not possible now.
   mutating func openHistory(
     of keyspace: KeyspaceID, retentionSeconds: UInt32, on replica: inout RaftReplica, now: Now
   ) -> Bool {

@@ -140,7 +140,7 @@ struct BatchRecords {
     }
   }
 
-  /// Deletes a keyspace's records, history, leases, idempotency keys and rows of the deadline index.
+  /// Deletes a keyspace's records, history, leases, idempotency keys and deadline rows.
   mutating func drop(_ keyspace: KeyspaceID, of state: inout GroupState) {
     let (key, range) = (state.key, state.key.records(of: keyspace))
     batch.deleteRange(from: range.from, to: range.to)

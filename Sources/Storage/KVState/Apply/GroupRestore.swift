@@ -48,9 +48,7 @@ enum GroupRestore {
       if StateFault.loadingGroupServesReads.isPlanted { state.progress.isLoading = false }
       for (row, record) in zip(page.rows, records) {
         writes.append((row.keyspace, row.key, record))
-        if row.keyspace == .history, let head = try? HistoryRow.check(row.key, record) {
-          state.histories.set(head)
-        }
+        if let head = row.head(in: record) { state.histories.set(head) }
         if row.isSagaRow { state.stagedSagaRows.add(row) }
         if let scheduled = row.deadlineRow { state.deadlines.inserted(scheduled) }
       }

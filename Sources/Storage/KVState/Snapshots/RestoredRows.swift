@@ -105,6 +105,12 @@ extension BackupPage.Row {
     return record
   }
 
+  /// The head of a history keyspace that this row is, if any.
+  func head(in record: Record) -> HistoryHead? {
+    keyspace == .history && key.count == HistoryRow.prefixSize
+      ? try? HistoryRow.check(key, record) : nil
+  }
+
   /// The row of the deadline index that this row is, if any.
   var deadlineRow: DeadlineRow? {
     keyspace == .deadlines ? try? GroupState.decode(key, DeadlineRow.init(from:)) : nil

@@ -100,7 +100,7 @@ extension KeyspaceID {
 }
 
 extension KeyName {
-  /// The user keyspace of a row whose key starts with a `rowPrefix`. Otherwise the row's own keyspace.
+  /// The user keyspace of a row whose key starts with a `rowPrefix`. Otherwise its own.
   var owner: KeyspaceID {
     guard DeadlineRow.Kind(of: keyspace) != .record, key.count >= 4 else { return keyspace }
     return KeyspaceID(key.load(UInt32.self, at: 0))

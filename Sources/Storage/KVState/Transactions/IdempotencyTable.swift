@@ -69,7 +69,8 @@ struct IdempotencyTable<Store: StateStore> {
     guard stored.deadline > context.elapsedMilliseconds, !StateFault.idempotencyKeyIgnored.isPlanted
     else { return nil }
     let row = try source.decode(stored.value, IdempotencyRow.init(from:))
-    guard row.fingerprint == id.fingerprint else {
+    guard row.fingerprint == id.fingerprint || StateFault.idempotencyFingerprintIgnored.isPlanted
+    else {
       return .transactionRefused(.idempotencyKeyReused)
     }
     guard case .transaction(var result) = row.result else { return row.result }

@@ -11,7 +11,9 @@ import Testing
 /// Every method and every kind of command, sent by every kind of caller.
 @Suite struct AuthorizationTests {
   /// The permission that a request needs. All keys in the samples start with `a/`.
-  private enum Need { case user, read, write, readAndWrite, monitor, admin, leader }
+  private enum Need {
+    case user, tenant, anyWrite, head, read, write, readAndWrite, monitor, admin, leader
+  }
 
   private static func scan(
     _ keyspace: KeyspaceID = .default, _ from: Bytes, _ to: Bytes?, descending: Bool = false
@@ -51,6 +53,31 @@ import Testing
       (.write, .revokeLease(own)), (.admin, .renewLease(other)), (.admin, .revokeLease(other)),
       (.admin, .readLease(other)),
     ]
+  }
+
+  private static var history: [(Need, HistoryRequest)] {
+    let (inside, beyond) = (KeyRange(prefix: "a/"), KeyRange(from: "a/", to: nil))
+    func put(_ key: Bytes, _ reads: Bool) -> RevisionOperation {
+      .put(key: key, value: "", lease: 0, returnsPrevious: reads)
+    }
+    let operations: [(Need, RevisionOperation)] = [
+      (.read, .range(RangeQuery(.range(inside)))), (.admin, .range(RangeQuery(.range(beyond)))),
+      (.write, put("a/k", false)), (.readAndWrite, put("a/k", true)), (.admin, put("c/k", false)),
+      (.write, .delete(.range(inside), returnsPrevious: false)),
+      (.readAndWrite, .delete(.key("a/k"), returnsPrevious: true)),
+      (.admin, .delete(.range(beyond), returnsPrevious: false)),
+      (.read, .transaction([.init(.key("a/k"), .value, .equal)], then: [], otherwise: [])),
+    ]
+    let others: [(Need, HistoryRequest)] = [
+      (.head, .head), (.head, .size), (.read, .changes(inside, from: .init(1), withPrevious: true)),
+      (.read, .versions(key: "a/k", through: 1, limit: 1)), (.admin, .compact(1)),
+      (.anyWrite, .grant(.init(id: 1, seconds: 1))), (.anyWrite, .renew([1])),
+      (.write, .revoke(1, prefixes: ["a/"])), (.admin, .revoke(1, prefixes: ["a/", "a"])),
+      (.admin, .revoke(1, prefixes: [])), (.read, .lease(1, prefixes: ["a/"])),
+      (.tenant, .lease(1, prefixes: nil)), (.tenant, .leases(after: 0)),
+      (.admin, .beginImport(revision: 1)), (.admin, .load([], [])), (.admin, .finishImport),
+    ]
+    return others + operations.map { ($0, .operation(.transaction([], then: [], otherwise: [$1]))) }
   }
 
   private static func branches(_ need: Need, _ operation: TransactionOperation)
@@ -100,6 +127,7 @@ import Testing
       .undrainMember(absent), .preferLeaders([]), .pauseMoves(false), .abortMoves,
       .limitMoves(atOnce: 0, bytesPerSecond: 0), .access(.addRole("new")),
       .createPinnedKeyspace(name: "pinned"),
+      .createHistoryKeyspace(name: "history", retentionSeconds: 0),
     ]
     let internalMeta: [MetaCommand] = [
       .registerMember(member), .abortMove(.meta, number: 1), .deleteMember(absent),
@@ -110,7 +138,8 @@ import Testing
       .dropKeyspaceRecords(.default), .expireSessions(createdThroughMilliseconds: 1), .saga("x"),
       .version(.second), .digestState, .backupHold(attempt: 1), .backupRelease(attempt: 1),
       .restore(RestoreEntry(Epoch(1), .lock)), .expireDue, .expire(.default, keys: ["a/k"]),
-      .raiseVersions(floor: 1),
+      .raiseVersions(floor: 1), .raiseRevisions(copiedAt: 1),
+      .openHistory(.default, retentionSeconds: 0),
     ]
     let abort = SagaRequest.command(.abort).encoded
     // Not even an admin may use the idempotency key of another user.
@@ -127,6 +156,7 @@ import Testing
     all += mutations.map { ($0, .mutate(keyspace: .default, key: "a/k", $1)) }
     all += mutations.flatMap { need, mutation in branches(need, .mutate("a/k", mutation, .keep)) }
     all += operations.flatMap(branches)
+    all += history.map { ($0, .history(.default, $1)) }
     all += administrative.map { (.admin, .meta($0)) }
     all += (internalMeta.map(CommandBody.meta) + internalBodies).map { (.leader, $0) }
     return all
@@ -155,6 +185,7 @@ import Testing
       (.read, watch(.default, KeyRange(prefix: "a/"))), (.read, watch(.default, .init(key: "a/k"))),
       (.admin, watch(.default, KeyRange(prefix: "a"))), (.admin, watch(.leases, .init(key: "a/k"))),
     ]
+    bodies += history.filter(\.1.isReadOnly).map { ($0, .read(.history(.default, $1))) }
     for (need, read) in reads { bodies += [(need, .read(read)), (need, .read(.pending(read)))] }
     return bodies.map { ($0, Request($1, group: GroupID(1))) } + commands.map { ($0, mutate($1)) }
   }
@@ -186,11 +217,15 @@ import Testing
     try admin.addUser("both", roles: ["app"])
     try admin.addUser("other", Grant(.read, nil, prefix: "b/"), Grant(.write, nil, prefix: "b/"))
     try admin.addUser("watcher", roles: [Role.monitor])
-    let everything: Set<Need> = [.read, .write, .readAndWrite, .monitor, .admin]
+    let reader: Set<Need> = [.head, .tenant, .read]
+    let writer: Set<Need> = [.head, .tenant, .anyWrite, .write]
+    let both = reader.union(writer).union([.readAndWrite])
+    let everything = both.union([.monitor, .admin])
     let callers: [(token: String?, certificate: String?, allowed: Set<Need>)] = [
-      ("token-reader", nil, [.read]), (nil, "reader", [.read]), ("token-reader", "admin", [.read]),
-      ("token-writer", nil, [.write]), ("token-both", nil, [.read, .write, .readAndWrite]),
-      ("token-other", nil, []), ("token-watcher", nil, [.monitor]), (nil, "admin", everything),
+      ("token-reader", nil, reader), (nil, "reader", reader), ("token-reader", "admin", reader),
+      ("token-writer", nil, writer), ("token-both", nil, both),
+      ("token-other", nil, [.head, .tenant, .anyWrite]), ("token-watcher", nil, [.monitor, .head]),
+      (nil, "admin", everything),
       (nil, "kvnode-7", everything),
     ]
     for (token, certificate, allowed) in callers {

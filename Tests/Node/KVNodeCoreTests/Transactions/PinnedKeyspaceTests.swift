@@ -75,6 +75,18 @@ import Testing
     #expect(try recordsByGroup() == [6, 0, 0, 0])
   }
 
+  @Test func aHistoryStartsBeforeTheFirstWriteAndRefusesSagas() throws {
+    let history = KeyspaceID(3)
+    _ = try ask(cluster.mutation(.meta(.createHistoryKeyspace(name: "h", retentionSeconds: 0))))
+    _ = try ask(cluster.mutation(.mutate(keyspace: history, key: "a", .put(value: "1"))))
+    #expect(
+      try ask(cluster.mutation(.history(history, .compact(2))))?.commandResult
+        == .history(HistoryReply(.done, keyspace: history, revision: 2, floor: 2)))
+    for request in [saga(history, ["a"]), Request(.read(.history(pinned, .head)))] {
+      #expect(try ask(request)?.refusal?.reason == .wrongMode)
+    }
+  }
+
   @Test func aSagaEndsAlthoughItsPinnedKeyspaceIsDropped() throws {
     var refused = SagaOperation(pinned, "z", .delete(condition: .ifPresent), role: .pivot)
     (refused.retries, refused.retryMilliseconds) = (1, 200)

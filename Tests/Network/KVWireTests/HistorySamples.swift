@@ -1,0 +1,1 @@
+../../Support/Fuzz/HistorySamples.swift
