@@ -11,6 +11,19 @@ extension Client {
   package func range(_ query: RangeQuery, _ options: CallOptions, reserve: (Int) -> Bool) async
     -> Outcome
   {
+    var outcome = await joinPages(of: query, options, reserve: reserve)
+    // A compaction between two pages must not fail a read of the current revision.
+    for _ in 0..<3 where query.revision <= 0 {
+      guard case .applied(.history(let reply), _) = outcome, case .refused(.compacted) = reply.body
+      else { break }
+      outcome = await joinPages(of: query, options, reserve: reserve)
+    }
+    return outcome
+  }
+
+  private func joinPages(of query: RangeQuery, _ options: CallOptions, reserve: (Int) -> Bool) async
+    -> Outcome
+  {
     var (step, options) = (query, options)
     // If the result has all keys of the range, the node need not count them in advance.
     let returnsAll = query.limit <= 0 && query.content != .countOnly && !query.hasRevisionBounds

@@ -19,6 +19,7 @@ package struct NodeStatus: Sendable {
   package var versionFloor: UInt64 = 0
   /// The node's own floor, which is the time at which it found its directory to be a copy.
   package var copiedAt: UInt64 = 0
+  package var historyKeyspaces: [KeyspaceID] = []
   package var isUnderPressure = false
   package var isDiskStalled = false
   package var disk = DiskStatus()

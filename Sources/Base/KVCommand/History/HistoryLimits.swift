@@ -15,6 +15,8 @@ package enum HistoryLimits {
   /// A larger transaction is refused as `tooLarge`. A larger lease ends in several revisions.
   package static var changedKeys: Int { 65_536 }
   package static var replacedBytes: Int { 32 << 20 }
+  /// Maximum number of keys of a native lease, which must end in one entry. More is refused.
+  package static var nativeLeaseKeys: Int { 20 }
   /// Maximum number and size of the rows that a write reads, because its group waits for it. More
   /// is refused as `tooLarge`.
   package static var visitedRows: Int { 1 << 19 }

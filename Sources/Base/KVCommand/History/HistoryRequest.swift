@@ -73,6 +73,7 @@ package enum HistoryRequest: Hashable, Sendable {
     case .beginImport(let revision): (1...HistoryLimits.revision).contains(revision)
     case .load(let records, let leases):
       records.allSatisfy { fits(.key($0.key), $0.value) && $0.stamp.isValid }
+        && records.allSatisfy { $0.stamp.writes <= HistoryLimits.revision }
         && leases.count <= HistoryLimits.leases && leases.allSatisfy(\.isValid)
     case .head, .size, .compact, .lease(_, nil), .leases, .finishImport: true
     }
@@ -93,6 +94,24 @@ package enum HistoryRequest: Hashable, Sendable {
     case .changes, .versions, .revoke, .lease, .leases, .load, .size: true
     case .head, .compact, .grant, .renew, .beginImport, .finishImport: false
     }
+  }
+
+  /// Whether a valid request is within `HistoryLimits.requestBytes`.
+  package var isWithinSizeLimit: Bool {
+    // Most requests are so small that a rough bound saves their encoding.
+    var (bound, perPart) = (0, 3 * Limits.keyBytes)
+    guard case .operation(let operation) = self else {
+      return encoded.count <= HistoryLimits.requestBytes
+    }
+    let isSmall = operation.allSatisfy {
+      bound += perPart
+      if case .put(_, let value?, _, _) = $0 { bound += value.count }
+      if case .transaction(let all, _, _) = $0 {
+        for each in all { bound += perPart + each.bytes.count }
+      }
+      return bound <= HistoryLimits.requestBytes
+    }
+    return isSmall || encoded.count <= HistoryLimits.requestBytes
   }
 
   package var encoded: Bytes {

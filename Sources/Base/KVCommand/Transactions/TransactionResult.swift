@@ -80,7 +80,8 @@ package enum TransactionRefusal: UInt8, Error, Sendable, CaseIterable {
     case .noSuchLease: "the lease has expired or was revoked"
     case .leaseFull:
       "lease limit reached: a lease can have \(TransactionLimits.leaseKeys) keys of "
-        + "\(TransactionLimits.leaseKeyBytes >> 10) KiB in total"
+        + "\(TransactionLimits.leaseKeyBytes >> 10) KiB in total, or "
+        + "\(HistoryLimits.nativeLeaseKeys) keys in a history keyspace"
     case .usedBySaga: "a key cannot get a lease while a saga uses it: wait for the saga to end"
     case .oldVersion:
       "transactions, expiry, leases, watches and pinned keyspaces need cluster version 2: finish "

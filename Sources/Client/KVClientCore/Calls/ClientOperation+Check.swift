@@ -66,7 +66,10 @@ extension ClientOperation {
       if case .operation(let operation) = request, !operation.isWithinLimits {
         return HistoryRefusal.tooManyOperations.text
       }
-      guard !request.isValid else { return nil }
+      if request.isValid {
+        let limit = HistoryLimits.requestBytes
+        return request.isWithinSizeLimit ? nil : "request too large: the limit is \(limit) bytes"
+      }
       return "invalid request: a key must have 1 to \(Limits.keyBytes) bytes, a value at most "
         + "\(HistoryLimits.valueBytes), and revisions and times to live must be in range"
     case .watch(_, let request): return request.range.problem

@@ -119,7 +119,9 @@ enum LeaderSpace {
   static func refusal(
     of encoded: Bytes, by raft: RaftCore, now: Instant, _ status: NodeStatus
   ) -> Failure? {
-    guard (try? Command(decoding: encoded))?.addsData ?? false else { return nil }
+    guard let command = try? Command(decoding: encoded),
+      command.addsData || command.deletesRange(in: status.historyKeyspaces)
+    else { return nil }
     let group = raft.group
     let voters = raft.configuration.voters
     if let failure = status.lackOfSpace(in: group, voters, needed: voters.count / 2 + 1) {
@@ -168,6 +170,11 @@ extension HistoryRequest {
 }
 
 extension Command {
+  fileprivate func deletesRange(in keyspaces: [KeyspaceID]) -> Bool {
+    guard case .transaction(let all) = body, keyspaces.contains(all.keyspace) else { return false }
+    return (all.then + all.otherwise).contains { if case .deleteRange = $0 { true } else { false } }
+  }
+
   /// Whether this is a client's write that can add data. An operator's command to a saga is sent as
   /// a put, but only helps the saga to end.
   fileprivate var addsData: Bool {

@@ -165,6 +165,9 @@ struct RequestRouter: Sendable {
     }
     switch command.body {
     case .transaction(let transaction): return route(transaction, as: .mutate(encoded))
+    case .history(_, let request) where request.isReadOnly:
+      return .refused(
+        Refusals.malformed("a history request without a write must be sent as a read"))
     case .history(let keyspace, _): return route(history: keyspace, as: .mutate(encoded))
     case .meta(let change):
       return MetaValidation.problem(with: change, map).map(Route.refused)

@@ -349,6 +349,7 @@ struct WorkerCore: Sendable {
       turn.status.versionFloor = max(versionFloor, map.formerKeyspaces.versionFloor)
       turn.status.copiedAt = versionFloor
     }
+    turn.status.historyKeyspaces = router.histories.map(\.id)
     turn.status.isRestoring = map.restore != nil
     turn.status.disk.droppedKeyspaces = map.dropped.count
     cp.setPreferredLeaders(map, turn.status)

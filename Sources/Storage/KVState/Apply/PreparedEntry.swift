@@ -130,6 +130,8 @@ struct PreparedEntry {
     case .expire(let id, let keys): (work, keyspace) = (.expire(id, keys: keys), id)
     case .expireDue: (work, keyspace) = (.expireDue(state.deadlines, state.histories), nil)
     case .history(let id, let request):
+      // The result of a read can differ between replicas.
+      guard !request.isReadOnly else { return nil }
       guard let head = state.histories[id] else {
         return PreparedEntry(effects: .init(result: refusal(of: id, by: state) ?? .noSuchKeyspace))
       }
@@ -152,10 +154,13 @@ struct PreparedEntry {
       prepared.effects = EntryEffects(result: refusal)
       return prepared
     }
-    let context = EntryContext(
+    var context = EntryContext(
       version: GroupProgress.recordVersion(at: entry.index, base: state.progress.versionBase),
       elapsedMilliseconds: now, intents: state.sagas.intents,
       idempotencyKeyLimit: state.idempotencyKeyLimit)
+    if let keyspace, state.histories[keyspace] != nil {
+      context.leaseKeys = HistoryLimits.nativeLeaseKeys
+    }
     let job = EntryJob(stateKey: state.key, context: context, work: work)
     let isStoreCurrent = position.entry == 0 && !state.isTouched
     try prepared.run(job, position, &reader, store, tier: tier, isStoreCurrent: isStoreCurrent)

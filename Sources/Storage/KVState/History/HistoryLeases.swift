@@ -99,15 +99,20 @@ struct HistoryLeases<Store: StateStore> {
   // MARK: Ending
 
   /// Deletes a lease's keys and then the lease. Returns false if the entry has no room for all.
+  /// Only an entry's first lease then loses some keys, because another may fit in the next entry.
   private func end(_ id: Int64, _ row: Record, isExpiry: Bool) throws(Interruption) -> Bool {
+    var (found, bytes) = ([(KeyName, Record)](), 0)
     let isComplete = try scanKeys(of: id) { (key) throws(Interruption) in
       if isExpiry, HistoryFault.leaseLeavesKeys.isPlanted { return true }
       let name = KeyName(source.keyspace, key)
       guard let record = try source.stored(name), record.stamp.lease == id else { return true }
-      guard source.hasRoom(toReplace: key, record) else { return false }
-      source.write(name, from: record, to: nil, isExpiry: isExpiry)
+      bytes += key.count + record.value.count
+      guard source.hasRoom(keys: found.count + 1, bytes: bytes) else { return false }
+      found.append((name, record))
       return true
     }
+    guard isComplete || source.changed.keys == 0 else { return false }
+    for (name, record) in found { source.write(name, from: record, to: nil, isExpiry: isExpiry) }
     if isComplete { source.write(name(id), from: row, to: nil) }
     return isComplete
   }

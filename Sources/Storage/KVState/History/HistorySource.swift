@@ -24,8 +24,8 @@ final class HistorySource<Store: StateStore> {
 
   // MARK: Stored rows
 
-  private func countVisit(bytes: Int) throws(Interruption) {
-    visited = (visited.rows + 1, visited.bytes + bytes)
+  private func countVisit(rows: Int = 1, bytes: Int) throws(Interruption) {
+    visited = (visited.rows + rows, visited.bytes + bytes)
     let factor = context.isRead ? HistoryLimits.readFactor : 1
     guard visited.rows <= HistoryLimits.visitedRows * factor,
       visited.bytes <= HistoryLimits.visitedBytes * factor
@@ -80,9 +80,15 @@ final class HistorySource<Store: StateStore> {
     return .some(writes[at].record)
   }
 
-  func hasRoom(toReplace key: Bytes, _ stored: Record?) -> Bool {
-    changed.keys < HistoryLimits.changedKeys
-      && changed.bytes + key.count + (stored?.value.count ?? 0) <= HistoryLimits.replacedBytes
+  /// Returns the writes within a range. The search counts as work.
+  func writes(in range: KeyRange) throws(Interruption) -> [OverlaySlot] {
+    try countVisit(rows: writes.count / 16, bytes: 0)
+    return writes.filter { range.contains($0.name.key) }
+  }
+
+  func hasRoom(keys: Int, bytes: Int) -> Bool {
+    changed.keys + keys <= HistoryLimits.changedKeys
+      && changed.bytes + bytes <= HistoryLimits.replacedBytes
   }
 
   /// Writes a record that the request has not written yet.

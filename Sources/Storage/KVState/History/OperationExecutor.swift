@@ -95,7 +95,9 @@ struct OperationExecutor<Store: StateStore> {
   }
 
   private func write(_ key: Bytes, from stored: Record?, to record: Record?) throws(Interruption) {
-    guard source.hasRoom(toReplace: key, stored) else { throw source.head.refusal(.tooLarge) }
+    guard source.hasRoom(keys: 1, bytes: key.count + (stored?.value.count ?? 0)) else {
+      throw source.head.refusal(.tooLarge)
+    }
     source.write(KeyName(source.keyspace, key), from: stored, to: record)
   }
 }

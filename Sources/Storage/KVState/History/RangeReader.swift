@@ -119,7 +119,9 @@ struct RangeReader<Store: StateStore> {
         return found.count - storedCount < limit || stop(at: key)
       }
     } else if seesWrites {
-      for slot in source.writes where !slot.isStored { found.append((slot.name.key, nil)) }
+      for slot in try source.writes(in: covered) where !slot.isStored {
+        found.append((slot.name.key, nil))
+      }
     }
     if found.count > storedCount {
       found.removeAll { !covered.contains($0.key) }
@@ -143,7 +145,7 @@ struct RangeReader<Store: StateStore> {
       }
       return true
     }
-    for slot in source.writes where seesWrites && range.contains(slot.name.key) {
+    for slot in seesWrites ? try source.writes(in: range) : [] {
       count += (slot.record == nil ? 0 : 1) - (slot.isStored ? 1 : 0)
     }
     return count

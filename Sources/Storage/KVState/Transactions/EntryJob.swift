@@ -11,6 +11,7 @@ struct EntryContext: Sendable {
   /// A read expires nothing. It reports the deadlines instead (`AppliedRead.deadlines`).
   var isRead = false
   var idempotencyKeyLimit = 0
+  var leaseKeys = TransactionLimits.leaseKeys
   /// Only a read of a view has these two, because they differ between replicas.
   var counts: CountCache?
   var keyspaceBytes: Int?

@@ -42,6 +42,8 @@ struct RecordOverlay<Store: StateStore> {
   private var positions: [KeyName: Int] = [:]
   private(set) var visitedRecords = 0
   private var visitedBytes = 0
+  /// The size of the values that the writes copy into a history.
+  private var replacedBytes = 0
   private(set) var writtenBytes = 0
 
   init(_ source: consuming RecordSource<Store>, _ context: EntryContext) {
@@ -90,6 +92,7 @@ struct RecordOverlay<Store: StateStore> {
     if slots[at].name.keyspace != .leases || slots[at].write == .none {
       writtenBytes += slots[at].name.key.count + (record?.value.count ?? 0)
     }
+    if slots[at].write == .none { replacedBytes += slots[at].replaced?.value.count ?? 0 }
     slots[at].record = record
     slots[at].write = max(slots[at].write, write)
   }
@@ -181,6 +184,7 @@ struct RecordOverlay<Store: StateStore> {
 
   func checkLimits() throws(Interruption) {
     guard visitedRecords <= TransactionLimits.visitedRecords,
+      replacedBytes <= HistoryLimits.replacedBytes,
       visitedBytes <= TransactionLimits.visitedBytes, writtenBytes <= TransactionLimits.writtenBytes
     else { throw .failed(.transactionRefused(.tooLarge)) }
   }

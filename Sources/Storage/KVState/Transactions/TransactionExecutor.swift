@@ -209,13 +209,14 @@ struct TransactionExecutor<Store: StateStore> {
     let listed = lease.row.keys
     guard !listed.contains(key) else { return }
     lease.row.keys.append(key)
-    if !lease.row.isWithinLimits {
+    var fits: Bool { lease.row.isWithinLimits && lease.row.keys.count <= context.leaseKeys }
+    if !fits {
       lease.row.keys = []
       for other in listed where try overlay.peek(KeyName(keyspace, other))?.lease == id.number {
         lease.row.keys.append(other)
       }
       lease.row.keys.append(key)
-      guard lease.row.isWithinLimits else { throw refusal(.leaseFull) }
+      guard fits else { throw refusal(.leaseFull) }
     }
     lease.record.value = lease.row.encoded
     overlay.set(lease.at, to: lease.record, .replacement)

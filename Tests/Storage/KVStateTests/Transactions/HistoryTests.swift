@@ -90,7 +90,7 @@ import Testing
     #expect(listed == keys)
     try replica.apply(.expireDue, after: 10_000)
     #expect(try ask(.head).floor == 0)
-    for _ in 0..<3 { try replica.apply(.expireDue, after: 1000) }
+    for _ in 0..<4 { try replica.apply(.expireDue, after: 1000) }
     // The record, the head, the span, and the change of the floor's revision remain.
     #expect(
       try ask(.head).floor == 2503 && replica.rows().count == 4 && replica.nextDeadline == nil)
@@ -110,6 +110,34 @@ import Testing
     for node in [replica, copy] { try node.apply(.expireDue, after: 1) }
     #expect(try copy.changes.count == 1 && copy.digest() == replica.digest())
     #expect(try ask(.renew([-1])).body == .leases([]))
+  }
+
+  @Test func aReadInTheLogHasNoEffect() throws {
+    for request in [HistoryRequest.size, .head, .leases(after: 0)] {
+      #expect(try replica.apply(.history(.default, request)) == .done)
+    }
+  }
+
+  @Test func nativeLeasesReplaceABoundedSize() throws {
+    let value = Bytes([UInt8](repeating: 1, count: Limits.valueBytes))
+    let leases = try [replica.grant(99), replica.grant(99)]
+    for number in 0..<40 {
+      try replica.run([.put(Bytes("\(number)"), value, .lease(leases[number % 2]))])
+    }
+    #expect(try replica.run([.put("k", "", .lease(leases[0]))]) == .transactionRefused(.leaseFull))
+    #expect(try replica.run(leases.map { .revokeLease($0) }) == .transactionRefused(.tooLarge))
+  }
+
+  @Test func aLeaseThatFitsExpiresInOneRevision() throws {
+    let value = Bytes([UInt8](repeating: 1, count: HistoryLimits.valueBytes))
+    for id: Int64 in [1, 2] {
+      try ask(.grant(HistoryLease(id: id, seconds: 1)))
+      for number in 0..<11 { try put(Bytes("\(id)/\(number)"), value, lease: id) }
+    }
+    for _ in 0..<2 {
+      try replica.apply(.expireDue, after: 1000)
+      #expect(replica.changes.count == 11)
+    }
   }
 
   @Test func anExpiryPrecedesTheNativeWriteOfItsEntry() throws {
