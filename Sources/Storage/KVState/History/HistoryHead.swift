@@ -44,7 +44,7 @@ package struct HistoryHead: Hashable, Sendable {
   mutating func restore(atMicroseconds time: UInt64, now: UInt64) {
     guard !HistoryFault.restoreKeepsRevisions.isPlanted else { return }
     let (start, margin): (UInt64, Int64) = (1_735_689_600_000_000, 1 << 32)
-    let steps = Int64(min(max(time, start) - start, 1 << 56) / 16)
+    let steps = Int64(min(time > start ? time - start : time, 1 << 56) / 16)
     // A revision that is ahead of the clock comes from an import or from a wrong clock.
     revision = steps > revision ? steps : revision + max(steps, margin)
     restoredAt = time
