@@ -22,6 +22,9 @@ final class HTTP2Session {
     unsafe Self.register(callbacks)
     unsafe nghttp2_option_set_no_auto_window_update(options, 1)
     unsafe nghttp2_option_set_no_closed_streams(options, 1)
+    // The library would reject the `:authority` of etcd's client 3.5.0, which is a list of URLs.
+    // `GRPCPort` checks the headers that matter, and no request is forwarded as HTTP.
+    unsafe nghttp2_option_set_no_http_messaging(options, 1)
     // This is the default. Setting it makes a library without the limit fail to link.
     unsafe nghttp2_option_set_max_continuations(options, 8)
     unsafe nghttp2_option_set_stream_reset_rate_limit(
