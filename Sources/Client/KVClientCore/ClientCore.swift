@@ -138,13 +138,21 @@ package struct ClientCore: Sendable {
     let deadline = now.instant + options.timeout
     let inserted = calls.insert(
       Call(id: id, work: work, options: options, began: now.instant, deadline: deadline))
-    if isLimited { startOrQueue(inserted, now) }
+    if isLimited {
+      startOrQueue(inserted, now)
+    } else if calls[inserted.slot].work.servesWatch {
+      calls.addToWatches(id, inserted.slot)
+    }
     run(now, &outputs)
   }
 
   /// Completes a call as cancelled. Does nothing if the call has already completed.
   package mutating func cancel(_ id: CallID, now: Now, into outputs: inout ClientOutputs) {
-    for slot in 0..<calls.capacity where calls[slot].id == id {
+    if let slot = calls.slot(of: id) {
+      // A parked poll counts against the node's limit on watches.
+      if calls[slot].work.isWatch, case .sent(let peer, let stream) = calls[slot].state {
+        outputs.send(.cancel, to: peer, stream: stream, from: outputs.sendBytes.count)
+      }
       fail(
         slot, Failure(.cancelled, .none, notStarted: true, "the call was cancelled"), now,
         &outputs)

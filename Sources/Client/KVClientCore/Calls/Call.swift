@@ -65,6 +65,14 @@ enum Work: Sendable {
 
   var isWatch: Bool { if case .watch = self { true } else { false } }
 
+  /// Whether this is a poll, or one of the reads of a watch with revisions.
+  var servesWatch: Bool {
+    switch self {
+    case .watch, .history(.changes, _), .history(.head, _): true
+    default: false
+    }
+  }
+
   /// Whether the request can be slow even on a healthy node, and so gets a longer attempt timeout.
   var isLong: Bool {
     switch self {

@@ -13,6 +13,8 @@ struct CallTable: Sendable {
   private var ready: [CallRef] = []
   private var nextReady = 0
   private(set) var count = 0
+  /// The slots of the calls of watches, thousands of which can be cancelled at once.
+  private var watchSlots: [CallID: Int32] = [:]
 
   subscript(slot: Int32) -> Call {
     // Do not use `_read`. In unoptimized builds, Swift 6.3 copies a large field out of the
@@ -30,6 +32,13 @@ struct CallTable: Sendable {
   func isLive(_ ref: CallRef) -> Bool {
     slots[Int(ref.slot)].generation == ref.generation && slots[Int(ref.slot)].state != .free
   }
+
+  /// Finds an application call. Unless it belongs to a watch, that takes a search of the table.
+  func slot(of id: CallID) -> Int32? {
+    watchSlots[id] ?? (0..<capacity).first { slots[Int($0)].id == id }
+  }
+
+  mutating func addToWatches(_ id: CallID, _ slot: Int32) { watchSlots[id] = slot }
 
   // MARK: Inserting and removing
 
@@ -51,6 +60,7 @@ struct CallTable: Sendable {
 
   mutating func remove(_ slot: Int32) {
     deadlines.remove(slot)
+    if !watchSlots.isEmpty, let id = slots[Int(slot)].id { watchSlots[id] = nil }
     slots[Int(slot)].end()
     free.append(slot)
     count -= 1
