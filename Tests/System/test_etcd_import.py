@@ -97,7 +97,7 @@ def test_failures_and_a_rerun(cluster, etcd):
         with relay(etcd, on_page) as url:
             code, _, errors = kvctl.attempt("etcd", "import", url, "-k", "failed")
         assert code == 4 and message in errors, errors
-        for words in (["etcd", "import", etcd.url], ["scan", "--revision", 0]):
+        for words in (["etcd", "import", etcd.url], ["scan", "--revision", 0], ["put", "k", "v"]):
             code, _, errors = kvctl.attempt(*words, "-k", "failed")
             assert code == 4 and "has not finished" in errors, errors
         kvctl.run("keyspace", "drop", "failed")

@@ -1,6 +1,7 @@
 """History keyspaces through kvctl and the HTTP API, across crashes, restores and versions."""
 
 import json
+import re
 import shutil
 import signal
 import subprocess
@@ -185,7 +186,15 @@ def test_watches_resume_after_all_nodes_are_killed(cluster):
     assert "event: progress" in history.send("GET watch/@?revision=0&duration=10ms").text
 
 
-@pytest.mark.parametrize("way", ["backup", "recover"])
+def test_a_closed_watch_cancels_its_poll(single):
+    history, api = History(single.start_all()), single.http()
+    with closing(api.open(history.line("GET watch/@?revision=0"))):
+        seconds_until(lambda: api.metric("kv_watch_polls"), "the poll")
+    seconds_until(lambda: not api.metric("kv_watch_polls"), "the end of the poll")
+    assert re.search(r'"watch".*"cancelled".* 1\n', api.get("/metrics").text)
+
+
+@pytest.mark.parametrize("way", ["backup", pytest.param("recover", marks=pytest.mark.full)])
 def test_restore(single, way):
     history, backup = History(single.start_all()).fill(), single.folder / "backup"
     records = history.json("scan", "--revision", 0)
@@ -236,9 +245,9 @@ def test_upgrade_hold_and_old_client(single, old_programs):
     old = single.kvctl.using(programs=old_programs)
     single.start_node(1, programs=old_programs)
     single.wait_ready()
-    old.run("upgrade", "hold")
     single.stop_node(1)
-    code, _, errors = single.start_all().kvctl.attempt("keyspace", "create", "early", "--history")
+    single.start_all("--upgrade-hold")
+    code, _, errors = single.kvctl.attempt("keyspace", "create", "early", "--history")
     assert code == 1 and "version 3" in errors, errors
     single.kvctl.run("upgrade", "finalize")
     history = History(single).fill()

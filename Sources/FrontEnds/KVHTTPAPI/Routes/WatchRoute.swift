@@ -51,7 +51,7 @@ enum WatchRoute {
     }
   }
 
-  /// Whether a request is a watch that can hold a large page before its stream begins.
+  /// Whether a request is a watch that can hold a large page before its stream starts.
   static func startsWithPage(_ route: Route, _ arguments: Arguments) throws -> Bool {
     try route.name == self.route.name && (arguments.flag(initial) || hasRevisions(arguments))
   }

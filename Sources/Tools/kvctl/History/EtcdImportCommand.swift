@@ -27,7 +27,7 @@ enum EtcdImportCommand {
     notes: [
       "Stop etcd's clients first. If etcd is written during the import, the command exits with 4."
         + " Leases may expire. Earlier revisions, users and roles are not copied.",
-      "The keyspace refuses requests until the import has finished. After a failure, drop the"
+      "The keyspace refuses writes until the import has finished. After a failure, drop the"
         + " keyspace and run the command again.",
       "Each request to etcd can take 60 s, or --timeout if that is longer.",
     ]
