@@ -78,7 +78,7 @@ extension FakeCluster {
     switch read {
     case .get(_, let key): key
     case .multiGet(_, let keys): keys.first
-    case .scan, .transaction: nil
+    case .scan, .transaction, .history: nil
     case .pending(let plain): firstKey(of: plain)
     }
   }
@@ -129,7 +129,7 @@ extension FakeCluster {
             record: scan.keysOnly ? Record(version: record.version, value: Bytes()) : record)
         }, more: found.count > limit)
     case .pending(let plain): return perform(plain, group)
-    case .transaction: return .transaction(.done)
+    case .transaction, .history: return .transaction(.done)
     }
   }
 }

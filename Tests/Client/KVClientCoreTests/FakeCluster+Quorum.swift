@@ -58,7 +58,7 @@ extension FakeCluster {
       request.body = .read(plain)
       return quorumAnswer(node, request)
     case .map, .status, .health, .compact, .repair, .verify, .upgrade, .backup, .restore, .access,
-      .watch, .read(.transaction):
+      .watch, .read(.transaction), .read(.history):
       return nil
     }
   }

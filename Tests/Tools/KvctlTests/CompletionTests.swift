@@ -29,13 +29,13 @@ import Testing
   @Test(arguments: [
     ("kvctl sa", "saga"), ("kvctl keyspace ", "create ls drop"), ("kvctl help saga h", "history"),
     ("kvctl --endpoints a:1,b:2 -k get saga r", "run retry resolve"),
-    ("kvctl get a --r", "--raw"), ("kvctl get -o ", "simple json table"),
+    ("kvctl get a --r", "--revision --raw"), ("kvctl get -o ", "simple json table"),
     ("kvctl get --output=j", "json"), ("kvctl cas --consistency ", "linearizable quorum"),
     ("kvctl keyspace create x --conflict ", "lww siblings"), ("kvctl completion z", "zsh"),
     ("kvctl saga run ", "FILES"), ("kvctl saga run --id x ", "FILES"), ("kvctl saga run f ", ""),
     ("kvctl get --session ", "FILES"), ("kvctl put a < ", "FILES"), ("kvctl get -- --r", ""),
     ("kvctl grant shop r", "read readwrite"), ("kvctl user add a --role ", "admin monitor"),
-    ("kvctl get --context --r", "--raw"), ("kvctl put --context --t", ""),
+    ("kvctl get --context --r", "--revision --raw"), ("kvctl put --context --t", ""),
   ])
   func bashCompletes(_ line: String, _ expected: String) throws {
     #expect(try candidates(line) == expected)
