@@ -182,7 +182,8 @@ package enum Planting {
     (["watchSkipsGap", "watchRepeatsChange"], "transactions", [.watches]),
     (["lockTakenWithoutKey", "fencingTokenIgnored"], "transactions", [.locks]),
     (["watchIgnoresHistory"], "cluster-restored", [.watches]),
-    (["restoreKeepsVersions"], "cluster-restored", [.locks]),
+    // This fault also keeps the revisions of history keyspaces.
+    (["restoreKeepsVersions"], "cluster-restored", [.locks, .revisions]),
     (["versionBaseIgnored"], "cluster-backup", [.locks]),
     (["loadingGroupServesReads"], "cluster-backup", [.readContent]),
     (["lostSagaRunsAgain"], "cluster-recovered", [.sagas]),
