@@ -166,7 +166,10 @@ package struct CPEngine: Sendable {
     // If the replica was removed during the read, the result may be empty or come from the state of
     // a newer replica of the group. Fail the read in that case.
     guard let found, let slot = table.slot(of: read.replica) else {
-      let failure = Refusals.removed(read.receipt.group, turn.status.node)
+      let failure =
+        turn.now.instant > read.deadline
+        ? turn.status.overloaded("read thread pool")
+        : Refusals.removed(read.receipt.group, turn.status.node)
       return read.fail(failure, &turn.shared.readBudget, &outputs)
     }
     if read.repeatable != nil { dirty.mark(slot) }

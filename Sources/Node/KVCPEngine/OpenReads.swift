@@ -14,6 +14,7 @@ struct OpenReads: Sendable {
     /// Bytes charged to the read budget until the read completes.
     var bytes: Int
     var keyspace: KeyspaceID
+    var deadline = Instant.distantFuture
     /// The request, if it may have to run again because of an overdue record.
     var repeatable: PendingRead?
 

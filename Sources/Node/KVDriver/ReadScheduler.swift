@@ -62,6 +62,11 @@ final class ReadScheduler<IO: NodeIO> {
     if let found = try machines.readInMemory(read.group, read.command) {
       return runner.step(.readDone(read.number, found))
     }
+    // A count can scan a whole keyspace. Under overload, the threads would otherwise work only for
+    // callers that have already given up.
+    if case .history = read.command, runner.io.now.instant > read.deadline {
+      return runner.step(.readDone(read.number, nil))
+    }
     let kind: JobKind =
       switch read.command {
       case .get: .recordRead

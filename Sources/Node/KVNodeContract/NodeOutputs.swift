@@ -96,11 +96,16 @@ package struct NodeOutputs: Sendable {
     package var number: UInt64
     package var group: GroupID
     package var command: ReadCommand
+    package var deadline: Instant
     /// The request that waits for the result.
     package var caller: Caller
     package var connection: ConnectionID { caller.connection }
 
-    package init(number: UInt64, group: GroupID, command: ReadCommand, caller: Caller) {
+    package init(
+      number: UInt64, group: GroupID, command: ReadCommand, caller: Caller,
+      deadline: Instant = .distantFuture
+    ) {
+      self.deadline = deadline
       self.number = number
       self.group = group
       self.command = command

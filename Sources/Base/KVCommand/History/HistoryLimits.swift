@@ -13,7 +13,8 @@ package enum HistoryLimits {
   package static var totalOperations: Int { 4096 }
   /// Maximum number of keys that one entry changes, and the size of the records that it replaces.
   /// A larger transaction is refused as `tooLarge`. A larger lease ends in several revisions.
-  package static var changedKeys: Int { 65_536 }
+  /// The event loop writes up to five rows for each key, well within an election timeout.
+  package static var changedKeys: Int { 16_384 }
   package static var replacedBytes: Int { 32 << 20 }
   /// Maximum number of keys of a native lease, which must end in one entry. More is refused.
   package static var nativeLeaseKeys: Int { 20 }

@@ -196,10 +196,11 @@ struct GroupReads: Sendable {
     let number = turn.shared.reads.begin(
       .init(
         replica: replica.handle, caller: read.caller, receipt: receipt, bytes: read.bytes,
-        keyspace: read.command.keyspace, repeatable: repeatable))
+        keyspace: read.command.keyspace, deadline: read.deadline, repeatable: repeatable))
     outputs.reads.append(
       NodeOutputs.Read(
-        number: number, group: replica.group, command: read.command, caller: read.caller)
+        number: number, group: replica.group, command: read.command, caller: read.caller,
+        deadline: read.deadline)
     )
   }
 

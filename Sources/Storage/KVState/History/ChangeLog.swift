@@ -77,6 +77,20 @@ struct ChangeLog<Store: StateStore> {
     return .events(events, next: next)
   }
 
+  /// Returns the number of keys that a range has gained, or `nil` if the changes are compacted or
+  /// exceed the limit.
+  func growth(of range: KeyRange, after first: Int64, through last: Int64, limit: Int)
+    throws(Interruption) -> Int64?
+  {
+    guard first >= source.head.floor, last - first <= limit else { return nil }
+    var growth: Int64 = 0
+    let rest = try scan(from: RevisionPosition(first + 1), below: last + 1, limit: limit) {
+      if range.contains($1.key) { growth += $1.kind != .put ? -1 : $1.replaced == 0 ? 1 : 0 }
+      return true
+    }
+    return rest.revision > last ? growth : nil
+  }
+
   func versions(of key: Bytes, through last: Int64, limit: Int) throws(Interruption)
     -> HistoryReply.Body
   {

@@ -2,31 +2,6 @@ internal import KVBase
 internal import KVCommand
 internal import KVLeaderless
 
-/// The number of keys that recent pages have left in their ranges, so that the next page of a list
-/// need not count them again. A count at a revision never changes.
-final class CountCache: Sendable {
-  struct Name: Equatable {
-    var keyspace: KeyspaceID
-    var revision: Int64
-    var range: KeyRange
-  }
-
-  /// The oldest count is dropped at this limit.
-  private static var limit: Int { 256 }
-  private let counts = Locked([(name: Name, count: Int64)]())
-
-  func count(of name: Name) -> Int64? { counts.withLock { $0.last { $0.name == name }?.count } }
-
-  func insert(_ count: Int64, of name: Name) {
-    var name = name
-    name.range = KeyRange(from: name.range.from.detached(), to: name.range.to?.detached())
-    counts.withLock { [name] in
-      if $0.count == Self.limit { $0.removeFirst() }
-      $0.append((name, count))
-    }
-  }
-}
-
 /// Reads the keys of a history keyspace at one revision.
 struct RangeReader<Store: StateStore> {
   private let source: HistorySource<Store>
@@ -130,12 +105,20 @@ struct RangeReader<Store: StateStore> {
     return (found, last)
   }
 
-  private func name(of range: KeyRange) -> CountCache.Name {
-    CountCache.Name(keyspace: source.keyspace, revision: revision, range: range)
+  private func count(_ range: KeyRange) throws(Interruption) -> Int64 {
+    var count: Int64?
+    if let known = source.context.counts?.latest(range, in: source.keyspace, through: revision) {
+      // Reading the changes since then is worthwhile if they are fewer than the keys.
+      count = try ChangeLog(source).growth(
+        of: range, after: known.revision, through: revision, limit: Int(known.count)
+      ).map { known.count + $0 }
+    }
+    let total = if let count { count } else { try countSpans(range) }
+    source.context.counts?.insert(total, of: range, in: source.keyspace, at: revision)
+    return total
   }
 
-  private func count(_ range: KeyRange) throws(Interruption) -> Int64 {
-    if let known = source.context.counts?.count(of: name(of: range)) { return known }
+  private func countSpans(_ range: KeyRange) throws(Interruption) -> Int64 {
     var count: Int64 = 0
     try scanSpans(in: range, descending: false) { (key, span) throws(Interruption) in
       if span.created <= revision {
@@ -170,7 +153,7 @@ struct RangeReader<Store: StateStore> {
       var rest = query.keys.range
       let (before, total) = (page.count, try count(rest))
       rest.advance(past: last.key, descending: descending)
-      source.context.counts?.insert(total - before, of: name(of: rest))
+      source.context.counts?.insert(total - before, of: rest, in: source.keyspace, at: revision)
       page.count = total
     }
     return page
