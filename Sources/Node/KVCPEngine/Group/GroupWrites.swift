@@ -87,8 +87,8 @@ struct GroupWrites: Sendable {
   mutating func raiseVersions(on replica: inout RaftReplica, in turn: inout CPTurn) -> Bool {
     let floor = turn.status.versionFloor
     guard floor > 0, replica.isLeader, raised != (floor, replica.raft.term) else { return true }
-    if CPEngineFault.restoreKeepsVersions.isPlanted { return true }
     var bodies = [CommandBody.raiseVersions(floor: floor)]
+    if CPEngineFault.restoreKeepsVersions.isPlanted { bodies = [] }
     if turn.status.copiedAt > 0 { bodies.append(.raiseRevisions(copiedAt: turn.status.copiedAt)) }
     for body in bodies {
       guard proposals.proposeInternal(body, usesReserve: true, to: &replica, now: turn.now) != nil

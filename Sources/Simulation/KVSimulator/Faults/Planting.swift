@@ -182,8 +182,7 @@ package enum Planting {
     (["watchSkipsGap", "watchRepeatsChange"], "transactions", [.watches]),
     (["lockTakenWithoutKey", "fencingTokenIgnored"], "transactions", [.locks]),
     (["watchIgnoresHistory"], "cluster-restored", [.watches]),
-    // This fault also keeps the revisions of history keyspaces.
-    (["restoreKeepsVersions"], "cluster-restored", [.locks, .revisions]),
+    (["restoreKeepsVersions"], "cluster-restored", [.locks]),
     (["versionBaseIgnored"], "cluster-backup", [.locks]),
     (["loadingGroupServesReads"], "cluster-backup", [.readContent]),
     (["lostSagaRunsAgain"], "cluster-recovered", [.sagas]),

@@ -37,7 +37,7 @@ struct CheckedRevisionWatch {
     watch.advance(client, world)
     guard let origin = watch.machine.origin else { return watch.machine.error == nil }
     if origin.revision < acknowledged {
-      world.violate(.realTime, "stale watch origin: \(origin.revision) < \(acknowledged)")
+      world.violate(.realTime, "a watch began at \(origin.revision) after revision \(acknowledged)")
     }
     if next == 0 { next = origin.revision + 1 }
     if let page = watch.machine.take() { check(page, model, world) }
