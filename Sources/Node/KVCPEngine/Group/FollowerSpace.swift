@@ -120,7 +120,7 @@ enum LeaderSpace {
     of encoded: Bytes, by raft: RaftCore, now: Instant, _ status: NodeStatus
   ) -> Failure? {
     guard let command = try? Command(decoding: encoded),
-      command.addsData || command.deletesRange(in: status.historyKeyspaces)
+      command.addsData || command.deletes(in: status.historyKeyspaces)
     else { return nil }
     let group = raft.group
     let voters = raft.configuration.voters
@@ -151,28 +151,26 @@ extension TransactionOperation {
 }
 
 extension HistoryRequest {
-  /// A delete copies its records into the history, so that of a range could use up the reserve.
+  /// A delete copies its records into the history, so deletes could use up the reserve.
   fileprivate var addsData: Bool {
     switch self {
-    case .operation(let operation):
-      !operation.allSatisfy {
-        switch $0 {
-        case .put, .delete(.range, _): false
-        case .range, .delete(.key, _), .transaction: true
-        }
-      }
-    case .grant, .beginImport, .load: true
-    case .head, .size, .changes, .versions, .compact, .renew, .revoke, .lease, .leases,
-      .finishImport:
-      false
+    case .operation, .grant, .revoke, .beginImport, .load: true
+    case .head, .size, .changes, .versions, .compact, .renew, .lease, .leases, .finishImport: false
     }
   }
 }
 
 extension Command {
-  fileprivate func deletesRange(in keyspaces: [KeyspaceID]) -> Bool {
+  /// Whether this is a native delete in one of these history keyspaces.
+  fileprivate func deletes(in keyspaces: [KeyspaceID]) -> Bool {
+    if case .mutate(let keyspace, _, .delete) = body { return keyspaces.contains(keyspace) }
     guard case .transaction(let all) = body, keyspaces.contains(all.keyspace) else { return false }
-    return (all.then + all.otherwise).contains { if case .deleteRange = $0 { true } else { false } }
+    return (all.then + all.otherwise).contains {
+      switch $0 {
+      case .deleteRange, .mutate(_, .delete, _), .revokeLease: true
+      default: false
+      }
+    }
   }
 
   /// Whether this is a client's write that can add data. An operator's command to a saga is sent as

@@ -165,6 +165,25 @@ import Testing
     #expect(try count(cluster.get("k", .stale)) == 0)
   }
 
+  @Test func aFullDiskRefusesDeletesThatAddHistory() throws {
+    let (history, meta) = (KeyspaceID(2), try #require(cluster.leader(of: .meta)))
+    let creation = MetaCommand.createHistoryKeyspace(name: "h", retentionSeconds: 0)
+    _ = try cluster.ask(meta, cluster.mutation(.meta(creation)))
+    try cluster.run(milliseconds: 500)
+    try cluster.fill([0, 1, 2], to: .full)
+    let deletes: [CommandBody] = [
+      .mutate(keyspace: history, key: "k", .delete()),
+      .transaction(Transaction(keyspace: history, then: [.mutate("k", .delete(), .standard)])),
+      .history(history, .operation(.delete(.key("k"), returnsPrevious: false))),
+      .history(history, .revoke(1, prefixes: [""])),
+    ]
+    for body in deletes {
+      #expect(try cluster.askLeader(cluster.mutation(body))?.diskFullReason != nil)
+    }
+    #expect(
+      try cluster.askLeader(cluster.mutation(.history(history, .compact(1))))?.commandResult != nil)
+  }
+
   @Test func anOverloadedLeaderAcceptsRenewals() throws {
     let lease = try grant(for: 200)
     cluster.nodes[leader].isUnderPressure = true
