@@ -224,7 +224,7 @@ enum SelfTestCatalogue {
     "transactionTorn": "a failed transaction keeps the writes of its earlier operations",
     "comparisonsIgnored": "a transaction runs its first branch without evaluating its comparisons",
     "idempotencyKeyIgnored": "a transaction that is repeated with its idempotency key runs again",
-    "idempotencyFingerprintIgnored": "a reused idempotency key returns another request's result",
+    "idempotencyReuseIgnored": "a reused idempotency key returns another request's result",
     "sagaNotToldOfWrite": "a saga's compensation overwrites a transaction's write",
     "expiryByLogTime": "records expire early when a leader's wall clock jumps ahead",
     "overdueHiddenLocally": "a read hides an overdue record before its expiry is committed",

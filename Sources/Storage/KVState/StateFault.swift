@@ -44,7 +44,7 @@ package enum StateFault: String, PlantedFault {
   /// A repeated transaction runs again although its idempotency key is stored.
   case idempotencyKeyIgnored
   /// Another request with a used idempotency key gets the first request's result.
-  case idempotencyFingerprintIgnored
+  case idempotencyReuseIgnored
   /// A transaction writes a key without telling the sagas, whose compensation then overwrites it.
   case sagaNotToldOfWrite
   /// Deadlines are measured in log time, which jumps with a leader's wall clock.

@@ -25,7 +25,7 @@ var (
 	clients   = flag.Int("clients", 64, "number of clients")
 	seconds   = flag.Float64("seconds", 10, "measurement time; with fill on Valkey, the time limit")
 	warmup    = flag.Float64("warmup", 2, "seconds of load before the measurement")
-	op        = flag.String("op", "put", "put, get, mixed, scan, txn, watch, lock, update, list or fill")
+	op        = flag.String("op", "put", "put, get, mixed, scan, txn, watch, lock, update, list, fill")
 	keys      = flag.Int("keys", 100000, "number of distinct keys")
 	valueSize = flag.Int("value-size", 256, "size of each value in bytes")
 	writes    = flag.Int("writes", 0, "percentage of puts with mixed, or of inserts with scan")

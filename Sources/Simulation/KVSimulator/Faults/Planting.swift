@@ -172,7 +172,7 @@ package enum Planting {
       ["transactionTorn", "comparisonsIgnored", "sagaNotToldOfWrite"], "transactions",
       [.transactions]
     ),
-    (["idempotencyKeyIgnored", "idempotencyFingerprintIgnored"], "transactions", [.transactions]),
+    (["idempotencyKeyIgnored", "idempotencyReuseIgnored"], "transactions", [.transactions]),
     (["expiryByLogTime"], "transactions", [.elapsedTime, .expiry]),
     // A wrong deadline or lease can show in a transaction's result before anything expires.
     (

@@ -69,7 +69,7 @@ struct IdempotencyTable<Store: StateStore> {
     guard stored.deadline > context.elapsedMilliseconds, !StateFault.idempotencyKeyIgnored.isPlanted
     else { return nil }
     let row = try source.decode(stored.value, IdempotencyRow.init(from:))
-    guard row.fingerprint == id.fingerprint || StateFault.idempotencyFingerprintIgnored.isPlanted
+    guard row.fingerprint == id.fingerprint || StateFault.idempotencyReuseIgnored.isPlanted
     else {
       return .transactionRefused(.idempotencyKeyReused)
     }
