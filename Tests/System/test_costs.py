@@ -62,7 +62,9 @@ def connect(cluster: Cluster, case: Case, user: Credentials):
     port = cluster.port(1, case.port)
     if case.port == HTTP:
         return user.connect(port)
-    return RESPClient(port, user) if case.port == REDIS else Link(port, user).greeted()
+    if case.port == REDIS:
+        return RESPClient(port, user)
+    return Link(port, user, newest_protocol=9).greeted()
 
 
 def request_bytes(case: Case, size: int, user: Credentials) -> bytes:
