@@ -138,12 +138,22 @@ def test_buffers_stay_within_the_budget(node, connect, kind):
         if kind == "incomplete requests":
             client.send(headers(n, RANGE), message(n, bytes(250_000), declared=1 << 20))
         else:
-            client.send(headers(n, RANGE), message(n, b"\x0a\x01m"))
+            client.send(headers(n, TXN), message(n, b"\x12\x05\x0a\x03\x0a\x01m"))
             client.wait_for(http2.HEADERS)
         if not client.ping():
             break
     assert node.http().metric("kv_connections_evicted_total") == before + 1
     assert bystander.ping()
+
+
+def test_unread_ranges_are_refused_before_their_connection_is_closed(node, connect):
+    node.etcd().call("Put", key=b"m", value=bytes(1 << 20))
+    client, before = connect(), ended(node, RANGE, "resource_exhausted")
+    for n in range(1, 600, 2):
+        client.send(headers(n, RANGE), message(n, b"\x0a\x01m"))
+        client.wait_for(http2.HEADERS)
+    assert client.ping()
+    assert ended(node, RANGE, "resource_exhausted") > before
 
 
 @pytest.mark.full
