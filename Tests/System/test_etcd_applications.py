@@ -190,5 +190,7 @@ def test_patroni(secure, application, port, is_short):
     first.stop(signal.SIGTERM if is_short else signal.SIGKILL)
     second.await_role("/primary")
     assert leader().value.decode() == second.name
+    # Patroni reports the new role before PostgreSQL has finished its promotion.
+    seconds_until(lambda: second.query("SELECT pg_is_in_recovery()") == [False], "the promotion")
     second.query("INSERT INTO orders VALUES (2)")
     second.await_orders(1, 2)

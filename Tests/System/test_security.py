@@ -231,12 +231,15 @@ def check_connections(cluster: Cluster, users: Users, invalid: dict[str, Credent
     # No sample has a key to which these users have access.
     lines = (ROOT / "Tests/Golden/requests.txt").read_text().splitlines()[1:]
     samples = {name: bytes.fromhex(text) for name, text in map(str.split, lines)}
-    for user in (users.reader, users.writer):
+    # Head, size and the list of leases need any grant, and a lease's grant and renewal need any
+    # write grant. They then get status 3, because the keyspace has no history.
+    for user, kinds in ((users.reader, (1, 2, 10)), (users.writer, (1, 2, 6, 7, 10))):
+        permitted = {"map": 0} | {f"history-{kind}": 3 for kind in kinds}
         with Link(port, user) as link:
             link.greeted()
             for name, request in samples.items():
                 response = link.call(request).data
-                expected = 0 if name == "map" else PERMISSION_DENIED
+                expected = permitted.get(name, PERMISSION_DENIED)
                 assert response[0] == expected, f"the request '{name}' got {response!r}"
     print(f"{len(cases)} refused connections, and {len(samples)} requests of 2 users")
 
