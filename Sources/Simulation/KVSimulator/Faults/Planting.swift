@@ -32,10 +32,15 @@ package enum Planting {
   package static func firstSeed(of name: String) -> UInt64 { knownSeeds[name] ?? 1 }
 
   private static let knownSeeds: [String: UInt64] = [
-    "readWithoutMajority": 65, "leaseReadAfterLease": 117, "compactedPastFlush": 46,
-    "installBeforeDurable": 28, "allWithQuorumClocks": 26, "readWithoutWriteBack": 29,
-    "staleMapObeyed": 44, "joinedMapNotReplayed": 13, "sagasJudgedEarly": 36,
-    "rewriteCutShort": 8, "watchSkipsGap": 4, "watchSkipsRevisions": 2,
+    "readWithoutMajority": 65, "leaseReadAfterLease": 117, "compactedPastFlush": 222,
+    "installBeforeDurable": 28, "allWithQuorumClocks": 34, "readWithoutWriteBack": 41,
+    "staleMapObeyed": 50, "joinedMapNotReplayed": 17, "sagasJudgedEarly": 52, "rewriteCutShort": 10,
+    "watchSkipsGap": 4, "watchSkipsRevisions": 2, "commitOldTermByCounting": 8,
+    "electionWithoutMajority": 3, "lostAppendNotRepeated": 3, "diskReadsUnbounded": 4,
+    "batchesUnbounded": 8, "sagaStepRepeated": 5, "configurationAtApply": 3,
+    "removedReplicaVotes": 3, "epochIgnored": 4, "deletionForgottenByAge": 3,
+    "committedBeforeExchange": 3, "fenceIgnored": 4, "commitNotTakenFirst": 5,
+    "versionTimeStalls": 4, "writeWithoutClocks": 11, "scanWithoutWriteBack": 3,
   ]
 
   /// Faults that share a profile and checks. A test verifies that each fault is listed once.
