@@ -148,10 +148,7 @@ extension APEntries {
   }
 
   private static func entry(from reader: inout ByteReader) throws(WireError) -> APEntry {
-    let raw = try reader.read(UInt8.self)
-    guard let kind = Kind(rawValue: raw) else {
-      throw .unknownValue(what: "kind of ap entry", value: UInt64(raw))
-    }
+    let kind: Kind = try reader.readCase(what: "kind of ap entry")
     switch kind {
     case .update:
       let floor = HybridTime(try reader.read(UInt64.self))

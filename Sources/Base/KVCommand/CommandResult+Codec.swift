@@ -117,10 +117,7 @@ extension CommandResult {
       }
       self = .sagaRefused(refusal)
     case 25:
-      let raw = try reader.read(UInt8.self)
-      guard let refusal = MemberRefusal(rawValue: raw) else {
-        throw .unknownValue(what: "membership rejection reason", value: UInt64(raw))
-      }
+      let refusal: MemberRefusal = try reader.readCase(what: "membership rejection reason")
       self = .memberRefused(refusal)
     case 24: self = .sagaAhead(milliseconds: try reader.read(UInt64.self))
     case 27: self = .restoreRefused(try RestoreRefusal(from: &reader))

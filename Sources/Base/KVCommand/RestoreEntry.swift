@@ -159,11 +159,7 @@ package enum RestoreRefusal: UInt8, Sendable {
   case invalidRows = 6
 
   init(from reader: inout ByteReader) throws(WireError) {
-    let raw = try reader.read(UInt8.self)
-    guard let refusal = RestoreRefusal(rawValue: raw) else {
-      throw .unknownValue(what: "restore rejection reason", value: UInt64(raw))
-    }
-    self = refusal
+    self = try reader.readCase(what: "restore rejection reason")
   }
 
   package var text: String {

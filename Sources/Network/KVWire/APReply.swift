@@ -50,10 +50,7 @@ package struct APReceipt: Hashable, Sendable {
   }
 
   package init(from reader: inout ByteReader) throws(WireError) {
-    let raw = try reader.read(UInt8.self)
-    guard let level = Consistency(rawValue: raw) else {
-      throw .unknownValue(what: "consistency", value: UInt64(raw))
-    }
+    let level: Consistency = try reader.readCase(what: "consistency")
     self.level = level
     node = NodeID(try reader.read(UInt32.self))
     partition = PartitionID(try reader.read(UInt16.self))

@@ -98,10 +98,7 @@ package struct Receipt: Hashable, Sendable {
   }
 
   package init(from reader: inout ByteReader) throws(WireError) {
-    let raw = try reader.read(UInt8.self)
-    guard let served = Served(rawValue: raw) else {
-      throw .unknownValue(what: "serving method", value: UInt64(raw))
-    }
+    let served: Served = try reader.readCase(what: "serving method")
     self.served = served
     node = NodeID(try reader.read(UInt32.self))
     group = GroupID(try reader.read(UInt32.self))

@@ -195,20 +195,14 @@ extension Reply {
 
   package init(decoding bytes: Bytes) throws(WireError) {
     var reader = ByteReader(bytes)
-    let rawCode = try reader.read(UInt8.self)
-    guard let code = StatusCode(rawValue: rawCode) else {
-      throw .unknownValue(what: "status", value: UInt64(rawCode))
-    }
+    let code: StatusCode = try reader.readCase(what: "status")
     let notStarted = try reader.readBool()
     guard code == .ok else {
       self = .failed(try Failure(from: &reader, code: code, notStarted: notStarted))
       try reader.finish()
       return
     }
-    let rawKind = try reader.read(UInt8.self)
-    guard let kind = Kind(rawValue: rawKind) else {
-      throw .unknownValue(what: "reply kind", value: UInt64(rawKind))
-    }
+    let kind: Kind = try reader.readCase(what: "reply kind")
     switch kind {
     case .applied:
       self = try Self.applied(from: &reader)

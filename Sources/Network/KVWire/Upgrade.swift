@@ -8,11 +8,7 @@ package enum UpgradeAction: UInt8, Sendable {
   case release = 2
 
   init(from reader: inout ByteReader) throws(WireError) {
-    let raw = try reader.read(UInt8.self)
-    guard let action = UpgradeAction(rawValue: raw) else {
-      throw .unknownValue(what: "upgrade action", value: UInt64(raw))
-    }
-    self = action
+    self = try reader.readCase(what: "upgrade action")
   }
 }
 

@@ -159,10 +159,7 @@ package struct WatchProgress: Hashable, Sendable {
     var parts: [WatchProgress] = []
     for _ in 0..<(try reader.readCount(limit: Limits.partitions, minimumSize: 19, what: "parts")) {
       let partition = PartitionID(try reader.read(UInt16.self))
-      let raw = try reader.read(UInt8.self)
-      guard let status = Status(rawValue: raw) else {
-        throw .unknownValue(what: "watch status", value: UInt64(raw))
-      }
+      let status: Status = try reader.readCase(what: "watch status")
       var part = WatchProgress(partition, status, through: LogIndex(try reader.read(UInt64.self)))
       let leader = try reader.read(UInt32.self)
       part.leader = leader == 0 ? nil : NodeID(leader)

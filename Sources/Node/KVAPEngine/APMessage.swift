@@ -244,10 +244,7 @@ extension APMessage {
       }
       return .updateAnswer(operation: number, answer)
     case .read:
-      let raw = try reader.read(UInt8.self)
-      guard let policy = ConflictPolicy(rawValue: raw) else {
-        throw .unknownValue(what: "conflict policy", value: UInt64(raw))
-      }
+      let policy: ConflictPolicy = try reader.readCase(what: "conflict policy")
       let known = try Version(from: &reader)
       return .read(operation: number, try KeyName(from: &reader), policy, known: known)
     case .readAnswer:

@@ -145,10 +145,7 @@ extension PeerMessage {
       self = heartbeat.peerMessage
       return
     }
-    let raw = try reader.read(UInt8.self)
-    guard let kind = Kind(rawValue: raw) else {
-      throw .unknownValue(what: "peer message", value: UInt64(raw))
-    }
+    let kind: Kind = try reader.readCase(what: "peer message")
     from = envelope.from
     to = envelope.to
     group = GroupID(try reader.read(UInt32.self))

@@ -171,10 +171,7 @@ package enum LogRecordCodec {
   private static func decodeReplica(
     from reader: inout ByteReader
   ) throws(WireError) -> (Plane, PartitionID) {
-    let raw = try reader.read(UInt8.self)
-    guard let plane = Plane(rawValue: raw) else {
-      throw .unknownValue(what: "plane", value: UInt64(raw))
-    }
+    let plane: Plane = try reader.readCase(what: "plane")
     return (plane, PartitionID(try reader.read(UInt16.self)))
   }
 

@@ -48,10 +48,7 @@ package struct SagaEvent: Hashable, Sendable {
   }
 
   init(from reader: inout ByteReader) throws(WireError) {
-    let raw = try reader.read(UInt8.self)
-    guard let kind = Kind(rawValue: raw) else {
-      throw .unknownValue(what: "saga event kind", value: UInt64(raw))
-    }
+    let kind: Kind = try reader.readCase(what: "saga event kind")
     self.kind = kind
     step = try reader.readStepNumber()
     milliseconds = try reader.read(UInt64.self)

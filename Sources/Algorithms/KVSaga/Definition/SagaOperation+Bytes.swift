@@ -41,10 +41,7 @@ extension SagaOperation {
     let keyspace = KeyspaceID(try reader.read(UInt32.self))
     let key = try reader.readKey()
     let mutation = try KeyMutation(withKindFrom: &reader)
-    let rawRole = try reader.read(UInt8.self)
-    guard let role = Role(rawValue: rawRole) else {
-      throw .unknownValue(what: "saga step role", value: UInt64(rawRole))
-    }
+    let role: Role = try reader.readCase(what: "saga step role")
     let flags = try reader.read(UInt8.self)
     guard flags & ~Self.flags == 0 else {
       throw .unknownValue(what: "saga step flags", value: UInt64(flags))

@@ -150,10 +150,7 @@ extension SagaValue {
         pieces.append(.bytes(try reader.readSized(limit: Limits.sagaPlanBytes, what: "value")))
       case 2:
         let step = try reader.readStepNumber()
-        let raw = try reader.read(UInt8.self)
-        guard let field = Field(rawValue: raw) else {
-          throw .unknownValue(what: "saga step result field", value: UInt64(raw))
-        }
+        let field: Field = try reader.readCase(what: "saga step result field")
         pieces.append(.answer(step: step, field))
       default: throw .unknownValue(what: "saga value piece kind", value: UInt64(kind))
       }

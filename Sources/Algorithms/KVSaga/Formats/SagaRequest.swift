@@ -41,10 +41,7 @@ package enum SagaRequest: Hashable, Sendable {
       plan.noteReplacements()
       self = .start(plan)
     case 2:
-      let raw = try reader.read(UInt8.self)
-      guard let command = SagaRecord.OperatorCommand(rawValue: raw) else {
-        throw .unknownValue(what: "saga operator command", value: UInt64(raw))
-      }
+      let command: SagaRecord.OperatorCommand = try reader.readCase(what: "saga operator command")
       self = .command(command)
     default: throw .unknownValue(what: "saga request kind", value: UInt64(kind))
     }

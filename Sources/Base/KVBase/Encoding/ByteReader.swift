@@ -80,6 +80,30 @@ package struct ByteReader: Sendable {
     return count
   }
 
+  /// Reads the u8 raw value of an enum.
+  @inlinable
+  package mutating func readCase<Case: RawRepresentable<UInt8>>(what: StaticName) throws(WireError)
+    -> Case
+  {
+    let raw = try read(UInt8.self)
+    guard let value = Case(rawValue: raw) else {
+      throw .unknownValue(what: what, value: UInt64(raw))
+    }
+    return value
+  }
+
+  /// Reads a u32 count, and then that many elements.
+  @inlinable
+  package mutating func readList<Element>(
+    limit: Int = .max, _ element: (inout ByteReader) throws(WireError) -> Element
+  ) throws(WireError) -> [Element] {
+    var list: [Element] = []
+    for _ in 0..<(try readCount(limit: limit, minimumSize: 1, what: "list")) {
+      list.append(try element(&self))
+    }
+    return list
+  }
+
   /// Reads all remaining bytes.
   @inlinable
   package mutating func readRest() -> Bytes {

@@ -100,6 +100,15 @@ package struct ByteWriter: Sendable {
 
   @inlinable package mutating func append(short text: String) { append(short: Bytes(text)) }
 
+  /// Appends a u32 count, and then the elements.
+  @inlinable
+  package mutating func append<Element>(
+    list: [Element], _ encode: (Element, inout ByteWriter) -> Void
+  ) {
+    append(UInt32(list.count))
+    for element in list { encode(element, &self) }
+  }
+
   /// Overwrites a previously written integer, such as a length or checksum that is known only at
   /// the end.
   @inlinable

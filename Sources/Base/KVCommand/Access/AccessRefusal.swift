@@ -30,10 +30,6 @@ package enum AccessRefusal: UInt8, Error, Sendable, CaseIterable {
   }
 
   init(from reader: inout ByteReader) throws(WireError) {
-    let raw = try reader.read(UInt8.self)
-    guard let refusal = Self(rawValue: raw) else {
-      throw .unknownValue(what: "access rejection reason", value: UInt64(raw))
-    }
-    self = refusal
+    self = try reader.readCase(what: "access rejection reason")
   }
 }

@@ -32,10 +32,7 @@ package struct Grant: Hashable, Sendable {
     var grants: [Grant] = []
     let count = try reader.readCount(limit: AccessLimits.grants, minimumSize: 4, what: "grants")
     for _ in 0..<count {
-      let raw = try reader.read(UInt8.self)
-      guard let permission = Permission(rawValue: raw) else {
-        throw .unknownValue(what: "permission", value: UInt64(raw))
-      }
+      let permission: Permission = try reader.readCase(what: "permission")
       let keyspace = try reader.readBool() ? KeyspaceID(try reader.read(UInt32.self)) : nil
       let prefix = try reader.readShort(limit: Limits.keyBytes, what: "prefix")
       grants.append(Grant(permission, keyspace, prefix: prefix.detached()))

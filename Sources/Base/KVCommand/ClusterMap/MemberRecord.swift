@@ -76,10 +76,7 @@ package struct MemberRecord: Hashable, Sendable {
     for _ in 0..<(try reader.read(UInt8.self)) {
       lostDirectoryIDs.append(try reader.read(UInt64.self))
     }
-    let raw = try reader.read(UInt8.self)
-    guard let state = State(rawValue: raw) else {
-      throw .unknownValue(what: "member state", value: UInt64(raw))
-    }
+    let state: State = try reader.readCase(what: "member state")
     self.state = state
   }
 }

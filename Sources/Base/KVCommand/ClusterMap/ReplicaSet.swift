@@ -105,11 +105,7 @@ package enum MoveStage: UInt8, Sendable {
   package var isJoint: Bool { self == .joint || self == .ready }
 
   package init(from reader: inout ByteReader) throws(WireError) {
-    let raw = try reader.read(UInt8.self)
-    guard let stage = MoveStage(rawValue: raw) else {
-      throw .unknownValue(what: "move stage", value: UInt64(raw))
-    }
-    self = stage
+    self = try reader.readCase(what: "move stage")
   }
 }
 

@@ -144,36 +144,4 @@ extension ByteReader {
   package mutating func readStoredValue() throws(WireError) -> Bytes {
     try readSized(limit: HistoryLimits.valueBytes, what: "value")
   }
-
-  /// Reads the u8 raw value of an enum.
-  package mutating func readCase<Case: RawRepresentable<UInt8>>(what: StaticName) throws(WireError)
-    -> Case
-  {
-    let raw = try read(UInt8.self)
-    guard let value = Case(rawValue: raw) else {
-      throw .unknownValue(what: what, value: UInt64(raw))
-    }
-    return value
-  }
-
-  /// Reads a u32 count, and then that many elements.
-  package mutating func readList<Element>(
-    limit: Int = Limits.frameBytes, _ element: (inout ByteReader) throws(WireError) -> Element
-  ) throws(WireError) -> [Element] {
-    var list: [Element] = []
-    for _ in 0..<(try readCount(limit: limit, minimumSize: 1, what: "list")) {
-      list.append(try element(&self))
-    }
-    return list
-  }
-}
-
-extension ByteWriter {
-  /// Appends a u32 count, and then the elements.
-  package mutating func append<Element>(
-    list: [Element], _ encode: (Element, inout ByteWriter) -> Void
-  ) {
-    append(UInt32(list.count))
-    for element in list { encode(element, &self) }
-  }
 }

@@ -44,10 +44,7 @@ package enum KeyMutation: Hashable, Sendable {
   }
 
   package init(withKindFrom reader: inout ByteReader) throws(WireError) {
-    let raw = try reader.read(UInt8.self)
-    guard let kind = Kind(rawValue: raw) else {
-      throw .unknownValue(what: "mutation", value: UInt64(raw))
-    }
+    let kind: Kind = try reader.readCase(what: "mutation")
     try self.init(kind, from: &reader)
   }
 

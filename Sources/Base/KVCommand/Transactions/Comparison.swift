@@ -68,10 +68,7 @@ package struct Comparison: Hashable, Sendable {
 
   init(from reader: inout ByteReader) throws(WireError) {
     key = try reader.readKey()
-    let raw = try reader.read(UInt8.self)
-    guard let relation = Relation(rawValue: raw) else {
-      throw .unknownValue(what: "relation", value: UInt64(raw))
-    }
+    let relation: Relation = try reader.readCase(what: "relation")
     self.relation = relation
     switch try reader.read(UInt8.self) {
     case 1: operand = .version(LogIndex(try reader.read(UInt64.self)))

@@ -98,10 +98,6 @@ package enum TransactionRefusal: UInt8, Error, Sendable, CaseIterable {
   }
 
   init(from reader: inout ByteReader) throws(WireError) {
-    let raw = try reader.read(UInt8.self)
-    guard let refusal = Self(rawValue: raw) else {
-      throw .unknownValue(what: "transaction rejection reason", value: UInt64(raw))
-    }
-    self = refusal
+    self = try reader.readCase(what: "transaction rejection reason")
   }
 }

@@ -109,10 +109,7 @@ package struct Hello: Hashable, Sendable {
 
   package init(decoding bytes: Bytes) throws(WireError) {
     var reader = ByteReader(bytes)
-    let raw = try reader.read(UInt8.self)
-    guard let role = Role(rawValue: raw) else {
-      throw .unknownValue(what: "role", value: UInt64(raw))
-    }
+    let role: Role = try reader.readCase(what: "role")
     self.role = role
     lowestVersion = try reader.read(UInt16.self)
     highestVersion = try reader.read(UInt16.self)
@@ -121,10 +118,7 @@ package struct Hello: Hashable, Sendable {
     creationDigest = try reader.read(UInt64.self)
     node = NodeID(try reader.read(UInt32.self))
     directoryID = try reader.read(UInt64.self)
-    let rawState = try reader.read(UInt8.self)
-    guard let bootstrapState = BootstrapState(rawValue: rawState) else {
-      throw .unknownValue(what: "bootstrap state", value: UInt64(rawState))
-    }
+    let bootstrapState: BootstrapState = try reader.readCase(what: "bootstrap state")
     self.bootstrapState = bootstrapState
     frameBytes = try reader.read(UInt32.self)
     software = try reader.readText(limit: Limits.addressBytes, what: "software")

@@ -21,11 +21,7 @@ package enum AccessQuery: UInt8, Sendable, CaseIterable {
   case everyone = 1
 
   init(from reader: inout ByteReader) throws(WireError) {
-    let raw = try reader.read(UInt8.self)
-    guard let query = Self(rawValue: raw) else {
-      throw .unknownValue(what: "access query", value: UInt64(raw))
-    }
-    self = query
+    self = try reader.readCase(what: "access query")
   }
 }
 
@@ -56,10 +52,7 @@ package struct AccessReport: Hashable, Sendable {
 
   init(from reader: inout ByteReader) throws(WireError) {
     epoch = Epoch(try reader.read(UInt64.self))
-    let raw = try reader.read(UInt8.self)
-    guard let mode = TLSMode(rawValue: raw) else {
-      throw .unknownValue(what: "TLS mode", value: UInt64(raw))
-    }
+    let mode: TLSMode = try reader.readCase(what: "TLS mode")
     self.mode = mode
     caller = try reader.readText(limit: AccessLimits.nameBytes, what: "user name")
     table = try AccessTable(from: &reader)

@@ -29,10 +29,7 @@ package struct MemberReport: Hashable, Sendable {
   }
 
   package init(from reader: inout ByteReader) throws(WireError) {
-    let raw = try reader.read(UInt8.self)
-    guard let liveness = Liveness(rawValue: raw) else {
-      throw .unknownValue(what: "liveness", value: UInt64(raw))
-    }
+    let liveness: Liveness = try reader.readCase(what: "liveness")
     self.liveness = liveness
     sinceMilliseconds = try reader.read(UInt64.self)
     load = try reader.read(UInt16.self)

@@ -170,10 +170,7 @@ package struct NodeReport: Hashable, Sendable {
     peers = []
     for _ in 0..<(try reader.readCount(limit: Limits.nodes, minimumSize: 39, what: "peers")) {
       let node = NodeID(try reader.read(UInt32.self))
-      let raw = try reader.read(UInt8.self)
-      guard let link = Peer.Link(rawValue: raw) else {
-        throw .unknownValue(what: "link", value: UInt64(raw))
-      }
+      let link: Peer.Link = try reader.readCase(what: "link")
       var peer = Peer(node: node, link: link, sinceMilliseconds: try reader.read(UInt64.self))
       peer.member = try MemberReport(from: &reader)
       peers.append(peer)
@@ -188,10 +185,7 @@ package struct NodeReport: Hashable, Sendable {
 extension NodeReport.Group {
   init(from reader: inout ByteReader, format: UInt8) throws(WireError) {
     group = GroupID(try reader.read(UInt32.self))
-    let raw = try reader.read(UInt8.self)
-    guard let role = RaftRole(rawValue: raw) else {
-      throw .unknownValue(what: "role", value: UInt64(raw))
-    }
+    let role: RaftRole = try reader.readCase(what: "role")
     self.role = role
     term = Term(try reader.read(UInt64.self))
     leader = NodeID(try reader.read(UInt32.self))

@@ -52,10 +52,7 @@ package struct PeerEnvelope: Hashable, Sendable {
   }
 
   package init(from reader: inout ByteReader) throws(WireError) {
-    let raw = try reader.read(UInt8.self)
-    guard let service = PeerService(rawValue: raw) else {
-      throw .unknownValue(what: "peer message service", value: UInt64(raw))
-    }
+    let service: PeerService = try reader.readCase(what: "peer message service")
     self.service = service
     from = ReplicaID(rawValue: try reader.read(UInt64.self))
     to = ReplicaID(rawValue: try reader.read(UInt64.self))
