@@ -31,16 +31,11 @@ struct RecoveredGroup<Store: StateStore> {
     _ keyspace: KeyspaceID, visit: (BackupPage.Row) throws(StorageError) -> Void
   ) throws(StorageError) {
     let range = key.records(of: keyspace)
-    var problem: StorageError?
-    try store.makeView().scan(from: range.from, to: range.to, descending: false) { row, value in
-      do throws(StorageError) {
-        try visit(BackupPage.Row(keyspace: keyspace, key: StateKey.userKey(in: row), value: value))
-      } catch {
-        problem = error
-      }
-      return problem == nil
-    }
-    if let problem { throw problem }
+    _ = try store.makeView().scanResult(from: range.from, to: range.to) {
+      (row, value) throws(StorageError) in
+      try visit(BackupPage.Row(keyspace: keyspace, key: StateKey.userKey(in: row), value: value))
+      return true
+    }.get()
   }
 
   /// Returns the user keyspaces that have records, with one seek for each.

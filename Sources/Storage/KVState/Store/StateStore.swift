@@ -96,3 +96,24 @@ package protocol StateView: AnyObject {
     from: Bytes, to: Bytes, descending: Bool, visit: (_ key: Bytes, _ value: Bytes) -> Bool
   ) throws(StorageError)
 }
+
+extension StateView {
+  /// Scans until `visit` returns false or throws. Returns whether the scan has reached its end, or
+  /// the error of `visit`.
+  package func scanResult<Failure>(
+    from: Bytes, to: Bytes, descending: Bool = false,
+    visit: (_ key: Bytes, _ value: Bytes) throws(Failure) -> Bool
+  ) throws(StorageError) -> Result<Bool, Failure> {
+    var result = Result<Bool, Failure>.success(true)
+    try scan(from: from, to: to, descending: descending) { key, value in
+      do throws(Failure) {
+        if try visit(key, value) { return true }
+        result = .success(false)
+      } catch {
+        result = .failure(error)
+      }
+      return false
+    }
+    return result
+  }
+}

@@ -75,22 +75,18 @@ struct RecordSource<Store: StateStore> {
   ) throws(Interruption) -> Bool {
     guard case .view(let view) = origin else { throw .needsView }
     let to = range.to.map { stateKey.record(keyspace, $0) } ?? stateKey.records(of: keyspace).to
-    var (isComplete, interruption) = (true, Interruption?.none)
+    let from = stateKey.record(keyspace, range.from)
+    let result: Result<Bool, Interruption>
     do throws(StorageError) {
-      try view.scan(from: stateKey.record(keyspace, range.from), to: to, descending: descending) {
-        do throws(Interruption) {
-          let key = StateKey.userKey(in: $0)
-          isComplete = try visit(key, record(key, stored: $1))
-        } catch {
-          (isComplete, interruption) = (false, error)
-        }
-        return isComplete
+      result = try view.scanResult(from: from, to: to, descending: descending) {
+        (row, stored) throws(Interruption) in
+        let key = StateKey.userKey(in: row)
+        return try visit(key, record(key, stored: stored))
       }
     } catch {
       throw .storage(error)
     }
-    if let interruption { throw interruption }
-    return isComplete
+    return try result.get()
   }
 
   private func record(_ key: Bytes, stored: Bytes) throws(Interruption) -> Record {
