@@ -84,6 +84,13 @@ struct KeySpan {
   /// 0 while the key exists.
   var deleted: Int64
 
+  func encode(into writer: inout ByteWriter) {
+    writer.append(created)
+    writer.append(deleted)
+  }
+}
+
+extension KeySpan {
   init(from reader: inout ByteReader) throws(WireError) {
     (created, deleted) = (try reader.read(), try reader.read())
   }
@@ -98,6 +105,15 @@ struct PastRecord {
   var endedBy: Change.Kind
   var value: Bytes
 
+  /// Returns the rest of the encoding, which is not copied.
+  func encodeHeader(into writer: inout ByteWriter) -> Bytes {
+    writer.append(end)
+    writer.append(endedBy.rawValue)
+    return value
+  }
+}
+
+extension PastRecord {
   init(from reader: inout ByteReader) throws(WireError) {
     (end, endedBy) = (try reader.read(), try reader.readCase(what: "kind of change"))
     value = reader.readRest()
@@ -112,6 +128,17 @@ struct ChangeRow {
   var replaced: Int64
   var key: Bytes
 
+  /// Returns the rest of the encoding, which is not copied.
+  func encodeHeader(into writer: inout ByteWriter) -> Bytes {
+    writer.append(kind.rawValue)
+    writer.append(elapsedMilliseconds)
+    writer.append(replaced)
+    writer.append(UInt16(key.count))
+    return key
+  }
+}
+
+extension ChangeRow {
   init(from reader: inout ByteReader) throws(WireError) {
     (kind, elapsedMilliseconds) = (try reader.readCase(what: "kind of change"), try reader.read())
     (replaced, key) = (try reader.read(), try reader.readKey())

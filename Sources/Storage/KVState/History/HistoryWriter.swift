@@ -23,16 +23,16 @@ struct HistoryWriter {
     index(name, from: old, to: new, state.key, &batch)
     if let before {
       begin(.past, name, old.modified, stamp: old, state.key)
-      value.append(revision)
-      value.append(kind.rawValue)
-      batch.put(key: Bytes(row.bytes), header: Bytes(value.bytes), value: before.value)
+      let past = PastRecord(end: revision, endedBy: kind, value: before.value)
+      let tail = past.encodeHeader(into: &value)
+      put(tail, &batch)
     }
     begin(.change, name, revision, ordinal: position.ordinal, state.key)
-    value.append(kind.rawValue)
-    value.append(state.progress.elapsedMilliseconds)
-    value.append(old.modified)
-    value.append(UInt16(name.key.count))
-    batch.put(key: Bytes(row.bytes), header: Bytes(value.bytes), value: name.key)
+    let change = ChangeRow(
+      kind: kind, elapsedMilliseconds: state.progress.elapsedMilliseconds, replaced: old.modified,
+      key: name.key)
+    let tail = change.encodeHeader(into: &value)
+    put(tail, &batch)
     let event = RevisionEvent(
       kind, RevisionedRecord(key: name.key, value: Bytes(), stamp: new),
       previous: before?.revisioned(name.key))
@@ -48,9 +48,9 @@ struct HistoryWriter {
   ) {
     if old.writes == 0 || new.writes == 0 {
       begin(.span, name, 0, key)
-      value.append(max(old.created, new.created))
-      value.append(new.writes == 0 ? new.modified : 0)
-      batch.put(key: Bytes(row.bytes), header: Bytes(value.bytes), value: Bytes())
+      KeySpan(created: max(old.created, new.created), deleted: new.writes == 0 ? new.modified : 0)
+        .encode(into: &value)
+      put(Bytes(), &batch)
     }
     guard old.lease != new.lease else { return }
     if old.lease != 0 {
@@ -59,8 +59,13 @@ struct HistoryWriter {
     }
     if new.lease != 0 {
       begin(.attachment, name, new.lease, key)
-      batch.put(key: Bytes(row.bytes), header: Bytes(value.bytes), value: Bytes())
+      put(Bytes(), &batch)
     }
+  }
+
+  /// Adds the row in the buffers, whose value ends with `tail`.
+  private func put(_ tail: Bytes, _ batch: inout ApplyBatch<Record>) {
+    batch.put(key: Bytes(row.bytes), header: Bytes(value.bytes), value: tail)
   }
 
   /// Fills the buffers with a row's key and the header of its record.
