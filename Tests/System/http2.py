@@ -23,9 +23,11 @@ def frame(kind: int, flags: int, stream: int, payload: bytes = b"") -> bytes:
     return len(payload).to_bytes(3) + struct.pack(">BBI", kind, flags, stream) + payload
 
 
-def headers(stream: int, path: str, *extra: tuple[str, str], flags: int = END_HEADERS) -> bytes:
+def headers(
+    stream: int, path: str, *extra: tuple[str, str], flags: int = END_HEADERS, authority: str = "n"
+) -> bytes:
     """Start a gRPC call. Each name and value must be shorter than 127 bytes."""
-    fields = [(":method", "POST"), (":scheme", "http"), (":path", path), (":authority", "node")]
+    fields = [(":method", "POST"), (":scheme", "http"), (":path", path), (":authority", authority)]
     fields += [("content-type", "application/grpc"), *extra]
     block = "".join(f"\0{len(name):c}{name}{len(value):c}{value}" for name, value in fields)
     return frame(HEADERS, flags, stream, block.encode())

@@ -93,6 +93,19 @@ def test_a_refusal_ends_only_its_stream(node, connect, case):
     assert client.wait_for(http2.DATA).stream == 3
 
 
+def test_the_authority_may_be_a_list_of_urls(connect):
+    client = connect()
+    client.send(headers(1, RANGE, authority="#initially=[http://a:1;http://b:2]"), message(1, GET))
+    assert client.wait_for(http2.DATA).stream == 1
+
+
+def test_gateway_calls_are_counted(node):
+    before = [ended(node, RANGE, code) for code in ("ok", "invalid_argument")]
+    node.gateway().call("kv/range", key=b"k")
+    refusal(lambda: node.gateway().call("kv/range"))
+    assert [ended(node, RANGE, code) - 1 for code in ("ok", "invalid_argument")] == before
+
+
 def test_deep_nesting_is_refused(node):
     # TxnRequest.success and RequestOp.request_txn alternate, with lengths of three bytes.
     levels = [
@@ -140,7 +153,8 @@ def test_buffers_stay_within_the_budget(node, connect, kind):
         else:
             client.send(headers(n, TXN), message(n, b"\x12\x05\x0a\x03\x0a\x01m"))
             client.wait_for(http2.HEADERS)
-        if not client.ping():
+        # A ping after each request could outlast the time that an incomplete one gets.
+        if (kind == "unread responses" or n % 128 == 1) and not client.ping():
             break
     assert node.http().metric("kv_connections_evicted_total") == before + 1
     assert bystander.ping()
@@ -197,8 +211,14 @@ def test_a_certificate_has_only_the_rights_of_its_user(programs):
         with pytest.raises(Failure, match="invalid token"):
             cluster.kvctl.using(user=claim).run("whoami")
         foreign = replace(app, certificate=cluster.create_authority("other") / "user-admin.crt")
-        for user in (claim, foreign, certificate(cluster, "ghost"), cluster.anonymous, PLAINTEXT):
-            refusal(lambda user=user: cluster.etcd(1, user).call("Range", key=b"secret"))
+        for user, text in (
+            (claim, "invalid auth token"),
+            (foreign, "failed to connect"),
+            (certificate(cluster, "ghost"), "permission denied"),
+            (cluster.anonymous, "user name is empty"),
+            (PLAINTEXT, "requires TLS"),
+        ):
+            assert text in refusal(lambda u=user: cluster.etcd(1, u).call("Range", key=b"a")).text
 
         for offers in (["h2", "http/1.1"], ["other", "h2"]):
             cluster.anonymous.context.set_alpn_protocols(offers)

@@ -9,6 +9,7 @@ internal import KVWire
 /// Serves one history keyspace as an etcd cluster, over gRPC and as JSON. The state of all types in
 /// this module is confined to the port's event loop. See docs/internals/etcd.md.
 package final class EtcdService: GRPCService, HTTPService, @unchecked Sendable {
+  package let usage = GRPCUsage()
   let frontEnd: FrontEnd
   let keyspace: ServedKeyspace
   let streams = OpenStreams()

@@ -46,7 +46,7 @@ package final class GRPCCall: @unchecked Sendable {
     (self.stream, self.headers, self.owner) = (stream, headers, owner)
     deadline = headers.timeout.map { owner.lastHeard + $0 }
     kind = owner.port.service.kind(ofMethod: headers.path)
-    owner.port.usage.streams.add(1, ordering: .relaxed)
+    owner.port.usage.streamOpened()
   }
 
   deinit { if let bytes = input.requestBytes { owner.port.usage.release(requestBytes: bytes) } }
@@ -150,7 +150,7 @@ package final class GRPCCall: @unchecked Sendable {
     if isOpen { end(GRPCStatus(.cancelled)) }
     output.messages = OutgoingMessages()
     owner.connection.share?.heldBytes -= memory.charged
-    owner.port.usage.streams.subtract(1, ordering: .relaxed)
+    owner.port.usage.streamClosed()
     handler?.callWasCancelled(self)
   }
 

@@ -23,7 +23,7 @@ package final class GRPCServer: Sendable {
     makeLoan: @escaping @Sendable () -> Loan,
     service: any GRPCService & HTTPService
   ) throws {
-    let (loop, usage) = (try EventLoop(), GRPCUsage())
+    let (loop, usage) = (try EventLoop(), service.usage)
     let created = Locked<SharedPortAcceptor?>(nil)
     let (thread, bound) = loop.start(name: "kv-grpc") {
       let port = GRPCPort(

@@ -24,6 +24,8 @@ package enum GRPCMethodKind: Sendable {
 
 /// Serves the gRPC calls of a port. Its methods run on the port's event loop, and must not block.
 package protocol GRPCService: Sendable {
+  var usage: GRPCUsage { get }
+
   /// Returns `nil` for an unknown path, which then gets no label of its own in the metrics.
   func kind(ofMethod path: String) -> GRPCMethodKind?
 

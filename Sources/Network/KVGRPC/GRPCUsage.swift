@@ -11,8 +11,10 @@ package final class GRPCUsage: Sendable {
   }
 
   private let admitted = Locked((calls: 0, bytes: 0))
-  let streams = Atomic(0)
+  private let streams = Atomic(0)
   private let ended = Locked<[Ending: UInt64]>([:])
+
+  package init() {}
 
   package var openStreams: Int { streams.load(ordering: .relaxed) }
   package var endedCalls: [Ending: UInt64] { ended.withLock { $0 } }
@@ -36,7 +38,10 @@ package final class GRPCUsage: Sendable {
     admitted.withLock { $0 = ($0.calls - 1, $0.bytes - bytes) }
   }
 
-  func record(_ code: StatusCode, method: String) {
+  package func streamOpened() { streams.add(1, ordering: .relaxed) }
+  package func streamClosed() { streams.subtract(1, ordering: .relaxed) }
+
+  package func record(_ code: StatusCode, method: String) {
     ended.withLock { $0[Ending(method: method, code: code), default: 0] += 1 }
   }
 }

@@ -59,9 +59,9 @@ struct EtcdPorts: Sendable {
     var writer = MetricsWriter()
     let usages = all.map(\.server.usage)
     writer.single(
-      "etcd_open_streams", .gauge, "The gRPC calls in progress on the etcd ports.",
+      "etcd_open_streams", .gauge, "The calls in progress on the etcd ports.",
       usages.map(\.openStreams).reduce(0, +))
-    writer.begin("etcd_calls_total", .counter, "The gRPC calls that have ended on the etcd ports.")
+    writer.begin("etcd_calls_total", .counter, "The calls that have ended on the etcd ports.")
     var counts: [GRPCUsage.Ending: UInt64] = [:]
     for usage in usages { counts.merge(usage.endedCalls, uniquingKeysWith: +) }
     let rows = counts.map { (method: $0.key.method, code: "\($0.key.code)", count: $0.value) }

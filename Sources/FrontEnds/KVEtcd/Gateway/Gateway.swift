@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVEtcdWire
 internal import KVFrontEnd
+internal import KVGRPC
 internal import KVHTTP
 internal import KVLoop
 internal import KVWire
@@ -39,7 +40,9 @@ enum Gateway {
         waits: route.method.waitsForOthers, handler: { await exchange.respond(to: $0, call) })
     } catch {
       let denial = (error as? BrowserGuard.Refusal).map { EtcdError(.permissionDenied, $0.message) }
-      return .respond(response(denial ?? EtcdError(any: error), to: route?.method))
+      let refusal = denial ?? EtcdError(any: error)
+      service.usage.record(refusal.code, method: route?.method.rawValue ?? "unknown")
+      return .respond(response(refusal, to: route?.method))
     }
   }
 

@@ -1,8 +1,10 @@
 internal import KVBase
 internal import KVCommand
 internal import KVEtcdWire
+internal import KVGRPC
 internal import KVHTTP
 internal import KVLoop
+internal import KVWire
 
 /// Runs one call for an HTTP request, and converts its messages from and to JSON. Large messages
 /// are converted off the event loop.
@@ -40,7 +42,7 @@ final class GatewayExchange: CallTransport, @unchecked Sendable {
       try await run(call, messages) { if json.isEmpty { json = $0 } else { json += $0 } }
       return Gateway.response(body: json)
     } catch {
-      return Gateway.response(EtcdError(any: error), to: method)
+      return Gateway.response(counted(error, call), to: method)
     }
   }
 
@@ -55,16 +57,27 @@ final class GatewayExchange: CallTransport, @unchecked Sendable {
           await output.drain()
         }
       } catch {
-        output.send(Array("\(EtcdError(any: error).json(inStream: true).line)\n".utf8))
+        output.send(Array("\(counted(error, call).json(inStream: true).line)\n".utf8))
       }
     }
+  }
+
+  private func counted(_ error: any Error, _ call: EtcdCall) -> EtcdError {
+    let error = EtcdError(any: error)
+    call.service.usage.record(
+      Task.isCancelled ? .cancelled : error.code, method: call.method.rawValue)
+    return error
   }
 
   /// Returns when the call has ended, or the connection has closed.
   private func run(_ call: EtcdCall, _ messages: [Bytes], write: ([UInt8]) async -> Void)
     async throws
   {
-    defer { call.close() }
+    call.service.usage.streamOpened()
+    defer {
+      call.close()
+      call.service.usage.streamClosed()
+    }
     for message in messages { call.receive(message) }
     if call.method.streamsRequests { call.endInput() }
     let isLine = call.method.streamsResponses
@@ -85,6 +98,7 @@ final class GatewayExchange: CallTransport, @unchecked Sendable {
     }
     if let error { throw error }
     if Task.isCancelled { throw EtcdError.timedOut }
+    call.service.usage.record(.ok, method: call.method.rawValue)
   }
 
   // MARK: CallTransport
