@@ -6,8 +6,8 @@ internal import KVWire
 extension Client {
   /// Runs a query of any size, by joining pages of one revision. The timeout applies to each page.
   ///
-  /// - Parameter reserve: Receives the size of each page of a result that has several. If it
-  ///   returns false, the query is refused as `tooLarge`.
+  /// - Parameter reserve: Receives the size so far after each page of a result that has several.
+  ///   If it returns false, the query is refused as `tooLarge`.
   package func range(_ query: RangeQuery, _ options: CallOptions, reserve: (Int) -> Bool) async
     -> Outcome
   {
@@ -29,7 +29,7 @@ extension Client {
     let returnsAll = query.limit <= 0 && query.content != .countOnly && !query.hasRevisionBounds
     if returnsAll { step.counts = false }
     var first: (reply: HistoryReply, receipt: KVWire.Receipt)?
-    var whole = RangePage()
+    var (whole, bytes) = (RangePage(), 0)
     while true {
       let outcome = await perform(.history(.operation(.range(step))), options)
       guard case .applied(.history(let reply), let receipt) = outcome else { return outcome }
@@ -45,7 +45,9 @@ extension Client {
         return .applied(.keyspaceDropped, receipt)
       }
       let rest = step.continued(after: page, at: result.reply.revision)
-      guard first == nil && rest == nil || reserve(reply.approximateSize) else {
+      let isWhole = first == nil && rest == nil
+      if !isWhole { bytes += reply.approximateSize }
+      guard isWhole || reserve(bytes) else {
         result.reply.body = .refused(.tooLarge)
         return .applied(.history(result.reply), result.receipt)
       }

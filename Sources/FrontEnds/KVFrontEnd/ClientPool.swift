@@ -9,6 +9,8 @@ internal import KVWire
 struct ClientPool {
   struct Key: Hashable {
     let token: AccessToken?
+    /// Such a client has the node's certificate, so the holder of a token must never get it.
+    let actsForCertificate: Bool
     let loop: ObjectIdentifier
   }
 

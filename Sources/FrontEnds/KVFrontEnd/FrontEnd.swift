@@ -234,13 +234,12 @@ package final class FrontEnd: Sendable {
   /// Returns the client that acts with the rights of `user` and runs on `loop`. Ask again for each
   /// request, and never close the client: it is shared, and closes when its last user releases it.
   package func client(for user: FrontEndUser, on loop: EventLoop) throws(KVError) -> Client {
-    let key = ClientPool.Key(token: user.token, loop: ObjectIdentifier(loop))
+    let isCertificate = if case .certificate = user.credential { true } else { false }
+    let key = ClientPool.Key(
+      token: user.token, actsForCertificate: isCertificate, loop: ObjectIdentifier(loop))
     if let client = pool.withLock({ $0.client(for: key) }) { return client }
     let node = try startedNode()
-    let tls =
-      if case .certificate = user.credential { node.ownTLS } else {
-        node.callerTLS(!user.isAnonymous)
-      }
+    let tls = isCertificate ? node.ownTLS : node.callerTLS(!user.isAnonymous)
     let security = Client.Security(tls: tls, token: user.token)
     let client = try Client(endpoints: node.endpoints, security: security, loop: loop, seed: nil)
     let isClosed = pool.withLock { pool in

@@ -30,7 +30,7 @@ package struct RevisionWatcher: CoordinationMachine {
   private var source = RevisionSource()
   /// The revision to reach without waiting for an event.
   private var target: Int64 = 0
-  /// The long poll in flight. It stays parked during other calls, because it cannot be cancelled.
+  /// The long poll in flight. It stays parked during other calls.
   private var parked: (id: CallID, node: NodeID)?
   /// The other call in flight, and the highest revision that was known to exist at its start.
   private var call: (id: CallID, isPoll: Bool, head: Int64)?

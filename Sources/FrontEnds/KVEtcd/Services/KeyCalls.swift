@@ -52,11 +52,9 @@ struct KeyCalls {
     guard call.isOpen else { return }
     let memory = RequestBudget.Reservation(in: call.service.frontEnd.budget)
     defer { memory.release() }
-    var total = 0
     let reply = try await store.perform {
       await store.client.range(query, options) { bytes in
-        total += bytes
-        if !memory.resize(to: total) { call.finish(.outOfMemory) }
+        if !memory.resize(to: bytes) { call.finish(.outOfMemory) }
         return call.isOpen
       }
     }

@@ -49,6 +49,7 @@ final class WatchDelivery {
     if watcher.isStalled { stalled.removeAll { $0 === watcher } }
     starting.removeAll { $0 === watcher }
     passBarrier(watcher)
+    call.transport.hold(bytes: heldBytes)
     startNext()
   }
 
