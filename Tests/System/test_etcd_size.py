@@ -1,16 +1,18 @@
 """A large history keyspace needs neither more memory nor an operator who frees its space."""
 
 import random
+import shutil
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from functools import partial
 
 import pytest
 
 from System.cluster import Cluster
 from System.etcd_clients import prefix
-from System.processes import require
+from System.processes import require, run, seconds_until
 
 pytestmark = pytest.mark.etcd
 
@@ -20,6 +22,51 @@ KEYS_PER_BATCH, VALUE_BYTES = 64, 16 << 10
 MEMORY_GROWTH_MIB = 128
 # The last deletions can still be in a memtable.
 LEFTOVER_MIB = 32
+RESERVE_MIB = 75
+
+
+def test_expiry_on_a_full_disk(programs, port, is_short):
+    """An expiry copies its value into the history, so it must wait for space and not outrun it."""
+    keys = 130 if is_short else 600
+    flags = ("--disk-reserve", f"{RESERVE_MIB}MiB")
+    with Cluster(programs, port + 50, size=1, has_etcd=True, flags=flags) as cluster:
+        cluster.data(1).mkdir()
+        mount = f'mount -t tmpfs -o size={2 * keys + 3 * RESERVE_MIB}m tmpfs "$0"; exec "$@"'
+        namespace = ("unshare", "--map-root-user", "--mount", "sh", "-ec", mount, cluster.data(1))
+        cluster.start_node(1, wrapper=namespace)
+        cluster.wait_ready()
+        client, values = cluster.etcd(), random.Random(1)
+        node = cluster.running[1].pid
+
+        def leave_free(mib: int) -> None:
+            size = shutil.disk_usage(f"/proc/{node}/root{cluster.data(1)}").used + (mib << 20)
+            enter = ("nsenter", "--target", node, "--user", "--mount", "--preserve-credentials")
+            options = ("--options-mode", "ignore", "-o", f"remount,size={size}")
+            run(*enter, "mount", *options, cluster.data(1))
+
+        def count() -> int:
+            return client.call("Range", **prefix(b"data/"), count_only=True).count
+
+        client.call("LeaseGrant", ID=1, TTL=5)
+        with closing(client.stream("LeaseKeepAlive")) as renewals:
+            for number in range(keys):
+                renewals.send(ID=1)
+                put = {"key": b"data/%d" % number, "value": values.randbytes(1 << 20), "lease": 1}
+                cluster.wait_until(partial(client.call, "Put", **put))
+        leave_free(RESERVE_MIB // 2)
+        seconds_until(lambda: client.call("LeaseTimeToLive", ID=1).TTL == -1, "the lease's end")
+        # The leader looks for overdue leases once per second.
+        time.sleep(1.5)
+        assert count() == keys
+        # The node resumes at 1.25 times its reserve, and must stop again before the disk is full.
+        for _ in range(keys):
+            leave_free(RESERVE_MIB * 13 // 10)
+            before = count()
+            if not before:
+                break
+            seconds_until(lambda left=before: count() < left, "further expiries")
+            time.sleep(1)
+        assert count() == 0
 
 
 def test_large_keyspace(programs, port, is_short, pytestconfig):
@@ -57,7 +104,11 @@ def test_large_keyspace(programs, port, is_short, pytestconfig):
         full = client.call("Put", key=b"kept", value=b"value").header.revision
         apply(delete, range(size))
         assert cluster.disk_bytes(1, "state") >> 20 > 0.75 * size
-        assert (count(full), count()) == (size * KEYS_PER_BATCH, 0)
+        # Reads wait for the applies, which pause while the disk catches up.
+        counts: list[int] = []
+        for revision in (full, 0):
+            cluster.wait_until(lambda at=revision: counts.append(count(at)))
+        assert counts == [size * KEYS_PER_BATCH, 0]
         old = client.call("Range", **prefix(b"data/000000/"), revision=full).kvs
         assert [{"key": record.key, "value": record.value} for record in old] == records(0)
 

@@ -1,6 +1,6 @@
 """Watches, locks and elections of the etcd port, with slow, cancelled and cut-off callers.
 
-At full size, the large responses exceed the request budget.
+At full size, all large responses exceed the request budget.
 """
 
 from collections import defaultdict
@@ -53,7 +53,7 @@ def test_a_large_write_reaches_many_streams(etcd, is_short):
         with closing(stream):
             return [len(event.kv.value) for event in stream.receive().events]
 
-    streams = [etcd.stream("Watch") for _ in range(50 if is_short else 400)]
+    streams = [etcd.stream("Watch") for _ in range(300 if is_short else 400)]
     for stream in streams:
         stream.send(create_request={"key": b"shared"})
         assert stream.receive().created
@@ -144,6 +144,18 @@ def test_a_repeated_campaign_replaces_a_large_value(etcd):
     first = etcd.call("Campaign", **request, value=b"a" * 1_500_000)
     assert etcd.call("Campaign", **request, value=b"b" * 1_500_000).leader == first.leader
     assert set(etcd.call("Leader", name=b"large").kv.value) == set(b"b")
+
+
+def test_a_watch_cannot_resume_in_a_new_keyspace(programs):
+    with Cluster(programs, size=1, has_etcd=True) as cluster:
+        etcd = cluster.start_all().etcd()
+        old = [etcd.call("Put", key=b"a").header.revision for _ in range(3)][-1]
+        cluster.kvctl.run("keyspace", "drop", "etcd")
+        with closing(etcd.stream("Watch", seconds=20)) as watch:
+            watch.send(create_request={"key": b"a", "start_revision": old + 1})
+            assert watch.receive().created
+            floor = watch.receive().compact_revision
+        assert old < floor == etcd.call("Put", key=b"a").header.revision - 1
 
 
 @pytest.mark.parametrize("headers", [{"Origin": "http://page.example"}, {"Host": "page.example"}])

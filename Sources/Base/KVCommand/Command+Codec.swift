@@ -26,6 +26,7 @@ extension Command {
     case history = 30
     case openHistory = 128
     case raiseRevisions = 129
+    case expireDueWithHistory = 130
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -65,6 +66,9 @@ extension Command {
       transaction.idempotencyKey?.encode(into: &writer)
       transaction.encode(into: &writer)
     case .expireDue: encodeHeader(Kind.expireDue.rawValue, into: &writer)
+    case .expireDueWithHistory(let mebibytes):
+      encodeHeader(Kind.expireDueWithHistory.rawValue, into: &writer)
+      writer.append(mebibytes)
     case .expire(let keyspace, let keys):
       encodeHeader(Kind.expire.rawValue, into: &writer)
       writer.append(keyspace.rawValue)
@@ -77,10 +81,10 @@ extension Command {
       encodeHeader(Kind.history.rawValue, into: &writer)
       writer.append(keyspace.rawValue)
       request.encode(into: &writer)
-    case .openHistory(let keyspace, let seconds):
+    case .openHistory(let keyspace, let settings):
       encodeHeader(Kind.openHistory.rawValue, into: &writer)
       writer.append(keyspace.rawValue)
-      writer.append(seconds)
+      settings.encode(into: &writer)
     case .raiseRevisions(let time):
       encodeHeader(Kind.raiseRevisions.rawValue, into: &writer)
       writer.append(time)
@@ -150,12 +154,18 @@ extension Command {
       transaction.idempotencyKey = key
       body = .transaction(transaction)
     case .expireDue: body = .expireDue
+    case .expireDueWithHistory:
+      let size = try reader.read(UInt8.self)
+      guard HistoryLimits.expiryMebibytes.contains(size) else {
+        throw .invalid("size of an expiry")
+      }
+      body = .expireDueWithHistory(mebibytes: size)
     case .raiseVersions: body = .raiseVersions(floor: try reader.read(UInt64.self))
     case .history:
       body = .history(KeyspaceID(try reader.read(UInt32.self)), try HistoryRequest(from: &reader))
     case .openHistory:
       let keyspace = KeyspaceID(try reader.read(UInt32.self))
-      body = .openHistory(keyspace, retentionSeconds: try reader.read())
+      body = .openHistory(keyspace, try HistorySettings(from: &reader))
     case .raiseRevisions: body = .raiseRevisions(copiedAt: try reader.read())
     case .expire:
       let keyspace = KeyspaceID(try reader.read(UInt32.self))

@@ -53,9 +53,14 @@ package enum CommandBody: Hashable, Sendable {
   /// A step of a restore, for the meta group or a partition.
   indirect case restore(RestoreEntry)
   indirect case transaction(Transaction)
-  /// Expires a bounded number of the records and leases whose deadlines have passed. It also serves
-  /// as a tick of the group's elapsed time. Requires `ClusterVersion.second`.
+  /// Expires a bounded number of the records and leases whose deadlines have passed, apart from
+  /// those of history keyspaces. It also trims a history, and serves as a tick of the group's
+  /// elapsed time. Requires `ClusterVersion.second`.
   case expireDue
+  /// Like `expireDue`, but includes history keyspaces. An expiry copies its value there, so this
+  /// entry needs disk space. It stops at about the given size, which is within
+  /// `HistoryLimits.expiryMebibytes`. Requires `ClusterVersion.third`.
+  case expireDueWithHistory(mebibytes: UInt8)
   /// Expires those of these records whose deadlines have passed, because a read waits for them.
   /// Requires `ClusterVersion.second`.
   indirect case expire(KeyspaceID, keys: [Bytes])
@@ -65,7 +70,7 @@ package enum CommandBody: Hashable, Sendable {
   /// This case and the next two require `ClusterVersion.third`.
   indirect case history(KeyspaceID, HistoryRequest)
   /// Starts a keyspace's history, and precedes its first write. Idempotent.
-  case openHistory(KeyspaceID, retentionSeconds: UInt32)
+  case openHistory(KeyspaceID, HistorySettings)
   /// Raises the revisions of all history keyspaces, because a data directory was found to be a copy
   /// at this time, in microseconds. Idempotent.
   case raiseRevisions(copiedAt: UInt64)

@@ -11,12 +11,13 @@ package enum ReadCommand: Hashable, Sendable {
   indirect case pending(ReadCommand)
   /// Runs a transaction that only reads, on one view of the state.
   indirect case transaction(Transaction)
-  /// Runs a request that only reads.
-  indirect case history(KeyspaceID, HistoryRequest)
+  /// Runs a request that only reads. The settings are not encoded. The serving node takes them from
+  /// its map, because the group's state has them only once the history is open.
+  indirect case history(KeyspaceID, HistoryRequest, HistorySettings? = nil)
 
   package var keyspace: KeyspaceID {
     switch self {
-    case .get(let keyspace, _), .multiGet(let keyspace, _), .history(let keyspace, _): keyspace
+    case .get(let keyspace, _), .multiGet(let keyspace, _), .history(let keyspace, _, _): keyspace
     case .scan(let scan): scan.keyspace
     case .pending(let read): read.keyspace
     case .transaction(let transaction): transaction.keyspace
@@ -49,9 +50,9 @@ package enum ReadCommand: Hashable, Sendable {
       transaction.encode(into: &writer)
       var reader = ByteReader(writer.take())
       return .transaction((try? Transaction(from: &reader)) ?? transaction)
-    case .history(let keyspace, let request):
+    case .history(let keyspace, let request, let settings):
       var reader = ByteReader(request.encoded)
-      return .history(keyspace, (try? HistoryRequest(from: &reader)) ?? request)
+      return .history(keyspace, (try? HistoryRequest(from: &reader)) ?? request, settings)
     }
   }
 }

@@ -93,7 +93,7 @@ public struct Keyspace: Hashable, Sendable {
     name = descriptor.name
     mode = KeyspaceMode(descriptor)
     isPinned = descriptor.pinnedPartition != nil
-    retention = descriptor.retentionSeconds.map { $0 == 0 ? .forever : .seconds($0) }
+    retention = (descriptor.history?.retentionSeconds).map { $0 == 0 ? .forever : .seconds($0) }
   }
 }
 

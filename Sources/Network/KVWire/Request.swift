@@ -225,10 +225,7 @@ extension Request {
     switch tag {
     case .deadline: deadline = try Self.microseconds(&reader)
     case .consistency:
-      let raw = try reader.read(UInt8.self)
-      guard let level = Consistency(rawValue: raw) else {
-        throw .unknownValue(what: "consistency", value: UInt64(raw))
-      }
+      let level: Consistency = try reader.readCase(what: "consistency")
       consistency = level
     case .epoch: epoch = Epoch(try reader.read(UInt64.self))
     case .after: after = LogIndex(try reader.read(UInt64.self))
@@ -284,7 +281,7 @@ extension ReadCommand {
     switch self {
     case .pending(let read): read.encode(into: &writer)
     case .transaction(let transaction): transaction.encode(into: &writer)
-    case .history(let keyspace, let request):
+    case .history(let keyspace, let request, _):
       writer.append(keyspace.rawValue)
       request.encode(into: &writer)
     case .get(let keyspace, let key):

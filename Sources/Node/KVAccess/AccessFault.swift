@@ -8,4 +8,6 @@ package enum AccessFault: String, PlantedFault {
   case sessionSharedByUsers
   /// Only the first step of a saga is authorized.
   case sagaStepsUnchecked
+  /// A user's certificate suffices to act for another user.
+  case userActsForOthers
 }

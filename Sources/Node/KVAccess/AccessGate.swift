@@ -72,7 +72,9 @@ package struct AccessGate: Sendable {
   private func credential(_ hello: Hello, _ channel: ChannelSecurity) -> Credential? {
     // Without a hash function, the client's sessions could not be bound to its credential.
     guard let sha256 = settings.sha256 else { return nil }
-    if channel.isEncrypted, case .node = channel.subject, let name = hello.token?.actsFor {
+    var mayActForOthers = AccessFault.userActsForOthers.isPlanted
+    if channel.isEncrypted, case .node = channel.subject { mayActForOthers = true }
+    if mayActForOthers, let name = hello.token?.actsFor {
       return .certificate(CertificateSubject(commonName: name))
     }
     if let token = hello.token { return .token(hash: sha256(token.secret)) }

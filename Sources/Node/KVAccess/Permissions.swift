@@ -51,7 +51,7 @@ struct Permissions: Hashable, Sendable {
       keyspace == .sagas || keys.allSatisfy { has(.read, keyspace, $0) }
     case .scan(let scan): has(.read, scan.keyspace, KeyRange(from: scan.from, to: scan.to))
     case .transaction(let transaction): permits(transaction)
-    case .history(let keyspace, let request): isAdmin || permits(request, keyspace)
+    case .history(let keyspace, let request, _): isAdmin || permits(request, keyspace)
     case .pending(let plain): permits(plain)
     }
   }
@@ -83,7 +83,8 @@ struct Permissions: Hashable, Sendable {
     case .endSession: true
     case .meta(let command): permits(command)
     case .dropKeyspaceRecords, .expireSessions, .saga, .version, .digestState, .backupHold,
-      .backupRelease, .restore, .expireDue, .expire, .raiseVersions, .openHistory, .raiseRevisions:
+      .backupRelease, .restore, .expireDue, .expireDueWithHistory, .expire, .raiseVersions,
+      .openHistory, .raiseRevisions:
       false
     }
   }

@@ -71,7 +71,7 @@ struct RequestSummary: Hashable, Sendable {
     case .scan(let scan): Self("scan", name(scan.keyspace, map), .ordinary)
     case .pending(let plain): of(plain, map)
     case .transaction(let transaction): of(.transaction(transaction) as CommandBody, map)
-    case .history(let keyspace, _): Self("history", name(keyspace, map), .ordinary)
+    case .history(let keyspace, _, _): Self("history", name(keyspace, map), .ordinary)
     }
   }
 
@@ -93,7 +93,8 @@ struct RequestSummary: Hashable, Sendable {
     case .endSession: return Self("end_session", "", .ordinary)
     case .meta(let command): return of(command, map)
     case .dropKeyspaceRecords, .expireSessions, .saga, .version, .digestState, .backupHold,
-      .backupRelease, .restore, .expireDue, .expire, .raiseVersions, .openHistory, .raiseRevisions:
+      .backupRelease, .restore, .expireDue, .expireDueWithHistory, .expire, .raiseVersions,
+      .openHistory, .raiseRevisions:
       return Self("internal_command")
     }
   }

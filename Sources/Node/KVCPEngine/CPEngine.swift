@@ -105,10 +105,10 @@ package struct CPEngine: Sendable {
 
   /// Must precede each write to a history keyspace. Returns false if the write has to wait.
   package mutating func openHistory(of keyspace: KeyspaceDescriptor, now: Now) -> Bool {
-    guard let seconds = keyspace.retentionSeconds, let partition = keyspace.pinnedPartition,
+    guard let settings = keyspace.history, let partition = keyspace.pinnedPartition,
       let slot = touch(table.slot(of: GroupID(partition: partition)))
     else { return true }
-    return table[slot].openHistory(of: keyspace.id, retentionSeconds: seconds, now: now)
+    return table[slot].openHistory(of: keyspace.id, settings, now: now)
   }
 
   /// Decodes and handles a message from another replica. An error is a protocol violation.

@@ -10,6 +10,8 @@ package enum CPEngineFault: String, PlantedFault {
   case backlogUnbounded
   /// A follower keeps refusing entries after its disk has space again.
   case fullDiskPausesForever
+  /// Keys of a history keyspace keep expiring on full disks, which copies their values.
+  case historyExpiresOnFullDisk
   /// The log is compacted up to the applied index, although the state is not yet flushed that
   /// far.
   case compactedPastFlush

@@ -31,7 +31,7 @@ struct ReadBudget: Sendable {
     case .scan(let scan): overhead + scan.from.count + (scan.to?.count ?? 0)
     case .pending(let read): cost(of: read)
     case .transaction(let transaction): cost(of: transaction)
-    case .history(_, let request): cost(of: request)
+    case .history(_, let request, _): cost(of: request)
     }
   }
 

@@ -70,7 +70,7 @@ final class ReadScheduler<IO: NodeIO> {
     let kind: JobKind =
       switch read.command {
       case .get: .recordRead
-      case .history(_, let request) where !request.scans: .recordRead
+      case .history(_, let request, _) where !request.scans: .recordRead
       default: .pageRead
       }
     guard queue[kind].begin(.group(read)) else { return }

@@ -30,6 +30,7 @@ package enum WorkerInput: Sendable {
   case diskStalled(Bool)
   case diskLevel(DiskLevel)
   case catchUpRoom(CatchUpRoom)
+  case diskReserve(bytes: UInt64)
   case peersWithoutReserve([NodeID])
   /// Whether the state store is about to throttle writes.
   case pressure(Bool)

@@ -62,7 +62,7 @@ enum OlderClients {
     -> KeyspaceDescriptor
   {
     var keyspace = keyspace
-    if version < .third { keyspace.retentionSeconds = nil }
+    if version < .third { keyspace.history = nil }
     if version < .second { keyspace.pinnedPartition = nil }
     return keyspace
   }

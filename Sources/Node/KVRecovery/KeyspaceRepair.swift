@@ -13,12 +13,12 @@ package struct KeyspaceRepair: Sendable {
     var partition: PartitionID?
     /// Whether one of their keys hashes to another partition.
     var isPinned = false
-    var retentionSeconds: UInt32?
+    var history: HistorySettings?
 
     fileprivate func fits(_ descriptor: KeyspaceDescriptor) -> Bool {
       policy == (descriptor.mode == .ap ? descriptor.apSettings.conflict : nil)
         && descriptor.pinnedPartition.map { $0 == partition } ?? !isPinned
-        && descriptor.retentionSeconds == retentionSeconds
+        && descriptor.history == history
     }
   }
 
@@ -56,7 +56,7 @@ package struct KeyspaceRepair: Sendable {
       id: id, name: name, mode: policy == nil ? .cp : .ap,
       apSettings: APSettings(conflict: policy ?? .lastWriteWins))
     descriptor.pinnedPartition = holding?.partition
-    descriptor.retentionSeconds = holding?.retentionSeconds
+    descriptor.history = holding?.history
     map.keyspaces = (map.keyspaces.filter { $0.id != id } + [descriptor]).sorted { $0.id < $1.id }
     if policy != nil { map.hasHadAPKeyspace = true }
     added.append(descriptor)

@@ -106,9 +106,7 @@ package final class Recovery<Store: StateStore, Log: LogStore> {
       holdings += try group.keyspaces().filter { !heads.map(\.keyspace).contains($0) }
         .map { .init(keyspace: $0, partition: partition) }
       holdings += heads.map {
-        .init(
-          keyspace: $0.keyspace, partition: partition, isPinned: true,
-          retentionSeconds: $0.retentionSeconds)
+        .init(keyspace: $0.keyspace, partition: partition, isPinned: true, history: $0.settings)
       }
       dropped.formUnion(group.status.droppedKeyspaces)
     }
@@ -159,8 +157,7 @@ package final class Recovery<Store: StateStore, Log: LogStore> {
       // A keyspace whose history is lost needs a head, so that the restore raises its revision.
       let open = try group?.histories().map(\.keyspace) ?? []
       var lost = keyspaces.filter { $0.pinnedPartition == partition && !open.contains($0.id) }
-        .compactMap { own in own.retentionSeconds.map { HistoryHead(own.id, retentionSeconds: $0) }
-        }
+        .compactMap { own in own.history.map { HistoryHead(own.id, $0) } }
       for keyspace in keyspaces.filter({ $0.mode == .cp }).map(\.id) + internals {
         if keyspace > .history { while !lost.isEmpty { try cp.append(lost.removeFirst().row) } }
         try group?.scan(keyspace) { row throws(StorageError) in

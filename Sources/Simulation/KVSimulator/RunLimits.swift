@@ -36,6 +36,9 @@ struct RunLimits {
     if profile.workload.hasTransactions || profile.hasHistory {
       draws.lower("watchHistoryBytes", &watchHistoryBytes, to: 1024...16384)
     }
+    if profile.workload.hasTransactions {
+      draws.lower("idempotencyKeys", &replica.idempotencyKeys, to: 1...3, oneIn: 3)
+    }
     if profile.apSettings != nil { drawAPLimits() }
   }
 

@@ -6,7 +6,8 @@ extension SimulationProfile {
     "sagas", "restored", "ap-restored", "upgrade", "ap-upgrade", "full", "ap-full", "saga-full",
     "members", "replaced", "saga-members", "aborts", "ap-aborts", "addresses", "backup",
     "ap-backup", "access", "transactions", "transactions-members", "cluster-restored",
-    "cluster-snapshot", "cluster-backup", "cluster-recovered", "history", SagaRulesRun.profile,
+    "cluster-snapshot", "cluster-backup", "cluster-recovered", "history", "history-full",
+    SagaRulesRun.profile,
   ]
 
   package static func named(_ name: String) -> SimulationProfile? {
@@ -33,6 +34,7 @@ extension SimulationProfile {
     case "transactions": sagas.runningTransactions(as: name)
     case "transactions-members": sagaMembers.runningTransactions(as: name)
     case "history": cp.keepingHistory(as: name)
+    case "history-full": cp.keepingHistory(as: name).fillingDisks(as: name, alone: true)
     case "full": cp.fillingDisks(as: name)
     case "ap-full": ap.fillingDisks(as: name)
     case "saga-full": sagas.fillingDisks(as: name)

@@ -87,8 +87,8 @@ struct GroupState {
   /// Applies `CommandBody.openHistory` or `CommandBody.raiseRevisions`.
   mutating func changeHistories(by command: CommandBody, wallMilliseconds: UInt64) {
     let time = min(wallMilliseconds, .max / 1000) * 1000
-    if case .openHistory(let keyspace, let seconds) = command, !isDropped(keyspace) {
-      histories.open(keyspace, retentionSeconds: seconds, at: time)
+    if case .openHistory(let keyspace, let settings) = command, !isDropped(keyspace) {
+      histories.open(keyspace, settings, at: time)
     }
     if case .raiseRevisions(let copiedAt) = command, !progress.isRestoring {
       histories.restore(copiedAt: copiedAt, entryTime: time, now: progress.elapsedMilliseconds)
@@ -96,10 +96,17 @@ struct GroupState {
   }
 
   /// See `ApplyResult.nextDeadline`. Nothing expires during a restore.
-  var nextDeadline: UInt64? {
-    guard !progress.isRestoring else { return nil }
-    guard !histories.isEmpty, let head = histories.nextToTrim else { return deadlines.nextDeadline }
-    return min(head.trimAt, deadlines.nextDeadline ?? .max)
+  var nextDeadlines: (plain: UInt64?, history: UInt64?) {
+    guard !progress.isRestoring else { return (nil, nil) }
+    var (plain, history) = (histories.isEmpty ? nil : histories.nextToTrim?.trimAt, UInt64?.none)
+    for bound in deadlines.bounds {
+      if histories.copiesExpiries(of: bound.first.queue) {
+        history = min(history ?? .max, bound.first.deadline)
+      } else {
+        plain = min(plain ?? .max, bound.first.deadline)
+      }
+    }
+    return (plain, history)
   }
 
   var status: GroupStatus {
@@ -109,7 +116,7 @@ struct GroupState {
       logTimeMilliseconds: progress.logTimeMilliseconds,
       sessionFloorMilliseconds: sessions.floorMilliseconds, sessionCount: sessions.count,
       droppedKeyspaces: dropped, meta: meta, version: progress.version)
-    status.nextDeadline = nextDeadline
+    status.nextDeadline = nextDeadlines.plain
     status.versionBase = progress.versionBase
     (status.history, status.isLoading) = (progress.history, progress.isLoading)
     return status

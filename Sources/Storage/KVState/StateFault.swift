@@ -45,6 +45,10 @@ package enum StateFault: String, PlantedFault {
   case idempotencyKeyIgnored
   /// Another request with a used idempotency key gets the first request's result.
   case idempotencyReuseIgnored
+  /// Users share their idempotency keys.
+  case idempotencyKeyShared
+  /// While the table of idempotency keys is full, transactions run without storing their keys.
+  case fullKeyTableSkipped
   /// A transaction writes a key without telling the sagas, whose compensation then overwrites it.
   case sagaNotToldOfWrite
   /// Deadlines are measured in log time, which jumps with a leader's wall clock.

@@ -63,9 +63,11 @@ package struct ApplyResult: Sendable {
   package var changes: [Change] = []
   /// The history keyspaces whose new revisions `changes` does not list completely and in order.
   package var historyGaps: [KeyspaceID] = []
-  /// No record or lease of the group expires before this elapsed time. It is a lower bound, which
-  /// a `CommandBody.expireDue` entry raises. `nil` if nothing has a deadline.
+  /// A `CommandBody.expireDue` entry has no work before this elapsed time. It is a lower bound,
+  /// which such an entry raises. `nil` if nothing has a deadline.
   package var nextDeadline: UInt64?
+  /// The same for the additional work of `CommandBody.expireDueWithHistory`.
+  package var nextHistoryDeadline: UInt64?
 
   /// Whether the remaining entries wait only until the caller has taken a view.
   package var awaitsView: Bool { endsAtDigestEntry || backupAttempt != nil }

@@ -56,8 +56,8 @@ package struct PinnedRead<Store: StateStore> {
     case .get, .multiGet, .scan, .pending: result = try read()
     }
     do throws(Interruption) {
-      if case .history(let keyspace, let request) = command, !state.dropped.contains(keyspace) {
-        return try history.run(request, in: keyspace, state.progress, on: source)
+      if case .history(let id, let request, let settings) = command, !state.dropped.contains(id) {
+        return try history.run(request, in: id, settings, state.progress, on: source)
       }
       return try state.complete(command, result, from: source)
     } catch {
@@ -115,22 +115,16 @@ package struct PinnedRead<Store: StateStore> {
     let to = scan.to.map { stateKey.record(scan.keyspace, $0) } ?? all.to
     var page = RecordPage(limit: limit, keysOnly: scan.keysOnly)
     var left = pending[...]
-    var damage: StorageError?
-    try view.scan(from: from, to: to, descending: scan.descending) { key, stored in
+    _ = try view.scanResult(from: from, to: to, descending: scan.descending) {
+      (key, stored) throws(StorageError) in
       let userKey = StateKey.userKey(in: key)
       while let next = left.first, next.key == userKey || (next.key < userKey) != scan.descending {
         left.removeFirst()
         guard page.add(next.key, next.record) else { return false }
         if next.key == userKey { return true }
       }
-      do throws(StorageError) {
-        return page.add(userKey, try RecordFormat.record(stored, of: group, userKey))
-      } catch {
-        damage = error
-        return false
-      }
-    }
-    if let damage { throw damage }
+      return page.add(userKey, try RecordFormat.record(stored, of: group, userKey))
+    }.get()
     while !page.hasMore, let next = left.popFirst() { _ = page.add(next.key, next.record) }
     return .page(page.records, more: page.hasMore)
   }
@@ -190,7 +184,7 @@ extension StateMachines {
       case .absent: return AppliedRead(.record(nil), at: index)
       case .incomplete: return nil
       }
-    case .history(let keyspace, let request):
+    case .history(let keyspace, let request, _):
       guard let head = groups[slot: slot].histories[keyspace] else { return nil }
       return try HistoryRead.runInMemory(
         request, head, groups[slot: slot].progress, stateKey, store)

@@ -110,7 +110,7 @@ extension KVError {
   /// A full disk has no error code of its own. The node's advice to delete keys is omitted, because
   /// a restore blocks deletes.
   init(interruptedBy message: String) {
-    let isFull = message.contains("disk full")
+    let isFull = message.contains(Failure.diskFullText)
     let cause = isFull ? String(message.prefix { $0 != ";" }) : message
     let advice = isFull ? "add disk space, and run the restore again" : TargetCluster.advice
     self.init(.rejected, .unavailable, "restore interrupted (\(cause)); \(advice)")

@@ -64,7 +64,11 @@ enum Samples {
     ),
     (.expireDue, head("1a")),
     (.raiseVersions(floor: 0x0102), head("1c") + "0000000000000102"),
-    (.openHistory(KeyspaceID(2), retentionSeconds: 60), head("80") + "000000020000003c"),
+    (.expireDueWithHistory(mebibytes: 3), head("82") + "03"),
+    (
+      .openHistory(KeyspaceID(2), HistorySettings(retentionSeconds: 60, firstRevision: 7)),
+      head("80") + "000000020000003c0000000000000007"
+    ),
     (.raiseRevisions(copiedAt: 0x0102), head("81") + "0000000000000102"),
     (.expire(KeyspaceID(2), keys: ["k"]), head("1b") + "00000002" + "00000001" + "0001" + "6b"),
     (.meta(.createPinnedKeyspace(name: "cart")), head("34") + "0004" + "63617274"),

@@ -47,6 +47,28 @@ import Testing
     #expect(try ClusterMap(from: &reader) == map)
   }
 
+  @Test func aHistoryStartsAboveEveryEarlierOneOfItsName() {
+    var map = Self.map()
+    func create(_ name: String, seconds: UInt64) -> Int64? {
+      _ = map.apply(.dropKeyspace(name: name))
+      // A clock was once ahead, so the log time stands still.
+      _ = map.apply(
+        .createHistoryKeyspace(name: name, retentionSeconds: 0), logTimeMilliseconds: 1 << 42,
+        wallMilliseconds: (1_735_689_600 + seconds) * 1000)
+      return map.keyspace(named: name)?.history?.firstRevision
+    }
+    #expect([1, 2, 3].map { create("a", seconds: $0) } == [1, 125_000, 187_500])
+    #expect(create("b", seconds: 4) == 1)
+    map.skipDiscardedHistory(floor: 1)
+    #expect(create("c", seconds: 4) == 250_000)
+  }
+
+  @Test func aClockBefore2025GivesLowerRevisionsThanARightOne() {
+    let early = HistorySettings.revision(atMicroseconds: 1_735_689_599_000_000)
+    #expect(
+      early > 1 << 32 && early < HistorySettings.revision(atMicroseconds: 1_767_225_600_000_000))
+  }
+
   @Test func eachRestoreOfOneCopyGetsOtherKeyspaceIDs() {
     let ids = [1_800_000_000, 1_800_000_060].map { (seconds: UInt64) in
       var map = Self.map()

@@ -78,7 +78,8 @@ let sampleKeyspace = KeyspaceDescriptor(id: KeyspaceID(5), name: "carts", mode: 
     .meta(.registerMember(sampleMember)), .meta(.bootstrap(mapSamples()[1])),
     .meta(.createPinnedKeyspace(name: "locks")), .expireDue, .expire(.default, keys: ["a", "b"]),
     .raiseVersions(floor: 1 << 50), .raiseRevisions(copiedAt: 1 << 50),
-    .openHistory(.default, retentionSeconds: 9),
+    .openHistory(.default, HistorySettings(retentionSeconds: 9)),
+    .expireDueWithHistory(mebibytes: 2),
   ]
   bodies += transactionSamples().map { .transaction($0) }
   bodies += HistorySamples.requests.map { .history(.default, $0) }

@@ -37,7 +37,8 @@ enum HistorySamples {
       .leases([lease]), .lease(lease, remainingMilliseconds: 900, keys: ["k"]), .size(9),
     ]
     var keyspace = KeyspaceDescriptor(id: KeyspaceID(2), name: "etcd", mode: .cp)
-    (keyspace.pinnedPartition, keyspace.retentionSeconds) = (PartitionID(3), 60)
+    keyspace.pinnedPartition = PartitionID(3)
+    keyspace.history = HistorySettings(retentionSeconds: 60)
     return [.keyspace(keyspace)]
       + (bodies + HistoryRefusal.allCases.map { .refused($0) }).map {
         .history(HistoryReply($0, keyspace: keyspace.id, revision: 7, floor: 2))

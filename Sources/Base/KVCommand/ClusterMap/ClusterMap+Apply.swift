@@ -2,16 +2,24 @@ package import KVBase
 
 extension ClusterMap {
   /// Applies a meta group command. Increments the epoch if the command changed the map.
-  package mutating func apply(_ command: MetaCommand, logTimeMilliseconds time: UInt64 = 0)
-    -> CommandResult
-  {
+  ///
+  /// Revisions come from the entry's wall time, because log time stands still after a clock that
+  /// was ahead has been corrected.
+  package mutating func apply(
+    _ command: MetaCommand, logTimeMilliseconds time: UInt64 = 0, wallMilliseconds: UInt64 = 0
+  ) -> CommandResult {
     if restore != nil, command.conflictsWithRestore { return .restoreRefused(.inProgress) }
     return switch command {
     case .createKeyspace(let name, let mode, let quorum):
       createKeyspace(name, mode, quorum, at: time)
-    case .createPinnedKeyspace(let name): createPinnedKeyspace(name, retention: nil, at: time)
+    case .createPinnedKeyspace(let name): createPinnedKeyspace(name, history: nil, at: time)
     case .createHistoryKeyspace(let name, let seconds):
-      createPinnedKeyspace(name, retention: seconds, at: time)
+      createPinnedKeyspace(
+        name,
+        history: HistorySettings(
+          retentionSeconds: seconds,
+          firstRevision: formerKeyspaces.firstRevision(of: name, atMilliseconds: wallMilliseconds)),
+        at: time)
     case .dropKeyspace(let name): dropKeyspace(name)
     case .registerMember(let member): register(member)
     case .addMember(let member): add(member)
@@ -46,6 +54,7 @@ extension ClusterMap {
   package mutating func skipDiscardedHistory(floor: UInt64) {
     // A name that returns discards nothing, and each skip adds a range to `dropped`.
     guard isBootstrapped, floor != formerKeyspaces.versionFloor else { return }
+    formerKeyspaces.isIncomplete = true
     epoch = Epoch(max(epoch.rawValue + 1, floor / 1000))
     // The seconds since 2020 stay below the limit of keyspace IDs until 2088.
     let seconds = max(floor / 1_000_000, 1_577_836_800) - 1_577_836_800
@@ -56,7 +65,7 @@ extension ClusterMap {
 
   private mutating func createKeyspace(
     _ name: String, _ mode: KeyspaceMode, _ quorum: APSettings, pinnedTo: PartitionID? = nil,
-    retention: UInt32? = nil, at time: UInt64
+    history: HistorySettings? = nil, at time: UInt64
   ) -> CommandResult {
     guard KeyspaceDescriptor.problem(withName: name) == nil else { return .invalidName }
     if let existing = keyspace(named: name) { return .keyspaceExists(existing) }
@@ -66,7 +75,7 @@ extension ClusterMap {
     }
     var descriptor = KeyspaceDescriptor(
       id: nextKeyspace, name: name, mode: mode, apSettings: quorum)
-    (descriptor.pinnedPartition, descriptor.retentionSeconds) = (pinnedTo, retention)
+    (descriptor.pinnedPartition, descriptor.history) = (pinnedTo, history)
     // Keyspace IDs are never reused, so that an in-flight entry for a dropped keyspace cannot
     // modify a newer keyspace.
     nextKeyspace = KeyspaceID(nextKeyspace.rawValue + 1)
@@ -77,10 +86,10 @@ extension ClusterMap {
     return .keyspace(descriptor)
   }
 
-  private mutating func createPinnedKeyspace(_ name: String, retention: UInt32?, at time: UInt64)
-    -> CommandResult
-  {
-    let required: ClusterVersion = retention == nil ? .second : .third
+  private mutating func createPinnedKeyspace(
+    _ name: String, history: HistorySettings?, at time: UInt64
+  ) -> CommandResult {
+    let required: ClusterVersion = history == nil ? .second : .third
     guard version >= required else { return .transactionRefused(.needs(required)) }
     var counts = [Int](repeating: 0, count: partitions)
     for partition in keyspaces.compactMap(\.pinnedPartition) {
@@ -89,8 +98,7 @@ extension ClusterMap {
     let emptiest = counts.indices.min { counts[$0] < counts[$1] } ?? 0
     let partition =
       formerKeyspaces.entry(named: name)?.pinnedPartition ?? PartitionID(UInt16(emptiest))
-    return createKeyspace(
-      name, .cp, APSettings(), pinnedTo: partition, retention: retention, at: time)
+    return createKeyspace(name, .cp, APSettings(), pinnedTo: partition, history: history, at: time)
   }
 
   /// Removes the keyspace from the map and returns its descriptor. Each group still has to delete

@@ -33,10 +33,7 @@ extension RestoreState {
     attempt = Epoch(try reader.read(UInt64.self))
     backup = try reader.read(UInt64.self)
     versionBase = try reader.read(UInt64.self)
-    let raw = try reader.read(UInt8.self)
-    guard let stage = Stage(rawValue: raw) else {
-      throw .unknownValue(what: "restore stage", value: UInt64(raw))
-    }
+    let stage: Stage = try reader.readCase(what: "restore stage")
     self.stage = stage
   }
 }
@@ -77,6 +74,7 @@ extension ClusterMap {
       access.removeGrants(on: dropped.contains)
       (keyspaces, self.dropped, nextKeyspace) = (installed, dropped, next)
       hasHadAPKeyspace = installed.contains { $0.mode == .ap }
+      if version >= .third { formerKeyspaces.isIncomplete = true }
       restore?.stage = .loading
     case (.resume, .loading): restore?.stage = .resuming
     case (.cancel, .checking): restore?.stage = .cancelling

@@ -8,11 +8,7 @@ package import KVBase
   case ap = 2
 
   package init(from reader: inout ByteReader) throws(WireError) {
-    let raw = try reader.read(UInt8.self)
-    guard let mode = KeyspaceMode(rawValue: raw) else {
-      throw .unknownValue(what: "keyspace mode", value: UInt64(raw))
-    }
-    self = mode
+    self = try reader.readCase(what: "keyspace mode")
   }
 }
 
@@ -25,11 +21,10 @@ package struct KeyspaceDescriptor: Hashable, Sendable {
   package var apSettings: APSettings
   /// The partition that holds all keys of a pinned cp keyspace; `nil` for any other keyspace.
   package var pinnedPartition: PartitionID?
-  /// How long a history keyspace keeps a replaced record, or 0 for no limit. Such a keyspace is
-  /// pinned. `nil` for any other keyspace.
-  package var retentionSeconds: UInt32?
+  /// The settings of a history keyspace, which is pinned; `nil` for any other keyspace.
+  package var history: HistorySettings?
 
-  package var hasHistory: Bool { retentionSeconds != nil }
+  package var hasHistory: Bool { history != nil }
   package var noHistoryMessage: String {
     "keyspace '\(name)' has no history: use one from 'kvctl keyspace create NAME --history'"
   }
@@ -52,14 +47,14 @@ package struct KeyspaceDescriptor: Hashable, Sendable {
 
   /// Encoding: u32 id, name (u16 length, bytes), u8 mode; in mode `ap`, followed by `APSettings`.
   /// A pinned keyspace has the mode 3, followed by its u16 partition. A history keyspace has
-  /// the mode 4, followed by its partition and its u32 retention.
+  /// the mode 4, followed by its partition and its `HistorySettings`.
   package func encode(into writer: inout ByteWriter) {
     writer.append(id.rawValue)
     writer.append(short: name)
     let pinnedMode = hasHistory ? Self.historyMode : Self.pinnedMode
     writer.append(pinnedPartition == nil ? mode.rawValue : pinnedMode)
     if let pinnedPartition { writer.append(pinnedPartition.rawValue) }
-    if let retentionSeconds { writer.append(retentionSeconds) }
+    history?.encode(into: &writer)
     if mode == .ap { apSettings.encode(into: &writer) }
   }
 
@@ -70,7 +65,7 @@ package struct KeyspaceDescriptor: Hashable, Sendable {
     let raw = try ahead.read(UInt8.self)
     if raw == Self.pinnedMode || raw == Self.historyMode {
       (mode, pinnedPartition) = (.cp, PartitionID(try ahead.read(UInt16.self)))
-      if raw == Self.historyMode { retentionSeconds = try ahead.read(UInt32.self) }
+      if raw == Self.historyMode { history = try HistorySettings(from: &ahead) }
       reader = ahead
     } else {
       mode = try KeyspaceMode(from: &reader)

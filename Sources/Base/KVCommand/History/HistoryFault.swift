@@ -24,4 +24,6 @@ package enum HistoryFault: String, PlantedFault {
   case electionEndsLeases
   /// A restore keeps the revision and the floor.
   case restoreKeepsRevisions
+  /// A keyspace that replaces another of the same name starts at revision 1.
+  case reusedNameRestarts
 }

@@ -16,6 +16,8 @@ package enum HistoryLimits {
   /// The event loop writes up to five rows for each key, well within an election timeout.
   package static var changedKeys: Int { 16_384 }
   package static var replacedBytes: Int { 32 << 20 }
+  /// The range of the size of the records that one entry expires. The smallest holds any record.
+  package static var expiryMebibytes: ClosedRange<UInt8> { 2...32 }
   /// Maximum number of keys of a native lease, which must end in one entry. More is refused.
   package static var nativeLeaseKeys: Int { 20 }
   /// Maximum number and size of the rows that a write reads, because its group waits for it. More

@@ -29,6 +29,13 @@ package struct Transaction: Hashable, Sendable {
     idempotencyKey == nil && then.allSatisfy(\.isRead) && otherwise.allSatisfy(\.isRead)
   }
 
+  /// Whether an operation can write or delete a key.
+  package var changesKeys: Bool {
+    [then, otherwise].joined().contains {
+      if case .renewLease = $0 { false } else { !$0.isRead }
+    }
+  }
+
   package var requiredVersion: ClusterVersion { idempotencyKey == nil ? .second : .third }
 
   /// The keys, lease anchors and ranges of the comparisons and of both branches. They select

@@ -12,6 +12,7 @@ final class ServedKeyspace: @unchecked Sendable {
   private let frontEnd: FrontEnd
   private var clusterID: UInt64?
   private var id: KeyspaceID?
+  private var floor: Int64 = 0
   /// Has the highest revision and term so far. Patroni distrusts a member whose term falls.
   private(set) var latest = ResponseHeader()
 
@@ -51,10 +52,12 @@ final class ServedKeyspace: @unchecked Sendable {
       var writer = ByteWriter()
       writer.append(clusterID ?? 0)
       writer.append(reply.keyspace.rawValue)
-      (id, latest) = (reply.keyspace, identity)
+      (id, latest, floor) = (reply.keyspace, identity, 0)
       latest.cluster = writer.checksum(from: 0)
     }
-    latest.revision = max(latest.revision, reply.revision)
+    // An import into an unwritten keyspace can lower its revision.
+    if latest.revision == floor, reply.floor < floor { (latest.revision, floor) = (0, 0) }
+    (latest.revision, floor) = (max(latest.revision, reply.revision), max(floor, reply.floor))
     latest.term = max(latest.term, receipt.term.rawValue)
     return header(at: reply.revision)
   }

@@ -122,6 +122,10 @@ package struct GroupRoute: Hashable, Sendable {
 
 /// An error response.
 package struct Failure: Error, Hashable, Sendable {
+  /// Identifies a refusal for lack of disk space. It has no `Reason` of its own, because the
+  /// clients of every release must know how to react to it.
+  package static var diskFullText: String { "disk full" }
+
   package var code: StatusCode
   package var reason: Reason
   /// True if the request has had no effect and never will, so that any kind of request is safe to

@@ -1,25 +1,34 @@
 internal import KVBase
 internal import KVCommand
 internal import KVNodeContract
+internal import KVRaft
 internal import KVState
 
 /// Decides when a group's leader proposes to expire records and leases. The apply rules decide
 /// which of them expire, so a wrong decision here can only delay expiry or waste an entry. See
 /// docs/internals/time.md.
+///
+/// An expiry in a history keyspace copies its value, so it waits while the group lacks disk space.
+/// The copies bypass the log, so they are also paced by the size of the disk reserve. A burst would
+/// otherwise use up the reserve between two measurements, or with one large compaction.
 struct ExpiryDriver: Sendable {
   /// While deadlines exist, an idle leader proposes an entry at this interval. An election loses
   /// the time since the last entry.
   private static let tickInterval = TimeAmount.seconds(1)
   /// The longest pause between two batches while deadlines have passed.
   private static let longestPause = TimeAmount.milliseconds(100)
+  /// The shortest time between two entries that copy their whole size. The node measures its disk
+  /// at this interval.
+  private static let copyInterval = TimeAmount.milliseconds(100)
   /// The delay before a refused proposal is repeated.
   private static let retryInterval = TimeAmount.milliseconds(50)
 
   /// The elapsed time of an entry of this leader's term, and the instant when it was applied. The
   /// entry was stamped before that instant, so counting from there never overestimates.
   private var reference: (elapsed: UInt64, time: Instant)?
-  /// See `ApplyResult.nextDeadline`.
+  /// The earlier of the two deadlines of an `ApplyResult`.
   private var earliestExpiry: UInt64?
+  private var historyDeadline: UInt64?
   private var inFlight: (index: LogIndex, since: Instant)?
   private var pausedUntil = Instant.zero
   /// When to propose the next `expireDue` entry.
@@ -41,7 +50,7 @@ struct ExpiryDriver: Sendable {
   }
 
   /// Call this on the leader for results that end with an entry of its own term.
-  mutating func applied(_ result: ApplyResult, in turn: inout CPTurn) {
+  mutating func applied(_ result: ApplyResult, by raft: borrowing RaftCore, in turn: inout CPTurn) {
     let now = turn.now.instant
     // Keep the highest estimate, so that a slow commit does not extend a time to live. A restore
     // replaces the elapsed time.
@@ -50,20 +59,37 @@ struct ExpiryDriver: Sendable {
     {
       reference = (result.elapsedMilliseconds, now)
     }
-    earliestExpiry = result.nextDeadline
+    (earliestExpiry, historyDeadline) = (result.nextDeadline, result.nextHistoryDeadline)
+    if let historyDeadline { earliestExpiry = min(historyDeadline, earliestExpiry ?? .max) }
     if let batch = inFlight, batch.index <= result.index {
       // Pausing for as long as the batch took leaves half of the time to the clients' entries.
       pausedUntil = now + min(now - batch.since, Self.longestPause)
+      let copied = result.changes.reduce(0) { $0 + ($1.kind == .expire ? $1.event?.count ?? 0 : 0) }
+      let size = UInt64(Self.mebibytes(turn.status.disk)) << 20
+      let pace = TimeAmount.milliseconds(Self.copyInterval.milliseconds * UInt64(copied) / size)
+      pausedUntil = max(pausedUntil, now + min(pace, Self.tickInterval))
       inFlight = nil
     }
     guard inFlight == nil, let earliestExpiry, let elapsed = elapsed(at: now) else {
       nextDeadline = .distantFuture
       return
     }
-    var remaining = min(
-      earliestExpiry - min(earliestExpiry, elapsed), Self.tickInterval.milliseconds)
+    let due = historyMayExpire(raft, in: &turn) ? earliestExpiry : result.nextDeadline ?? .max
+    var remaining = min(due - min(due, elapsed), Self.tickInterval.milliseconds)
     if CPEngineFault.overdueHiddenLocally.isPlanted { remaining = Self.tickInterval.milliseconds }
     nextDeadline = max(pausedUntil, now + .milliseconds(remaining))
+  }
+
+  /// The size of an entry's copies. The default reserve of a large disk allows the maximum.
+  private static func mebibytes(_ disk: DiskStatus) -> UInt8 {
+    let range = HistoryLimits.expiryMebibytes
+    guard disk.reserveBytes > 0 else { return range.upperBound }
+    return min(max(UInt8(clamping: disk.reserveBytes >> 25), range.lowerBound), range.upperBound)
+  }
+
+  private func historyMayExpire(_ raft: borrowing RaftCore, in turn: inout CPTurn) -> Bool {
+    guard historyDeadline != nil else { return false }
+    return LeaderSpace.refusalOfExpiry(by: raft, in: &turn) == nil
   }
 
   /// Proposes an `expireDue` entry unless one is in flight. Returns the entry's index, or `nil` if
@@ -73,8 +99,15 @@ struct ExpiryDriver: Sendable {
     through writes: inout GroupWrites, to replica: inout RaftReplica, in turn: inout CPTurn
   ) -> LogIndex? {
     if let inFlight { return inFlight.index }
+    // A full follower declines the larger entry, and must still get the ticks and the trimming.
+    let isDue = historyDeadline ?? .max <= elapsed(at: turn.now.instant) ?? 0
+    let includesHistory =
+      historyMayExpire(replica.raft, in: &turn) && (isDue || !turn.status.disk.isAnyFull)
+    let body: CommandBody =
+      includesHistory
+      ? .expireDueWithHistory(mebibytes: Self.mebibytes(turn.status.disk)) : .expireDue
     guard !turn.status.isRestoring, !turn.status.isShuttingDown,
-      let index = writes.proposeInternal(.expireDue, usesReserve: true, to: &replica, now: turn.now)
+      let index = writes.proposeInternal(body, usesReserve: true, to: &replica, now: turn.now)
     else {
       nextDeadline = turn.now.instant + Self.retryInterval
       return nil

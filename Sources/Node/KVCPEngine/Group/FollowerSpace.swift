@@ -70,8 +70,9 @@ struct FollowerSpace: Sendable {
     switch message.body {
     case .raft(.append(let append)) where !isPaused:
       let last = replica.raft.lastIndex
-      guard let entry = append.entries.first(where: { $0.index > last && Self.addsData($0) })
-      else { return true }
+      let histories = turn.status.historyKeyspaces
+      let first = append.entries.first { $0.index > last && Self.addsData($0, histories) }
+      guard let entry = first else { return true }
       let isFarBehind = append.commit > last && append.commit - last > Self.shortLag
       // Deletes and drops cannot commit before an earlier entry does. The leader limits the size
       // of its uncommitted entries.
@@ -105,23 +106,37 @@ struct FollowerSpace: Sendable {
   }
 
   /// A saga's entries count, because the other replicas may keep starting sagas.
-  private static func addsData(_ entry: LogEntry) -> Bool {
+  private static func addsData(_ entry: LogEntry, _ histories: [KeyspaceID]) -> Bool {
     guard entry.kind == .command, let command = try? Command(decoding: entry.payload) else {
       return false
     }
     if case .saga = command.body { return true }
-    return command.addsData
+    return command.addsData || command.copiesValues(in: histories)
   }
 }
 
-/// Decides whether a leader refuses a client's command for lack of disk space.
+/// Decides whether a leader refuses a command for lack of disk space.
 enum LeaderSpace {
   static func refusal(
     of encoded: Bytes, by raft: RaftCore, now: Instant, _ status: NodeStatus
   ) -> Failure? {
     guard let command = try? Command(decoding: encoded),
-      command.addsData || command.deletes(in: status.historyKeyspaces)
+      command.addsData || command.copiesValues(in: status.historyKeyspaces)
     else { return nil }
+    return refusalOfData(by: raft, now: now, status)
+  }
+
+  /// Returns the reason why nothing can expire in a history keyspace now, if there is one.
+  static func refusalOfExpiry(by raft: RaftCore, in turn: inout CPTurn) -> Failure? {
+    guard turn.status.disk.isAnyFull, !CPEngineFault.historyExpiresOnFullDisk.isPlanted else {
+      return nil
+    }
+    return refusalOfData(by: raft, now: turn.now.instant, turn.status)
+  }
+
+  private static func refusalOfData(
+    by raft: RaftCore, now: Instant, _ status: NodeStatus
+  ) -> Failure? {
     let group = raft.group
     let voters = raft.configuration.voters
     if let failure = status.lackOfSpace(in: group, voters, needed: voters.count / 2 + 1) {
@@ -161,15 +176,13 @@ extension HistoryRequest {
 }
 
 extension Command {
-  /// Whether this is a native delete in one of these history keyspaces.
-  fileprivate func deletes(in keyspaces: [KeyspaceID]) -> Bool {
-    if case .mutate(let keyspace, _, .delete) = body { return keyspaces.contains(keyspace) }
-    guard case .transaction(let all) = body, keyspaces.contains(all.keyspace) else { return false }
-    return (all.then + all.otherwise).contains {
-      switch $0 {
-      case .deleteRange, .mutate(_, .delete, _), .revokeLease: true
-      default: false
-      }
+  /// Whether this is a native delete or an expiry in one of these history keyspaces.
+  fileprivate func copiesValues(in keyspaces: [KeyspaceID]) -> Bool {
+    switch body {
+    case .expireDueWithHistory: !CPEngineFault.historyExpiresOnFullDisk.isPlanted
+    case .mutate(let keyspace, _, .delete), .expire(let keyspace, _): keyspaces.contains(keyspace)
+    case .transaction(let all): keyspaces.contains(all.keyspace) && all.changesKeys
+    default: false
     }
   }
 

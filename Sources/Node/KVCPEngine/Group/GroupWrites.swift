@@ -101,12 +101,12 @@ struct GroupWrites: Sendable {
   /// Makes a leader propose `openHistory` once per term. Apply rules cannot read the cluster map,
   /// so this entry must precede the keyspace's writes. Returns false if that is not possible now.
   mutating func openHistory(
-    of keyspace: KeyspaceID, retentionSeconds: UInt32, on replica: inout RaftReplica, now: Now
+    of keyspace: KeyspaceID, _ settings: HistorySettings, on replica: inout RaftReplica, now: Now
   ) -> Bool {
     guard replica.isLeader else { return true }
     if opened.term != replica.raft.term { opened = (KeyspaceIDSet(), replica.raft.term) }
     guard !opened.keyspaces.contains(keyspace) else { return true }
-    let body = CommandBody.openHistory(keyspace, retentionSeconds: retentionSeconds)
+    let body = CommandBody.openHistory(keyspace, settings)
     guard replica.applying.version >= .third,
       proposeInternal(body, usesReserve: true, to: &replica, now: now) != nil
     else { return false }

@@ -118,7 +118,7 @@ struct LeaderDuties: Sendable {
       sagas.applied(
         updates, of: result.group, through: result.index, now: turn.now.instant, &outbox)
     }
-    if result.term == replica.raft.term { expiry.applied(result, in: &turn) }
+    if result.term == replica.raft.term { expiry.applied(result, by: replica.raft, in: &turn) }
   }
 
   /// Proposes a version entry, once in each leadership. Call it while the group's applied version

@@ -121,6 +121,11 @@ struct RaftGroup: Sendable {
     switch OverdueReads.decide(&found, of: read.repeatable, elapsed: elapsed, in: &turn) {
     case .reply: read.reply(found, &turn.shared.readBudget, &outputs)
     case .expire(let keys, let repeated):
+      if turn.status.historyKeyspaces.contains(read.keyspace),
+        let failure = LeaderSpace.refusalOfExpiry(by: replica.raft, in: &turn)
+      {
+        return read.fail(failure, &turn.shared.readBudget, &outputs)
+      }
       let index =
         keys.isEmpty
         ? duties.expiry.proposeBatch(through: &writes, to: &replica, in: &turn)
@@ -138,8 +143,9 @@ struct RaftGroup: Sendable {
     return index
   }
 
-  mutating func openHistory(of keyspace: KeyspaceID, retentionSeconds: UInt32, now: Now) -> Bool {
-    writes.openHistory(of: keyspace, retentionSeconds: retentionSeconds, on: &replica, now: now)
+  mutating func openHistory(of keyspace: KeyspaceID, _ settings: HistorySettings, now: Now) -> Bool
+  {
+    writes.openHistory(of: keyspace, settings, on: &replica, now: now)
   }
 
   // MARK: Messages

@@ -20,6 +20,7 @@ struct ResourceMonitor: Sendable {
       workerInputs.append(.diskLevel(level))
     }
     if let room = space.changedCatchUpRoom() { workerInputs.append(.catchUpRoom(room)) }
+    if let bytes = space.changedReserve() { workerInputs.append(.diskReserve(bytes: bytes)) }
     self.gauges = gauges
   }
 

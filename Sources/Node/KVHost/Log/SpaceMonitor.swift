@@ -49,6 +49,7 @@ struct SpaceMonitor: Sendable {
   /// holds a part of the reserve, so that other programs cannot use it.
   private(set) var ballastBytes: UInt64?
   private var catchUpRoom = CatchUpRoom.anyPurpose
+  private var reserveBytes: UInt64 = 0
   private var volumes: [Volume] = []
   /// The level of each element of `volumes`.
   private var levels: [DiskLevel] = []
@@ -90,13 +91,22 @@ struct SpaceMonitor: Sendable {
     return room
   }
 
+  /// Returns the reserve of the state's file system if it has changed since the last call.
+  mutating func changedReserve() -> UInt64? {
+    guard let state = volumes.first(where: { $0.contents == .state }),
+      reserve(of: state).bytes != reserveBytes
+    else { return nil }
+    reserveBytes = reserve(of: state).bytes
+    return reserveBytes
+  }
+
   var alarm: Alarm? {
     guard level > .ample, let at = levels.firstIndex(of: level) else { return nil }
     let volume = volumes[at]
     let values =
       "\(volume.freeBytes >> 20) MiB free for the \(volume.contents == .log ? "log" : "data"), and "
       + "the reserve is \(reserve(of: volume).bytes >> 20) MiB"
-    let remedy = "delete keys, drop a keyspace or add disk space"
+    let remedy = DiskStatus.remedy
     guard level >= .full else { return Alarm(.diskLow, "disk space low: \(values); \(remedy)") }
     let resumesAt = (reserve(of: volume).bytes >> 20) * 5 / 4
     let effect = level == .critical ? "stores no new data" : "refuses writes that add data"

@@ -31,8 +31,15 @@ package struct DiskStatus: Sendable {
   /// otherwise use up the reserve between two measurements.
   package static var undurableBytesWhenFull: Int { 1 << 20 }
 
+  package static var remedy: String {
+    "delete keys, drop a keyspace or add disk space; in a history keyspace, compact instead of "
+      + "deleting"
+  }
+
   package var level = DiskLevel.ample
   package var catchUpRoom = CatchUpRoom.anyPurpose
+  /// The reserve of the state's file system, or 0 if it has none.
+  package var reserveBytes: UInt64 = 0
   /// The number of dropped keyspaces in the cluster map.
   package var droppedKeyspaces = 0
   /// The connected peers whose builds keep no disk reserve. Their `FollowerCondition` never
@@ -122,8 +129,8 @@ extension Refusals {
     let list = nodes.sorted().map { "\($0.rawValue)" }.joined(separator: ", ")
     return Failure(
       .resourceExhausted, reason, notStarted: true,
-      "disk full on \(nodes.count == 1 ? "node" : "nodes") \(list): \(name(of: group)) refuses "
-        + "writes that add data; delete keys, drop a keyspace or add disk space",
+      "\(Failure.diskFullText) on \(nodes.count == 1 ? "node" : "nodes") \(list): "
+        + "\(name(of: group)) refuses writes that add data; \(DiskStatus.remedy)",
       retryAfter: retry == .never ? .zero : .milliseconds(50))
   }
 }

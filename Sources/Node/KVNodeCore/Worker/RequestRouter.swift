@@ -256,8 +256,9 @@ struct RequestRouter: Sendable {
     case .transaction(let transaction):
       return problem(using: "transactions", in: transaction.keyspace).map(Route.refused)
         ?? route(transaction, as: .read(command, constraints(of: request, now: now)))
-    case .history(let keyspace, _):
-      return route(history: keyspace, as: .read(command, constraints(of: request, now: now)))
+    case .history(let keyspace, let history, _):
+      let read = ReadCommand.history(keyspace, history, map.keyspace(keyspace)?.history)
+      return route(history: keyspace, as: .read(read, constraints(of: request, now: now)))
     case .pending(let plain):
       let route = route(plain, request, now: now)
       // Only cp keyspaces have values that are pending under a saga's lock. In an ap keyspace,

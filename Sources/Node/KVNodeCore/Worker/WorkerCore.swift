@@ -305,6 +305,7 @@ struct WorkerCore: Sendable {
     case .diskLevel(let level): turn.status.disk.level = level
     case .peersWithoutReserve(let nodes): turn.status.disk.peersWithoutReserve = nodes
     case .catchUpRoom(let room): turn.status.disk.catchUpRoom = room
+    case .diskReserve(let bytes): turn.status.disk.reserveBytes = bytes
     case .pressure(let isUnderPressure): turn.status.isUnderPressure = isUnderPressure
     case .budget(let bytes):
       turn.shared.refillSnapshotBudget(bytes)

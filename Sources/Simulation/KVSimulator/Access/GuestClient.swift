@@ -47,7 +47,9 @@ struct GuestClient {
     let leader = request.consistency == .stale ? nil : world.leader(of: Int(group.rawValue))?.node
     let node = leader ?? Int(random.below(UInt64(profile.nodes)))
     let secret = SimulatedCredentials.secret(random.below(AccessOperator.tokens), of: anyGuest())
-    let token = random.chance(1, in: 5) ? nil : AccessToken(secret)
+    var token = random.chance(1, in: 5) ? nil : AccessToken(secret)
+    // Only a node may act for a user, so this must be refused like any unknown token.
+    if count % 16 == 0 { token = AccessToken(actingFor: SimulatedCredentials.workloadUser) }
     guard let connection = connections.first(where: { $0.node == node && $0.token == token }) else {
       let id = world.transports.network.open(
         from: profile.nodes + index, to: node, time: world.time)

@@ -144,6 +144,7 @@ package enum Planting {
     (["lateReleaseAccepted"], "backup", [.backup]),
     (["tooFewViewsAccepted"], "ap-backup", [.backup]),
     (["revocationIgnored", "sessionSharedByUsers", "sagaStepsUnchecked"], "access", [.access]),
+    (["userActsForOthers"], "access", [.access]),
     (["clustersMerged"], "addresses", [.admission]),
     (["configurationAtApply", "removedReplicaVotes"], "members", [.electionQuorum]),
     (
@@ -178,6 +179,7 @@ package enum Planting {
       [.transactions]
     ),
     (["idempotencyKeyIgnored", "idempotencyReuseIgnored"], "transactions", [.transactions]),
+    (["idempotencyKeyShared", "fullKeyTableSkipped"], "transactions", [.transactions]),
     (["expiryByLogTime"], "transactions", [.elapsedTime, .expiry]),
     // A wrong deadline or lease can show in a transaction's result before anything expires.
     (
@@ -207,7 +209,8 @@ package enum Planting {
       ["progressAheadOfEvents", "futureWatchStartsEarly", "watchSkipsRevisions"], "history",
       [.watches]
     ),
-    (["restoreKeepsRevisions"], "cluster-backup", [.revisions]),
+    (["restoreKeepsRevisions", "reusedNameRestarts"], "cluster-backup", [.revisions]),
+    (["historyExpiresOnFullDisk"], "history-full", [.revisions]),
   ]
 }
 

@@ -6,9 +6,11 @@ struct SimulatedSpace: Sendable {
 
   /// The disk has a default reserve of 1 GiB.
   private(set) var volumes = Self.volumes(freeBytes: 50 << 30)
+  private(set) var isFull = false
 
   /// Uses up a part of the reserve, or all of it.
   mutating func fill(completely: Bool) {
+    isFull = true
     volumes = Self.volumes(freeBytes: completely ? 0 : 768 << 20)
   }
 
@@ -18,12 +20,13 @@ struct SimulatedSpace: Sendable {
 }
 
 extension SimulationProfile {
-  /// Returns a profile with the same workload in which disks fill up while nodes crash and leaders
-  /// change.
-  func fillingDisks(as name: String) -> SimulationProfile {
+  /// Returns a profile with the same workload in which disks fill up. Unless they do so `alone`,
+  /// nodes also crash and leaders change.
+  func fillingDisks(as name: String, alone: Bool = false) -> SimulationProfile {
     var profile = self
     profile.name = name
-    profile.faults = [(.fullDisk, 8), (.crash, 1), (.isolateLeader, 1), (.pause, 1)]
+    profile.faults = [(.fullDisk, 8)]
+    if !alone { profile.faults += [(.crash, 1), (.isolateLeader, 1), (.pause, 1)] }
     return profile
   }
 }

@@ -29,18 +29,29 @@ struct HistoryLedger {
   private var results: [Attempt: CommandResult] = [:]
   private var replies: [HistoryRequest: [CommandResult]] = [:]
 
+  var group: GroupID? { keyspace?.group }
+
+  func revision(at index: LogIndex) -> Int64 {
+    states.last { $0.index <= index }?.state.revision ?? 1
+  }
+
   /// Adds the entry at a position of an applied batch. Returns its problem, if any.
   mutating func append(_ at: Int, of entries: [LogEntry], _ batch: ApplyResult) -> String? {
     let (entry, result) = (entries[at], batch.results[at])
     let command = entry.kind == .command ? try? Command(decoding: entry.payload) : nil
-    if case .openHistory(let id, let time)? = command?.body { keyspace = (id, batch.group, time) }
+    if case .openHistory(let id, let settings)? = command?.body {
+      keyspace = (id, batch.group, settings.retentionSeconds)
+    }
     guard let (id, group, retention) = keyspace, group == batch.group else { return nil }
     let later = entries[(at + 1)...].reduce(0) { $0 + UInt64($1.elapsedDelta) }
     latest.now = batch.elapsedMilliseconds - later
     defer { states.append((entry.index, latest)) }
     guard let command else { return nil }
     switch command.body {
-    case .expireDue: latest.expire(retentionSeconds: retention)
+    case .expireDue: latest.trim(retentionSeconds: retention)
+    case .expireDueWithHistory:
+      latest.trim(retentionSeconds: retention)
+      latest.expire()
     case .mutate(id, let key, let mutation) where runs(command, result):
       latest.run(mutation, of: key, .standard)
     case .transaction(let native) where native.keyspace == id && runs(command, result):

@@ -19,6 +19,7 @@ struct HistoryRunner {
   private let nodes: [SimulatedNode]
   private var workload: HistoryWorkload
   private var isCreated = false
+  private var fullDisks = FullDiskCheck()
   private var calls = [Call?](repeating: nil, count: 4)
   private var watches = [CheckedRevisionWatch?](repeating: nil, count: 4)
 
@@ -43,6 +44,7 @@ struct HistoryRunner {
   mutating func act(_ world: World) {
     world.schedule(.historyStep, at: world.time + Self.stepInterval)
     guard isCreated else { return create(world) }
+    fullDisks.check(nodes, world)
     let startsWork = world.time < world.loadEnds
     for at in calls.indices {
       let client = clients[at % clients.count]

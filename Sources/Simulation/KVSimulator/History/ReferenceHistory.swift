@@ -83,12 +83,15 @@ struct ReferenceHistory {
     commit()
   }
 
-  /// Runs an `expireDue` entry. Retention ends at whole seconds.
-  mutating func expire(retentionSeconds: UInt32) {
+  /// Retention ends at whole seconds.
+  mutating func trim(retentionSeconds: UInt32) {
     let ended = revisions.lastIndex {
       !$0.events.isEmpty && $0.elapsed / 1000 + UInt64(retentionSeconds) < now / 1000
     }
     if retentionSeconds > 0 { floor = max(floor, Int64(ended ?? 0)) }
+  }
+
+  mutating func expire() {
     let (keys, ids) = (overdueKeys, leases.filter { $0.deadline <= now }.map(\.lease.id))
     leases.removeAll { ids.contains($0.lease.id) }
     remove(.expire) { keys.contains($0.key) || ids.contains($0.stamp.lease) }

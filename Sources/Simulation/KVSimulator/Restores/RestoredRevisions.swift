@@ -4,12 +4,17 @@ import KVCommand
 import KVCoordination
 import KVWire
 
-/// Writes and watches one key of a history keyspace while its cluster is restored.
+/// Writes and watches one key of a history keyspace while its cluster is restored, and while the
+/// keyspace is dropped and created again.
 ///
 /// Revisions must keep rising. A watch must end instead of continuing in another history, so each
 /// event must replace the record of the event before it, in the next revision.
 struct RestoredRevisions {
+  /// The keyspace is dropped after this number of writes without a restore.
+  private static let writesUntilDrop = 25
+
   private var call: CallID?
+  private var writes = 0
   private var acknowledged: Int64 = 0
   private var watch: ClientMachine<RevisionWatcher>?
   private var delivered: RevisionedRecord?
@@ -20,13 +25,17 @@ struct RestoredRevisions {
   }
 
   mutating func restored(keepsClient: Bool) {
-    call = nil
+    (call, writes) = (nil, 0)
     if !keepsClient { watch = nil }
   }
 
   mutating func advance(_ client: PolledClient, startsWrite: Bool, _ world: World) {
     if let outcome = call.flatMap(client.takeOutcome) { ended(outcome, client, world) }
-    if call == nil, startsWrite {
+    if call == nil, startsWrite, writes == Self.writesUntilDrop {
+      (call, writes) = (
+        client.call(.dropKeyspace(name: HistoryWorkload.options.keyspace), in: world), 0
+      )
+    } else if call == nil, startsWrite {
       let put = RevisionOperation.put(
         key: "h/", value: Bytes(String(world.time)), lease: 0, returnsPrevious: false)
       call = client.call(.history(.operation(put)), HistoryWorkload.options, in: world)
@@ -47,7 +56,7 @@ struct RestoredRevisions {
     let options = HistoryWorkload.options
     if case .rejected(let failure) = outcome, failure.code == .notFound {
       // A restore can also undo the creation of the keyspace.
-      self = Self()
+      watch = nil
       let name = options.keyspace
       call = client.call(.createHistoryKeyspace(name: name, retentionSeconds: 1), in: world)
     }
@@ -55,7 +64,7 @@ struct RestoredRevisions {
     if reply.revision <= acknowledged {
       world.violate(.revisions, "a put got revision \(reply.revision) after \(acknowledged)")
     }
-    acknowledged = reply.revision
+    (acknowledged, writes) = (reply.revision, writes + 1)
     guard watch == nil else { return }
     let all = KeyRange(prefix: Bytes())
     watch = .init(RevisionWatcher(all, from: acknowledged, withPrevious: true, options: options))

@@ -27,7 +27,7 @@ struct PartitionLedger {
   private var history = [(state: ReferenceState(), elapsed: UInt64(0))]
   /// The latest result of each client command, which a retry may return again.
   private var results: [Attempt: CommandResult] = [:]
-  /// The first use of each idempotency key, by keyspace and key.
+  /// The first use of each idempotency key, by keyspace, user and key.
   private var firstUses: [KeyName: (fingerprint: UInt64, deadline: UInt64, result: CommandResult)] =
     [:]
   /// The entry at which each saga step changed its key.
@@ -116,8 +116,9 @@ struct PartitionLedger {
     of transaction: Transaction, _ result: CommandResult, at moment: ReferenceState.Moment
   ) -> Bool {
     guard let id = transaction.idempotencyKey else { return true }
-    let name = KeyName(transaction.keyspace, id.key)
+    let name = KeyName(transaction.keyspace, Bytes(id.user.array + id.key.array))
     guard let first = firstUses[name], first.deadline > moment.elapsed else {
+      if result == .transactionRefused(.tooManyIdempotencyKeys) { return false }
       if case .transactionRefused = result { return true }
       firstUses[name] = (id.fingerprint, moment.elapsed + id.milliseconds, result)
       return true

@@ -106,14 +106,15 @@ struct TransactionWorkload {
           keyspace: keyspace.id, comparisons: comparisons, then: then, otherwise: otherwise)))
   }
 
-  /// Sends a transaction twice with one idempotency key. The thread has few keys, so some are still
-  /// bound to an earlier transaction.
+  /// Sends a transaction twice with one idempotency key. The thread has few keys and users, so some
+  /// keys are still bound to an earlier transaction, or to one of another user.
   private mutating func repeatedTransaction() -> Call {
     var transaction = Transaction(
       keyspace: keyspace.id, comparisons: comparisons(), then: list { $0.operation() })
+    let choice = random.below(4)
     transaction.idempotencyKey = IdempotencyKey(
-      user: Bytes(), key: Bytes("\(thread)/\(random.below(2))"), fingerprint: random.below(.max),
-      milliseconds: 100 + random.below(1400))
+      user: Bytes("user\(choice % 2)"), key: Bytes("\(thread)/\(choice / 2)"),
+      fingerprint: random.below(.max), milliseconds: 100 + random.below(1400))
     planned.append(call(.transaction(transaction)))
     return call(.transaction(transaction))
   }

@@ -146,7 +146,7 @@ struct BatchApplier {
     if !state.histories.isEmpty {
       result.historyGaps = state.histories.write(to: &records, of: state.key)
     }
-    result.nextDeadline = state.nextDeadline
+    (result.nextDeadline, result.nextHistoryDeadline) = state.nextDeadlines
     (result.history, result.isLoading) = (state.progress.history, state.progress.isLoading)
     swap(&result.marks, &marks)
     swap(&result.hasRestoredRecords, &hasRestoredRecords)
@@ -298,16 +298,18 @@ struct BatchApplier {
       let entry = records.reader.requests[position.request].entries[position.entry]
       state.changeHistories(by: decoded.command.body, wallMilliseconds: entry.wallMilliseconds)
       return .done
-    case .transaction, .history, .expireDue, .expire: return commitEffects(to: &state)
+    case .transaction, .history, .expireDue, .expireDueWithHistory, .expire:
+      return commitEffects(to: &state)
     case .digestState, .backupHold, .backupRelease: return .done
     case .meta(let command):
       // Only the meta group has a cluster map. In any other group the command has nothing to act
       // on.
       guard let before = state.meta?.epoch else { return .noSuchKeyspace }
-      let time = state.progress.logTimeMilliseconds
-      let result = state.meta?.apply(command, logTimeMilliseconds: time) ?? .noSuchKeyspace
+      let entry = records.reader.requests[position.request].entries[position.entry]
+      let (time, wall) = (state.progress.logTimeMilliseconds, entry.wallMilliseconds)
+      let result = state.meta?.apply(command, logTimeMilliseconds: time, wallMilliseconds: wall)
       if state.meta?.epoch != before { state.changed.insert(.map) }
-      return result
+      return result ?? .noSuchKeyspace
     }
   }
 

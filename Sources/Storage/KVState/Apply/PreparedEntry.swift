@@ -128,7 +128,11 @@ struct PreparedEntry {
       }
       (work, keyspace) = (.transaction(transaction), transaction.keyspace)
     case .expire(let id, let keys): (work, keyspace) = (.expire(id, keys: keys), id)
-    case .expireDue: (work, keyspace) = (.expireDue(state.deadlines, state.histories), nil)
+    case .expireDue:
+      let queues = state.deadlines.excluding(state.histories.copiesExpiries)
+      (work, keyspace) = (.expireDue(queues, state.histories), nil)
+    case .expireDueWithHistory:
+      (work, keyspace) = (.expireDue(state.deadlines, state.histories), nil)
     case .history(let id, let request):
       // The result of a read can differ between replicas.
       guard !request.isReadOnly else { return nil }
@@ -158,9 +162,10 @@ struct PreparedEntry {
       version: GroupProgress.recordVersion(at: entry.index, base: state.progress.versionBase),
       elapsedMilliseconds: now, intents: state.sagas.intents,
       idempotencyKeyLimit: state.idempotencyKeyLimit)
-    if let keyspace, state.histories[keyspace] != nil {
-      context.leaseKeys = HistoryLimits.nativeLeaseKeys
+    if case .expireDueWithHistory(let size) = decoded.command.body {
+      context.replacedBytes = Int(size) << 20
     }
+    context.hasHistory = keyspace.flatMap { state.histories[$0] } != nil
     let job = EntryJob(stateKey: state.key, context: context, work: work)
     let isStoreCurrent = position.entry == 0 && !state.isTouched
     try prepared.run(job, position, &reader, store, tier: tier, isStoreCurrent: isStoreCurrent)

@@ -123,7 +123,7 @@ struct ChangeLog<Store: StateStore> {
     var (head, rows) = (source.head, [Bytes]())
     let (now, keyspace) = (source.context.elapsedMilliseconds, head.keyspace)
     head.trimAt = 0
-    if head.retentionSeconds > 0 {
+    if head.settings.retentionSeconds > 0 {
       let first = RevisionPosition(head.floor + 1)
       let rest = try scan(from: first, below: head.revision + 1, limit: Self.trimmedChanges) {
         head.trimAt = max(now, head.retentionEnd(ofChangeAt: $1.elapsedMilliseconds))

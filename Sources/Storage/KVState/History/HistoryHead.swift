@@ -1,12 +1,12 @@
 package import KVBase
-internal import KVCommand
+package import KVCommand
 
 /// The state of one history keyspace apart from its keys. See docs/internals/history.md.
 package struct HistoryHead: Hashable, Sendable {
   package let keyspace: KeyspaceID
-  package let retentionSeconds: UInt32
-  var revision: Int64 = 1
-  var floor: Int64 = 0
+  package let settings: HistorySettings
+  var revision: Int64
+  var floor: Int64
   /// No change row precedes this position. Only an import puts it above the floor.
   var oldest = RevisionPosition(0)
   /// The last revision that deleted a key.
@@ -17,8 +17,9 @@ package struct HistoryHead: Hashable, Sendable {
   var restoredAt: UInt64 = 0
   var isImporting = false
 
-  package init(_ keyspace: KeyspaceID, retentionSeconds: UInt32) {
-    (self.keyspace, self.retentionSeconds) = (keyspace, retentionSeconds)
+  package init(_ keyspace: KeyspaceID, _ settings: HistorySettings = .init(retentionSeconds: 0)) {
+    (self.keyspace, self.settings, revision) = (keyspace, settings, settings.firstRevision)
+    floor = revision == 1 ? 0 : revision
   }
 
   func reply(_ body: HistoryReply.Body) -> CommandResult {
@@ -30,7 +31,7 @@ package struct HistoryHead: Hashable, Sendable {
   /// The elapsed time at which the retention of a change ends. It is rounded up to a second, so
   /// that one entry trims many changes.
   func retentionEnd(ofChangeAt time: UInt64) -> UInt64 {
-    (min(time, 1 << 62) / 1000 + UInt64(retentionSeconds) + 1) * 1000
+    (min(time, 1 << 62) / 1000 + UInt64(settings.retentionSeconds) + 1) * 1000
   }
 
   mutating func compact(to floor: Int64, now: UInt64) {
@@ -38,13 +39,9 @@ package struct HistoryHead: Hashable, Sendable {
   }
 
   /// Skips every revision that the discarded history can have used, and makes clients list again.
-  ///
-  /// The new revision counts steps of 16 µs since 2025. That outruns the average rate of any
-  /// keyspace, and stays within the 14 digits that Lua's JSON encoders keep until 2075.
   mutating func restore(atMicroseconds time: UInt64, now: UInt64) {
     guard !HistoryFault.restoreKeepsRevisions.isPlanted else { return }
-    let (start, margin): (UInt64, Int64) = (1_735_689_600_000_000, 1 << 32)
-    let steps = Int64(min(time > start ? time - start : time, 1 << 56) / 16)
+    let (steps, margin) = (HistorySettings.revision(atMicroseconds: time), Int64(1) << 32)
     // A revision that is ahead of the clock comes from an import or from a wrong clock.
     revision = steps > revision ? steps : revision + max(steps, margin)
     restoredAt = time
@@ -53,9 +50,9 @@ package struct HistoryHead: Hashable, Sendable {
 
   /// Encoding: the fields in the order of their declarations.
   var record: Record {
-    var writer = ByteWriter(capacity: 64)
+    var writer = ByteWriter(capacity: 72)
     writer.append(keyspace.rawValue)
-    writer.append(retentionSeconds)
+    settings.encode(into: &writer)
     writer.append(revision)
     writer.append(floor)
     oldest.encode(into: &writer)
@@ -67,7 +64,8 @@ package struct HistoryHead: Hashable, Sendable {
   }
 
   init(from reader: inout ByteReader) throws(WireError) {
-    (keyspace, retentionSeconds) = (KeyspaceID(try reader.read(UInt32.self)), try reader.read())
+    keyspace = KeyspaceID(try reader.read(UInt32.self))
+    settings = try HistorySettings(from: &reader)
     (revision, floor) = (try reader.read(), try reader.read())
     (oldest, lastDelete) = (try RevisionPosition(from: &reader), try reader.read())
     (trimAt, restoredAt, isImporting) = (

@@ -51,7 +51,8 @@ enum HistoryJob<Store: StateStore> {
     case .finishImport: effects.head.isImporting = false
     case _ where head.isImporting: throw head.refusal(.importing)
     case .beginImport(let revision):
-      guard head.revision == 1 else { throw head.refusal(.cannotImport) }
+      let isUnwritten = head.revision == head.settings.firstRevision
+      guard isUnwritten else { throw head.refusal(.cannotImport) }
       (effects.head.revision, effects.head.floor) = (revision, revision)
       (effects.head.oldest, effects.head.isImporting) = (RevisionPosition(revision + 1), true)
     case .operation(let operation): return .result(try OperationExecutor.run(operation, on: source))
@@ -79,8 +80,8 @@ enum HistoryJob<Store: StateStore> {
     return .done
   }
 
-  /// Performs the part of an `expireDue` entry that concerns history keyspaces. It ends the leases
-  /// of the keyspace that has waited longest, and trims one keyspace.
+  /// Performs the part of an expiry entry that concerns history keyspaces. It ends the leases of
+  /// the keyspace in `index` that has waited longest, and trims one keyspace.
   static func expireDue(
     _ index: DeadlineBounds, _ table: HistoryTable, _ context: EntryContext,
     on store: RecordSource<Store>, _ effects: inout EntryEffects
@@ -103,7 +104,7 @@ enum HistoryJob<Store: StateStore> {
       firsts.append((bound.first.queue, first))
     }
     if let (at, row) = earliest {
-      let head = table[row.queue.keyspace] ?? HistoryHead(row.queue.keyspace, retentionSeconds: 0)
+      let head = table[row.queue.keyspace] ?? HistoryHead(row.queue.keyspace)
       let source = HistorySource(store, head, context)
       firsts[at].first = try HistoryLeases(source).expire(from: row, staleRows: &effects.staleRows)
       effects.writes += source.writes

@@ -3,9 +3,9 @@ internal import KVCommand
 internal import KVLeaderless
 
 /// The rules of `HistoryLease`s. An overdue lease cannot be used, but its keys remain until an
-/// `expireDue` entry deletes them.
+/// `expireDueWithHistory` entry deletes them.
 struct HistoryLeases<Store: StateStore> {
-  /// An `expireDue` entry starts no further lease once it has written this number of rows.
+  /// An expiry entry starts no further lease once it has written this number of rows.
   private static var dueRows: Int { 1024 }
 
   private let source: HistorySource<Store>

@@ -23,11 +23,12 @@ struct HistoryRead<Store: StateStore> {
 
   /// Reads a view, and may block.
   func run(
-    _ request: HistoryRequest, in keyspace: KeyspaceID, _ progress: GroupProgress,
-    on source: consuming RecordSource<Store>
+    _ request: HistoryRequest, in keyspace: KeyspaceID, _ settings: HistorySettings?,
+    _ progress: GroupProgress, on source: consuming RecordSource<Store>
   ) throws(Interruption) -> AppliedRead {
     // A keyspace without a head has not been written yet.
-    var (head, context) = (HistoryHead(keyspace, retentionSeconds: 0), progress.readContext)
+    var head = settings.map { HistoryHead(keyspace, $0) } ?? HistoryHead(keyspace)
+    var context = progress.readContext
     let (key, first) = (source.stateKey, HistoryRow.head.key(keyspace))
     if let row = try source.record(.history, first) {
       head = try source.decode(row.value, HistoryHead.init(from:))

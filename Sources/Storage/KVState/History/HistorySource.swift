@@ -88,7 +88,7 @@ final class HistorySource<Store: StateStore> {
 
   func hasRoom(keys: Int, bytes: Int) -> Bool {
     changed.keys + keys <= HistoryLimits.changedKeys
-      && changed.bytes + bytes <= HistoryLimits.replacedBytes
+      && changed.bytes + bytes <= context.replacedBytes
   }
 
   /// Writes a record that the request has not written yet.

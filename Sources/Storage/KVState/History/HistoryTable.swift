@@ -32,6 +32,12 @@ struct HistoryTable {
     self[keyspace].flatMap { $0.isImporting ? $0.reply(.refused(.importing)) : nil }
   }
 
+  /// Whether an expiry from this queue can copy values into a history.
+  func copiesExpiries(of queue: DeadlineRow.Queue) -> Bool {
+    queue.kind == .historyLease
+      || queue.kind != .idempotencyKey && position(of: queue.keyspace) != nil
+  }
+
   var nextToTrim: HistoryHead? {
     entries.lazy.map(\.head).filter { $0.trimAt != 0 }
       .min { ($0.trimAt, $0.keyspace) < ($1.trimAt, $1.keyspace) }
@@ -50,9 +56,9 @@ struct HistoryTable {
   }
 
   /// Applies `CommandBody.openHistory`. Restores before `time` do not concern a new keyspace.
-  mutating func open(_ keyspace: KeyspaceID, retentionSeconds: UInt32, at time: UInt64) {
+  mutating func open(_ keyspace: KeyspaceID, _ settings: HistorySettings, at time: UInt64) {
     guard position(of: keyspace) == nil else { return }
-    var head = HistoryHead(keyspace, retentionSeconds: retentionSeconds)
+    var head = HistoryHead(keyspace, settings)
     head.restoredAt = time
     set(head)
   }
@@ -91,7 +97,7 @@ struct HistoryTable {
       if !isShared { entry.head.revision += 1 }
     }
     if kind != .put { entry.head.lastDelete = entry.head.revision }
-    if entry.head.trimAt == 0, entry.head.retentionSeconds > 0 {
+    if entry.head.trimAt == 0, entry.head.settings.retentionSeconds > 0 {
       entry.head.trimAt = entry.head.retentionEnd(ofChangeAt: progress.elapsedMilliseconds)
     }
     entry.isChanged = true

@@ -123,7 +123,10 @@ struct DeadlineBounds: Sendable {
   /// In the order of the queues.
   private(set) var bounds: [Bound] = []
 
-  var nextDeadline: UInt64? { bounds.isEmpty ? nil : bounds.lazy.map(\.first.deadline).min() }
+  /// Returns the bounds of the other queues.
+  func excluding(_ isExcluded: (DeadlineRow.Queue) -> Bool) -> Self {
+    Self(bounds: bounds.filter { !isExcluded($0.first.queue) })
+  }
 
   private func position(of queue: DeadlineRow.Queue) -> Int? {
     bounds.firstIndex { $0.first.queue == queue }

@@ -11,10 +11,15 @@ struct EntryContext: Sendable {
   /// A read expires nothing. It reports the deadlines instead (`AppliedRead.deadlines`).
   var isRead = false
   var idempotencyKeyLimit = 0
-  var leaseKeys = TransactionLimits.leaseKeys
+  /// Whether the entry concerns one history keyspace.
+  var hasHistory = false
+  /// The size of the records that the entry may copy into a history.
+  var replacedBytes = HistoryLimits.replacedBytes
   /// Only a read of a view has these two, because they differ between replicas.
   var counts: CountCache?
   var keyspaceBytes: Int?
+
+  var leaseKeys: Int { hasHistory ? HistoryLimits.nativeLeaseKeys : TransactionLimits.leaseKeys }
 
   func deadline(after milliseconds: UInt64) -> UInt64 {
     let (sum, overflow) = elapsedMilliseconds.addingReportingOverflow(milliseconds)
@@ -110,7 +115,11 @@ struct EntryJob: Sendable {
       hasFailed = true
       if case .transaction = work { effects.result = result }
     }
-    let writes = overlay.takeWrites(hasFailed: hasFailed)
+    var writes = overlay.takeWrites(hasFailed: hasFailed)
+    // A renewal also runs on a full disk, so it leaves the copying of values to an expiry entry.
+    if context.hasHistory, case .transaction(let transaction) = work, !transaction.changesKeys {
+      writes.removeAll(where: \.hasExpired)
+    }
     effects.writes = effects.writes.isEmpty ? writes : effects.writes + writes
     return effects
   }
@@ -127,7 +136,7 @@ struct EntryJob: Sendable {
 
   private func isExhausted<Store>(_ overlay: borrowing RecordOverlay<Store>) -> Bool {
     overlay.visitedRecords >= Self.dueRecords || overlay.writtenBytes >= Self.dueKeyBytes
-      || overlay.source.valueBytes >= TransactionLimits.visitedBytes
+      || overlay.source.valueBytes >= min(TransactionLimits.visitedBytes, context.replacedBytes)
   }
 
   /// Consumes the due rows of a queue, and returns its first remaining row.

@@ -26,7 +26,7 @@ struct IdempotencyRow {
     var writer = ByteWriter()
     writer.append(transaction.keyspace.rawValue)
     writer.append(transaction.isEmpty)
-    writer.append(short: id.user)
+    writer.append(short: StateFault.idempotencyKeyShared.isPlanted ? Bytes() : id.user)
     writer.append(raw: id.key)
     return KeyName(.idempotencyKeys, writer.take())
   }
@@ -64,7 +64,8 @@ struct IdempotencyTable<Store: StateStore> {
     let name = IdempotencyRow.name(id, of: transaction)
     guard let stored = try source.record(name.keyspace, name.key) else {
       let isFull = try count(transaction.keyspace, &source) >= context.idempotencyKeyLimit
-      return isFull ? .transactionRefused(.tooManyIdempotencyKeys) : nil
+      let refuses = isFull && !StateFault.fullKeyTableSkipped.isPlanted
+      return refuses ? .transactionRefused(.tooManyIdempotencyKeys) : nil
     }
     guard stored.deadline > context.elapsedMilliseconds, !StateFault.idempotencyKeyIgnored.isPlanted
     else { return nil }
@@ -84,6 +85,11 @@ struct IdempotencyTable<Store: StateStore> {
     storing result: CommandResult, of transaction: Transaction, _ id: IdempotencyKey,
     _ source: inout RecordSource<Store>
   ) throws(Interruption) -> [OverlaySlot] {
+    if StateFault.fullKeyTableSkipped.isPlanted,
+      try count(transaction.keyspace, &source) >= context.idempotencyKeyLimit
+    {
+      return []
+    }
     var row = IdempotencyRow(fingerprint: id.fingerprint, result: result)
     switch result {
     case .transaction(var outcome):

@@ -22,7 +22,7 @@ extension KeyspaceDescriptor {
 
   /// The retention of a history keyspace, as a value of `--retain`.
   package var retentionText: String? {
-    guard let seconds = retentionSeconds else { return nil }
+    guard let seconds = history?.retentionSeconds else { return nil }
     let units: [(name: String, seconds: UInt32)] = [("d", 86_400), ("h", 3600), ("m", 60)]
     let unit = units.first { seconds % $0.seconds == 0 } ?? ("s", 1)
     return seconds == 0 ? "forever" : "\(seconds / unit.seconds)\(unit.name)"

@@ -39,7 +39,8 @@ enum EtcdImportCommand {
     switch await context.client.perform(creation, options) {
     case .applied(.keyspace, _): break
     case .applied(.keyspaceExists(let found), _):
-      guard found.hasHistory, !context.settings.has("retain") || found.retentionSeconds == retention
+      guard let history = found.history,
+        !context.settings.has("retain") || history.retentionSeconds == retention
       else {
         let problem = found.hasHistory ? "with another retention" : "without history"
         throw KVError(

@@ -139,7 +139,8 @@ import Testing
       .version(.second), .digestState, .backupHold(attempt: 1), .backupRelease(attempt: 1),
       .restore(RestoreEntry(Epoch(1), .lock)), .expireDue, .expire(.default, keys: ["a/k"]),
       .raiseVersions(floor: 1), .raiseRevisions(copiedAt: 1),
-      .openHistory(.default, retentionSeconds: 0),
+      .openHistory(.default, HistorySettings(retentionSeconds: 0)),
+      .expireDueWithHistory(mebibytes: 2),
     ]
     let abort = SagaRequest.command(.abort).encoded
     // Not even an admin may use the idempotency key of another user.

@@ -165,11 +165,55 @@ import Testing
     #expect(try count(cluster.get("k", .stale)) == 0)
   }
 
-  @Test func aFullDiskRefusesDeletesThatAddHistory() throws {
-    let (history, meta) = (KeyspaceID(2), try #require(cluster.leader(of: .meta)))
+  /// Creates a history keyspace with the key `k`, which expires in three seconds.
+  private func createHistory() throws -> KeyspaceID {
     let creation = MetaCommand.createHistoryKeyspace(name: "h", retentionSeconds: 0)
-    _ = try cluster.ask(meta, cluster.mutation(.meta(creation)))
+    _ = try cluster.askLeader(cluster.mutation(.meta(creation)), of: .meta)
     try cluster.run(milliseconds: 500)
+    let put = TransactionOperation.mutate("k", .put(value: "1"), .timeToLive(milliseconds: 3000))
+    _ = try cluster.askLeader(cluster.write(put, in: KeyspaceID(2)))
+    return KeyspaceID(2)
+  }
+
+  private func count(in keyspace: KeyspaceID, on node: Int) throws -> Int? {
+    let get = Request(.read(.get(keyspace: keyspace, key: "k")), consistency: .stale)
+    return try cluster.ask(node, get)?.recordCount
+  }
+
+  @Test func fullDisksDelayExpiryOnlyInHistoryKeyspaces() throws {
+    let history = try createHistory()
+    try put("k", for: 3000)
+    try cluster.fill([0, 1, 2], to: .full)
+    try cluster.run(milliseconds: 5000)
+    #expect(try count(in: history, on: leader) == 1 && count(in: .default, on: leader) == 0)
+    #expect(try entries() <= 8)
+    let get = Request(.read(.get(keyspace: history, key: "k")))
+    #expect(try cluster.askLeader(get)?.diskFullReason != nil)
+    try cluster.fill([0, 1, 2], to: .ample)
+    try cluster.run(milliseconds: 1000)
+    #expect(try count(in: history, on: leader) == 0)
+  }
+
+  @Test(arguments: [true, false]) func aFullFollowerCopiesNoValue(isExpiry: Bool) throws {
+    let (history, follower) = (try createHistory(), (leader + 1) % 3)
+    try cluster.fill([follower], to: .full)
+    try cluster.run(milliseconds: 1500)
+    #expect(cluster.nodes[follower].report(group, cluster.now)?.applied == applied)
+    if !isExpiry {
+      let delete = CommandBody.mutate(keyspace: history, key: "k", .delete())
+      _ = try cluster.askLeader(cluster.mutation(delete))
+    }
+    try cluster.run(milliseconds: isExpiry ? 1500 : 200)
+    #expect(try count(in: history, on: leader) == 0)
+    #expect(cluster.nodes[follower].report(group, cluster.now)?.applied ?? .zero < applied)
+  }
+
+  private var applied: LogIndex {
+    cluster.nodes[leader].report(group, cluster.now)?.applied ?? .zero
+  }
+
+  @Test func aFullDiskRefusesDeletesThatAddHistory() throws {
+    let history = try createHistory()
     try cluster.fill([0, 1, 2], to: .full)
     let deletes: [CommandBody] = [
       .mutate(keyspace: history, key: "k", .delete()),

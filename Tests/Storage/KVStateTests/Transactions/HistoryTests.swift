@@ -6,11 +6,12 @@ import Testing
 /// The limits and the stored rows of history keyspaces. The simulator checks their semantics.
 @Suite struct HistoryTests {
   private let replica: TransactionReplica
+  private static let expiry = CommandBody.expireDueWithHistory(mebibytes: 32)
   private static let everything = KeyRange(from: "", to: nil)
 
   init() throws {
     replica = try TransactionReplica(version: .third)
-    try replica.apply(.openHistory(.default, retentionSeconds: 10))
+    try replica.apply(.openHistory(.default, HistorySettings(retentionSeconds: 10)))
   }
 
   @discardableResult
@@ -56,8 +57,8 @@ import Testing
     let expected: [[String]] = [
       ["6b 03", words(5), "02", words(2, 3, 2, 7), "62"],
       [
-        own, "00 ", plain, own, "0000000a", words(3, 0, 0), "00000000", words(0, 11_000, 1_000_000),
-        "00",
+        own, "00 ", plain, own, "0000000a", words(1, 3, 0, 0), "00000000",
+        words(0, 11_000, 1_000_000), "00",
       ],
       [own, "01", words(7), " 02", words(0, 1000, 0, 1)],
       [own, "02", words(7), "6b ", plain],
@@ -107,7 +108,7 @@ import Testing
     let copy = try TransactionReplica(version: .third)
     try copy.installSnapshot(of: replica)
     copy.log = replica.log
-    for node in [replica, copy] { try node.apply(.expireDue, after: 1) }
+    for node in [replica, copy] { try node.apply(Self.expiry, after: 1) }
     #expect(try copy.changes.count == 1 && copy.digest() == replica.digest())
     #expect(try ask(.renew([-1])).body == .leases([]))
   }
@@ -135,8 +136,33 @@ import Testing
       for number in 0..<11 { try put(Bytes("\(id)/\(number)"), value, lease: id) }
     }
     for _ in 0..<2 {
-      try replica.apply(.expireDue, after: 1000)
+      try replica.apply(Self.expiry, after: 1000)
       #expect(replica.changes.count == 11)
+    }
+  }
+
+  @Test func onlyAnEntryThatMayAddDataExpiresKeys() throws {
+    try ask(.grant(HistoryLease(id: 7, seconds: 1)))
+    try put("a", lease: 7)
+    let native = try replica.grant(500)
+    try replica.run([.put("b", "", .lease(native)), .put("c", "", .timeToLive(milliseconds: 5))])
+    try replica.apply(.expireDue, after: 1000)
+    try replica.run([.renewLease(native), .get("c")])
+    #expect(try ask(.head).revision == 3)
+    try replica.apply(Self.expiry)
+    #expect(replica.changes.map(\.key).sorted() == ["a", "b", "c"])
+  }
+
+  @Test func anExpiryCopiesAboutTheSizeThatItsEntryAllows() throws {
+    let value = Bytes([UInt8](repeating: 1, count: 1_000_000))
+    try ask(.grant(HistoryLease(id: 7, seconds: 1)))
+    for number in 0..<6 {
+      try put(Bytes("etcd/\(number)"), value, lease: 7)
+      try replica.run([.put(Bytes("native/\(number)"), value, .timeToLive(milliseconds: 500))])
+    }
+    for expected in [5, 5, 2] {
+      try replica.apply(.expireDueWithHistory(mebibytes: 2), after: 1000)
+      #expect(replica.changes.count == expected)
     }
   }
 
@@ -154,7 +180,7 @@ import Testing
       .mutate("added", .add(delta: 1), .standard), .put("kept", "2", .keep), .put("put"),
       .setLifetime("persisted", .permanent),
     ])
-    try replica.apply(.expireDue, after: 1000)
+    try replica.apply(Self.expiry, after: 1000)
     #expect(replica.changes.map(\.key) == ["added", "kept"])
   }
 
@@ -172,7 +198,7 @@ import Testing
     #expect(try ask(.beginImport(revision: 20)).body == .refused(.cannotImport))
     let early = try ask(.changes(Self.everything, from: .init(9), withPrevious: false))
     #expect(early.body == .refused(.compacted) && early.floor == 10)
-    try replica.apply(.expireDue, after: 1000)
+    try replica.apply(Self.expiry, after: 1000)
     #expect(try events(from: 10) == ["10 expire v"])
   }
 
