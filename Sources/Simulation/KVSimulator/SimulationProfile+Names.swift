@@ -152,6 +152,7 @@ extension SimulationProfile {
     case "transactions": "transactions, expiry, watches and locks beside sagas, under all faults"
     case "transactions-members": "transactions, watches and locks while nodes join and leave"
     case "history": "revisions, compaction, leases and watches by revision, under all faults"
+    case "history-full": "a history keyspace; disks fill up and get space again"
     case "full": "disks fill up and get space again"
     case "ap-full": "an ap keyspace; disks fill up and get space again"
     case "saga-full": "sagas run while disks fill up and get space again"
