@@ -58,6 +58,7 @@ def test_expiry_on_a_full_disk(programs, port, is_short):
         # The leader looks for overdue leases once per second.
         time.sleep(1.5)
         assert count() == keys
+        full = client.call("Range", key=b"k").header.revision
         # The node resumes at 1.25 times its reserve, and must stop again before the disk is full.
         for _ in range(keys):
             leave_free(RESERVE_MIB * 13 // 10)
@@ -67,6 +68,8 @@ def test_expiry_on_a_full_disk(programs, port, is_short):
             seconds_until(lambda left=before: count() < left, "further expiries")
             time.sleep(1)
         assert count() == 0
+        # With this reserve, an entry copies at most 2 MiB.
+        assert client.call("Range", key=b"k").header.revision - full >= keys // 2
 
 
 def test_large_keyspace(programs, port, is_short, pytestconfig):
