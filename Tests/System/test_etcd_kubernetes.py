@@ -69,7 +69,11 @@ class Traffic:
 
     def repeat(self, line: str, body: Any, headers: dict[str, str], *accepted: int) -> None:
         def is_accepted() -> bool:
-            return self.plane.api.send(f"{line}?timeout=2s", body, headers).status in accepted
+            try:
+                return self.plane.api.send(f"{line}?timeout=2s", body, headers).status in accepted
+            except ConnectionResetError:
+                # The API server closes the connection if the timeout interrupts its response.
+                return False
 
         seconds_until(is_accepted, line, self.plane.wait_seconds)
 
