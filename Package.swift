@@ -139,7 +139,7 @@ let package = Package(
     library("KVAPEngine", in: .node, ["KVNodeContract"]),
     library("KVWatch", in: .node, ["KVNodeContract"]),
     library("KVNodeCore", in: .node, ["KVHost", "KVCPEngine", "KVAPEngine", "KVWatch"]),
-    library("KVRedisCommands", in: .frontEnds, ["KVRESP", "KVCommand"]),
+    library("KVRedisCommands", in: .frontEnds, ["KVRESP", "KVCommand", "KVPlacement"]),
     library("KVRocks", in: .storage, ["KVState", "CRocksDB"]),
     library("KVFiles", in: .storage, ["KVLog", "CStatx"]),
     library("KVBackup", in: .storage, ["KVState", "KVLog"]),

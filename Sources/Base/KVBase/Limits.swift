@@ -8,6 +8,9 @@ package enum Limits {
   @inlinable package static var valueBytes: Int { 1 << 20 }
   /// Maximum bytes of a command (key, value, expected value, headers); more fails to decode.
   @inlinable package static var commandBytes: Int { 2 * valueBytes + keyBytes + 1024 }
+  /// Maximum bytes of a log entry's payload; more fails to decode. Only the effects of Redis
+  /// commands exceed `commandBytes`, which was the limit before `ClusterVersion.third`.
+  @inlinable package static var entryBytes: Int { 15 << 18 }
   /// Maximum number of ID ranges in a group's set of dropped keyspaces. A drop that needs another
   /// gets RESOURCE_EXHAUSTED. Each keyspace that is not yet deleted locally can split a range.
   @inlinable package static var droppedKeyspaceRanges: Int { 65_536 }

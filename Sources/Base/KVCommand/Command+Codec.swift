@@ -96,10 +96,7 @@ extension Command {
 
   private func encodeHeader(_ kind: UInt8, into writer: inout ByteWriter) {
     writer.append(kind)
-    writer.append(session.client.createdMilliseconds)
-    writer.append(session.client.random)
-    writer.append(session.sequence)
-    writer.append(session.lowestUnacknowledged)
+    session.encode(into: &writer)
   }
 
   /// Decodes a command that occupies all of `bytes`.
@@ -115,13 +112,7 @@ extension Command {
       throw .unknownValue(what: "command version", value: UInt64(version))
     }
     let rawKind = try reader.read(UInt8.self)
-    let created = try reader.read(UInt64.self)
-    let random = try reader.read(UInt64.self)
-    let sequence = try reader.read(UInt64.self)
-    let lowest = try reader.read(UInt64.self)
-    session = SessionStamp(
-      client: ClientID(createdMilliseconds: created, random: random), sequence: sequence,
-      lowestUnacknowledged: lowest)
+    session = try SessionStamp(from: &reader)
     if let kind = KeyMutation.Kind(rawValue: rawKind) {
       let (keyspace, key) = try Self.decodeTarget(from: &reader)
       body = .mutate(

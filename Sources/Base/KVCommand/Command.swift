@@ -21,6 +21,19 @@ package struct SessionStamp: Hashable, Sendable {
   package static var none: SessionStamp {
     SessionStamp(client: .none, sequence: 0, lowestUnacknowledged: 0)
   }
+
+  /// Encoding: u64 client created, u64 client random, u64 sequence, u64 lowest unacknowledged.
+  func encode(into writer: inout ByteWriter) {
+    writer.append(client.createdMilliseconds)
+    writer.append(client.random)
+    writer.append(sequence)
+    writer.append(lowestUnacknowledged)
+  }
+
+  init(from reader: inout ByteReader) throws(WireError) {
+    client = ClientID(createdMilliseconds: try reader.read(), random: try reader.read())
+    (sequence, lowestUnacknowledged) = (try reader.read(), try reader.read())
+  }
 }
 
 /// The operation that a log entry performs on its group's state.

@@ -93,6 +93,8 @@ package struct Record: Hashable, Sendable {
   package var lease: UInt64 = 0
   /// Only a `HistoryReply` carries the stamp to clients.
   package var stamp = RevisionStamp()
+  /// Whether the value is a `CollectionHead`. The flag is stored, but is not on the wire.
+  package var isCollection = false
 
   package init(version: LogIndex, value: Bytes) {
     self.version = version

@@ -74,7 +74,7 @@ final class ClientState {
 
   func parse(_ spec: CommandSpec, _ arguments: [Bytes]) throws(CommandError) -> DataCommand {
     try DataCommand(
-      spec, arguments: arguments, database: database,
+      spec.name, arguments: arguments, database: database,
       wallMilliseconds: SystemClock.wallMilliseconds())
   }
 

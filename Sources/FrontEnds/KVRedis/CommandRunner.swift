@@ -67,7 +67,7 @@ final class CommandRunner {
     switch spec.kind {
     case .data: return .data(try client.parse(spec, arguments), user)
     case .database: return .call(.database(arguments), user)
-    case .connection: break
+    case .connection, .executed: break
     }
     switch spec.name {
     case "multi": transaction = QueuedTransaction()

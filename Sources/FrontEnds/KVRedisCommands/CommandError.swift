@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVCommand
 package import KVRESP
 
 /// An error reply. Clients match on the text, so it is Valkey's wherever Valkey has the error.
@@ -19,6 +20,26 @@ package struct CommandError: Error, Hashable, Sendable {
   package static let valueSize = Self(
     "ERR string exceeds maximum allowed size (\(Limits.valueBytes) bytes)")
   static let notAFloat = Self("ERR value is not a valid float")
+  static let wrongType = Self("WRONGTYPE Operation against a key holding the wrong kind of value")
+  package static let crossSlot = Self(
+    "CROSSSLOT the keys are in several partitions of a sharded keyspace, so the operation cannot be"
+      + " atomic; give them the same hash tag, as in '{user1}:a' and '{user1}:b', or use a pinned"
+      + " keyspace")
+  static let usedBySaga = Self("TRYAGAIN a saga is using the key; wait for the saga to end")
+  static let readOnlyCall = Self("ERR a call without a client session cannot write")
+  static let tooMuchWork = Self(
+    "ERR the command reads too much data; use a smaller range, or a command of the SCAN family")
+  static let writesTooLarge = Self(
+    "ERR too many changes: one command, script or transaction can write"
+      + " \(RedisCallLimits.writtenKeys) keys and \(RedisCallLimits.writtenBytes >> 10) KiB;"
+      + " nothing was changed")
+
+  static func denied(_ permission: Grant.Permission, _ key: Bytes, user: String) -> Self {
+    let subject = key.isEmpty ? "all keys" : "the key '\(key.excerpt())'"
+    return Self(
+      "NOPERM permission denied: the user '\(user)' may not \(permission) \(subject);"
+        + " 'kvctl whoami' lists the user's roles and grants")
+  }
 
   /// `name` is in lower case. That of a subcommand has the form `client|id`.
   package static func arity(_ name: String) -> Self {

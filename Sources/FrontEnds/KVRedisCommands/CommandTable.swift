@@ -1,36 +1,5 @@
 package import KVBase
 
-/// A supported command, as `COMMAND` describes it.
-package struct CommandSpec: Sendable {
-  package enum Kind: Sendable {
-    /// Parsed by `DataCommand`.
-    case data
-    /// Parsed by `DatabaseCommand`.
-    case database
-    /// Parsed and answered by the connection.
-    case connection
-  }
-
-  /// In lower case.
-  package let name: String
-  package let kind: Kind
-  /// The number of arguments including the name. A negative number is a minimum.
-  package let arity: Int
-  package let flags: [String]
-  /// The argument positions of the keys, or zeros. A negative position counts from the end.
-  package let keys: (first: Int, last: Int, step: Int)
-
-  fileprivate init(
-    _ name: String, _ kind: Kind, arity: Int, flags: String = "", keys: (Int, Int, Int) = (0, 0, 0)
-  ) {
-    self.name = name
-    self.kind = kind
-    self.arity = arity
-    self.flags = flags.split(separator: " ").map(String.init)
-    self.keys = keys
-  }
-}
-
 /// The commands of Valkey 9.
 package enum CommandTable {
   /// `SELECT` and `COPY` accept the databases from 0 to one less than this.
@@ -73,52 +42,11 @@ package enum CommandTable {
     })
 
   package static let supported: [CommandSpec] = [
-    CommandSpec("append", .data, arity: 3, flags: "write fast", keys: (1, 1, 1)),
-    CommandSpec("copy", .data, arity: -3, flags: "write", keys: (1, 2, 1)),
-    CommandSpec("decr", .data, arity: 2, flags: "write fast", keys: (1, 1, 1)),
-    CommandSpec("decrby", .data, arity: 3, flags: "write fast", keys: (1, 1, 1)),
-    CommandSpec("del", .data, arity: -2, flags: "write", keys: (1, -1, 1)),
-    CommandSpec("delifeq", .data, arity: 3, flags: "write fast", keys: (1, 1, 1)),
-    CommandSpec("exists", .data, arity: -2, flags: "readonly fast", keys: (1, -1, 1)),
-    CommandSpec("expire", .data, arity: -3, flags: "write fast", keys: (1, 1, 1)),
-    CommandSpec("expireat", .data, arity: -3, flags: "write fast", keys: (1, 1, 1)),
-    CommandSpec("expiretime", .data, arity: 2, flags: "readonly fast", keys: (1, 1, 1)),
-    CommandSpec("get", .data, arity: 2, flags: "readonly fast", keys: (1, 1, 1)),
-    CommandSpec("getdel", .data, arity: 2, flags: "write fast", keys: (1, 1, 1)),
-    CommandSpec("getex", .data, arity: -2, flags: "write fast", keys: (1, 1, 1)),
-    CommandSpec("getrange", .data, arity: 4, flags: "readonly", keys: (1, 1, 1)),
-    CommandSpec("getset", .data, arity: 3, flags: "write fast", keys: (1, 1, 1)),
-    CommandSpec("incr", .data, arity: 2, flags: "write fast", keys: (1, 1, 1)),
-    CommandSpec("incrby", .data, arity: 3, flags: "write fast", keys: (1, 1, 1)),
-    CommandSpec("incrbyfloat", .data, arity: 3, flags: "write fast", keys: (1, 1, 1)),
-    CommandSpec("mget", .data, arity: -2, flags: "readonly fast", keys: (1, -1, 1)),
-    CommandSpec("mset", .data, arity: -3, flags: "write", keys: (1, -1, 2)),
-    CommandSpec("msetex", .data, arity: -4, flags: "write movablekeys"),
-    CommandSpec("msetnx", .data, arity: -3, flags: "write", keys: (1, -1, 2)),
-    CommandSpec("persist", .data, arity: 2, flags: "write fast", keys: (1, 1, 1)),
-    CommandSpec("pexpire", .data, arity: -3, flags: "write fast", keys: (1, 1, 1)),
-    CommandSpec("pexpireat", .data, arity: -3, flags: "write fast", keys: (1, 1, 1)),
-    CommandSpec("pexpiretime", .data, arity: 2, flags: "readonly fast", keys: (1, 1, 1)),
-    CommandSpec("psetex", .data, arity: 4, flags: "write", keys: (1, 1, 1)),
-    CommandSpec("pttl", .data, arity: 2, flags: "readonly fast", keys: (1, 1, 1)),
-    CommandSpec("rename", .data, arity: 3, flags: "write", keys: (1, 2, 1)),
-    CommandSpec("renamenx", .data, arity: 3, flags: "write fast", keys: (1, 2, 1)),
-    CommandSpec("set", .data, arity: -3, flags: "write", keys: (1, 1, 1)),
-    CommandSpec("setex", .data, arity: 4, flags: "write", keys: (1, 1, 1)),
-    CommandSpec("setnx", .data, arity: 3, flags: "write fast", keys: (1, 1, 1)),
-    CommandSpec("setrange", .data, arity: 4, flags: "write", keys: (1, 1, 1)),
-    CommandSpec("strlen", .data, arity: 2, flags: "readonly fast", keys: (1, 1, 1)),
-    CommandSpec("substr", .data, arity: 4, flags: "readonly", keys: (1, 1, 1)),
-    CommandSpec("touch", .data, arity: -2, flags: "readonly fast", keys: (1, -1, 1)),
-    CommandSpec("ttl", .data, arity: 2, flags: "readonly fast", keys: (1, 1, 1)),
-    CommandSpec("type", .data, arity: 2, flags: "readonly fast", keys: (1, 1, 1)),
-    CommandSpec("unlink", .data, arity: -2, flags: "write fast", keys: (1, -1, 1)),
-    CommandSpec("dbsize", .database, arity: 1, flags: "readonly fast"),
-    CommandSpec("flushall", .database, arity: -1, flags: "write"),
-    CommandSpec("flushdb", .database, arity: -1, flags: "write"),
-    CommandSpec("keys", .database, arity: 2, flags: "readonly"),
-    CommandSpec("randomkey", .database, arity: 1, flags: "readonly"),
-    CommandSpec("scan", .database, arity: -2, flags: "readonly"),
+    StringCommands.specs, BitCommands.specs, HashCommands.specs, ListCommands.specs,
+    SetCommands.specs, SortedSetCommands.specs, StreamCommands.specs, ScriptCommands.specs, others,
+  ].flatMap(\.self)
+
+  private static let others: [CommandSpec] = [
     CommandSpec("auth", .connection, arity: -2, flags: "fast no_auth"),
     CommandSpec("client", .connection, arity: -2),
     CommandSpec("command", .connection, arity: -1),

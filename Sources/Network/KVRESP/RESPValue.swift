@@ -15,8 +15,32 @@ package enum RESPValue: Sendable {
   case set([RESPValue])
   /// Plain text that a client displays without quoting.
   case verbatim(String)
+  /// The text of a floating-point number.
+  case double(Bytes)
+  case boolean(Bool)
+  /// A message of pub/sub, which is not the reply to a command.
+  case push([RESPValue])
+  /// A reply that is already encoded in the client's protocol.
+  case encoded(Bytes)
 
   package static var ok: RESPValue { .simple("OK") }
+  package static func count(_ count: Int) -> RESPValue { .integer(Int64(count)) }
+  package static func flag(_ isSet: Bool) -> RESPValue { .integer(isSet ? 1 : 0) }
+  package static func bulk(ifAny bytes: Bytes?) -> RESPValue { bytes.map(bulk) ?? .null }
+
+  /// An upper bound of the encoded size.
+  package var encodedSize: Int {
+    switch self {
+    case .simple(let text), .error(let text), .verbatim(let text): 20 + text.utf8.count
+    case .bulk(let bytes), .double(let bytes), .encoded(let bytes):
+      bytes.count + (bytes.count < 100 ? 7 : 14)
+    case .integer: 23
+    case .null, .nullArray, .boolean: 5
+    case .array(let items), .set(let items), .push(let items):
+      items.reduce(12) { $0 + $1.encodedSize }
+    case .map(let pairs): pairs.reduce(12) { $0 + $1.0.encodedSize + $1.1.encodedSize }
+    }
+  }
 
   package func encode(into output: inout [UInt8], isRESP3: Bool) {
     switch self {
@@ -33,6 +57,14 @@ package enum RESPValue: Sendable {
     case .set(let items):
       output.appendLine(isRESP3 ? "~" : "*", number: Int64(items.count))
       for item in items { item.encode(into: &output, isRESP3: isRESP3) }
+    case .push(let items):
+      output.appendLine(isRESP3 ? ">" : "*", number: Int64(items.count))
+      for item in items { item.encode(into: &output, isRESP3: isRESP3) }
+    case .double(let text) where isRESP3: output.appendLine(",", text: text.text ?? "")
+    case .double(let text): output.appendString("$", text)
+    case .boolean(let isTrue) where isRESP3: output.appendLine("#", text: isTrue ? "t" : "f")
+    case .boolean(let isTrue): output.appendLine(":", number: isTrue ? 1 : 0)
+    case .encoded(let bytes): unsafe bytes.withUnsafeBytes { unsafe output.append(contentsOf: $0) }
     case .map(let pairs):
       output.appendLine(isRESP3 ? "%" : "*", number: Int64(pairs.count * (isRESP3 ? 1 : 2)))
       for (key, value) in pairs {
@@ -52,9 +84,14 @@ extension RESPValue: Equatable {
       (.verbatim(let a), .verbatim(let b)):
       a == b
     case (.integer(let a), .integer(let b)): a == b
-    case (.bulk(let a), .bulk(let b)): a == b
+    case (.bulk(let a), .bulk(let b)), (.double(let a), .double(let b)),
+      (.encoded(let a), .encoded(let b)):
+      a == b
+    case (.boolean(let a), .boolean(let b)): a == b
     case (.null, .null), (.nullArray, .nullArray): true
-    case (.array(let a), .array(let b)), (.set(let a), .set(let b)): a == b
+    case (.array(let a), .array(let b)), (.set(let a), .set(let b)),
+      (.push(let a), .push(let b)):
+      a == b
     case (.map(let a), .map(let b)): a.elementsEqual(b) { $0.0 == $1.0 && $0.1 == $1.1 }
     default: false
     }

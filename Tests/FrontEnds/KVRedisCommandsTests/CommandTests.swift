@@ -16,7 +16,7 @@ import Testing
           return "\(try DatabaseCommand(spec, arguments: arguments))"
         }
         let command = try DataCommand(
-          spec, arguments: arguments, database: 0, wallMilliseconds: 1_000_000)
+          spec.name, arguments: arguments, database: 0, wallMilliseconds: 1_000_000)
         return Self.text(view.evaluate(command))
       } catch {
         return error.message
@@ -235,7 +235,7 @@ import Testing
         _ = try DatabaseCommand(spec, arguments: arguments)
         continue
       }
-      let command = try DataCommand(spec, arguments: arguments, database: 0, wallMilliseconds: 0)
+      let command = try DataCommand(spec.name, arguments: arguments, database: 0, wallMilliseconds: 0)
       #expect(!command.isWrite || spec.flags.contains("write"))
       guard spec.keys.first > 0 else { continue }
       let last = spec.keys.last < 0 ? arguments.count - 1 : spec.keys.last

@@ -53,7 +53,7 @@ enum Layers {
     ("KVEtcdImport", ["KVCommandLine", "CCurl"]),
     ("KVRestore", ["KVCommandLine", "KVBackup", "KVFiles"]),
     ("KVRESP", ["KVBase"]),
-    ("KVRedisCommands", ["KVRESP", "KVCommand"]),
+    ("KVRedisCommands", ["KVRESP", "KVCommand", "KVPlacement"]),
     ("KVFrontEnd", ["KVClient", "KVAccess"]),
     ("KVEtcdWire", ["KVWire"]),
     ("KVEtcd", ["KVEtcdWire", "KVFrontEnd", "KVGRPC"]),

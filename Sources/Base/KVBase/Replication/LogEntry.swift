@@ -86,8 +86,8 @@ package struct LogEntry: Hashable, Sendable {
   @inlinable
   package init(from reader: inout ByteReader) throws(WireError) {
     let count = Int(try reader.read(UInt32.self))
-    guard count <= Limits.commandBytes else {
-      throw .tooLong(what: "entry", length: count, limit: Limits.commandBytes)
+    guard count <= Limits.entryBytes else {
+      throw .tooLong(what: "entry", length: count, limit: Limits.entryBytes)
     }
     let rawKind = try reader.read(UInt8.self)
     guard let kind = EntryKind(rawValue: rawKind & ~(Self.deltaFlag | Self.leadFlag)) else {

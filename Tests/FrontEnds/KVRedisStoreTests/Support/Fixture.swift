@@ -37,7 +37,7 @@ struct Fixture {
   static func parse(_ line: String) throws -> DataCommand {
     let arguments = words(line)
     return try DataCommand(
-      CommandTable.resolve(arguments), arguments: arguments, database: 0, wallMilliseconds: 1 << 40)
+      CommandTable.resolve(arguments).name, arguments: arguments, database: 0, wallMilliseconds: 1 << 40)
   }
 
   private static func words(_ line: String) -> [Bytes] {

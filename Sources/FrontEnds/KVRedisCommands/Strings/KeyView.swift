@@ -2,12 +2,14 @@ package import KVBase
 package import KVCommand
 package import KVRESP
 
-/// The state of some keys, and the changes that commands have made to it.
-package struct KeyView: Sendable {
+/// The state of some strings, and the changes that commands have made to it.
+package struct KeyView: EvaluatedKeys, Sendable {
   package struct Entry: Hashable, Sendable {
     package var value: Bytes
     /// The remaining time to live, or `nil` if the key does not expire.
     package var remainingMilliseconds: UInt64?
+    /// `nil` for a string. Otherwise the value is a `CollectionHead`.
+    var kind: CollectionHead.Kind?
 
     package init(value: Bytes, remainingMilliseconds: UInt64? = nil) {
       self.value = value
@@ -40,13 +42,17 @@ package struct KeyView: Sendable {
     do { return try Evaluator.run(command, on: &self) } catch { return error.reply }
   }
 
-  subscript(key: Bytes) -> Entry? { entries[key] }
+  func entry(_ key: Bytes) -> Entry? { entries[key] }
+  func duplicate(_ entry: Entry) -> Entry { entry }
 
-  mutating func put(_ key: Bytes, _ value: Bytes, expiry: Expiry) {
+  mutating func put(_ key: Bytes, _ new: Entry, expiry: Expiry, isAddition _: Bool) {
+    let value = new.value
     var entry = Entry(value: value)
     var lifetime = Lifetime.permanent
     switch expiry {
-    case .elapsed: return delete(key)
+    case .elapsed:
+      entries[key] = nil
+      return record(.delete(key), of: key)
     case .permanent: break
     case .after(let milliseconds):
       entry.remainingMilliseconds = milliseconds
@@ -64,9 +70,10 @@ package struct KeyView: Sendable {
     record(.put(key, value: value, lifetime: lifetime), of: key)
   }
 
-  mutating func delete(_ key: Bytes) {
-    entries[key] = nil
+  mutating func delete(_ key: Bytes) -> Bool {
+    guard entries.removeValue(forKey: key) != nil else { return false }
     record(.delete(key), of: key)
+    return true
   }
 
   private mutating func record(_ write: Write, of key: Bytes) {

@@ -73,13 +73,13 @@ package enum DataCommand: Hashable, Sendable {
   case rename(Bytes, to: Bytes, replaces: Bool)
   case copy(Bytes, to: Bytes, replaces: Bool)
 
-  /// `arguments` starts with the name, and `spec` is the result of `CommandTable.resolve`.
-  /// `database` is the selected one. The wall clock converts absolute times to durations.
+  /// `name` is that of the result of `CommandTable.resolve`. `database` is the selected one, if it
+  /// is known. The wall clock converts absolute times to durations.
   package init(
-    _ spec: CommandSpec, arguments: [Bytes], database: Int, wallMilliseconds: UInt64
+    _ name: String, arguments: [Bytes], database: Int?, wallMilliseconds: UInt64
   ) throws(CommandError) {
     let parser = DataCommandParser(
-      name: spec.name, arguments: arguments, database: database, now: Int64(wallMilliseconds))
+      name: name, arguments: arguments, database: database, now: Int64(wallMilliseconds))
     self = try parser.parse()
     guard keys.allSatisfy({ (1...Limits.keyBytes).contains($0.count) }) else { throw .keySize }
     guard arguments.allSatisfy({ $0.count <= Limits.valueBytes }) else { throw .valueSize }

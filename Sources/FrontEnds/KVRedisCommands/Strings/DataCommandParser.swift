@@ -6,7 +6,7 @@ internal import KVCommand
 struct DataCommandParser {
   let name: String
   let arguments: [Bytes]
-  let database: Int
+  let database: Int?
   /// The wall clock in milliseconds.
   let now: Int64
 
@@ -141,12 +141,13 @@ struct DataCommandParser {
       if option == "replace" {
         replaces = true
       } else if option == "db", let number = rest.popFirst() {
-        target = Int(try number.integer())
-        guard Int32(exactly: target) != nil else {
+        let index = Int(try number.integer())
+        target = index
+        guard Int32(exactly: index) != nil else {
           throw CommandError(
             "ERR value is out of range, value must between \(Int32.min) and \(Int32.max)")
         }
-        guard (0..<CommandTable.databases).contains(target) else { throw .databaseOutOfRange }
+        guard (0..<CommandTable.databases).contains(index) else { throw .databaseOutOfRange }
       } else {
         throw .syntax
       }

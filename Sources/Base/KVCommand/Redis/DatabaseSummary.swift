@@ -1,0 +1,60 @@
+package import KVBase
+
+/// The counters of a Redis database in one partition. Apply rules keep them up to date.
+package struct DatabaseSummary: Hashable, Sendable {
+  package private(set) var keys: UInt64 = 0
+  /// The number of keys with a deadline, and the sum of their deadlines.
+  package private(set) var expiringKeys: UInt64 = 0
+  private var deadlineSum: UInt128 = 0
+  /// The ID of the next collection that needs pages.
+  package var nextCollection = RedisRow.firstCollection
+  /// The counters leave out the keys from this one on. It is `nil` once they cover all keys.
+  package var uncounted: Bytes? = Bytes()
+
+  package init() {}
+
+  /// Counts a change of `key`. Each deadline is `nil` for an absent key, and 0 for a permanent one.
+  package mutating func replace(_ key: Bytes, deadline old: UInt64?, by new: UInt64?) {
+    if let uncounted, key >= uncounted { return }
+    if let old {
+      (keys, deadlineSum) = (keys &- 1, deadlineSum &- UInt128(old))
+      if old != 0 { expiringKeys &-= 1 }
+    }
+    if let new {
+      (keys, deadlineSum) = (keys &+ 1, deadlineSum &+ UInt128(new))
+      if new != 0 { expiringKeys &+= 1 }
+    }
+  }
+
+  package mutating func removeAllKeys() {
+    (keys, expiringKeys, deadlineSum, uncounted) = (0, 0, 0, nil)
+  }
+
+  /// The mean time to live of the keys with a deadline, at the elapsed time `now`.
+  package func meanTimeToLive(at now: UInt64) -> UInt64 {
+    let deadline = expiringKeys == 0 ? 0 : UInt64(clamping: deadlineSum / UInt128(expiringKeys))
+    return deadline - min(deadline, now)
+  }
+
+  /// Encoding: u64 keys, u64 expiring keys, u128 sum, u64 next collection, u8 whether keys are
+  /// uncounted, and the first of them.
+  package var encoded: Bytes {
+    var writer = ByteWriter(capacity: 41)
+    writer.append(keys)
+    writer.append(expiringKeys)
+    writer.append(deadlineSum)
+    writer.append(nextCollection)
+    writer.append(uncounted != nil)
+    writer.append(raw: uncounted ?? Bytes())
+    return writer.take()
+  }
+
+  package init(from reader: inout ByteReader) throws(WireError) {
+    (keys, expiringKeys) = (try reader.read(), try reader.read())
+    (deadlineSum, nextCollection) = (try reader.read(), try reader.read())
+    uncounted = try reader.readBool() ? reader.readRest().detached() : nil
+    guard (RedisRow.firstCollection..<1 << 63).contains(nextCollection) else {
+      throw .invalid("summary of a Redis database")
+    }
+  }
+}

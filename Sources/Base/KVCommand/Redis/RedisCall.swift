@@ -1,0 +1,103 @@
+package import KVBase
+
+/// Redis commands of one connection, which a partition's leader executes in order.
+package struct RedisCall: Hashable, Sendable {
+  package enum Kind: UInt8, Sendable {
+    /// Each command is atomic, and the leader may stop after any of them.
+    case pipeline
+    /// The commands run atomically, unless a watched key has changed.
+    case transaction
+    /// One blocking pop, whose element returns to its key unless the delivery is confirmed.
+    case heldPop
+    /// One list of arguments, each a u64 from `RedisResult.hold`.
+    case confirmation
+    /// No commands. The reply is the encoded `DatabaseSummary` and the u64 elapsed time.
+    case summary
+  }
+
+  package struct Watch: Hashable, Sendable {
+    package let key: Bytes
+    /// 0 if the key was absent.
+    package let version: LogIndex
+
+    package init(_ key: Bytes, version: LogIndex) { (self.key, self.version) = (key, version) }
+  }
+
+  /// The key prefixes that the caller may read and write.
+  package struct Rights: Hashable, Sendable {
+    package let user: String
+    package let readable: [Bytes]
+    package let writable: [Bytes]
+
+    package init(user: String, readable: [Bytes], writable: [Bytes]) {
+      (self.user, self.readable, self.writable) = (user, readable, writable)
+    }
+  }
+
+  /// A call with the stamp `none` must not write.
+  package var stamp = SessionStamp.none
+  /// Whether an earlier attempt may still arrive. The result is then recorded even without an
+  /// effect, because that attempt could otherwise pop an element that nobody receives.
+  package var isRetry = false
+  package var keyspace = KeyspaceID.default
+  package let kind: Kind
+  package let isRESP3: Bool
+  package var watched: [Watch] = []
+  /// Each command is a u32 count of arguments, and each argument a u32 length and its bytes.
+  package private(set) var commands: Bytes
+  /// The serving node sets these two, and they are not encoded. `nil` permits everything.
+  package var rights: Rights?
+  /// Whether a native client has recently watched the keyspace.
+  package var isWatchedNatively = false
+
+  package init(_ kind: Kind, _ commands: some Sequence<[Bytes]>, isRESP3: Bool = false) {
+    var writer = ByteWriter(capacity: 128)
+    for arguments in commands { writer.append(list: arguments) { $1.append(sized: $0) } }
+    (self.kind, self.commands, self.isRESP3) = (kind, writer.take(), isRESP3)
+  }
+
+  /// An upper bound of the encoded size of the commands and watched keys.
+  package var bytes: Int { watched.reduce(commands.count) { $0 + 10 + $1.key.count } }
+
+  /// Equal for all attempts of a call.
+  package var fingerprint: UInt64 { XXH3.hash(commands) ^ UInt64(kind.rawValue) }
+
+  /// Reads the next command from a reader of `commands`.
+  package static func arguments(from reader: inout ByteReader) throws(WireError) -> [Bytes] {
+    let count = try reader.readCount(limit: 1 << 16, minimumSize: 4, what: "arguments")
+    guard count > 0 else { throw .invalid("Redis command: it has no name") }
+    var arguments: [Bytes] = []
+    arguments.reserveCapacity(count)
+    for _ in 0..<count { arguments.append(try reader.readSized(limit: .max, what: "argument")) }
+    return arguments
+  }
+
+  /// Encoding: `SessionStamp`, u8 is retry, u32 keyspace, u8 kind, u8 is RESP3, u32 count of
+  /// watched keys, each key (u16 length, bytes) with its u64 version, and the commands.
+  package func encode(into writer: inout ByteWriter) {
+    stamp.encode(into: &writer)
+    writer.append(isRetry)
+    writer.append(keyspace.rawValue)
+    writer.append(kind.rawValue)
+    writer.append(isRESP3)
+    writer.append(list: watched) { watch, writer in
+      writer.append(short: watch.key)
+      writer.append(watch.version.rawValue)
+    }
+    writer.append(raw: commands)
+  }
+
+  package init(from reader: inout ByteReader) throws(WireError) {
+    (stamp, isRetry) = (try SessionStamp(from: &reader), try reader.readBool())
+    keyspace = KeyspaceID(try reader.read(UInt32.self))
+    (kind, isRESP3) = (try reader.readCase(what: "kind of Redis call"), try reader.readBool())
+    watched = try reader.readList(limit: Limits.multiGetKeys) { (reader) throws(WireError) in
+      Watch(try reader.readKey(), version: LogIndex(try reader.read(UInt64.self)))
+    }
+    commands = reader.readRest()
+    // A waiting call must not keep a whole socket read in memory.
+    guard commands.isSmallPart, commands.bufferCount > 4096 else { return }
+    commands = commands.detached()
+    watched = watched.map { Watch($0.key.detached(), version: $0.version) }
+  }
+}

@@ -1,0 +1,3 @@
+enum ListCommands {
+  static let specs: [CommandSpec] = []
+}

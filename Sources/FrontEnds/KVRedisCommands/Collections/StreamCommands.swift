@@ -1,0 +1,3 @@
+enum StreamCommands {
+  static let specs: [CommandSpec] = []
+}

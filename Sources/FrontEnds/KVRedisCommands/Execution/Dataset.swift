@@ -1,0 +1,317 @@
+package import KVBase
+package import KVCommand
+internal import KVPlacement
+package import KVRESP
+
+/// A database as the commands of one job see it: the applied state, the unapplied entries, and the
+/// job's own writes. It checks grants, saga locks, expiry and limits at each access.
+///
+/// A command that throws is rolled back, so it may write before it has checked everything. Some
+/// errors also set `interruption`, which ends the whole script or transaction.
+package final class Dataset {
+  /// The reason why the current command, script or transaction must be rolled back as a whole.
+  enum Interruption {
+    case read(ReadFailure)
+    case refused(CommandError)
+    case tooLarge(CommandError)
+    case diskFull
+  }
+
+  /// The circumstances of a job.
+  package struct Context: Sendable {
+    package var keyspace = KeyspaceID.default
+    /// The group's elapsed time, which deadlines refer to, and that of the last applied entry.
+    package var elapsedMilliseconds: UInt64 = 1
+    package var appliedMilliseconds: UInt64 = 0
+    package var wallMilliseconds: UInt64 = 0
+    package var seed: UInt64 = 0
+    /// The partition and the number of partitions, unless the keyspace is pinned.
+    package var shard: (partition: PartitionID, count: Int)?
+    /// `nil` until the first entry for this database is applied.
+    package var summary: DatabaseSummary?
+    /// The entries that are proposed and may not be applied yet, oldest first.
+    package var unapplied: [RedisEntry] = []
+    package var isDiskFull = false
+    /// Whether the job runs on the event loop, where it must not block or work for long.
+    package var isInline = false
+
+    package init() {}
+  }
+
+  /// Work is measured in bytes that are copied or compared. A command, script or transaction that
+  /// exceeds `workLimit` is rolled back, and a job that exceeds `inlineWork` leaves the event loop.
+  private static var workLimit: Int { 1 << 30 }
+  private static var inlineWork: Int { 4 << 20 }
+  /// Maximum bytes that one command reads and collects.
+  private static var memoryLimit: Int { 64 << 20 }
+
+  let context: Context
+  let reader: any DatabaseReader
+  let scripts: (any ScriptEngine)?
+  private(set) var entry: RedisEntry
+  /// The settings of the current call. A script changes the protocol for its own commands.
+  var isRESP3 = false
+  var rights: RedisCall.Rights?
+  var mayWrite = true
+  var random: SeededRandom
+  var interruption: Interruption?
+  /// Whether a command has relied on an expiry that no entry has made permanent yet.
+  private(set) var needsEntry = false
+  private(set) var work = 0
+  private var unit = (journal: WriteJournal(), work: 0, changes: 0, addsData: false)
+  private var command = (journal: WriteJournal(), memory: 0)
+  /// Counts the writes and messages that have not been rolled back.
+  private var changes = 0
+
+  package init(_ reader: any DatabaseReader, _ context: Context, scripts: (any ScriptEngine)?) {
+    (self.reader, self.context, self.scripts) = (reader, context, scripts)
+    random = SeededRandom(seed: context.seed)
+    entry = RedisEntry(keyspace: context.keyspace)
+    entry.nextCollection = max(
+      context.unapplied.last?.nextCollection ?? 0,
+      context.summary?.nextCollection ?? RedisRow.firstCollection)
+  }
+
+  // MARK: Running commands
+
+  /// Starts a command, script or transaction.
+  func beginUnit() {
+    unit.journal.begin(at: entry)
+    (unit.work, unit.changes, unit.addsData, interruption) = (work, changes, entry.addsData, nil)
+  }
+
+  var hasUnitChanged: Bool { changes > unit.changes }
+
+  func rollBackUnit() {
+    unit.journal.rollBack(&entry)
+    (changes, entry.addsData, entry.flushes) = (unit.changes, unit.addsData, false)
+  }
+
+  /// Runs a command on stored data. Blocking commands return at once, as inside `MULTI`.
+  package func run(_ arguments: [Bytes]) -> RESPValue {
+    do { return run(try CommandTable.resolve(arguments), arguments) } catch { return error.reply }
+  }
+
+  func run(_ spec: CommandSpec, _ arguments: [Bytes]) -> RESPValue {
+    let before = changes
+    command.journal.begin(at: entry)
+    command.memory = 0
+    do throws(CommandError) {
+      guard let body = spec.body else { throw CommandError("ERR '\(spec.name)' uses no keys") }
+      guard !spec.addsData || !context.isDiskFull else { throw interrupt(.diskFull) }
+      guard arguments.allSatisfy({ $0.count <= Limits.valueBytes }) else { throw .valueSize }
+      try charge(arguments.reduce(2048) { $0 + $1.count })
+      let reply = try body(arguments, self)
+      if changes > before {
+        entry.addsData = entry.addsData || spec.addsData
+      } else if spec.isWrite, rights != nil, case let keys = spec.keys(in: arguments),
+        let last = keys.last, !keys.contains(where: { permits(.write, $0) })
+      {
+        try require(.write, last)
+      }
+      return reply
+    } catch {
+      // A script keeps the writes of its earlier commands, which have restarted the journal.
+      guard !spec.runsScript else { return error.reply }
+      command.journal.rollBack(&entry)
+      changes = before
+      return error.reply
+    }
+  }
+
+  /// Records the reason, and returns the error with which the command must stop.
+  func interrupt(_ reason: Interruption) -> CommandError {
+    if interruption == nil { interruption = reason }
+    return CommandError("ERR the command was interrupted")
+  }
+
+  // MARK: Limits
+
+  /// Counts work whose size the arguments and the rows that are read do not bound.
+  func charge(_ bytes: Int) throws(CommandError) {
+    work += bytes
+    if context.isInline, work > Self.inlineWork { throw interrupt(.read(.wouldBlock)) }
+    guard work - unit.work <= Self.workLimit else { throw interrupt(.tooLarge(.tooMuchWork)) }
+  }
+
+  /// Counts memory that the current command keeps until it returns.
+  func hold(_ bytes: Int) throws(CommandError) {
+    command.memory += bytes
+    guard command.memory <= Self.memoryLimit else { throw interrupt(.tooLarge(.tooMuchWork)) }
+    try charge(bytes)
+  }
+
+  /// Leaves the event loop.
+  func requireBlockingThread() throws(CommandError) {
+    if context.isInline { throw interrupt(.read(.wouldBlock)) }
+  }
+
+  var effectBytes: Int {
+    entry.writes.bytes + 8 * entry.emptied.count + (entry.messages.isEmpty ? 0 : messageBytes)
+  }
+  private var messageBytes: Int { messageTotals[entry.messages.count - 1] }
+  /// The size of the messages up to and including each one.
+  private var messageTotals: [Int] = []
+
+  private func didChange(bytes: Int) throws(CommandError) {
+    changes += 1
+    guard mayWrite else { throw interrupt(.refused(.readOnlyCall)) }
+    // A later command may still delete what an earlier one has written.
+    guard effectBytes <= 3 * RedisCallLimits.writtenBytes else {
+      throw interrupt(.tooLarge(.writesTooLarge))
+    }
+    try charge(bytes + 64)
+  }
+
+  // MARK: Grants
+
+  func permits(_ permission: Grant.Permission, _ key: Bytes) -> Bool {
+    guard let rights else { return true }
+    return (permission == .read ? rights.readable : rights.writable).contains(where: key.hasPrefix)
+  }
+
+  /// A grant that covers `key` also covers every key that starts with it.
+  func require(_ permission: Grant.Permission, _ key: Bytes) throws(CommandError) {
+    guard !permits(permission, key) else { return }
+    throw interrupt(.refused(.denied(permission, key, user: rights?.user ?? "")))
+  }
+
+  private func admit(_ permission: Grant.Permission, _ key: Bytes) throws(CommandError) {
+    guard (1...Limits.keyBytes).contains(key.count) else { throw .keySize }
+    try require(permission, key)
+    if let (own, count) = context.shard, Ring.partition(of: key, partitions: count) != own {
+      throw interrupt(.refused(.crossSlot))
+    }
+  }
+
+  // MARK: Keys
+
+  /// Returns `nil` if the key is absent or overdue. The record's deadline includes that of a lease.
+  func record(_ key: Bytes) throws(CommandError) -> Record? {
+    try admit(.read, key)
+    if mayWrite, reader.claim(on: key) == .lock { throw interrupt(.refused(.usedBySaga)) }
+    return try current(key)
+  }
+
+  /// Throws `wrongType` for a collection.
+  func string(_ key: Bytes) throws(CommandError) -> Record? {
+    let record = try record(key)
+    guard record?.isCollection != true else { throw .wrongType }
+    return record
+  }
+
+  /// Replaces the key. Pass a changed result of `record` to keep the key's lifetime.
+  func put(_ key: Bytes, _ record: Record, isAddition: Bool = false) throws(CommandError) {
+    try admit(.write, key)
+    guard record.value.count <= Limits.valueBytes else { throw .valueSize }
+    guard reader.claim(on: key) < (record.isCollection ? .writeIntent : .lock) else {
+      throw interrupt(.refused(.usedBySaga))
+    }
+    var write = RedisWrites.Write(key, isRow: false, record)
+    write.isAddition = isAddition
+    try store(write)
+  }
+
+  /// Returns whether the key existed. It needs no permission to read. A collection's pages are
+  /// reclaimed later, also if `put` replaces it.
+  @discardableResult func delete(_ key: Bytes) throws(CommandError) -> Bool {
+    try admit(.write, key)
+    guard reader.claim(on: key) != .lock else { throw interrupt(.refused(.usedBySaga)) }
+    guard try current(key) != nil else { return false }
+    try store(RedisWrites.Write(key, isRow: false, nil))
+    return true
+  }
+
+  func publish(_ payload: Bytes, to channel: Bytes) throws(CommandError) {
+    try admit(.write, channel)
+    messageTotals.removeLast(messageTotals.count - entry.messages.count)
+    messageTotals.append((messageTotals.last ?? 0) + 32 + channel.count + payload.count)
+    entry.messages.append(RedisEntry.Message(channel: channel, payload: payload))
+    try didChange(bytes: payload.count)
+  }
+
+  /// Makes the entry delete all keys. It must have no other effect.
+  func flush() throws(CommandError) {
+    entry.flushes = true
+    try didChange(bytes: 0)
+  }
+
+  /// Like `record`, without any check.
+  func current(_ key: Bytes) throws(CommandError) -> Record? {
+    if let written = unapplied(key, isRow: false) { return live(key, written) }
+    let record = try read { () throws(ReadFailure) in try reader.record(key) }
+    try charge(512 + (record?.value.count ?? 0))
+    return live(key, record)
+  }
+
+  /// Hides an overdue record. That is permanent once any entry with the job's time has committed.
+  func live(_ key: Bytes, _ record: Record?) -> Record? {
+    guard let record, record.deadline != 0, record.deadline <= context.elapsedMilliseconds,
+      reader.claim(on: key) == .none
+    else { return record }
+    if record.deadline > context.appliedMilliseconds { needsEntry = true }
+    return nil
+  }
+
+  // MARK: Pages
+
+  func newCollectionID() -> UInt64 {
+    entry.nextCollection += 1
+    return entry.nextCollection - 1
+  }
+
+  func page(_ number: UInt64, of collection: UInt64) throws(CommandError) -> Bytes? {
+    let name = RedisRow.page(number, of: collection)
+    if let written = unapplied(name, isRow: true) {
+      try charge(256)
+      return written?.value
+    }
+    let page = try read { () throws(ReadFailure) in try reader.row(name) }
+    try charge(512 + (page?.count ?? 0))
+    return page
+  }
+
+  /// `nil` deletes the page. A page has at most `Limits.valueBytes`. The command must also write
+  /// the collection's head, because the pages of a collection without one are reclaimed.
+  func setPage(_ number: UInt64, of collection: UInt64, to page: Bytes?) throws(CommandError) {
+    guard page?.count ?? 0 <= Limits.valueBytes else { throw .valueSize }
+    let record = page.map { Record(version: .zero, value: $0) }
+    try store(RedisWrites.Write(RedisRow.page(number, of: collection), isRow: true, record))
+  }
+
+  /// Reports that the collection's last page was deleted. Its ID must not be used again.
+  func emptied(_ collection: UInt64) { entry.emptied.append(collection) }
+
+  // MARK: Layers
+
+  /// The newest write that the reader does not have, if there is one.
+  func unapplied(_ name: Bytes, isRow: Bool) -> Record?? {
+    if let at = entry.writes.position(of: name, isRow: isRow) {
+      return .some(entry.writes.all[at].record)
+    }
+    for layer in context.unapplied.indices.reversed() {
+      if let at = context.unapplied[layer].writes.position(of: name, isRow: isRow) {
+        return .some(context.unapplied[layer].writes.all[at].record)
+      }
+    }
+    return .none
+  }
+
+  func read<Value>(_ body: () throws(ReadFailure) -> Value) throws(CommandError) -> Value {
+    do { return try body() } catch { throw interrupt(.read(error)) }
+  }
+
+  private func store(_ write: consuming RedisWrites.Write) throws(CommandError) {
+    let bytes = write.record?.value.count ?? 0
+    if let at = entry.writes.position(of: write.name, isRow: write.isRow) {
+      let old = entry.writes.all[at]
+      unit.journal.willReplace(old, at: at)
+      command.journal.willReplace(old, at: at)
+      write.isAddition = write.isAddition && old.isAddition
+      entry.writes.replace(at: at, by: write)
+    } else {
+      entry.writes.append(write)
+    }
+    try didChange(bytes: bytes)
+  }
+}

@@ -1,0 +1,3 @@
+enum ScriptCommands {
+  static let specs: [CommandSpec] = []
+}

@@ -1,0 +1,2 @@
+/// Runs Lua scripts.
+package protocol ScriptEngine: Sendable {}

@@ -1,0 +1,3 @@
+enum BitCommands {
+  static let specs: [CommandSpec] = []
+}
