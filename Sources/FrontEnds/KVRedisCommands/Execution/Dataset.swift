@@ -55,6 +55,8 @@ package final class Dataset {
   var mayWrite = true
   var random: SeededRandom
   var interruption: Interruption?
+  /// The commands that put back the elements that blocking pops have taken.
+  var undo: [[Bytes]] = []
   /// Whether a command has relied on an expiry that no entry has made permanent yet.
   private(set) var needsEntry = false
   private(set) var work = 0
