@@ -1,0 +1,56 @@
+internal import KVBase
+
+/// The ID of a stream's entry. It is stored as two u64, so the bytes have the order of the IDs.
+struct StreamID: Comparable {
+  static let zero = Self(0, 0)
+  static let max = Self(.max, .max)
+  private static let invalid = CommandError(
+    "ERR Invalid stream ID specified as stream command argument")
+  /// Maximum length of an ID's text.
+  private static var textBytes: Int { 127 }
+
+  let milliseconds: UInt64
+  let sequence: UInt64
+
+  init(_ milliseconds: UInt64, _ sequence: UInt64) {
+    (self.milliseconds, self.sequence) = (milliseconds, sequence)
+  }
+
+  /// Parses `milliseconds-sequence`, or `milliseconds` alone, which gets the default `sequence`.
+  init(parsing text: Bytes, sequence: UInt64 = 0) throws(CommandError) {
+    guard text.count <= Self.textBytes else { throw Self.invalid }
+    let parts = text.array.split(
+      separator: UInt8(ascii: "-"), maxSplits: 1, omittingEmptySubsequences: false)
+    let numbers = parts.compactMap { UInt64(String(decoding: $0.drop { $0 == 32 }, as: UTF8.self)) }
+    guard numbers.count == parts.count else { throw Self.invalid }
+    self.init(numbers[0], numbers.count == 2 ? numbers[1] : sequence)
+  }
+
+  init(stored bytes: Bytes) throws(CommandError) {
+    guard bytes.count == 16 else { throw .damagedCollection }
+    self.init(bytes.load(UInt64.self, at: 0), bytes.load(UInt64.self, at: 8))
+  }
+
+  var stored: Bytes {
+    var writer = ByteWriter(capacity: 16)
+    writer.append(milliseconds)
+    writer.append(sequence)
+    return writer.take()
+  }
+
+  var text: Bytes { Bytes("\(milliseconds)-\(sequence)") }
+
+  var next: Self? {
+    if sequence < .max { return Self(milliseconds, sequence + 1) }
+    return milliseconds < .max ? Self(milliseconds + 1, 0) : nil
+  }
+
+  var previous: Self? {
+    if sequence > 0 { return Self(milliseconds, sequence - 1) }
+    return milliseconds > 0 ? Self(milliseconds - 1, .max) : nil
+  }
+
+  static func < (a: Self, b: Self) -> Bool {
+    (a.milliseconds, a.sequence) < (b.milliseconds, b.sequence)
+  }
+}
