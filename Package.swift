@@ -150,7 +150,7 @@ let package = Package(
     library("KVHTTP", in: .network, ["KVLoop", "CMicroHTTPD"]),
     library("KVGRPC", in: .network, ["KVHTTP", "KVWire", "CNGHTTP2"]),
     library("KVCertificates", in: .tools, ["KVCommand", "KVFiles", "KVTLS", "COpenSSL"]),
-    library("KVDriver", in: .node, ["KVNodeCore", "KVMetrics"]),
+    library("KVDriver", in: .node, ["KVNodeCore", "KVMetrics", "KVRedisCommands"]),
     library("KVTracing", in: .node, ["KVLoop", "KVMetrics", "CCurl"]),
     library("KVMigration", in: .storage, ["KVRocks", "KVFiles", "KVPlacement"]),
     library(

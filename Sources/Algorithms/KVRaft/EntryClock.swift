@@ -16,7 +16,7 @@ struct EntryClock: Sendable {
   /// The group's applied version. Builds of the first version cannot decode the optional fields.
   private var version: ClusterVersion
   /// The instant up to which this leader's entries account for the time.
-  private var countedThrough = Instant.zero
+  private(set) var countedThrough = Instant.zero
 
   init(logTime: UInt64, version: ClusterVersion) {
     self.logTime = logTime

@@ -17,6 +17,13 @@ extension RaftCore {
     persistent.clock.note(logTime: milliseconds, version: version)
   }
 
+  /// The elapsed time in the unapplied entries, and the instant from which the next entry counts.
+  /// It is valid on a leader that has applied an entry of its term.
+  package var unappliedTime: (milliseconds: UInt64, through: Instant) {
+    let unapplied = persistent.log.tail.suffix(lastIndex - appliedIndex)
+    return (unapplied.reduce(0) { $0 + UInt64($1.elapsedDelta) }, persistent.clock.countedThrough)
+  }
+
   /// Whether the current configuration is committed, so that it can no longer be rolled back.
   package var isConfigurationCommitted: Bool {
     persistent.configurationIndex <= volatile.commitIndex

@@ -27,6 +27,7 @@ extension Command {
     case openHistory = 128
     case raiseRevisions = 129
     case expireDueWithHistory = 130
+    case redis = 131
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -88,6 +89,9 @@ extension Command {
     case .raiseRevisions(let time):
       encodeHeader(Kind.raiseRevisions.rawValue, into: &writer)
       writer.append(time)
+    case .redis(let entry):
+      encodeHeader(Kind.redis.rawValue, into: &writer)
+      entry.encode(into: &writer)
     case .meta(let command):
       encodeHeader(command.kind.rawValue, into: &writer)
       command.encode(into: &writer)
@@ -158,6 +162,7 @@ extension Command {
       let keyspace = KeyspaceID(try reader.read(UInt32.self))
       body = .openHistory(keyspace, try HistorySettings(from: &reader))
     case .raiseRevisions: body = .raiseRevisions(copiedAt: try reader.read())
+    case .redis: body = .redis(try RedisEntry(from: &reader))
     case .expire:
       let keyspace = KeyspaceID(try reader.read(UInt32.self))
       let count = try reader.readCount(limit: Limits.pageRecords, minimumSize: 3, what: "keys")

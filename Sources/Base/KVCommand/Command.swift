@@ -87,6 +87,8 @@ package enum CommandBody: Hashable, Sendable {
   /// Raises the revisions of all history keyspaces, because a data directory was found to be a copy
   /// at this time, in microseconds. Idempotent.
   case raiseRevisions(copiedAt: UInt64)
+  /// The effects of Redis commands. Requires `ClusterVersion.third`.
+  indirect case redis(RedisEntry)
   /// Meta group only.
   case meta(MetaCommand)
 }

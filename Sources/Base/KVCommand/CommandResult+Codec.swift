@@ -60,6 +60,9 @@ extension CommandResult {
     case .history(let reply):
       writer.append(UInt8(32))
       reply.encode(into: &writer)
+    case .redis(let result):
+      writer.append(UInt8(33))
+      result.encode(into: &writer)
     }
   }
 
@@ -71,6 +74,7 @@ extension CommandResult {
       self = .transactionFailed(
         succeeded: succeeded, operation: operation, try CommandResult(nestedIn: &reader))
     case 32: self = .history(try HistoryReply(from: &reader))
+    case 33: self = .redis(try RedisResult(from: &reader))
     case let kind: try self.init(kind, from: &reader)
     }
   }

@@ -68,6 +68,7 @@ package enum CommandResult: Hashable, Sendable {
   indirect case transactionFailed(succeeded: Bool, operation: UInt8, CommandResult)
   case transactionRefused(TransactionRefusal)
   indirect case history(HistoryReply)
+  indirect case redis(RedisResult)
 }
 
 /// The reason why a membership change or a related cluster map change was rejected.
@@ -131,7 +132,7 @@ package enum SagaRefusal: UInt8, Sendable {
     case .decided:
       "cannot abort: the saga's outcome is already decided (the saga is past its pivot step or is "
         + "already being compensated)"
-    case .leased: "a saga cannot change a key that has a lease"
+    case .leased: "a saga cannot change a key that has a lease or holds a Redis collection"
     case .recordTooLarge:
       "record too large: a saga can only change records of up to \(Limits.sagaValueBytes >> 10) KiB"
     }
@@ -192,7 +193,7 @@ extension CommandResult {
     case .sagaAhead:
       .refused("the timestamp in the saga ID is ahead of the nodes' clocks")
     case .done, .keyspace, .keyspaceExists, .noSuchKeyspace, .tooManyKeyspaces, .invalidName,
-      .directoryIDConflict:
+      .directoryIDConflict, .redis:
       .other
     }
   }

@@ -27,7 +27,7 @@ extension ClientCore {
 
   /// Advances a call until it has to wait or finishes.
   mutating func advance(_ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs) {
-    guard now.instant < calls[slot].deadline else {
+    guard !calls[slot].isOverdue(now.instant) else {
       expire(slot, now, &outputs)
       return
     }
@@ -45,7 +45,7 @@ extension ClientCore {
     if case .queued = calls[slot].state {
       return finish(slot, .rejected(ConcurrencyLimit.rejection), now, &outputs)
     }
-    guard now.instant < calls[slot].deadline else {
+    guard !calls[slot].isOverdue(now.instant) else {
       expire(slot, now, &outputs)
       return
     }

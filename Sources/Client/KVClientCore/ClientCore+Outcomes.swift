@@ -202,7 +202,10 @@ extension ClientCore {
       if transaction.idempotencyKey != nil { return "repeat it with the same idempotency key" }
       return "read its keys before repeating the transaction, or it may be applied twice"
     }
-    if case .history = work { return "check whether it took effect before repeating it" }
+    switch work {
+    case .history, .redis: return "check whether it took effect before repeating it"
+    default: break
+    }
     guard case .mutate = work else {
       return "before repeating the request, list the keyspaces or members to see if it took effect"
     }

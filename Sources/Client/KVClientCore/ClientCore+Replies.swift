@@ -176,6 +176,10 @@ extension ClientCore {
         "too many unacknowledged writes: the Raft group keeps each result until this client "
           + "acknowledges it, and the limit per client is reached")
       backOff(slot, atLeast: settings.shortestBackoff, now)
+    // Another attempt that is still on its way may have an effect, which this reply would hide.
+    case .redis(let reply) 
+    where !reply.isRecorded && calls[slot].work.isMutation && calls[slot].attempts.uncertain > 0:
+      if isCurrent { calls.makeReady(slot) }
     case .keyspaceDropped:
       keyspaceDropped(slot, now, &outputs)
     case .keyspace(let descriptor):

@@ -52,7 +52,7 @@ extension ClientCore {
       calls[slot].route = .group(group)
       return true
     case .mutate, .get, .transaction, .readTransaction, .watch, .multiGet, .scan, .gets, .page,
-      .repair, .history:
+      .repair, .history, .redis:
       guard let keyspace = resolveKeyspace(slot, now, &outputs),
         checkClusterVersion(slot, now, &outputs)
       else { return false }
@@ -68,7 +68,8 @@ extension ClientCore {
     case .mutate(let key, _), .get(let key): group = routes.group(of: key, in: keyspace)
     case .gets(let keys, _): group = routes.group(of: keys[0], in: keyspace)
     case .page(_, let partition): group = partition + 1
-    case .repair(let partition, _, _): group = Int(GroupID(partition: partition).rawValue)
+    case .repair(let partition, _, _), .redis(_, let partition, _):
+      group = Int(GroupID(partition: partition).rawValue)
     case .transaction(let transaction), .readTransaction(let transaction):
       guard let partition = keyspace.partition(of: transaction, partitions: routes.partitions)
       else {

@@ -46,6 +46,9 @@ package enum ClientOperation: Sendable {
   indirect case transaction(Transaction)
   /// Runs a request in a history keyspace. The outcome is `applied`, also for a read.
   indirect case history(HistoryRequest)
+  /// Runs Redis commands in a partition of a cp keyspace. The outcome is `applied`. Unless
+  /// `CallOptions.onlyReads` is set, the call gets a session stamp and may write.
+  indirect case redis(RedisCall, PartitionID)
   /// Makes one attempt at the node, which may hold the request until the call's timeout. The
   /// request keeps its keyspace ID, so that it never reaches a newer keyspace of the same name.
   indirect case watch(NodeID, WatchRequest)
@@ -109,6 +112,11 @@ package struct CallOptions: Sendable {
   package var includesPending = false
   /// Validates a transaction, and then sends only the claim of its idempotency key.
   package var onlyClaims = false
+  /// Whether a Redis call has no write.
+  package var onlyReads = false
+  /// Replaces `timeout` while an attempt of a Redis call has an unknown outcome. Giving up on a pop
+  /// would lose its element.
+  package var timeoutIfUnknown: TimeAmount?
   /// A summary of the session's earlier writes and reads, in keyspaces of either mode.
   ///
   /// A read at level `session` returns data that is at least as new as those writes and reads. In

@@ -34,6 +34,11 @@ package struct CommandError: Error, Hashable, Sendable {
       + " \(RedisCallLimits.writtenKeys) keys and \(RedisCallLimits.writtenBytes >> 10) KiB;"
       + " nothing was changed")
 
+  static let replyTooLarge = Self(
+    "ERR reply too large (limit \(RedisCallLimits.replyBytes >> 10) KiB); request less data, or use"
+      + " a command of the SCAN family; nothing was changed")
+  static let stillCounting = Self("TRYAGAIN the keys of this database are still being counted")
+
   static func denied(_ permission: Grant.Permission, _ key: Bytes, user: String) -> Self {
     let subject = key.isEmpty ? "all keys" : "the key '\(key.excerpt())'"
     return Self(

@@ -43,7 +43,8 @@ package enum CommandTable {
 
   package static let supported: [CommandSpec] = [
     StringCommands.specs, BitCommands.specs, HashCommands.specs, ListCommands.specs,
-    SetCommands.specs, SortedSetCommands.specs, StreamCommands.specs, ScriptCommands.specs, others,
+    SetCommands.specs, SortedSetCommands.specs, StreamCommands.specs, ScriptCommands.specs,
+    WholeDatabase.specs, others,
   ].flatMap(\.self)
 
   private static let others: [CommandSpec] = [
@@ -58,10 +59,15 @@ package enum CommandTable {
     CommandSpec("info", .connection, arity: -1),
     CommandSpec("multi", .connection, arity: 1, flags: "fast no_multi"),
     CommandSpec("ping", .connection, arity: -1, flags: "fast"),
+    CommandSpec("psubscribe", .connection, arity: -2, flags: "pubsub no_multi"),
+    CommandSpec("pubsub", .connection, arity: -2, flags: "pubsub"),
+    CommandSpec("punsubscribe", .connection, arity: -1, flags: "pubsub no_multi"),
     CommandSpec("quit", .connection, arity: -1, flags: "fast no_auth"),
     CommandSpec("reset", .connection, arity: 1, flags: "fast no_auth"),
     CommandSpec("select", .connection, arity: 2, flags: "fast"),
+    CommandSpec("subscribe", .connection, arity: -2, flags: "pubsub no_multi"),
     CommandSpec("time", .connection, arity: 1, flags: "fast"),
+    CommandSpec("unsubscribe", .connection, arity: -1, flags: "pubsub no_multi"),
     CommandSpec("unwatch", .connection, arity: 1, flags: "fast"),
     CommandSpec("wait", .connection, arity: 3),
     CommandSpec("watch", .connection, arity: -2, flags: "fast no_multi", keys: (1, -1, 1)),
@@ -69,38 +75,25 @@ package enum CommandTable {
 
   static let unsupported: [(reason: String, names: String)] = [
     (
-      "kvstore stores only strings",
+      "fields of a hash cannot expire in kvstore",
       """
-      blmove blmpop blpop brpop brpoplpush lindex linsert llen lmove lmpop lpop lpos lpush
-      lpushx lrange lrem lset ltrim rpop rpoplpush rpush rpushx sadd scard sdiff sdiffstore
-      sinter sintercard sinterstore sismember smembers smismember smove spop srandmember srem
-      sscan sunion sunionstore bzmpop bzpopmax bzpopmin zadd zcard zcount zdiff zdiffstore
-      zincrby zinter zintercard zinterstore zlexcount zmpop zmscore zpopmax zpopmin zrandmember
-      zrange zrangebylex zrangebyscore zrangestore zrank zrem zremrangebylex zremrangebyrank
-      zremrangebyscore zrevrange zrevrangebylex zrevrangebyscore zrevrank zscan zscore zunion
-      zunionstore hdel hexists hexpire hexpireat hexpiretime hget hgetall hgetdel hgetex hincrby
-      hincrbyfloat hkeys hlen hmget hmset hpersist hpexpire hpexpireat hpexpiretime hpttl
-      hrandfield hscan hset hsetex hsetnx hstrlen httl hvals xack xadd xautoclaim xclaim xdel
-      xgroup xinfo xlen xpending xrange xread xreadgroup xrevrange xsetid xtrim geoadd geodist
-      geohash geopos georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch
-      geosearchstore pfadd pfcount pfdebug pfmerge pfselftest
+      hexpire hexpireat hexpiretime hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex
+      httl
       """
     ),
     (
-      "kvstore has no bit operations",
-      "bitcount bitfield bitfield_ro bitop bitpos getbit setbit"
+      "kvstore has no consumer groups",
+      "xack xautoclaim xclaim xgroup xinfo xpending xreadgroup xsetid"
     ),
     (
-      "kvstore has no Lua scripts or functions; use MULTI, SET IFEQ or DELIFEQ",
-      "eval eval_ro evalsha evalsha_ro fcall fcall_ro function script"
-    ),
-    (
-      "kvstore has no pub/sub",
+      "kvstore has no geospatial indexes or HyperLogLog",
       """
-      psubscribe publish pubsub punsubscribe spublish ssubscribe subscribe sunsubscribe
-      unsubscribe
+      geoadd geodist geohash geopos georadius georadius_ro georadiusbymember georadiusbymember_ro
+      geosearch geosearchstore pfadd pfcount pfdebug pfmerge pfselftest
       """
     ),
+    ("kvstore has no functions; use EVAL", "fcall fcall_ro function"),
+    ("kvstore has no shard channels; use PUBLISH and SUBSCRIBE", "spublish ssubscribe sunsubscribe"),
     (
       "every node serves every key; connect without cluster mode",
       "asking cluster clusterscan readonly readwrite"

@@ -2,17 +2,17 @@ package import KVBase
 
 /// A command on all keys of a database.
 package enum DatabaseCommand: Sendable {
-  /// `count` is positive. `matchesStrings` is false if `TYPE` names another data type.
-  case scan(cursor: UInt64, pattern: GlobPattern?, count: Int, matchesStrings: Bool)
+  /// `count` is positive. `type` is a reply of the command `TYPE`.
+  case scan(cursor: UInt64, pattern: GlobPattern?, count: Int, type: String?)
   case keys(GlobPattern)
   case size
   case randomKey
   case flush
   case flushAll
 
-  /// `arguments` starts with the name, and `spec` is the result of `CommandTable.resolve`.
-  package init(_ spec: CommandSpec, arguments: [Bytes]) throws(CommandError) {
-    switch spec.name {
+  /// `name` is that of the result of `CommandTable.resolve`.
+  package init(_ name: String, arguments: [Bytes]) throws(CommandError) {
+    switch name {
     case "scan": self = try Self.parseScan(arguments)
     case "keys": self = .keys(GlobPattern(arguments[1]))
     case "dbsize": self = .size
@@ -22,8 +22,8 @@ package enum DatabaseCommand: Sendable {
       guard modes.count <= 1, modes.allSatisfy({ ["sync", "async"].contains($0.keyword) }) else {
         throw .syntax
       }
-      self = spec.name == "flushdb" ? .flush : .flushAll
-    default: preconditionFailure("\(spec.name) is a \(spec.kind) command")
+      self = name == "flushdb" ? .flush : .flushAll
+    default: preconditionFailure("\(name) is not a command on a database")
     }
   }
 
@@ -31,7 +31,7 @@ package enum DatabaseCommand: Sendable {
     guard let text = arguments[1].text, let cursor = UInt64(text.drop { $0 == " " }) else {
       throw .invalidCursor
     }
-    var (pattern, count, type) = (Bytes?.none, 10, "string")
+    var (pattern, count, type) = (Bytes?.none, 10, String?.none)
     var rest = arguments.dropFirst(2)
     while let option = rest.popFirst() {
       switch (option.keyword, rest.popFirst()) {
@@ -41,7 +41,7 @@ package enum DatabaseCommand: Sendable {
         guard count > 0 else { throw .syntax }
       case ("type", let value?):
         type = value.keyword
-        guard ["string", "list", "set", "zset", "hash", "stream"].contains(type) else {
+        guard ["string", "list", "set", "zset", "hash", "stream"].contains(value.keyword) else {
           throw CommandError("ERR unknown type name '\(value.excerpt())'")
         }
       case ("novalues", _): throw CommandError("ERR NOVALUES option can only be used in HSCAN")
@@ -50,7 +50,6 @@ package enum DatabaseCommand: Sendable {
       }
     }
     return .scan(
-      cursor: cursor, pattern: pattern.map(GlobPattern.init), count: count,
-      matchesStrings: type == "string")
+      cursor: cursor, pattern: pattern.map(GlobPattern.init), count: count, type: type)
   }
 }

@@ -47,6 +47,7 @@ package enum Reply: Sendable {
       return header + result.approximateSize
     case .applied(.history(let reply), _), .read(.transaction(.history(let reply)), _):
       return header + reply.approximateSize
+    case .applied(.redis(let result), _): return header + result.replies.count
     case .watch(let parts):
       return parts.reduce(header) { $0 + perRecord + $1.contentSize }
     case .compaction: return header

@@ -11,6 +11,7 @@ package enum Method: UInt16, Sendable, CaseIterable {
   case readTransaction = 0x0105
   case watch = 0x0106
   case readHistory = 0x0107
+  case redis = 0x0108
   case map = 0x0201
   case status = 0x0202
   case health = 0x0203
@@ -44,6 +45,8 @@ package struct Request: Sendable {
     indirect case restore(RestoreRequest)
     case access(AccessQuery)
     indirect case watch(WatchRequest)
+    /// Runs in the partition `group`.
+    indirect case redis(RedisCall)
   }
 
   package var body: Body
@@ -96,6 +99,7 @@ package struct Request: Sendable {
     case .restore: .restore
     case .access: .access
     case .watch: .watch
+    case .redis: .redis
     }
   }
 }
@@ -170,6 +174,7 @@ extension Request {
     case .upgrade(let action): writer.append(action.rawValue)
     case .access(let query): writer.append(query.rawValue)
     case .watch(let request): request.encode(into: &writer)
+    case .redis(let call): call.encode(into: &writer)
     }
   }
 
@@ -206,6 +211,7 @@ extension Request {
     case .restore: body = .restore(try RestoreRequest(from: &reader))
     case .access: body = .access(try AccessQuery(from: &reader))
     case .watch: body = .watch(try WatchRequest(from: &reader))
+    case .redis: body = .redis(try RedisCall(from: &reader))
     case .readHistory:
       let keyspace = KeyspaceID(try reader.read(UInt32.self))
       let request = try HistoryRequest(from: &reader)

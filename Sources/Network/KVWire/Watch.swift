@@ -23,6 +23,12 @@ package struct WatchRequest: Hashable, Sendable {
     case changes
     /// The `RevisionEvent`s of a history keyspace. They require `hasMarks`.
     case events, eventsWithPrevious
+    /// The messages of Redis channels, as puts. They require `hasMarks`.
+    case messages
+    /// Only the puts, without their values. They require `hasMarks`.
+    case writtenKeys
+
+    package var isEvents: Bool { self == .events || self == .eventsWithPrevious }
   }
 
   package var keyspace: KeyspaceID

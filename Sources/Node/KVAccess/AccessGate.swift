@@ -153,6 +153,7 @@ package struct AccessGate: Sendable {
     switch body {
     case .mutate(let command, _):
       if case .meta(.access) = command.body { true } else { hasSeenCredentials }
+    case .redis: hasSeenCredentials
     default: false
     }
   }
@@ -177,6 +178,13 @@ package struct AccessGate: Sendable {
       let failure = refusal(of: request, by: clients.values[at], now: now, &outputs)
     {
       return failure
+    }
+    if policy.enforcement != .off, case .redis(var call) = request.body {
+      let (user, keyspace) = (clients.values[at].principal, call.keyspace)
+      call.rights = RedisCall.Rights(
+        user: user?.name ?? "", readable: user?.prefixes(.read, in: keyspace) ?? [],
+        writable: user?.prefixes(.write, in: keyspace) ?? [])
+      request.body = .redis(call)
     }
     if let sha256 = settings.sha256 { clients.values[at].bindSession(of: &request, sha256: sha256) }
     return nil

@@ -53,18 +53,25 @@ struct ClientAccess: Sendable {
   /// Every node must compute the same ID for a retry, so the access table is not consulted. The
   /// creation time stays, because partitions compare it with their clocks.
   mutating func bindSession(of request: inout Request, sha256: (Bytes) -> Bytes) {
-    guard let credential, case .mutate(var command, let encoded) = request.body,
-      command.session.client != .none, !AccessFault.sessionSharedByUsers.isPlanted
-    else { return }
-    let sent = command.session.client
-    if sent != session.sent {
-      let random = sha256(Self.preimage(sent, credential)).load(UInt64.self, at: 0)
-      session = (sent, ClientID(createdMilliseconds: sent.createdMilliseconds, random: random))
+    guard let credential, !AccessFault.sessionSharedByUsers.isPlanted else { return }
+    func bind(_ sent: ClientID) -> ClientID {
+      if sent != session.sent {
+        let random = sha256(Self.preimage(sent, credential)).load(UInt64.self, at: 0)
+        session = (sent, ClientID(createdMilliseconds: sent.createdMilliseconds, random: random))
+      }
+      return session.bound
     }
-    command.session.client = session.bound
-    var writer = ByteWriter(capacity: encoded.count)
-    command.encode(into: &writer)
-    request.body = .mutate(command, encoded: writer.take())
+    switch request.body {
+    case .mutate(var command, let encoded) where command.session.client != .none:
+      command.session.client = bind(command.session.client)
+      var writer = ByteWriter(capacity: encoded.count)
+      command.encode(into: &writer)
+      request.body = .mutate(command, encoded: writer.take())
+    case .redis(var call) where call.stamp.client != .none:
+      call.stamp.client = bind(call.stamp.client)
+      request.body = .redis(call)
+    default: break
+    }
   }
 
   /// Encoding: u64 creation time, u64 random part; then u8 1 and the token's hash, or u8 2 and the

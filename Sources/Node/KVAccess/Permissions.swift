@@ -34,6 +34,8 @@ struct Permissions: Hashable, Sendable {
     case .read(let command): permits(command)
     case .mutate(let command, _): permits(command.body)
     case .watch(let watch): has(.read, watch.keyspace, watch.range)
+    // The executor checks each key (`rights`).
+    case .redis(let call): hasAny(.read, call.keyspace) || hasAny(.write, call.keyspace)
     case .map, .access(.caller): true
     case .status, .health, .upgrade(.report): mayMonitor
     case .upgrade(.hold), .upgrade(.release), .access(.everyone), .repair, .verify, .compact,
@@ -84,7 +86,7 @@ struct Permissions: Hashable, Sendable {
     case .meta(let command): permits(command)
     case .dropKeyspaceRecords, .expireSessions, .saga, .version, .digestState, .backupHold,
       .backupRelease, .restore, .expireDue, .expireDueWithHistory, .expire, .raiseVersions,
-      .openHistory, .raiseRevisions:
+      .openHistory, .raiseRevisions, .redis:
       false
     }
   }

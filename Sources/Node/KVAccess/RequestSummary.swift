@@ -27,7 +27,7 @@ struct RequestSummary: Hashable, Sendable {
   /// Whether the summary is `ordinary`, as far as that can be told without allocating.
   static func isOrdinary(_ request: Request) -> Bool {
     switch request.body {
-    case .read, .watch: return true
+    case .read, .watch, .redis: return true
     case .mutate(let command, _):
       if case .mutate(let keyspace, _, _) = command.body { return keyspace != .sagas }
       if case .history(_, let request) = command.body { return action(of: request) == nil }
@@ -44,6 +44,7 @@ struct RequestSummary: Hashable, Sendable {
     case .read(let command): of(command, map)
     case .mutate(let command, _): of(command.body, map)
     case .watch(let watch): Self("watch", name(watch.keyspace, map), .ordinary)
+    case .redis(let call): Self("redis", name(call.keyspace, map), .ordinary)
     case .map: Self("map", "", .ordinary)
     case .status: Self("status", "", .ordinary)
     case .health: Self("health", "", .ordinary)
@@ -94,7 +95,7 @@ struct RequestSummary: Hashable, Sendable {
     case .meta(let command): return of(command, map)
     case .dropKeyspaceRecords, .expireSessions, .saga, .version, .digestState, .backupHold,
       .backupRelease, .restore, .expireDue, .expireDueWithHistory, .expire, .raiseVersions,
-      .openHistory, .raiseRevisions:
+      .openHistory, .raiseRevisions, .redis:
       return Self("internal_command")
     }
   }

@@ -176,6 +176,14 @@ package struct CPEngine: Sendable {
     table[slot].readDone(read, found, in: &turn, &outputs)
   }
 
+  package mutating func executed(
+    _ job: UInt64, of group: GroupID, _ outcome: RedisJob.Outcome, in turn: inout CPTurn,
+    _ outputs: inout NodeOutputs
+  ) {
+    guard let slot = touch(table.slot(of: group)) else { return }
+    table[slot].executed(job, outcome, in: &turn, &outputs)
+  }
+
   package mutating func logRead(
     _ number: UInt64, _ entries: [LogEntry]?, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {

@@ -33,4 +33,16 @@ package enum CPEngineFault: String, PlantedFault {
   case overdueHiddenLocally
   /// The unanswered cp reads of one connection may exceed their memory limit.
   case heldReadsUnbounded
+  /// A Redis job starts before a native write or an entry of an earlier term is applied.
+  case redisJobSkipsBarrier
+  /// A native write is proposed while a Redis job that has not seen it is running.
+  case writeOvertakesRedisJob
+  /// An expiry is proposed while a Redis job with an earlier time is running.
+  case expiryOvertakesRedisJob
+  /// A Redis call without an effect is answered without confirming the leadership.
+  case redisReadUnconfirmed
+  /// A Redis call without an effect is answered before the entries that it saw have committed.
+  case redisReadsUncommitted
+  /// A retry of a Redis call runs while the entry of an earlier attempt is not applied yet.
+  case redisAttemptsOverlap
 }

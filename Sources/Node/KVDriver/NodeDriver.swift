@@ -2,6 +2,7 @@ package import KVBase
 package import KVCommand
 package import KVNodeContract
 package import KVNodeCore
+package import KVRedisCommands
 internal import KVState
 internal import KVWatch
 internal import KVWire
@@ -18,6 +19,7 @@ internal import KVWire
 /// | --- | --- |
 /// | `ReadScheduler` | admits reads and serves them from memory or in the background |
 /// | `ApplyScheduler` | applies entries and looks up the records that they wait for |
+/// | `RedisScheduler` | executes Redis calls, on the event loop or in the background |
 /// | `SnapshotIO` | reads and installs snapshots |
 /// | `DigestIO` | computes the digests with which replicas are compared |
 /// | `BackupIO` | keeps and reads the views of backups |
@@ -32,6 +34,7 @@ package final class NodeDriver<IO: NodeIO> {
   private let machines: StateMachines<IO.Store>
   private let reads: ReadScheduler<IO>
   let applies: ApplyScheduler<IO>
+  private let redis: RedisScheduler<IO>
   private let snapshots: SnapshotIO<IO>
   private let digests: DigestIO<IO>
   private let backups: BackupIO<IO>
@@ -50,7 +53,8 @@ package final class NodeDriver<IO: NodeIO> {
   package init(
     configuration: NodeConfiguration, recovery: NodeRecovery, stores: NodeStores<IO.Store, IO.Log>,
     files: IO.Files, io: IO, random: SeededRandom,
-    limits: DriverLimits = DriverLimits(), reporting: RequestReporting? = nil
+    limits: DriverLimits = DriverLimits(), reporting: RequestReporting? = nil,
+    scripts: (any ScriptEngine)? = nil
   ) {
     let core = NodeCore(
       configuration: configuration, recovery: recovery, random: random, now: io.now)
@@ -62,6 +66,7 @@ package final class NodeDriver<IO: NodeIO> {
     backups = BackupIO(runner, stores.machines, gate, limits: limits)
     applies = ApplyScheduler(
       runner, stores.machines, stores.apStates, gate, digests, backups, limits: limits)
+    redis = RedisScheduler(runner, stores.machines, scripts: scripts)
     snapshots = SnapshotIO(runner, stores.machines, gate)
     disk = DiskWork(runner: runner, configuration: configuration, stores: stores, files: files)
     commits = CommitMarker(
@@ -228,6 +233,7 @@ package final class NodeDriver<IO: NodeIO> {
     try reads.resume()
     for read in outputs.reads { try reads.begin(.group(read)) }
     for read in outputs.apReads { try reads.begin(.partition(read)) }
+    for job in outputs.redisJobs { try redis.run(job) }
   }
 
   private func send(_ outputs: inout NodeOutputs, through io: IO, now: Instant) {

@@ -9,6 +9,7 @@ internal import KVLink
 internal import KVLog
 internal import KVNodeCore
 internal import KVRaft
+internal import KVRedisCommands
 internal import KVSaga
 internal import KVState
 internal import KVWatch
@@ -19,6 +20,7 @@ package enum NodeFaults {
     RaftFault.names, CPEngineFault.names, LogFault.names, StateFault.names, ClusterMapFault.names,
     HostFault.names, LinkFault.names, LeaderlessFault.names, APEngineFault.names, SagaFault.names,
     WatchFault.names, AccessFault.names, NodeCoreFault.names, DriverFault.names, HistoryFault.names,
+    RedisFault.names,
   ].flatMap { $0 }
 
   /// Whether rollback detection is enabled. Most faults disable it, so that their own checks catch

@@ -14,7 +14,7 @@ package import KVWire
 /// 3. Removals, then creations, then snapshots. This order ensures that a group starts empty if it
 ///    is removed and added again in one event loop iteration. A newly created or installed copy of
 ///    a group's state must also exist before step 4 uses it.
-/// 4. Applies, then reads.
+/// 4. Applies, then reads and Redis jobs.
 /// 5. Everything else, in any order.
 package struct NodeOutputs: Sendable {
   /// Append these records to the log as one batch, sync, then report `persisted(number)`. Several
@@ -218,6 +218,8 @@ package struct NodeOutputs: Sendable {
   /// Apply these entries, then report `applied`.
   package var applies: [ApplyRequest] = []
   package var reads: [Read] = []
+  /// Execute these Redis calls, then report `executed`.
+  package var redisJobs: [RedisJob] = []
   /// Apply these entries to the ap replicas, then report `apApplied`.
   package var apApplies: [APApplyRequest] = []
   package var apReads: [APRead] = []
@@ -282,6 +284,7 @@ package struct NodeOutputs: Sendable {
       && digests.isEmpty && backups.isEmpty && !sealsLog && !recyclesLog && !flushState
       && datagrams.isEmpty && incarnation == nil && identity == nil && events.isEmpty
       && upgradeHold == nil && history == nil && fatal == nil && audits.isEmpty
+      && redisJobs.isEmpty
   }
 
   package mutating func removeAll() {
@@ -296,6 +299,7 @@ package struct NodeOutputs: Sendable {
     removals.empty()
     applies.empty()
     reads.empty()
+    redisJobs.empty()
     apApplies.empty()
     apReads.empty()
     logReads.empty()

@@ -76,6 +76,7 @@ package struct RequestArrival: Sendable {
     case .read(let read):
       (read.keyspace == .sagas ? .sagaRead : classify(read), read.keyspace, false)
     case .watch(let watch): (.watch, watch.keyspace, false)
+    case .redis(let call): (.transaction, call.keyspace, call.stamp.client != .none)
     case .map: (.map, nil, false)
     case .status: (.status, nil, false)
     case .health: (.health, nil, false)

@@ -28,9 +28,8 @@ package enum WorkerInput: Sendable {
   case suspected([NodeID])
   /// Log writes have stalled (true) or resumed (false).
   case diskStalled(Bool)
-  case diskLevel(DiskLevel)
-  case catchUpRoom(CatchUpRoom)
-  case diskReserve(bytes: UInt64)
+  /// The node's disk space; see `DiskStatus`.
+  case disk(DiskLevel, CatchUpRoom, reserveBytes: UInt64)
   case peersWithoutReserve([NodeID])
   /// Whether the state store is about to throttle writes.
   case pressure(Bool)

@@ -85,6 +85,8 @@ package struct NodeCore: Sendable {
       worker.apReadDone(number, answer, now: now, &outputs)
     case .applied(let results): applied(results, now: now, &outputs)
     case .readDone(let number, let result): readDone(number, result, now: now, &outputs)
+    case .executed(let job, let group, let outcome):
+      worker.executed(job, of: group, outcome, now: now, &outputs)
     case .logRead(let number, let entries): worker.logRead(number, entries, now: now, &outputs)
     case .snapshot(let transfer, let step):
       worker.snapshotStep(transfer, step, now: now, &outputs)

@@ -1,4 +1,5 @@
 package import KVBase
+package import KVCommand
 package import KVLeaderless
 package import KVNodeContract
 package import KVState
@@ -41,6 +42,8 @@ package enum NodeInput: Sendable {
   case apRead(UInt64, APQueryResponse)
   /// Response to `NodeOutputs.reads`. The result is `nil` if the group's state no longer exists.
   case readDone(UInt64, AppliedRead?)
+  /// Response to `NodeOutputs.redisJobs`, with the job's number and group.
+  indirect case executed(UInt64, GroupID, RedisJob.Outcome)
   /// Response to `NodeOutputs.logReads`. The result is `nil` if the entries have been compacted.
   case logRead(UInt64, [LogEntry]?)
   /// Response to `NodeOutputs.snapshots`.

@@ -149,7 +149,7 @@ package final class Recovery<Store: StateStore, Log: LogStore> {
       createdMilliseconds: nowMilliseconds, map: report.keyspaces.map.forBackup)
     let (map, keyspaces) = (manifest.map, manifest.map.keyspaces)
     // A restore rebuilds the deadline index from the records.
-    let internals = [KeyspaceID.history, .idempotencyKeys, .leases, .sagas, .sagaState]
+    let internals = [KeyspaceID.redis, .history, .idempotencyKeys, .leases, .sagas, .sagaState]
     var rows: UInt64 = 0
     for (at, group) in groups.enumerated() {
       let partition = PartitionID(UInt16(at))
@@ -166,7 +166,7 @@ package final class Recovery<Store: StateStore, Log: LogStore> {
           }
           guard row.owner.isInternal || map.keyspace(row.owner) != nil else { return }
           try cp.append(row)
-          if keyspace == .idempotencyKeys { manifest.map.raise(to: row.requiredVersion) }
+          if keyspace == .idempotencyKeys || keyspace == .redis { manifest.map.raise(to: row.requiredVersion) }
         }
       }
       for saga in orphanedSagas[at] { if let row = saga.row { try cp.append(row) } }

@@ -24,8 +24,8 @@ struct ReplyBuilder {
     self.limits = limits
     var unread: [(segment: UInt64, part: Int, after: LogIndex)] = []
     let skipsGaps =
-      request.content == .changes
-      ? WatchFault.watchSkipsGap.isPlanted : WatchFault.watchSkipsRevisions.isPlanted
+      request.content.isEvents
+      ? WatchFault.watchSkipsRevisions.isPlanted : WatchFault.watchSkipsGap.isPlanted
     parts.reserveCapacity(request.cursors.count)
     for cursor in request.cursors {
       let at = Int(cursor.partition.rawValue)
@@ -43,7 +43,7 @@ struct ReplyBuilder {
         feed.partitions[at].marks.value(at: mark.index) != mark.value
       {
         part.status = .otherHistory
-      } else if request.content != .changes, !skipsGaps,
+      } else if request.content.isEvents, !skipsGaps,
         feed.partitions[at].revisions.hasGap(in: request.keyspace, after: cursor.after)
       {
         part.status = .tooOld
@@ -83,7 +83,7 @@ struct ReplyBuilder {
       // Without a change, the client needs only the mark of its new cursor.
       let first = parts[at].changes.first?.index ?? parts[at].through
       parts[at].marks = partition.marks.covering(first...parts[at].through)
-      guard request.content != .changes else { continue }
+      guard request.content.isEvents else { continue }
       let known = partition.revisions.revision(request.keyspace, at: parts[at].through)
       parts[at].revision = max(parts[at].revision, known)
     }
@@ -109,9 +109,7 @@ struct ReplyBuilder {
         let index = headers[at].index
         while at < headers.count, headers[at].index == index {
           let header = headers[at]
-          if header.keyspace == request.keyspace, request.range.contains(header.key(in: data)) {
-            entry.append(header)
-          }
+          if header.keyspace == request.keyspace, matches(header, in: data) { entry.append(header) }
           at += 1
           work.visits += 1
         }
@@ -123,12 +121,26 @@ struct ReplyBuilder {
     return true
   }
 
+  private func matches(_ header: FeedChunk.Header, in data: Bytes) -> Bool {
+    let isWanted =
+      switch request.content {
+      case .messages: header.kind == .message
+      case .writtenKeys: header.kind == .put
+      case .changes, .events, .eventsWithPrevious: header.kind != .message
+      }
+    return isWanted && (header.kind == .flush || request.range.contains(header.key(in: data)))
+  }
+
   /// Returns false if the entry's changes do not fit in the reply.
   private mutating func add(_ entry: [FeedChunk.Header], in data: Bytes, to part: Int) -> Bool {
     var found = WatchProgress(parts[part].partition, .ok, through: .zero)
     for header in entry {
-      if request.content == .changes {
-        found.changes.append(header.change(in: data))
+      // A flush does not list the keys that it has deleted.
+      if !request.content.isEvents, header.kind != .flush {
+        var change = header.change(in: data)
+        if request.content == .messages { change.kind = .put }
+        if request.content == .writtenKeys { change.value = Bytes() }
+        found.changes.append(change)
       } else if var event = header.event(in: data) {
         if request.content == .events { event.previous = nil }
         found.events.append(event)

@@ -175,6 +175,7 @@ package struct Watches: Sendable {
     matching changes: [Change], in partition: PartitionID
   ) {
     let known = feed.partitions[Int(partition.rawValue)].applied
+    if changes.last?.kind == .flush { return wakePolls(of: partition) }
     var slots: [Int] = []
     for change in changes where change.index > known {
       guard !index.isEmpty else { return }

@@ -31,6 +31,7 @@ struct GroupState {
   var stagedSagaRows = StagedSagaRows()
   var deadlines = DeadlineBounds()
   var histories = HistoryTable()
+  var databases = DatabaseTable()
   let idempotencyKeyLimit: Int
 
   /// The metadata that the current batch changed, and that must be written to the store at its end.
@@ -99,6 +100,7 @@ struct GroupState {
   var nextDeadlines: (plain: UInt64?, history: UInt64?) {
     guard !progress.isRestoring else { return (nil, nil) }
     var (plain, history) = (histories.isEmpty ? nil : histories.nextToTrim?.trimAt, UInt64?.none)
+    if !databases.isEmpty, databases.nextToCount != nil { plain = 0 }
     for bound in deadlines.bounds {
       if histories.copiesExpiries(of: bound.first.queue) {
         history = min(history ?? .max, bound.first.deadline)
@@ -215,6 +217,7 @@ extension GroupState {
     if loaded.progress.version >= .second { loaded.deadlines = try DeadlineBounds(key, in: view) }
     if loaded.progress.version >= .third {
       loaded.histories = HistoryTable(try HistoryHead.all(of: key, in: view))
+      loaded.databases = try DatabaseTable(key, in: view)
     }
     let sagaRows = try view.sagaRows(of: key)
     if loaded.progress.isRestoring {

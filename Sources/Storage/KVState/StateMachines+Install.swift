@@ -17,6 +17,7 @@ struct Installation<Loader: StateLoader> {
   var lastSuffix = Bytes()
   var deadlines = DeadlineBounds()
   var heads: [HistoryHead] = []
+  var databases = DatabaseTable()
   /// Whether the last chunk has been accepted.
   var isComplete = false
 }
@@ -147,6 +148,7 @@ extension StateMachines {
     state.progress = head.progress
     state.dropped = head.dropped
     (state.deadlines, state.histories) = (install.deadlines, HistoryTable(install.heads))
+    state.databases = install.databases
     state.sessions.floorMilliseconds = head.progress.sessionFloorMilliseconds
     state.markAllChanged()
     var batch = Store.Batch()
@@ -262,7 +264,9 @@ extension Installation {
       try StateKey.checkRecord(suffix: suffix)
       let keyspace = KeyspaceID(suffix.load(UInt32.self, at: 1))
       let row = BackupPage.Row(keyspace: keyspace, key: suffix[5..<suffix.count], value: value)
-      if let head = row.head(in: try row.checkedRecord()) { heads.append(head) }
+      let record = try row.checkedRecord()
+      if let head = row.head(in: record) { heads.append(head) }
+      databases.load(row, record)
       if let scheduled = row.deadlineRow { deadlines.inserted(scheduled) }
     }
   }

@@ -13,7 +13,7 @@ import Testing
       do {
         let spec = try CommandTable.resolve(arguments)
         guard spec.kind == .data else {
-          return "\(try DatabaseCommand(spec, arguments: arguments))"
+          return "\(try DatabaseCommand(spec.name, arguments: arguments))"
         }
         let command = try DataCommand(
           spec.name, arguments: arguments, database: 0, wallMilliseconds: 1_000_000)
@@ -232,7 +232,7 @@ import Testing
     for spec in CommandTable.supported where spec.kind != .connection {
       let arguments = [Bytes(spec.name)] + (1..<abs(spec.arity)).map { Bytes("\($0)") }
       guard spec.kind == .data else {
-        _ = try DatabaseCommand(spec, arguments: arguments)
+        _ = try DatabaseCommand(spec.name, arguments: arguments)
         continue
       }
       let command = try DataCommand(spec.name, arguments: arguments, database: 0, wallMilliseconds: 0)

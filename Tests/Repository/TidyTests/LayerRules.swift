@@ -34,7 +34,7 @@ enum Layers {
     ("KVHTTP", ["KVLoop", "CMicroHTTPD"]),
     ("KVGRPC", ["KVHTTP", "KVWire", "CNGHTTP2"]),
     ("KVBackup", ["KVState", "KVLog"]),
-    ("KVDriver", ["KVNodeCore", "KVMetrics"]),
+    ("KVDriver", ["KVNodeCore", "KVMetrics", "KVRedisCommands"]),
     ("KVTracing", ["KVLoop", "KVMetrics", "CCurl"]),
     ("KVMigration", ["KVRocks", "KVFiles", "KVPlacement"]),
     (

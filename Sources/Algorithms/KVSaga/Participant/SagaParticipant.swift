@@ -61,7 +61,9 @@ package struct SagaParticipant: Sendable {
     } else if !key.admits(step, limits, version) {
       return conflict(step)
     }
-    guard record?.lease ?? 0 == 0 else { return refuse(step, .sagaRefused(.leased)) }
+    guard record?.lease ?? 0 == 0, record?.isCollection != true else {
+      return refuse(step, .sagaRefused(.leased))
+    }
     guard record?.value.count ?? 0 <= Limits.sagaValueBytes else {
       return refuse(step, .sagaRefused(.recordTooLarge))
     }

@@ -29,6 +29,10 @@ extension KeyMutation.Append {
   var adviceWithoutConsensus: String { "store each element under a separate key and scan the keys" }
 
   func effect(on current: Record?, at index: LogIndex) -> MutationEffect {
+    // Older clients must be able to decode the result, so there is no special one.
+    if let current, current.isCollection {
+      return MutationEffect(.none, .conditionFailed(current: current.version))
+    }
     let present = current?.value ?? Bytes()
     let length = present.count + suffix.count
     guard length <= Limits.valueBytes else {

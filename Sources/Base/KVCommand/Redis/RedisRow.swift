@@ -8,7 +8,7 @@ package enum RedisRow {
   package enum Kind: UInt8, Sendable {
     /// The value is a `DatabaseSummary`.
     case summary
-    /// An encoded `RedisResult` that is too large for a client session. It has a deadline.
+    /// A part of an encoded `RedisResult` that is too large for a client session. It has a deadline.
     case reply
     /// Marks a collection that has lost its head. Its pages are deleted when this row expires.
     case orphan
@@ -23,8 +23,8 @@ package enum RedisRow {
 
   package static var summary: Bytes { Bytes([Kind.summary.rawValue]) }
 
-  package static func reply(to stamp: SessionStamp) -> Bytes {
-    name(.reply, [stamp.client.createdMilliseconds, stamp.client.random, stamp.sequence])
+  package static func reply(to stamp: SessionStamp, part: UInt64) -> Bytes {
+    name(.reply, [stamp.client.createdMilliseconds, stamp.client.random, stamp.sequence, part])
   }
 
   package static func orphan(_ collection: UInt64) -> Bytes { name(.orphan, [collection]) }
@@ -45,7 +45,7 @@ package enum RedisRow {
       case .summary: 0
       case .orphan: 1
       case .page: 2
-      case .reply: 3
+      case .reply: 4
       }
     return name.count == 1 + 8 * fields ? kind : nil
   }
@@ -54,7 +54,7 @@ package enum RedisRow {
   package static func collection(in name: Bytes) -> UInt64 { name.load(UInt64.self, at: 1) }
 
   private static func name(_ kind: Kind, _ fields: [UInt64]) -> Bytes {
-    var writer = ByteWriter(capacity: 25)
+    var writer = ByteWriter(capacity: 33)
     writer.append(kind.rawValue)
     for field in fields { writer.append(field) }
     return writer.take()

@@ -7,6 +7,10 @@ package struct Change: Hashable, Sendable {
     case delete = 2
     /// The record's deadline has passed, or its lease has expired.
     case expire = 3
+    /// These two occur only in a node's feed. A Redis client has published the value on the channel
+    /// `key`, or has deleted all keys at once.
+    case message = 4
+    case flush = 5
   }
 
   /// The index of the log entry. An entry changes a key at most once.

@@ -24,6 +24,7 @@ extension Call {
     case .watch where mode == .ap:
       "an ap keyspace does not support watches, because its writes have no single order; use a cp"
         + " keyspace"
+    case .redis where mode == .ap: "an ap keyspace does not support Redis calls; use a cp keyspace"
     case .transaction where mode == .ap, .readTransaction where mode == .ap:
       "an ap keyspace does not support transactions, leases, or changing a time to live without a"
         + " put; use a cp keyspace"

@@ -19,6 +19,7 @@ enum Work: Sendable {
   indirect case transaction(Transaction)
   indirect case readTransaction(Transaction)
   indirect case history(HistoryRequest, writes: Bool)
+  indirect case redis(RedisCall, PartitionID, writes: Bool)
   indirect case watch(NodeID, WatchRequest)
   case get(key: Bytes)
   /// The keys of a multi-get that are sent in one request. `positions` holds the index of each key
@@ -47,7 +48,7 @@ enum Work: Sendable {
   var isMutation: Bool {
     switch self {
     case .mutate, .meta, .transaction: true
-    case .history(_, let writes): writes
+    case .history(_, let writes), .redis(_, _, let writes): writes
     case .get, .gets, .page, .multiGet, .scan, .endSessions, .endSession, .map, .status, .statusAt,
       .health, .upgrade, .compact, .repair, .verify, .backup, .restore, .access, .readTransaction,
       .watch:
@@ -88,6 +89,7 @@ enum Work: Sendable {
     case .mutate(_, let mutation): mutation.name
     case .transaction, .readTransaction: "transaction"
     case .history: "history request"
+    case .redis: "Redis call"
     case .watch: "watch"
     case .meta(.createKeyspace), .meta(.createPinnedKeyspace), .meta(.createHistoryKeyspace):
       "create keyspace"
@@ -284,7 +286,16 @@ struct Call: Sendable {
   /// A node may only be stalled, and a caller that set a long `options.timeout` is willing to wait
   /// for that node.
   func mayFailEarly(after timeout: TimeAmount, _ now: Instant) -> Bool {
-    now - began >= max(timeout, TimeAmount(nanoseconds: options.timeout.nanoseconds / 20))
+    guard options.timeoutIfUnknown == nil || attempts.uncertain == 0 else { return false }
+    return now - began >= max(timeout, TimeAmount(nanoseconds: options.timeout.nanoseconds / 20))
+  }
+
+  /// Returns whether the call's time is up. It may extend the deadline instead.
+  mutating func isOverdue(_ now: Instant) -> Bool {
+    if now >= deadline, attempts.uncertain > 0, let longer = options.timeoutIfUnknown {
+      deadline = min(began + longer, now + options.timeout)
+    }
+    return now >= deadline
   }
 
   /// Whether the call may be resent if the effect of an earlier attempt is not known. An ap
@@ -309,7 +320,7 @@ struct Call: Sendable {
     switch work {
     case .transaction(let transaction): transaction.requiredVersion
     case .readTransaction, .watch, .meta(.createPinnedKeyspace): .second
-    case .history, .meta(.createHistoryKeyspace): .third
+    case .history, .redis, .meta(.createHistoryKeyspace): .third
     default: lifetime == nil ? .first : .second
     }
   }
@@ -320,7 +331,7 @@ struct Call: Sendable {
   mutating func expected(_ result: CommandResult) -> CommandResult? {
     switch work {
     case .mutate: break
-    case .meta, .transaction, .readTransaction, .history: return result
+    case .meta, .transaction, .readTransaction, .history, .redis: return result
     default: return nil
     }
     switch result {

@@ -14,6 +14,7 @@ extension ClientOperation {
     case .transaction(let transaction):
       transaction.isReadOnly ? .readTransaction(transaction) : .transaction(transaction)
     case .history(let request): .history(request, writes: !request.isReadOnly)
+    case .redis(let call, let partition): .redis(call, partition, writes: true)
     case .createHistoryKeyspace(let name, let seconds):
       .meta(.createHistoryKeyspace(name: name, retentionSeconds: seconds))
     case .watch(let node, let request): .watch(node, request)
@@ -72,6 +73,9 @@ extension ClientOperation {
       }
       return "invalid request: a key must have 1 to \(Limits.keyBytes) bytes, a value at most "
         + "\(HistoryLimits.valueBytes), and revisions and times to live must be in range"
+    case .redis(let call, _):
+      let limit = RedisCallLimits.requestBytes
+      return call.bytes <= limit ? nil : "request too large: the limit is \(limit) bytes"
     case .watch(_, let request): return request.range.problem
     case .partitionPage(_, let scan): return KeyRange(from: scan.from, to: scan.to).problem
     case .compact, .backup, .restore, .access: return nil

@@ -35,6 +35,11 @@ extension Call {
     case .history(let history, true):
       encode(.history(keyspace, history), stamp, &request, into: &writer)
     case .history(let history, false): encode(.history(keyspace, history), &request, into: &writer)
+    case .redis(var call, let partition, _):
+      // The current attempt already counts as uncertain.
+      (call.keyspace, call.stamp, call.isRetry) = (keyspace, stamp ?? .none, attempts.uncertain > 1)
+      request.group = GroupID(partition: partition)
+      send(.redis(call))
     case .watch(_, let watch): send(.watch(watch))
     case .meta(let change):
       encode(.meta(change), stamp, &request, into: &writer)

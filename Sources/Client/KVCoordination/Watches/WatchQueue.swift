@@ -56,7 +56,7 @@ struct WatchQueue: Sendable {
   }
 
   /// Adds the changes that follow the position of a partition.
-  mutating func add(_ part: WatchProgress, slot: Int) {
+  mutating func add(_ part: WatchProgress, slot: Int, sortsEntries: Bool = true) {
     let (changes, through, partition) = (part.changes, part.through, part.partition)
     var position = positions[slot]
     guard through > position.after else {
@@ -65,8 +65,8 @@ struct WatchQueue: Sendable {
       return move(slot, to: position)
     }
     // Sorting gives the changes of one entry the same order on every replica.
-    let ordered = changes.filter { position.delivers($0.key) }
-      .sorted { ($0.index, $0.key) < ($1.index, $1.key) }
+    var ordered = changes.filter { position.delivers($0.key) }
+    if sortsEntries { ordered.sort { ($0.index, $0.key) < ($1.index, $1.key) } }
     let (started, delivered) = (position.after.next, position.partial)
     var count: UInt32 = 0
     for (offset, change) in ordered.enumerated() {
@@ -80,8 +80,8 @@ struct WatchQueue: Sendable {
       position.history = part.marks.value(at: change.index)
       let kind: WatchItem.Kind =
         switch change.kind {
-        case .put: .put
-        case .delete: .delete
+        case .put, .message: .put
+        case .delete, .flush: .delete
         case .expire: .expire
         }
       let item = WatchItem(

@@ -1,7 +1,7 @@
 package import KVBase
 package import KVClientCore
 package import KVCommand
-internal import KVWire
+package import KVWire
 
 /// The parameters of a watch.
 package struct WatchPlan: Sendable {
@@ -20,6 +20,8 @@ package struct WatchPlan: Sendable {
   /// How often an idle watch reports progress, or `nil` for never.
   var progress: TimeAmount?
   var options: CallOptions
+  /// Anything else requires `ClusterVersion.third`.
+  package var content = WatchRequest.Content.changes
 
   package init(_ range: KeyRange, start: Start, progress: TimeAmount? = nil, options: CallOptions) {
     self.range = range
@@ -138,7 +140,7 @@ package struct Watcher: CoordinationMachine {
       var request = WatchRequest(
         keyspace: keyspace, range: plan.range, cursors: cursors,
         waitMilliseconds: UInt32(wait.milliseconds))
-      request.hasMarks = hasMarks
+      (request.hasMarks, request.content) = (hasMarks || plan.content != .changes, plan.content)
       var options = plan.options
       options.timeout = options.timeout + wait
       poll.id = calls.start(.watch(poll.node, request), options)
@@ -309,7 +311,7 @@ package struct Watcher: CoordinationMachine {
     map.lacksKeyspaceSince = nil
     if !hasMarks, now >= map.versionCheck { map.isWanted = true }
     let before = queue.positions[slot]
-    queue.add(part, slot: slot)
+    queue.add(part, slot: slot, sortsEntries: plan.content != .messages)
     if page?.slot == slot {
       for change in part.changes where !before.delivers(change.key) { page?.apply(change) }
       let history = queue.positions[slot].history

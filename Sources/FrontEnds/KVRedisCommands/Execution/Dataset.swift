@@ -1,7 +1,7 @@
-package import KVBase
+internal import KVBase
 package import KVCommand
 internal import KVPlacement
-package import KVRESP
+internal import KVRESP
 
 /// A database as the commands of one job see it: the applied state, the unapplied entries, and the
 /// job's own writes. It checks grants, saga locks, expiry and limits at each access.
@@ -17,27 +17,6 @@ package final class Dataset {
     case diskFull
   }
 
-  /// The circumstances of a job.
-  package struct Context: Sendable {
-    package var keyspace = KeyspaceID.default
-    /// The group's elapsed time, which deadlines refer to, and that of the last applied entry.
-    package var elapsedMilliseconds: UInt64 = 1
-    package var appliedMilliseconds: UInt64 = 0
-    package var wallMilliseconds: UInt64 = 0
-    package var seed: UInt64 = 0
-    /// The partition and the number of partitions, unless the keyspace is pinned.
-    package var shard: (partition: PartitionID, count: Int)?
-    /// `nil` until the first entry for this database is applied.
-    package var summary: DatabaseSummary?
-    /// The entries that are proposed and may not be applied yet, oldest first.
-    package var unapplied: [RedisEntry] = []
-    package var isDiskFull = false
-    /// Whether the job runs on the event loop, where it must not block or work for long.
-    package var isInline = false
-
-    package init() {}
-  }
-
   /// Work is measured in bytes that are copied or compared. A command, script or transaction that
   /// exceeds `workLimit` is rolled back, and a job that exceeds `inlineWork` leaves the event loop.
   private static var workLimit: Int { 1 << 30 }
@@ -45,7 +24,7 @@ package final class Dataset {
   /// Maximum bytes that one command reads and collects.
   private static var memoryLimit: Int { 64 << 20 }
 
-  let context: Context
+  let context: RedisJob.Context
   let reader: any DatabaseReader
   let scripts: (any ScriptEngine)?
   private(set) var entry: RedisEntry
@@ -58,14 +37,14 @@ package final class Dataset {
   /// The commands that put back the elements that blocking pops have taken.
   var undo: [[Bytes]] = []
   /// Whether a command has relied on an expiry that no entry has made permanent yet.
-  private(set) var needsEntry = false
+  var needsEntry = false
   private(set) var work = 0
   private var unit = (journal: WriteJournal(), work: 0, changes: 0, addsData: false)
   private var command = (journal: WriteJournal(), memory: 0)
   /// Counts the writes and messages that have not been rolled back.
   private var changes = 0
 
-  package init(_ reader: any DatabaseReader, _ context: Context, scripts: (any ScriptEngine)?) {
+  package init(_ reader: any DatabaseReader, _ context: RedisJob.Context, scripts: (any ScriptEngine)?) {
     (self.reader, self.context, self.scripts) = (reader, context, scripts)
     random = SeededRandom(seed: context.seed)
     entry = RedisEntry(keyspace: context.keyspace)
@@ -79,9 +58,11 @@ package final class Dataset {
   /// Starts a command, script or transaction.
   func beginUnit() {
     unit.journal.begin(at: entry)
+    bytesBeforeUnit = effectBytes
     (unit.work, unit.changes, unit.addsData, interruption) = (work, changes, entry.addsData, nil)
   }
 
+  private(set) var bytesBeforeUnit = 0
   var hasUnitChanged: Bool { changes > unit.changes }
 
   func rollBackUnit() {
@@ -90,7 +71,7 @@ package final class Dataset {
   }
 
   /// Runs a command on stored data. Blocking commands return at once, as inside `MULTI`.
-  package func run(_ arguments: [Bytes]) -> RESPValue {
+  func run(_ arguments: [Bytes]) -> RESPValue {
     do { return run(try CommandTable.resolve(arguments), arguments) } catch { return error.reply }
   }
 
@@ -192,7 +173,9 @@ package final class Dataset {
   func record(_ key: Bytes) throws(CommandError) -> Record? {
     try admit(.read, key)
     if mayWrite, reader.claim(on: key) == .lock { throw interrupt(.refused(.usedBySaga)) }
-    return try current(key)
+    let record = try current(key)
+    try hold(record?.value.count ?? 0)
+    return record
   }
 
   /// Throws `wrongType` for a collection.

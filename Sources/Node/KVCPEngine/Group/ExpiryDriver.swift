@@ -99,6 +99,10 @@ struct ExpiryDriver: Sendable {
     through writes: inout GroupWrites, to replica: inout RaftReplica, in turn: inout CPTurn
   ) -> LogIndex? {
     if let inFlight { return inFlight.index }
+    // The deadline stays due, so the entry follows the job.
+    if writes.redis.isRunning, writes.redis.conflict(with: .expireDue) != .none {
+      return replica.raft.lastIndex.next
+    }
     // A full follower declines the larger entry, and must still get the ticks and the trimming.
     let isDue = historyDeadline ?? .max <= elapsed(at: turn.now.instant) ?? 0
     let includesHistory =

@@ -134,6 +134,12 @@ enum LeaderSpace {
     return refusalOfData(by: raft, now: turn.now.instant, turn.status)
   }
 
+  /// Returns the reason why a command that adds data would be refused now, if there is one.
+  static func refusalOfAnyData(by raft: RaftCore, in turn: inout CPTurn) -> Failure? {
+    guard turn.status.disk.isAnyFull || raft.isMajorityStrained else { return nil }
+    return refusalOfData(by: raft, now: turn.now.instant, turn.status)
+  }
+
   private static func refusalOfData(
     by raft: RaftCore, now: Instant, _ status: NodeStatus
   ) -> Failure? {
@@ -190,6 +196,7 @@ extension Command {
   /// a put, but only helps the saga to end.
   fileprivate var addsData: Bool {
     if case .restore(let entry) = body, case .rows = entry.step { return true }
+    if case .redis(let entry) = body { return entry.addsData }
     if case .history(_, let request) = body { return request.addsData }
     if case .transaction(let transaction) = body {
       return transaction.idempotencyKey != nil

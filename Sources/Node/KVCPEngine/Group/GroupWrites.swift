@@ -9,17 +9,26 @@ internal import KVWire
 ///
 /// A client's command normally goes straight to the `ProposalQueue`. During a `BackupHold` it waits
 /// for the hold to end, and internal commands are refused. A command that is refused for overload
-/// gets a second attempt if the `LeaseReserve` admits it.
+/// gets a second attempt if the `LeaseReserve` admits it. A command that conflicts with the
+/// `RedisExecutor` is deferred until the end of its next job.
 struct GroupWrites: Sendable {
+  private enum Deferred: Sendable {
+    case command(Bytes, Caller)
+    case `internal`(CommandBody)
+  }
+
   private var proposals = ProposalQueue()
   private var hold = BackupHold()
+  private(set) var redis = RedisExecutor()
+  private var deferred: [Deferred] = []
+  private var deferredBytes = 0
   private var uncommitted = UncommittedBytes.Share()
   /// The last version floor that this replica has proposed, and the term in which it did.
   private var raised = (floor: UInt64(0), term: Term.zero)
   /// The history keyspaces for which this replica has proposed `openHistory` in that term.
   private var opened = (keyspaces: KeyspaceIDSet(), term: Term.zero)
 
-  var isEmpty: Bool { proposals.isEmpty && !hold.isActive }
+  var isEmpty: Bool { proposals.isEmpty && !hold.isActive && redis.isEmpty && deferred.isEmpty }
   var isHeld: Bool { hold.isActive }
   var nextDeadline: Instant { hold.deadline }
   var proposalCount: Int { proposals.count }
@@ -36,13 +45,35 @@ struct GroupWrites: Sendable {
       } else if hold.attempt == step.attempt {
         endHold(on: &replica, in: &turn, &outputs)
       }
-    } else if !hold.isActive {
+    } else if !hold.isActive, redis.isUnused {
       propose(command, from: caller, to: &replica, in: &turn, &outputs)
+    } else if !hold.isActive {
+      submitBesideRedis(command, from: caller, to: &replica, in: &turn, &outputs)
     } else if !turn.shared.uncommitted.isFull, hold.enqueue(command, of: caller) {
       countUncommitted(replica.raft.unappliedBytes, in: &turn)
     } else {
       outputs.fail(caller, turn.status.overloaded("writes that wait for a backup"))
     }
+  }
+
+  @inline(never) private mutating func submitBesideRedis(
+    _ command: Bytes, from caller: Caller, mayDefer: Bool = true, to replica: inout RaftReplica,
+    in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
+    let conflicts = (try? Command(decoding: command)).map { redis.conflict(with: $0.body) } == .write
+    guard conflicts, mayDefer, redis.isBusy || !deferred.isEmpty,
+      !CPEngineFault.writeOvertakesRedisJob.isPlanted
+    else {
+      let isProposed = propose(command, from: caller, to: &replica, in: &turn, &outputs)
+      if isProposed, conflicts { redis.waitUntilApplied(replica.raft.lastIndex) }
+      return
+    }
+    guard deferred.count < CPLimits.heldWrites, !turn.shared.uncommitted.isFull else {
+      return outputs.fail(caller, turn.status.overloaded("writes that wait for Redis commands"))
+    }
+    deferred.append(.command(command, caller))
+    deferredBytes += command.count
+    countUncommitted(replica.raft.unappliedBytes, in: &turn)
   }
 
   /// Ends the hold, and proposes the commands that waited for it.
@@ -114,17 +145,91 @@ struct GroupWrites: Sendable {
     return true
   }
 
-  /// Proposes an internal command. Returns its index, or `nil` if it cannot be proposed now.
+  /// Proposes an internal command. Returns its index, or `nil` if it cannot be proposed now. For a
+  /// command that has to wait for a Redis job, the index is a lower bound.
   mutating func proposeInternal(
     _ body: CommandBody, usesReserve: Bool = false, to replica: inout RaftReplica, now: Now
   ) -> LogIndex? {
     guard !hold.isActive else { return nil }
-    return proposals.proposeInternal(body, usesReserve: usesReserve, to: &replica, now: now)
+    let conflict = redis.isUnused ? .none : redis.conflict(with: body)
+    guard conflict == .none || conflict == .drop || !redis.isRunning else {
+      guard deferred.count < CPLimits.heldWrites else { return nil }
+      deferred.append(.internal(body))
+      return replica.raft.lastIndex.next
+    }
+    let index = proposals.proposeInternal(body, usesReserve: usesReserve, to: &replica, now: now)
+    if let index, conflict == .write || conflict == .drop { redis.waitUntilApplied(index) }
+    return index
   }
+
+  // MARK: Redis calls
+
+  mutating func submit(
+    _ call: OpenCall, to replica: borrowing RaftReplica, in turn: inout CPTurn,
+    _ outputs: inout NodeOutputs
+  ) {
+    guard replica.isLeader else {
+      let failure = Refusals.notLeader(replica.raft, now: turn.now.instant, turn.status)
+      return outputs.fail(call.caller, failure)
+    }
+    let lastIndex = replica.raft.lastIndex
+    if turn.shared.uncommitted.isFull || !redis.add(call, lastIndex: lastIndex) {
+      outputs.fail(call.caller, turn.status.overloaded("Redis calls"))
+    }
+  }
+
+  /// Proposes the entry of a job, and then the commands that have waited for it.
+  mutating func executed(
+    _ job: UInt64, _ outcome: RedisJob.Outcome, on replica: inout RaftReplica,
+    in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
+    guard redis.isRunning(job) else { return }
+    if let command = outcome.entry?.command {
+      if hold.isActive || !raiseVersions(on: &replica, in: &turn) {
+        redis.discardJob(hold.isActive ? nil : Refusals.overloaded(replica.group, turn.status), &outputs)
+      } else if let failure = proposals.propose(command, from: nil, to: &replica, in: &turn) {
+        redis.discardJob(failure, &outputs)
+      }
+    }
+    redis.finishJob(outcome, on: &replica, in: &turn, &outputs)
+    proposeDeferred(on: &replica, in: &turn, &outputs)
+  }
+
+  mutating func startRedisJob(
+    on replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
+    guard !hold.isActive else { return }
+    redis.startJob(on: replica, in: &turn, &outputs)
+    if !redis.isBusy { proposeDeferred(on: &replica, in: &turn, &outputs) }
+  }
+
+  /// The senders of internal commands repeat those that are dropped.
+  private mutating func proposeDeferred(
+    on replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
+    guard !deferred.isEmpty, !hold.isActive else { return }
+    let due = deferred
+    (deferred, deferredBytes) = ([], 0)
+    for next in due {
+      switch next {
+      case .command(let command, let caller):
+        submitBesideRedis(command, from: caller, mayDefer: false, to: &replica, in: &turn, &outputs)
+      case .internal(let body): _ = proposeInternal(body, to: &replica, now: turn.now)
+      }
+    }
+  }
+
+  mutating func advance(
+    _ round: RaftOutputs.Read, on replica: borrowing RaftReplica, _ outputs: inout NodeOutputs
+  ) {
+    if !redis.isUnused { redis.advance(round, on: replica, &outputs) }
+  }
+
+  // MARK: Completion
 
   /// Sets this group's share of the node's uncommitted bytes.
   mutating func countUncommitted(_ bytes: Int, in turn: inout CPTurn) {
-    uncommitted.update(bytes + hold.bytes, in: &turn.shared.uncommitted)
+    uncommitted.update(bytes + hold.bytes + deferredBytes + redis.bytes, in: &turn.shared.uncommitted)
   }
 
   mutating func applied(
@@ -133,17 +238,19 @@ struct GroupWrites: Sendable {
   ) {
     let receipt = replica.receipt(forCommitOf: result.index)
     proposals.replyToApplied(result, from: firstIndex, receipt: receipt, into: &outputs)
+    if !redis.isUnused { redis.applied(on: replica, &outputs) }
   }
 
   /// Fails all writes. The proposed ones may still take effect, but this node no longer controls
   /// that.
   mutating func failAll(with failure: Failure, into outputs: inout NodeOutputs) {
     proposals.failAll(with: failure, into: &outputs)
-    for (_, caller) in hold.end() {
-      let message = "the leader changed while the write waited for a backup; retry"
-      outputs.fail(
-        caller, Failure(.unavailable, .notLeader, notStarted: true, message, leader: failure.leader)
-      )
-    }
+    let message = "the leader changed while the write waited; retry"
+    let notStarted = Failure(
+      .unavailable, .notLeader, notStarted: true, message, leader: failure.leader)
+    redis.failAll(unknown: failure, notStarted: notStarted, &outputs)
+    for (_, caller) in hold.end() { outputs.fail(caller, notStarted) }
+    for case .command(_, let caller) in deferred { outputs.fail(caller, notStarted) }
+    (deferred, deferredBytes) = ([], 0)
   }
 }

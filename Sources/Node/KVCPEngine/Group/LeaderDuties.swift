@@ -139,7 +139,8 @@ struct LeaderDuties: Sendable {
     now: Now
   ) -> Bool {
     var hasProposed = false
-    for keyspace in drops.due(dropped) {
+    // A deferred proposal could be dropped, and would still count as in flight.
+    for keyspace in drops.due(dropped) where !writes.redis.isRunning(in: keyspace) {
       let body = CommandBody.dropKeyspaceRecords(keyspace)
       guard let index = writes.proposeInternal(body, to: &replica, now: now) else { break }
       drops.noteProposed(keyspace, at: index)

@@ -23,9 +23,9 @@ struct ProposalQueue: Sendable {
   /// Whether only the reserved part of the queue is left.
   private var isFull: Bool { pending.count >= CPLimits.pendingProposals }
 
-  /// Proposes a client's command. Returns the failure if the command is rejected.
+  /// Proposes a client's command or a Redis entry. Returns the failure if the command is rejected.
   mutating func propose(
-    _ command: Bytes, from caller: Caller, usesReserve: Bool = false, to replica: inout RaftReplica,
+    _ command: Bytes, from caller: Caller?, usesReserve: Bool = false, to replica: inout RaftReplica,
     in turn: inout CPTurn
   ) -> Failure? {
     let now = turn.now

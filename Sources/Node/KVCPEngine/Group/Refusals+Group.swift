@@ -136,6 +136,11 @@ extension Refusals {
       retryAfter: .milliseconds(50))
   }
 
+  static var redisCallExpired: Failure {
+    Failure(
+      .deadlineExceeded, .expired, notStarted: true, "the command timed out in the leader's queue")
+  }
+
   static func beyondLog(
     _ group: GroupID, last: LogIndex, required: LogIndex, _ node: NodeID
   ) -> Failure {

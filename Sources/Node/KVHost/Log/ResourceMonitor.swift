@@ -16,11 +16,7 @@ struct ResourceMonitor: Sendable {
     if gauges.isUnderPressure != self.gauges.isUnderPressure {
       workerInputs.append(.pressure(gauges.isUnderPressure))
     }
-    if let level = space.measured(gauges.volumes, &outputs) {
-      workerInputs.append(.diskLevel(level))
-    }
-    if let room = space.changedCatchUpRoom() { workerInputs.append(.catchUpRoom(room)) }
-    if let bytes = space.changedReserve() { workerInputs.append(.diskReserve(bytes: bytes)) }
+    if let input = space.measured(gauges.volumes, &outputs) { workerInputs.append(input) }
     self.gauges = gauges
   }
 

@@ -48,8 +48,6 @@ struct SpaceMonitor: Sendable {
   /// The size that the ballast file should have, or `nil` before the first measurement. The ballast
   /// holds a part of the reserve, so that other programs cannot use it.
   private(set) var ballastBytes: UInt64?
-  private var catchUpRoom = CatchUpRoom.anyPurpose
-  private var reserveBytes: UInt64 = 0
   private var volumes: [Volume] = []
   /// The level of each element of `volumes`.
   private var levels: [DiskLevel] = []
@@ -60,44 +58,28 @@ struct SpaceMonitor: Sendable {
     DiskReserve(totalBytes: volume.totalBytes, configured: configuredReserve)
   }
 
-  /// Returns the new level if it has changed.
-  mutating func measured(_ measured: [Volume], _ outputs: inout NodeOutputs) -> DiskLevel? {
+  /// Returns the input for the worker, unless the measurement is the same as the last.
+  mutating func measured(_ measured: [Volume], _ outputs: inout NodeOutputs) -> WorkerInput? {
     guard measured != volumes else { return nil }
     if measured.count != levels.count { levels = measured.map { _ in .ample } }
     volumes = measured
+    var (room, reserveBytes) = (CatchUpRoom.anyPurpose, UInt64(0))
     for (at, volume) in volumes.enumerated() {
       let reserve = reserve(of: volume)
       levels[at] = reserve.level(freeBytes: volume.freeBytes, after: levels[at])
+      room = max(room, reserve.catchUpRoom(freeBytes: volume.freeBytes))
       guard volume.contents == .state else { continue }
+      reserveBytes = reserve.bytes
       if levels[at] == .critical { ballastBytes = 0 }
       if levels[at] < .full { ballastBytes = reserve.ballastBytes }
     }
     let worst = levels.max() ?? .ample
-    guard worst != level else { return nil }
-    level = worst
-    let text = alarm?.message ?? "disk space recovered: this node accepts all writes"
-    outputs.events.append(.note(level == .ample ? .info : .warning, text))
-    return level
-  }
-
-  /// Returns the room for catching up if it has changed since the last call.
-  mutating func changedCatchUpRoom() -> CatchUpRoom? {
-    var room = CatchUpRoom.anyPurpose
-    for volume in volumes {
-      room = max(room, reserve(of: volume).catchUpRoom(freeBytes: volume.freeBytes))
+    if worst != level {
+      level = worst
+      let text = alarm?.message ?? "disk space recovered: this node accepts all writes"
+      outputs.events.append(.note(level == .ample ? .info : .warning, text))
     }
-    guard room != catchUpRoom else { return nil }
-    catchUpRoom = room
-    return room
-  }
-
-  /// Returns the reserve of the state's file system if it has changed since the last call.
-  mutating func changedReserve() -> UInt64? {
-    guard let state = volumes.first(where: { $0.contents == .state }),
-      reserve(of: state).bytes != reserveBytes
-    else { return nil }
-    reserveBytes = reserve(of: state).bytes
-    return reserveBytes
+    return .disk(level, room, reserveBytes: reserveBytes)
   }
 
   var alarm: Alarm? {

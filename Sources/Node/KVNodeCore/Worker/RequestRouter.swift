@@ -123,7 +123,8 @@ struct RequestRouter: Sendable {
       return RestoreRoute.route(step, of: request.group, map, behind: mapBehind)
     case .watch(let watch) where map.isBootstrapped:
       return problem(using: "watches", in: watch.keyspace).map(Route.refused) ?? .watch(watch)
-    case .map, .read, .mutate, .repair, .verify, .backup, .restore, .access, .watch:
+    case .redis(let call) where map.isBootstrapped: return route(call, request, now: now)
+    case .map, .read, .mutate, .repair, .verify, .backup, .restore, .access, .watch, .redis:
       return .notServing
     }
   }
@@ -229,6 +230,23 @@ struct RequestRouter: Sendable {
       return .refused(problem(withKeyspace: id) ?? Refusals.wrongMode(message))
     }
     return .engine(GroupID(partition: partition), request)
+  }
+
+  private func route(_ call: RedisCall, _ request: Request, now: Instant) -> Route {
+    if let failure = problem(using: "Redis calls", in: call.keyspace) ?? problem(reaching: .third) {
+      return .refused(failure)
+    }
+    guard let keyspace = map.keyspace(call.keyspace), !keyspace.hasHistory else {
+      return .refused(Refusals.wrongMode("a history keyspace cannot be a Redis database"))
+    }
+    guard let partition = request.group?.partition,
+      partition == keyspace.pinnedPartition ?? partition
+    else { return .refused(Refusals.malformed("a Redis call must specify its keys' partition")) }
+    let isSharded = keyspace.pinnedPartition == nil && partitions > 1
+    let redis = RedisRequest(
+      call, shard: isSharded ? (partition, partitions) : nil,
+      deadline: now + (request.deadline ?? readTimeout))
+    return .engine(GroupID(partition: partition), .redis(redis))
   }
 
   // MARK: Reads

@@ -10,6 +10,8 @@ struct WatchRouter: Sendable {
   var watches: Watches
   /// The number of dropped keyspaces whose polls have been failed.
   private var droppedCount = 0
+  /// When each keyspace last had a poll for its changes. Used only for lookups.
+  private var lastPolls: [KeyspaceID: Instant] = [:]
 
   init(_ configuration: NodeConfiguration, recovery: NodeRecovery) {
     watches = Watches(historyBytes: configuration.watchHistoryBytes, recovery: recovery)
@@ -26,8 +28,14 @@ struct WatchRouter: Sendable {
       return Refusals.malformed(
         "there is no partition \(unknown.partition.rawValue): the cluster has \(partitions)")
     }
+    if watch.content == .changes { lastPolls[watch.keyspace] = now }
     for cursor in watch.cursors { refresh(cursor.partition, now: now, status, &cp) }
     return watches.poll(watch, deadline: deadline, caller: caller, now: now, status)
+  }
+
+  /// Whether a watch of the keyspace may be running. Watchers prefer to poll a partition's leader.
+  func isWatched(_ keyspace: KeyspaceID, now: Instant) -> Bool {
+    lastPolls[keyspace].map { now < $0 + .seconds(90) } ?? false
   }
 
   mutating func tick(now: Instant, _ status: NodeStatus, _ cp: inout CPEngine) {

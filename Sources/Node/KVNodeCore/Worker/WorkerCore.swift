@@ -120,7 +120,11 @@ struct WorkerCore: Sendable {
       {
         outputs.fail(caller, router.notReplica(of: group))
       }
-    case .engine(let group, let cpRequest):
+    case .engine(let group, var cpRequest):
+      if case .redis(var redis) = cpRequest {
+        redis.call.isWatchedNatively = watchRouter.isWatched(redis.call.keyspace, now: now.instant)
+        cpRequest = .redis(redis)
+      }
       (arrival.mode, arrival.group, arrival.level) = (.cp, group, arrival.level ?? .linearizable)
       var version = ClusterVersion.first
       if arrival.operation == .admin, request.method == .backup { version = .second }
@@ -253,6 +257,14 @@ struct WorkerCore: Sendable {
     cp.readDone(number, found, in: &turn, &outputs)
   }
 
+  mutating func executed(
+    _ job: UInt64, of group: GroupID, _ outcome: RedisJob.Outcome, now: Now,
+    _ outputs: inout NodeOutputs
+  ) {
+    turn.now = now
+    cp.executed(job, of: group, outcome, in: &turn, &outputs)
+  }
+
   mutating func logRead(
     _ number: UInt64, _ entries: [LogEntry]?, now: Now, _ outputs: inout NodeOutputs
   ) {
@@ -302,10 +314,10 @@ struct WorkerCore: Sendable {
     case .diskStalled(let isStalled):
       turn.status.isDiskStalled = isStalled
       if isStalled { cp.perform(.stepDown, in: &turn, &outputs) }
-    case .diskLevel(let level): turn.status.disk.level = level
+    case .disk(let level, let room, let bytes):
+      (turn.status.disk.level, turn.status.disk.catchUpRoom) = (level, room)
+      turn.status.disk.reserveBytes = bytes
     case .peersWithoutReserve(let nodes): turn.status.disk.peersWithoutReserve = nodes
-    case .catchUpRoom(let room): turn.status.disk.catchUpRoom = room
-    case .diskReserve(let bytes): turn.status.disk.reserveBytes = bytes
     case .pressure(let isUnderPressure): turn.status.isUnderPressure = isUnderPressure
     case .budget(let bytes):
       turn.shared.refillSnapshotBudget(bytes)
@@ -433,8 +445,9 @@ struct WorkerCore: Sendable {
 }
 
 extension CPRequest {
-  /// The version that a group must have applied, if this request is a transaction.
+  /// The version that a group must have applied, if this request is a transaction or a Redis call.
   fileprivate var transactionVersion: ClusterVersion {
+    if case .redis = self { return .third }
     guard case .mutate(let encoded) = self else { return .second }
     return Command.hasIdempotencyKey(inEncoded: encoded) ? .third : .second
   }

@@ -39,6 +39,7 @@ struct ApplyBatch<Row: BatchRow>: StateBatch {
   /// Bytes of the rewritten records that later changes replaced. They were at most copied in
   /// memory, so they count at a sixteenth of their size.
   private var replacedBytes = 0
+  private var isClosed = false
 
   init() {}
 
@@ -46,8 +47,11 @@ struct ApplyBatch<Row: BatchRow>: StateBatch {
 
   var isFull: Bool {
     max(writtenBytes, readBytes, replacedBytes / 16) >= byteLimit
-      && !StateFault.batchesUnbounded.isPlanted
+      && !StateFault.batchesUnbounded.isPlanted || isClosed
   }
+
+  /// Makes the current entry the last one of the batch.
+  mutating func close() { isClosed = true }
 
   /// Counts stored records that an entry has read. The batch may keep their buffers alive.
   mutating func noteRead(bytes: Int) { readBytes += bytes }
@@ -113,7 +117,7 @@ struct ApplyBatch<Row: BatchRow>: StateBatch {
 
   mutating func removeAll() {
     base.removeAll()
-    (writtenBytes, readBytes, replacedBytes) = (0, 0, 0)
+    (writtenBytes, readBytes, replacedBytes, isClosed) = (0, 0, 0, false)
     guard !rewritten.isEmpty else { return }
     rewritten.empty()
     positions.removeAll(keepingCapacity: positions.count < 4096)

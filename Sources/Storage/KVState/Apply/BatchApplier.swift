@@ -103,7 +103,9 @@ struct BatchApplier {
         continue
       }
       let at = BatchWrites.Position(request: request, entry: position)
-      if !state.histories.isEmpty { decoded.check(against: state.histories) }
+      if !state.histories.isEmpty || !state.databases.isEmpty {
+        decoded.check(against: state.histories, state.databases)
+      }
       let isBlindPut = decoded.isBlindPut
       if prepared != nil { prepared = nil }
       if !isBlindPut, try !prepare(decoded, at, state, store) { break }
@@ -146,6 +148,7 @@ struct BatchApplier {
     if !state.histories.isEmpty {
       result.historyGaps = state.histories.write(to: &records, of: state.key)
     }
+    if !state.databases.isEmpty { state.databases.write(to: &records, of: state.key) }
     (result.nextDeadline, result.nextHistoryDeadline) = state.nextDeadlines
     (result.history, result.isLoading) = (state.progress.history, state.progress.isLoading)
     swap(&result.marks, &marks)
@@ -264,7 +267,7 @@ struct BatchApplier {
       if !state.sagas.intents.isEmpty, let saga = state.sagas.lock(keyspace, key) {
         return .locked(saga: saga.name)
       }
-      if mutation.needsRecord || decoded.hasHistory {
+      if mutation.needsRecord || decoded.alwaysReads {
         return execute(mutation, KeyName(keyspace, key), on: &state)
       }
       let effect = mutation.effect(on: nil, at: index)
@@ -300,6 +303,7 @@ struct BatchApplier {
       return .done
     case .transaction, .history, .expireDue, .expireDueWithHistory, .expire:
       return commitEffects(to: &state)
+    case .redis(let entry): return execute(entry, on: &state)
     case .digestState, .backupHold, .backupRelease: return .done
     case .meta(let command):
       // Only the meta group has a cluster map. In any other group the command has nothing to act
@@ -327,6 +331,14 @@ struct BatchApplier {
     guard let effects = prepared?.effects else { return .done }
     records.commit(effects, to: &state)
     return effects.result
+  }
+
+  private mutating func execute(_ entry: RedisEntry, on state: inout GroupState) -> CommandResult {
+    if let refusal = prepared?.effects?.result, refusal != .done { return refusal }
+    RedisApplier.open(entry, in: &state)
+    commitEffects(to: &state)
+    RedisApplier.apply(entry, to: &state, &records)
+    return .done
   }
 
   /// Executes a mutation that depends on the current record.

@@ -112,6 +112,10 @@ struct BatchRecords {
     store(record, name.keyspace, name.key, of: state.key)
     reader.writes.note(state.group, name.keyspace, name.key, record)
     reschedule(name, from: before?.deadline ?? 0, to: record?.deadline ?? 0, of: &state)
+    state.databases.replace(name, deadline: before?.deadline, by: record?.deadline)
+    if let id = before?.head?.id, id != 0 {
+      RedisApplier.abandon(id, in: name.keyspace, &state, &self)
+    }
     publish(
       kind, name.keyspace, name.key, value: record?.value ?? Bytes(),
       at: state.progress, isFirst: false, event: event)
@@ -140,7 +144,7 @@ struct BatchRecords {
     }
   }
 
-  /// Deletes a keyspace's records, history, leases, idempotency keys and deadline rows.
+  /// Deletes a keyspace's records, history, leases, idempotency keys, Redis rows and deadlines.
   mutating func drop(_ keyspace: KeyspaceID, of state: inout GroupState) {
     let (key, range) = (state.key, state.key.records(of: keyspace))
     batch.deleteRange(from: range.from, to: range.to)
@@ -150,15 +154,23 @@ struct BatchRecords {
         to: key.record(rows, KeyspaceID(keyspace.rawValue + 1).rowPrefix))
     }
     if state.histories[keyspace] != nil { deleteRows(in: .history) }
+    if state.databases.contains(keyspace) { deleteRows(in: .redis) }
     state.histories.remove(keyspace)
-    for kind in DeadlineRow.Kind.allCases {
-      let queue = DeadlineRow.Queue(kind: kind, keyspace: keyspace)
-      guard state.deadlines.advance(queue, to: nil) else { continue }
-      batch.deleteRange(
-        from: key.record(.deadlines, DeadlineRow(queue: queue, deadline: 0).encoded),
-        to: key.record(.deadlines, queue.end))
-      if let rows = kind.keyspace, rows != .history { deleteRows(in: rows) }
+    state.databases[keyspace] = nil
+    for kind in DeadlineRow.Kind.allCases
+    where clear(DeadlineRow.Queue(kind: kind, keyspace: keyspace), of: &state) {
+      if let rows = kind.keyspace, rows != .history, rows != .redis { deleteRows(in: rows) }
     }
+  }
+
+  /// Deletes the rows of a queue of the deadline index. Returns false if it was empty.
+  @discardableResult
+  mutating func clear(_ queue: DeadlineRow.Queue, of state: inout GroupState) -> Bool {
+    guard state.deadlines.advance(queue, to: nil) else { return false }
+    batch.deleteRange(
+      from: state.key.record(.deadlines, DeadlineRow(queue: queue, deadline: 0).encoded),
+      to: state.key.record(.deadlines, queue.end))
+    return true
   }
 
   // MARK: Transactions and expiries
@@ -167,6 +179,7 @@ struct BatchRecords {
   mutating func commit(_ effects: EntryEffects, to state: inout GroupState) {
     let version = state.progress.recordVersion
     for own in effects.history { commit(own, to: &state) }
+    if let redis = effects.redis { RedisApplier.commit(redis, to: &state, &self) }
     // In a history keyspace, the entry's expiries precede its other changes.
     var expiries: [Bytes?] = []
     for slot in effects.writes where slot.hasExpired && slot.replaced != nil {
@@ -191,6 +204,8 @@ struct BatchRecords {
       store(record, keyspace, key, of: state.key, isBlind: isCopied)
       reader.writes.note(state.group, keyspace, key, record)
       reschedule(slot.name, from: slot.storedDeadline, to: record?.deadline ?? 0, of: &state)
+      state.databases.replace(
+        slot.name, deadline: slot.isStored ? slot.storedDeadline : nil, by: record?.deadline)
       guard isChange else { continue }
       publish(
         kind, keyspace, key, value: record?.value ?? Bytes(), at: state.progress, isFirst: true,

@@ -34,7 +34,7 @@ enum GroupRestore {
     let (attempt, isLocked) = (state.progress.restoreAttempt, state.progress.isRestoring)
     switch entry.step {
     case .lock where entry.attempt > attempt:
-      guard !state.sagas.hasRows else { return .restoreRefused(.notEmpty) }
+      guard !state.sagas.hasRows, state.databases.isEmpty else { return .restoreRefused(.notEmpty) }
       (state.progress.restoreAttempt, state.progress.isRestoring) = (entry.attempt, true)
     case .lock where entry.attempt == attempt && isLocked: break
     // The attempt is recorded even if the group is not locked, because its lock may still arrive.
@@ -49,6 +49,7 @@ enum GroupRestore {
       for (row, record) in zip(page.rows, records) {
         writes.append((row.keyspace, row.key, record))
         if let head = row.head(in: record) { state.histories.set(head) }
+        state.databases.load(row, record)
         if row.isSagaRow { state.stagedSagaRows.add(row) }
         if let scheduled = row.deadlineRow { state.deadlines.inserted(scheduled) }
       }

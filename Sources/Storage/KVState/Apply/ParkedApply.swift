@@ -42,7 +42,7 @@ package struct ParkedApply: Sendable {
     request.wasParked = true
     for entry in request.entries where lookups.count < StateLimits.applyLookups {
       var decoded = try DecodedEntry.of(entry, in: key.group)
-      decoded?.check(against: state.histories)
+      decoded?.check(against: state.histories, state.databases)
       if case .job(let job)? = obstacle {
         let row = decoded?.recordNeeded.map { key.record($0.keyspace, $0.key) }
         lookups = [ApplyLookup(row: row, job: job)]

@@ -9,11 +9,13 @@ struct DecodedEntry {
   var saga: SagaEntry?
   /// Whether the command comes from an `ImportedEntry`.
   var isImported = false
-  /// Whether the command is a mutation in a history keyspace, where every write reads its record.
-  private(set) var hasHistory = false
+  /// Whether the command is a mutation in a history keyspace or a Redis database, where every write
+  /// reads its record.
+  private(set) var alwaysReads = false
 
-  mutating func check(against histories: HistoryTable) {
-    hasHistory = command.target.map { histories[$0.keyspace] != nil } ?? false
+  mutating func check(against histories: HistoryTable, _ databases: DatabaseTable) {
+    guard let keyspace = command.target?.keyspace else { return }
+    alwaysReads = histories[keyspace] != nil || databases.contains(keyspace)
   }
 
   /// Returns `nil` if the entry is not a command.
@@ -34,7 +36,7 @@ struct DecodedEntry {
   /// Whether the command is a mutation that reads nothing, which is the most common command.
   var isBlindPut: Bool {
     guard case .mutate(_, _, let mutation) = command.body else { return false }
-    return !mutation.needsRecord && !hasHistory
+    return !mutation.needsRecord && !alwaysReads
   }
 
   /// Whether the command is a request to a saga's coordinator or an entry of a saga.
@@ -57,6 +59,9 @@ struct DecodedEntry {
   /// The records that the command names, which are worth reading in advance.
   var recordsNamed: [KeyName] {
     if case .history(let id, let request) = command.body { return request.recordsNamed(in: id) }
+    if case .redis(let entry) = command.body {
+      return entry.writes.all.filter { !$0.isRow }.map { KeyName(entry.keyspace, $0.name) }
+    }
     guard case .transaction(let transaction) = command.body else {
       return recordNeeded.map { [$0] } ?? []
     }
@@ -128,6 +133,7 @@ struct PreparedEntry {
       }
       (work, keyspace) = (.transaction(transaction), transaction.keyspace)
     case .expire(let id, let keys): (work, keyspace) = (.expire(id, keys: keys), id)
+    case .redis(let effects): (work, keyspace) = (.redis(effects), effects.keyspace)
     case .expireDue:
       let queues = state.deadlines.excluding(state.histories.copiesExpiries)
       (work, keyspace) = (.expireDue(queues, state.histories), nil)
@@ -158,14 +164,7 @@ struct PreparedEntry {
       prepared.effects = EntryEffects(result: refusal)
       return prepared
     }
-    var context = EntryContext(
-      version: GroupProgress.recordVersion(at: entry.index, base: state.progress.versionBase),
-      elapsedMilliseconds: now, intents: state.sagas.intents,
-      idempotencyKeyLimit: state.idempotencyKeyLimit)
-    if case .expireDueWithHistory(let size) = decoded.command.body {
-      context.replacedBytes = Int(size) << 20
-    }
-    context.hasHistory = keyspace.flatMap { state.histories[$0] } != nil
+    let context = EntryContext(of: decoded.command.body, in: keyspace, at: entry, state)
     let job = EntryJob(stateKey: state.key, context: context, work: work)
     let isStoreCurrent = position.entry == 0 && !state.isTouched
     try prepared.run(job, position, &reader, store, tier: tier, isStoreCurrent: isStoreCurrent)
@@ -200,5 +199,20 @@ struct PreparedEntry {
         obstacle = .job(job)
       }
     }
+  }
+}
+
+extension EntryContext {
+  fileprivate init(
+    of body: CommandBody, in keyspace: KeyspaceID?, at entry: LogEntry, _ state: GroupState
+  ) {
+    self.init(
+      version: GroupProgress.recordVersion(at: entry.index, base: state.progress.versionBase),
+      elapsedMilliseconds: state.progress.elapsedMilliseconds(at: entry),
+      intents: state.sagas.intents, idempotencyKeyLimit: state.idempotencyKeyLimit)
+    if case .expireDueWithHistory(let size) = body { replacedBytes = Int(size) << 20 }
+    if case .redis = body { hasLimits = false }
+    if !hasLimits || !state.databases.isEmpty { databases = state.databases }
+    hasHistory = keyspace.flatMap { state.histories[$0] } != nil
   }
 }

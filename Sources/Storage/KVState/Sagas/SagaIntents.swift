@@ -12,6 +12,10 @@ struct SagaIntents: Sendable {
 
   func contains(_ name: KeyName) -> Bool { !isEmpty && keys[name]?.intents.isEmpty == false }
 
+  func containsKey(of keyspace: KeyspaceID) -> Bool {
+    keys.contains { $0.key.keyspace == keyspace && contains($0.key) }
+  }
+
   func lock(on name: KeyName) -> SagaID? { keys[name]?.lock?.saga }
 
   /// Returns the saga that has locked the lowest locked key in the range, whether or not that key

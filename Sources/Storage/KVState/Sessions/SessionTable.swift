@@ -8,6 +8,8 @@ struct SessionUse {
   var index: LogIndex
   /// The group's log time (the latest leader timestamp in its log) as of this entry.
   var logTimeMilliseconds: UInt64
+  /// Whether the command has already run, after `SessionTable.answer` has checked its stamp.
+  var isVetted = false
 
   /// The use by an `ImportedEntry`. A migrated session has neither fingerprints nor a last use, so
   /// these entries record none either. Sessions of equal rank are evicted in order of creation, no
@@ -121,6 +123,25 @@ struct SessionTable {
     return .execute(position: position)
   }
 
+  /// Returns the result of a Redis call that the leader must not execute. Unlike `admit`, it changes
+  /// nothing. It refuses a client from the future, so that `admit` need not refuse the call's entry.
+  func answer(to call: RedisCall, logTimeMilliseconds logTime: UInt64, wallMilliseconds: UInt64)
+    -> CommandResult?
+  {
+    let stamp = call.stamp
+    guard stamp.client != .none else { return nil }
+    guard stamp.sequence >= stamp.lowestUnacknowledged else { return .sequenceTooLow }
+    guard let position = index(of: stamp.client) else {
+      let (created, now) = (stamp.client.createdMilliseconds, max(logTime, wallMilliseconds))
+      let renewAt = max(floorMilliseconds &+ 1, now)
+      if created <= floorMilliseconds { return .sessionExpired(renewAt: renewAt) }
+      return created > renewAt ? .createdAhead(renewAt: renewAt) : nil
+    }
+    guard stamp.sequence >= sessions[position].lowestUnacknowledged else { return .sequenceTooLow }
+    guard let kept = sessions[position].cachedResult(stamp.sequence) else { return nil }
+    return kept.fingerprint == call.fingerprint ? kept.result : .sequenceReused
+  }
+
   private func isSame(_ kept: CachedResult, _ use: SessionUse) -> Bool {
     if StateFault.fingerprintIgnored.isPlanted { return true }
     // A migrated result has the fingerprint 0, and its retry may arrive after the migration.
@@ -137,7 +158,7 @@ struct SessionTable {
     let renewAt = max(floorMilliseconds &+ 1, logTime)
     guard created > floorMilliseconds else { return .respond(.sessionExpired(renewAt: renewAt)) }
     guard stamp.sequence >= stamp.lowestUnacknowledged else { return .respond(.sequenceTooLow) }
-    if created > logTime,
+    if created > logTime, !use.isVetted,
       count - countCreated(through: logTime) >= StateLimits.sessionsAhead(of: limit)
     {
       return .respond(.createdAhead(renewAt: renewAt))

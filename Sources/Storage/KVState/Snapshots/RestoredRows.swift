@@ -73,7 +73,7 @@ extension BackupPage.Row {
   /// The version that a restore of the row needs, because an older build would misread it.
   package var requiredVersion: ClusterVersion {
     switch deadlineRow?.queue.kind ?? DeadlineRow.Kind(of: keyspace) {
-    case .idempotencyKey, .historyLease: .third
+    case .idempotencyKey, .historyLease, .redisRow: .third
     case .lease, .record: .second
     }
   }
@@ -98,6 +98,8 @@ extension BackupPage.Row {
       }
     } else if keyspace == .history {
       _ = try HistoryRow.check(key, record)
+    } else if keyspace == .redis {
+      try checkRedisRow(record)
     } else if keyspace.isInternal {
       guard !record.canExpire else { throw .invalid("internal row: it cannot expire") }
       if keyspace == .deadlines { _ = try GroupState.decode(key, DeadlineRow.init(from:)) }

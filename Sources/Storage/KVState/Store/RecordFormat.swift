@@ -8,9 +8,9 @@ package import KVCommand
 /// A record with a deadline or a lease has format 2 instead: u8 2, u64 key version, u64 deadline,
 /// u64 lease, value. It exists only from `ClusterVersion.second` on.
 ///
-/// From `ClusterVersion.third` on, a record with a `RevisionStamp` has format 3: u8 3, u64 key
-/// version, u8 flags, the optional parts, value. Bit 0 announces the deadline and the lease, and
-/// bit 1 the stamp.
+/// From `ClusterVersion.third` on, a record with a `RevisionStamp` or a `CollectionHead` has format
+/// 3: u8 3, u64 key version, u8 flags, the optional parts, value. Bit 0 announces the deadline and
+/// the lease, bit 1 the stamp, and bit 2 that the value is a head.
 package enum RecordFormat {
   package static let formatVersion: UInt8 = 1
   package static let headerSize = 17
@@ -18,17 +18,18 @@ package enum RecordFormat {
   private static let flaggedFormat: UInt8 = 3
 
   static func headerSize(of record: Record) -> Int {
-    guard record.hasStamp else { return record.canExpire ? 25 : headerSize }
-    return (record.canExpire ? 26 : 10) + RevisionStamp.encodedSize
+    guard record.hasStamp || record.isCollection else { return record.canExpire ? 25 : headerSize }
+    return (record.canExpire ? 26 : 10) + (record.hasStamp ? RevisionStamp.encodedSize : 0)
   }
 
   package static func appendHeader(of record: Record, to writer: inout ByteWriter) {
-    guard record.canExpire || record.hasStamp else {
+    let flags: UInt8 = (record.hasStamp ? 2 : 0) | (record.isCollection ? 4 : 0)
+    guard record.canExpire || flags != 0 else {
       return appendHeader(version: record.version, to: &writer)
     }
-    writer.append(record.hasStamp ? flaggedFormat : expiringFormat)
+    writer.append(flags != 0 ? flaggedFormat : expiringFormat)
     writer.append(record.version.rawValue)
-    if record.hasStamp { writer.append(UInt8(record.canExpire ? 3 : 2)) }
+    if flags != 0 { writer.append(flags | (record.canExpire ? 1 : 0)) }
     if record.canExpire {
       writer.append(record.deadline)
       writer.append(record.lease)
@@ -75,8 +76,15 @@ package enum RecordFormat {
   private static func decodeFlagged(_ reader: inout ByteReader) throws(WireError) -> Record {
     var record = Record(version: LogIndex(try reader.read(UInt64.self)), value: Bytes())
     let flags = try reader.read(UInt8.self)
-    guard flags | 1 == 3 else { throw .unknownValue(what: "record flags", value: UInt64(flags)) }
+    guard (2...5).contains(flags) else { throw .unknownValue(what: "record flags", value: UInt64(flags)) }
     if flags & 1 != 0 { (record.deadline, record.lease) = (try reader.read(), try reader.read()) }
+    guard flags & 4 == 0 else {
+      (record.isCollection, record.value) = (true, reader.readRest())
+      guard record.value.count <= Limits.valueBytes, record.head != nil else {
+        throw .invalid("head of a Redis collection")
+      }
+      return record
+    }
     (record.stamp, record.value) = (try RevisionStamp(from: &reader), reader.readRest())
     guard record.stamp.isValid,
       record.value.count <= HistoryLimits.valueBytes + PastRecord.headerSize

@@ -2,15 +2,15 @@ internal import KVBase
 internal import KVCommand
 internal import KVLeaderless
 
-/// A row of the keyspace `deadlines`, which schedules the expiry of a record, a lease or an
-/// idempotency key.
+/// A row of the keyspace `deadlines`, which schedules the expiry of a record, a lease, an
+/// idempotency key or a `RedisRow`.
 ///
 /// The row's key is u8 kind, u32 user keyspace, u64 deadline, and the key of the expiring row. Its
 /// value is empty. The kind and the keyspace form a *queue*. Leases thus never wait for a mass
 /// expiry of records, and a dropped keyspace's rows are one key range for each kind.
 struct DeadlineRow {
   enum Kind: UInt8, CaseIterable {
-    case lease, record, idempotencyKey, historyLease
+    case lease, record, idempotencyKey, historyLease, redisRow
 
     /// The internal keyspace of the expiring rows, whose keys start with the u32 user keyspace.
     var keyspace: KeyspaceID? {
@@ -19,6 +19,7 @@ struct DeadlineRow {
       case .record: nil
       case .idempotencyKey: .idempotencyKeys
       case .historyLease: .history
+      case .redisRow: .redis
       }
     }
 
@@ -33,6 +34,7 @@ struct DeadlineRow {
       case .record: 1...Limits.keyBytes
       case .idempotencyKey: IdempotencyRow.keyLengths
       case .historyLease: HistoryRow.prefixSize + 8...HistoryRow.prefixSize + 8
+      case .redisRow: 13...37
       }
     }
   }
@@ -91,7 +93,7 @@ extension DeadlineRow {
 }
 
 extension KeyspaceID {
-  /// The start of the keys of this user keyspace's leases, idempotency keys and history.
+  /// The start of the keys of this user keyspace's leases, idempotency keys, history and Redis rows.
   var rowPrefix: Bytes {
     var writer = ByteWriter(capacity: 4)
     writer.append(rawValue)

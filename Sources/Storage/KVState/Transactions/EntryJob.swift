@@ -11,6 +11,10 @@ struct EntryContext: Sendable {
   /// A read expires nothing. It reports the deadlines instead (`AppliedRead.deadlines`).
   var isRead = false
   var idempotencyKeyLimit = 0
+  /// False for a `RedisEntry`, whose size the leader has checked.
+  var hasLimits = true
+  /// Only set if the group has a Redis database, or the entry opens one.
+  var databases: DatabaseTable?
   /// Whether the entry concerns one history keyspace.
   var hasHistory = false
   /// The size of the records that the entry may copy into a history.
@@ -36,6 +40,7 @@ struct EntryEffects: Sendable {
   /// The first remaining row of each queue that was scanned.
   var scannedQueues: [(queue: DeadlineRow.Queue, first: DeadlineRow?)] = []
   var history: [HistoryEffects] = []
+  var redis: RedisEffects?
 }
 
 /// The part of a log entry that can depend on many records: a transaction or an expiry.
@@ -49,11 +54,12 @@ struct EntryJob: Sendable {
     case expire(KeyspaceID, keys: [Bytes])
     case expireDue(DeadlineBounds, HistoryTable)
     indirect case history(HistoryRequest, HistoryHead)
+    indirect case redis(RedisEntry)
 
     /// Whether `DecodedEntry.recordsNamed` can supply the records that the work needs.
     var namesRecords: Bool {
       switch self {
-      case .transaction, .history: true
+      case .transaction, .history, .redis: true
       case .expire, .expireDue: false
       }
     }
@@ -91,7 +97,8 @@ struct EntryJob: Sendable {
     -> EntryEffects
   {
     var effects = EntryEffects()
-    var hasFailed = false
+    if context.databases != nil { effects.redis = RedisEffects() }
+    var (hasFailed, entry) = (false, RedisEntry?.none)
     do throws(Interruption) {
       switch work {
       case .transaction(let transaction):
@@ -101,12 +108,16 @@ struct EntryJob: Sendable {
         for key in keys { _ = try overlay.load(KeyName(keyspace, key)) }
       case .history(let request, let head):
         return try HistoryJob.run(request, head, context, on: &overlay.source)
+      case .redis(let written):
+        entry = written
+        try RedisEffects.write(written, to: &overlay)
       case .expireDue(let index, let histories):
+        try effects.redis?.count(in: context.databases ?? DatabaseTable(), from: overlay.source)
         try HistoryJob.expireDue(index, histories, context, on: overlay.source, &effects)
         for bound in index.bounds
         where bound.isLoose || bound.first.deadline <= context.elapsedMilliseconds {
           guard !isExhausted(overlay), bound.first.queue.kind != .historyLease else { break }
-          let first = try expire(from: bound.first, &overlay, staleRows: &effects.staleRows)
+          let first = try expire(from: bound.first, &overlay, &effects)
           effects.scannedQueues.append((bound.first.queue, first))
         }
       }
@@ -120,6 +131,7 @@ struct EntryJob: Sendable {
     if context.hasHistory, case .transaction(let transaction) = work, !transaction.changesKeys {
       writes.removeAll(where: \.hasExpired)
     }
+    effects.redis?.findOrphans(after: writes, entry)
     effects.writes = effects.writes.isEmpty ? writes : effects.writes + writes
     return effects
   }
@@ -141,7 +153,7 @@ struct EntryJob: Sendable {
 
   /// Consumes the due rows of a queue, and returns its first remaining row.
   private func expire<Store>(
-    from first: DeadlineRow, _ overlay: inout RecordOverlay<Store>, staleRows: inout [DeadlineRow]
+    from first: DeadlineRow, _ overlay: inout RecordOverlay<Store>, _ effects: inout EntryEffects
   ) throws(Interruption) -> DeadlineRow? {
     var (rest, chunk) = (KeyRange(from: first.encoded, to: first.queue.end), 4)
     while true {
@@ -149,12 +161,15 @@ struct EntryJob: Sendable {
         .deadlines, in: rest, descending: false, limit: chunk)
       for scanned in rows {
         let row = try overlay.source.decode(scanned.key, DeadlineRow.init(from:))
-        guard row.deadline <= context.elapsedMilliseconds, !isExhausted(overlay) else { return row }
+        guard row.deadline <= context.elapsedMilliseconds, !isExhausted(overlay),
+          effects.redis?.isExhausted != true
+        else { return row }
         let hasExpired = try overlay.remove(row.target, isExpiry: true) {
           $0.deadline == row.deadline || StateFault.oldDeadlineObeyed.isPlanted
         }
         // The row of a record with a write intent is written again when the last intent ends.
-        if !hasExpired || StateFault.oldDeadlineObeyed.isPlanted { staleRows.append(row) }
+        if !hasExpired || StateFault.oldDeadlineObeyed.isPlanted { effects.staleRows.append(row) }
+        if hasExpired { try effects.redis?.reclaim(row.target, from: overlay.source) }
       }
       guard !isComplete, let last = rows.last else { return nil }
       rest.advance(past: last.key, descending: false)

@@ -16,6 +16,8 @@ struct OverlaySlot: Sendable {
   var hasExpired = false
   /// The stored record, only in a history keyspace.
   var replaced: Record?
+  /// The ID in the stored record's `CollectionHead`, or 0.
+  var storedCollection: UInt64 = 0
 }
 
 extension OverlaySlot {
@@ -23,6 +25,7 @@ extension OverlaySlot {
     self.init(
       name: name, record: stored, isStored: stored != nil, storedDeadline: stored?.deadline ?? 0)
     if stored?.hasStamp == true { replaced = stored }
+    storedCollection = stored?.head?.id ?? 0
   }
 }
 
@@ -183,6 +186,7 @@ struct RecordOverlay<Store: StateStore> {
   }
 
   func checkLimits() throws(Interruption) {
+    guard context.hasLimits else { return }
     guard visitedRecords <= TransactionLimits.visitedRecords,
       replacedBytes <= HistoryLimits.replacedBytes,
       visitedBytes <= TransactionLimits.visitedBytes, writtenBytes <= TransactionLimits.writtenBytes

@@ -8,7 +8,7 @@ import KVRESP
 final class MemoryDatabase: DatabaseReader {
   var keys: [Bytes: Record] = [:]
   var rows: [Bytes: Bytes] = [:]
-  var context = Dataset.Context()
+  var context = RedisJob.Context()
   var scripts: (any ScriptEngine)?
   var isRESP3 = false
   var rights: RedisCall.Rights?

@@ -172,8 +172,7 @@ import Testing
     var bench = WorkerBench()
     let pair = ReplicaSet(epoch: Epoch(1), voters: [WorkerBench.own, WorkerBench.other])
     bench.give(.addReplica(group, WorkerBench.own, pair))
-    bench.give(.diskLevel(.critical))
-    bench.give(.catchUpRoom(room))
+    bench.give(.disk(.critical, room, reserveBytes: 0))
     bench.give(.peersWithoutReserve(isOlder ? [WorkerBench.other.node] : []))
     var writer = ByteWriter()
     Command(session: .none, body: .mutate(keyspace: .default, key: "k", .put(value: "1")))
@@ -192,7 +191,7 @@ import Testing
       return bench.report?.last == put.index
     }
     #expect(try isStored() == (!isOlder || room != .exhausted))
-    bench.give(.catchUpRoom(.dropsOnly))
+    bench.give(.disk(.critical, .dropsOnly, reserveBytes: 0))
     #expect(try isStored())
   }
 

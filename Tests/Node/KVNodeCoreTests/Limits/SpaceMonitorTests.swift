@@ -32,9 +32,9 @@ import Testing
       (75, .full), (125, .low), (174, .low), (175, .ample), (0, .critical), (400, .ample),
     ]
     for (free, level) in steps {
-      let before = monitor.level
-      let change = monitor.measured([Self.volume(free: free)], &outputs)
-      #expect(monitor.level == level && change == (level == before ? nil : level), "\(free) MiB")
+      let input = monitor.measured([Self.volume(free: free)], &outputs)
+      let reported: DiskLevel? = if case .disk(let level, _, _)? = input { level } else { nil }
+      #expect(monitor.level == level && reported == level, "\(free) MiB")
       #expect(monitor.alarm?.kind == (level == .ample ? nil : level == .low ? .diskLow : .diskFull))
     }
     #expect(outputs.events.count == 8)
@@ -42,8 +42,8 @@ import Testing
 
   @Test func theFullerFileSystemCounts() {
     var (monitor, outputs) = (Self.monitor(), NodeOutputs())
-    #expect(
-      monitor.measured([Self.volume(free: 140), Self.volume(.log, free: 80)], &outputs) == .full)
+    _ = monitor.measured([Self.volume(free: 140), Self.volume(.log, free: 80)], &outputs)
+    #expect(monitor.level == .full)
     #expect(monitor.alarm?.message.contains("80 MiB free for the log") == true)
   }
 

@@ -1,5 +1,4 @@
 package import KVBase
-package import KVCommand
 
 /// The reason why a `DatabaseReader` has no answer.
 package enum ReadFailure: Error {
@@ -14,7 +13,7 @@ package protocol DatabaseReader: AnyObject {
   func record(_ key: Bytes) throws(ReadFailure) -> Record?
   /// The value of a `RedisRow`.
   func row(_ name: Bytes) throws(ReadFailure) -> Bytes?
-  /// Returns some of the first records from `start` on, as `record` does but without their values.
+  /// Returns some of the first records from `start` on, as `record` does.
   /// The result is empty only if there are none.
   func records(from start: Bytes, to end: Bytes?) throws(ReadFailure) -> [ScannedRecord]
   /// The strongest claim that a running saga has on the key, or on any key if `key` is `nil`.

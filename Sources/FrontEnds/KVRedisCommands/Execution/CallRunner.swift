@@ -1,0 +1,234 @@
+internal import KVBase
+package import KVCommand
+internal import KVRESP
+
+/// Executes the calls of one `RedisJob`, and builds its entry.
+///
+/// A *unit* is a command, a script or a transaction. A unit that does not fit in the entry is
+/// rolled back. It fails if the entry was empty, and otherwise waits for the next job.
+package struct CallRunner {
+  /// A job starts no further unit beyond this size of its entry, its replies or its work.
+  private static var entryBytes: Int { 1 << 20 }
+  private static var replyBytes: Int { 4 << 20 }
+  private static var work: Int { 64 << 20 }
+  /// A pipeline's call ends rather than put more bytes than this from its reads into the log.
+  private static var loggedReadBytes: Int { 4096 }
+
+  private enum Failure {
+    case refused(CommandError)
+    case tooLarge(CommandError)
+    case diskFull
+    case needsEmptyEntry
+  }
+
+  private let dataset: Dataset
+  private var recorded: [RedisEntry.Reply] = []
+  private var recordedBytes = 0
+  private var returnedBytes = 0
+  /// The replies of the current call, and whether its result must be recorded.
+  private var output = ByteWriter()
+  private var isRecorded = false
+
+  package init(_ dataset: Dataset) { self.dataset = dataset }
+
+  private var isEntryEmpty: Bool { dataset.effectBytes == 0 && recorded.isEmpty }
+
+  private var isFull: Bool {
+    dataset.entry.flushes || dataset.effectBytes + recordedBytes >= Self.entryBytes
+      || returnedBytes + output.count >= Self.replyBytes || dataset.work >= Self.work
+  }
+
+  /// `answers` has the result of each call that must not run.
+  package mutating func run(_ calls: [RedisCall], answers: [CommandResult?]) throws(ReadFailure)
+    -> RedisJob.Outcome
+  {
+    var outcome = RedisJob.Outcome()
+    // A group that refuses all calls would also refuse the entry.
+    if answers.contains(nil) { try HeldElements(dataset: dataset).returnOverdue() }
+    for (call, answer) in zip(calls, answers) {
+      guard outcome.results.isEmpty || !isFull else { break }
+      if let answer {
+        outcome.results.append(try restore(answer, of: call))
+        continue
+      }
+      guard let result = try run(call) else { break }
+      outcome.results.append(result)
+    }
+    guard !isEntryEmpty || dataset.entry.flushes || dataset.needsEntry else { return outcome }
+    var (entry, writer) = (dataset.entry, ByteWriter())
+    entry.replies = recorded
+    writer.bytes.reserveCapacity(128 + dataset.effectBytes + recordedBytes)
+    Command(session: .none, body: .redis(entry)).encode(into: &writer)
+    entry.replies = []
+    outcome.entry = (entry, writer.take())
+    return outcome
+  }
+
+  /// Fetches the result of an earlier attempt that was too large for the session.
+  private mutating func restore(_ answer: CommandResult, of call: RedisCall) throws(ReadFailure)
+    -> CommandResult
+  {
+    guard case .redis(let kept) = answer, kept.status == .stored else { return answer }
+    var (writer, part) = (ByteWriter(), UInt64(0))
+    while let row = try dataset.reader.row(RedisRow.reply(to: call.stamp, part: part)) {
+      writer.append(raw: row)
+      part += 1
+    }
+    returnedBytes += writer.count
+    var reader = ByteReader(writer.take())
+    return (try? RedisResult(from: &reader)).map(CommandResult.redis) ?? answer
+  }
+
+  /// Returns `nil` if the call must wait for the next job, and `.some(nil)` if the disk is full.
+  private mutating func run(_ call: RedisCall) throws(ReadFailure) -> CommandResult?? {
+    (dataset.isRESP3, dataset.rights) = (call.isRESP3, call.rights)
+    dataset.mayWrite = call.stamp.client != .none
+    isRecorded = call.isRetry && dataset.mayWrite && !RedisFault.emptyRetryUnrecorded.isPlanted
+    var result = RedisResult(.done)
+    switch try call.kind == .pipeline ? runPipeline(call) : runUnit(call, into: &result) {
+    case nil: break
+    case .needsEmptyEntry?: return nil
+    case .diskFull?: return .some(nil)
+    case .refused(let error)?: result = fail(.refused, error)
+    case .tooLarge(let error)?: result = fail(.tooLarge, error)
+    }
+    (result.replies, result.isRecorded) = (output.take(), isRecorded)
+    returnedBytes += result.replies.count
+    if isRecorded {
+      recorded.append(.init(stamp: call.stamp, fingerprint: call.fingerprint, result: result))
+      recordedBytes += RedisEntry.Reply.overhead + result.replies.count
+    }
+    return .redis(result)
+  }
+
+  private mutating func fail(_ status: RedisResult.Status, _ error: CommandError) -> RedisResult {
+    append(error.reply)
+    return RedisResult(status)
+  }
+
+  /// Returns a failure only if no command has run.
+  private mutating func runPipeline(_ call: RedisCall) throws(ReadFailure) -> Failure? {
+    var commands = ByteReader(call.commands)
+    repeat {
+      let start = output.count
+      dataset.beginUnit()
+      append(runNext(&commands, flush: call.isWatchedNatively ? .byKeys : .byRange))
+      let isChanged = dataset.hasUnitChanged
+      let logged = isRecorded ? (isChanged ? 0 : output.count - start) : (isChanged ? start : 0)
+      let failure = start > 0 && logged > Self.loggedReadBytes ? .needsEmptyEntry : try check()
+      guard let failure else {
+        isRecorded = isRecorded || isChanged
+        continue
+      }
+      dataset.rollBackUnit()
+      output.truncate(to: start)
+      guard case .refused(let error) = failure else { return start > 0 ? nil : failure }
+      append(error.reply)
+    } while !commands.isAtEnd && !isFull
+    return nil
+  }
+
+  /// Runs a call that is a single unit.
+  private mutating func runUnit(_ call: RedisCall, into result: inout RedisResult)
+    throws(ReadFailure) -> Failure?
+  {
+    var commands = ByteReader(call.commands)
+    var problem: CommandError?
+    dataset.beginUnit()
+    do throws(CommandError) {
+      switch call.kind {
+      case .pipeline, .transaction:
+        if try hasChanged(call.watched) { result.status = .aborted }
+        while result.status == .done, !commands.isAtEnd, dataset.interruption == nil {
+          append(runNext(&commands, flush: nil))
+        }
+      case .heldPop:
+        dataset.undo = []
+        append(runNext(&commands, flush: nil))
+        result.hold = try HeldElements(dataset: dataset).hold(dataset.undo)
+      case .confirmation:
+        let numbers = (try? RedisCall.arguments(from: &commands)) ?? []
+        try HeldElements(dataset: dataset).confirm(numbers)
+      case .summary:
+        output.append(sized: try WholeDatabase(dataset: dataset).storedSummary().encoded)
+        output.append(UInt32(8))
+        output.append(dataset.context.elapsedMilliseconds)
+      }
+    } catch {
+      problem = error
+    }
+    guard let failure = try check() ?? problem.map(Failure.refused) else {
+      isRecorded = isRecorded || dataset.hasUnitChanged
+      return nil
+    }
+    dataset.rollBackUnit()
+    output.removeAll()
+    return failure
+  }
+
+  /// An unapplied write counts as a change, because `WATCH` reads applied versions.
+  private func hasChanged(_ watched: [RedisCall.Watch]) throws(CommandError) -> Bool {
+    for watch in watched {
+      try dataset.require(.read, watch.key)
+      if dataset.unapplied(watch.key, isRow: false) != nil {
+        if !RedisFault.watchMissesUnapplied.isPlanted { return true }
+      } else if try dataset.current(watch.key)?.version ?? .zero != watch.version {
+        return true
+      }
+    }
+    return false
+  }
+
+  /// `flush` is `nil` unless the command is a unit of its own.
+  private func runNext(_ commands: inout ByteReader, flush: WholeDatabase.Flush?)
+    -> RESPValue
+  {
+    guard let arguments = try? RedisCall.arguments(from: &commands) else {
+      _ = commands.readRest()
+      return dataset.interrupt(.refused(.syntax)).reply
+    }
+    do throws(CommandError) {
+      let spec = try CommandTable.resolve(arguments)
+      guard let flush, spec.kind == .database, spec.name == "flushdb" else {
+        return dataset.run(spec, arguments)
+      }
+      try WholeDatabase(dataset: dataset).flush(flush)
+      return .ok
+    } catch {
+      return error.reply
+    }
+  }
+
+  private mutating func append(_ reply: RESPValue) {
+    guard output.count + reply.encodedSize <= RedisCallLimits.replyBytes else {
+      _ = dataset.interrupt(.tooLarge(.replyTooLarge))
+      return
+    }
+    let start = output.count
+    output.append(UInt32(0))
+    reply.encode(into: &output.bytes, isRESP3: dataset.isRESP3)
+    output.overwrite(UInt32(output.count - start - 4), at: start)
+  }
+
+  /// Returns the reason why the current unit must be rolled back, if there is one.
+  private func check() throws(ReadFailure) -> Failure? {
+    switch dataset.interruption {
+    case .read(let failure)?: throw failure
+    case .refused(let error)?: return .refused(error)
+    case .diskFull?: return .diskFull
+    case .tooLarge(let error)?: return tooLarge(error)
+    case nil: break
+    }
+    let replies = isRecorded || dataset.hasUnitChanged ? output.count : 0
+    // The margin is for the entry's header, and for the error that a later call may record.
+    let fits =
+      dataset.entry.writes.keyCount <= RedisCallLimits.writtenKeys
+      && dataset.effectBytes <= RedisCallLimits.writtenBytes
+      && dataset.effectBytes + recordedBytes + replies + 4096 <= Limits.entryBytes
+    return fits ? nil : tooLarge(.writesTooLarge)
+  }
+
+  private func tooLarge(_ error: CommandError) -> Failure {
+    dataset.bytesBeforeUnit == 0 && recorded.isEmpty ? .tooLarge(error) : .needsEmptyEntry
+  }
+}

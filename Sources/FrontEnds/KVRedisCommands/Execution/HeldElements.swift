@@ -1,0 +1,94 @@
+internal import KVBase
+internal import KVCommand
+
+/// The elements that blocking pops have removed, until their delivery is confirmed.
+///
+/// A hold is the u64 deadline and the commands that undo the pop, encoded as in a `RedisCall`. Its
+/// parts are elements of one tree, under the hold's u64 number and a u8 position. Numbers and
+/// deadlines ascend together.
+struct HeldElements {
+  /// The time after which an element without a confirmation returns to its key.
+  private static var milliseconds: UInt64 { 30_000 }
+  /// Maximum number of holds that one job returns. The others wait for the next job.
+  private static var returnsPerJob: Int { 256 }
+
+  let dataset: Dataset
+
+  private func open() throws(CommandError) -> StoredCollection {
+    try StoredCollection.system(RedisRow.heldElements, in: dataset)
+  }
+
+  /// Returns the hold's number, or 0 if there is nothing to undo.
+  func hold(_ undo: [[Bytes]]) throws(CommandError) -> UInt64 {
+    guard !undo.isEmpty, dataset.hasUnitChanged else { return 0 }
+    var writer = ByteWriter()
+    writer.append(dataset.context.elapsedMilliseconds + Self.milliseconds)
+    writer.append(raw: RedisCall(.pipeline, undo).commands)
+    let (encoded, number, holds) = (writer.take(), dataset.newCollectionID(), try open())
+    for (part, start) in stride(from: 0, to: encoded.count, by: Limits.valueBytes).enumerated() {
+      writer.append(number)
+      writer.append(UInt8(clamping: part))
+      let value = encoded[start..<min(start + Limits.valueBytes, encoded.count)]
+      try holds.tree.set(writer.take(), to: value)
+    }
+    try holds.save()
+    return number
+  }
+
+  /// Ignores a number without a hold, because its element may have returned.
+  func confirm(_ numbers: [Bytes]) throws(CommandError) {
+    let holds = try open()
+    for number in numbers where number.count == 8 {
+      for command in try remove(number, from: holds) {
+        try dataset.require(.write, command.dropFirst().first ?? Bytes())
+      }
+    }
+  }
+
+  /// Removes a hold, and returns its commands.
+  private func remove(_ number: Bytes, from holds: StoredCollection) throws(CommandError)
+    -> [[Bytes]]
+  {
+    var (encoded, part) = (ByteWriter(), UInt8(0))
+    while part < .max, let value = try holds.tree.remove(Bytes(number.array + [part])) {
+      encoded.append(raw: value)
+      part += 1
+    }
+    guard encoded.count > 8 else { return [] }
+    try holds.save()
+    var (reader, commands) = (ByteReader(encoded.take()), [[Bytes]]())
+    reader.offset = 8
+    while let arguments = try? RedisCall.arguments(from: &reader) { commands.append(arguments) }
+    return commands
+  }
+
+  /// Runs at the start of every job. A hold that cannot be undone now waits for a later job.
+  func returnOverdue() throws(ReadFailure) {
+    guard !RedisFault.heldElementLost.isPlanted else { return }
+    for _ in 0..<Self.returnsPerJob where dataset.effectBytes < Limits.valueBytes / 2 {
+      dataset.beginUnit()
+      let hasReturned = (try? returnOldest()) ?? false
+      if case .read(let failure)? = dataset.interruption { throw failure }
+      guard hasReturned, dataset.interruption == nil,
+        dataset.effectBytes <= RedisCallLimits.writtenBytes
+      else { return dataset.rollBackUnit() }
+    }
+  }
+
+  private func returnOldest() throws(CommandError) -> Bool {
+    let holds = try open()
+    guard holds.tree.count > 0, case let oldest = try holds.tree.element(at: 0),
+      oldest.key.count == 9, oldest.value.count > 8,
+      oldest.value.load(UInt64.self, at: 0) <= dataset.context.elapsedMilliseconds
+    else { return false }
+    for command in try remove(oldest.key[0..<8], from: holds) { _ = dataset.run(command) }
+    return true
+  }
+
+  func removeAll() throws(CommandError) {
+    let holds = try open()
+    guard holds.tree.count > 0 else { return }
+    try holds.tree.remove(ranks: 0..<holds.tree.count)
+    try holds.save()
+  }
+}

@@ -1,0 +1,48 @@
+internal import KVBase
+internal import KVCommand
+internal import KVNodeCore
+internal import KVRedisCommands
+internal import KVState
+
+/// Runs the core's Redis jobs. A job first runs on the event loop. If it needs a record from disk,
+/// runs a script or takes long, it runs again in the background. Call `run` only through the
+/// `WriteGate`.
+final class RedisScheduler<IO: NodeIO> {
+  private let runner: CoreRunner<IO>
+  private let machines: StateMachines<IO.Store>
+  private let scripts: (any ScriptEngine)?
+
+  init(_ runner: CoreRunner<IO>, _ machines: StateMachines<IO.Store>, scripts: (any ScriptEngine)?)
+  {
+    (self.runner, self.machines, self.scripts) = (runner, machines, scripts)
+  }
+
+  /// The core has failed the calls of a group that is no longer open.
+  func run(_ job: RedisJob) throws(StorageError) {
+    guard let inline = try prepare(job, isInline: true) else { return }
+    if let outcome = try inline() { return runner.step(.executed(job.number, job.group, outcome)) }
+    guard let work = try prepare(job, isInline: false) else { return }
+    runner.inBackground(.redis, work) { [runner] (outcome) throws(StorageError) in
+      guard let outcome else { throw .misuse("a Redis job of \(job.group) could not read a view") }
+      runner.step(.executed(job.number, job.group, outcome))
+    }
+  }
+
+  /// The work returns `nil` if it would block.
+  private func prepare(_ job: RedisJob, isInline: Bool) throws(StorageError)
+    -> (() throws(StorageError) -> RedisJob.Outcome?)?
+  {
+    guard let (reader, context, answers) = try machines.begin(job, isInline: isInline) else {
+      return nil
+    }
+    return { [scripts] () throws(StorageError) in
+      var calls = CallRunner(Dataset(reader, context, scripts: scripts))
+      do throws(ReadFailure) {
+        return try calls.run(job.calls, answers: answers)
+      } catch {
+        if case .storage(let error) = error { throw error }
+        return nil
+      }
+    }
+  }
+}
