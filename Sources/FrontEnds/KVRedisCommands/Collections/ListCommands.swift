@@ -130,7 +130,7 @@ enum ListCommands {
     if kept.isEmpty {
       // The pages are reclaimed in the background, so the list may have any size.
       try dataset.delete(arguments[1])
-    } else {
+    } else if kept.count < list.tree.count {
       try list.tree.remove(ranks: kept.upperBound..<list.tree.count)
       try list.tree.remove(ranks: 0..<kept.lowerBound)
       try list.save()

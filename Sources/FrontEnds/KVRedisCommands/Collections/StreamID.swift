@@ -21,7 +21,9 @@ struct StreamID: Comparable {
     guard text.count <= Self.textBytes else { throw Self.invalid }
     let parts = text.array.split(
       separator: UInt8(ascii: "-"), maxSplits: 1, omittingEmptySubsequences: false)
-    let numbers = parts.compactMap { UInt64(String(decoding: $0.drop { $0 == 32 }, as: UTF8.self)) }
+    let numbers = parts.compactMap { part in
+      UInt64(String(decoding: part.drop { $0 == 32 || (9...13).contains($0) }, as: UTF8.self))
+    }
     guard numbers.count == parts.count else { throw Self.invalid }
     self.init(numbers[0], numbers.count == 2 ? numbers[1] : sequence)
   }
