@@ -15,7 +15,7 @@ struct ExtendedFloat {
   private static var fractionDigits: Int { 17 }
 
   private var isNegative = false
-  private var isInfinite = false
+  private(set) var isInfinite = false
   /// The absolute value is `significand` times 2 to the power of `exponent`.
   private var significand = Natural()
   private var exponent = 0

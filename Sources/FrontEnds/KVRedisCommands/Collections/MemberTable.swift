@@ -1,0 +1,215 @@
+internal import KVBase
+internal import KVCommand
+
+/// The members of a hash, a set or a sorted set.
+///
+/// A key of the collection's tree is a 6-byte hash of the member, followed by the member. A scan
+/// cursor is such a hash, so it needs no state and is below 2^53, as JavaScript clients require. A
+/// sorted set has a second tree, whose keys are the encoded score followed by the member.
+struct MemberTable {
+  struct Entry {
+    let member: Bytes
+    /// The value of a field, the result of `Score.stored`, or empty in a set.
+    let value: Bytes
+  }
+
+  private static var hashBytes: Int { 6 }
+  /// A scan returns all members of a table up to this size at once, as Valkey does.
+  private static var smallCount: Int { 128 }
+  /// The memory that a collected member needs in addition to its bytes.
+  static var entryOverhead: Int { 96 }
+
+  let kind: CollectionHead.Kind
+  private let key: Bytes
+  private let stored: StoredCollection
+  private let dataset: Dataset
+
+  static func open(_ key: Bytes, _ kind: CollectionHead.Kind, in dataset: Dataset)
+    throws(CommandError) -> Self?
+  {
+    try StoredCollection.open(key, kind, in: dataset).map {
+      Self(kind: kind, key: key, stored: $0, dataset: dataset)
+    }
+  }
+
+  /// The table is empty if the key is absent. Only `save` creates the key.
+  static func openOrEmpty(_ key: Bytes, _ kind: CollectionHead.Kind, in dataset: Dataset)
+    throws(CommandError) -> Self
+  {
+    let stored = try StoredCollection.openOrCreate(key, kind, in: dataset)
+    return Self(kind: kind, key: key, stored: stored, dataset: dataset)
+  }
+
+  /// Replaces the key by distinct members, or deletes it if there are none.
+  static func store(
+    _ entries: [Entry], at key: Bytes, _ kind: CollectionHead.Kind, in dataset: Dataset
+  ) throws(CommandError) {
+    guard !entries.isEmpty else {
+      try dataset.delete(key)
+      return
+    }
+    try dataset.chargeSorting(entries.lazy.map(\.member))
+    let stored = StoredCollection(key, kind, in: dataset)
+    // Insertion in key order fills the pages.
+    for (name, value) in entries.map({ (hashed($0.member), $0.value) }).sorted(by: <) {
+      try stored.tree.set(name, to: value)
+    }
+    if kind == .zset {
+      for name in entries.map({ orderKey($0.value, $0.member) }).sorted() {
+        try stored.order.set(name, to: Bytes())
+      }
+    }
+    try stored.save()
+  }
+
+  var count: Int { stored.tree.count }
+
+  func value(of member: Bytes) throws(CommandError) -> Bytes? {
+    try stored.tree.value(of: Self.hashed(member))
+  }
+
+  func set(_ member: Bytes, to value: Bytes) throws(CommandError) {
+    let old = try stored.tree.set(Self.hashed(member), to: value)
+    if kind == .zset {
+      if let old { try stored.order.remove(Self.orderKey(old, member)) }
+      try stored.order.set(Self.orderKey(value, member), to: Bytes())
+    }
+  }
+
+  /// Returns the old value.
+  @discardableResult func remove(_ member: Bytes) throws(CommandError) -> Bytes? {
+    guard let old = try stored.tree.remove(Self.hashed(member)) else { return nil }
+    if kind == .zset { try stored.order.remove(Self.orderKey(old, member)) }
+    return old
+  }
+
+  /// Call it only after a change. It deletes the key if no member is left.
+  func save() throws(CommandError) { try stored.save() }
+
+  // MARK: Hash order
+
+  /// Continues while `body` returns true.
+  func visit(from rank: Int = 0, _ body: (Entry) throws(CommandError) -> Bool) throws(CommandError)
+  {
+    try stored.tree.visit(rank..<count) { element throws(CommandError) in
+      try body(Self.entry(element))
+    }
+  }
+
+  func all() throws(CommandError) -> [Entry] { try stored.tree.elements(0..<count).map(Self.entry) }
+
+  /// Returns about `limit` members, and the next cursor, which is 0 at the end.
+  func scan(from cursor: UInt64, limit: Int) throws(CommandError) -> ([Entry], next: UInt64) {
+    guard cursor >> (8 * Self.hashBytes) == 0 else { return ([], 0) }
+    let start = try stored.tree.rank(of: Self.hashed(Bytes(), position: cursor)).rank
+    let limit = count <= Self.smallCount ? count : limit
+    var (entries, last, next) = ([Entry](), cursor, UInt64.zero)
+    try visit(from: start) { entry throws(CommandError) in
+      let position = Self.position(of: entry.member)
+      // A cursor cannot point between members with equal hashes.
+      guard entries.count < limit || position == last else {
+        next = position
+        return false
+      }
+      try hold(entry)
+      entries.append(entry)
+      last = position
+      return true
+    }
+    return (entries, next)
+  }
+
+  /// Picks up to `amount` distinct members. A negative amount is exact and allows repetitions.
+  func sample(_ amount: Int) throws(CommandError) -> [Entry] {
+    guard amount < count else { return try all() }
+    guard count > 0 else { return [] }
+    // Charging for all picks first makes a huge amount fail at once.
+    try dataset.charge(1024 * min(abs(amount), 1 << 32))
+    // This is a Fisher-Yates shuffle of the ranks that stores only the displaced ones.
+    var displaced: [Int: Int] = [:]
+    var entries: [Entry] = []
+    for step in 0..<abs(amount) {
+      let first = amount < 0 ? 0 : step
+      let slot = first + Int(dataset.random.below(UInt64(count - first)))
+      let entry = Self.entry(try stored.tree.element(at: displaced[slot] ?? slot))
+      if amount > 0 { displaced[slot] = displaced[first] ?? first }
+      try hold(entry)
+      entries.append(entry)
+    }
+    return entries
+  }
+
+  /// Removes random members, and saves the table.
+  func popSample(_ amount: Int) throws(CommandError) -> [Entry] {
+    let entries = try sample(amount)
+    guard !entries.isEmpty else { return [] }
+    if entries.count == count {
+      try dataset.delete(key)
+    } else {
+      for entry in entries { try remove(entry.member) }
+      try save()
+    }
+    return entries
+  }
+
+  // MARK: Score order
+
+  /// The number of members that sort before this encoded score and member.
+  func rank(score: Bytes, member: Bytes) throws(CommandError) -> Int {
+    try stored.order.rank(of: Self.orderKey(score, member)).rank
+  }
+
+  func entries(ranks: Range<Int>, descending: Bool = false) throws(CommandError) -> [Entry] {
+    try stored.order.elements(ranks, descending: descending).map {
+      Entry(member: $0.key[Score.bytes..<$0.key.count], value: $0.key[0..<Score.bytes])
+    }
+  }
+
+  /// Removes the members, and saves the table.
+  func remove(ranks: Range<Int>) throws(CommandError) {
+    guard !ranks.isEmpty else { return }
+    guard ranks.count < count else {
+      try dataset.delete(key)
+      return
+    }
+    for entry in try entries(ranks: ranks) { try stored.tree.remove(Self.hashed(entry.member)) }
+    try stored.order.remove(ranks: ranks)
+    try save()
+  }
+
+  // MARK: Keys of the trees
+
+  private func hold(_ entry: Entry) throws(CommandError) {
+    try dataset.hold(Self.entryOverhead + entry.member.count + entry.value.count)
+  }
+
+  private static func entry(_ element: Tree.Element) -> Entry {
+    Entry(member: element.key[hashBytes..<element.key.count], value: element.value)
+  }
+
+  private static func position(of member: Bytes) -> UInt64 {
+    XXH3.hash(member) >> (64 - 8 * hashBytes)
+  }
+
+  private static func hashed(_ member: Bytes, position: UInt64? = nil) -> Bytes {
+    var writer = ByteWriter(capacity: 8 + member.count)
+    writer.append((position ?? Self.position(of: member)) << (64 - 8 * hashBytes))
+    writer.truncate(to: hashBytes)
+    writer.append(raw: member)
+    return writer.take()
+  }
+
+  private static func orderKey(_ score: Bytes, _ member: Bytes) -> Bytes {
+    var writer = ByteWriter(capacity: score.count + member.count)
+    writer.append(raw: score)
+    writer.append(raw: member)
+    return writer.take()
+  }
+}
+
+extension Dataset {
+  func chargeSorting(_ members: some Collection<Bytes>) throws(CommandError) {
+    let depth = Int.bitWidth - members.count.leadingZeroBitCount
+    try charge(depth * members.reduce(0) { $0 + 64 + $1.count })
+  }
+}
