@@ -1,16 +1,14 @@
 """Three nodes and Valkey 9 give the same replies to the same random commands.
 
 Several connections take turns, in RESP2 and RESP3, with pipelines, MULTI and WATCH. Replies must be
-equal byte for byte, errors included. The exceptions are the order of keys and the result of
-RANDOMKEY, and times may differ by 5 s. The commands avoid the differences that
-docs/reference/redis-compatibility.md lists.
+equal byte for byte, errors included. The exceptions are unspecified orders and random choices, and
+times may differ by 5 s. The commands avoid the differences that
+docs/reference/redis-compatibility.md lists. They come from the modules valkey_*.py.
 """
 
 import random
 import time
 from collections import Counter, deque
-from collections.abc import Sequence
-from functools import cache
 from pathlib import Path
 
 import pytest
@@ -24,162 +22,33 @@ from System.processes import (
 )
 from System.resp import RawReply, RESPClient
 from System.tools import skip_outside_ci, valkey_server
+from System.valkey_members import Hashes, Sets, SortedSets
+from System.valkey_strings import Bits, Strings
+from System.valkey_templates import Family, Request, templates, words
 
 pytestmark = pytest.mark.valkey
 
-Request = list[bytes]
-
 CONNECTIONS = 4
-TOLERANCE_SECONDS = 5
-TIME_UNITS = {b"ttl": 1, b"expiretime": 1, b"pttl": 1000, b"pexpiretime": 1000}
-# A prime number of hours, below the limit of 100 years.
-EXPIRY_HOURS = 800_011
-
-KEYS = [*b"a b c ab abc user:1 user:2 {t}x [a] a*".split(), b"\xff\x00\r\n", b"k" * 4096]
-INTEGERS = [0, 1, -1, 2, 7, -40, 1000, 2**31, 2**63 - 1, 2**63 - 2, -(2**63), 1 - 2**63]
-NOT_INTEGERS = [b"", b" 1", b"1 ", b"+1", b"-0", b"01", b"1.0", b"x", b"%d" % 2**63]
-FLOATS = b"""0.1 -0.1 10.5 5.0e3 .5 1. +2 -0.0 1e-17 5e-18 1e30 0x1.8p1 0X.8 1e4932 -1e4932 1e4933
-    1e-4940 1e-4960 0e99999 3.814697265625e-6 18446744073709551617 inf -Infinity nan 1e 0x . -"""
-TEXTS = [b"", b"v", b"w", b"hello world", b"\x00\xff\r\n", b"long" * 200]
-OPTIONS = b"nx xx gt lt get keepttl persist replace junk".split()
-
-# In a template, an upper-case word is a method of `Generator` that returns arguments. A word that
-# ends in `?` is optional, and one that ends in `+` is repeated.
-TEMPLATES = """
-    get KEY | get KEY | mget KEY+ | strlen KEY | type KEY | exists KEY+ | touch KEY+
-    getrange KEY INDEX INDEX | substr KEY INDEX INDEX | setrange KEY OFFSET VALUE | append KEY VALUE
-    set KEY VALUE | set KEY INTEGER | set KEY VALUE SET_OPTION+ | set KEY VALUE SET_OPTION+
-    set KEY VALUE EXPIRY | setnx KEY VALUE | getset KEY VALUE | setex KEY SECONDS VALUE
-    psetex KEY MILLISECONDS VALUE | mset PAIR+ | msetnx PAIR+ | msetex PAIRS SET_OPTION? EXPIRY?
-    incr KEY | decr KEY | incrby KEY INTEGER | decrby KEY INTEGER | incrbyfloat KEY NUMBER
-    getex KEY EXPIRY? OPTION? | getex KEY persist | getdel KEY | del KEY+ | unlink KEY+
-    delifeq KEY VALUE | ttl KEY | pttl KEY | expiretime KEY | pexpiretime KEY | persist KEY
-    expire KEY SECONDS CONDITION? CONDITION? | pexpire KEY MILLISECONDS CONDITION?
-    expireat KEY AT_SECONDS CONDITION? | pexpireat KEY AT_MILLISECONDS CONDITION?
-    rename KEY KEY | renamenx KEY KEY | copy KEY KEY replace? | copy KEY KEY COPY_OPTION?
-    ping VALUE? | echo VALUE
-"""
-DATABASE_TEMPLATES = """
-    keys PATTERN | keys PATTERN | dbsize | randomkey | scan 0 SCAN_OPTION? SCAN_OPTION?
-    scan 0 match PATTERN | scan junk | select DATABASE | exec | discard | unwatch | watch
-    nosuchcommand OPTION? OPTION?
-"""
+FAMILIES: list[type[Family]] = [Strings, Bits, Hashes, Sets, SortedSets]
+CURSOR_POSITIONS = {b"scan": 1, b"hscan": 2, b"sscan": 2, b"zscan": 2}
 
 
-@cache
-def templates(text: str) -> list[str]:
-    return [part.strip() for line in text.strip().splitlines() for part in line.split("|")]
+class Generator(Family):
+    """Combines the commands of all families into pipelines and transactions."""
 
-
-def words(*values: object) -> Request:
-    return [value if isinstance(value, bytes) else str(value).encode() for value in values]
-
-
-class Generator:
     def __init__(self, seed: int) -> None:
-        self.random = random.Random(seed)
-        self.hours = 1
-
-    def chance(self, probability: float) -> bool:
-        return self.random.random() < probability
-
-    def pick(self, choices: Sequence[object]) -> Request:
-        return words(self.random.choice(choices))
-
-    def expand(self, *choices: str) -> Request:
-        result = []
-        for word in self.random.choice(choices).split():
-            counts = {"?": (0, 1), "+": (1, 3)}.get(word[-1], (1, 1))
-            name = word.rstrip("?+")
-            for _ in range(self.random.randint(*counts)):
-                if name.isupper():
-                    result += getattr(self, name.lower())()
-                else:
-                    result += self.pick([name, name.upper(), name.title()])
-        return result
-
-    def key(self) -> Request:
-        return self.pick(KEYS)
-
-    def integer(self) -> Request:
-        return self.pick(NOT_INTEGERS if self.chance(0.1) else INTEGERS)
-
-    def number(self) -> Request:
-        if self.chance(0.4):
-            return self.pick(FLOATS.split()) if self.chance(0.8) else self.integer()
-        digits = self.random.randint(-(10**25), 10**25) // 10 ** self.random.randint(0, 24)
-        return words(f"{digits}e{self.random.randint(-30, 5)}")
-
-    def value(self) -> Request:
-        return self.pick(TEXTS) if self.chance(0.6) else self.expand("INTEGER", "NUMBER")
-
-    def pair(self) -> Request:
-        return self.key() + self.value()
-
-    def pairs(self) -> Request:
-        pairs = self.expand("PAIR+")
-        return (self.pick([0, -1, 99, "x"]) if self.chance(0.1) else words(len(pairs) // 2)) + pairs
-
-    def index(self) -> Request:
-        return self.integer() if self.chance(0.2) else self.pick(range(-14, 14))
-
-    def offset(self) -> Request:
-        return self.pick([*range(-1, 14), 2000, "x"])
-
-    def instant(self, unit: int, origin: int) -> Request:
-        """Times are hours apart, so the outcome of GT and LT does not depend on the clocks."""
-        if self.chance(0.15):
-            past_or_overflow = [1] if origin else [2**63 - 1]
-            return self.pick([0, -1, -(2**63), *past_or_overflow, *NOT_INTEGERS[:3]])
-        self.hours = self.hours * 48_271 % EXPIRY_HOURS
-        return words((origin + 3600 * self.hours) * unit)
-
-    def seconds(self) -> Request:
-        return self.instant(1, 0)
-
-    def milliseconds(self) -> Request:
-        return self.instant(1000, 0)
-
-    def at_seconds(self) -> Request:
-        return self.instant(1, int(time.time()))
-
-    def at_milliseconds(self) -> Request:
-        return self.instant(1000, int(time.time()))
-
-    def expiry(self) -> Request:
-        return self.expand(
-            "ex SECONDS", "px MILLISECONDS", "exat AT_SECONDS", "pxat AT_MILLISECONDS"
-        )
-
-    def option(self) -> Request:
-        return self.pick(OPTIONS)
-
-    def condition(self) -> Request:
-        return self.expand("nx", "xx", "gt", "lt", "OPTION")
-
-    def set_option(self) -> Request:
-        return self.expand("nx", "xx", "get", "keepttl", "ifeq VALUE", "EXPIRY", "OPTION")
-
-    def copy_option(self) -> Request:
-        return self.expand("db", "db 16", "db -1", "db junk", "db 4294967296", "OPTION")
-
-    def scan_option(self) -> Request:
-        return self.expand(
-            "count OFFSET", "match PATTERN", "type string", "type hash", "type junk", "novalues"
-        )
-
-    def database(self) -> Request:
-        return self.pick([0, 0, 0, 0, 0, 1, 15, 16, -1, "x"])
-
-    def pattern(self) -> Request:
-        parts = ["*", "*", "*", "?", "a", "b", "user:", "[a-c]", "[^a]", *"[]^-\\"]
-        return words("".join(self.random.choices(parts, k=self.random.randint(1, 4))))
+        super().__init__(random.Random(seed))
+        self.families = [family(self.random) for family in FAMILIES]
+        self.weighted = [family for family in self.families for _ in range(family.WEIGHT)]
 
     def command(self) -> Request:
-        request = self.expand(*templates(TEMPLATES))
-        if self.chance(0.03):
-            return request[:-1] if len(request) > 1 and self.chance(0.6) else [*request, b"junk"]
-        return request
+        return self.random.choice(self.weighted).command()
+
+    def agree(self, valkey: RESPClient, request: Request, ours: RawReply, theirs: RawReply) -> bool:
+        return any(family.agree(valkey, request, ours, theirs) for family in self.families)
+
+    def key(self) -> Request:
+        return self.random.choice(self.weighted).key()
 
     def transaction(self) -> list[Request]:
         watch = [self.expand("watch KEY+") for _ in range(self.random.choice([0, 1, 1, 2]))]
@@ -193,32 +62,37 @@ class Generator:
 
     def plan(self) -> list[Request]:
         """Return the next requests of a connection. They leave no transaction or watch open."""
-        if self.chance(0.002):
+        if self.chance(0.0005):
             return [self.expand("flushdb", "flushdb async", "flushall sync", "flushdb junk")]
-        if self.chance(0.03):
-            return [self.expand(*templates(DATABASE_TEMPLATES))]
+        family = self.random.choice(self.weighted)
+        if family.SOLITARY and self.chance(0.15):
+            return [family.expand(*templates(family.SOLITARY))]
         if self.chance(0.15):
             return self.transaction()
         return [self.command() for _ in range(self.random.choice([1, 1, 1, 2, 8]))]
 
 
 def finish_scan(server: RESPClient, request: Request, reply: RawReply) -> RawReply:
-    """Follow the cursor to the end, and return all keys in the form of a reply to KEYS."""
-    keys = []
+    """Follow the cursor to the end, and return the distinct results in order."""
+    name = request[0].lower()
+    position = CURSOR_POSITIONS[name]
+    is_bare = {b"novalues", b"noscores"} & {word.lower() for word in request}
+    width = 2 if name in (b"hscan", b"zscan") and not is_bare else 1
+    found: set[tuple[RawReply, ...]] = set()
     while reply[0] == b"*":
         (_, cursor), (_, page) = reply[1]
-        keys += page
+        found.update(tuple(page[at : at + width]) for at in range(0, len(page), width))
         if cursor == b"0":
-            return b"*", list(set(keys))
-        (reply,) = server.exchange([["scan", cursor, *request[2:]]])
+            return b"*", [item for group in sorted(found) for item in group]
+        (reply,) = server.exchange([[*request[:position], cursor, *request[position + 1 :]]])
     return reply
 
 
 class Session:
     """A connection to each server, with the state that both should have."""
 
-    def __init__(self, ours: RESPClient, valkey: RESPClient) -> None:
-        self.ours, self.valkey = ours, valkey
+    def __init__(self, ours: RESPClient, valkey: RESPClient, generator: Generator) -> None:
+        self.ours, self.valkey, self.generator = ours, valkey, generator
         self.plan: deque[Request] = deque()
         self.queued: list[Request] = []
         self.watched: set[bytes] = set()
@@ -228,10 +102,10 @@ class Session:
         replies = self.valkey.exchange(requests)
         for request, ours, theirs in zip(requests, self.ours.exchange(requests), replies):
             name = request[0].lower()
-            if name == b"scan":
+            if name in CURSOR_POSITIONS:
                 ours = finish_scan(self.ours, request, ours)
                 theirs = finish_scan(self.valkey, request, theirs)
-            if not self.agree(name, ours, theirs):
+            if not self.agree(request, ours, theirs):
                 raise Failure(f"{show(request)}\nkvstore: {show(ours)}\nValkey:  {show(theirs)}")
             if theirs == (b"", b"+QUEUED"):
                 self.queued.append(request)
@@ -243,19 +117,12 @@ class Session:
                 self.database = request[1]
         return replies
 
-    def agree(self, name: bytes, ours: RawReply, theirs: RawReply) -> bool:
+    def agree(self, request: Request, ours: RawReply, theirs: RawReply) -> bool:
         if ours == theirs or ours[0] != theirs[0]:
             return ours == theirs
-        if name == b"exec" and ours[0] == b"*" and len(ours[1]) == len(theirs[1]):
-            return all(map(self.agree, (r[0].lower() for r in self.queued), ours[1], theirs[1]))
-        if name in (b"keys", b"scan") and ours[0] == b"*":
-            return sorted(ours[1]) == sorted(theirs[1])
-        if name == b"randomkey" and ours[0] == b"$":
-            return self.valkey.call("exists", ours[1]) == 1
-        if name in TIME_UNITS and ours[1][:1] == theirs[1][:1] == b":":
-            a, b = int(ours[1][1:]), int(theirs[1][1:])
-            return min(a, b) >= 0 and abs(a - b) <= TOLERANCE_SECONDS * TIME_UNITS[name]
-        return False
+        if request[0].lower() == b"exec" and ours[0] == b"*" and len(ours[1]) == len(theirs[1]):
+            return all(map(self.agree, self.queued, ours[1], theirs[1]))
+        return self.generator.agree(self.valkey, request, ours, theirs)
 
 
 def show(value: object) -> str:
@@ -264,9 +131,9 @@ def show(value: object) -> str:
 
 
 class Comparison:
-    def __init__(self, sessions: list[Session], seed: int) -> None:
+    def __init__(self, sessions: list[Session]) -> None:
         self.control, *self.sessions = sessions
-        self.generator = Generator(seed)
+        self.generator = self.control.generator
         self.counts: Counter[str] = Counter()
         self.history: deque[tuple[int, Request]] = deque(maxlen=40)
 
@@ -292,7 +159,8 @@ class Comparison:
         Only Valkey aborts a transaction for that, after which the servers' data would differ.
         """
         arguments = {argument for request in requests for argument in request[1:]}
-        if len(requests) == 1 and not {b"exat", b"pxat"} & {a.lower() for a in arguments}:
+        is_compound = len(requests) > 1 or requests[0][0].lower().startswith(b"eval")
+        if not is_compound and not {b"exat", b"pxat"} & {a.lower() for a in arguments}:
             return
         watched = {key for s in self.sessions if s.database == database for key in s.watched}
         for key in sorted(arguments & watched):
@@ -305,7 +173,10 @@ class Comparison:
         """The random commands use only times that do not elapse during the run."""
         self.control.exchange([words("set", "brief", 1, "px", 100), words("set", "renewed", 1)])
         self.control.exchange([words("pexpire", "renewed", 100)])
+        self.control.exchange([words("sadd", "members", *range(300))])
+        self.control.exchange([words("pexpire", "members", 100)])
         time.sleep(1)
+        self.control.exchange([words("sadd", "members", 1), words("scard", "members")])
         for name in ("get", "ttl", "exists", "incr", "ttl", "del"):
             self.control.exchange([words(name, "brief"), words(name, "renewed")])
 
@@ -320,10 +191,12 @@ class Comparison:
                 raise Failure(f"after {self.counts['commands']} commands: {failure}") from None
 
 
-def connect(cluster: Cluster, valkey: Path) -> list[Session]:
+def connect(cluster: Cluster, valkey: Path, generator: Generator) -> list[Session]:
     """Start the servers, and return the control session and the others."""
     valkey_port = cluster.port(0, REDIS)
     flags = ["--bind", HOST, "--port", valkey_port, "--save", "", "--dir", cluster.folder]
+    # Valkey checks the timeouts of blocking commands at this frequency.
+    flags += ["--hz", 500]
     # The log proves that the port is this server's, which matters because the run flushes it.
     cluster.start(valkey, *flags, ready="Ready to accept")
     cluster.start_all()
@@ -335,7 +208,7 @@ def connect(cluster: Cluster, valkey: Path) -> list[Session]:
         ]
         for connection in pair if number % 2 else []:
             assert connection.exchange([["hello", 3]])[0][0] == b"%"
-        sessions.append(Session(*pair))
+        sessions.append(Session(pair[0], pair[1], generator))
     return sessions
 
 
@@ -346,7 +219,7 @@ def test_same_replies(programs, port, is_short, seed):
     version = run(valkey, "--version").partition(" v=")[2].partition(" ")[0]
     assert version.startswith("9."), f"{valkey} has version '{version}'; install Valkey 9.1"
     with Cluster(programs, port, has_redis=True) as cluster:
-        comparison = Comparison(connect(cluster, valkey), seed)
-        comparison.run(3000 if is_short else 100_000)
+        comparison = Comparison(connect(cluster, valkey, Generator(seed)))
+        comparison.run(3000 if is_short else 1_000_000)
         cluster.check()
     print(f"no differences from Valkey {version} with seed {seed}: {dict(comparison.counts)}")
