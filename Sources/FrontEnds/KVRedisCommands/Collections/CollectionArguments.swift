@@ -1,14 +1,6 @@
 internal import KVBase
 
 extension Bytes {
-  /// `message` is the error for a smaller number, and also for an argument that is not an integer.
-  func integer(atLeast minimum: Int, or message: String) throws(CommandError) -> Int {
-    guard let number = try? integer(), number >= minimum else {
-      throw CommandError("ERR \(message)")
-    }
-    return Int(number)
-  }
-
   /// Parses the timeout of a blocking command, which is in seconds. Returns `nil` for no limit.
   func timeoutMilliseconds() throws(CommandError) -> UInt64? {
     guard ExtendedFloat(self) != nil, let seconds = text.flatMap(Double.init) else {

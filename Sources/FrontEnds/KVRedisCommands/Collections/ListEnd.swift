@@ -111,22 +111,12 @@ enum ListEnd: String {
   private static func popMany(
     _ arguments: ArraySlice<Bytes>, timeout: Bytes?, _ dataset: Dataset
   ) throws(CommandError) -> RESPValue {
-    var rest = arguments
-    let number = try rest.removeFirst().integer(atLeast: 1, or: "numkeys should be greater than 0")
-    guard number < rest.count else { throw .syntax }
-    let keys = rest.prefix(number)
-    rest.removeFirst(number)
-    let end = try Self(rest.removeFirst())
-    var count = 1
-    if let option = rest.popFirst() {
-      guard option.keyword == "count", let value = rest.popFirst() else { throw .syntax }
-      count = try value.integer(atLeast: 1, or: "count should be greater than 0")
-    }
-    guard rest.isEmpty else { throw .syntax }
+    let pop = try MultiPop(arguments, ends: (left.rawValue, right.rawValue))
+    let end = pop.highest ? right : left
     _ = try timeout?.timeoutMilliseconds()
-    for key in keys {
+    for key in pop.keys {
       guard let list = try StoredCollection.open(key, .list, in: dataset) else { continue }
-      let values = try end.take(count, from: list)
+      let values = try end.take(pop.count, from: list)
       if timeout != nil { dataset.undo.append([end.pushName, key] + values.reversed()) }
       return .array([.bulk(key), .array(values.map(RESPValue.bulk))])
     }

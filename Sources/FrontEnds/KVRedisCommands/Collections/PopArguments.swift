@@ -19,21 +19,23 @@ extension [Bytes] {
   }
 }
 
-/// The arguments of `ZMPOP`, starting at the number of keys.
+/// The arguments of `ZMPOP` or `LMPOP`, starting at the number of keys.
 struct MultiPop {
   let keys: ArraySlice<Bytes>
   let highest: Bool
   private(set) var count = 1
 
-  init(_ arguments: ArraySlice<Bytes>) throws(CommandError) {
+  init(_ arguments: ArraySlice<Bytes>, ends: (low: String, high: String) = ("min", "max"))
+    throws(CommandError)
+  {
     var rest = arguments
     let number = try rest.removeFirst().integer(atLeast: 1, or: "numkeys should be greater than 0")
     guard number < rest.count else { throw .syntax }
     keys = rest.prefix(number)
     rest.removeFirst(number)
     let end = rest.removeFirst().keyword
-    guard end == "min" || end == "max" else { throw .syntax }
-    highest = end == "max"
+    guard end == ends.low || end == ends.high else { throw .syntax }
+    highest = end == ends.high
     if rest.count >= 2, rest.first?.keyword == "count" {
       rest.removeFirst()
       count = try rest.removeFirst().integer(atLeast: 1, or: "count should be greater than 0")

@@ -47,7 +47,7 @@ final class StoredCollection {
     try open(key, kind, in: dataset) ?? StoredCollection(key, kind, in: dataset)
   }
 
-  /// A collection with a fixed ID and without a key or grants. Its row 0 holds the body of its head.
+  /// A collection with a fixed ID and no key or grants. Its row 0 holds the body of its head.
   static func system(_ id: UInt64, in dataset: Dataset) throws(CommandError) -> StoredCollection {
     guard let body = try dataset.page(0, of: id) else {
       return StoredCollection(nil, .hash, rows: TreeRows(in: dataset, id: id))

@@ -120,17 +120,18 @@ enum StreamCommands {
     let options = try StreamReadOptions(arguments)
     var results: [(RESPValue, RESPValue)] = []
     for (key, id) in zip(options.keys, options.ids) {
-      let tree = try StoredCollection.open(key, .stream, in: dataset)?.tree
+      let stream = try StoredCollection.open(key, .stream, in: dataset)
       guard id != ">" else {
         throw CommandError(
           "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group>"
             + " <consumer> option.")
       }
       guard id != "$" else { continue }
-      let seen = id == "+" ? nil : try StreamID(parsing: id)
-      guard let tree, tree.count > 0 else { continue }
-      var first = tree.count - 1
-      if let seen { first = try rank(after: seen, in: tree) }
+      var seen = id == "+" ? .zero : try StreamID(parsing: id)
+      guard let stream else { continue }
+      // As in Valkey, `+` finds nothing if the entry with the highest ID was deleted.
+      if id == "+" { seen = try StreamID(stored: stream.extra).previous ?? .zero }
+      let (tree, first) = (stream.tree, try rank(after: seen, in: stream.tree))
       let elements = try tree.elements((first..<tree.count).prefix(options.count))
       if !elements.isEmpty { results.append((.bulk(key), try entries(elements, dataset))) }
     }

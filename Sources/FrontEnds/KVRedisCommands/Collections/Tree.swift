@@ -137,8 +137,8 @@ final class Tree {
     return position
   }
 
-  /// The rank `count` is the place after the last element. Callers derive ranks from stored data, so
-  /// a rank that is out of range indicates damage.
+  /// The rank `count` is the place after the last element. Callers derive ranks from stored data,
+  /// so a rank that is out of range indicates damage.
   private func find(rank: Int) throws(CommandError) -> Position {
     guard rank >= 0, rank <= count else { throw .damagedCollection }
     var position = Position(node: root, rank: rank)

@@ -2,7 +2,7 @@ internal import KVBase
 
 /// Writes a changed node of a `Tree` and its ancestors, and splits and merges them.
 ///
-/// An inner node has at least `minimumFanOut` children, unless it is the first or last of its level.
+/// An inner node has at least `minimumFanOut` children, unless it is first or last in its level.
 /// That exception lets a queue fill each node at one end, and drain it at the other end without
 /// touching a sibling.
 struct TreeBalancer {
