@@ -110,6 +110,9 @@ let package = Package(
       providers: [.apt(["libssl-dev"])]),
     .systemLibrary(name: "CMalloc", path: "Sources/System/CMalloc"),
     .systemLibrary(name: "CStatx", path: "Sources/System/CStatx"),
+    .target(
+      name: "CLuaSandbox", path: "Sources/System/CLuaSandbox",
+      linkerSettings: ["lua5.1", "lua5.1-cjson", "lua5.1-bitop"].map { .linkedLibrary($0) }),
     .systemLibrary(name: "CEpoll", path: "Jepsen-lite/CEpoll"),
     // Layer 1.
     library("KVBase", in: .base, ["CXXHash"]),
@@ -152,6 +155,7 @@ let package = Package(
     library("KVCertificates", in: .tools, ["KVCommand", "KVFiles", "KVTLS", "COpenSSL"]),
     library("KVDriver", in: .node, ["KVNodeCore", "KVMetrics"]),
     library("KVTracing", in: .node, ["KVLoop", "KVMetrics", "CCurl"]),
+    library("KVLua", in: .node, ["KVRedisCommands", "CLuaSandbox", "COpenSSL"]),
     library("KVMigration", in: .storage, ["KVRocks", "KVFiles", "KVPlacement"]),
     library(
       "KVServer", in: .node,
@@ -247,6 +251,7 @@ let package = Package(
     tests("KVWatchTests", in: .node, ["KVWatch"]),
     tests("KVLoopTests", in: .network, ["KVLoop", "KVWire", "TestSupport"]),
     tests("KVTracingTests", in: .node, ["KVTracing", "TestSupport"]),
+    tests("KVLuaTests", in: .node, ["KVLua"]),
     tests("KVHTTPTests", in: .network, ["KVHTTP", "TestSupport"]),
     tests("KVServerTests", in: .node, ["KVServer", "KVCertificates", "KVClient", "TestSupport"]),
     tests("KVRESPTests", in: .network, ["KVRESP"]),

@@ -3,6 +3,7 @@ enum Layers {
   static let table: [(module: String, imports: [String])] = [
     ("CRocksDB", []), ("CLibUV", []), ("CXXHash", []), ("CMalloc", []), ("CStatx", []),
     ("CEpoll", []), ("CCurl", []), ("CMicroHTTPD", []), ("COpenSSL", []), ("CNGHTTP2", []),
+    ("CLuaSandbox", []),
     ("KVBase", ["CXXHash"]),
     ("KVText", []),
     ("KVMetrics", []),
@@ -36,6 +37,7 @@ enum Layers {
     ("KVBackup", ["KVState", "KVLog"]),
     ("KVDriver", ["KVNodeCore", "KVMetrics"]),
     ("KVTracing", ["KVLoop", "KVMetrics", "CCurl"]),
+    ("KVLua", ["KVRedisCommands", "CLuaSandbox", "COpenSSL"]),
     ("KVMigration", ["KVRocks", "KVFiles", "KVPlacement"]),
     (
       "KVServer",
@@ -100,7 +102,7 @@ enum Layers {
     "JepsenRun",
     "JepsenHistory", "JepsenNetwork", "JepsenFaults", "JepsenReport", "JepsenTransactions",
     "kvnode", "kvctl", "kvbench", "jepsen-lite", "KVCertificates", "KVEtcdImport",
-    "KVTracing", "KVTLS", "KVRedis",
+    "KVTracing", "KVTLS", "KVRedis", "KVLua",
   ]
   private static let systemLibraries: Set<String> = ["Glibc", "Musl", "Darwin", "Dispatch"]
 

@@ -47,7 +47,7 @@ package final class Dataset {
 
   let context: Context
   let reader: any DatabaseReader
-  let scripts: (any ScriptEngine)?
+  private let scripts: (any ScriptEngine)?
   private(set) var entry: RedisEntry
   /// The settings of the current call. A script changes the protocol for its own commands.
   var isRESP3 = false
@@ -106,7 +106,8 @@ package final class Dataset {
       let reply = try body(arguments, self)
       if changes > before {
         entry.addsData = entry.addsData || spec.addsData
-      } else if spec.isWrite, rights != nil, case let keys = spec.keys(in: arguments),
+      } else if spec.isWrite, !spec.runsScript, rights != nil,
+        case let keys = spec.keys(in: arguments),
         let last = keys.last, !keys.contains(where: { permits(.write, $0) })
       {
         try require(.write, last)
@@ -146,6 +147,16 @@ package final class Dataset {
   /// Leaves the event loop.
   func requireBlockingThread() throws(CommandError) {
     if context.isInline { throw interrupt(.read(.wouldBlock)) }
+  }
+
+  /// Counts a script's CPU time. The script has its own limit, so only later commands can fail.
+  func count(microseconds: Int) { work += microseconds << 10 }
+
+  /// Leaves the event loop, because the engine blocks.
+  func scriptEngine() throws(CommandError) -> any ScriptEngine {
+    try requireBlockingThread()
+    guard let scripts else { throw CommandError("ERR this node has no Lua interpreter") }
+    return scripts
   }
 
   var effectBytes: Int {

@@ -1,0 +1,121 @@
+internal import CLuaSandbox
+internal import Glibc
+internal import KVBase
+internal import KVRESP
+
+/// A child process with one Lua state. It is killed when this object is released.
+///
+/// Only the thread that has taken it from the engine's pool may use it.
+final class LuaProcess: @unchecked Sendable {
+  /// The limit is on CPU time, so that a busy machine does not fail a short script.
+  private static var cpuMicroseconds: Int { 1_000_000 }
+  /// A read or write waits this long before the CPU time is checked again.
+  private static var timeoutMilliseconds: Int32 { 50 }
+  /// This limit ends a process that is stopped or gets no CPU time.
+  private static var timeouts: Int32 { 100 }
+  private static var headerBytes: Int { 4 }
+
+  let user: String
+  private var child = kv_lua_child()
+  /// Set once the process is reaped, after which its ID may belong to another process.
+  private var waitStatus: Int32?
+  private var buffer = [UInt8](repeating: 0, count: 64 << 10)
+  /// The process's CPU time at the start of the script and at the latest reading.
+  private var microseconds = (start: 0, latest: 0)
+  private var timeouts: Int32 = 0
+
+  init(user: String) throws(LuaFailure) {
+    var child = kv_lua_child()
+    let error = unsafe kv_lua_spawn(&child, Self.timeoutMilliseconds)
+    guard error == 0 else {
+      throw LuaFailure("cannot start the Lua process: \(unsafe String(cString: strerror(error)))")
+    }
+    (self.user, self.child) = (user, child)
+  }
+
+  deinit {
+    _ = end()
+    close(child.socket)
+    close(child.lifeline)
+  }
+
+  var isRunning: Bool {
+    var status: Int32 = 0
+    if waitStatus == nil, unsafe waitpid(child.process, &status, WNOHANG) != 0 {
+      waitStatus = status
+    }
+    return waitStatus == nil
+  }
+
+  /// The CPU time since `resetLimits`.
+  var usedMicroseconds: Int {
+    var time = timespec()
+    if waitStatus == nil, unsafe clock_gettime(child.clock, &time) == 0 {
+      microseconds.latest = time.tv_sec * 1_000_000 + time.tv_nsec / 1000
+    }
+    return microseconds.latest - microseconds.start
+  }
+
+  func resetLimits() {
+    microseconds.start += usedMicroseconds
+    timeouts = 0
+  }
+
+  func send(_ value: RESPValue, isRESP3: Bool = false) throws(LuaFailure) {
+    var message = [UInt8](repeating: 0, count: Self.headerBytes)
+    value.encode(into: &message, isRESP3: isRESP3)
+    let length = message.count - Self.headerBytes
+    for index in 0..<Self.headerBytes {
+      message[index] = UInt8(truncatingIfNeeded: length >> (24 - 8 * index))
+    }
+    var sent = 0
+    while sent < message.count {
+      sent += try transferred(
+        unsafe message[sent...].withUnsafeBytes {
+          unsafe Glibc.send(child.socket, $0.baseAddress, $0.count, Int32(MSG_NOSIGNAL))
+        })
+    }
+  }
+
+  func receive() throws(LuaFailure) -> Bytes {
+    var (message, total) = ([UInt8](), Self.headerBytes)
+    while message.count < total {
+      let capacity = buffer.count
+      let count = try transferred(unsafe recv(child.socket, &buffer, capacity, 0))
+      message += buffer[..<count]
+      guard message.count >= Self.headerBytes else { continue }
+      total = Self.headerBytes + Int(Bytes(message).load(UInt32.self, at: 0))
+      guard total <= KV_LUA_MESSAGE_BYTES else { throw .messageSize }
+    }
+    // The decoder rejects any bytes after the end of the message.
+    return Bytes(message)[Self.headerBytes..<message.count]
+  }
+
+  /// Checks the result of a read or write and the time limits. Returns the number of bytes.
+  private func transferred(_ result: Int) throws(LuaFailure) -> Int {
+    let error = result < 0 ? errno : 0
+    guard result > 0 || error == EAGAIN || error == EINTR else {
+      throw LuaFailure(waitStatus: end())
+    }
+    if error == EAGAIN { timeouts += 1 }
+    guard usedMicroseconds <= Self.cpuMicroseconds else {
+      throw LuaFailure("the script exceeded its time limit of \(Self.cpuMicroseconds / 1000) ms")
+    }
+    guard timeouts < Self.timeouts else {
+      throw LuaFailure("the Lua process stalled for \(timeouts * Self.timeoutMilliseconds) ms")
+    }
+    return max(result, 0)
+  }
+
+  /// Returns the wait status. The signal does not change that of a process that is exiting.
+  private func end() -> Int32 {
+    _ = usedMicroseconds
+    if isRunning {
+      var status: Int32 = 0
+      kill(child.process, SIGKILL)
+      while unsafe waitpid(child.process, &status, 0) < 0, errno == EINTR {}
+      waitStatus = status
+    }
+    return waitStatus ?? 0
+  }
+}

@@ -1,0 +1,133 @@
+// The child's main loop, which compiles and runs one script per request.
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "child.h"
+
+// The fixed positions on Lua's stack. The cache maps sources to compiled functions.
+enum { CACHE = 1, ERROR_HANDLER, REQUEST };
+// The elements of a request.
+enum { SOURCE = 1, KEYS, ARGV, SEED, SHOULD_RUN };
+// The cache is emptied if it has more scripts, or if it occupies more memory.
+enum { CACHED_SCRIPTS = 512, CACHED_BYTES = 8 << 20 };
+
+static size_t allocated_bytes;
+static int cached_scripts;
+
+static void *allocate(void *context, void *block, size_t old_size, size_t new_size) {
+  allocated_bytes -= old_size;
+  if (new_size == 0) {
+    free(block);
+    return NULL;
+  }
+  if (new_size > KV_LUA_MEMORY_BYTES - allocated_bytes) _exit(KV_LUA_EXIT_MEMORY);
+  allocated_bytes += new_size;
+  block = realloc(block, new_size);
+  if (block == NULL) _exit(KV_LUA_EXIT_MEMORY);
+  return block;
+}
+
+static int panic(lua_State *lua) { _exit(EXIT_FAILURE); }
+
+static void exhaust_budget(lua_State *lua, lua_Debug *frame) { _exit(KV_LUA_EXIT_INSTRUCTIONS); }
+
+// Turns a raised value into the text of an error reply, which names the script's line.
+static int describe_error(lua_State *lua) {
+  if (!lua_istable(lua, 1)) {
+    lua_getglobal(lua, "tostring");
+    lua_insert(lua, 1);
+    lua_call(lua, 1, 1);
+    lua_pushfstring(lua, "ERR %s", lua_tostring(lua, -1));
+  } else if (!kv_lua_push_field(lua, "err", LUA_TSTRING)) {
+    lua_pushliteral(lua, "ERR unknown error");
+  }
+  lua_Debug frame;
+  for (int level = 1; lua_getstack(lua, level, &frame); level++) {
+    lua_getinfo(lua, "Sl", &frame);
+    if (frame.currentline < 0) continue;
+    lua_pushfstring(lua, "%s script: on %s:%d.", lua_tostring(lua, -1), frame.source,
+                    frame.currentline);
+    break;
+  }
+  return 1;
+}
+
+// Pushes the script's function, or the compiler's error.
+static bool compile(lua_State *lua) {
+  lua_rawgeti(lua, REQUEST, SOURCE);
+  lua_pushvalue(lua, -1);
+  lua_rawget(lua, CACHE);
+  if (!lua_isnil(lua, -1)) return true;
+  size_t length;
+  const char *source = lua_tolstring(lua, -2, &length);
+  // Lua would load this as bytecode, which it does not verify.
+  if (*source == *LUA_SIGNATURE) {
+    lua_pushliteral(lua, "user_script:1: unexpected symbol near 'char(27)'");
+    return false;
+  }
+  if (luaL_loadbuffer(lua, source, length, "@user_script") != 0) return false;
+  lua_rawgeti(lua, REQUEST, SOURCE);
+  lua_pushvalue(lua, -2);
+  lua_rawset(lua, CACHE);
+  cached_scripts++;
+  return true;
+}
+
+static lua_Integer request_number(lua_State *lua, int position) {
+  lua_rawgeti(lua, REQUEST, position);
+  lua_Integer number = lua_tointeger(lua, -1);
+  lua_pop(lua, 1);
+  return number;
+}
+
+// Replaces the function on top of the stack by its result.
+static void run(lua_State *lua) {
+  lua_rawgeti(lua, REQUEST, KEYS);
+  lua_rawgeti(lua, REQUEST, ARGV);
+  kv_lua_set_arguments(lua);
+  srand(request_number(lua, SEED));
+  kv_lua_is_resp3 = false;
+  lua_sethook(lua, exhaust_budget, LUA_MASKCOUNT, KV_LUA_INSTRUCTIONS);
+  int status = lua_pcall(lua, 0, 1, ERROR_HANDLER);
+  if (status == LUA_ERRERR) lua_pushliteral(lua, "ERR error in error handling");
+  if (status != 0) kv_lua_wrap(lua, "err");
+  lua_pushnil(lua);
+  lua_pushnil(lua);
+  kv_lua_set_arguments(lua);
+}
+
+// Lua 5.1 does not collect garbage when an allocation fails, so the next script must find little.
+static void clean_up(lua_State *lua) {
+  lua_settop(lua, ERROR_HANDLER);
+  kv_lua_restore_settings(lua);
+  if (allocated_bytes <= 2 * CACHED_BYTES && cached_scripts <= CACHED_SCRIPTS) return;
+  lua_gc(lua, LUA_GCCOLLECT, 0);
+  if (allocated_bytes <= CACHED_BYTES && cached_scripts <= CACHED_SCRIPTS) return;
+  lua_newtable(lua);
+  lua_replace(lua, CACHE);
+  cached_scripts = 0;
+  lua_gc(lua, LUA_GCCOLLECT, 0);
+}
+
+void kv_lua_serve(void) {
+  lua_State *lua = lua_newstate(allocate, NULL);
+  lua_atpanic(lua, panic);
+  kv_lua_open_globals(lua);
+  lua_newtable(lua);
+  lua_pushcfunction(lua, describe_error);
+  while (true) {
+    kv_lua_receive_value(lua);
+    if (compile(lua)) {
+      if (request_number(lua, SHOULD_RUN)) run(lua);
+      kv_lua_begin(KV_LUA_RESULT);
+      kv_lua_put_value(lua, 0);
+    } else {
+      size_t length;
+      const char *text = lua_tolstring(lua, -1, &length);
+      kv_lua_begin(KV_LUA_INVALID_SOURCE);
+      kv_lua_put_string(text, length);
+    }
+    kv_lua_send();
+    clean_up(lua);
+  }
+}

@@ -1,0 +1,44 @@
+import KVBase
+import KVCommand
+import KVLua
+import KVRESP
+
+@testable import KVRedisCommands
+
+/// A database whose whole content is in the entry of one job.
+struct ScriptedDatabase {
+  private final class EmptyReader: DatabaseReader {
+    func record(_ key: Bytes) -> Record? { nil }
+    func row(_ name: Bytes) -> Bytes? { nil }
+    func records(from start: Bytes, to end: Bytes?) -> [ScannedRecord] { [] }
+    func claim(on key: Bytes?) -> SagaClaim { .none }
+  }
+
+  let dataset: Dataset
+
+  init(engine: any ScriptEngine = LuaEngine()) {
+    var context = Dataset.Context()
+    context.wallMilliseconds = 1_234_567
+    dataset = Dataset(EmptyReader(), context, scripts: engine)
+  }
+
+  /// Returns the encoded reply, with a space for each line break.
+  @discardableResult func run(_ arguments: String...) -> String {
+    dataset.beginUnit()
+    var reply = dataset.run(arguments.map { Bytes($0) })
+    if let interruption = dataset.interruption {
+      dataset.rollBackUnit()
+      if case .refused(let error) = interruption { reply = error.reply }
+    }
+    var encoded: [UInt8] = []
+    reply.encode(into: &encoded, isRESP3: dataset.isRESP3)
+    let words = encoded.dropLast(2).filter { $0 != 13 }.map { $0 == 10 ? 32 : $0 }
+    return String(decoding: words, as: UTF8.self)
+  }
+
+  @discardableResult func eval(_ source: String) -> String { run("eval", source, "0") }
+
+  func logIn(_ user: String, writable: [Bytes]) {
+    dataset.rights = RedisCall.Rights(user: user, readable: [""], writable: writable)
+  }
+}
