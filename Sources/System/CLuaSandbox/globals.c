@@ -66,6 +66,24 @@ static int pcall_with_text(lua_State *lua) {
   return count;
 }
 
+// The number of results overflows in Lua 5.1.5 (CVE-2025-46817).
+static int checked_unpack(lua_State *lua) {
+  luaL_checktype(lua, 1, LUA_TTABLE);
+  int64_t first = luaL_optint(lua, 2, 1), last = luaL_optint(lua, 3, lua_objlen(lua, 1));
+  if (last - first >= LUAI_MAXCSTACK) return luaL_error(lua, "too many results to unpack");
+  return call_original(lua);
+}
+
+// BitOp overflows a buffer if the number of digits is INT_MIN (CVE-2024-31449).
+static int checked_tohex(lua_State *lua) {
+  lua_Number digits = lua_tonumber(lua, 2);
+  if (digits < -8 || digits > 8) {
+    lua_pushinteger(lua, digits < 0 ? -8 : 8);
+    lua_replace(lua, 2);
+  }
+  return call_original(lua);
+}
+
 static int change_setting(lua_State *lua) {
   has_changed_settings = true;
   lua_pushvalue(lua, lua_upvalueindex(1));
@@ -129,6 +147,7 @@ static void add_base_functions(lua_State *lua) {
   }
   lua_pop(lua, 1);
   intercept(lua, "rawset", write_unless_proxy);
+  intercept(lua, "unpack", checked_unpack);
   intercept(lua, "pcall", pcall_with_text);
   intercept(lua, "collectgarbage", change_setting);
 }
@@ -144,6 +163,7 @@ void kv_lua_open_globals(lua_State *lua) {
   push_library(lua, luaopen_math);
   add_library(lua, "math");
   push_library(lua, luaopen_bit);
+  intercept(lua, "tohex", checked_tohex);
   add_library(lua, "bit");
   lua_pushcfunction(lua, cpu_seconds);
   kv_lua_wrap(lua, "clock");

@@ -5,7 +5,7 @@
 #include "child.h"
 
 // The fixed positions on Lua's stack. The cache maps sources to compiled functions.
-enum { CACHE = 1, ERROR_HANDLER, REQUEST };
+enum { CACHE = 1, CHUNK_NAME, ERROR_HANDLER, REQUEST };
 // The elements of a request.
 enum { SOURCE = 1, KEYS, ARGV, SEED, SHOULD_RUN };
 // The cache is emptied if it has more scripts, or if it occupies more memory.
@@ -65,7 +65,7 @@ static bool compile(lua_State *lua) {
     lua_pushliteral(lua, "user_script:1: unexpected symbol near 'char(27)'");
     return false;
   }
-  if (luaL_loadbuffer(lua, source, length, "@user_script") != 0) return false;
+  if (luaL_loadbuffer(lua, source, length, lua_tostring(lua, CHUNK_NAME)) != 0) return false;
   lua_rawgeti(lua, REQUEST, SOURCE);
   lua_pushvalue(lua, -2);
   lua_rawset(lua, CACHE);
@@ -114,6 +114,8 @@ void kv_lua_serve(void) {
   lua_atpanic(lua, panic);
   kv_lua_open_globals(lua);
   lua_newtable(lua);
+  // The parser does not protect this string from the garbage collector (CVE-2025-49844).
+  lua_pushliteral(lua, "@user_script");
   lua_pushcfunction(lua, describe_error);
   while (true) {
     kv_lua_receive_value(lua);

@@ -31,6 +31,11 @@ import Testing
     #expect(database.eval("\u{1B}LuaQ").contains("unexpected symbol"))
   }
 
+  @Test func knownOverflowsDoNotCrashTheInterpreter() {
+    #expect(database.eval("return bit.tohex(65535, -2 ^ 31)") == "$8 0000FFFF")
+    #expect(database.eval("return unpack({1}, 0, 2 ^ 31 - 1)").contains("too many results"))
+  }
+
   @Test func aScriptLeavesNothingForTheNext() {
     for change in [
       "x = 1", "_G.pcall = 1", "rawset(_G, 'x', 1)", "redis.call = 1", "table.insert(math, 1)",
