@@ -23,13 +23,14 @@ from System.processes import (
 from System.resp import RawReply, RESPClient
 from System.tools import skip_outside_ci, valkey_server
 from System.valkey_members import Hashes, Sets, SortedSets
+from System.valkey_scripts import Scripts
 from System.valkey_strings import Bits, Strings
 from System.valkey_templates import Family, Request, templates, words
 
 pytestmark = pytest.mark.valkey
 
 CONNECTIONS = 4
-FAMILIES: list[type[Family]] = [Strings, Bits, Hashes, Sets, SortedSets]
+FAMILIES: list[type[Family]] = [Strings, Bits, Hashes, Sets, SortedSets, Scripts]
 CURSOR_POSITIONS = {b"scan": 1, b"hscan": 2, b"sscan": 2, b"zscan": 2}
 
 

@@ -24,7 +24,7 @@ CALLS = """
     'eval', 'return 1', 0 | 'script', 'flush' | 'get', {}
 """
 STATEMENTS = """
-    redis.setresp(3) | redis.setresp(3) | redis.setresp(3) | redis.setresp(2) | redis.setresp(4)
+    redis.setresp(2) | redis.setresp(4) | redis.setresp() | redis.log(1) | redis.set_repl()
     local a = $ | redis.log(redis.LOG_DEBUG, 'text') | redis.log(9, 'text') | redis.log('a', 'b')
     redis.set_repl(redis.REPL_ALL) | redis.set_repl(9) | redis.sha1hex() | redis.call() | x = 1
     local a = missing | string.x = 1 | rawset(_G, 'x', 1) | error('text') | error('text', 0) | error()
@@ -64,7 +64,8 @@ class Scripts(Family):
 
     def script(self) -> Request:
         lines = ["#!" + self.fill(SHEBANGS, 0)] if self.chance(0.1) else []
-        lines += [self.fill(STATEMENTS, 0)] if self.chance(0.4) else []
+        lines += [self.fill(STATEMENTS, 0)] if self.chance(0.15) else []
+        lines += ["redis.setresp(3)"] if self.chance(0.3) else []
         return words("\n".join([*lines, "return " + self.expression(0)]))
 
     def digest(self) -> Request:

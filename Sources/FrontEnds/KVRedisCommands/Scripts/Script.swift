@@ -47,6 +47,8 @@ struct Script {
     _ inputs: (keys: [Bytes], arguments: [Bytes])?, isReadOnly: Bool, in dataset: Dataset
   ) throws(CommandError) -> RESPValue {
     guard !isReadOnly || declaresWrites != true else {
+      // An error of the compiler takes precedence.
+      _ = try run(nil, isReadOnly: false, in: dataset)
       throw CommandError("ERR Can not execute a script with write flag using *_ro command.")
     }
     let request = ScriptRequest(
