@@ -25,6 +25,8 @@ let fuzzing: [SwiftSetting] =
 
 let unoptimized: [SwiftSetting] = [.unsafeFlags(["-Onone", "-no-emit-module-separately-wmo"])]
 
+let lua: [LinkerSetting] = ["lua5.1", "lua5.1-cjson", "lua5.1-bitop"].map { .linkedLibrary($0) }
+
 /// The folders that group the targets below `Sources` and `Tests`.
 enum Group: String {
   case base = "Base"
@@ -110,9 +112,7 @@ let package = Package(
       providers: [.apt(["libssl-dev"])]),
     .systemLibrary(name: "CMalloc", path: "Sources/System/CMalloc"),
     .systemLibrary(name: "CStatx", path: "Sources/System/CStatx"),
-    .target(
-      name: "CLuaSandbox", path: "Sources/System/CLuaSandbox",
-      linkerSettings: ["lua5.1", "lua5.1-cjson", "lua5.1-bitop"].map { .linkedLibrary($0) }),
+    .target(name: "CLuaSandbox", path: "Sources/System/CLuaSandbox", linkerSettings: lua),
     .systemLibrary(name: "CEpoll", path: "Jepsen-lite/CEpoll"),
     // Layer 1.
     library("KVBase", in: .base, ["CXXHash"]),

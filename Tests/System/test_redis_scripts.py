@@ -45,6 +45,11 @@ def is_alive(process: int) -> bool:
     return status(process).get("State", "Z")[0] not in "ZX"
 
 
+def is_confined(fields: dict[str, str]) -> bool:
+    """A container gives every process a filter, and a process that is starting has no other."""
+    return int(fields["Seccomp_filters"]) > int(status(os.getpid())["Seccomp_filters"])
+
+
 def busy_interpreter(cluster: Cluster) -> tuple[int, int]:
     """Wait for a script that runs, and return its node and its process ID."""
     nodes = {str(process.pid): node for node, process in cluster.running.items()}
@@ -53,10 +58,8 @@ def busy_interpreter(cluster: Cluster) -> tuple[int, int]:
     def search() -> bool:
         for process in (int(name) for name in os.listdir("/proc") if name.isdecimal()):
             fields = status(process)
-            # A process has no filter while it starts.
-            if fields.get("PPid") in nodes and fields["State"][0] == "R":
-                if int(fields["Seccomp_filters"]) > int(status(os.getpid())["Seccomp_filters"]):
-                    found.append((nodes[fields["PPid"]], process))
+            if fields.get("PPid") in nodes and fields["State"][0] == "R" and is_confined(fields):
+                found.append((nodes[fields["PPid"]], process))
         return bool(found)
 
     seconds_until(search, "a running script")
