@@ -25,6 +25,8 @@ let fuzzing: [SwiftSetting] =
 
 let unoptimized: [SwiftSetting] = [.unsafeFlags(["-Onone", "-no-emit-module-separately-wmo"])]
 
+let lua: [LinkerSetting] = ["lua5.1", "lua5.1-cjson", "lua5.1-bitop"].map { .linkedLibrary($0) }
+
 /// The folders that group the targets below `Sources` and `Tests`.
 enum Group: String {
   case base = "Base"
@@ -110,6 +112,7 @@ let package = Package(
       providers: [.apt(["libssl-dev"])]),
     .systemLibrary(name: "CMalloc", path: "Sources/System/CMalloc"),
     .systemLibrary(name: "CStatx", path: "Sources/System/CStatx"),
+    .target(name: "CLuaSandbox", path: "Sources/System/CLuaSandbox", linkerSettings: lua),
     .systemLibrary(name: "CEpoll", path: "Jepsen-lite/CEpoll"),
     // Layer 1.
     library("KVBase", in: .base, ["CXXHash"]),
@@ -152,10 +155,11 @@ let package = Package(
     library("KVCertificates", in: .tools, ["KVCommand", "KVFiles", "KVTLS", "COpenSSL"]),
     library("KVDriver", in: .node, ["KVNodeCore", "KVMetrics", "KVRedisCommands"]),
     library("KVTracing", in: .node, ["KVLoop", "KVMetrics", "CCurl"]),
+    library("KVLua", in: .node, ["KVRedisCommands", "CLuaSandbox", "COpenSSL"]),
     library("KVMigration", in: .storage, ["KVRocks", "KVFiles", "KVPlacement"]),
     library(
       "KVServer", in: .node,
-      ["KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc", "KVTracing"]),
+      ["KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc", "KVTracing", "KVLua"]),
     library("KVRecovery", in: .node, ["KVDriver", "KVBackup"]),
     library("KVSimulator", in: .simulation, ["KVRecovery", "KVCoordination", "JepsenHistory"]),
     library("KVClient", in: .client, ["KVCoordination", "KVLoop", "KVSaga"]),
@@ -247,6 +251,7 @@ let package = Package(
     tests("KVWatchTests", in: .node, ["KVWatch"]),
     tests("KVLoopTests", in: .network, ["KVLoop", "KVWire", "TestSupport"]),
     tests("KVTracingTests", in: .node, ["KVTracing", "TestSupport"]),
+    tests("KVLuaTests", in: .node, ["KVLua"]),
     tests("KVHTTPTests", in: .network, ["KVHTTP", "TestSupport"]),
     tests("KVServerTests", in: .node, ["KVServer", "KVCertificates", "KVClient", "TestSupport"]),
     tests("KVRESPTests", in: .network, ["KVRESP"]),

@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVFrontEnd
 internal import KVLoop
+internal import KVNodeContract
 internal import KVRESP
 internal import KVRedisCommands
 internal import KVRedisStore
@@ -12,7 +13,7 @@ internal import KVRedisStore
 final class RedisSession: ConnectionHandler, @unchecked Sendable {
   /// Consecutive data commands that have been parsed and have not run.
   private struct Batch {
-    var commands: ArraySlice<DataCommand>
+    var commands: ArraySlice<StoreCommand>
     var bytes: Int
     let user: FrontEndUser
     let received: ContinuousClock.Instant
@@ -39,6 +40,10 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   private let memory: RequestBudget.Reservation
   /// Runs while a batch waits for working memory.
   private var memoryTimer: LoopTimer?
+  private var blocking: BlockingCommand?
+  /// The task of the current call.
+  private var task: Task<Void, Never>?
+  private var hasLostOutput = false
 
   init(_ connection: Connection, table: SessionTable) {
     self.connection = connection
@@ -51,7 +56,10 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     connection.share = PortBuffers.Share(of: table.buffers) { [weak self] in self?.abort() }
   }
 
-  var hasPendingReply: Bool { isBusy || connection.pendingBytes > 0 }
+  var hasPendingReply: Bool { isBusy && blocking?.isSleeping != true || connection.pendingBytes > 0 }
+  var hasSentAllReplies: Bool { !hasLostOutput && connection.pendingBytes == 0 }
+  var isBlocked: Bool { blocking?.isBlocked == true }
+  var isSubscribed: Bool { runner.subscriber.count > 0 }
 
   // MARK: Events of the connection
 
@@ -75,8 +83,12 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   }
 
   func connection(_ connection: Connection, didClose reason: CloseReason) {
-    // As in Redis, the requests that a client sent before it disconnected still run.
-    guard reason == .endOfStream, !isFinished, !connection.isCongested else { return abort() }
+    // As in Redis, the requests that a client sent before it disconnected still run, up to one that
+    // blocks.
+    guard reason == .endOfStream, !isFinished, !connection.isCongested, blocking == nil else {
+      return abort()
+    }
+    limitCurrentCall()
     advance()
   }
 
@@ -84,6 +96,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
 
   /// Closes the connection at once, and drops the requests that have not started.
   func abort() {
+    if connection.pendingBytes > 0 || connection.isCongested { hasLostOutput = true }
     finish()
     table.remove(self)
     connection.close()
@@ -105,6 +118,18 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     batch = nil
     memoryTimer.take()?.close()
     requestTimer.take()?.close()
+    runner.subscriber.removeAll(isClosing: true)
+    blocking?.cancel()
+    if blocking == nil { limitCurrentCall() } else { task?.cancel() }
+  }
+
+  /// A pop with an unknown outcome is retried only while somebody can receive its element.
+  private func limitCurrentCall() {
+    guard isBusy, let task else { return }
+    Task(executorPreference: table.executor) {
+      try await Task.sleep(for: Caller.standardTimeLimit)
+      task.cancel()
+    }
   }
 
   // MARK: Running requests
@@ -135,7 +160,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     let limit = isLarge ? RedisLimits.congestedReadAheadBytes : RedisLimits.readAheadBytes
     // The end of the input closes the connection. A one-shot client such as `nc` ends its input
     // right after its first write, so read no further until that write has been answered.
-    setPaused(requests.unparsedBytes >= limit || (reads == 1 && isBusy))
+    setPaused(requests.unparsedBytes >= limit || (reads == 1 && isBusy && !isBlocked))
     connection.share?.heldBytes =
       requests.bufferedBytes + (batch?.bytes ?? 0) + runner.bufferedBytes
   }
@@ -200,8 +225,14 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     if (4...5).contains(name.count), name.keyword == "post" || name.keyword == "host:" {
       return abort()
     }
+    table.statistics.commands += 1
     switch runner.action(for: request.arguments) {
     case .reply(let reply): send(reply)
+    case .replies(let replies): for reply in replies { send(reply) }
+    case .block(let command, let wait, let user):
+      guard connection.isOpen else { return abort() }
+      blocking = BlockingCommand(command, wait, of: client, user: user, table: table)
+      table.store.assumeIsolated { block(on: $0, for: request) }
     case .quit: close(after: .ok)
     case .data(let command, let user):
       batch = extended(
@@ -211,7 +242,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     case .call(let call, let user):
       let bytes = request.arguments.memoryBytes + runner.bufferedBytes
       let caller = caller(user, received: request.received, bytes: bytes)
-      table.store.assumeIsolated { perform(call, as: user, for: caller, on: $0) }
+      table.store.assumeIsolated { perform(call, for: caller, on: $0) }
     }
   }
 
@@ -222,10 +253,11 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
       batch.bytes < RedisLimits.readAheadBytes, !requests.isEmpty,
       let request = try? requests.next(limits: .standard)
     {
-      guard let command = client.dataCommand(request.arguments) else {
+      guard let command = client.storeCommand(request.arguments) else {
         requests.putBack(request)
         break
       }
+      table.statistics.commands += 1
       batch.commands.append(command)
       batch.bytes += request.arguments.memoryBytes
     }
@@ -240,45 +272,92 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   private func caller(_ user: FrontEndUser, received: ContinuousClock.Instant, bytes: Int)
     -> Caller
   {
-    Caller(
+    var caller = Caller(
       user: user, database: client.database, received: max(received, lastProgress), order: order,
       memory: memory, requestBytes: bytes)
+    caller.isRESP3 = client.isRESP3
+    return caller
   }
 
   private func run(_ current: Batch, on store: isolated RedisStore) {
     isBusy = true
     let caller = caller(current.user, received: current.received, bytes: current.bytes)
-    Task(executorPreference: table.executor) { [self] in
+    task = Task(executorPreference: table.executor) { [self] in
       let replies = await store.run(current.commands, for: caller)
       if replies.count < current.commands.count {
         batch?.commands.removeFirst(replies.count)
       } else {
         batch = nil
       }
-      for reply in replies { send(reply) }
-      callEnded(succeeded: replies.last?.isError == false)
+      for (command, reply) in zip(current.commands, replies) {
+        send(runner.complete(reply, to: command))
+      }
+      callEnded(replies, of: caller)
     }
   }
 
-  private func perform(
-    _ call: CommandRunner.Call, as user: FrontEndUser, for caller: Caller,
-    on store: isolated RedisStore
-  ) {
+  private func block(on store: isolated RedisStore, for request: RequestQueue.Request) {
     isBusy = true
-    Task(executorPreference: table.executor) { [self] in
-      let reply = await runner.perform(call, as: user, for: caller, on: store)
+    let bytes = request.arguments.memoryBytes
+    task = Task(executorPreference: table.executor) { [self] in
+      var last: Caller?
+      let result = await blocking?.run(on: store) { () throws(CommandError) in
+        let next = caller(
+          try client.currentUser(), received: last == nil ? request.received : .now, bytes: bytes)
+        last = next
+        return next
+      } willSleep: {
+        memory.release()
+        advance()
+      }
+      (blocking, lastProgress) = (nil, .now)
+      let reply = result?.reply ?? .nullArray
+      if let delivery = result?.delivery, let last, connection.isOpen {
+        table.deliveries.add(delivery, for: last, sentBy: self)
+      }
       send(reply)
-      callEnded(succeeded: !reply.isError)
+      callEnded([reply], of: last)
     }
   }
 
-  private func callEnded(succeeded: Bool) {
+  private func perform(_ call: CommandRunner.Call, for caller: Caller, on store: isolated RedisStore)
+  {
+    isBusy = true
+    task = Task(executorPreference: table.executor) { [self] in
+      let replies = await runner.perform(call, of: self, for: caller, on: store)
+      for reply in replies { send(reply) }
+      callEnded(replies, of: caller)
+    }
+  }
+
+  private func callEnded(_ replies: [RESPValue], of caller: Caller?) {
+    task = nil
+    var succeeded = true
+    for reply in replies where reply.isError {
+      let code = reply.errorMessage?.prefix { $0 != " " }
+      // An ordinary error shows that the cluster is serving.
+      if code == "TRYAGAIN" || code == "UNKNOWN" { succeeded = false }
+      // The node audits only the requests that it refuses as a whole.
+      guard code == "NOPERM", reply.errorMessage?.utf8.firstRange(of: " may not ".utf8) != nil
+      else { continue }
+      table.frontEnd.record(
+        AuditRecord(
+          user: caller?.user.name ?? "", remote: client.remote, action: "redis",
+          target: table.store.name(of: client.database), .denied, reason: "permission denied"))
+    }
     memory.release()
     if succeeded, batch != nil || !requests.isEmpty { lastProgress = .now }
     resume()
   }
 
   // MARK: Buffers
+
+  /// Sends a message of pub/sub. A client that does not keep up is disconnected.
+  func push(_ message: RESPValue) {
+    guard !isFinished else { return }
+    guard connection.pendingBytes <= RedisLimits.subscriberOutputBytes else { return abort() }
+    send(message)
+  }
 
   private func send(_ reply: RESPValue) {
     guard connection.isOpen else { return }
@@ -292,8 +371,4 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     if !pauses { order.readingResumed() }
     pauses ? connection.pauseReading() : connection.resumeReading()
   }
-}
-
-extension RESPValue {
-  fileprivate var isError: Bool { if case .error = self { true } else { false } }
 }

@@ -7,10 +7,11 @@ package struct Caller: Sendable {
   /// redis-py sends a command again after 5 s, so the reply must arrive well before that.
   package static var standardTimeLimit: Duration { .seconds(3) }
 
-  var timeLimit = Self.standardTimeLimit
-  let user: FrontEndUser
-  let database: Int
-  let received: ContinuousClock.Instant
+  package var timeLimit = Self.standardTimeLimit
+  package var isRESP3 = false
+  package let user: FrontEndUser
+  package let database: Int
+  var received: ContinuousClock.Instant
   let order: PipelineOrder
   private let memory: RequestBudget.Reservation
   private let requestBytes: Int

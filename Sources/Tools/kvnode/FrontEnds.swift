@@ -54,16 +54,16 @@ final class FrontEnds: Sendable {
       warnOfPlaintext("the HTTP API", bound)
     }
     if let address = settings.redis.flatMap(HostPort.init(parsing:)) {
-      try openRedis(address, keyspace: settings.redisKeyspace)
+      try openRedis(address, settings)
     }
   }
 
-  private func openRedis(_ address: HostPort, keyspace: String) throws {
+  private func openRedis(_ address: HostPort, _ settings: FrontEndSettings) throws {
     let mode = configuration.node.security.mode
     do {
       let server = try RedisServer(
-        on: Listener.numericAddress(of: address), frontEnd: frontEnd, keyspace: keyspace,
-        tls: configuration.tls, requiresTLS: mode == .require)
+        on: Listener.numericAddress(of: address), frontEnd: frontEnd, keyspace: settings.redisKeyspace,
+        tls: configuration.tls, requiresTLS: mode == .require, redelivers: settings.redisRedelivers)
       redis.withLock { $0 = server }
       log("serving the Redis protocol \(mode == .off ? "" : "with TLS ")on \(server.address)")
       warnOfPlaintext("the Redis port", server.address)

@@ -143,7 +143,6 @@ package struct CallRunner {
           append(runNext(&commands, flush: nil))
         }
       case .heldPop:
-        dataset.undo = []
         append(runNext(&commands, flush: nil))
         result.hold = try HeldElements(dataset: dataset).hold(dataset.undo)
       case .confirmation:

@@ -85,7 +85,8 @@ struct Pipeline {
     }
     attempted = count
     let batch = reads.prefix(count)
-    var view = try await Snapshot.read(list.keys, Snapshot.Needs(batch), from: database).view
+    var view = try await Snapshot.read(list.keys, Snapshot.Needs(batch), from: database)
+      .view(in: database.layout)
     var (replies, bytes) = ([RESPValue](), 0)
     for command in batch {
       let reply = view.evaluate(command)
