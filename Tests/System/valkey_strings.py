@@ -41,7 +41,7 @@ class Strings(Family):
         if name == b"keys" and ours[0] == b"*":
             return sorted(ours[1]) == sorted(theirs[1])
         if name == b"randomkey" and ours[0] == b"$":
-            return valkey.call("exists", ours[1]) == 1
+            return bool(valkey.call("exists", ours[1]) == 1)
         if name in TIME_UNITS and ours[1][:1] == theirs[1][:1] == b":":
             a, b = int(ours[1][1:]), int(theirs[1][1:])
             return min(a, b) >= 0 and abs(a - b) <= TOLERANCE_SECONDS * TIME_UNITS[name]
