@@ -50,10 +50,21 @@ extension CommandSpec {
       let argument = arguments[at]
       if argument == "--" { return positions + remaining }
       if !looksLikeFlag(argument) { positions.append(at) }
-      let flag = flags.first { argument == "--\($0.name)" || argument == $0.short.map { "-\($0)" } }
-      if flag?.value != nil { _ = remaining.popFirst() }
+      if flag(writtenAs: argument, among: flags)?.value != nil { _ = remaining.popFirst() }
     }
     return positions
+  }
+
+  /// Builds no string per flag, because every start of kvctl searches the flags of all commands.
+  private static func flag(writtenAs argument: String, among flags: [Flag]) -> Flag? {
+    if argument.hasPrefix("--") {
+      let name = String(argument.dropFirst(2))
+      return flags.first { $0.name == name }
+    }
+    guard argument.hasPrefix("-"), argument.count == 2, let letter = argument.last else {
+      return nil
+    }
+    return flags.first { $0.short == letter }
   }
 
   private static func looksLikeFlag(_ argument: String) -> Bool {
