@@ -135,9 +135,20 @@ def test_reads(cluster, size):
     assert reads("kv-loop") == 0
 
 
+@pytest.fixture(scope="module")
+def keys(programs, port):
+    """Some keys of each of 8 partitions. A key has the same partition in every such cluster."""
+    found: dict[int, list[str]] = {number: [] for number in range(8)}
+    with Cluster(programs, port, size=1, partitions=8) as single:
+        single.start_all()
+        for key in map(str, range(320)):
+            found[single.kvctl.json("where", key)[0]["partition"]].append(key)
+    return found
+
+
 @pytest.mark.cluster(size=3, partitions=8)
 @pytest.mark.parametrize("slow_paths", [b"", b"/state"], ids=["all", "state"])
-def test_snapshot(cluster, size, slow_paths):
+def test_snapshot(cluster, keys, size, slow_paths):
     """With slow syncs, a snapshot causes no election in other groups and does not block the loop.
 
     Node 3 misses the writes to one partition, and leads others while it gets the snapshot. If only
@@ -152,14 +163,8 @@ def test_snapshot(cluster, size, slow_paths):
         start(node)
     cluster.wait_ready()
 
-    def partition(key: str) -> int:
-        return cluster.kvctl.json("where", key)[0]["partition"]
-
     # The log is compacted after 32 MiB of writes.
     count = max(40, min(size // MIB // 8, 128))
-    keys: dict[int, list[str]] = {number: [] for number in range(8)}
-    for number in range(320):
-        keys[partition(str(number))].append(str(number))
     cluster.wait_balanced()
     # Group 0 is the meta group, and group N + 1 is partition N.
     (groups,) = cluster.kvctl.json("leader")

@@ -5,6 +5,9 @@ import Testing
 /// they are many times cheaper than characters.
 struct SourceFile: Sendable {
   let path: String
+  let name: String
+  /// The file's module: `Sources/GROUP/MODULE`, `Tests/GROUP/MODULE` or `Jepsen-lite/MODULE`.
+  let module: String
   let bytes: [UInt8]
   /// The bytes with comments and the insides of strings blanked: what the compiler sees. As long as
   /// `bytes`.
@@ -16,6 +19,10 @@ struct SourceFile: Sendable {
 
   init(path: String, bytes: [UInt8]) {
     self.path = path
+    let parts = path.split(separator: "/")
+    let depth = parts.first == "Jepsen-lite" ? 1 : 2
+    name = String(parts.last ?? "")
+    module = parts.count > depth + 1 ? String(parts[depth]) : ""
     self.bytes = bytes
     code = path.hasSuffix(".swift") ? CodeOnly.blanked(bytes) : bytes
     var starts = [0]
@@ -27,14 +34,6 @@ struct SourceFile: Sendable {
   var isPage: Bool { path.hasSuffix(".md") }
   var isSource: Bool { isSwift && (path.hasPrefix("Sources/") || path.hasPrefix("Jepsen-lite/")) }
 
-  /// The file's module: `Sources/GROUP/MODULE`, `Tests/GROUP/MODULE` or `Jepsen-lite/MODULE`.
-  var module: String {
-    let folders = path.split(separator: "/").dropLast()
-    let depth = folders.first == "Jepsen-lite" ? 1 : 2
-    return folders.count > depth ? String(folders[depth]) : ""
-  }
-
-  var name: String { String(path.split(separator: "/").last ?? "") }
   var definesCModule: Bool { name.hasSuffix(".c") || name == "module.modulemap" }
 
   /// How many lines there are; after a last newline stands one more, which is empty.
