@@ -9,7 +9,7 @@ from pathlib import Path
 from System.processes import CACHE, ROOT, Failure, note, run, shell
 
 PROGRAMS = ("kvnode", "kvctl", "kvbench")
-UNOPTIMIZED = "-Xswiftc -Onone -debug-info-format none"
+UNOPTIMIZED = "-Xswiftc -Onone -Xswiftc -no-emit-module-separately-wmo -debug-info-format none"
 
 
 def executable(path: Path) -> Path:
@@ -20,8 +20,9 @@ def executable(path: Path) -> Path:
 
 def build(source: Path, name: str, programs: Sequence[str] = PROGRAMS, flags: str = "") -> Path:
     note(f"building {name}; the first build takes several minutes")
-    script = 'install_dependencies; cd "$1"; for p in "${@:2}"; do'
-    shell(f'{script} swift build -c release {flags} --product "$p"; done', source, *programs)
+    script = 'install_dependencies; build_with_mimalloc; cd "$1"; for p in "${@:2}"; do'
+    script += ' "${with_mimalloc[@]}" swift build -c release'
+    shell(f'{script} {flags} --product "$p"; done', source, *programs)
     return source / ".build/release"
 
 
