@@ -81,6 +81,13 @@ final class ClientState {
     return try? StoreCommand(spec, arguments, database: database)
   }
 
+  func auditDenial(in keyspace: String) {
+    frontEnd.record(
+      AuditRecord(
+        user: user?.name ?? "", remote: remote, action: "redis", target: keyspace, .denied,
+        reason: "permission denied"))
+  }
+
   func reset() {
     (user, token) = (nil, nil)
     (isRESP3, database, name) = (false, 0, "")

@@ -1,7 +1,6 @@
 internal import KVBase
 internal import KVFrontEnd
 internal import KVLoop
-internal import KVNodeContract
 internal import KVRESP
 internal import KVRedisCommands
 internal import KVRedisStore
@@ -292,7 +291,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
       for (command, reply) in zip(current.commands, replies) {
         send(runner.complete(reply, to: command))
       }
-      callEnded(replies, of: caller)
+      callEnded(replies)
     }
   }
 
@@ -316,7 +315,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
         table.deliveries.add(delivery, for: last, sentBy: self)
       }
       send(reply)
-      callEnded([reply], of: last)
+      callEnded([reply])
     }
   }
 
@@ -326,11 +325,11 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     task = Task(executorPreference: table.executor) { [self] in
       let replies = await runner.perform(call, of: self, for: caller, on: store)
       for reply in replies { send(reply) }
-      callEnded(replies, of: caller)
+      callEnded(replies)
     }
   }
 
-  private func callEnded(_ replies: [RESPValue], of caller: Caller?) {
+  private func callEnded(_ replies: [RESPValue]) {
     task = nil
     var succeeded = true
     for reply in replies where reply.isError {
@@ -340,10 +339,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
       // The node audits only the requests that it refuses as a whole.
       guard code == "NOPERM", reply.errorMessage?.utf8.firstRange(of: " may not ".utf8) != nil
       else { continue }
-      table.frontEnd.record(
-        AuditRecord(
-          user: caller?.user.name ?? "", remote: client.remote, action: "redis",
-          target: table.store.name(of: client.database), .denied, reason: "permission denied"))
+      client.auditDenial(in: table.store.name(of: client.database))
     }
     memory.release()
     if succeeded, batch != nil || !requests.isEmpty { lastProgress = .now }

@@ -3,6 +3,7 @@ internal import KVCommand
 internal import KVFrontEnd
 internal import KVLoop
 internal import KVRedisStore
+internal import KVWire
 
 /// The connections of a port that run a blocking command, in a queue for each key.
 ///

@@ -6,6 +6,7 @@ internal import KVLoop
 internal import KVRESP
 internal import KVRedisCommands
 internal import KVRedisStore
+internal import KVWire
 
 /// One channel or pattern of one connection.
 final class Subscription {
