@@ -1,6 +1,7 @@
 """The permissions of every Redis command, checked with real users."""
 
 from contextlib import ExitStack
+from hashlib import sha1
 from typing import Any
 
 from System.cluster import Cluster
@@ -23,24 +24,53 @@ GRANTS = {
     "auditor": ("read", "redis"),
     "owner": ("readwrite", "*"),
 }
-# Before each command, app/a is the only key. It has this value, and a time to live.
+# Before each command, app/b and app/c are absent. The key app/a has this value, and a time to live.
 SECRET = "7319"
 FUTURE = 4_000_000_000
+# The tables separate words by spaces and rows by commas, so the scripts have neither.
+READ_SCRIPT = "t={'get'}t[2]=KEYS[1]return(redis.call(unpack(t)))"
+WRITE_SCRIPT = READ_SCRIPT.replace("get", "incr")
+READ_DIGEST, WRITE_DIGEST = (sha1(s.encode()).hexdigest() for s in (READ_SCRIPT, WRITE_SCRIPT))
 KEY_COMMANDS = {
-    READ: """
+    READ: f"""
         exists app/a, expiretime app/a, get app/a, getrange app/a 0 -1, mget app/a app/b,
         pexpiretime app/a, pttl app/a, strlen app/a, substr app/a 0 -1, touch app/a, ttl app/a,
-        type app/a""",
+        type app/a, bitcount app/a, bitfield_ro app/a get u4 0, bitpos app/a 1, getbit app/a 0,
+        hexists app/c f, hget app/c f, hgetall app/c, hkeys app/c, hlen app/c, hmget app/c f,
+        hrandfield app/c, hscan app/c 0, hstrlen app/c f, hvals app/c, lindex app/c 0, llen app/c,
+        lpos app/c e, lrange app/c 0 1, scard app/c, sdiff app/c, sinter app/c, sintercard 1 app/c,
+        sismember app/c m, smembers app/c, smismember app/c m, srandmember app/c, sscan app/c 0,
+        sunion app/c, xlen app/c, xrange app/c - +, xread streams app/c 0, xrevrange app/c + -,
+        zcard app/c, zcount app/c 0 1, zdiff 1 app/c, zinter 1 app/c, zintercard 1 app/c,
+        zlexcount app/c - +, zmscore app/c m, zrandmember app/c, zrange app/c 0 1,
+        zrangebylex app/c - +, zrangebyscore app/c 0 1, zrank app/c m, zrevrange app/c 0 1,
+        zrevrangebylex app/c + -, zrevrangebyscore app/c 1 0, zrevrank app/c m, zscan app/c 0,
+        zscore app/c m, zunion 1 app/c, eval_ro {READ_SCRIPT} 1 app/a,
+        evalsha_ro {READ_DIGEST} 1 app/a""",
     WRITE: """
         del app/a app/b, mset app/a 1 app/b 2, psetex app/a 90000 1, set app/a 1,
-        set app/a 1 ex 90, setex app/a 90 1, unlink app/a""",
+        set app/a 1 ex 90, setex app/a 90 1, unlink app/a, publish app/c m""",
     READ_WRITE: f"""
         append app/a 1, copy app/a app/b, decr app/a, decrby app/a 2, delifeq app/a {SECRET},
         expire app/a 90, expireat app/a {FUTURE}, getdel app/a, getex app/a persist,
         getset app/a 1, incr app/a, incrby app/a 2, incrbyfloat app/a 0.5,
         msetex 1 app/b 1 nx ex 90, msetnx app/b 1, persist app/a, pexpire app/a 90000,
         pexpireat app/a {FUTURE}000, rename app/a app/b, renamenx app/a app/b, set app/a 1 get,
-        set app/a 1 ifeq {SECRET}, set app/b 1 nx, setnx app/b 1, setrange app/a 0 1""",
+        set app/a 1 ifeq {SECRET}, set app/b 1 nx, setnx app/b 1, setrange app/a 0 1,
+        bitfield app/a set u4 0 1, bitop not app/b app/a, setbit app/a 0 1, hdel app/b f,
+        hgetdel app/b fields 1 f, hincrby app/b f 1, hincrbyfloat app/b f 1, hmset app/b f v,
+        hset app/b f v, hsetnx app/b f v, blmove app/c app/b left left 0.01,
+        blmpop 0.01 1 app/b left, blpop app/b 0.01, brpop app/b 0.01, brpoplpush app/c app/b 0.01,
+        linsert app/b before p e, lmove app/c app/b left left, lmpop 1 app/b left, lpop app/b,
+        lpush app/b e, lpushx app/b e, lrem app/b 0 e, lset app/list 0 e, ltrim app/b 0 1, rpop app/b,
+        rpoplpush app/c app/b, rpush app/b e, rpushx app/b e, sadd app/b m, sdiffstore app/b app/c,
+        sinterstore app/b app/c, smove app/c app/b m, spop app/b, srem app/b m,
+        sunionstore app/b app/c, xadd app/b * f v, xdel app/b 1, xtrim app/b maxlen 1,
+        bzmpop 0.01 1 app/b min, bzpopmax app/b 0.01, bzpopmin app/b 0.01, zadd app/b 1 m,
+        zdiffstore app/b 1 app/c, zincrby app/b 1 m, zinterstore app/b 1 app/c, zmpop 1 app/b min,
+        zpopmax app/b, zpopmin app/b, zrangestore app/b app/c 0 1, zrem app/b m,
+        zremrangebylex app/b - +, zremrangebyrank app/b 0 1, zremrangebyscore app/b 0 1,
+        zunionstore app/b 1 app/c, eval {WRITE_SCRIPT} 1 app/a, evalsha {WRITE_DIGEST} 1 app/a""",
     # One of the keys is outside of the prefix.
     READ_ALL: "exists app/a other/a, mget other/a app/a",
     WRITE_ALL: "copy app/a other/a, del other/a app/a, mset app/a 1 other/a 1, rename app/a b",
@@ -50,10 +80,11 @@ OTHER_COMMANDS = {
     EVERYONE: "quit, reset",
     USER: """
         client id, command count, config get databases, echo a, hello 2, info, multi,
-        multi; discard, multi; exec, ping, select 1, time, unwatch, wait 0 0""",
-    READ: "watch app/a, keys app/*, scan 0 match app/*",
-    READ_ALL: "dbsize, keys *, randomkey, scan 0",
-    WRITE_ALL: "flushall, flushdb, select 1; get app/a, select 1; set app/a 1",
+        multi; discard, multi; exec, ping, select 1, time, unwatch, wait 0 0,
+        pubsub numpat, punsubscribe, unsubscribe""",
+    READ: "watch app/a, keys app/*, scan 0 match app/*, subscribe app/c, psubscribe app/*",
+    READ_ALL: "dbsize, keys *, randomkey, scan 0, psubscribe *",
+    WRITE_ALL: "flushall, flushdb, select 1; get app/a, select 1; set app/a 1, script flush",
 }
 # `check_logins` covers this command.
 LOGIN = "auth"
@@ -94,9 +125,13 @@ class AccessTable(ExitStack):
         listed = {entry[0] for entry in self.owner.call("command")}
         require(listed == tested, f"COMMAND and the table differ in {sorted(listed ^ tested)}")
         self.check_logins()
-        for commands, allowed in key_rows + other_rows:
+        for commands, allowed in other_rows:
             self.check_row(commands, allowed)
+        for script in (READ_SCRIPT, WRITE_SCRIPT):
+            self.owner.call("script", "load", script)
+        self.owner.call("rpush", "app/list", "e")
         for commands, allowed in key_rows:
+            self.check_row(commands, allowed)
             # A transaction reads the keys that it writes, so a writer may be denied.
             unspecified = "writer" if "writer" in allowed else ""
             self.check_row(["multi", *commands, "exec"], allowed, unspecified)
@@ -139,7 +174,7 @@ class AccessTable(ExitStack):
     def send(self, name: str, commands: list[str]) -> list[Any]:
         replies = self.connection(name).pipeline(*commands)
         verbs = {command.split()[0] for command in commands}
-        if verbs & {"quit", "reset", "select", "watch"} or commands == ["multi"]:
+        if verbs & {"quit", "reset", "select", "watch", "subscribe", "psubscribe"} or commands == ["multi"]:
             del self.connections[name]
         return replies
 

@@ -214,7 +214,7 @@ import Testing
     play(
       """
       get -> ERR wrong number of arguments for 'get' command
-      HSET h f v -> ERR unsupported command 'hset': kvstore stores only strings
+      FCALL f 0 -> ERR unsupported command 'fcall': kvstore has no functions; use EVAL
       scan -1 -> ERR invalid cursor
       scan 0 count 0 -> ERR syntax error
       scan 0 type junk -> ERR unknown type name 'junk'
@@ -229,7 +229,7 @@ import Testing
   }
 
   @Test func everyCommandInTheTableHasAParserThatFindsItsKeys() throws {
-    for spec in CommandTable.supported where spec.kind != .connection {
+    for spec in CommandTable.supported where [.data, .database].contains(spec.kind) {
       let arguments = [Bytes(spec.name)] + (1..<abs(spec.arity)).map { Bytes("\($0)") }
       guard spec.kind == .data else {
         _ = try DatabaseCommand(spec.name, arguments: arguments)

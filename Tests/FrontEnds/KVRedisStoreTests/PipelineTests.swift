@@ -27,7 +27,11 @@ struct PipelineTests {
         Self.templates[Int(random.below(choices))].split(separator: " ")
           .map { $0 == "K" ? "k\(random.below(3))" : String($0) }.joined(separator: " ")
       }
-      let expected = try lines.map { model.evaluate(try Fixture.parse($0)).summary }
+      let expected = try lines.map(Fixture.parse).map {
+        let command = try DataCommand(
+          $0.spec.name, arguments: $0.arguments, database: 0, wallMilliseconds: 0)
+        return model.evaluate(command).summary
+      }
       if round % 4 == 0 || round % 4 == 3 {
         #expect(try await fixture.pipeline(lines) == expected, "\(lines)")
       } else {

@@ -37,6 +37,9 @@ enum TransactionSamples {
       return ("history-\(number)", request.isReadOnly ? read : mutate(.history(.default, request)))
     }
     let creation = MetaCommand.createHistoryKeyspace(name: "etcd", retentionSeconds: 60)
+    var call = RedisCall(.transaction, [["set", "k", "v"], ["get", "k"]], isRESP3: true)
+    (call.isRetry, call.watched) = (true, [.init("k", version: LogIndex(7))])
+    history.append(("redis", Request(.redis(call), group: GroupID(1))))
     history.append(("create-history-keyspace", mutate(.meta(creation))))
     return [
       ("read-transaction", Request(.read(.transaction(read)))),
@@ -70,6 +73,9 @@ enum TransactionSamples {
       ("transaction-refused.\($0)", .transactionRefused($0))
     }
     all += HistorySamples.results.enumerated().map { ("history-\($0)", $1) }
+    var redis = RedisResult(.done, replies: Bytes([0, 0, 0, 4] + ":1\r\n".utf8))
+    (redis.isRecorded, redis.hold) = (true, 9)
+    all.append(("redis", .redis(redis)))
     let receipt = Receipt(
       served: .commit, node: NodeID(2), group: GroupID(4), term: Term(3), index: LogIndex(40),
       replicas: 2)
@@ -77,7 +83,7 @@ enum TransactionSamples {
   }
 
   private static var progress: [WatchProgress] {
-    let changes = Change.Kind.allCases.map {
+    let changes = [Change.Kind.put, .delete, .expire].map {
       Change(
         $0, index: LogIndex(8), version: LogIndex(9), keyspace: .default, key: "k",
         value: $0 == .put ? "v" : "")

@@ -115,6 +115,7 @@ extension FuzzTarget {
           cursors: [0, 1].map { .init(PartitionID($0), after: .zero) }, waitMilliseconds: 9))),
     Request(.compact(id: 9)), Request(.read(.history(.default, HistorySamples.requests[3]))),
     Request(.restore(.entry(RestoreEntry(Epoch(2), .rows("page")))), group: GroupID(1)),
+    Request(.redis(redisCallSample()), group: GroupID(1)),
     Request(.verify, after: LogIndex(7), group: GroupID(1)),
     Request(.backup(BackupRequest(attempt: 9, .hold(GroupID(1))))),
     Request(
@@ -299,4 +300,14 @@ private func quorumBodies() -> [APMessage.Body] {
     result.encode(into: &writer)
   }
   return [writer.bytes]
+}
+
+private func redisCallSample() -> RedisCall {
+  let commands: [[Bytes]] = [
+    ["rpush", "k", "a", "b"], ["lrange", "k", "0", "-1"], ["zadd", "kz", "1", "m"],
+    ["zpopmin", "kz", "2"], ["setbit", "kb", "9", "1"], ["xadd", "ks", "*", "f", "v"],
+  ]
+  var call = RedisCall(.pipeline, commands)
+  call.stamp = sampleSession
+  return call
 }

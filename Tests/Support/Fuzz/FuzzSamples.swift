@@ -81,6 +81,12 @@ let sampleKeyspace = KeyspaceDescriptor(id: KeyspaceID(5), name: "carts", mode: 
     .openHistory(.default, HistorySettings(retentionSeconds: 9)),
     .expireDueWithHistory(mebibytes: 2),
   ]
+  var entry = RedisEntry(keyspace: .default)
+  entry.writes.append(.init("k", isRow: false, Record(version: .zero, value: "v")))
+  entry.writes.append(.init(RedisRow.page(1, of: 3), isRow: true, nil))
+  entry.messages = [.init(channel: "c", payload: "m")]
+  entry.replies = [.init(stamp: sampleSession, fingerprint: 1, result: RedisResult(.aborted))]
+  bodies.append(.redis(entry))
   bodies += transactionSamples().map { .transaction($0) }
   bodies += HistorySamples.requests.map { .history(.default, $0) }
   return bodies.map { Command(session: sampleSession, body: $0) }

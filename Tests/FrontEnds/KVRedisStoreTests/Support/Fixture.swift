@@ -34,10 +34,8 @@ struct Fixture {
 
   func change(_ body: (inout FakeCluster.State) -> Void) { cluster.state.withLock { body(&$0) } }
 
-  static func parse(_ line: String) throws -> DataCommand {
-    let arguments = words(line)
-    return try DataCommand(
-      CommandTable.resolve(arguments).name, arguments: arguments, database: 0, wallMilliseconds: 1 << 40)
+  static func parse(_ line: String) throws -> StoreCommand {
+    try StoreCommand(CommandTable.resolve(words(line)), words(line), database: 0)
   }
 
   private static func words(_ line: String) -> [Bytes] {

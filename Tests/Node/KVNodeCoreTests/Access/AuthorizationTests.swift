@@ -140,7 +140,7 @@ import Testing
       .restore(RestoreEntry(Epoch(1), .lock)), .expireDue, .expire(.default, keys: ["a/k"]),
       .raiseVersions(floor: 1), .raiseRevisions(copiedAt: 1),
       .openHistory(.default, HistorySettings(retentionSeconds: 0)),
-      .expireDueWithHistory(mebibytes: 2),
+      .expireDueWithHistory(mebibytes: 2), .redis(RedisEntry(keyspace: .default)),
     ]
     let abort = SagaRequest.command(.abort).encoded
     // Not even an admin may use the idempotency key of another user.
@@ -182,6 +182,7 @@ import Testing
       (.admin, .upgrade(.release)), (.admin, .verify), (.admin, .compact(id: 1)),
       (.admin, .repair(RepairCommand(keyspace: .default, after: nil, isDryRun: true))),
       (.admin, .backup(BackupRequest(attempt: 1, .read(GroupID(1), .cp, from: nil)))),
+      (.tenant, .redis(RedisCall(.pipeline, [["get", "a/k"]]))),
       (.admin, .restore(.entry(RestoreEntry(Epoch(1), .lock)))),
       (.read, watch(.default, KeyRange(prefix: "a/"))), (.read, watch(.default, .init(key: "a/k"))),
       (.admin, watch(.default, KeyRange(prefix: "a"))), (.admin, watch(.leases, .init(key: "a/k"))),

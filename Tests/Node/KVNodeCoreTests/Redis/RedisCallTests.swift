@@ -1,0 +1,214 @@
+import KVBase
+import KVCommand
+import KVState
+import KVWire
+import Testing
+
+/// Redis calls on three replicas. The simulator covers their races with other writers.
+@Suite struct RedisCallTests {
+  private let cluster: TestCluster
+  private let group = GroupID(1)
+  private let large = String(repeating: "x", count: 600)
+
+  init() throws {
+    cluster = try TestCluster(partitions: 1)
+    try cluster.run(milliseconds: 2000)
+  }
+
+  private func call(_ lines: [String], _ kind: RedisCall.Kind = .pipeline) -> RedisCall {
+    var call = RedisCall(kind, lines.map { $0.split(separator: " ").map { Bytes(String($0)) } })
+    if case .mutate(let command, _) = cluster.mutation(.endSession).body {
+      call.stamp = command.session
+    }
+    return call
+  }
+
+  private func send(_ call: RedisCall) throws -> RedisResult {
+    let reply = try cluster.askLeader(Request(.redis(call), group: group))
+    guard case .redis(let result)? = reply?.commandResult else {
+      Issue.record("unexpected reply \(String(describing: reply))")
+      return RedisResult(.refused)
+    }
+    return result
+  }
+
+  /// Returns the last line of each reply.
+  @discardableResult private func run(_ lines: String...) throws -> [String] {
+    try lastLines(send(call(lines)))
+  }
+
+  private func lastLines(_ result: RedisResult) -> [String] {
+    result.replyList.map { String(($0.text ?? "").split(separator: "\r\n").last ?? "") }
+  }
+
+  /// The number of rows of a kind on each running replica, after pending expiries.
+  private func rows(_ kind: RedisRow.Kind) throws -> Set<Int> {
+    try cluster.run(milliseconds: 300)
+    let scan = ScanCommand(
+      keyspace: .redis, from: Bytes(), to: nil, descending: false, keysOnly: true, limit: 1024)
+    var counts: Set<Int> = []
+    for (node, isDown) in zip(cluster.nodes, cluster.isDown) where !isDown {
+      guard case .page(let rows, _)? = try node.machines.read(group, .scan(scan), tier: .all) else {
+        continue
+      }
+      counts.insert(rows.count { $0.key[4] == kind.rawValue })
+    }
+    return counts
+  }
+
+  private func watch(_ content: WatchRequest.Content, after: LogIndex) throws -> WatchProgress? {
+    var poll = WatchRequest(
+      keyspace: .default, range: KeyRange(prefix: "k"), cursors: [.init(PartitionID(0), after: after)],
+      waitMilliseconds: 0)
+    (poll.hasMarks, poll.content) = (true, content)
+    guard case .watch(let parts)? = try cluster.askLeader(Request(.watch(poll))) else { return nil }
+    return parts.first
+  }
+
+  private func lastIndex() throws -> LogIndex {
+    try #require(cluster.nodes[try #require(cluster.leader(of: group))].report(group, cluster.now))
+      .last
+  }
+
+  private func fill(keys count: Int) throws {
+    for start in stride(from: 0, to: count, by: 4000) {
+      let pairs = (start..<min(count, start + 4000)).map { "k\($0) 1" }
+      #expect(try run("mset " + pairs.joined(separator: " ")) == ["+OK"])
+    }
+  }
+
+  @Test(arguments: [1, 600, Limits.valueBytes])
+  func aRetryUnderTheNextLeaderGetsTheSameElement(size: Int) throws {
+    let element = String(repeating: "e", count: size)
+    try run("rpush q \(element) second")
+    let pop = call(["lpop q"])
+    let first = try send(pop)
+    try cluster.setDown(try #require(cluster.leader(of: group)))
+    try cluster.run(milliseconds: 3000)
+    #expect(try send(pop) == first && first.isRecorded)
+    #expect(try run("llen q") == [":1"])
+  }
+
+  @Test func aRetryWhoseLargeReplyHasExpiredDoesNotRunAgain() throws {
+    try run("rpush q \(large) second")
+    let pop = call(["lpop q"])
+    _ = try send(pop)
+    #expect(try rows(.reply) == [1])
+    try cluster.run(milliseconds: RedisCallLimits.replyMilliseconds + 1000)
+    #expect(try rows(.reply) == [0])
+    #expect(try send(pop).status == .stored)
+    #expect(try run("llen q") == [":1"])
+  }
+
+  @Test func aRetryWithoutAnEffectStopsADelayedFirstAttempt() throws {
+    let first = call(["lpop q"])
+    var retry = first
+    retry.isRetry = true
+    #expect(try lastLines(send(retry)) == ["$-1"])
+    try run("rpush q job")
+    #expect(try lastLines(send(first)) == ["$-1"])
+  }
+
+  @Test(arguments: ["del k", "set k 1", "pexpire k 5", "rename other k", "native", "flushdb"])
+  func thePagesOfALostCollectionAreReclaimed(command: String) throws {
+    try run("rpush k \(large) \(large) \(large)", "set other 1")
+    #expect(try rows(.page) == [3])
+    if command == "native" { _ = try cluster.askLeader(cluster.put("k", "1")) } else { try run(command) }
+    #expect(try rows(.page) == [0] && rows(.orphan) == [0])
+  }
+
+  @Test func pagesFollowTheirHeadWithinOneEntry() throws {
+    try run("rpush a \(large) \(large)", "rename a b", "rpush c \(large) \(large)", "del c")
+    #expect(try rows(.page) == [2])
+    #expect(try run("rename b d", "lindex d 1") == ["+OK", large])
+    #expect(try rows(.page) == [2])
+  }
+
+  @Test func nativeMutationsDoNotChangeAHead() throws {
+    try run("hset k f v")
+    for mutation in [KeyMutation.append(suffix: "x"), .add(delta: 1)] {
+      let request = cluster.mutation(.mutate(keyspace: .default, key: "k", mutation))
+      let result = try #require(try cluster.askLeader(request)?.commandResult)
+      if case .effective = result.conclusion { Issue.record("\(mutation) took effect") }
+    }
+    #expect(try run("hget k f") == ["v"])
+    guard case .read(.record(let head?), _)? = try cluster.askLeader(cluster.get("k")) else {
+      throw WireError.invalid("no head")
+    }
+    // A copy of the head is a string, and gives no access to pages.
+    _ = try cluster.askLeader(cluster.put("copy", head.value))
+    #expect(try run("type copy") == ["+string"])
+  }
+
+  @Test func theCountIncludesEarlierAndNativeKeysAndSurvivesARestart() throws {
+    for key in ["a", "b", "c"] as [Bytes] { _ = try cluster.askLeader(cluster.put(key, "1")) }
+    #expect(try run("dbsize", "set d 1 px 50", "del a", "dbsize") == [":3", "+OK", ":1", ":3"])
+    for key in ["b", "e"] as [Bytes] { _ = try cluster.askLeader(cluster.put(key, "2")) }
+    try cluster.run(milliseconds: 300)
+    for at in cluster.nodes.indices {
+      try cluster.nodes[at].flushState(cluster.now)
+      try cluster.restart(at)
+    }
+    try cluster.run(milliseconds: 3000)
+    var reader = ByteReader(try #require(try send(call([], .summary)).replyList.first))
+    let summary = try DatabaseSummary(from: &reader)
+    #expect(summary.keys == 3 && summary.expiringKeys == 0 && summary.uncounted == nil)
+  }
+
+  @Test func aUnitThatDoesNotFitEndsItsCallOrFailsWithoutAnEffect() throws {
+    let grow = (0..<4).map { "setrange k\($0) \(Limits.valueBytes - 1) x" }
+    #expect(try send(call(grow, .transaction)).status == .tooLarge)
+    #expect(try run("dbsize") == [":0"])
+    #expect(try send(call(Array(grow.prefix(3)), .transaction)).status == .done)
+    #expect(try run("set a 1", "get k0", "set b 1") == ["+OK"])
+    #expect(try send(call(["mget k0 k1 k2 k0"])).status == .tooLarge)
+    #expect(try run("exists a b") == [":1"])
+  }
+
+  @Test(arguments: [false, true])
+  func aLargeFlushIsARangeDeletionUnlessSomebodyWatches(isWatched: Bool) throws {
+    try fill(keys: 8200)
+    try run("rpush list \(large) \(large)", "expire k1 100")
+    let before = try lastIndex()
+    if isWatched { _ = try watch(.changes, after: before) }
+    let result = try send(call(["flushdb", "set k1 new"]))
+    #expect(result.status == (isWatched ? .tooLarge : .done) && result.replyList.count == 1)
+    #expect(try run("dbsize", "exists k2") == (isWatched ? [":8201", ":1"] : [":0", ":0"]))
+    guard !isWatched else { return }
+    #expect(try rows(.page) == [0])
+    #expect(try watch(.changes, after: before)?.status == .tooOld)
+    #expect(try watch(.messages, after: before)?.status == .ok)
+  }
+
+  @Test func onlySubscribersSeeMessages() throws {
+    let before = try lastIndex()
+    try run("publish k2 first", "set k 1", "publish k1 second", "publish other x")
+    #expect(try watch(.messages, after: before)?.changes.map(\.value) == ["first", "second"])
+    #expect(try watch(.changes, after: before)?.changes.map(\.key) == ["k"])
+  }
+
+  @Test func aFullDiskAdmitsOnlyCommandsThatRemoveData() throws {
+    try run("rpush q a b", "set k 1")
+    try cluster.fill([0, 1, 2], to: .full)
+    let refused = try cluster.askLeader(Request(.redis(call(["rpush q c"])), group: group))
+    #expect(refused?.refusal?.code == .resourceExhausted)
+    #expect(try run("lpop q", "del k", "llen q", "set k 2") == ["a", ":1", ":1"])
+  }
+
+  @Test(arguments: [false, true])
+  func aHeldElementReturnsUnlessItIsConfirmed(isConfirmed: Bool) throws {
+    try run("rpush q a b")
+    var number = ByteWriter()
+    number.append(try send(call(["blpop q 0"], .heldPop)).hold)
+    if isConfirmed {
+      var confirmation = RedisCall(.confirmation, [[number.take()]])
+      confirmation.stamp = call([]).stamp
+      #expect(try send(confirmation).status == .done)
+    }
+    try cluster.run(milliseconds: 29_000)
+    #expect(try run("lindex q 0") == ["b"])
+    try cluster.run(milliseconds: 1100)
+    #expect(try run("lindex q 0") == [isConfirmed ? "b" : "a"])
+    #expect(try rows(.page) == [0])
+  }
+}
