@@ -93,6 +93,10 @@ final class SimulatedIO: NodeIO {
     case .applyLookup, .apLookup:
       world.observer.counts.parkedApplies += 1
       (start, end) = (world.time, node.disk.lookupEnds(world.time))
+    case .redis:
+      // One job in four takes as long as a slow script.
+      let work = node.random.chance(1, in: 4) ? node.random.below(30_000_000) : 0
+      (start, end) = (world.time, node.disk.readEnds(world.time) + work)
     case .commitMarks, .logRead, .recordRead, .replicaRecordRead, .pageRead, .apScan:
       if job.kind == .logRead { world.observer.counts.logReads += 1 }
       (start, end) = (world.time, node.disk.readEnds(world.time))
