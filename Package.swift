@@ -175,7 +175,7 @@ let package = Package(
     tool(
       "kvnode",
       ["KVServer", "KVRecovery", "KVRestore", "KVDashboard", "KVHTTPAPI", "KVRedis", "KVEtcd"]),
-    tool("kvctl", ["KVClient", "KVJSONForms", "KVRestore", "KVCertificates", "KVEtcdImport"]),
+    tool("kvctl", ["KVJSONForms", "KVRestore", "KVCertificates", "KVEtcdImport", "KVRESP"]),
     tool("kvbench", ["KVClient", "KVCommandLine"]),
     // The harness.
     .target(name: "FaultControl", path: "Jepsen-lite/FaultControl"),

@@ -1,5 +1,8 @@
 #pragma once
 #include <curl/curl.h>
+#include <errno.h>
+#include <limits.h>
+#include <poll.h>
 #include <stdbool.h>
 #include <string.h>
 
@@ -69,6 +72,16 @@ static inline CURLcode kv_curl_post(CURL *handle, const char *url, const void *b
   return code;
 }
 
+static inline void kv_curl_use_files(CURL *handle, const char *authority, const char *certificate,
+                                     const char *key) {
+  if (*authority) {
+    curl_easy_setopt(handle, CURLOPT_CAINFO, authority);
+    curl_easy_setopt(handle, CURLOPT_CAPATH, NULL);
+  }
+  if (*certificate) curl_easy_setopt(handle, CURLOPT_SSLCERT, certificate);
+  if (*key) curl_easy_setopt(handle, CURLOPT_SSLKEY, key);
+}
+
 // Posts JSON, and passes the response to `receive`. The header and the paths of the PEM files may
 // be empty. `failure` has CURL_ERROR_SIZE bytes for the description of an error.
 static inline CURLcode kv_curl_post_json(CURL *handle, const char *url, const char *body,
@@ -79,17 +92,62 @@ static inline CURLcode kv_curl_post_json(CURL *handle, const char *url, const ch
   if (!handle) return CURLE_FAILED_INIT;
   struct curl_slist *headers = curl_slist_append(NULL, "Content-Type: application/json");
   if (headers && *header) curl_slist_append(headers, header);
-  if (*authority) {
-    curl_easy_setopt(handle, CURLOPT_CAINFO, authority);
-    curl_easy_setopt(handle, CURLOPT_CAPATH, NULL);
-  }
-  if (*certificate) curl_easy_setopt(handle, CURLOPT_SSLCERT, certificate);
-  if (*key) curl_easy_setopt(handle, CURLOPT_SSLKEY, key);
+  kv_curl_use_files(handle, authority, certificate, key);
   curl_easy_setopt(handle, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
   curl_easy_setopt(handle, CURLOPT_ERRORBUFFER, failure);
   CURLcode code = kv_curl_send(handle, url, headers, body, (long)strlen(body),
                                timeout_milliseconds, status, context, receive);
   if (!*failure) strncpy(failure, curl_easy_strerror(code), CURL_ERROR_SIZE - 1);
   curl_easy_setopt(handle, CURLOPT_ERRORBUFFER, NULL);
+  return code;
+}
+
+// Opens a connection for another protocol, with TLS if the scheme is https. The paths and `failure`
+// are those of kv_curl_post_json.
+static inline CURLcode kv_curl_connect(CURL *handle, const char *url, const char *authority,
+                                       const char *certificate, const char *key,
+                                       long timeout_milliseconds, char *failure) {
+  if (!handle) return CURLE_FAILED_INIT;
+  kv_curl_use_files(handle, authority, certificate, key);
+  curl_easy_setopt(handle, CURLOPT_CONNECT_ONLY, 1L);
+  curl_easy_setopt(handle, CURLOPT_SSL_ENABLE_ALPN, 0L);
+  curl_easy_setopt(handle, CURLOPT_NOSIGNAL, 1L);
+  curl_easy_setopt(handle, CURLOPT_CONNECTTIMEOUT_MS, timeout_milliseconds);
+  curl_easy_setopt(handle, CURLOPT_ERRORBUFFER, failure);
+  CURLcode code = curl_easy_setopt(handle, CURLOPT_URL, url);
+  if (code == CURLE_OK) code = curl_easy_setopt(handle, CURLOPT_PROXY, "");
+  if (code == CURLE_OK) code = curl_easy_perform(handle);
+  if (!*failure) strncpy(failure, curl_easy_strerror(code), CURL_ERROR_SIZE - 1);
+  curl_easy_setopt(handle, CURLOPT_ERRORBUFFER, NULL);
+  return code;
+}
+
+static inline bool kv_curl_wait(CURL *handle, short events, long timeout_milliseconds) {
+  struct pollfd entry = {.fd = -1, .events = events};
+  curl_easy_getinfo(handle, CURLINFO_ACTIVESOCKET, &entry.fd);
+  int ready = poll(&entry, 1, timeout_milliseconds < INT_MAX ? timeout_milliseconds : INT_MAX);
+  return ready > 0 || (ready < 0 && errno == EINTR);
+}
+
+// Sends all bytes on a connection of kv_curl_connect.
+static inline CURLcode kv_curl_write(CURL *handle, const unsigned char *bytes, size_t count,
+                                     long timeout_milliseconds) {
+  for (size_t done = 0, sent = 0; done < count; done += sent) {
+    CURLcode code;
+    while ((code = curl_easy_send(handle, bytes + done, count - done, &sent)) == CURLE_AGAIN) {
+      if (!kv_curl_wait(handle, POLLOUT, timeout_milliseconds)) return CURLE_OPERATION_TIMEDOUT;
+    }
+    if (code != CURLE_OK) return code;
+  }
+  return CURLE_OK;
+}
+
+// Waits for bytes on such a connection. `count` is 0 at its end.
+static inline CURLcode kv_curl_read(CURL *handle, unsigned char *bytes, size_t capacity,
+                                    size_t *count, long timeout_milliseconds) {
+  CURLcode code;
+  while ((code = curl_easy_recv(handle, bytes, capacity, count)) == CURLE_AGAIN) {
+    if (!kv_curl_wait(handle, POLLIN, timeout_milliseconds)) return CURLE_OPERATION_TIMEDOUT;
+  }
   return code;
 }

@@ -20,7 +20,7 @@ enum Kvctl {
   static let topics: [(title: String, commands: [Subcommand])] = [
     ("Records", ReadCommands.all + [ScanCommandLine.scan] + RecordCommands.all),
     ("Transactions and expiry", [TransactionCommand.command] + LifetimeCommands.all),
-    ("Keyspaces", KeyspaceCommands.all + TransferCommands.all),
+    ("Keyspaces", KeyspaceCommands.all + TransferCommands.all + [RedisImportCommand.command]),
     ("History keyspaces", HistoryCommands.all + [EtcdImportCommand.command]),
     ("Siblings and repair (ap keyspaces)", SiblingCommands.all + RepairCommands.all),
     ("Watches, leases and locks", [WatchCommand.watch] + LeaseCommands.all + LockCommands.all),

@@ -120,7 +120,8 @@ enum WatchCommand {
     if context.form == .json { return context.jsonForm.json(event).line }
     if event.kind == .progress { return "progress\t\(event.token)" }
     let key = event.key.isEmpty ? nil : Bytes(event.key)
-    let fields = [key, event.value.map { Bytes($0.bytes) }].compactMap { $0.map(context.cell) }
+    let value = event.value.map { context.described(Bytes($0.bytes)) }
+    let fields = [key, value].compactMap { $0.map(context.cell) }
     return ([event.kind.rawValue] + fields).joined(separator: "\t")
   }
 }

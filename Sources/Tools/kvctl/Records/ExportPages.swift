@@ -14,6 +14,8 @@ struct ExportPages {
   private var isAtEnd = false
   /// An import could not restore the lease of such a record, and would make it permanent.
   private var skippedLeased = 0
+  /// The value of a Redis collection is only its head, which is useless without its pages.
+  private var skippedCollections = 0
 
   init(prefix: Bytes, _ client: Client, _ options: CallOptions) async throws {
     (self.client, self.options) = (client, options)
@@ -31,12 +33,26 @@ struct ExportPages {
     guard let lifetimes else { return page.records }
     let records = try await lifetimes.read(page.records.map(\.key)).records.compactMap { $0 }
     skippedLeased += records.count(where: \.isLeased)
-    return records.filter { !$0.isLeased }
+    return try await withoutCollections(records.filter { !$0.isLeased })
   }
 
-  var warning: String? {
-    guard skippedLeased > 0 else { return nil }
-    return "kvctl: warning: skipped \(Measure.counted(skippedLeased, "leased key")), because an"
-      + " import cannot restore leases; 'kvctl backup create' includes them"
+  private mutating func withoutCollections(_ records: [ShownRecord]) async throws -> [ShownRecord] {
+    let heads = records.filter { $0.collection != nil }
+    guard !heads.isEmpty, let keyspace = try await RedisKeyspace(client, options) else {
+      return records
+    }
+    let strings = try await keyspace.strings(among: heads)
+    skippedCollections += heads.count - strings.count
+    return records.filter { $0.collection == nil || strings.contains($0.key) }
+  }
+
+  var warnings: [String] {
+    [
+      (skippedLeased, "leased key", "an import cannot restore leases"),
+      (skippedCollections, "Redis collection", "an export has only strings"),
+    ].filter { $0.0 > 0 }.map { count, noun, reason in
+      "kvctl: warning: skipped \(Measure.counted(count, noun)), because \(reason); 'kvctl backup"
+        + " create' includes them"
+    }
   }
 }

@@ -37,6 +37,8 @@ enum ReadCommands {
       "In an ap keyspace, concurrent writes can leave a key with several values (siblings). Each"
         + " sibling is printed with its version.",
       "If a value has a time to live, --meta prints its expiry time.",
+      "For a Redis collection, the text formats print its type, such as (Redis hash). Read its"
+        + " elements through the Redis port.",
     ]
   ) { context in
     var keys: [Bytes] = []
@@ -127,7 +129,8 @@ enum ReadCommands {
     case .simple:
       // A single value keeps its line feeds and tabs on a terminal.
       let value = context.shown(
-        record.value, keepsLayout: true, isTerminal: Console.isOutputTerminal && !context.isRaw)
+        record.describedValue(context), keepsLayout: true,
+        isTerminal: Console.isOutputTerminal && !context.isRaw)
       Console.outRaw(context.isRaw ? value : value + [10])
     case .json:
       var members = context.members("key", key) + context.members("value", record.value)

@@ -71,6 +71,14 @@ struct ShownRecord: Sendable {
     if case .unsigned(let index) = version { LogIndex(index) } else { nil }
   }
 
+  /// The type of the Redis collection whose head the value seems to be.
+  var collection: CollectionHead.Kind? { logVersion == nil ? nil : CollectionHead(value)?.kind }
+
+  /// The value for the text formats.
+  func describedValue(_ context: Context) -> Bytes {
+    collection == nil ? value : context.described(value)
+  }
+
   private var versionText: String {
     if case .text(let text) = version { text } else { version.line }
   }
@@ -96,7 +104,7 @@ struct ShownRecord: Sendable {
       return Array((JSON.object(members).line + "\n").utf8)
     }
     if keysOnly { return context.shown(key) + [10] }
-    return context.shown(key) + [9] + context.shown(value) + [10]
+    return context.shown(key) + [9] + context.shown(describedValue(context)) + [10]
   }
 
   static func table(
@@ -109,8 +117,16 @@ struct ShownRecord: Sendable {
         : [.elastic("KEY"), .right(version), .elastic("VALUE")])
     for record in records {
       let head = [context.cell(record.key), record.versionText]
-      table.add(keysOnly ? head : head + [context.cell(record.value)])
+      table.add(keysOnly ? head : head + [context.cell(record.describedValue(context))])
     }
     return table.text()
+  }
+}
+
+extension Context {
+  /// Replaces the head of a Redis collection with its type, unless the exact bytes were requested.
+  func described(_ value: Bytes) -> Bytes {
+    guard !isHexadecimal, !isRaw, let kind = CollectionHead(value)?.kind else { return value }
+    return Bytes("(Redis " + (kind == .zset ? "sorted set" : kind.rawValue) + ")")
   }
 }

@@ -122,6 +122,8 @@ enum TransferCommands {
         + " them, import the file into a keyspace that keeps siblings; other keyspaces keep one"
         + " value per key. A value with a time to live has the field \"expires_at_ms\", its expiry"
         + " time in milliseconds since 1970. Keys that have a lease are skipped and counted.",
+      "Redis hashes, lists, sets, sorted sets and streams are skipped and counted too. A backup"
+        + " includes them.",
     ]
   ) { context in
     let path = context.positional(0) ?? "-"
@@ -145,7 +147,7 @@ enum TransferCommands {
       }
     }
     try output.commit()
-    if let warning = pages.warning { Console.err(warning) }
+    for warning in pages.warnings { Console.err(warning) }
     Console.err("\(Measure.records(done)) exported in \(Measure.decimal(progress.seconds)) s")
     do throws(KVError) {
       let all = try await context.client.keyspaces(options: context.baseOptions)

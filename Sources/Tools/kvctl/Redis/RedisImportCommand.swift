@@ -1,0 +1,194 @@
+internal import KVBase
+internal import KVClient
+internal import KVClientCore
+internal import KVCommand
+internal import KVCommandLine
+internal import KVRESP
+
+/// The `kvctl redis import` command.
+enum RedisImportCommand {
+  static let command = Kvctl.command(
+    "redis import", "copy a Redis database with its types and expiry times",
+    examples: [
+      ("kvctl redis import redis://10.0.0.5", "copy database 0 into the keyspace redis"),
+      ("kvctl redis import rediss://ada@cache:6380/2", "copy database 2 into redis-2, with TLS"),
+    ],
+    positionals: [
+      Positional(
+        "URL", "Redis or Valkey server, as redis[s]://[USER:PASSWORD@]HOST[:PORT][/DATABASE]")
+    ],
+    flags: [
+      Flag(
+        "keyspace", short: "k", value: "NAME", default: "redis", isSetting: false,
+        "the nodes' --redis-keyspace. Database 0 is copied to NAME, and database N to NAME-N. A"
+          + " missing keyspace is created as a pinned one"),
+      Flag(
+        "replace", isSetting: false,
+        "accept a keyspace that has keys, and replace those that the source has too"),
+      Flag("redis-ca", value: "FILE", "CAs of Redis's certificate (default: those of the system)"),
+      Flag("redis-cert", value: "FILE", "client certificate for Redis"),
+      Flag("redis-key", value: "FILE", "private key of that certificate"),
+      Flag("redis-user", value: "NAME", "Redis user who can read all keys (default: the URL's)"),
+      Flag(
+        "redis-password-file", value: "FILE",
+        "file whose first line is the password (default: the URL's, or the variable REDISCLI_AUTH)"),
+    ],
+    notes: [
+      "Stop the clients of both systems first, because the copy is not a snapshot. Keys may expire."
+        + " If the numbers of keys differ at the end, the command exits with 4. After a failure,"
+        + " run it again with --replace.",
+      "The command names the data that it cannot copy, continues, and exits with 1. It skips a key"
+        + " that is empty or exceeds 4 KiB, has a value or an element above 1 MiB, or has a module's"
+        + " type. It copies a stream without its consumer groups, and a hash without the expiry of"
+        + " its fields. Scripts, functions and users are not copied.",
+      "Each reply of Redis can take 60 s, or --timeout if that is longer.",
+    ]
+  ) { context in
+    let (url, files) = try source(context)
+    var options = try context.options()
+    if url.database != 0 { options.keyspace += "-\(url.database)" }
+    let timeout = TimeAmount(max(context.timeout, .seconds(60)))
+    let source = try RedisConnection(url, files, timeout: timeout)
+    let before = try information(of: source)
+    var transfer = RedisImport(from: source, to: try await target(context.client, options))
+    let wasEmpty = try await countKeys(context.client, options, atLeast: 1) == 0
+    guard wasEmpty || context.settings.isOn("replace") else {
+      throw KVError(
+        .rejected, .alreadyExists,
+        "keyspace '\(options.keyspace)' is not empty; use --replace, or choose another with"
+          + " --keyspace")
+    }
+    do {
+      try await transfer.run()
+      let (found, stored) = (
+        try source.call(["DBSIZE"]).number, try await countKeys(context.client, options)
+      )
+      try compare(transfer, source: found, target: wasEmpty ? stored : min(stored, transfer.copied))
+      for warning in warnings(before, try information(of: source), database: url.database) {
+        Console.err("kvctl: warning: \(warning)")
+      }
+    } catch var error as KVError {
+      error.message += ". The import is incomplete; repeat it with --replace"
+      throw error
+    }
+    Console.out(summary(of: transfer, options.keyspace, context) + "\n")
+    return transfer.skipped + transfer.incomplete == 0 ? .ok : .other
+  }
+
+  private static func source(
+    _ context: Context
+  ) throws(UsageError) -> (RedisURL, RedisConnection.Certificates) {
+    let settings = context.settings
+    var url = try RedisURL(context.positional(0) ?? "")
+    guard settings.has("redis-cert") == settings.has("redis-key") else {
+      throw UsageError("--redis-cert and --redis-key must be used together")
+    }
+    if !url.usesTLS, let flag = ["redis-ca", "redis-cert"].first(where: settings.has) {
+      throw UsageError("--\(flag) requires a rediss URL")
+    }
+    url.user = settings.text("redis-user") ?? url.user
+    if let file = settings.text("redis-password-file") {
+      url.password = String(try Console.readText(file).prefix { !$0.isNewline })
+    } else if url.password == nil, let text = Console.environment["REDISCLI_AUTH"], !text.isEmpty {
+      url.password = text
+    }
+    guard url.user == nil || url.password != nil else {
+      throw UsageError("the Redis user needs a password; use --redis-password-file")
+    }
+    let files = RedisConnection.Certificates(
+      authority: settings.text("redis-ca") ?? "", certificate: settings.text("redis-cert") ?? "",
+      key: settings.text("redis-key") ?? "")
+    return (url, files)
+  }
+
+  /// Only an admin can create a keyspace, so an existing one is looked up first.
+  private static func target(_ client: Client, _ options: CallOptions) async throws -> RedisKeyspace
+  {
+    let map = try await client.map(options).map
+    guard map.version >= .third else {
+      throw KVError(
+        .rejected, .conditionFailed,
+        "a Redis import needs cluster version 3; upgrade all nodes, and see 'kvctl upgrade'")
+    }
+    if map.keyspace(named: options.keyspace) == nil {
+      switch await client.perform(.createPinnedKeyspace(name: options.keyspace), options) {
+      case .applied(.keyspace, _), .applied(.keyspaceExists, _): break
+      case let outcome: throw KVError(outcome)
+      }
+    }
+    if let target = try await RedisKeyspace(client, options) { return target }
+    throw KVError(
+      .rejected, .alreadyExists,
+      "keyspace '\(options.keyspace)' is an ap or history keyspace, which cannot hold Redis's data"
+        + " types; choose another with --keyspace")
+  }
+
+  /// Stops after the page that reaches `enough`.
+  private static func countKeys(
+    _ client: Client, _ options: CallOptions, atLeast enough: Int = .max
+  ) async throws -> Int {
+    var (pages, count) = (
+      KeyPages(ScanQuery(prefix: Bytes(), limit: Limits.pageRecords), options, client), 0
+    )
+    while count < enough, let keys = try await pages.next() { count += keys.count }
+    return count
+  }
+
+  private static func compare(_ transfer: RedisImport, source: Int, target: Int) throws(KVError) {
+    let (copied, skipped, expired) = (transfer.copied, transfer.skipped, transfer.expired)
+    guard abs(source - copied - skipped) > expired || abs(target - copied) > expired else { return }
+    throw KVError(
+      .rejected, .aborted,
+      "counts differ: Redis has \(source) keys, \(copied) were copied and \(skipped) skipped, and"
+        + " the keyspace has \(target); stop the clients of both systems")
+  }
+
+  /// Returns the fields of `INFO`, or none if the user may not run it.
+  private static func information(of source: RedisConnection) throws -> [String: String] {
+    try source.send([["INFO"]])
+    guard case .bulk(let text) = try source.next(tolerating: ["NOPERM", "ERR unknown command"])
+    else { return [:] }
+    var fields: [String: String] = [:]
+    for line in String(decoding: text.array, as: UTF8.self).split(whereSeparator: \.isNewline) {
+      let parts = line.split(separator: ":", maxSplits: 1).map(String.init)
+      if parts.count == 2 { fields[parts[0]] = parts[1] }
+    }
+    return fields
+  }
+
+  private static func warnings(
+    _ before: [String: String], _ after: [String: String], database: Int
+  ) -> [String] {
+    var warnings: [String] = []
+    // This counter covers all databases, so a change does not prove that the copy is outdated.
+    let changes = [before, after].map { Int($0["rdb_changes_since_last_save"] ?? "") ?? 0 }
+    if changes[1] > changes[0] {
+      warnings.append("Redis was written during the import, so the copy may be outdated")
+    }
+    let databases = after.keys.compactMap { $0.hasPrefix("db") ? Int($0.dropFirst(2)) : nil }
+    let others = databases.filter { $0 != database }.sorted().map(\.description)
+    if !others.isEmpty {
+      warnings.append(
+        "other databases have keys too (\(others.joined(separator: ", "))); import each with its"
+          + " number in the URL")
+    }
+    if after["cluster_enabled"] == "1" {
+      warnings.append("this is one shard of a Redis Cluster; import the others with --replace")
+    }
+    return warnings
+  }
+
+  private static func summary(
+    of transfer: RedisImport, _ keyspace: String, _ context: Context
+  ) -> String {
+    let (skipped, incomplete) = (transfer.skipped, transfer.incomplete)
+    let json = JSON.object([
+      "keyspace": .text(keyspace), "keys": .integer(Int64(transfer.copied)),
+      "skipped": .integer(Int64(skipped)), "incomplete": .integer(Int64(incomplete)),
+    ])
+    let text =
+      "imported \(Measure.counted(transfer.copied, "key")) into keyspace '\(keyspace)'"
+      + (skipped + incomplete == 0 ? "" : "; \(skipped) skipped, \(incomplete) incomplete")
+    return context.form == .json ? json.line : text
+  }
+}
