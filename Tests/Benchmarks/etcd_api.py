@@ -8,6 +8,7 @@ import re
 import resource
 import time
 from collections import Counter
+from collections.abc import Iterable
 from contextlib import suppress
 from copy import copy
 from pathlib import Path
@@ -16,7 +17,7 @@ from typing import NamedTuple
 
 from Benchmarks import sizes
 from Benchmarks.loads import Figures, Load
-from Benchmarks.other_systems import Etcd, build_etcdload
+from Benchmarks.other_systems import Etcd, OtherSystem, build_etcdload
 from Benchmarks.tables import median_and_range, ratios, table
 from System import tools
 from System.cluster import ETCD, Cluster
@@ -76,7 +77,7 @@ def client_microseconds() -> float:
 class Rounds:
     """The measurements of one load on one system."""
 
-    def __init__(self, client: Etcd, nodes: Nodes) -> None:
+    def __init__(self, client: OtherSystem, nodes: Nodes) -> None:
         self.client, self.nodes = client, nodes
         self.figures: list[Figures] = []
         self.threads: Counter[str] = Counter()
@@ -103,9 +104,9 @@ class Rounds:
         return [self.client.name, threads, *totals]
 
 
-def compare(*sides: tuple[Etcd, Nodes]) -> list[str]:
+def compare(cases: Iterable[Case], *sides: tuple[OtherSystem, Nodes]) -> list[str]:
     speeds, costs, problems = [], [], []
-    for case in CASES:
+    for case in cases:
         labels = [case.title, str(case.load.clients)]
         name = f"{case.title} ({case.load.clients})"
         ours, theirs = both = [Rounds(*side) for side in sides]
@@ -124,10 +125,10 @@ def compare(*sides: tuple[Etcd, Nodes]) -> list[str]:
         ]
         if median(factors) < case.floor:
             problems.append(f"{name}: the factor is below {case.floor}")
-    columns = [side + unit for side in ("kvstore", "etcd") for unit in ("/s", " p50, p99 ms")]
+    columns = [side.name + unit for side, _ in sides for unit in ("/s", " p50, p99 ms")]
     print(table(["Load", "Callers", *columns, "Factor", "Range"], speeds), end="\n\n")
     heading = ["Load", "Callers", "System", "µs by thread", "Client µs", "Servers µs"]
-    print(table(heading, costs, labels=4))
+    print(table(heading, costs, labels=4), end="\n\n")
     return problems
 
 
@@ -147,5 +148,5 @@ def report(programs: Path, port: int | None) -> list[str]:
             client.store_keys("cp", sizes.KEYS)
             # This warms the caches.
             Rounds(client, nodes).add(CASES[0].load)
-        problems = compare(*sides)
+        problems = compare(CASES, *sides)
     return problems

@@ -6,7 +6,7 @@ The exit code is 1 if a limit is exceeded or a step fails. deploy/bench has the 
 import argparse
 from pathlib import Path
 
-from Benchmarks import backup, etcd_api, hints, overload, transfer
+from Benchmarks import backup, etcd_api, hints, overload, redis_port, redis_sizes, transfer
 from System.builds import PROGRAMS, executable
 from System.processes import require
 
@@ -16,6 +16,8 @@ MEASUREMENTS = {
     "etcd-api": (etcd_api, {}),
     "hints": (hints, {"keys": 100_000}),
     "overload": (overload, {}),
+    "redis-port": (redis_port, {}),
+    "redis-sizes": (redis_sizes, {"elements": 1000}),
     "transfer": (transfer, {"records": 1_000_000}),
 }
 

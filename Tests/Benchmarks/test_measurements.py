@@ -2,9 +2,10 @@
 
 import pytest
 
-from Benchmarks import backup, etcd_api, hints, overload, transfer
+from Benchmarks import backup, etcd_api, hints, overload, redis_port, redis_sizes, transfer
 from Benchmarks.costs import Cost, growth_problems
 from Benchmarks.loads import Load
+from Benchmarks.other_systems import Valkey
 from Benchmarks.printed import column, number, read_tables
 from System.processes import ROOT, attempt
 
@@ -38,6 +39,27 @@ def test_overload(programs, capsys):
     [table] = read_tables(capsys.readouterr().out)
     assert column(table, "Load") == ["cp put", "cp get", "ap put"]
     assert all(number(cell) > 0 for cell in column(table, "Peak/s"))
+
+
+@pytest.mark.valkey
+@pytest.mark.last_release
+@pytest.mark.debian("golang-go", "golang-etcd-server-dev")
+def test_redis_port(programs, old_programs, valkey, etcdload, capsys, monkeypatch):
+    monkeypatch.setattr(etcd_api, "SECONDS", 0.1)
+    monkeypatch.setattr(redis_port, "CLIENTS", 2)
+    problems = redis_port.measure(programs, old_programs, Valkey(valkey, etcdload), None)
+    assert [problem for problem in problems if "factor" not in problem] == []
+    writes, costs, reads, _ = read_tables(capsys.readouterr().out)
+    assert column(writes + reads, "Load") == ["SET", "HSET", "ZADD", "LPUSH, then RPOP", "GET"]
+    assert all(number(row["Client µs"]) > 0 for row in costs)
+
+
+def test_redis_sizes(programs, capsys):
+    redis_sizes.report(programs, None, elements=20)
+    sizes, deletion, ages = read_tables(capsys.readouterr().out)
+    assert column(sizes, "Command") == [command.split()[0] for command in redis_sizes.COMMANDS]
+    assert number(deletion[0]["DEL of 200, ms"]) > 0
+    assert column(ages, "Command") == ["LPUSH", "RPOP"]
 
 
 def test_transfer(programs, capsys):

@@ -19,13 +19,14 @@ import (
 )
 
 var (
-	system    = flag.String("system", "etcd", "etcd, or valkey (a primary with two replicas)")
+	system    = flag.String("system", "etcd", "etcd, valkey (with two replicas) or redis (kvstore)")
 	endpoints = flag.String("endpoints", "127.0.0.1:2379", "comma-separated client endpoints")
 	conns     = flag.Int("conns", 8, "connections to each node; with Valkey, equal to -clients")
 	clients   = flag.Int("clients", 64, "number of clients")
 	seconds   = flag.Float64("seconds", 10, "measurement time; with fill on Valkey, the time limit")
 	warmup    = flag.Float64("warmup", 2, "seconds of load before the measurement")
-	op        = flag.String("op", "put", "put, get, mixed, scan, txn, watch, lock, update, list, fill")
+	op        = flag.String("op", "put", "put, get, mixed, scan, txn, watch, lock, update,"+
+		" list, fill, hset, zadd or queue")
 	keys      = flag.Int("keys", 100000, "number of distinct keys")
 	valueSize = flag.Int("value-size", 256, "size of each value in bytes")
 	writes    = flag.Int("writes", 0, "percentage of puts with mixed, or of inserts with scan")
@@ -59,9 +60,13 @@ func (r *result) merge(other result) {
 	}
 }
 
+func speaksRESP() bool { return *system == "valkey" || *system == "redis" }
+
+func changesCollection() bool { return *op == "hset" || *op == "zadd" || *op == "queue" }
+
 func flagsAreValid() bool {
 	isPlain := *op == "put" || *op == "get" || *op == "mixed" || *op == "fill"
-	isOffered := *system == "valkey" && isPlain && *conns == *clients ||
+	isOffered := speaksRESP() && (isPlain || changesCollection()) && *conns == *clients ||
 		*system == "etcd" && (isPlain || *op == "scan" || coordination[*op] != nil && *rate == 0)
 	return isOffered && *conns >= 1 && *clients >= 1 && *keys >= 1 && *seconds > 0 &&
 		*valueSize >= 0 && *writes >= 0 && *writes <= 100 && *minScan >= 1 &&
@@ -85,7 +90,7 @@ func runClients() (total result) {
 	stores := make([]store, *conns)
 	peers := make([]*clientv3.Client, *conns)
 	for i := range stores {
-		if *system == "valkey" {
+		if speaksRESP() {
 			stores[i] = connectValkey(time.Now().Add(limit))
 		} else {
 			stores[i] = etcd{connect(i)}

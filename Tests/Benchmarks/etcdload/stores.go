@@ -69,8 +69,8 @@ func found(response *clientv3.GetResponse, err error) error {
 	return err
 }
 
-// valkey is a connection to a Valkey primary with two replicas. Only one client may use it,
-// because WAITAOF blocks the connection.
+// valkey is a connection to a Valkey primary with two replicas, or to kvstore's Redis port. Only
+// one client may use it, because WAITAOF blocks the connection.
 type valkey struct {
 	requests *bufio.Writer
 	replies  *bufio.Reader
@@ -120,12 +120,40 @@ func (v valkey) exchange(prefixes ...string) (rest string, err error) {
 	return rest, nil
 }
 
-// put waits until the primary and one replica, a majority, have synced the write.
 func (v valkey) put(_ context.Context, value string, keys ...string) error {
 	var prefixes []string
 	for _, key := range keys {
 		v.queue("SET", key, value)
 		prefixes = append(prefixes, "+OK")
+	}
+	return v.commit(prefixes...)
+}
+
+// changeCollection runs one call of the operation hset, zadd or queue.
+func (v valkey) changeCollection(member, value string, score int) error {
+	switch *op {
+	case "hset":
+		v.queue("HSET", "hash", member, value)
+		return v.commit(":")
+	case "zadd":
+		v.queue("ZADD", "zset", strconv.Itoa(score), member)
+		return v.commit(":")
+	}
+	v.queue("LPUSH", "queue", value)
+	if err := v.commit(":"); err != nil {
+		return err
+	}
+	// Every client pushes first, so no pop finds the queue empty.
+	v.queue("RPOP", "queue")
+	return v.commit("$"+strconv.Itoa(len(value)), value)
+}
+
+// commit sends the queued writes, and waits until a majority has synced them. kvstore replies only
+// then, and Valkey needs WAITAOF for the primary and one replica.
+func (v valkey) commit(prefixes ...string) error {
+	if *system == "redis" {
+		_, err := v.exchange(prefixes...)
+		return err
 	}
 	if *clients < manyClients {
 		v.queue("WAIT", "1", "0")

@@ -56,6 +56,8 @@ func (w *workload) call(ctx context.Context, target store, random *rand.Rand) er
 	switch {
 	case *op == "put" || *op == "mixed" && isWrite:
 		return target.put(ctx, w.value, key(index))
+	case changesCollection():
+		return target.(valkey).changeCollection(key(index), w.value, random.Intn(*keys))
 	case *op != "scan":
 		return target.get(ctx, key(index))
 	case isWrite:

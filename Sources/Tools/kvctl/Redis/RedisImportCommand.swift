@@ -31,16 +31,16 @@ enum RedisImportCommand {
       Flag("redis-user", value: "NAME", "Redis user who can read all keys (default: the URL's)"),
       Flag(
         "redis-password-file", value: "FILE",
-        "file whose first line is the password (default: the URL's, or the variable REDISCLI_AUTH)"),
+        "file whose first line is the password (default: the URL's, or else $REDISCLI_AUTH)"),
     ],
     notes: [
       "Stop the clients of both systems first, because the copy is not a snapshot. Keys may expire."
         + " If the numbers of keys differ at the end, the command exits with 4. After a failure,"
         + " run it again with --replace.",
       "The command names the data that it cannot copy, continues, and exits with 1. It skips a key"
-        + " that is empty or exceeds 4 KiB, has a value or an element above 1 MiB, or has a module's"
-        + " type. It copies a stream without its consumer groups, and a hash without the expiry of"
-        + " its fields. Scripts, functions and users are not copied.",
+        + " that is empty or exceeds 4 KiB, has a value or an element above 1 MiB, or has a"
+        + " module's type. It copies a stream without its consumer groups, and a hash without the"
+        + " expiry of its fields. Scripts, functions and users are not copied.",
       "Each reply of Redis can take 60 s, or --timeout if that is longer.",
     ]
   ) { context in

@@ -56,7 +56,7 @@ struct RedisWriter {
     if size.elements >= Self.batchElements || size.bytes >= Self.batchBytes { try await flush() }
   }
 
-  /// Sends the remaining commands. Deletes the keys that are incomplete, and returns their problems.
+  /// Sends the remaining commands. Deletes the keys that have a problem, and returns those.
   mutating func finish() async throws -> [Bytes: String] {
     try await flush()
     let failed = problems

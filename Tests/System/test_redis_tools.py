@@ -1,0 +1,279 @@
+"""Imports, exports, backups and the figures of INFO cover Redis's data types."""
+
+import base64
+import json
+import time
+from collections.abc import Iterator
+from hashlib import sha1
+
+import pytest
+
+from System import processes
+from System.cluster import Cluster
+from System.processes import HOST, Nodes, expect, seconds_until
+from System.resp import ErrorReply, RESPClient, decode
+from System.tools import skip_outside_ci, valkey_server
+
+MIB = 1 << 20
+BINARY = b"\xff\x00\r\n"
+# A string with these bytes looks like the head of a hash to a native client.
+LIKE_A_HEAD = b"\xffredis:hash:" + bytes(9)
+READS = {
+    "string": ("GET",),
+    "hash": ("HGETALL",),
+    "list": ("LRANGE", 0, -1),
+    "set": ("SMEMBERS",),
+    "zset": ("ZRANGE", 0, -1, "WITHSCORES"),
+    "stream": ("XRANGE", "-", "+"),
+}
+
+
+@pytest.fixture(scope="module")
+def running(programs, port) -> Iterator[Cluster]:
+    with Cluster(programs, port, partitions=2, has_redis=True) as cluster:
+        cluster.start_all()
+        with cluster.redis() as client:
+            cluster.wait_until(lambda: expect(client.call("SADD", "ready", 1), 1, "SADD"))
+        yield cluster
+
+
+@pytest.fixture
+def client(running) -> Iterator[RESPClient]:
+    with running.redis() as client:
+        assert client.call("FLUSHALL") == "OK"
+        yield client
+
+
+class Valkey(Nodes):
+    """One server with a plaintext port, and a TLS port that needs a client certificate."""
+
+    def __init__(self, port: int, certs) -> None:
+        super().__init__()
+        self.port, self.certs = port, certs
+        self.url, self.secure_url = f"redis://{HOST}:{port}", f"rediss://{HOST}:{port + 1}"
+
+    def start_server(self, *flags: object) -> RESPClient:
+        program = valkey_server() or skip_outside_ci("put valkey-server or micromamba on the PATH")
+        self.start(
+            *(program, "--bind", HOST, "--port", self.port, "--dir", self.folder, "--save", ""),
+            *("--tls-port", self.port + 1, "--tls-ca-cert-file", self.certs / "ca.crt"),
+            *("--tls-cert-file", self.certs / "node-1.crt"),
+            *("--tls-key-file", self.certs / "node-1.key", *flags),
+            ready="Ready to accept connections",
+        )
+        return self.enter_context(RESPClient(self.port))
+
+
+@pytest.fixture
+def valkey(running, port) -> Iterator[Valkey]:
+    with Valkey(port + 50, running.certs) as server:
+        yield server
+
+
+def write(client: RESPClient, *requests) -> None:
+    replies = [decode(reply) for reply in client.exchange(requests)]
+    assert not [reply for reply in replies if isinstance(reply, ErrorReply)]
+
+
+def fill(client: RESPClient, size: int) -> None:
+    """Store a small collection of each type, one with `size` elements, and unusual keys."""
+    for name, count in (("small", 3), ("large", size)):
+        for first in range(0, count, 200):
+            numbers = range(first, min(count, first + 200))
+            write(
+                client,
+                ("RPUSH", f"{name}-list", *numbers),
+                ("SADD", f"{name}-set", *(f"m{n}" for n in numbers)),
+                ("HSET", f"{name}-hash", *(word for n in numbers for word in (f"f{n}", n))),
+                ("ZADD", f"{name}-zset", *(word for n in numbers for word in (n % 7 / 3, n))),
+                *(("XADD", f"{name}-stream", f"1-{n}", "n", n, "n", "") for n in numbers),
+            )
+    write(
+        client,
+        ("MSET", BINARY, BINARY, "empty", "", "k" * 4096, "v", "like-a-head", LIKE_A_HEAD),
+        ("SET", "expiring", "v", "EX", 3600),
+        ("HSET", BINARY + b"hash", BINARY, BINARY, "", ""),
+        ("ZADD", "small-zset", "inf", "last", "-inf", "first"),
+        ("EXPIRE", "small-set", 7200),
+        ("EXPIRE", "large-list", 10_800),
+    )
+    for command in ("SET", "RPUSH"):
+        write(client, (command, f"longest-{command}", bytes(MIB)))
+
+
+def contents(client: RESPClient) -> dict[bytes, tuple]:
+    """Return each key's type, its elements, and its time to live in started hours, or 0."""
+    found = {}
+    for key in (name.encode("latin-1") for name in client.call("KEYS", "*")):
+        kind = client.call("TYPE", key)
+        value = client.call(READS[kind][0], key, *READS[kind][1:])
+        assert not isinstance(value, ErrorReply)
+        if kind in ("hash", "set"):
+            value = sorted(zip(value[::2], value[1::2]) if kind == "hash" else value)
+        found[key] = (kind, value, -(-client.call("TTL", key) // 3600))
+    return found
+
+
+def info(client: RESPClient, section: str) -> dict[str, str]:
+    return dict(line.split(":", 1) for line in client.call("INFO", section).split() if ":" in line)
+
+
+@pytest.fixture
+def size(is_short) -> int:
+    return 700 if is_short else 20_000
+
+
+@pytest.mark.valkey
+def test_import(running, client, valkey, size):
+    source = valkey.start_server()
+    fill(source, size)
+    write(source, *(("SET", n, n) for n in range(size)))
+    write(source, ("XADD", "emptied", "7-7", "a", "b"), ("XDEL", "emptied", "7-7"))
+    expected = contents(source)
+    [result] = running.kvctl.json("redis", "import", valkey.url)
+    assert result == {"keyspace": "redis", "keys": len(expected), "skipped": 0, "incomplete": 0}
+    assert contents(client) == expected
+    assert client.call("XADD", "emptied", "7-*", "a", "b") == "7-8"
+
+    write(client, ("RPUSH", "small-list", "extra"), ("SET", "large-set", 1), ("SET", "own", 1))
+    code, _, errors = running.kvctl.attempt("redis", "import", valkey.url)
+    assert (code, client.call("GET", "large-set")) == (4, "1") and "--replace" in errors
+    running.kvctl.run("redis", "import", valkey.url, "--replace")
+    assert contents(client) == expected | {b"own": ("string", "1", 0)}
+
+
+@pytest.mark.valkey
+def test_import_names_every_omission(running, client, valkey):
+    source = valkey.start_server()
+    write(source, ("SET", "elsewhere", 1), ("SELECT", 2), ("MSET", "", 1, "k" * 4097, 1, "fine", 1))
+    write(source, ("SET", "long-value", bytes(MIB + 1)), ("SET", "late", 1, "EX", 10**11))
+    write(source, ("RPUSH", "long-element", *range(700), bytes(MIB + 1)))
+    write(source, ("XADD", "jobs", "1-1", "a", "b"), ("XGROUP", "CREATE", "jobs", "workers", 0))
+    write(source, ("HSET", "fields", "a", 1, "b", 2), ("HEXPIRE", "fields", 3600, "FIELDS", 1, "a"))
+    code, output, errors = running.kvctl.attempt("redis", "import", f"{valkey.url}/2")
+    assert code == 1, errors
+    assert output == "imported 3 keys into keyspace 'redis-2'; 5 skipped, 2 incomplete\n"
+    for key in ("", "k" * 200 + "…", "long-value", "late", "long-element"):
+        assert f"key '{key}' was not copied" in errors
+    assert "key 'jobs' was copied without 1 consumer group" in errors
+    assert "key 'fields' was copied without the expiry of 1 field" in errors
+    assert "other databases have keys too (0)" in errors
+    write(client, ("SELECT", 2))
+    assert sorted(contents(client)) == [b"fields", b"fine", b"jobs"]
+
+
+@pytest.mark.valkey
+def test_import_compares_counts(running, client, valkey):
+    """This server's DBSIZE returns a time, which is far above its number of keys."""
+    renamings = ("--rename-command", "DBSIZE", "", "--rename-command", "LASTSAVE", "DBSIZE")
+    write(valkey.start_server(*renamings), ("SET", "a", 1))
+    code, output, errors = running.kvctl.attempt("redis", "import", valkey.url)
+    assert (code, output) == (4, "") and "counts differ" in errors
+
+
+@pytest.mark.valkey
+def test_import_credentials_and_targets(running, valkey, monkeypatch):
+    def attempt(url: str, *flags: object, keyspace: str = "sharded") -> int:
+        words = ("redis", "import", url, "--keyspace", keyspace, "--replace", *flags)
+        code, _, errors = running.kvctl.attempt(*words)
+        assert "p@ss" not in errors and "p%40ss" not in errors
+        return code
+
+    source, certs, password = valkey.start_server(), running.certs, valkey.folder / "password"
+    write(source, *(("SADD", n, n) for n in range(20)))
+    write(source, ("ACL", "SETUSER", "ada", "on", ">p@ss", "~*", "+@read", "+@connection"))
+    write(source, ("CONFIG", "SET", "requirepass", "other"))
+    password.write_text("p@ss\n")
+    running.kvctl.run("keyspace", "create", "sharded")
+    running.kvctl.run("keyspace", "create", "audit", "--history")
+    as_ada = valkey.url.replace("//", "//ada:p%40ss@")
+    assert (attempt(as_ada), attempt(as_ada, keyspace="audit")) == (0, 4)
+    assert running.kvctl.run("scan", "--keyspace", "sharded", "--count") == "20\n"
+    assert (attempt(valkey.url), attempt(as_ada.replace("ada", "bob"))) == (7, 7)
+    for invalid in (as_ada + "/16", as_ada + "?db=1", as_ada.replace("redis", "http"), ""):
+        assert attempt(invalid) == 2
+
+    user = ("--redis-user=ada", f"--redis-password-file={password}")
+    trust = (f"--redis-ca={certs}/ca.crt",)
+    identity = (f"--redis-cert={certs}/user-admin.crt", f"--redis-key={certs}/user-admin.key")
+    for flags, code in ((trust, 5), (identity, 5), (trust + identity, 0)):
+        assert attempt(valkey.secure_url, *user, *flags) == code
+    assert attempt(valkey.url, *user, *trust) == 2
+    monkeypatch.setitem(processes.ENVIRONMENT, "REDISCLI_AUTH", "other")
+    assert attempt(valkey.url) == 0
+
+
+def test_native_tools_recognize_collections(running, client):
+    kvctl = running.kvctl
+    write(client, ("HSET", "a", "f", "v"), ("ZADD", "b", 1, "m"), ("SET", "c", "text"))
+    assert kvctl.run("get", "a", "-k", "redis") == "(Redis hash)\n"
+    assert kvctl.run("scan", "-k", "redis") == "a\t(Redis hash)\nb\t(Redis sorted set)\nc\ttext\n"
+    with Nodes() as watcher:
+        command = kvctl.command("watch", "a", "--initial", "-k", "redis")
+        watcher.start(*command, ready="listed")
+        assert "existing\ta\t(Redis hash)\n" in watcher.log.read_text()
+
+    write(client, ("SET", "d", LIKE_A_HEAD))
+    code, output, errors = kvctl.attempt("export", "-k", "redis")
+    assert code == 0 and "skipped 2 Redis collections" in errors and "backup create" in errors
+    exported = {line["key"]: line["value"] for line in map(json.loads, output.splitlines())}
+    assert exported == {"c": "text", "d": base64.b64encode(LIKE_A_HEAD).decode()}
+
+
+def test_backup(running, client, port, size):
+    script = b"return redis.call('LLEN', KEYS[1])"
+    fill(client, size)
+    write(client, ("SCRIPT", "LOAD", script))
+    expected, backup = contents(client), running.folder / "backup"
+    running.kvctl.run("verify")
+    running.kvctl.run("backup", "create", backup)
+    with Cluster(running.programs, port + 60, size=1, partitions=2, has_redis=True) as cluster:
+        cluster.start_all().wait_until(lambda: cluster.kvctl.run("backup", "restore", backup))
+        restored = cluster.enter_context(cluster.redis())
+        assert restored.call("DBSIZE") == len(expected)
+        assert restored.call("EVALSHA", sha1(script).hexdigest(), 1, "large-list") == size
+        # A new collection must not get the pages of a restored one.
+        write(restored, *(("RPUSH", f"new-{n}", *range(1000, 1500)) for n in range(8)))
+        added = {b"new-%d" % n: ("list", [*map(str, range(1000, 1500))], 0) for n in range(8)}
+        assert contents(restored) == expected | added
+
+
+def test_figures(running, client):
+    def counts() -> tuple[int, str]:
+        return client.call("DBSIZE"), info(client, "keyspace").get("db0", "").split(",avg_ttl")[0]
+
+    def native(*words: object) -> None:
+        running.kvctl.run(*words, "--keyspace", "redis")
+
+    assert counts() == (0, "")
+    write(client, ("SET", "a", 1), ("RPUSH", "b", *range(500)), ("SET", "c", 1, "EX", 3600))
+    assert counts() == (3, "keys=3,expires=1")
+    assert 3_000_000 < int(info(client, "keyspace")["db0"].split("avg_ttl=")[1]) <= 3_600_000
+    native("put", "d", 1, "--ttl", "1h")
+    native("put", "b", "replaces the list")
+    assert counts() == (4, "keys=4,expires=2")
+    native("put", "c", "is permanent now")
+    native("del", "a")
+    assert counts() == (3, "keys=3,expires=1")
+    native("put", "e", 1, "--ttl", "100ms")
+    write(client, ("PEXPIRE", "d", 1))
+    seconds_until(lambda: counts() == (2, "keys=2,expires=0"), "the expiry of two keys")
+
+    before = int(info(client, "stats")["total_commands_processed"])
+    write(client, *[("GET", "b")] * 10)
+    assert int(info(client, "stats")["total_commands_processed"]) == before + 11
+    used = int(info(client, "memory")["used_memory"]) / MIB
+    assert 1 < used <= running.memory_mib(1, "VmHWM")
+
+
+def test_flush(running, client, is_short):
+    keys = 50_000 if is_short else 1_000_000
+    for first in range(0, keys, 5000):
+        write(client, ("MSET", *(word for n in range(first, first + 5000) for word in (n, ""))))
+    write(client, ("RPUSH", "list", *range(500)))
+    assert client.call("DBSIZE") == keys + 1
+    began = time.monotonic()
+    assert client.call("FLUSHDB") == "OK"
+    print(f"FLUSHDB of {keys:,} keys took {time.monotonic() - began:.3f} s")
+    assert client.pipeline("DBSIZE", "RPUSH list new", "LRANGE list 0 -1") == [0, 1, ["new"]]
+    assert running.kvctl.run("scan", "--keyspace", "redis", "--keys-only") == "list\n"
