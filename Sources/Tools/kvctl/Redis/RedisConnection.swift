@@ -77,7 +77,7 @@ internal import KVRESP
     case ("+"?, _): return .simple(text)
     case ("-"?, _): return .error(text)
     case (":"?, let number?): return .integer(Int64(number))
-    case ("$"?, -1?), ("*"?, -1?): return .null
+    case ("$"?, .some(-1)), ("*"?, .some(-1)): return .null
     case ("$"?, let count?) where count >= 0: return .bulk(try readString(count))
     case ("*"?, let count?) where count >= 0 && depth < Self.depth:
       var items: [RESPValue] = []

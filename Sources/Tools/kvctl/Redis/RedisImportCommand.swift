@@ -4,6 +4,7 @@ internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
 internal import KVRESP
+internal import KVWire
 
 /// The `kvctl redis import` command.
 enum RedisImportCommand {

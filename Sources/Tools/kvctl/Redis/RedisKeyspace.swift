@@ -31,7 +31,11 @@ struct RedisKeyspace {
   }
 
   /// Runs one or more of the first commands. The result has at least one reply.
-  func run(_ commands: [[Bytes]], in partition: PartitionID) async throws(KVError) -> RedisResult {
+  func run(
+    _ commands: [[Bytes]], in partition: PartitionID, onlyReads: Bool = false
+  ) async throws(KVError) -> RedisResult {
+    var options = options
+    options.onlyReads = onlyReads
     let outcome = await client.perform(.redis(RedisCall(.pipeline, commands), partition), options)
     guard case .applied(.redis(let result), _) = outcome else { throw KVError(outcome) }
     guard let first = result.replyList.first else {
@@ -56,7 +60,7 @@ struct RedisKeyspace {
       var rest = records[...]
       while !rest.isEmpty {
         let commands: [[Bytes]] = rest.prefix(TransactionLimits.operations).map { ["GET", $0.key] }
-        let replies = try await run(commands, in: partition).replyList
+        let replies = try await run(commands, in: partition, onlyReads: true).replyList
         for (record, reply) in zip(rest, replies) {
           var expected: [UInt8] = []
           RESPValue.bulk(record.value).encode(into: &expected, isRESP3: false)
