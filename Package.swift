@@ -175,7 +175,8 @@ let package = Package(
     tool(
       "kvnode",
       ["KVServer", "KVRecovery", "KVRestore", "KVDashboard", "KVHTTPAPI", "KVRedis", "KVEtcd"]),
-    tool("kvctl", ["KVJSONForms", "KVRestore", "KVCertificates", "KVEtcdImport", "KVRESP"]),
+    tool(
+      "kvctl", ["KVJSONForms", "KVRestore", "KVCertificates", "KVEtcdImport", "KVRESP", "CCurl"]),
     tool("kvbench", ["KVClient", "KVCommandLine"]),
     // The harness.
     .target(name: "FaultControl", path: "Jepsen-lite/FaultControl"),

@@ -64,7 +64,7 @@ enum Layers {
       "kvnode",
       ["KVServer", "KVRecovery", "KVRestore", "KVDashboard", "KVHTTPAPI", "KVRedis", "KVEtcd"]
     ),
-    ("kvctl", ["KVJSONForms", "KVRestore", "KVCertificates", "KVEtcdImport", "KVRESP"]),
+    ("kvctl", ["KVJSONForms", "KVRestore", "KVCertificates", "KVEtcdImport", "KVRESP", "CCurl"]),
     ("kvbench", ["KVClient", "KVCommandLine"]),
     ("JepsenNetwork", ["KVBase", "CEpoll"]),
     ("FaultControl", []),
