@@ -47,6 +47,8 @@ SHORT_SIZES = {
     "overload.TRIAL_WARMUP_SECONDS": 0,
     "overload.SECONDS": 0.3,
     "overload.WARMUP_SECONDS": 0,
+    "redis_port.CLIENTS": 2,
+    "redis_port.PARTITIONS": 1,
     "redis_sizes.GROWTH": 10,
     "redis_sizes.JOBS_PER_ELEMENT": 50,
     "redis_sizes.ROUNDS": 1,

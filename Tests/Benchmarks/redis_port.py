@@ -23,6 +23,8 @@ from System.resp import RESPClient
 
 RELEASE = "b4924f01"
 CLIENTS = 64
+# The default of kvnode applies.
+PARTITIONS: int | None = None
 WRITES = {"SET": "put", "HSET": "hset", "ZADD": "zadd", "LPUSH, then RPOP": "queue"}
 
 
@@ -35,7 +37,7 @@ def started(
     name: str, programs: Path, port: int | None, valkey: Valkey
 ) -> Iterator[tuple[Valkey, Cluster]]:
     """Run a cluster that has all string keys, and point Valkey's load generator at it."""
-    with Cluster(programs, port, partitions=None, has_redis=True) as cluster:
+    with Cluster(programs, port, partitions=PARTITIONS, has_redis=True) as cluster:
         cluster.start_all().wait_balanced()
         with cluster.redis() as first:
             cluster.wait_until(lambda: expect(first.call("SET", "ready", 1), "OK", "SET"))

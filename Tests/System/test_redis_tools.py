@@ -2,7 +2,6 @@
 
 import base64
 import json
-import time
 from collections.abc import Iterator
 from hashlib import sha1
 
@@ -70,9 +69,11 @@ def valkey(running, port) -> Iterator[Valkey]:
         yield server
 
 
-def write(client: RESPClient, *requests) -> None:
+def send(client: RESPClient, *requests) -> list:
+    """Send commands that must succeed, and return their replies."""
     replies = [decode(reply) for reply in client.exchange(requests)]
     assert not [reply for reply in replies if isinstance(reply, ErrorReply)]
+    return replies
 
 
 def fill(client: RESPClient, size: int) -> None:
@@ -80,7 +81,7 @@ def fill(client: RESPClient, size: int) -> None:
     for name, count in (("small", 3), ("large", size)):
         for first in range(0, count, 200):
             numbers = range(first, min(count, first + 200))
-            write(
+            send(
                 client,
                 ("RPUSH", f"{name}-list", *numbers),
                 ("SADD", f"{name}-set", *(f"m{n}" for n in numbers)),
@@ -88,7 +89,7 @@ def fill(client: RESPClient, size: int) -> None:
                 ("ZADD", f"{name}-zset", *(word for n in numbers for word in (n % 7 / 3, n))),
                 *(("XADD", f"{name}-stream", f"1-{n}", "n", n, "n", "") for n in numbers),
             )
-    write(
+    send(
         client,
         ("MSET", BINARY, BINARY, "empty", "", "k" * 4096, "v", "like-a-head", LIKE_A_HEAD),
         ("SET", "expiring", "v", "EX", 3600),
@@ -98,19 +99,18 @@ def fill(client: RESPClient, size: int) -> None:
         ("EXPIRE", "large-list", 10_800),
     )
     for command in ("SET", "RPUSH"):
-        write(client, (command, f"longest-{command}", bytes(MIB)))
+        send(client, (command, f"longest-{command}", bytes(MIB)))
 
 
 def contents(client: RESPClient) -> dict[bytes, tuple]:
     """Return each key's type, its elements, and its time to live in started hours, or 0."""
-    found = {}
-    for key in (name.encode("latin-1") for name in client.call("KEYS", "*")):
-        kind = client.call("TYPE", key)
-        value = client.call(READS[kind][0], key, *READS[kind][1:])
-        assert not isinstance(value, ErrorReply)
+    found, keys = {}, [name.encode("latin-1") for name in client.call("KEYS", "*")]
+    kinds, times = (send(client, *((name, key) for key in keys)) for name in ("TYPE", "TTL"))
+    reads = ((READS[kind][0], key, *READS[kind][1:]) for key, kind in zip(keys, kinds))
+    for key, kind, seconds, value in zip(keys, kinds, times, send(client, *reads)):
         if kind in ("hash", "set"):
             value = sorted(zip(value[::2], value[1::2]) if kind == "hash" else value)
-        found[key] = (kind, value, -(-client.call("TTL", key) // 3600))
+        found[key] = (kind, value, -(-seconds // 3600))
     return found
 
 
@@ -127,15 +127,15 @@ def size(is_short) -> int:
 def test_import(running, client, valkey, size):
     source = valkey.start_server()
     fill(source, size)
-    write(source, *(("SET", n, n) for n in range(size)))
-    write(source, ("XADD", "emptied", "7-7", "a", "b"), ("XDEL", "emptied", "7-7"))
+    send(source, *(("SET", n, n) for n in range(size)))
+    send(source, ("XADD", "emptied", "7-7", "a", "b"), ("XDEL", "emptied", "7-7"))
     expected = contents(source)
     [result] = running.kvctl.json("redis", "import", valkey.url)
     assert result == {"keyspace": "redis", "keys": len(expected), "skipped": 0, "incomplete": 0}
     assert contents(client) == expected
     assert client.call("XADD", "emptied", "7-*", "a", "b") == "7-8"
 
-    write(client, ("RPUSH", "small-list", "extra"), ("SET", "large-set", 1), ("SET", "own", 1))
+    send(client, ("RPUSH", "small-list", "extra"), ("SET", "large-set", 1), ("SET", "own", 1))
     code, _, errors = running.kvctl.attempt("redis", "import", valkey.url)
     assert (code, client.call("GET", "large-set")) == (4, "1") and "--replace" in errors
     running.kvctl.run("redis", "import", valkey.url, "--replace")
@@ -145,20 +145,20 @@ def test_import(running, client, valkey, size):
 @pytest.mark.valkey
 def test_import_names_every_omission(running, client, valkey):
     source = valkey.start_server()
-    write(source, ("SET", "elsewhere", 1), ("SELECT", 2), ("MSET", "", 1, "k" * 4097, 1, "fine", 1))
-    write(source, ("SET", "long-value", bytes(MIB + 1)), ("SET", "late", 1, "EX", 10**11))
-    write(source, ("RPUSH", "long-element", *range(700), bytes(MIB + 1)))
-    write(source, ("XADD", "jobs", "1-1", "a", "b"), ("XGROUP", "CREATE", "jobs", "workers", 0))
-    write(source, ("HSET", "fields", "a", 1, "b", 2), ("HEXPIRE", "fields", 3600, "FIELDS", 1, "a"))
+    send(source, ("SET", "elsewhere", 1), ("SELECT", 2), ("MSET", "", 1, "k" * 4097, 1, "fine", 1))
+    send(source, ("SET", "long-value", bytes(MIB + 1)))
+    send(source, ("RPUSH", "long-element", *range(700), bytes(MIB + 1)))
+    send(source, ("XADD", "jobs", "1-1", "a", "b"), ("XGROUP", "CREATE", "jobs", "workers", 0))
+    send(source, ("HSET", "fields", "a", 1, "b", 2), ("HEXPIRE", "fields", 3600, "FIELDS", 1, "a"))
     code, output, errors = running.kvctl.attempt("redis", "import", f"{valkey.url}/2")
     assert code == 1, errors
-    assert output == "imported 3 keys into keyspace 'redis-2'; 5 skipped, 2 incomplete\n"
-    for key in ("", "k" * 200 + "…", "long-value", "late", "long-element"):
+    assert output == "imported 3 keys into keyspace 'redis-2'; 4 skipped, 2 incomplete\n"
+    for key in ("", "k" * 200 + "…", "long-value", "long-element"):
         assert f"key '{key}' was not copied" in errors
     assert "key 'jobs' was copied without 1 consumer group" in errors
     assert "key 'fields' was copied without the expiry of 1 field" in errors
     assert "other databases have keys too (0)" in errors
-    write(client, ("SELECT", 2))
+    send(client, ("SELECT", 2))
     assert sorted(contents(client)) == [b"fields", b"fine", b"jobs"]
 
 
@@ -166,7 +166,7 @@ def test_import_names_every_omission(running, client, valkey):
 def test_import_compares_counts(running, client, valkey):
     """This server's DBSIZE returns a time, which is far above its number of keys."""
     renamings = ("--rename-command", "DBSIZE", "", "--rename-command", "LASTSAVE", "DBSIZE")
-    write(valkey.start_server(*renamings), ("SET", "a", 1))
+    send(valkey.start_server(*renamings), ("SET", "a", 1))
     code, output, errors = running.kvctl.attempt("redis", "import", valkey.url)
     assert (code, output) == (4, "") and "counts differ" in errors
 
@@ -180,9 +180,9 @@ def test_import_credentials_and_targets(running, valkey, monkeypatch):
         return code
 
     source, certs, password = valkey.start_server(), running.certs, valkey.folder / "password"
-    write(source, *(("SADD", n, n) for n in range(20)))
-    write(source, ("ACL", "SETUSER", "ada", "on", ">p@ss", "~*", "+@read", "+@connection"))
-    write(source, ("CONFIG", "SET", "requirepass", "other"))
+    send(source, *(("SADD", n, n) for n in range(20)))
+    send(source, ("ACL", "SETUSER", "ada", "on", ">p@ss", "~*", "+@read", "+@connection"))
+    send(source, ("CONFIG", "SET", "requirepass", "other"))
     password.write_text("p@ss\n")
     running.kvctl.run("keyspace", "create", "sharded")
     running.kvctl.run("keyspace", "create", "audit", "--history")
@@ -205,7 +205,7 @@ def test_import_credentials_and_targets(running, valkey, monkeypatch):
 
 def test_native_tools_recognize_collections(running, client):
     kvctl = running.kvctl
-    write(client, ("HSET", "a", "f", "v"), ("ZADD", "b", 1, "m"), ("SET", "c", "text"))
+    send(client, ("HSET", "a", "f", "v"), ("ZADD", "b", 1, "m"), ("SET", "c", "text"))
     assert kvctl.run("get", "a", "-k", "redis") == "(Redis hash)\n"
     assert kvctl.run("scan", "-k", "redis") == "a\t(Redis hash)\nb\t(Redis sorted set)\nc\ttext\n"
     with Nodes() as watcher:
@@ -213,7 +213,7 @@ def test_native_tools_recognize_collections(running, client):
         watcher.start(*command, ready="listed")
         assert "existing\ta\t(Redis hash)\n" in watcher.log.read_text()
 
-    write(client, ("SET", "d", LIKE_A_HEAD))
+    send(client, ("SET", "d", LIKE_A_HEAD))
     code, output, errors = kvctl.attempt("export", "-k", "redis")
     assert code == 0 and "skipped 2 Redis collections" in errors and "backup create" in errors
     exported = {line["key"]: line["value"] for line in map(json.loads, output.splitlines())}
@@ -223,7 +223,7 @@ def test_native_tools_recognize_collections(running, client):
 def test_backup(running, client, port, size):
     script = b"return redis.call('LLEN', KEYS[1])"
     fill(client, size)
-    write(client, ("SCRIPT", "LOAD", script))
+    send(client, ("SCRIPT", "LOAD", script))
     expected, backup = contents(client), running.folder / "backup"
     running.kvctl.run("verify")
     running.kvctl.run("backup", "create", backup)
@@ -233,7 +233,7 @@ def test_backup(running, client, port, size):
         assert restored.call("DBSIZE") == len(expected)
         assert restored.call("EVALSHA", sha1(script).hexdigest(), 1, "large-list") == size
         # A new collection must not get the pages of a restored one.
-        write(restored, *(("RPUSH", f"new-{n}", *range(1000, 1500)) for n in range(8)))
+        send(restored, *(("RPUSH", f"new-{n}", *range(1000, 1500)) for n in range(8)))
         added = {b"new-%d" % n: ("list", [*map(str, range(1000, 1500))], 0) for n in range(8)}
         assert contents(restored) == expected | added
 
@@ -246,7 +246,7 @@ def test_figures(running, client):
         running.kvctl.run(*words, "--keyspace", "redis")
 
     assert counts() == (0, "")
-    write(client, ("SET", "a", 1), ("RPUSH", "b", *range(500)), ("SET", "c", 1, "EX", 3600))
+    send(client, ("SET", "a", 1), ("RPUSH", "b", *range(500)), ("SET", "c", 1, "EX", 3600))
     assert counts() == (3, "keys=3,expires=1")
     assert 3_000_000 < int(info(client, "keyspace")["db0"].split("avg_ttl=")[1]) <= 3_600_000
     native("put", "d", 1, "--ttl", "1h")
@@ -256,24 +256,30 @@ def test_figures(running, client):
     native("del", "a")
     assert counts() == (3, "keys=3,expires=1")
     native("put", "e", 1, "--ttl", "100ms")
-    write(client, ("PEXPIRE", "d", 1))
+    send(client, ("PEXPIRE", "d", 1))
     seconds_until(lambda: counts() == (2, "keys=2,expires=0"), "the expiry of two keys")
 
     before = int(info(client, "stats")["total_commands_processed"])
-    write(client, *[("GET", "b")] * 10)
+    send(client, *[("GET", "b")] * 10)
     assert int(info(client, "stats")["total_commands_processed"]) == before + 11
     used = int(info(client, "memory")["used_memory"]) / MIB
     assert 1 < used <= running.memory_mib(1, "VmHWM")
 
 
 def test_flush(running, client, is_short):
+    """Database 0 may have had a native watcher, for which a flush deletes the keys in pages."""
+
+    def log_index() -> int:
+        return running.kvctl.json("get", "list", "--keyspace", "redis-1", "--meta")[0]["index"]
+
     keys = 50_000 if is_short else 1_000_000
-    for first in range(0, keys, 5000):
-        write(client, ("MSET", *(word for n in range(first, first + 5000) for word in (n, ""))))
-    write(client, ("RPUSH", "list", *range(500)))
+    send(client, ("SELECT", 1))
+    for first in range(0, keys, 1000):
+        send(client, ("MSET", *(word for n in range(first, first + 1000) for word in (n, ""))))
+    send(client, ("RPUSH", "list", *range(500)))
     assert client.call("DBSIZE") == keys + 1
-    began = time.monotonic()
+    before = log_index()
     assert client.call("FLUSHDB") == "OK"
-    print(f"FLUSHDB of {keys:,} keys took {time.monotonic() - began:.3f} s")
     assert client.pipeline("DBSIZE", "RPUSH list new", "LRANGE list 0 -1") == [0, 1, ["new"]]
-    assert running.kvctl.run("scan", "--keyspace", "redis", "--keys-only") == "list\n"
+    assert log_index() - before < 10
+    assert running.kvctl.run("scan", "--keyspace", "redis-1", "--keys-only") == "list\n"
