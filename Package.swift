@@ -179,7 +179,8 @@ let package = Package(
     tool(
       "kvnode",
       ["KVServer", "KVRecovery", "KVRestore", "KVDashboard", "KVHTTPAPI", "KVRedis", "KVEtcd"]),
-    tool("kvctl", ["KVClient", "KVJSONForms", "KVRestore", "KVCertificates", "KVEtcdImport"]),
+    tool(
+      "kvctl", ["KVJSONForms", "KVRestore", "KVCertificates", "KVEtcdImport", "KVRESP", "CCurl"]),
     tool("kvbench", ["KVClient", "KVCommandLine"]),
     // The harness.
     .target(name: "FaultControl", path: "Jepsen-lite/FaultControl"),

@@ -66,7 +66,7 @@ enum Layers {
       "kvnode",
       ["KVServer", "KVRecovery", "KVRestore", "KVDashboard", "KVHTTPAPI", "KVRedis", "KVEtcd"]
     ),
-    ("kvctl", ["KVClient", "KVJSONForms", "KVRestore", "KVCertificates", "KVEtcdImport"]),
+    ("kvctl", ["KVJSONForms", "KVRestore", "KVCertificates", "KVEtcdImport", "KVRESP", "CCurl"]),
     ("kvbench", ["KVClient", "KVCommandLine"]),
     ("JepsenNetwork", ["KVBase", "CEpoll"]),
     ("FaultControl", []),
