@@ -115,6 +115,11 @@ class Cluster(Nodes):
 
         self.wait_until(probe)
 
+    def move_leader(self, keyspace: str, node: int) -> None:
+        """Make a node the leader of a pinned keyspace, and its preferred leader."""
+        (place,) = self.kvctl.json("where", "any", "--keyspace", keyspace)
+        self.kvctl.run("leader", "move", place["partition"], node)
+
     def stop_node(self, node: int, how: signal.Signals = signal.SIGTERM) -> None:
         process = self.running.pop(node)
         process.send_signal(how)

@@ -92,7 +92,7 @@ def prepare(config: pytest.Config, items: list[pytest.Item]) -> None:
         if "etcd" in names:
             tools.etcd_programs()
         if names & {"etcd", "pypi"}:
-            tools.use_virtual_environment()
+            tools.use_virtual_environment(config.option.short)
         if "valkey" in names:
             tools.valkey_server()
     for item in items:

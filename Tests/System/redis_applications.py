@@ -77,9 +77,23 @@ def redis_py(url: str, protocol: int) -> None:
         taken = [store.set(lock, owner, nx=True, ex=HOUR) for owner in "xy"]
         released = [store.execute_command("DELIFEQ", lock, owner) for owner in "yx"]
         expect([taken, released], [[True, None], [0, 1]], "a lock")
-        expect_error(redis.ResponseError, "only strings", partial(store.lpush, a, 1))
-        expect_error(redis.ResponseError, "Lua", partial(store.eval, "return 1", 0))
+        expect_error(redis.ResponseError, "WRONGTYPE", partial(store.lpush, a, 1))
         expect(store.delete(a, b, lock), 2, "DEL")
+
+
+def redis_py_lock(url: str) -> None:
+    """`Lock` extends and releases with Lua scripts."""
+    with redis.Redis.from_url(url) as store:
+        name = uuid.uuid4().hex
+        first, second = (store.lock(name, timeout=HOUR, blocking=False) for _ in range(2))
+        expect([first.acquire(), second.acquire()], [True, False], "Lock.acquire")
+        expect([first.extend(HOUR), store.ttl(name) > HOUR], [True, True], "Lock.extend")
+        expect([first.reacquire(), store.ttl(name) <= HOUR], [True, True], "Lock.reacquire")
+        store.delete(name)
+        expect(second.acquire(), True, "Lock.acquire after the first holder has lost it")
+        expect_error(redis.exceptions.LockNotOwnedError, "no longer owned", first.release)
+        second.release()
+        expect(store.exists(name), 0, "the key of a released lock")
 
 
 def django_visit(request: Any) -> Any:
@@ -157,6 +171,7 @@ def flask_site(url: str) -> None:
 LIBRARIES: dict[str, Callable[[str], None]] = {
     "redis-py with RESP2": partial(redis_py, protocol=2),
     "redis-py with RESP3": partial(redis_py, protocol=3),
+    "redis-py's Lock": redis_py_lock,
     "Django": django_site,
     "Flask-Session": flask_site,
 }

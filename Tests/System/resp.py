@@ -24,9 +24,9 @@ def encode(*words: object) -> bytes:
 
 
 def decode(reply: RawReply) -> Any:
-    """Convert a RESP2 reply to a Python value."""
+    """Convert a RESP2 reply or a RESP3 push to a Python value."""
     kind, payload = reply
-    if kind == b"*":
+    if kind in (b"*", b">"):
         return [decode(element) for element in payload]
     text = payload.decode("latin-1")
     if kind == b"$":
@@ -38,7 +38,7 @@ def decode(reply: RawReply) -> Any:
             return ErrorReply(text[1:])
         case b"", ":":
             return int(text[1:])
-        case b"", "$" | "*":
+        case b"", "$" | "*" | "_":
             return None
     raise Failure(f"invalid reply {reply!r}")
 
@@ -74,7 +74,7 @@ class RESPClient(ExitStack):
         kind, text = line[:1], line[1:-2]
         if kind in b"$=" and text != b"-1":
             return kind, self.replies.read(int(text) + 2)[:-2]
-        if kind in b"*~%" and text != b"-1":
+        if kind in b"*~%>" and text != b"-1":
             return kind, [self.read_raw() for _ in range(int(text) * (2 if kind == b"%" else 1))]
         return b"", line[:-2]
 

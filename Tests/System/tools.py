@@ -18,6 +18,7 @@ from System.processes import BUILD_SECONDS, ROOT, note, run, shell
 TOOLS = ROOT / ".build-system"
 VIRTUAL_ENVIRONMENT = TOOLS / "python"
 REQUIREMENTS = Path(__file__).with_name("requirements.txt")
+FULL_REQUIREMENTS = Path(__file__).with_name("requirements-full.txt")
 # The packages of conda-forge, by the name of their folder.
 CONDA = {
     "coredns": "coredns=1.8.4",
@@ -54,14 +55,16 @@ def unpacked(package: str) -> Path:
     return folder
 
 
-def use_virtual_environment() -> None:
-    """Install the packages of requirements.txt, and let this process import them."""
-    marker, wanted = VIRTUAL_ENVIRONMENT / "installed", REQUIREMENTS.read_text()
-    if not marker.exists() or marker.read_text() != wanted:
+def use_virtual_environment(is_short: bool) -> None:
+    """Install the Python packages of the short or full form, and let this process import them."""
+    lists = [REQUIREMENTS] if is_short else [REQUIREMENTS, FULL_REQUIREMENTS]
+    marker, wanted = VIRTUAL_ENVIRONMENT / "installed", "".join(p.read_text() for p in lists)
+    if not marker.exists() or not marker.read_text().startswith(wanted):
         note(f"installing Python packages in {VIRTUAL_ENVIRONMENT}")
         install_debian(["python3-venv"])
         run(sys.executable, "-m", "venv", "--clear", VIRTUAL_ENVIRONMENT)
-        options = ("--quiet", "--disable-pip-version-check", "--no-compile", "-r", REQUIREMENTS)
+        options = ["--quiet", "--disable-pip-version-check", "--no-compile"]
+        options += [f"--requirement={path}" for path in lists]
         run(VIRTUAL_ENVIRONMENT / "bin/pip", "install", *options, seconds=BUILD_SECONDS)
         marker.write_text(wanted)
     sys.path.insert(0, sysconfig.get_path("purelib", "venv", {"base": str(VIRTUAL_ENVIRONMENT)}))
