@@ -98,7 +98,8 @@ class Application(ExitStack):
         settings = [f"{name}={self.url(node)}" for name in ("QUEUE_URL", "RQ_REDIS_URL")]
         settings += [f"QUEUE_FOLDER={self.cluster.folder}", f"PYTHONPATH={ROOT / 'Tests'}"]
         settings += ["QUEUE_MAY_LOSE_NODE=1"] if self.scenario == "redelivery" else []
-        return ["env", *settings]
+        # Without cached bytecode, compiling the library takes longer than the jobs.
+        return ["env", "--unset=PYTHONDONTWRITEBYTECODE", *settings]
 
     def start(self, role: str, node: int, *command: object) -> Process:
         log = self.cluster.folder / f"{role}-{len(self.processes)}"

@@ -9,7 +9,7 @@ from rq.command import send_shutdown_command
 from System.processes import seconds_until
 from System.queue_apps import DELAY_SECONDS, RESULT_SECONDS, URL, job
 
-store = Redis.from_url(URL)
+store = Redis.from_url(URL, socket_timeout=RESULT_SECONDS)
 queue = Queue(connection=store)
 
 
