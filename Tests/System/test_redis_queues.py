@@ -91,13 +91,18 @@ def test_workers_on_every_node(cluster, name):
 
 
 def kill_under_load(application: Application, leader: int, producer_node: int, end: int) -> None:
-    """Enqueue the jobs up to `end`. When a quarter of them has run, kill the leader."""
+    """Enqueue the jobs up to `end`. Kill the leader while the producer and workers are busy."""
     cluster, first = application.cluster, application.acknowledged()
     cluster.move_leader("redis", leader)
-    goal = application.run_count() + (end - first) // 4
+    earlier_runs, quarter = application.run_count(), (end - first) // 4
     producer = application.start_producer(producer_node, end)
-    await_progress(application, lambda: application.run_count() >= goal)
-    assert application.run_count() >= goal, "the jobs stalled before the kill"
+
+    def is_busy() -> bool:
+        has_run = application.run_count() > earlier_runs
+        return has_run and application.acknowledged() > first + quarter
+
+    await_progress(application, is_busy)
+    assert is_busy(), "the jobs stalled before the kill"
     cluster.stop_node(leader, signal.SIGKILL)
     acknowledged, runs = application.acknowledged(), application.run_count()
     print(f"killed node {leader}, the leader, after {acknowledged} jobs and {runs} runs")
@@ -106,8 +111,8 @@ def kill_under_load(application: Application, leader: int, producer_node: int, e
         producer = application.start_producer(leader % 3 + 1, end)
     await_progress(application, lambda: producer.has_exited)
     assert application.acknowledged() == end, "the producer failed"
-    # A backlog would move the next kill to a time when the producer has already finished.
-    await_progress(application, lambda: application.run_count() >= end - (end - first) // 10)
+    # The workers catch up, so that the kills are spread over all runs.
+    await_progress(application, lambda: application.run_count() >= end - quarter)
     cluster.start_node(leader)
     cluster.wait_ready()
 
