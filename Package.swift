@@ -159,7 +159,10 @@ let package = Package(
     library("KVMigration", in: .storage, ["KVRocks", "KVFiles", "KVPlacement"]),
     library(
       "KVServer", in: .node,
-      ["KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc", "KVTracing", "KVLua"]),
+      [
+        "KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc", "KVTracing",
+        "KVLua",
+      ]),
     library("KVRecovery", in: .node, ["KVDriver", "KVBackup"]),
     library("KVSimulator", in: .simulation, ["KVRecovery", "KVCoordination", "JepsenHistory"]),
     library("KVClient", in: .client, ["KVCoordination", "KVLoop", "KVSaga"]),

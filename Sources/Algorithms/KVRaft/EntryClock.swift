@@ -16,7 +16,9 @@ struct EntryClock: Sendable {
   /// The group's applied version. Builds of the first version cannot decode the optional fields.
   private var version: ClusterVersion
   /// The instant up to which this leader's entries account for the time.
-  private(set) var countedThrough = Instant.zero
+  private var countedThrough = Instant.zero
+  /// The sum of the deltas in this leader's entries.
+  private var stampedInTerm: UInt64 = 0
 
   init(logTime: UInt64, version: ClusterVersion) {
     self.logTime = logTime
@@ -31,7 +33,14 @@ struct EntryClock: Sendable {
     self.version = max(self.version, version)
   }
 
+  /// The sum of the deltas in this leader's entries, including one that is stamped at `now`.
+  func millisecondsInTerm(at now: Instant) -> UInt64 {
+    stampedInTerm
+      + min((max(now, countedThrough) - countedThrough).milliseconds, UInt64(UInt32.max))
+  }
+
   mutating func leadershipBegan(now: Instant) {
+    stampedInTerm = 0
     if RaftFault.elapsedCountedTwice.isPlanted { return }
     countedThrough = now
   }
@@ -44,6 +53,7 @@ struct EntryClock: Sendable {
     countedThrough = countedThrough + .milliseconds(delta)
     if version >= .second {
       entry.elapsedDelta = UInt32(clamping: delta)
+      stampedInTerm += UInt64(entry.elapsedDelta)
       // Log time that is ahead of the wall clock must keep moving, or the session floor and the
       // saga floor would reach it and leave no creation time for new IDs. It moves at half speed,
       // so that the wall clock catches up.

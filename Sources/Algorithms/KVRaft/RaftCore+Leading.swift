@@ -17,11 +17,9 @@ extension RaftCore {
     persistent.clock.note(logTime: milliseconds, version: version)
   }
 
-  /// The elapsed time in the unapplied entries, and the instant from which the next entry counts.
-  /// It is valid on a leader that has applied an entry of its term.
-  package var unappliedTime: (milliseconds: UInt64, through: Instant) {
-    let unapplied = persistent.log.tail.suffix(lastIndex - appliedIndex)
-    return (unapplied.reduce(0) { $0 + UInt64($1.elapsedDelta) }, persistent.clock.countedThrough)
+  /// The elapsed time from the start of this leader's term to an entry that it proposes at `now`.
+  package func millisecondsInTerm(at now: Instant) -> UInt64 {
+    persistent.clock.millisecondsInTerm(at: now)
   }
 
   /// Whether the current configuration is committed, so that it can no longer be rolled back.

@@ -177,7 +177,7 @@ extension ClientCore {
           + "acknowledges it, and the limit per client is reached")
       backOff(slot, atLeast: settings.shortestBackoff, now)
     // Another attempt that is still on its way may have an effect, which this reply would hide.
-    case .redis(let reply) 
+    case .redis(let reply)
     where !reply.isRecorded && calls[slot].work.isMutation && calls[slot].attempts.uncertain > 0:
       if isCurrent { calls.makeReady(slot) }
     case .keyspaceDropped:

@@ -61,7 +61,8 @@ final class CommandRunner {
     if spec.kind == .connection, let action = try interpretForAnyone(spec, arguments) {
       return action
     }
-    if subscriber.count > 0, !client.isRESP3, let action = try interpretSubscribed(spec, arguments) {
+    if subscriber.count > 0, !client.isRESP3, let action = try interpretSubscribed(spec, arguments)
+    {
       return action
     }
     let user: FrontEndUser
@@ -84,6 +85,8 @@ final class CommandRunner {
     switch spec.name {
     case "multi": transaction = QueuedTransaction()
     case "unwatch": discard()
+    case "select" where subscriber.count > 0:
+      throw CommandError("ERR channels belong to a database, so a subscribed client cannot SELECT")
     case "watch": return .call(.watch(Array(arguments.dropFirst())), user)
     case "subscribe", "psubscribe": return .call(.subscribe(arguments), user)
     case "unsubscribe", "punsubscribe": return .replies(subscriber.unsubscribe(arguments))
@@ -196,7 +199,8 @@ final class CommandRunner {
     guard command.spec.kind == .executed, command.spec.name == "publish", !reply.isError else {
       return reply
     }
-    return .count(table.subscriptions.receivers(of: command.arguments[1], database: client.database))
+    return .count(
+      table.subscriptions.receivers(of: command.arguments[1], database: client.database))
   }
 
   /// Returns the commands for the store, and a slot for the reply to each queued command. The

@@ -33,10 +33,10 @@ package struct RedisLimits: Sendable {
   /// Maximum number of keys that a port watches for blocked clients. The clients of further keys
   /// notice a new element within a second.
   static var watchedKeys: Int { 4096 }
-  /// Maximum number of a port's subscriptions, of the patterns among them, and the size of their
-  /// names. A further subscription is an error.
+  /// Maximum number of a port's subscriptions, the size of their patterns, and that of all their
+  /// names. A further subscription is an error. Every message is matched against every pattern.
   static var subscriptions: Int { 262_144 }
-  static var patterns: Int { 1024 }
+  static var patternBytes: Int { 32 << 10 }
   static var subscriptionBytes: Int { 32 << 20 }
   /// Maximum unsent bytes of a connection that gets a message. The connection is then closed.
   static var subscriberOutputBytes: Int { 32 << 20 }

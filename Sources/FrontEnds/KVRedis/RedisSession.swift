@@ -42,7 +42,6 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   private var blocking: BlockingCommand?
   /// The task of the current call.
   private var task: Task<Void, Never>?
-  private var hasLostOutput = false
 
   init(_ connection: Connection, table: SessionTable) {
     self.connection = connection
@@ -55,8 +54,10 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     connection.share = PortBuffers.Share(of: table.buffers) { [weak self] in self?.abort() }
   }
 
-  var hasPendingReply: Bool { isBusy && blocking?.isSleeping != true || connection.pendingBytes > 0 }
-  var hasSentAllReplies: Bool { !hasLostOutput && connection.pendingBytes == 0 }
+  var hasPendingReply: Bool {
+    isBusy && blocking?.isSleeping != true || connection.pendingBytes > 0
+  }
+  var hasSentAllReplies: Bool { !connection.mayHaveLostOutput && connection.pendingBytes == 0 }
   var isBlocked: Bool { blocking?.isBlocked == true }
   var isSubscribed: Bool { runner.subscriber.count > 0 }
 
@@ -95,7 +96,6 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
 
   /// Closes the connection at once, and drops the requests that have not started.
   func abort() {
-    if connection.pendingBytes > 0 || connection.isCongested { hasLostOutput = true }
     finish()
     table.remove(self)
     connection.close()
@@ -309,7 +309,8 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
         memory.release()
         advance()
       }
-      (blocking, lastProgress) = (nil, .now)
+      blocking = nil
+      noteProgress()
       let reply = result?.reply ?? .nullArray
       if let delivery = result?.delivery, let last, connection.isOpen {
         table.deliveries.add(delivery, for: last, sentBy: self)
@@ -319,8 +320,9 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     }
   }
 
-  private func perform(_ call: CommandRunner.Call, for caller: Caller, on store: isolated RedisStore)
-  {
+  private func perform(
+    _ call: CommandRunner.Call, for caller: Caller, on store: isolated RedisStore
+  ) {
     isBusy = true
     task = Task(executorPreference: table.executor) { [self] in
       let replies = await runner.perform(call, of: self, for: caller, on: store)
@@ -342,9 +344,12 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
       client.auditDenial(in: table.store.name(of: client.database))
     }
     memory.release()
-    if succeeded, batch != nil || !requests.isEmpty { lastProgress = .now }
+    if succeeded, batch != nil || !requests.isEmpty { noteProgress() }
     resume()
   }
+
+  /// A later start must not let waiting commands overtake a write whose outcome is unknown.
+  private func noteProgress() { if !order.isRejecting { lastProgress = .now } }
 
   // MARK: Buffers
 

@@ -35,7 +35,10 @@ struct ServerInfo {
     let sections: [(title: String, fields: () -> [String])] = [
       ("Server", { server }),
       ("Clients", { (isMonitor ? clients : []) + ["maxclients:\(table.limits.connections)"] }),
-      ("Memory", { (isMonitor ? Self.memory : []) + ["maxmemory:0", "maxmemory_policy:noeviction"] }),
+      (
+        "Memory",
+        { (isMonitor ? Self.memory : []) + ["maxmemory:0", "maxmemory_policy:noeviction"] }
+      ),
       ("Persistence", { ["loading:0", "aof_enabled:1"] }),
       ("Stats", { isMonitor ? table.statistics.fields : [] }),
       ("Replication", { ["role:master", "connected_slaves:0"] }),
@@ -63,7 +66,8 @@ struct ServerInfo {
     guard file >= 0 else { return [] }
     defer { close(file) }
     var text = [UInt8](repeating: 0, count: 128)
-    guard unsafe read(file, &text, text.count) > 0, unsafe getrusage(RUSAGE_SELF.rawValue, &usage) == 0,
+    guard unsafe read(file, &text, text.count) > 0,
+      unsafe getrusage(RUSAGE_SELF.rawValue, &usage) == 0,
       let pages = text.split(separator: 32).dropFirst().first.flatMap({
         Int(String(decoding: $0, as: UTF8.self))
       })

@@ -93,7 +93,9 @@ package enum CommandTable {
       """
     ),
     ("kvstore has no functions; use EVAL", "fcall fcall_ro function"),
-    ("kvstore has no shard channels; use PUBLISH and SUBSCRIBE", "spublish ssubscribe sunsubscribe"),
+    (
+      "kvstore has no shard channels; use PUBLISH and SUBSCRIBE", "spublish ssubscribe sunsubscribe"
+    ),
     (
       "every node serves every key; connect without cluster mode",
       "asking cluster clusterscan readonly readwrite"

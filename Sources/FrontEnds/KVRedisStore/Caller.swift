@@ -12,7 +12,7 @@ package struct Caller: Sendable {
   package let user: FrontEndUser
   package let database: Int
   var received: ContinuousClock.Instant
-  let order: PipelineOrder
+  package let order: PipelineOrder
   private let memory: RequestBudget.Reservation
   private let requestBytes: Int
 
@@ -58,6 +58,9 @@ package final class PipelineOrder: Sendable {
   package func readingResumed() {
     barrier.withLock { if $0 != nil { $0 = .now + Self.catchUpTime } }
   }
+
+  /// Whether no command has arrived since the last unknown outcome.
+  package var isRejecting: Bool { barrier.withLock { $0 != nil } }
 
   func recordUnknownOutcome() { barrier.withLock { $0 = .now } }
 

@@ -124,7 +124,8 @@ struct ExecutedCalls {
         continue
       }
       var (summary, time) = (ByteReader(parts[0]), ByteReader(parts[1]))
-      guard let summary = try? DatabaseSummary(from: &summary), let now = try? time.read(UInt64.self)
+      guard let summary = try? DatabaseSummary(from: &summary),
+        let now = try? time.read(UInt64.self)
       else { throw .modeChanged }
       size.add(summary, at: now)
       remaining.removeFirst()

@@ -48,7 +48,9 @@ package actor RedisStore {
     do {
       let replies = try await withDatabase(of: caller) { database throws(StoreError) in
         guard !database.layout.isExecuted else {
-          if commands.count == 1, let value = try await database.getNatively(first) { return [value] }
+          if commands.count == 1, let value = try await database.getNatively(first) {
+            return [value]
+          }
           return try await ExecutedCalls(database: database).run(commands)
         }
         var parsed = [try database.parse(first)]

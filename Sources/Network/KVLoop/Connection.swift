@@ -54,6 +54,8 @@ package final class Connection: LoopHandle, @unchecked Sendable {
   package private(set) var isLoopback = false
 
   package private(set) var isCongested = false
+  /// Whether the connection has failed, or was closed with unsent output.
+  package private(set) var mayHaveLostOutput = false
   /// Bytes on the wire, including the overhead of TLS.
   package internal(set) var bytesRead: UInt64 = 0
   package internal(set) var bytesWritten: UInt64 = 0
@@ -300,6 +302,8 @@ package final class Connection: LoopHandle, @unchecked Sendable {
     case .handshaking(let deadline): deadline?.close()
     case .open: break
     }
+    if case .failed = reason { mayHaveLostOutput = true }
+    if pendingBytes > 0 { mayHaveLostOutput = true }
     state = .closing(reason)
     if let tls { state = .closing(tls.connectionWillClose(reason)) }
     reading = false

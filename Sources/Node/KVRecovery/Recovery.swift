@@ -166,7 +166,9 @@ package final class Recovery<Store: StateStore, Log: LogStore> {
           }
           guard row.owner.isInternal || map.keyspace(row.owner) != nil else { return }
           try cp.append(row)
-          if keyspace == .idempotencyKeys || keyspace == .redis { manifest.map.raise(to: row.requiredVersion) }
+          if keyspace == .idempotencyKeys || keyspace == .redis {
+            manifest.map.raise(to: row.requiredVersion)
+          }
         }
       }
       for saga in orphanedSagas[at] { if let row = saga.row { try cp.append(row) } }

@@ -32,6 +32,9 @@ struct GroupState {
   var deadlines = DeadlineBounds()
   var histories = HistoryTable()
   var databases = DatabaseTable()
+  /// The sum of the deltas in the applied entries of the last term. It is not stored, and is
+  /// complete on that term's leader.
+  var millisecondsInTerm: UInt64 = 0
   let idempotencyKeyLimit: Int
 
   /// The metadata that the current batch changed, and that must be written to the store at its end.

@@ -62,7 +62,8 @@ final class FrontEnds: Sendable {
     let mode = configuration.node.security.mode
     do {
       let server = try RedisServer(
-        on: Listener.numericAddress(of: address), frontEnd: frontEnd, keyspace: settings.redisKeyspace,
+        on: Listener.numericAddress(of: address), frontEnd: frontEnd,
+        keyspace: settings.redisKeyspace,
         tls: configuration.tls, requiresTLS: mode == .require, redelivers: settings.redisRedelivers)
       redis.withLock { $0 = server }
       log("serving the Redis protocol \(mode == .off ? "" : "with TLS ")on \(server.address)")

@@ -72,7 +72,8 @@ enum Samples {
     (.raiseRevisions(copiedAt: 0x0102), head("81") + "0000000000000102"),
     (
       .redis(RedisEntry(keyspace: KeyspaceID(2))),
-      head("83") + "00000002" + "0000" + "0000000000000003" + String(repeating: "00000000", count: 4)
+      head("83") + "00000002" + "0000" + "0000000000000003"
+        + String(repeating: "00000000", count: 4)
     ),
     (.expire(KeyspaceID(2), keys: ["k"]), head("1b") + "00000002" + "00000001" + "0001" + "6b"),
     (.meta(.createPinnedKeyspace(name: "cart")), head("34") + "0004" + "63617274"),

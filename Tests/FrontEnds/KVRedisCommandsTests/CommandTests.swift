@@ -235,7 +235,8 @@ import Testing
         _ = try DatabaseCommand(spec.name, arguments: arguments)
         continue
       }
-      let command = try DataCommand(spec.name, arguments: arguments, database: 0, wallMilliseconds: 0)
+      let command = try DataCommand(
+        spec.name, arguments: arguments, database: 0, wallMilliseconds: 0)
       #expect(!command.isWrite || spec.flags.contains("write"))
       guard spec.keys.first > 0 else { continue }
       let last = spec.keys.last < 0 ? arguments.count - 1 : spec.keys.last

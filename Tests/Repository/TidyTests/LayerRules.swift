@@ -41,7 +41,10 @@ enum Layers {
     ("KVMigration", ["KVRocks", "KVFiles", "KVPlacement"]),
     (
       "KVServer",
-      ["KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc", "KVTracing", "KVLua"]
+      [
+        "KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc", "KVTracing",
+        "KVLua",
+      ]
     ),
     ("KVRecovery", ["KVDriver", "KVBackup"]),
     ("JepsenHistory", ["KVBase", "KVText"]),

@@ -70,7 +70,8 @@ extension FuzzTarget {
     case ("root", _), (_, .map), (_, .access(.caller)): return true
     case (_, .read(let read)): return mayRead(read)
     // The executor checks each key.
-    case ("reader", .redis(let call)), ("writer", .redis(let call)): return call.keyspace == .default
+    case ("reader", .redis(let call)), ("writer", .redis(let call)):
+      return call.keyspace == .default
     case ("reader", .watch(let watch)): return isGranted(watch.keyspace, range: watch.range)
     case (_, .mutate(let command, _)):
       if case .transaction(let transaction) = command.body {

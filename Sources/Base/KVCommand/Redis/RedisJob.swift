@@ -37,9 +37,13 @@ package struct RedisJob: Sendable {
   package let group: GroupID
   package let calls: [RedisCall]
   /// The driver adds the parts that describe the applied state.
-  package let context: Context
+  package var context = Context()
+  /// The time from the start of the leader's term to the job, from which the driver derives the
+  /// exact elapsed time. With a mere lower bound, a lock would end early.
+  package let millisecondsInTerm: UInt64
 
-  package init(number: UInt64, group: GroupID, calls: [RedisCall], context: Context) {
-    (self.number, self.group, self.calls, self.context) = (number, group, calls, context)
+  package init(number: UInt64, group: GroupID, calls: [RedisCall], millisecondsInTerm: UInt64) {
+    (self.number, self.group, self.calls) = (number, group, calls)
+    self.millisecondsInTerm = millisecondsInTerm
   }
 }

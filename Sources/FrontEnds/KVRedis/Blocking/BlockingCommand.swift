@@ -45,7 +45,7 @@ final class BlockingCommand {
       do { caller = try nextCaller() } catch { return (error.reply, nil) }
       waiter.beginAttempt()
       let (reply, delivery) = await attempt(for: caller, on: store)
-      let mustRetry = reply.errorMessage?.hasPrefix("TRYAGAIN") == true
+      let mustRetry = reply.errorMessage?.hasPrefix("TRYAGAIN") == true && !caller.order.isRejecting
       guard reply.isNull || mustRetry else {
         hasPopped = !reply.isError
         return (reply, delivery)
@@ -72,7 +72,8 @@ final class BlockingCommand {
     for (key, at) in zip(wait.keys, command.arguments.indices.suffix(wait.keys.count))
     where command.arguments[at] == "$" {
       guard let spec = CommandTable.spec(named: "xrevrange"),
-        let last = try? StoreCommand(spec, ["xrevrange", key, "+", "-", "count", "1"], database: 0),
+        let last = try? StoreCommand(
+          spec, ["xrevrange", key, "+", "-", "count", "1"], database: 0),
         let reply = await store.run([last], for: caller).first
       else { continue }
       guard case .encoded(let bytes) = reply, !reply.isError else { return (reply, nil) }

@@ -46,7 +46,8 @@ final class Subscriber {
     if names.isEmpty { names = (arePatterns ? patterns : channels).keys.sorted() }
     guard !names.isEmpty else { return [confirmation(command, nil)] }
     return names.map { name in
-      let old = arePatterns ? patterns.removeValue(forKey: name) : channels.removeValue(forKey: name)
+      let old =
+        arePatterns ? patterns.removeValue(forKey: name) : channels.removeValue(forKey: name)
       if let old { all.remove(old) }
       return confirmation(command, name)
     }

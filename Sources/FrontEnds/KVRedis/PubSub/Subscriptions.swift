@@ -47,7 +47,7 @@ final class Subscriptions {
   private let frontEnd: FrontEnd
   private let store: RedisStore
   private var streams: [KeyFeed.Scope: Stream] = [:]
-  private var totals = (count: 0, patterns: 0, bytes: 0)
+  private var totals = (count: 0, patternBytes: 0, bytes: 0)
   private var timer: LoopTimer?
 
   init(frontEnd: FrontEnd, store: RedisStore) { (self.frontEnd, self.store) = (frontEnd, store) }
@@ -77,9 +77,10 @@ final class Subscriptions {
     guard streams.allSatisfy({ $0.feed?.hasStarted == true }) else {
       throw CommandError("TRYAGAIN the cluster cannot serve the subscription now")
     }
+    let bytes = names.reduce(0) { $0 + $1.count }
     guard totals.count + names.count <= RedisLimits.subscriptions,
-      totals.patterns + (arePatterns ? names.count : 0) <= RedisLimits.patterns,
-      names.reduce(totals.bytes, { $0 + $1.count }) <= RedisLimits.subscriptionBytes
+      totals.patternBytes + (arePatterns ? bytes : 0) <= RedisLimits.patternBytes,
+      totals.bytes + bytes <= RedisLimits.subscriptionBytes
     else { throw CommandError("ERR too many subscriptions on this node") }
     return zip(names, streams).map {
       Subscription($0.detached(), isPattern: arePatterns, in: $1, of: session, start: start)
@@ -127,7 +128,7 @@ final class Subscriptions {
   private func count(_ subscription: Subscription, by sign: Int) {
     totals.count += sign
     totals.bytes += sign * subscription.name.count
-    if subscription.pattern != nil { totals.patterns += sign }
+    if subscription.pattern != nil { totals.patternBytes += sign * subscription.name.count }
   }
 
   private func sweep() {
@@ -157,13 +158,15 @@ final class Subscriptions {
   private func deliver(_ item: WatchItem, in stream: Stream) {
     for subscription in matching(item.key, in: stream)
     where item.index > subscription.start[item.partition] ?? .zero {
-      let head: [Bytes] = subscription.pattern == nil ? ["message"] : ["pmessage", subscription.name]
+      let head: [Bytes] =
+        subscription.pattern == nil ? ["message"] : ["pmessage", subscription.name]
       subscription.session?.push(.push((head + [item.key, item.value]).map(RESPValue.bulk)))
     }
   }
 
   private func matching(_ channel: Bytes, in stream: Stream) -> [Subscription] {
-    (stream.channels[channel] ?? []) + stream.patterns.filter { $0.pattern?.matches(channel) == true }
+    (stream.channels[channel] ?? [])
+      + stream.patterns.filter { $0.pattern?.matches(channel) == true }
   }
 
   // MARK: Counts

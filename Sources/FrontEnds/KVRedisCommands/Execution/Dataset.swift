@@ -44,7 +44,9 @@ package final class Dataset {
   /// Counts the writes and messages that have not been rolled back.
   private var changes = 0
 
-  package init(_ reader: any DatabaseReader, _ context: RedisJob.Context, scripts: (any ScriptEngine)?) {
+  package init(
+    _ reader: any DatabaseReader, _ context: RedisJob.Context, scripts: (any ScriptEngine)?
+  ) {
     (self.reader, self.context, self.scripts) = (reader, context, scripts)
     random = SeededRandom(seed: context.seed)
     entry = RedisEntry(keyspace: context.keyspace)
@@ -83,7 +85,7 @@ package final class Dataset {
       guard let body = spec.body else { throw CommandError("ERR '\(spec.name)' uses no keys") }
       guard !spec.addsData || !context.isDiskFull else { throw interrupt(.diskFull) }
       guard arguments.allSatisfy({ $0.count <= Limits.valueBytes }) else { throw .valueSize }
-      try charge(arguments.reduce(2048) { $0 + $1.count })
+      try charge(arguments.reduce(1024) { $0 + 512 + $1.count })
       let reply = try body(arguments, self)
       if changes > before {
         entry.addsData = entry.addsData || spec.addsData

@@ -9,8 +9,9 @@ internal import KVCommand
 struct HeldElements {
   /// The time after which an element without a confirmation returns to its key.
   private static var milliseconds: UInt64 { 30_000 }
-  /// Maximum number of holds that one job returns. The others wait for the next job.
+  /// Maximum number of holds that one job returns, and their size. The others wait for the next job.
   private static var returnsPerJob: Int { 256 }
+  private static var returnedBytes: Int { 256 << 10 }
 
   let dataset: Dataset
 
@@ -62,27 +63,32 @@ struct HeldElements {
     return commands
   }
 
-  /// Runs at the start of every job. A hold that cannot be undone now waits for a later job.
+  /// Runs at the start of every job. Holds that cannot be undone now wait for a later job.
   func returnOverdue() throws(ReadFailure) {
     guard !RedisFault.heldElementLost.isPlanted else { return }
-    for _ in 0..<Self.returnsPerJob where dataset.effectBytes < Limits.valueBytes / 2 {
-      dataset.beginUnit()
-      let hasReturned = (try? returnOldest()) ?? false
-      if case .read(let failure)? = dataset.interruption { throw failure }
-      guard hasReturned, dataset.interruption == nil,
-        dataset.effectBytes <= RedisCallLimits.writtenBytes
-      else { return dataset.rollBackUnit() }
-    }
+    dataset.beginUnit()
+    let overdue = try? removeOverdue()
+    // Undoing the newest pop first restores the order of a list.
+    for command in (overdue ?? []).reversed().joined() { _ = dataset.run(command) }
+    if case .read(let failure)? = dataset.interruption { throw failure }
+    let fits = dataset.effectBytes <= RedisCallLimits.writtenBytes
+    if overdue == nil || dataset.interruption != nil || !fits { dataset.rollBackUnit() }
   }
 
-  private func returnOldest() throws(CommandError) -> Bool {
+  /// Returns the commands of each hold, oldest first.
+  private func removeOverdue() throws(CommandError) -> [[[Bytes]]] {
     let holds = try open()
-    guard holds.tree.count > 0, case let oldest = try holds.tree.element(at: 0),
-      oldest.key.count == 9, oldest.value.count > 8,
+    var (overdue, bytes) = ([[[Bytes]]](), 0)
+    while holds.tree.count > 0, overdue.count < Self.returnsPerJob,
+      case let oldest = try holds.tree.element(at: 0), oldest.key.count == 9,
+      oldest.value.count > 8,
       oldest.value.load(UInt64.self, at: 0) <= dataset.context.elapsedMilliseconds
-    else { return false }
-    for command in try remove(oldest.key[0..<8], from: holds) { _ = dataset.run(command) }
-    return true
+    {
+      bytes += oldest.value.count
+      guard overdue.isEmpty || bytes <= Self.returnedBytes else { break }
+      overdue.append(try remove(oldest.key[0..<8], from: holds))
+    }
+    return overdue
   }
 
   func removeAll() throws(CommandError) {

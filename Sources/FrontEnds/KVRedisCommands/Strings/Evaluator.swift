@@ -48,7 +48,8 @@ enum Evaluator<Keys: EvaluatedKeys> {
     case .type(let key):
       return .simple(try view.entry(key).map { $0.kind?.rawValue ?? "string" } ?? "none")
     case .exists(let keys):
-      return .count(try keys.count { [view] (key) throws(CommandError) in try view.entry(key) != nil })
+      return .count(
+        try keys.count { [view] (key) throws(CommandError) in try view.entry(key) != nil })
     case .timeToLive(let key, let inMilliseconds, let isAbsolute):
       guard let entry = try view.entry(key) else { return .integer(-2) }
       guard let remaining = entry.remainingMilliseconds else { return .integer(-1) }
@@ -80,7 +81,8 @@ enum Evaluator<Keys: EvaluatedKeys> {
     case .deleteIfEqual(let key, let value):
       return .flag(try view.string(key) == value ? try view.delete(key) : false)
     case .expire(let key, let expiry, let conditions):
-      let isAllowed = allows(conditions, expiry, current: try view.entry(key)?.remainingMilliseconds)
+      let isAllowed = allows(
+        conditions, expiry, current: try view.entry(key)?.remainingMilliseconds)
       return .flag(isAllowed ? try setExpiry(expiry, of: key, on: &view) : false)
     case .persist(let key): return .flag(try setExpiry(.permanent, of: key, on: &view))
     case .rename(let source, let target, let replaces):

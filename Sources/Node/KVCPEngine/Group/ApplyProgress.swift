@@ -21,8 +21,6 @@ struct ApplyProgress: Sendable {
   /// See the properties of `GroupProgress`.
   private(set) var history: UInt32
   private(set) var isLoading: Bool
-  /// As of the last entry that this process has applied.
-  private(set) var elapsedMilliseconds: UInt64 = 0
   private var isApplying = false
   /// Whether a follower may apply entries even if no read waits for them. It becomes false once all
   /// available entries have been dispatched, and true again on the next tick.
@@ -125,7 +123,7 @@ struct ApplyProgress: Sendable {
     isApplying = !result.isComplete
     let first = index.next
     index = result.index
-    (digest, elapsedMilliseconds) = (result.digest, result.elapsedMilliseconds)
+    digest = result.digest
     version = result.version
     (history, isLoading) = (result.history, result.isLoading)
     return first

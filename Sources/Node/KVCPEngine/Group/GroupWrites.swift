@@ -60,7 +60,8 @@ struct GroupWrites: Sendable {
     _ command: Bytes, from caller: Caller, mayDefer: Bool = true, to replica: inout RaftReplica,
     in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    let conflicts = (try? Command(decoding: command)).map { redis.conflict(with: $0.body) } == .write
+    let conflicts =
+      (try? Command(decoding: command)).map { redis.conflict(with: $0.body) } == .write
     guard conflicts, mayDefer, redis.isBusy || !deferred.isEmpty,
       !CPEngineFault.writeOvertakesRedisJob.isPlanted
     else {
@@ -68,7 +69,12 @@ struct GroupWrites: Sendable {
       if isProposed, conflicts { redis.waitUntilApplied(replica.raft.lastIndex) }
       return
     }
-    guard deferred.count < CPLimits.heldWrites, !turn.shared.uncommitted.isFull else {
+    let uncommitted = turn.shared.uncommitted
+    guard
+      deferred.count < CPLimits.heldWrites && !uncommitted.isFull
+        || deferred.count < CPLimits.heldWrites + CPLimits.reservedProposals
+          && !uncommitted.isReserveFull && LeaseReserve.admits(command)
+    else {
       return outputs.fail(caller, turn.status.overloaded("writes that wait for Redis commands"))
     }
     deferred.append(.command(command, caller))
@@ -148,11 +154,13 @@ struct GroupWrites: Sendable {
   /// Proposes an internal command. Returns its index, or `nil` if it cannot be proposed now. For a
   /// command that has to wait for a Redis job, the index is a lower bound.
   mutating func proposeInternal(
-    _ body: CommandBody, usesReserve: Bool = false, to replica: inout RaftReplica, now: Now
+    _ body: CommandBody, usesReserve: Bool = false, mayDefer: Bool = true,
+    to replica: inout RaftReplica, now: Now
   ) -> LogIndex? {
     guard !hold.isActive else { return nil }
     let conflict = redis.isUnused ? .none : redis.conflict(with: body)
-    guard conflict == .none || conflict == .drop || !redis.isRunning else {
+    let mustWait = conflict == .write ? redis.isBusy : conflict == .expiry && redis.isRunning
+    guard !mustWait || !mayDefer else {
       guard deferred.count < CPLimits.heldWrites else { return nil }
       deferred.append(.internal(body))
       return replica.raft.lastIndex.next
@@ -186,7 +194,8 @@ struct GroupWrites: Sendable {
     guard redis.isRunning(job) else { return }
     if let command = outcome.entry?.command {
       if hold.isActive || !raiseVersions(on: &replica, in: &turn) {
-        redis.discardJob(hold.isActive ? nil : Refusals.overloaded(replica.group, turn.status), &outputs)
+        redis.discardJob(
+          hold.isActive ? nil : Refusals.overloaded(replica.group, turn.status), &outputs)
       } else if let failure = proposals.propose(command, from: nil, to: &replica, in: &turn) {
         redis.discardJob(failure, &outputs)
       }
@@ -207,14 +216,15 @@ struct GroupWrites: Sendable {
   private mutating func proposeDeferred(
     on replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    guard !deferred.isEmpty, !hold.isActive else { return }
+    guard !deferred.isEmpty, !hold.isActive, !redis.isRunning else { return }
     let due = deferred
     (deferred, deferredBytes) = ([], 0)
     for next in due {
       switch next {
       case .command(let command, let caller):
         submitBesideRedis(command, from: caller, mayDefer: false, to: &replica, in: &turn, &outputs)
-      case .internal(let body): _ = proposeInternal(body, to: &replica, now: turn.now)
+      case .internal(let body):
+        _ = proposeInternal(body, mayDefer: false, to: &replica, now: turn.now)
       }
     }
   }
@@ -229,7 +239,8 @@ struct GroupWrites: Sendable {
 
   /// Sets this group's share of the node's uncommitted bytes.
   mutating func countUncommitted(_ bytes: Int, in turn: inout CPTurn) {
-    uncommitted.update(bytes + hold.bytes + deferredBytes + redis.bytes, in: &turn.shared.uncommitted)
+    uncommitted.update(
+      bytes + hold.bytes + deferredBytes + redis.bytes, in: &turn.shared.uncommitted)
   }
 
   mutating func applied(

@@ -25,7 +25,8 @@ struct ProposalQueue: Sendable {
 
   /// Proposes a client's command or a Redis entry. Returns the failure if the command is rejected.
   mutating func propose(
-    _ command: Bytes, from caller: Caller?, usesReserve: Bool = false, to replica: inout RaftReplica,
+    _ command: Bytes, from caller: Caller?, usesReserve: Bool = false,
+    to replica: inout RaftReplica,
     in turn: inout CPTurn
   ) -> Failure? {
     let now = turn.now

@@ -32,8 +32,6 @@ struct RedisExecutor: Sendable {
   /// The databases that have had a call in this term.
   private var keyspaces: [KeyspaceID] = []
   private var barrier = LogIndex.zero
-  /// The elapsed time that an entry proposed at an instant gets. A restore changes it.
-  private var clock: (elapsed: UInt64, time: Instant)?
 
   var isUnused: Bool { keyspaces.isEmpty }
   var isRunning: Bool { running != nil }
@@ -68,7 +66,6 @@ struct RedisExecutor: Sendable {
   /// Reports that the entry at `index` can change a database.
   mutating func waitUntilApplied(_ index: LogIndex) {
     if !CPEngineFault.redisJobSkipsBarrier.isPlanted { barrier = index }
-    clock = nil
   }
 
   // MARK: Calls
@@ -89,30 +86,18 @@ struct RedisExecutor: Sendable {
     else { return }
     let next = calls.takeNext(now: turn.now.instant, &outputs)
     guard let first = next.first?.request else { return }
-    var context = RedisJob.Context()
-    (context.keyspace, context.shard) = (first.call.keyspace, first.shard)
-    context.elapsedMilliseconds = elapsed(on: replica, now: turn.now.instant)
-    context.wallMilliseconds = turn.now.wallMilliseconds
-    context.unapplied = calls.unapplied(of: context.keyspace)
-    let lackOfSpace = LeaderSpace.refusalOfAnyData(by: replica.raft, in: &turn)
     turn.shared.redisJobs += 1
-    let number = turn.shared.redisJobs
-    context.isDiskFull = lackOfSpace != nil
-    context.seed = turn.now.instant.nanoseconds &+ number << 40
-    running = Running(number: number, calls: next, lackOfSpace: lackOfSpace)
-    outputs.redisJobs.append(
-      RedisJob(
-        number: number, group: replica.group, calls: next.map(\.request.call), context: context))
-  }
-
-  /// `ExpiryDriver` has only a lower bound, with which a lock would end early.
-  private mutating func elapsed(on replica: borrowing RaftReplica, now: Instant) -> UInt64 {
-    if clock == nil {
-      let (milliseconds, time) = replica.raft.unappliedTime
-      clock = (replica.applying.elapsedMilliseconds + milliseconds, time)
-    }
-    let (elapsed, time) = clock ?? (0, now)
-    return elapsed + min((max(now, time) - time).milliseconds, UInt64(UInt32.max))
+    var job = RedisJob(
+      number: turn.shared.redisJobs, group: replica.group, calls: next.map(\.request.call),
+      millisecondsInTerm: replica.raft.millisecondsInTerm(at: turn.now.instant))
+    let lackOfSpace = LeaderSpace.refusalOfAnyData(by: replica.raft, in: &turn)
+    (job.context.keyspace, job.context.shard) = (first.call.keyspace, first.shard)
+    job.context.wallMilliseconds = turn.now.wallMilliseconds
+    job.context.unapplied = calls.unapplied(of: first.call.keyspace)
+    job.context.isDiskFull = lackOfSpace != nil
+    job.context.seed = turn.now.instant.nanoseconds &+ job.number << 40
+    running = Running(number: job.number, calls: next, lackOfSpace: lackOfSpace)
+    outputs.redisJobs.append(job)
   }
 
   func isRunning(in keyspace: KeyspaceID) -> Bool {

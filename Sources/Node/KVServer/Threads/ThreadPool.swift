@@ -86,7 +86,9 @@ struct FileThreads: Sendable {
 
   /// Stops all pools except `compactions`, which can take seconds and is stopped last.
   func stop() {
-    for pool in [flushes, commitMarks, space, spares, snapshots, lookups, reads, scans, metrics, redis] {
+    for pool in [
+      flushes, commitMarks, space, spares, snapshots, lookups, reads, scans, metrics, redis,
+    ] {
       pool.stop()
     }
   }

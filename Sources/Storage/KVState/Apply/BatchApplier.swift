@@ -178,6 +178,8 @@ struct BatchApplier {
     state.progress.index = entry.index
     let beginsTerm = entry.term != state.progress.term
     if beginsTerm { state.sagas.termStarted() }
+    state.millisecondsInTerm =
+      (beginsTerm ? 0 : state.millisecondsInTerm) + UInt64(entry.elapsedDelta)
     if beginsTerm, HistoryFault.electionEndsLeases.isPlanted {
       state.progress.elapsedMilliseconds += 3_600_000
     }

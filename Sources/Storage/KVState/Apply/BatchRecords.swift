@@ -179,7 +179,7 @@ struct BatchRecords {
   mutating func commit(_ effects: EntryEffects, to state: inout GroupState) {
     let version = state.progress.recordVersion
     for own in effects.history { commit(own, to: &state) }
-    if let redis = effects.redis { RedisApplier.commit(redis, to: &state, &self) }
+    if let (keyspace, summary) = effects.redis?.counted { state.databases[keyspace] = summary }
     // In a history keyspace, the entry's expiries precede its other changes.
     var expiries: [Bytes?] = []
     for slot in effects.writes where slot.hasExpired && slot.replaced != nil {
@@ -222,6 +222,7 @@ struct BatchRecords {
     writeSagas(of: &state)
     for row in effects.staleRows { store(nil, .deadlines, row.encoded, of: state.key) }
     for (queue, first) in effects.scannedQueues { state.deadlines.advance(queue, to: first) }
+    if let redis = effects.redis { RedisApplier.commit(redis, to: &state, &self) }
   }
 
   private mutating func commit(_ effects: HistoryEffects, to state: inout GroupState) {

@@ -17,7 +17,8 @@ enum RedisApplier {
     let keyspace = entry.keyspace
     if entry.flushes { flush(keyspace, &state, &records) }
     for write in entry.writes.all where write.isRow {
-      records.store(write.record, .redis, keyspace.redisRow(write.name), of: state.key, isBlind: true)
+      records.store(
+        write.record, .redis, keyspace.redisRow(write.name), of: state.key, isBlind: true)
     }
     for message in entry.messages {
       records.publish(
@@ -59,11 +60,10 @@ enum RedisApplier {
     return result
   }
 
-  /// Must precede the commit of the entry's keys.
+  /// Must follow the update of the scanned queues, whose bounds do not cover the new orphans.
   static func commit(
     _ effects: RedisEffects, to state: inout GroupState, _ records: inout BatchRecords
   ) {
-    if let (keyspace, summary) = effects.counted { state.databases[keyspace] = summary }
     for row in effects.deletedRows { records.store(nil, .redis, row, of: state.key) }
     for (from, to) in effects.deletedRanges {
       records.batch.deleteRange(

@@ -73,6 +73,9 @@ extension StateMachines {
     let (keyspace, progress) = (context.keyspace, groups[slot: slot].progress)
     (context.summary, context.isInline) = (groups[slot: slot].databases[keyspace], isInline)
     context.appliedMilliseconds = progress.elapsedMilliseconds
+    // The job is discarded if entries of a later term have made the difference negative.
+    let applied = min(groups[slot: slot].millisecondsInTerm, job.millisecondsInTerm)
+    context.elapsedMilliseconds = progress.elapsedMilliseconds + job.millisecondsInTerm - applied
     let refusal =
       groups[slot: slot].isDropped(keyspace) ? .keyspaceDropped : progress.transactionRefusal
     let answers = job.calls.map { call in

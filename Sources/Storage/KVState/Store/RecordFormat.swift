@@ -76,7 +76,9 @@ package enum RecordFormat {
   private static func decodeFlagged(_ reader: inout ByteReader) throws(WireError) -> Record {
     var record = Record(version: LogIndex(try reader.read(UInt64.self)), value: Bytes())
     let flags = try reader.read(UInt8.self)
-    guard (2...5).contains(flags) else { throw .unknownValue(what: "record flags", value: UInt64(flags)) }
+    guard (2...5).contains(flags) else {
+      throw .unknownValue(what: "record flags", value: UInt64(flags))
+    }
     if flags & 1 != 0 { (record.deadline, record.lease) = (try reader.read(), try reader.read()) }
     guard flags & 4 == 0 else {
       (record.isCollection, record.value) = (true, reader.readRest())

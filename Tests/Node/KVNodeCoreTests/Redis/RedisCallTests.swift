@@ -58,7 +58,8 @@ import Testing
 
   private func watch(_ content: WatchRequest.Content, after: LogIndex) throws -> WatchProgress? {
     var poll = WatchRequest(
-      keyspace: .default, range: KeyRange(prefix: "k"), cursors: [.init(PartitionID(0), after: after)],
+      keyspace: .default, range: KeyRange(prefix: "k"),
+      cursors: [.init(PartitionID(0), after: after)],
       waitMilliseconds: 0)
     (poll.hasMarks, poll.content) = (true, content)
     guard case .watch(let parts)? = try cluster.askLeader(Request(.watch(poll))) else { return nil }
@@ -113,7 +114,17 @@ import Testing
   func thePagesOfALostCollectionAreReclaimed(command: String) throws {
     try run("rpush k \(large) \(large) \(large)", "set other 1")
     #expect(try rows(.page) == [3])
-    if command == "native" { _ = try cluster.askLeader(cluster.put("k", "1")) } else { try run(command) }
+    if command == "native" {
+      _ = try cluster.askLeader(cluster.put("k", "1"))
+    } else {
+      try run(command)
+    }
+    #expect(try rows(.page) == [0] && rows(.orphan) == [0])
+  }
+
+  @Test func anExpiryThatReclaimsOneCollectionDoesNotForgetTheNext() throws {
+    for key in 0..<4 { try run("rpush k\(key) \(large) \(large)") }
+    _ = try send(call((0..<4).map { "pexpire k\($0) \(10 * ($0 + 1))" }))
     #expect(try rows(.page) == [0] && rows(.orphan) == [0])
   }
 
@@ -197,16 +208,17 @@ import Testing
 
   @Test(arguments: [false, true])
   func aHeldElementReturnsUnlessItIsConfirmed(isConfirmed: Bool) throws {
-    try run("rpush q a b")
+    try run("rpush q a b c")
     var number = ByteWriter()
     number.append(try send(call(["blpop q 0"], .heldPop)).hold)
+    _ = try send(call(["blpop q 0"], .heldPop))
     if isConfirmed {
       var confirmation = RedisCall(.confirmation, [[number.take()]])
       confirmation.stamp = call([]).stamp
       #expect(try send(confirmation).status == .done)
     }
     try cluster.run(milliseconds: 29_000)
-    #expect(try run("lindex q 0") == ["b"])
+    #expect(try run("lindex q 0") == ["c"])
     try cluster.run(milliseconds: 1100)
     #expect(try run("lindex q 0") == [isConfirmed ? "b" : "a"])
     #expect(try rows(.page) == [0])
