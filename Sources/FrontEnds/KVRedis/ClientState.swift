@@ -3,6 +3,7 @@ internal import KVFrontEnd
 internal import KVLoop
 internal import KVNodeContract
 internal import KVRedisCommands
+internal import KVRedisStore
 internal import KVWire
 
 /// The identity and the settings of one connection.
@@ -72,16 +73,19 @@ final class ClientState {
     (user, token) = (owner, presented)
   }
 
-  func parse(_ spec: CommandSpec, _ arguments: [Bytes]) throws(CommandError) -> DataCommand {
-    try DataCommand(
-      spec.name, arguments: arguments, database: database,
-      wallMilliseconds: SystemClock.wallMilliseconds())
+  /// Returns `nil` unless the request is a command on named keys that does not block.
+  func storeCommand(_ arguments: [Bytes]) -> StoreCommand? {
+    guard let spec = try? CommandTable.resolve(arguments),
+      spec.kind == .data || spec.kind == .executed, spec.wait(in: arguments) == nil
+    else { return nil }
+    return try? StoreCommand(spec, arguments, database: database)
   }
 
-  /// Returns `nil` unless the request is a valid data command.
-  func dataCommand(_ arguments: [Bytes]) -> DataCommand? {
-    guard let spec = try? CommandTable.resolve(arguments), spec.kind == .data else { return nil }
-    return try? parse(spec, arguments)
+  func auditDenial(in keyspace: String) {
+    frontEnd.record(
+      AuditRecord(
+        user: user?.name ?? "", remote: remote, action: "redis", target: keyspace, .denied,
+        reason: "permission denied"))
   }
 
   func reset() {

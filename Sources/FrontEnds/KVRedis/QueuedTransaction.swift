@@ -12,7 +12,8 @@ struct QueuedTransaction {
   private(set) var isAborted = false
 
   mutating func append(_ spec: CommandSpec, _ arguments: [Bytes]) throws(CommandError) {
-    guard spec.kind == .data || Self.queueable.contains(spec.name) else {
+    let isStored = spec.kind != .connection && spec.name != "flushall"
+    guard isStored || Self.queueable.contains(spec.name) else {
       throw CommandError("ERR Command '\(spec.name)' not allowed inside a transaction")
     }
     guard !isAborted else { return }

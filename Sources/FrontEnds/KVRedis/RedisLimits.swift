@@ -27,9 +27,19 @@ package struct RedisLimits: Sendable {
   /// Maximum bytes of the commands after `MULTI`. A further command aborts the transaction.
   static var queuedBytes: Int { 8 << 20 }
   /// Maximum number of commands after `MULTI`. A further command aborts the transaction.
-  static var queuedCommands: Int { 4096 }
+  static var queuedCommands: Int { 65_536 }
   /// Maximum bytes of a client's name, library name or library version. More is an error.
   static var clientNameBytes: Int { 256 }
+  /// Maximum number of keys that a port watches for blocked clients. The clients of further keys
+  /// notice a new element within a second.
+  static var watchedKeys: Int { 4096 }
+  /// Maximum number of a port's subscriptions, of the patterns among them, and the size of their
+  /// names. A further subscription is an error.
+  static var subscriptions: Int { 262_144 }
+  static var patterns: Int { 1024 }
+  static var subscriptionBytes: Int { 32 << 20 }
+  /// Maximum unsent bytes of a connection that gets a message. The connection is then closed.
+  static var subscriberOutputBytes: Int { 32 << 20 }
   /// Maximum number of names in `COMMAND INFO`, and of patterns in `CONFIG GET`. More is an error.
   static var queriedNames: Int { 1024 }
 

@@ -18,14 +18,15 @@ package final class RedisServer: Sendable {
   /// is listening. It then runs until `stop`, even if this object is released.
   ///
   /// With `tls`, the port also accepts TLS. With `requiresTLS`, a plaintext client gets an error.
+  /// With `redelivers`, the element of a blocking pop returns if its delivery is not confirmed.
   package init(
     on address: HostPort, frontEnd: FrontEnd, keyspace: String, tls: TLSContext? = nil,
-    requiresTLS: Bool = false, limits: RedisLimits = RedisLimits()
+    requiresTLS: Bool = false, redelivers: Bool = false, limits: RedisLimits = RedisLimits()
   ) throws {
     let loop = try EventLoop()
     let sessions = SessionTable(
       frontEnd: frontEnd, store: RedisStore(frontEnd: frontEnd, keyspace: keyspace, loop: loop),
-      requiresTLS: requiresTLS, limits: limits)
+      requiresTLS: requiresTLS, redelivers: redelivers, limits: limits)
     let (thread, port) = loop.start(name: "kv-redis") {
       try sessions.listen(on: address, tls: tls, loop: loop)
     }
@@ -41,7 +42,9 @@ package final class RedisServer: Sendable {
 
   /// Whether a command has yet to get its reply.
   package func isServing() async -> Bool {
-    await loop.result { [table] in table.sessions.contains { $0.hasPendingReply } } ?? true
+    await loop.result { [table] in
+      table.sessions.contains { $0.hasPendingReply } || !table.deliveries.isIdle
+    } ?? true
   }
 
   /// Closes all connections without waiting for their commands, and joins the thread. Call it at
@@ -67,8 +70,19 @@ final class SessionTable: ListenerHandler, @unchecked Sendable {
   /// The open connections, oldest first.
   private(set) var sessions: [RedisSession] = []
   let buffers: PortBuffers
+  let redelivers: Bool
+  let blocked: BlockedClients
+  let deliveries: Deliveries
+  let subscriptions: Subscriptions
+  var statistics = PortStatistics()
 
-  init(frontEnd: FrontEnd, store: RedisStore, requiresTLS: Bool, limits: RedisLimits) {
+  init(
+    frontEnd: FrontEnd, store: RedisStore, requiresTLS: Bool, redelivers: Bool, limits: RedisLimits
+  ) {
+    self.redelivers = redelivers
+    blocked = BlockedClients(frontEnd: frontEnd, store: store)
+    deliveries = Deliveries(store: store)
+    subscriptions = Subscriptions(frontEnd: frontEnd, store: store)
     self.frontEnd = frontEnd
     self.store = store
     buffers = PortBuffers(frontEnd.budget)
@@ -89,8 +103,10 @@ final class SessionTable: ListenerHandler, @unchecked Sendable {
     let session = RedisSession(connection, table: self)
     connection.handler = session
     guard sessions.count < limits.connections || evictUnauthenticated() else {
+      statistics.rejectedConnections += 1
       return session.close(after: .error("ERR max number of clients reached"))
     }
+    statistics.connections += 1
     sessions.append(session)
   }
 

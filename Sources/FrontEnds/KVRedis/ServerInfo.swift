@@ -1,3 +1,4 @@
+internal import Glibc
 internal import KVBase
 internal import KVFrontEnd
 internal import KVLoop
@@ -13,27 +14,64 @@ struct ServerInfo {
 
   let table: SessionTable
 
-  func info(_ requested: ArraySlice<Bytes>, for user: FrontEndUser) -> RESPValue {
+  static func includes(_ section: String, in requested: ArraySlice<Bytes>) -> Bool {
+    requested.isEmpty
+      || requested.contains { [section, "all", "default", "everything"].contains($0.keyword) }
+  }
+
+  func info(
+    _ requested: ArraySlice<Bytes>, sizes: [(number: Int, size: DatabaseSize)] = [],
+    for user: FrontEndUser
+  ) -> RESPValue {
     let uptime = (SystemClock.instant() - table.started).milliseconds / 1000
-    let connections = user.mayMonitor ? ["connected_clients:\(table.sessions.count)"] : []
     let server = [
       "redis_version:\(Self.redisVersion)", "server_name:\(Self.name)", "redis_mode:standalone",
-      "tcp_port:\(table.port)", "uptime_in_seconds:\(uptime)",
+      "tcp_port:\(table.port)", "uptime_in_seconds:\(uptime)", "uptime_in_days:\(uptime / 86_400)",
     ]
-    let sections: [(title: String, fields: [String])] = [
-      ("Server", server),
-      ("Clients", connections + ["maxclients:\(table.limits.connections)"]),
-      ("Memory", ["maxmemory:0", "maxmemory_policy:noeviction"]),
-      ("Persistence", ["loading:0", "aof_enabled:1"]),
-      ("Replication", ["role:master", "connected_slaves:0"]),
-      ("Cluster", ["cluster_enabled:0"]),
+    let keyspace = sizes.filter { $0.size.keys > 0 }.map { number, size in
+      "db\(number):keys=\(size.keys),expires=\(size.expiringKeys),avg_ttl=\(size.meanMilliseconds)"
+    }
+    let isMonitor = user.mayMonitor
+    let sections: [(title: String, fields: () -> [String])] = [
+      ("Server", { server }),
+      ("Clients", { (isMonitor ? clients : []) + ["maxclients:\(table.limits.connections)"] }),
+      ("Memory", { (isMonitor ? Self.memory : []) + ["maxmemory:0", "maxmemory_policy:noeviction"] }),
+      ("Persistence", { ["loading:0", "aof_enabled:1"] }),
+      ("Stats", { isMonitor ? table.statistics.fields : [] }),
+      ("Replication", { ["role:master", "connected_slaves:0"] }),
+      ("Cluster", { ["cluster_enabled:0"] }),
+      ("Keyspace", { keyspace }),
     ]
-    let names = Set(requested.map(\.keyword))
-    let showsAll = names.isEmpty || !names.isDisjoint(with: ["all", "default", "everything"])
-    let texts = sections.filter { showsAll || names.contains($0.title.lowercased()) }.map {
-      (["# \($0.title)"] + $0.fields + [""]).joined(separator: "\r\n")
+    let texts = sections.filter { Self.includes($0.title.lowercased(), in: requested) }.map {
+      (["# \($0.title)"] + $0.fields() + [""]).joined(separator: "\r\n")
     }
     return .verbatim(texts.joined(separator: "\r\n"))
+  }
+
+  private var clients: [String] {
+    [
+      "connected_clients:\(table.sessions.count)",
+      "blocked_clients:\(table.sessions.count { $0.isBlocked })",
+      "pubsub_clients:\(table.sessions.count { $0.isSubscribed })",
+    ]
+  }
+
+  /// The resident memory of the whole node. The data itself is on disk.
+  private static var memory: [String] {
+    var usage = rusage()
+    let file = unsafe open("/proc/self/statm", O_RDONLY | O_CLOEXEC)
+    guard file >= 0 else { return [] }
+    defer { close(file) }
+    var text = [UInt8](repeating: 0, count: 128)
+    guard unsafe read(file, &text, text.count) > 0, unsafe getrusage(RUSAGE_SELF.rawValue, &usage) == 0,
+      let pages = text.split(separator: 32).dropFirst().first.flatMap({
+        Int(String(decoding: $0, as: UTF8.self))
+      })
+    else { return [] }
+    let resident = pages * Int(getpagesize())
+    let peak = max(resident, usage.ru_maxrss << 10)
+    return [("used_memory", resident), ("used_memory_rss", resident), ("used_memory_peak", peak)]
+      .flatMap { ["\($0):\($1)", "\($0)_human:\($1 >> 20).\((($1 & 0xFFFFF) * 10) >> 20)M"] }
   }
 
   func config(_ command: Subcommand) throws(CommandError) -> RESPValue {
@@ -50,5 +88,20 @@ struct ServerInfo {
     ]
     let matching = settings.filter { name, _ in patterns.contains { $0.matches(Bytes(name)) } }
     return .map(matching.map { (.text($0.key), .text($0.value)) })
+  }
+}
+
+/// The counters of `INFO stats`, for one port.
+struct PortStatistics {
+  var connections = 0
+  var rejectedConnections = 0
+  var commands = 0
+
+  /// No key is ever evicted.
+  fileprivate var fields: [String] {
+    [
+      "total_connections_received:\(connections)", "total_commands_processed:\(commands)",
+      "rejected_connections:\(rejectedConnections)", "evicted_keys:0",
+    ]
   }
 }

@@ -13,16 +13,18 @@ struct Flush: Sendable {
   private var isPinned: Bool { database.layout.keyspace.pinnedPartition != nil }
 
   func run() async throws(StoreError) {
+    if database.layout.isExecuted, try await ExecutedCalls(database: database).flush() { return }
     // This also checks the caller's permission for the whole keyspace before anything is deleted.
     if isPinned, try await tryDeleting([.deleteRange(KeyRange(from: Bytes(), to: nil))]) { return }
     var query = KeyScanner.query(nil)
     var hasStarted = false
     do throws(StoreError) {
       repeat {
-        let keys = try await KeyScanner(database: database).page(&query)
+        let step = Flush(database: hasStarted ? database.renewed : database)
+        let keys = try await KeyScanner(database: step.database).page(&query)
         guard !keys.isEmpty else { continue }
         hasStarted = true
-        try await delete(steps(for: keys))
+        try await step.delete(steps(for: keys))
       } while query.token != nil
     } catch {
       throw hasStarted ? error.afterPartialFlush(in: database) : error

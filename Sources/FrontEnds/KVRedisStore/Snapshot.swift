@@ -34,7 +34,11 @@ struct Snapshot {
 
   var valueBytes: Int { records.values.reduce(0) { $0 + $1.value.count } }
 
-  var view: KeyView {
+  /// Only the leader can run commands on a collection.
+  func view(in layout: DatabaseLayout) throws(StoreError) -> KeyView {
+    if layout.isExecuted, records.values.contains(where: { CollectionHead($0.value) != nil }) {
+      throw .valuesTooLarge
+    }
     var view = KeyView(wallMilliseconds: SystemClock.wallMilliseconds())
     for (key, record) in records {
       // A key with a saga's write intent can outlive its deadline.

@@ -34,9 +34,8 @@ package struct WatchedKeys: Sendable {
     }
     var all = KeyList()
     for key in keys + added { all.add(key) }
-    guard all.keys.count <= StoreLimits.writtenKeys else {
-      throw .tooManyKeys(all.keys.count, limit: StoreLimits.writtenKeys)
-    }
+    let limit = database.layout.isExecuted ? StoreLimits.readKeys : StoreLimits.writtenKeys
+    guard all.keys.count <= limit else { throw .tooManyKeys(all.keys.count, limit: limit) }
     try database.layout.requireOnePartition(all.keys)
     // A key can be a slice of a much larger receive buffer.
     let new = all.keys.dropFirst(entries.count).map { $0.detached() }
@@ -55,6 +54,20 @@ package struct WatchedKeys: Sendable {
     throw StoreError(
       .refused,
       "ERR a transaction cannot span databases: the watched keys are in database \(place.database)")
+  }
+
+  /// Returns the versions that the leader must compare, or `nil` if a key has already changed.
+  func versionsIfPossiblyUnchanged(in database: Database) async throws(StoreError)
+    -> [RedisCall.Watch]?
+  {
+    guard place?.keyspace ?? database.layout.keyspace.id == database.layout.keyspace.id else {
+      return nil
+    }
+    if entries.contains(where: { $0.version == .zero }) {
+      let snapshot = try await Snapshot.read(keys, Snapshot.Needs([]), from: database)
+      guard try await areUnchanged(at: snapshot, in: database) else { return nil }
+    }
+    return entries.map { RedisCall.Watch($0.key, version: $0.version) }
   }
 
   /// Whether no key has changed between its WATCH and `snapshot`, which contains all keys.

@@ -3,6 +3,7 @@ enum Layers {
   static let table: [(module: String, imports: [String])] = [
     ("CRocksDB", []), ("CLibUV", []), ("CXXHash", []), ("CMalloc", []), ("CStatx", []),
     ("CEpoll", []), ("CCurl", []), ("CMicroHTTPD", []), ("COpenSSL", []), ("CNGHTTP2", []),
+    ("CLuaSandbox", []),
     ("KVBase", ["CXXHash"]),
     ("KVText", []),
     ("KVMetrics", []),
@@ -34,12 +35,13 @@ enum Layers {
     ("KVHTTP", ["KVLoop", "CMicroHTTPD"]),
     ("KVGRPC", ["KVHTTP", "KVWire", "CNGHTTP2"]),
     ("KVBackup", ["KVState", "KVLog"]),
-    ("KVDriver", ["KVNodeCore", "KVMetrics"]),
+    ("KVDriver", ["KVNodeCore", "KVMetrics", "KVRedisCommands"]),
     ("KVTracing", ["KVLoop", "KVMetrics", "CCurl"]),
+    ("KVLua", ["KVRedisCommands", "CLuaSandbox", "COpenSSL"]),
     ("KVMigration", ["KVRocks", "KVFiles", "KVPlacement"]),
     (
       "KVServer",
-      ["KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc", "KVTracing"]
+      ["KVDriver", "KVLoop", "KVProtocol1", "KVMigration", "KVText", "CMalloc", "KVTracing", "KVLua"]
     ),
     ("KVRecovery", ["KVDriver", "KVBackup"]),
     ("JepsenHistory", ["KVBase", "KVText"]),
@@ -100,7 +102,7 @@ enum Layers {
     "JepsenRun",
     "JepsenHistory", "JepsenNetwork", "JepsenFaults", "JepsenReport", "JepsenTransactions",
     "kvnode", "kvctl", "kvbench", "jepsen-lite", "KVCertificates", "KVEtcdImport",
-    "KVTracing", "KVTLS", "KVRedis",
+    "KVTracing", "KVTLS", "KVRedis", "KVLua",
   ]
   private static let systemLibraries: Set<String> = ["Glibc", "Musl", "Darwin", "Dispatch"]
 

@@ -1,0 +1,85 @@
+internal import KVBase
+internal import KVFrontEnd
+internal import KVLoop
+internal import KVRESP
+internal import KVRedisCommands
+internal import KVRedisStore
+
+/// Repeats a blocking command until it has a result or its timeout has passed.
+final class BlockingCommand {
+  /// The pause after an attempt that has failed without an effect.
+  private static var retryDelay: TimeAmount { .milliseconds(200) }
+
+  private var command: StoreCommand
+  private let wait: CommandSpec.Wait
+  private let table: SessionTable
+  private let waiter: BlockedClients.Waiter
+  private let end: Instant?
+  /// Whether an attempt has found nothing, so that the client counts as blocked.
+  private(set) var isBlocked = false
+
+  init(
+    _ command: StoreCommand, _ wait: CommandSpec.Wait, of client: ClientState, user: FrontEndUser,
+    table: SessionTable
+  ) {
+    (self.command, self.wait, self.table) = (command, wait, table)
+    waiter = table.blocked.add(
+      keys: wait.keys, database: client.database, user: user, onlyReads: !command.spec.isWrite)
+    end = wait.milliseconds.map { SystemClock.instant() + .milliseconds(min($0, 1 << 40)) }
+  }
+
+  var isSleeping: Bool { waiter.isSleeping }
+
+  /// No attempt starts after this call.
+  func cancel() { waiter.cancel() }
+
+  /// `nextCaller` checks the user again for each attempt. `willSleep` runs before each pause.
+  func run(
+    on store: isolated RedisStore, nextCaller: () throws(CommandError) -> Caller,
+    willSleep: () -> Void
+  ) async -> (reply: RESPValue, delivery: Delivery?) {
+    var hasPopped = false
+    defer { table.blocked.remove(waiter, hasPopped: hasPopped) }
+    while true {
+      let caller: Caller
+      do { caller = try nextCaller() } catch { return (error.reply, nil) }
+      waiter.beginAttempt()
+      let (reply, delivery) = await attempt(for: caller, on: store)
+      let mustRetry = reply.errorMessage?.hasPrefix("TRYAGAIN") == true
+      guard reply.isNull || mustRetry else {
+        hasPopped = !reply.isError
+        return (reply, delivery)
+      }
+      isBlocked = isBlocked || !mustRetry
+      let retry = SystemClock.instant() + Self.retryDelay
+      willSleep()
+      await table.blocked.sleep(
+        waiter, as: caller.user, until: mustRetry ? min(retry, end ?? retry) : end)
+      // A null reply is true only if an attempt has found nothing.
+      if waiter.isCancelled || SystemClock.instant() >= end ?? .distantFuture {
+        return (isBlocked ? .nullArray : reply, nil)
+      }
+    }
+  }
+
+  private func attempt(for caller: Caller, on store: isolated RedisStore) async
+    -> (RESPValue, Delivery?)
+  {
+    guard !command.spec.isWrite else {
+      return await store.pop(command, isHeld: table.redelivers, for: caller)
+    }
+    // `XREAD` ends with an ID for each key. Repeating `$` would skip the entries in between.
+    for (key, at) in zip(wait.keys, command.arguments.indices.suffix(wait.keys.count))
+    where command.arguments[at] == "$" {
+      guard let spec = CommandTable.spec(named: "xrevrange"),
+        let last = try? StoreCommand(spec, ["xrevrange", key, "+", "-", "count", "1"], database: 0),
+        let reply = await store.run([last], for: caller).first
+      else { continue }
+      guard case .encoded(let bytes) = reply, !reply.isError else { return (reply, nil) }
+      // The lines are the lengths of two arrays, the length of the ID, and the ID.
+      let lines = bytes[0..<min(bytes.count, 80)].array.split { $0 == 13 || $0 == 10 }
+      command.arguments[at] = lines.count > 3 ? Bytes(Array(lines[3])) : "0-0"
+    }
+    return await store.pop(command, isHeld: false, for: caller)
+  }
+}

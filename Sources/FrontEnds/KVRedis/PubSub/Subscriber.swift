@@ -1,0 +1,63 @@
+internal import KVBase
+internal import KVRESP
+internal import KVRedisCommands
+internal import KVRedisStore
+
+/// The channels and patterns of one connection.
+final class Subscriber {
+  private let all: Subscriptions
+  private var channels: [Bytes: Subscription] = [:]
+  private var patterns: [Bytes: Subscription] = [:]
+  private var isClosed = false
+
+  init(_ all: Subscriptions) { self.all = all }
+
+  var count: Int { channels.count + patterns.count }
+
+  /// Runs `SUBSCRIBE` or `PSUBSCRIBE`, and returns its replies. No message may precede them.
+  func subscribe(
+    _ arguments: [Bytes], of session: RedisSession, for caller: Caller,
+    on store: isolated RedisStore
+  ) async -> [RESPValue] {
+    let (command, names) = (arguments[0].keyword, Array(arguments.dropFirst()))
+    let arePatterns = command == "psubscribe"
+    let prepared: [Subscription]
+    do {
+      prepared = try await all.prepare(
+        names, arePatterns: arePatterns, of: session, for: caller, on: store)
+    } catch {
+      return [error.reply]
+    }
+    guard !isClosed else { return [] }
+    return prepared.map { new in
+      if (arePatterns ? patterns[new.name] : channels[new.name]) == nil {
+        if arePatterns { patterns[new.name] = new } else { channels[new.name] = new }
+        all.activate(new)
+      }
+      return confirmation(command, new.name)
+    }
+  }
+
+  /// Runs `UNSUBSCRIBE` or `PUNSUBSCRIBE`, and returns its replies.
+  func unsubscribe(_ arguments: [Bytes]) -> [RESPValue] {
+    let command = arguments[0].keyword
+    let arePatterns = command == "punsubscribe"
+    var names = Array(arguments.dropFirst())
+    if names.isEmpty { names = (arePatterns ? patterns : channels).keys.sorted() }
+    guard !names.isEmpty else { return [confirmation(command, nil)] }
+    return names.map { name in
+      let old = arePatterns ? patterns.removeValue(forKey: name) : channels.removeValue(forKey: name)
+      if let old { all.remove(old) }
+      return confirmation(command, name)
+    }
+  }
+
+  func removeAll(isClosing: Bool) {
+    for subscription in [channels.values, patterns.values].joined() { all.remove(subscription) }
+    (channels, patterns, isClosed) = ([:], [:], isClosing)
+  }
+
+  private func confirmation(_ command: String, _ name: Bytes?) -> RESPValue {
+    .push([.text(command), .bulk(ifAny: name), .count(count)])
+  }
+}
