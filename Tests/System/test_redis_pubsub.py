@@ -289,6 +289,21 @@ def test_failover(cluster, connect, is_short):
         cluster.wait_ready()
 
 
+@pytest.mark.full
+def test_redelivery(programs, port):
+    """An element returns only if its node dies before it has confirmed the delivery."""
+    with Cluster(programs, port + 50, has_redis=True, flags=["--redis-redeliver"]) as cluster:
+        cluster.start_all()
+        with cluster.redis(1) as victim, cluster.redis(2) as survivor:
+            survivor.pipeline("rpush jobs confirmed unconfirmed")
+            assert survivor.call("blpop", "jobs", 0) == ["jobs", "confirmed"]
+            assert victim.call("blpop", "jobs", 0) == ["jobs", "unconfirmed"]
+            cluster.stop_node(1, signal.SIGKILL)
+            survivor.socket.settimeout(90)
+            assert survivor.call("blpop", "jobs", 0) == ["jobs", "unconfirmed"]
+            assert survivor.call("blpop", "jobs", 2) is None
+
+
 def publish_during_kill(cluster: Cluster, leader: int, publisher: RESPClient) -> int:
     """Publish consecutive numbers without a pause, and return how many."""
     counts: list[int] = []

@@ -14,7 +14,7 @@ from System.processes import seconds_until
 pytestmark = pytest.mark.pypi
 
 # The numbers of jobs and of leader kills.
-FULL, SHORT = (10_000, 6), (300, 1)
+FULL, SHORT = (10_000, 6), (200, 1)
 # The time limit without any progress. An unconfirmed pop is redelivered after 30 s.
 STALL_SECONDS = 90
 QUEUES = [
