@@ -45,7 +45,7 @@ def test_overload(programs, capsys):
 @pytest.mark.last_release
 @pytest.mark.debian("golang-go", "golang-etcd-server-dev")
 def test_redis_port(programs, old_programs, valkey, etcdload, capsys, monkeypatch):
-    monkeypatch.setattr(etcd_api, "SECONDS", 0.1)
+    monkeypatch.setattr(etcd_api, "SECONDS", 0.3)
     problems = redis_port.measure(programs, old_programs, Valkey(valkey, etcdload), None)
     assert [problem for problem in problems if "factor" not in problem] == []
     writes, costs, reads, _ = read_tables(capsys.readouterr().out)

@@ -81,14 +81,14 @@ def fill(client: RESPClient, size: int) -> None:
     for name, count in (("small", 3), ("large", size)):
         for first in range(0, count, 200):
             numbers = range(first, min(count, first + 200))
-            send(
-                client,
-                ("RPUSH", f"{name}-list", *numbers),
-                ("SADD", f"{name}-set", *(f"m{n}" for n in numbers)),
-                ("HSET", f"{name}-hash", *(word for n in numbers for word in (f"f{n}", n))),
-                ("ZADD", f"{name}-zset", *(word for n in numbers for word in (n % 7 / 3, n))),
-                *(("XADD", f"{name}-stream", f"1-{n}", "n", n, "n", "") for n in numbers),
-            )
+            for kind, command, elements in (
+                ("list", "RPUSH", numbers),
+                ("set", "SADD", (f"m{n}" for n in numbers)),
+                ("hash", "HSET", (word for n in numbers for word in (f"f{n}", n))),
+                ("zset", "ZADD", (word for n in numbers for word in (n % 7 / 3, n))),
+            ):
+                send(client, (command, f"{name}-{kind}", *elements))
+            send(client, *(("XADD", f"{name}-stream", f"1-{n}", "n", n, "n", "") for n in numbers))
     send(
         client,
         ("MSET", BINARY, BINARY, "empty", "", "k" * 4096, "v", "like-a-head", LIKE_A_HEAD),
@@ -160,6 +160,25 @@ def test_import_names_every_omission(running, client, valkey):
     assert "other databases have keys too (0)" in errors
     send(client, ("SELECT", 2))
     assert sorted(contents(client)) == [b"fields", b"fine", b"jobs"]
+
+
+@pytest.mark.full
+@pytest.mark.valkey
+def test_import_of_long_elements_and_expiring_keys(running, client, valkey):
+    source = valkey.start_server()
+    for length, count in ((200, 3000), (1000, 1000), (300_000, 10)):
+        for n in range(count):
+            member = b"%d" % (n * 7919 % count) + bytes(length)
+            send(source, ("ZADD", f"z{length}", n % 13, member), ("HSET", length, member, member))
+    expected = contents(source)
+    send(source, *(("SET", f"brief-{n}", n, "PX", n + 1) for n in range(2000)))
+    running.kvctl.run("redis", "import", valkey.url)
+    seconds_until(lambda: client.call("DBSIZE") == len(expected), "the expiry of the brief keys")
+    for key, (kind, value, _) in expected.items():
+        if kind == "zset":
+            assert client.call("ZRANGE", key, 0, 3, "WITHSCORES") == value[:8]
+        else:
+            assert client.call("HGET", key, value[-1][0]) == value[-1][1]
 
 
 @pytest.mark.valkey
