@@ -8,8 +8,10 @@ internal import KVRedisStore
 final class CommandRunner {
   enum Action {
     case reply(RESPValue)
+    case replies([RESPValue])
     /// Run the command, if possible in one batch with the data commands that follow it.
-    case data(DataCommand, FrontEndUser)
+    case data(StoreCommand, FrontEndUser)
+    case block(StoreCommand, CommandSpec.Wait, FrontEndUser)
     /// Pass the call to `perform`, and handle no other request until it returns.
     case call(Call, FrontEndUser)
     case quit
@@ -19,17 +21,22 @@ final class CommandRunner {
     case database([Bytes])
     case watch([Bytes])
     case exec(QueuedTransaction)
+    case subscribe([Bytes])
+    case info([Bytes])
   }
 
   private let client: ClientState
   private let local: ConnectionCommands
+  private let table: SessionTable
+  let subscriber: Subscriber
   private var transaction: QueuedTransaction?
   private var watched = WatchedKeys()
   /// Whether a WATCH was refused while the node was starting, so that the next EXEC must fail.
   private var hasRefusedWatch = false
 
   init(client: ClientState, table: SessionTable) {
-    self.client = client
+    (self.client, self.table) = (client, table)
+    subscriber = Subscriber(table.subscriptions)
     local = ConnectionCommands(client: client, table: table)
   }
 
@@ -54,6 +61,10 @@ final class CommandRunner {
     if spec.kind == .connection, let action = try interpretForAnyone(spec, arguments) {
       return action
     }
+    if subscriber.count > 0, !client.isRESP3, let action = try interpretSubscribed(spec, arguments)
+    {
+      return action
+    }
     let user: FrontEndUser
     do {
       user = try client.currentUser()
@@ -65,18 +76,40 @@ final class CommandRunner {
     }
     if transaction != nil { return try interpretInTransaction(spec, arguments, user) }
     switch spec.kind {
-    case .data: return .data(try client.parse(spec, arguments), user)
+    case .data, .executed:
+      let command = try StoreCommand(spec, arguments, database: client.database)
+      return spec.wait(in: arguments).map { .block(command, $0, user) } ?? .data(command, user)
     case .database: return .call(.database(arguments), user)
-    case .connection, .executed: break
+    case .connection: break
     }
     switch spec.name {
     case "multi": transaction = QueuedTransaction()
     case "unwatch": discard()
+    case "select" where subscriber.count > 0:
+      throw CommandError("ERR channels belong to a database, so a subscribed client cannot SELECT")
     case "watch": return .call(.watch(Array(arguments.dropFirst())), user)
+    case "subscribe", "psubscribe": return .call(.subscribe(arguments), user)
+    case "unsubscribe", "punsubscribe": return .replies(subscriber.unsubscribe(arguments))
+    case "info" where ServerInfo.includes("keyspace", in: arguments.dropFirst()):
+      return .call(.info(arguments), user)
     case "exec", "discard": return .reply(.error("ERR \(spec.name.uppercased()) without MULTI"))
     default: return .reply(local.reply(to: spec, arguments, from: user))
     }
     return .reply(.ok)
+  }
+
+  /// In RESP2, a subscribed client cannot tell other replies from messages.
+  private func interpretSubscribed(_ spec: CommandSpec, _ arguments: [Bytes]) throws(CommandError)
+    -> Action?
+  {
+    guard !spec.name.hasSuffix("subscribe") else { return nil }
+    guard spec.name == "ping" else {
+      throw CommandError(
+        "ERR Can't execute '\(spec.name)': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT /"
+          + " RESET are allowed in this context")
+    }
+    guard arguments.count <= 2 else { throw .arity("ping") }
+    return .reply(.array([.text("pong"), .bulk(arguments.dropFirst().first ?? Bytes())]))
   }
 
   /// Handles the commands that need no authentication, and returns `nil` for all others.
@@ -88,7 +121,9 @@ final class CommandRunner {
     case "reset":
       discard()
       client.reset()
+      subscriber.removeAll(isClosing: false)
       return .reply(.simple("RESET"))
+    case _ where subscriber.count > 0 && !client.isRESP3: return nil
     case "auth" where transaction == nil: return .reply(try local.authenticate(arguments))
     case "hello" where transaction == nil: return .reply(try local.hello(arguments))
     default: return nil
@@ -133,38 +168,55 @@ final class CommandRunner {
   private func discard() { (transaction, watched, hasRefusedWatch) = (nil, WatchedKeys(), false) }
 
   func perform(
-    _ call: Call, as user: FrontEndUser, for caller: Caller, on store: isolated RedisStore
-  ) async -> RESPValue {
+    _ call: Call, of session: RedisSession, for caller: Caller, on store: isolated RedisStore
+  ) async -> [RESPValue] {
     switch call {
-    case .database(let arguments): return await store.runOnKeyspace(arguments, for: caller)
+    case .database(let arguments): return [await store.runOnKeyspace(arguments, for: caller)]
+    case .subscribe(let arguments):
+      return await subscriber.subscribe(arguments, of: session, for: caller, on: store)
+    case .info(let arguments):
+      // Health checks use INFO, so it must answer soon during an outage too.
+      var caller = caller
+      caller.timeLimit = .seconds(1)
+      let sizes = await store.sizes(for: caller)
+      return [ServerInfo(table: table).info(arguments.dropFirst(), sizes: sizes, for: caller.user)]
     case .watch(let keys):
       var extended = watched
       defer { watched = extended }
-      return await store.watch(keys, in: &extended, for: caller)
+      return [await store.watch(keys, in: &extended, for: caller)]
     case .exec(let queued):
       defer { discard() }
-      let (commands, slots) = prepare(queued, for: user)
+      let (commands, slots) = prepare(queued, for: caller.user)
       let reply = await store.exec(commands, watching: watched, for: caller)
-      guard case .array(let stored) = reply else { return reply }
-      var rest = stored[...]
-      return .array(slots.compactMap { $0 ?? rest.popFirst() })
+      guard case .array(let stored) = reply else { return [reply] }
+      var rest = zip(commands, stored).map { complete($1, to: $0) }[...]
+      return [.array(slots.compactMap { $0 ?? rest.popFirst() })]
     }
+  }
+
+  /// Only this node knows the number of its subscribers.
+  func complete(_ reply: RESPValue, to command: StoreCommand) -> RESPValue {
+    guard command.spec.kind == .executed, command.spec.name == "publish", !reply.isError else {
+      return reply
+    }
+    return .count(
+      table.subscriptions.receivers(of: command.arguments[1], database: client.database))
   }
 
   /// Returns the commands for the store, and a slot for the reply to each queued command. The
   /// slots that the store must fill are `nil`.
   private func prepare(
     _ queued: QueuedTransaction, for user: FrontEndUser
-  ) -> (commands: [DataCommand], slots: [RESPValue?]) {
-    var commands: [DataCommand] = []
+  ) -> (commands: [StoreCommand], slots: [RESPValue?]) {
+    var commands: [StoreCommand] = []
     var slots: [RESPValue?] = []
     for (spec, arguments) in queued.commands {
-      guard spec.kind == .data else {
+      guard spec.kind != .connection else {
         slots.append(spec.name == "unwatch" ? .ok : local.reply(to: spec, arguments, from: user))
         continue
       }
       do {
-        commands.append(try client.parse(spec, arguments))
+        commands.append(try StoreCommand(spec, arguments, database: client.database))
         slots.append(nil)
       } catch {
         slots.append(error.reply)

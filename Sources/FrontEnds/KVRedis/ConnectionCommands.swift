@@ -67,9 +67,12 @@ struct ConnectionCommands {
         return .array([.text(String(now / 1000)), .text(String(now % 1000 * 1000))])
       case "wait": return try wait(arguments)
       case "client": return try clientCommand(Subcommand(arguments), from: user)
-      case "command": return try CommandDescriptions.reply(to: arguments, from: client)
+      case "command": return try CommandDescriptions.reply(to: arguments)
       case "config": return try ServerInfo(table: table).config(Subcommand(arguments))
       case "info": return ServerInfo(table: table).info(arguments.dropFirst(), for: user)
+      case "pubsub":
+        return try table.subscriptions.describe(
+          Subcommand(arguments), database: client.database, for: user)
       default: throw CommandError("ERR unsupported command '\(spec.name)'")
       }
     } catch {

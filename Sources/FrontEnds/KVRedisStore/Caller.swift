@@ -7,11 +7,12 @@ package struct Caller: Sendable {
   /// redis-py sends a command again after 5 s, so the reply must arrive well before that.
   package static var standardTimeLimit: Duration { .seconds(3) }
 
-  var timeLimit = Self.standardTimeLimit
-  let user: FrontEndUser
-  let database: Int
-  let received: ContinuousClock.Instant
-  let order: PipelineOrder
+  package var timeLimit = Self.standardTimeLimit
+  package var isRESP3 = false
+  package let user: FrontEndUser
+  package let database: Int
+  var received: ContinuousClock.Instant
+  package let order: PipelineOrder
   private let memory: RequestBudget.Reservation
   private let requestBytes: Int
 
@@ -57,6 +58,9 @@ package final class PipelineOrder: Sendable {
   package func readingResumed() {
     barrier.withLock { if $0 != nil { $0 = .now + Self.catchUpTime } }
   }
+
+  /// Whether no command has arrived since the last unknown outcome.
+  package var isRejecting: Bool { barrier.withLock { $0 != nil } }
 
   func recordUnknownOutcome() { barrier.withLock { $0 = .now } }
 

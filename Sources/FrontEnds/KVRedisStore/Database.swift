@@ -2,6 +2,8 @@ internal import KVBase
 internal import KVClient
 internal import KVClientCore
 internal import KVCommand
+internal import KVLoop
+internal import KVRedisCommands
 internal import KVWire
 
 /// Sends one caller's requests until the caller's deadline.
@@ -15,13 +17,17 @@ struct Requests: Sendable {
     guard remainingTime >= StoreLimits.shortestTimeout else { throw .timedOut }
   }
 
+  func options(keyspace: String) throws(StoreError) -> CallOptions {
+    let timeout = remainingTime
+    guard timeout >= StoreLimits.shortestTimeout else { throw .timedOut }
+    return CallOptions(keyspace: keyspace, timeout: TimeAmount(timeout))
+  }
+
   /// Throws only if the request was not sent.
   func send(
     _ operation: ClientOperation, keyspace: String = "default", timeToLive: TimeAmount? = nil
   ) async throws(StoreError) -> Outcome {
-    let timeout = remainingTime
-    guard timeout >= StoreLimits.shortestTimeout else { throw .timedOut }
-    var options = CallOptions(keyspace: keyspace, timeout: TimeAmount(timeout))
+    var options = try options(keyspace: keyspace)
     options.timeToLive = timeToLive
     return await cluster.perform(operation, options, as: caller.user)
   }
@@ -37,10 +43,33 @@ struct Requests: Sendable {
 struct DatabaseLayout: Sendable {
   let keyspace: KeyspaceDescriptor
   let partitions: Int
+  /// Whether the leaders execute this database's commands.
+  let isExecuted: Bool
+  /// During an upgrade, the layout expires, because the leaders will soon execute commands.
+  private let expiry: ContinuousClock.Instant?
 
   init?(name: String, in map: ClusterMap) {
     guard let keyspace = map.keyspace(named: name) else { return nil }
     (self.keyspace, partitions) = (keyspace, map.partitions)
+    isExecuted = map.version >= .third && keyspace.mode == .cp && !keyspace.hasHistory
+    expiry = map.version < .third ? .now + .milliseconds(250) : nil
+  }
+
+  var hasExpired: Bool { expiry.map { .now > $0 } ?? false }
+
+  var partitionIDs: [PartitionID] {
+    keyspace.pinnedPartition.map { [$0] } ?? (0..<partitions).map { PartitionID(UInt16($0)) }
+  }
+
+  /// Throws unless the leaders execute this database's commands.
+  func requireExecution(of name: String) throws(StoreError) {
+    guard !isExecuted else { return }
+    guard keyspace.mode == .cp else { throw needsConsensus(name.uppercased()) }
+    let reason =
+      keyspace.hasHistory
+      ? "the history keyspace '\(keyspace.name)' holds only strings"
+      : "it needs cluster version 3; finish the upgrade, which 'kvctl upgrade status' shows"
+    throw StoreError(.keyspace, "ERR unsupported command '\(name)': \(reason)")
   }
 
   func partition(of key: Bytes) -> PartitionID {
@@ -79,6 +108,27 @@ struct DatabaseLayout: Sendable {
 struct Database: Sendable {
   let layout: DatabaseLayout
   let requests: Requests
+
+  /// The same access with a new time limit, for a step of a long command.
+  var renewed: Database {
+    var caller = requests.caller
+    caller.received = .now
+    return Database(layout: layout, requests: Requests(cluster: requests.cluster, caller: caller))
+  }
+
+  func parse(_ command: StoreCommand) throws(StoreError) -> DataCommand {
+    guard command.spec.kind == .data else {
+      try layout.requireExecution(of: command.spec.name)
+      throw StoreError(.refused, CommandError.syntax.message)
+    }
+    do {
+      return try DataCommand(
+        command.spec.name, arguments: command.arguments, database: requests.caller.database,
+        wallMilliseconds: SystemClock.wallMilliseconds())
+    } catch {
+      throw StoreError(.refused, error.message)
+    }
+  }
 
   /// The caller passes an outcome that it does not expect to `StoreError(withoutEffect:)`.
   func read(_ operation: ClientOperation) async throws(StoreError) -> Outcome {

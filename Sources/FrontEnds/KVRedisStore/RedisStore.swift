@@ -1,10 +1,12 @@
 package import KVBase
 internal import KVClient
+internal import KVClientCore
 internal import KVCommand
 package import KVFrontEnd
 package import KVLoop
 package import KVRESP
 package import KVRedisCommands
+internal import KVWire
 
 /// Executes Redis commands on the cluster with the caller's rights. See docs/internals/redis.md.
 ///
@@ -41,13 +43,25 @@ package actor RedisStore {
 
   /// Runs one or more of the first `commands` in order, and returns a reply for each that it ran.
   /// The values in the replies of one call total at most 8 MiB.
-  package func run(_ commands: ArraySlice<DataCommand>, for caller: Caller) async -> [RESPValue] {
+  package func run(_ commands: ArraySlice<StoreCommand>, for caller: Caller) async -> [RESPValue] {
     guard let first = commands.first else { return [] }
     do {
       let replies = try await withDatabase(of: caller) { database throws(StoreError) in
-        database.layout.keyspace.mode == .cp
-          ? try await Pipeline(database: database).run(commands)
-          : [try await APCommands(database: database).run(first)]
+        guard !database.layout.isExecuted else {
+          if commands.count == 1, let value = try await database.getNatively(first) {
+            return [value]
+          }
+          return try await ExecutedCalls(database: database).run(commands)
+        }
+        var parsed = [try database.parse(first)]
+        guard database.layout.keyspace.mode == .cp else {
+          return [try await APCommands(database: database).run(parsed[0])]
+        }
+        for command in commands.dropFirst() {
+          guard let next = try? database.parse(command) else { break }
+          parsed.append(next)
+        }
+        return try await Pipeline(database: database).run(parsed[...])
       }
       // The outcome is also unknown if a write has reached an ap keyspace that replaced this one.
       if case .error? = replies.first, !caller.order.admitsCommand(received: caller.received) {
@@ -56,6 +70,34 @@ package actor RedisStore {
       return replies
     } catch {
       return [error.reply]
+    }
+  }
+
+  /// Runs a blocking command once. If `isHeld`, a popped element returns unless it is confirmed.
+  package func pop(_ command: StoreCommand, isHeld: Bool, for caller: Caller) async
+    -> (RESPValue, Delivery?)
+  {
+    guard isHeld else { return (await run([command], for: caller).first ?? .null, nil) }
+    do {
+      return try await withDatabase(of: caller) { database throws(StoreError) in
+        try database.layout.requireExecution(of: command.spec.name)
+        return try await ExecutedCalls(database: database).popHeld(command)
+      }
+    } catch {
+      return (error.reply, nil)
+    }
+  }
+
+  /// After a failure, the elements are delivered again.
+  package func confirm(_ deliveries: [Delivery], for caller: Caller) async {
+    guard let layout = layouts[caller.database] else { return }
+    var database = Database(layout: layout, requests: Requests(cluster: cluster, caller: caller))
+    for (partition, own) in Dictionary(grouping: deliveries, by: \.partition) {
+      for start in stride(from: 0, to: own.count, by: 1024) {
+        database = database.renewed
+        let part = Array(own[start...].prefix(1024))
+        try? await ExecutedCalls(database: database).confirm(part, in: partition)
+      }
     }
   }
 
@@ -77,7 +119,7 @@ package actor RedisStore {
   /// Runs the commands atomically, and returns the reply to EXEC: an array with a reply for each
   /// command, `nullArray` if a watched key has changed, or an error.
   package func exec(
-    _ commands: [DataCommand], watching watched: WatchedKeys, for caller: Caller
+    _ commands: [StoreCommand], watching watched: WatchedKeys, for caller: Caller
   ) async -> RESPValue {
     guard !watched.hasFailed else {
       return .error("EXECABORT Transaction discarded because WATCH failed.")
@@ -87,10 +129,10 @@ package actor RedisStore {
       guard !commands.isEmpty || !watched.keys.isEmpty else { return .array([]) }
       try watched.requireDatabase(caller.database)
       let replies = try await withDatabase(of: caller) { database throws(StoreError) in
-        guard database.layout.keyspace.mode == .cp else {
-          throw database.layout.needsConsensus("MULTI")
+        guard !database.layout.isExecuted else {
+          return try await ExecutedCalls(database: database).exec(commands, watching: watched)
         }
-        return try await OptimisticTransaction(commands, watching: watched, in: database).run()
+        return try await database.execOptimistically(commands, watching: watched)
       }
       return replies.map(RESPValue.array) ?? .nullArray
     } catch {
@@ -100,12 +142,11 @@ package actor RedisStore {
 
   // MARK: Whole databases
 
-  /// Runs SCAN, KEYS, DBSIZE, RANDOMKEY, FLUSHDB or FLUSHALL. They are not atomic, so they must be
-  /// refused inside MULTI. `arguments` starts with the name.
+  /// Runs SCAN, KEYS, DBSIZE, RANDOMKEY, FLUSHDB or FLUSHALL. `arguments` starts with the name.
   package func runOnKeyspace(_ arguments: [Bytes], for caller: Caller) async -> RESPValue {
     let command: DatabaseCommand
     do {
-      command = try DatabaseCommand(CommandTable.resolve(arguments), arguments: arguments)
+      command = try DatabaseCommand(CommandTable.resolve(arguments).name, arguments: arguments)
     } catch {
       return error.reply
     }
@@ -131,19 +172,25 @@ package actor RedisStore {
   {
     let scanner = KeyScanner(database: database)
     switch command {
-    case .scan(let cursor, let pattern, let count, let matchesStrings):
+    case .scan(let cursor, let pattern, let count, let type):
       let (user, id) = (database.requests.caller.user.name, database.layout.keyspace.id)
       guard let start = cursor == 0 ? Bytes() : cursors.use(cursor, user: user, keyspace: id) else {
         return CommandError.invalidCursor.reply
       }
       var page = try await scanner.scan(from: start, matching: pattern, count: count)
-      if !matchesStrings { page = ([], nil) }
+      if let type, database.layout.isExecuted {
+        page.keys = try await ExecutedCalls(database: database).filter(page.keys, type: type)
+      } else if type ?? "string" != "string" {
+        page = ([], nil)
+      }
       let next = page.next.map {
         cursors.add(.init(user: user, keyspace: id, next: $0), after: cursor)
       }
       return .array([.bulk(Bytes(String(next ?? 0))), .array(page.keys.map(RESPValue.bulk))])
     case .keys(let pattern):
       return .array(try await scanner.keys(matching: pattern).map(RESPValue.bulk))
+    case .size where database.layout.isExecuted:
+      return .count(Int(clamping: try await ExecutedCalls(database: database).size().keys))
     case .size: return .integer(Int64(try await scanner.count()))
     case .randomKey: return try await scanner.randomKey().map(RESPValue.bulk) ?? .null
     case .flush, .flushAll:
@@ -154,19 +201,11 @@ package actor RedisStore {
 
   /// Creates no keyspace.
   private func flushAll(for caller: Caller) async throws(StoreError) -> RESPValue {
-    let requests = try admit(caller)
-    let map = try await requests.fetchMap()
-    var databases: [Database] = []
-    for number in 0..<Self.databases {
-      // The map can come from a node that lags behind the one that supplied the cached layout.
-      let cached = layouts[number].flatMap { $0.keyspace.id >= map.nextKeyspace ? $0 : nil }
-      guard let layout = cached ?? DatabaseLayout(name: name(of: number), in: map) else { continue }
-      try layout.requireSingleValues()
-      databases.append(Database(layout: layout, requests: requests))
-    }
+    let databases = try await existingDatabases(for: caller).map(\.database)
+    for database in databases { try database.layout.requireSingleValues() }
     for (position, database) in databases.enumerated() {
       do {
-        try await Flush(database: database).run()
+        try await Flush(database: position == 0 ? database : database.renewed).run()
       } catch {
         throw position == 0 ? error : error.afterPartialFlush(in: database)
       }
@@ -174,9 +213,63 @@ package actor RedisStore {
     return .ok
   }
 
+  /// The sizes of the databases that the caller may read, as far as they are known in time.
+  package func sizes(for caller: Caller) async -> [(number: Int, size: DatabaseSize)] {
+    var sizes: [(number: Int, size: DatabaseSize)] = []
+    for (number, database) in (try? await existingDatabases(for: caller)) ?? [] {
+      guard database.layout.isExecuted,
+        caller.user.prefixes(.read, in: database.layout.keyspace.id).contains(Bytes()),
+        let size = try? await ExecutedCalls(database: database).size()
+      else { continue }
+      sizes.append((number, size))
+    }
+    return sizes
+  }
+
+  private func existingDatabases(for caller: Caller) async throws(StoreError)
+    -> [(number: Int, database: Database)]
+  {
+    let requests = try admit(caller)
+    let map = try await requests.fetchMap()
+    return (0..<Self.databases).compactMap { number in
+      // The map can come from a node that lags behind the one that supplied the cached layout.
+      let cached = layouts[number].flatMap { $0.keyspace.id >= map.nextKeyspace ? $0 : nil }
+      return (cached ?? DatabaseLayout(name: name(of: number), in: map)).map {
+        (number, Database(layout: $0, requests: requests))
+      }
+    }
+  }
+
+  // MARK: Channels
+
+  /// The prefixes of the channels to which the caller may subscribe.
+  package func readablePrefixes(for caller: Caller) async throws(CommandError) -> [Bytes] {
+    do {
+      return try await withDatabase(of: caller) { database throws(StoreError) in
+        try database.layout.requireExecution(of: "subscribe")
+        return caller.user.prefixes(.read, in: database.layout.keyspace.id)
+      }
+    } catch {
+      throw CommandError(error.message)
+    }
+  }
+
+  /// A log index for each partition of these channels, which no acknowledged message follows.
+  package func positions(of channels: [Bytes], arePrefixes: Bool, for caller: Caller)
+    async throws(CommandError) -> [PartitionID: LogIndex]
+  {
+    do {
+      return try await withDatabase(of: caller) { database throws(StoreError) in
+        try await database.positions(of: channels, arePrefixes: arePrefixes)
+      }
+    } catch {
+      throw CommandError(error.message)
+    }
+  }
+
   // MARK: Keyspaces
 
-  private func name(of database: Int) -> String {
+  package nonisolated func name(of database: Int) -> String {
     database == 0 ? keyspace : "\(keyspace)-\(database)"
   }
 
@@ -192,7 +285,7 @@ package actor RedisStore {
     of caller: Caller, _ body: (Database) async throws(StoreError) -> Result
   ) async throws(StoreError) -> Result {
     let requests = try admit(caller)
-    if let cached = layouts[caller.database] {
+    if let cached = layouts[caller.database], !cached.hasExpired {
       do {
         try cached.requireSingleValues()
         return try await body(Database(layout: cached, requests: requests))
@@ -243,5 +336,57 @@ package actor RedisStore {
       creations[[name, user.name]] = nil
     }
     return creation
+  }
+}
+
+extension Database {
+  /// A native read is cheaper than a call. Returns `nil` unless the command is `GET` of a string.
+  fileprivate func getNatively(_ command: StoreCommand) async throws(StoreError) -> RESPValue? {
+    guard command.spec.name == "get", (1...Limits.keyBytes).contains(command.arguments[1].count)
+    else { return nil }
+    let outcome = try await read(.get(key: command.arguments[1]))
+    guard case .record(let record, _) = outcome else { throw StoreError(withoutEffect: outcome) }
+    guard let value = record?.value else { return .null }
+    return CollectionHead(value) == nil ? .bulk(value) : nil
+  }
+
+  /// A command with invalid arguments gets its error, and does not stop the others.
+  fileprivate func execOptimistically(_ commands: [StoreCommand], watching watched: WatchedKeys)
+    async throws(StoreError) -> [RESPValue]?
+  {
+    guard layout.keyspace.mode == .cp else { throw layout.needsConsensus("MULTI") }
+    var (valid, slots) = ([DataCommand](), [RESPValue?]())
+    for command in commands {
+      do {
+        valid.append(try parse(command))
+        slots.append(nil)
+      } catch {
+        guard command.spec.kind == .data else { throw error }
+        slots.append(error.reply)
+      }
+    }
+    var rest = try await OptimisticTransaction(valid, watching: watched, in: self).run()?[...]
+    return rest == nil ? nil : slots.compactMap { $0 ?? rest?.popFirst() }
+  }
+
+  fileprivate func positions(of channels: [Bytes], arePrefixes: Bool) async throws(StoreError)
+    -> [PartitionID: LogIndex]
+  {
+    var positions: [PartitionID: LogIndex] = [:]
+    for channel in channels {
+      let key = channel.isEmpty ? "*" : channel
+      let own = layout.partition(of: key)
+      for partition in arePrefixes ? layout.partitionIDs : [own] where positions[partition] == nil {
+        let scan = ScanCommand(
+          keyspace: layout.keyspace.id, from: key, to: KeyRange(key: key).to, descending: false,
+          keysOnly: true, limit: 1)
+        switch try await read(partition == own ? .get(key: key) : .partitionPage(partition, scan)) {
+        case .record(_, let receipt): positions[partition] = receipt.index
+        case .page(let page): positions[partition] = page.receipt?.index
+        case let outcome: throw StoreError(withoutEffect: outcome)
+        }
+      }
+    }
+    return positions
   }
 }

@@ -28,6 +28,26 @@ package enum RESPValue: Sendable {
   package static func flag(_ isSet: Bool) -> RESPValue { .integer(isSet ? 1 : 0) }
   package static func bulk(ifAny bytes: Bytes?) -> RESPValue { bytes.map(bulk) ?? .null }
 
+  package var isError: Bool {
+    switch self {
+    case .error: true
+    case .encoded(let bytes): !bytes.isEmpty && bytes[0] == ASCII.minus
+    default: false
+    }
+  }
+
+  /// Starts with the error code.
+  package var errorMessage: String? {
+    if case .error(let message) = self { return message }
+    guard isError, case .encoded(let bytes) = self else { return nil }
+    return String(decoding: bytes.array.dropFirst().dropLast(2), as: UTF8.self)
+  }
+
+  package var isNull: Bool {
+    guard case .encoded(let bytes) = self else { return self == .null || self == .nullArray }
+    return bytes == "_\r\n" || bytes == "$-1\r\n" || bytes == "*-1\r\n"
+  }
+
   /// An upper bound of the encoded size.
   package var encodedSize: Int {
     switch self {

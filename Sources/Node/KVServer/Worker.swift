@@ -5,6 +5,7 @@ internal import KVDriver
 internal import KVFiles
 internal import KVLog
 internal import KVLoop
+internal import KVLua
 internal import KVNodeContract
 internal import KVNodeCore
 internal import KVRocks
@@ -79,7 +80,7 @@ actor Worker {
       stores: NodeStores(
         log: stores.log, machines: stores.machines.value, apStates: stores.apStates.value),
       files: stores.directory, io: io, random: SeededRandom(seed: seed.next()),
-      reporting: reporter.reporting)
+      reporting: reporter.reporting, scripts: LuaEngine())
     self.io = io
     let file = FeedFile(stores.directory.path, configuration.node)
     if let notice = driver.withCore({ core, _ in file.load(into: &core) }) {

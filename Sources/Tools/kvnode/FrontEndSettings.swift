@@ -23,6 +23,10 @@ struct FrontEndSettings {
       "keyspace of Redis database 0; database N uses NAME-N. A missing one is created at its first"
         + " use, as a pinned cp keyspace"),
     Flag(
+      "redis-redeliver",
+      "return the element of a blocking pop to its key after 30 s if this node has not confirmed"
+        + " its delivery. No job is lost if the node dies, but one can run twice"),
+    Flag(
       "etcd", value: "HOST:PORT[=KEYSPACE]", repeats: true,
       "address for etcd clients, and the history keyspace that it serves, which is 'etcd' if"
         + " omitted. A missing keyspace is created at its first use. Repeat the flag for more"
@@ -33,11 +37,13 @@ struct FrontEndSettings {
   /// The address of the Redis port as `host:port`, or `nil` if there is none.
   let redis: String?
   let redisKeyspace: String
+  let redisRedelivers: Bool
   let etcd: [Etcd]
 
   init(_ settings: Settings) throws(UsageError) {
     servesHTTPAPI = settings.isOn("http-api")
     redis = try NodeSettings.optionalAddress(settings, "redis")
+    redisRedelivers = settings.isOn("redis-redeliver")
     redisKeyspace = settings.text("redis-keyspace") ?? "redis"
     // The name must leave room for the suffix of the last database.
     guard !redisKeyspace.isEmpty, KeyspaceDescriptor.problem(withName: redisKeyspace + "-15") == nil

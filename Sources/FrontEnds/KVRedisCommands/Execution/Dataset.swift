@@ -26,7 +26,7 @@ package final class Dataset {
 
   let context: RedisJob.Context
   let reader: any DatabaseReader
-  let scripts: (any ScriptEngine)?
+  private let scripts: (any ScriptEngine)?
   private(set) var entry: RedisEntry
   /// The settings of the current call. A script changes the protocol for its own commands.
   var isRESP3 = false
@@ -44,7 +44,9 @@ package final class Dataset {
   /// Counts the writes and messages that have not been rolled back.
   private var changes = 0
 
-  package init(_ reader: any DatabaseReader, _ context: RedisJob.Context, scripts: (any ScriptEngine)?) {
+  package init(
+    _ reader: any DatabaseReader, _ context: RedisJob.Context, scripts: (any ScriptEngine)?
+  ) {
     (self.reader, self.context, self.scripts) = (reader, context, scripts)
     random = SeededRandom(seed: context.seed)
     entry = RedisEntry(keyspace: context.keyspace)
@@ -58,7 +60,7 @@ package final class Dataset {
   /// Starts a command, script or transaction.
   func beginUnit() {
     unit.journal.begin(at: entry)
-    bytesBeforeUnit = effectBytes
+    (bytesBeforeUnit, undo) = (effectBytes, [])
     (unit.work, unit.changes, unit.addsData, interruption) = (work, changes, entry.addsData, nil)
   }
 
@@ -83,11 +85,12 @@ package final class Dataset {
       guard let body = spec.body else { throw CommandError("ERR '\(spec.name)' uses no keys") }
       guard !spec.addsData || !context.isDiskFull else { throw interrupt(.diskFull) }
       guard arguments.allSatisfy({ $0.count <= Limits.valueBytes }) else { throw .valueSize }
-      try charge(arguments.reduce(2048) { $0 + $1.count })
+      try charge(arguments.reduce(1024) { $0 + 512 + $1.count })
       let reply = try body(arguments, self)
       if changes > before {
         entry.addsData = entry.addsData || spec.addsData
-      } else if spec.isWrite, rights != nil, case let keys = spec.keys(in: arguments),
+      } else if spec.isWrite, !spec.runsScript, rights != nil,
+        case let keys = spec.keys(in: arguments),
         let last = keys.last, !keys.contains(where: { permits(.write, $0) })
       {
         try require(.write, last)
@@ -127,6 +130,16 @@ package final class Dataset {
   /// Leaves the event loop.
   func requireBlockingThread() throws(CommandError) {
     if context.isInline { throw interrupt(.read(.wouldBlock)) }
+  }
+
+  /// Counts a script's CPU time. The script has its own limit, so only later commands can fail.
+  func count(microseconds: Int) { work += microseconds << 10 }
+
+  /// Leaves the event loop, because the engine blocks.
+  func scriptEngine() throws(CommandError) -> any ScriptEngine {
+    try requireBlockingThread()
+    guard let scripts else { throw CommandError("ERR this node has no Lua interpreter") }
+    return scripts
   }
 
   var effectBytes: Int {

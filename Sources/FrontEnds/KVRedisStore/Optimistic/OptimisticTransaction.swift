@@ -7,6 +7,8 @@ internal import KVRedisCommands
 /// Runs any commands atomically. It reads their keys, evaluates the commands, and commits their
 /// writes if the keys still have the same versions. Otherwise it starts again.
 ///
+/// It serves a cluster that is not at `ClusterVersion.third` yet, and history keyspaces.
+///
 /// A command takes effect at the commit, or at the read if it writes nothing.
 struct OptimisticTransaction {
   private let commands: [DataCommand]
@@ -48,7 +50,7 @@ struct OptimisticTransaction {
         readBytes = snapshot.valueBytes
         try database.requests.caller.hold(readBytes)
         guard try await watched.areUnchanged(at: snapshot, in: database) else { return nil }
-        view = snapshot.view
+        view = try snapshot.view(in: database.layout)
         comparisons = readKeys.map { Comparison($0, .equal, .version(snapshot.version(of: $0))) }
       }
       let replies = try await evaluate(on: &view, readBytes: readBytes)

@@ -1,0 +1,9 @@
+internal import KVBase
+
+/// An element that a blocking pop has removed. It returns to its key unless it is confirmed.
+package struct Delivery: Sendable {
+  let keyspace: KeyspaceID
+  let partition: PartitionID
+  /// See `RedisResult.hold`.
+  let number: UInt64
+}

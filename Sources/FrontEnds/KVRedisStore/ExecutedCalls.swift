@@ -1,0 +1,224 @@
+internal import KVBase
+internal import KVClient
+internal import KVClientCore
+internal import KVCommand
+internal import KVLoop
+internal import KVRESP
+internal import KVRedisCommands
+internal import KVWire
+
+/// Sends commands to the leader that executes them. See docs/internals/redis.md.
+struct ExecutedCalls {
+  /// A pop with an unknown outcome is retried for this long, unless its connection closes.
+  private static var popTimeout: TimeAmount { .seconds(3600) }
+
+  let database: Database
+
+  private var layout: DatabaseLayout { database.layout }
+  private var isRESP3: Bool { database.requests.caller.isRESP3 }
+
+  // MARK: Commands on keys
+
+  /// Returns the replies of at least one command. A thrown error is the first command's reply.
+  func run(_ all: ArraySlice<StoreCommand>) async throws(StoreError) -> [RESPValue] {
+    guard let first = all.first else { return [] }
+    if layout.partitionIDs.count > 1, first.spec.name == "script" {
+      return [try await broadcast(first)]
+    }
+    let partition = try layout.partition(ofAll: first)
+    var commands = all
+    if layout.keyspace.pinnedPartition == nil {
+      commands = all.prefix {
+        (try? layout.partition(ofAll: $0)) == partition && $0.spec.name != "script"
+      }
+    }
+    // Only the last command of a batch can be large.
+    if commands.reduce(0, { $0 + $1.bytes }) > RedisCallLimits.requestBytes || commands.isEmpty {
+      commands = all.prefix(1)
+    }
+    let result: RedisResult
+    do {
+      result = try await send(.pipeline, commands, to: partition)
+    } catch {
+      guard error.cause == .unknownOutcome else { throw error }
+      return Array(repeating: error.reply, count: commands.count)
+    }
+    guard result.status == .tooLarge else { return result.replyList.map(RESPValue.encoded) }
+    return try await runOptimistically([first], WatchedKeys(), instead: result) ?? []
+  }
+
+  /// Returns a reply for each command, or `nil` if a watched key has changed.
+  func exec(_ commands: [StoreCommand], watching watched: WatchedKeys) async throws(StoreError)
+    -> [RESPValue]?
+  {
+    let keys = layout.keyspace.pinnedPartition == nil ? watched.keys + commands.flatMap(\.keys) : []
+    try layout.requireOnePartition(keys)
+    guard let versions = try await watched.versionsIfPossiblyUnchanged(in: database) else {
+      return nil
+    }
+    let partition = layout.partition(of: keys.first ?? Bytes())
+    let result = try await send(.transaction, commands[...], watching: versions, to: partition)
+    switch result.status {
+    case .aborted: return nil
+    case .tooLarge: return try await runOptimistically(commands, watched, instead: result)
+    case .refused, .stored: throw StoreError(result)
+    case .done: return result.replyList.map(RESPValue.encoded)
+    }
+  }
+
+  /// Runs a blocking pop once, and keeps its element until the delivery is confirmed.
+  func popHeld(_ command: StoreCommand) async throws(StoreError) -> (RESPValue, Delivery?) {
+    let partition = try layout.partition(ofAll: command)
+    let result = try await send(.heldPop, [command], to: partition)
+    guard let reply = result.replyList.first else { throw StoreError(result) }
+    let delivery = Delivery(keyspace: layout.keyspace.id, partition: partition, number: result.hold)
+    return (.encoded(reply), result.hold == 0 ? nil : delivery)
+  }
+
+  func confirm(_ deliveries: [Delivery], in partition: PartitionID) async throws(StoreError) {
+    let numbers = deliveries.filter { $0.keyspace == layout.keyspace.id }.map { delivery in
+      var writer = ByteWriter(capacity: 8)
+      writer.append(delivery.number)
+      return writer.take()
+    }
+    guard !numbers.isEmpty else { return }
+    _ = try await send(RedisCall(.confirmation, [numbers]), to: partition, writes: true)
+  }
+
+  /// Release 0.3.0 accepted some commands on strings that exceed the limits of a call, such as an
+  /// `MGET` that repeats a large key.
+  private func runOptimistically(
+    _ commands: [StoreCommand], _ watched: WatchedKeys, instead result: RedisResult
+  ) async throws(StoreError) -> [RESPValue]? {
+    let parsed = commands.compactMap { $0.spec.name == "type" ? nil : try? database.parse($0) }
+    guard parsed.count == commands.count else { throw StoreError(result) }
+    do {
+      return try await OptimisticTransaction(parsed, watching: watched, in: database).run()
+    } catch {
+      throw error.cause == .refused || error.cause == .tooLarge ? StoreError(result) : error
+    }
+  }
+
+  // MARK: Whole databases
+
+  /// Every partition stores the scripts. The smallest reply is returned, so that a script exists
+  /// only if all partitions have it.
+  private func broadcast(_ command: StoreCommand) async throws(StoreError) -> RESPValue {
+    var smallest: [UInt8]?
+    for partition in layout.partitionIDs {
+      let reply = try await send(.pipeline, [command], to: partition).replyList.first ?? Bytes()
+      if RESPValue.encoded(reply).isError { return .encoded(reply) }
+      smallest = smallest.map { zip($0, reply.array).map(min) } ?? reply.array
+    }
+    return .encoded(Bytes(smallest ?? []))
+  }
+
+  /// Waits while the replicas count the keys that a database had before its first entry.
+  func size() async throws(StoreError) -> DatabaseSize {
+    var (size, remaining) = (DatabaseSize(), layout.partitionIDs[...])
+    while let partition = remaining.first {
+      let result = try await send(RedisCall(.summary, []), to: partition, writes: false)
+      guard result.status == .done, case let parts = result.replyList, parts.count == 2 else {
+        guard StoreError(result).message.hasPrefix("TRYAGAIN") else { throw StoreError(result) }
+        try? await Task.sleep(for: .milliseconds(50))
+        continue
+      }
+      var (summary, time) = (ByteReader(parts[0]), ByteReader(parts[1]))
+      guard let summary = try? DatabaseSummary(from: &summary),
+        let now = try? time.read(UInt64.self)
+      else { throw .modeChanged }
+      size.add(summary, at: now)
+      remaining.removeFirst()
+    }
+    return size
+  }
+
+  /// Returns false if a partition's keys must be deleted in pages, for the sake of watchers.
+  func flush() async throws(StoreError) -> Bool {
+    var isComplete = true
+    for (position, partition) in layout.partitionIDs.enumerated() {
+      do throws(StoreError) {
+        let call = RedisCall(.pipeline, [["flushdb"]])
+        let result = try await ExecutedCalls(database: database.renewed)
+          .send(call, to: partition, writes: true)
+        guard result.status != .tooLarge else {
+          isComplete = false
+          continue
+        }
+        if result.replyList.map(RESPValue.encoded).contains(where: \.isError) {
+          throw StoreError(result)
+        }
+      } catch {
+        throw position == 0 ? error : error.afterPartialFlush(in: database)
+      }
+    }
+    return isComplete
+  }
+
+  /// Returns those of the keys that have the type.
+  func filter(_ keys: [Bytes], type: String) async throws(StoreError) -> [Bytes] {
+    guard let spec = CommandTable.spec(named: "type") else { return [] }
+    var rest = keys.compactMap { try? StoreCommand(spec, ["type", $0], database: 0) }[...]
+    var matching: [Bytes] = []
+    while !rest.isEmpty {
+      for reply in try await run(rest.prefix(256)) {
+        let key = rest.removeFirst().arguments[1]
+        if let message = reply.errorMessage { throw StoreError(.refused, message) }
+        if reply == .encoded(Bytes("+\(type)\r\n")) { matching.append(key) }
+      }
+    }
+    return matching
+  }
+
+  // MARK: Sending
+
+  private func send(
+    _ kind: RedisCall.Kind, _ commands: ArraySlice<StoreCommand>,
+    watching watched: [RedisCall.Watch] = [], to partition: PartitionID
+  ) async throws(StoreError) -> RedisResult {
+    var call = RedisCall(kind, commands.lazy.map(\.arguments), isRESP3: isRESP3)
+    call.watched = watched
+    guard call.bytes <= RedisCallLimits.requestBytes else { return RedisResult(.tooLarge) }
+    return try await send(
+      call, to: partition, writes: commands.contains { $0.spec.isWrite },
+      pops: commands.contains { $0.spec.kind == .executed && $0.mayPop })
+  }
+
+  private func send(_ call: RedisCall, to partition: PartitionID, writes: Bool, pops: Bool = false)
+    async throws(StoreError) -> RedisResult
+  {
+    var options = try database.requests.options(keyspace: layout.keyspace.name)
+    (options.onlyReads, options.timeoutIfUnknown) = (!writes, pops ? Self.popTimeout : nil)
+    let (cluster, user) = (database.requests.cluster, database.requests.caller.user)
+    let outcome = await cluster.perform(.redis(call, partition), options, as: user)
+    switch outcome {
+    case .applied(.redis(let result), _):
+      guard result.status == .stored else { return result }
+      throw database.unknownOutcome("its reply is no longer stored")
+    case .unknown where writes: throw database.unknownOutcome(KVError(outcome).message)
+    default: throw StoreError(withoutEffect: outcome)
+    }
+  }
+}
+
+extension StoreCommand {
+  fileprivate var bytes: Int { arguments.reduce(4) { $0 + 4 + $1.count } }
+}
+
+extension DatabaseLayout {
+  fileprivate func partition(ofAll command: StoreCommand) throws(StoreError) -> PartitionID {
+    if let pinned = keyspace.pinnedPartition { return pinned }
+    let keys = command.keys
+    try requireOnePartition(keys)
+    return partition(of: keys.first ?? Bytes())
+  }
+}
+
+extension StoreError {
+  /// The error of a call that has had no effect. Without a reply, the request was too large.
+  fileprivate init(_ result: RedisResult) {
+    let message = result.replyList.first.flatMap { RESPValue.encoded($0).errorMessage }
+    let limit = RedisCallLimits.requestBytes >> 10
+    self.init(.refused, message ?? "ERR command or transaction too large (limit \(limit) KiB)")
+  }
+}

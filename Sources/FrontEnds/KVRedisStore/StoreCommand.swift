@@ -1,0 +1,29 @@
+package import KVBase
+package import KVRedisCommands
+
+/// A command on stored data whose number of arguments is valid.
+package struct StoreCommand: Sendable {
+  package let spec: CommandSpec
+  package var arguments: [Bytes]
+
+  /// The leader does not know the selected `database`, so the option `DB` of `COPY` is checked here.
+  package init(_ spec: CommandSpec, _ arguments: [Bytes], database: Int) throws(CommandError) {
+    (self.spec, self.arguments) = (spec, arguments)
+    guard arguments.count > 3, spec.name == "copy",
+      case .copy(_, _, let replaces) = try DataCommand(
+        spec.name, arguments: arguments, database: database, wallMilliseconds: 0)
+    else { return }
+    self.arguments = arguments.prefix(3) + (replaces ? ["replace"] : [])
+  }
+
+  var keys: [Bytes] { spec.keys(in: arguments) }
+
+  /// Whether the reply may be the only copy of data that the command removes.
+  var mayPop: Bool { Self.pops.contains(spec.name) }
+
+  private static let pops: Set = [
+    "blmove", "blmpop", "blpop", "brpop", "brpoplpush", "bzmpop", "bzpopmax", "bzpopmin", "eval",
+    "evalsha", "hgetdel", "lmove", "lmpop", "lpop", "rpop", "rpoplpush", "spop", "zmpop", "zpopmax",
+    "zpopmin",
+  ]
+}
