@@ -5,7 +5,8 @@ internal import KVCommandLine
 internal import KVRESP
 internal import KVText
 
-/// Copies one database of a Redis server. It holds one page of keys, and one page of elements.
+/// Copies one database of a Redis server. It holds one page of keys, one page of elements, and a
+/// 16-byte digest of every key.
 struct RedisImport {
   private static let pageKeys = 500
   /// Later expiries are not tracked, which bounds the size of `expiries`.
@@ -17,6 +18,8 @@ struct RedisImport {
   private var writer: RedisWriter
   private var progress = Progress("redis import")
   private var hasFieldExpiry = true
+  /// A scan returns keys again if Redis shrinks its table, which expiries can cause.
+  private var seen: Set<UInt128> = []
   /// The number of keys that expire in each second of `progress`.
   private var expiries: [Int: Int] = [:]
   private(set) var copied = 0
@@ -53,6 +56,8 @@ struct RedisImport {
   private mutating func copy(_ all: [Bytes]) async throws {
     var keys: [Bytes] = []
     for key in all {
+      let digest = UInt128(XXH3.hash(key)) << 64 | UInt128(UInt(bitPattern: key.array.hashValue))
+      guard seen.insert(digest).inserted else { continue }
       if (1...Limits.keyBytes).contains(key.count) {
         keys.append(key)
       } else {
