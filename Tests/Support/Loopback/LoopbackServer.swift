@@ -231,7 +231,8 @@ extension LoopbackServer {
     case .access:
       let caller = shared.withLock { $0.credentials.last ?? "" }
       return .access(AccessReport(epoch: Epoch(1), mode: .off, caller: caller, table: .init()))
-    case .status, .compact, .repair, .verify, .upgrade, .backup, .restore, .watch, .read(.history):
+    case .status, .compact, .repair, .verify, .upgrade, .backup, .restore, .watch, .redis,
+      .read(.history):
       return .failed(Failure(.unimplemented, .none, notStarted: true, "not here"))
     }
   }
