@@ -30,7 +30,7 @@ enum CheckModel: String, Sendable, CaseIterable {
       case .generate: return .ids
       case .acquire, .release: return .locks
       case .add: return isSet(history) ? .set : .counter
-      case .write, .cas, .delete, .read, .txn: continue
+      case .write, .cas, .delete, .read, .txn, .push, .pop: continue
       }
     }
     return isBank(history) ? .bank : .register

@@ -21,6 +21,10 @@ package enum Call: Hashable, Sendable {
   /// Runs a multi-record workflow (a saga in kvstore) and returns when it has ended. The result's
   /// value is a `WorkflowEnd`.
   case run(Workflow)
+  /// Adds a value to a queue.
+  case push(key: String, value: String)
+  /// Takes the oldest value of a queue. With `blockSeconds`, it waits that long for one.
+  case pop(key: String, blockSeconds: Double?)
 
   /// The version and causal context of a record, as returned by a read.
   package struct Seen: Hashable, Sendable {
@@ -62,7 +66,7 @@ package struct CallResult: Hashable, Sendable {
   }
 
   package var outcome: Outcome
-  /// For `read`: the value, or `nil` if the key is absent. For `run`: the `WorkflowEnd`.
+  /// For `read` and `pop`: the value, or `nil` if there is none. For `run`: the `WorkflowEnd`.
   package var value: String?
   /// For `read`: additional values from concurrent writes.
   package var siblings: [String] = []

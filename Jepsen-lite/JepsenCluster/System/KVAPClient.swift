@@ -95,7 +95,7 @@ final class KVAPClient: SystemClient {
     switch call {
     case .read(let key, _), .write(let key, _), .replace(let key, _, _), .delete(let key):
       holders(key)
-    case .compareAndSet, .deleteVersion, .add, .scan, .run: nil
+    case .compareAndSet, .deleteVersion, .add, .scan, .run, .push, .pop: nil
     }
   }
 
@@ -128,7 +128,8 @@ final class KVAPClient: SystemClient {
       case .delete(let key):
         return answer(
           try await client.delete(key, consistency: consistency, options: options).receipt)
-      case .compareAndSet, .deleteVersion, .add, .scan, .run: return CallResult(.unsupported)
+      case .compareAndSet, .deleteVersion, .add, .scan, .run, .push, .pop:
+        return CallResult(.unsupported)
       }
     } catch {
       return CallResult(

@@ -30,6 +30,8 @@ package final class KVSystem: SystemUnderTest {
     package var usesTLS = false
     /// The front end that the workload's clients use instead of the client library.
     package var frontEnd: KVFrontEndProtocol?
+    /// Whether the Redis port returns the unconfirmed elements of blocking pops to their keys.
+    package var redelivers = false
 
     package init() {}
   }
@@ -123,6 +125,7 @@ package final class KVSystem: SystemUnderTest {
     }
     if usesTLS { command += ["--certs-dir", layout.certificates, "--tls-mode", "require"] }
     command += frontEnds?.flags(of: node) ?? []
+    if settings.redelivers { command.append("--redis-redeliver") }
     if let keep = settings.logKeep { command += ["--log-keep", keep] }
     if let limit = settings.fileLimits[node] {
       command = ["/bin/sh", "-c", "ulimit -n \(limit) && exec \"$@\"", "sh"] + command

@@ -64,7 +64,7 @@ struct KeyHistory {
           deletes.append(write)
         }
       case .add, .append: additions.append(source)
-      case .transfer, .scan, .generate, .acquire, .release, .txn: break
+      case .transfer, .scan, .generate, .acquire, .release, .txn, .push, .pop: break
       }
     }
     if additions.isEmpty { isAddOnly = false }

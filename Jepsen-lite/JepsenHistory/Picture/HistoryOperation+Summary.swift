@@ -11,10 +11,11 @@ extension HistoryOperation {
     case .read: words = answered ? "read -> \(Self.short(value))" : "read"
     case .scan: words = answered ? "scan -> \(Self.short(value))" : "scan"
     case .generate: words = answered ? "id -> \(Self.short(value))" : "id"
+    case .pop: words = answered ? "pop -> \(Self.short(value))" : "pop"
     case .write: words = "write \(Self.short(value))"
     case .cas: words = "cas \(Self.short(expected)) -> \(Self.short(value))"
     case .delete, .release: words = kind.rawValue
-    case .add, .append: words = "\(kind.rawValue) \(Self.short(value))"
+    case .add, .append, .push: words = "\(kind.rawValue) \(Self.short(value))"
     case .transfer: words = Self.transfer(value)
     case .acquire: words = "acquire"
     case .txn: words = transaction

@@ -85,7 +85,7 @@ struct EDNOperation {
     switch function {
     case "read", "r", "get": .read
     case "write", "w", "put": .write
-    case "scan": nil
+    case "scan", "push", "pop": nil
     default: HistoryOperation.Kind(rawValue: function)
     }
   }

@@ -72,7 +72,8 @@ struct JSONOperation {
   private var unusedField: Field? {
     if expected != nil, kind != .cas { return .expected }
     switch kind {
-    case .read, .cas, .delete, .append, .scan, .generate, .txn: return result == nil ? nil : .result
+    case .read, .cas, .delete, .append, .scan, .generate, .txn, .push, .pop:
+      return result == nil ? nil : .result
     default: return nil
     }
   }
@@ -225,8 +226,8 @@ struct JSONOperation {
   private func requireValues(of kind: HistoryOperation.Kind, _ ok: Ok) throws(Missing) {
     let needsValue: Bool =
       switch kind {
-      case .read, .scan, .generate: ok == .yes
-      case .write, .cas, .add, .append, .transfer: ok != .no || kind == .cas && error == nil
+      case .read, .scan, .generate, .pop: ok == .yes
+      case .write, .cas, .add, .append, .transfer, .push: ok != .no || kind == .cas && error == nil
       case .txn: true
       case .delete, .acquire, .release: false
       }

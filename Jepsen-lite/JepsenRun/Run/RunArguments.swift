@@ -42,6 +42,7 @@ struct RunArguments: Hashable, Sendable {
   let plant: String?
   let usesTLS: Bool
   let frontEnd: KVFrontEndProtocol?
+  let redelivers: Bool
   let keepsData: Bool
   /// Whether to overwrite an earlier run in the output directory.
   var replacesRun: Bool
@@ -81,7 +82,8 @@ struct RunArguments: Hashable, Sendable {
     _ = try settings.bytes("log-keep")
     logKeep = settings.text("log-keep")
     keys = try settings.integer("keys", in: 1...100_000)
-    frontEnd = try settings.choice("via")
+    frontEnd = try settings.choice("via") ?? (workload == QueueWorkload.name ? .redis : nil)
+    redelivers = settings.isOn("redeliver")
     timeoutMilliseconds =
       frontEnd == .redis && !settings.isExplicit("timeout")
       ? Self.redisTimeoutSeconds * 1000
@@ -206,6 +208,9 @@ struct RunArguments: Hashable, Sendable {
         throw UsageError("--\(flag) applies only to kvnode, not to --system etcd")
       }
     }
+    guard !redelivers || workload == QueueWorkload.name else {
+      throw UsageError("--redeliver requires --workload queue")
+    }
     if let groups {
       guard nemeses.contains(NemesisCatalog.partition) else {
         throw UsageError("--groups requires --nemesis partition")
@@ -323,6 +328,7 @@ struct RunArguments: Hashable, Sendable {
     if let minimumRate { words.append("--min-rate \(Self.short(minimumRate))") }
     if let plant { words.append("--plant \(Settings.quoted(plant))") }
     if let frontEnd { words.append("--via \(frontEnd.rawValue)") }
+    if redelivers { words.append("--redeliver") }
     if hasLocalClients { words.append("--local-clients") }
     if usesTLS { words.append("--tls") }
     if keepsData { words.append("--keep-data") }

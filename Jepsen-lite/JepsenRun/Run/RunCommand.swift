@@ -68,6 +68,9 @@ package enum RunCommand: HarnessCommand {
         "via", value: "P",
         "send the workload through a front end of kvnode instead of the client library: http, "
           + "redis or etcd. With redis, --timeout defaults to \(RunArguments.redisTimeoutSeconds)"),
+      Flag(
+        "redeliver",
+        "with the workload queue, start the nodes with --redis-redeliver and allow no lost job"),
       tlsFlag,
       Flag("log-keep", value: "B", "amount of Raft log that each kvnode retains, such as 1MiB"),
       Flag(
@@ -150,6 +153,7 @@ package enum RunCommand: HarnessCommand {
       settings.logKeep = arguments.logKeep
       settings.usesTLS = arguments.usesTLS
       settings.frontEnd = arguments.frontEnd
+      settings.redelivers = arguments.redelivers
       settings.plant = arguments.plant
       settings.keyspaces = [arguments.keyspace]
       // If membership changes are the only faults, let the client library choose the coordinators.

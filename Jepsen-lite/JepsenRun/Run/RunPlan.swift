@@ -237,6 +237,7 @@ struct RunPlan {
     }
     if arguments.hasLocalClients { all.append((name: "clients", value: "placed at the nodes")) }
     if let via = arguments.frontEnd { all.append((name: "front end", value: via.rawValue)) }
+    if arguments.redelivers { all.append((name: "redelivery", value: "on")) }
     if system.usesTLS { all.append((name: "security", value: "TLS, clients with a token")) }
     if let keys = arguments.keys { all.append((name: "keys", value: "\(keys)")) }
     if let keep = arguments.logKeep { all.append((name: "log kept", value: keep)) }

@@ -28,6 +28,8 @@ struct RunChecker {
     case .listAppend: [ListAppendChecker.check(history)]
     case .watches: [WatchCheck.verdict(history)]
     case .expiry: [ExpiryCheck.verdict(history, finalFrom: finalFrom)]
+    case .queue(let redelivers):
+      [QueueCheck.verdict(history, redelivers: redelivers, finalFrom: finalFrom)]
     case .versionOrder(let total):
       [VersionOrderCheck.verdict(history, total: total, finalFrom: finalFrom)]
     case .noLostWrites: [guarantees.noLostWrites(finalFrom: finalFrom)]

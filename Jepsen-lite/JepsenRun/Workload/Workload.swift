@@ -50,6 +50,7 @@ enum Check: Hashable, Sendable {
   case listAppend
   case watches
   case expiry
+  case queue(redelivers: Bool)
   /// Checks transactions beside sagas against a watch. The balances must add up to `total`.
   case versionOrder(total: Int64)
   case noLostWrites
@@ -90,6 +91,7 @@ struct WorkloadEntry: Sendable {
   /// The front ends whose test clients can express all calls of the workload.
   var frontEnds: [KVFrontEndProtocol] {
     if usesLibrary { return [] }
+    if name == QueueWorkload.name { return [.redis] }
     // The others need versions, consistency levels, ordered scans or sagas, which Redis lacks.
     let fitsRedis = ["register", "list", "set", "shop", "counter", "bank", "ids"].contains(name)
     if fitsRedis { return [.http, .redis, .etcd] }
@@ -159,6 +161,9 @@ enum WorkloadCatalog {
     WorkloadEntry(
       name: "fencing", text: "fenced writes by lock holders that sometimes pause",
       make: { FencingWorkload(locks: $0 ?? 4) }, usesLibrary: true),
+    WorkloadEntry(name: QueueWorkload.name, text: "push and pop jobs; implies --via redis") {
+      QueueWorkload(keys: $0)
+    },
   ]
 
   static func named(_ name: String) -> WorkloadEntry? { all.first { $0.name == name } }
@@ -169,6 +174,7 @@ enum WorkloadCatalog {
     guard let entry = named(arguments.workload) else {
       preconditionFailure("unknown workload \(arguments.workload)")
     }
+    if arguments.redelivers { return QueueWorkload(keys: arguments.keys, redelivers: true) }
     let forAP = arguments.mode == .ap ? entry.makeForAP : nil
     return forAP?(arguments.keys, arguments.keyspace) ?? entry.make(arguments.keys)
   }

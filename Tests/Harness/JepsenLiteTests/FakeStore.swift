@@ -30,6 +30,8 @@ final class FakeStore: Sendable {
     case repeatedWorkflow
     /// What an undone workflow has made can be seen.
     case leakedRecord
+    /// A pop sometimes returns a job without its last byte.
+    case shortJob
   }
 
   private struct Record {
@@ -43,6 +45,7 @@ final class FakeStore: Sendable {
     var deleted: [String: Record] = [:]
     var version: UInt64 = 0
     var workflows: [String: WorkflowEnd] = [:]
+    var queues: [String: ArraySlice<String>] = [:]
     var random = SeededRandom(seed: 11)
   }
 
@@ -117,6 +120,14 @@ final class FakeStore: Sendable {
     case .add(let key, let delta): return add(key, delta, &state)
     case .scan(let prefix): return scan(prefix, &state)
     case .run(let workflow): return run(workflow, &state)
+    case .push(let key, let value):
+      if !strikes(.lostWrite, &state) { state.queues[key, default: []].append(value) }
+      return CallResult(.done)
+    case .pop(let key, _):
+      var answer = CallResult(.done)
+      answer.value = state.queues[key]?.popFirst()
+      if strikes(.shortJob, &state) { answer.value?.removeLast() }
+      return answer
     }
   }
 

@@ -12,6 +12,7 @@ import Testing
 
   @Test(arguments: [
     ("--via http", 2000), ("--via redis", 4000), ("--via redis --timeout 2", 2000),
+    ("--workload queue --redeliver", 4000),
   ])
   func aReplayKeepsTheFrontEndAndTheTimeout(flags: String, milliseconds: Int) throws {
     let first = try arguments(flags)
@@ -24,6 +25,7 @@ import Testing
     "--via grpc", "--via http --workload watch", "--via redis --workload locks",
     "--via redis --mode ap", "--via http --system etcd --bin bin",
     "--via etcd --mode ap", "--via etcd --workload transfers",
+    "--via http --workload queue", "--via redis --redeliver",
   ])
   func runsThatAFrontEndCannotExpressAreRefused(flags: String) {
     #expect(throws: UsageError.self) { try arguments(flags) }

@@ -78,7 +78,8 @@ import Testing
     ("scan", .shortScan),
     ("scan", .resurrection), ("session", .staleRead), ("session", .lostWrite),
     ("transfers", .halfWorkflow), ("transfers", .repeatedWorkflow), ("transfers", .doubleAdd),
-    ("orders", .halfWorkflow), ("orders", .leakedRecord),
+    ("orders", .halfWorkflow), ("orders", .leakedRecord), ("queue", .lostWrite),
+    ("queue", .shortJob),
   ])
   func plantedFaultsAreFound(workload: String, fault: FakeStore.Fault) async throws {
     try await expectViolation(judge(workload, FakeStore(fault), operations: 2000))

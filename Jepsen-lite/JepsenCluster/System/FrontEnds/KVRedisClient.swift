@@ -29,6 +29,9 @@ final class KVRedisClient: SystemClient {
       command = ["SET", key, new] + (expected.map { ["IFEQ", $0] } ?? ["NX"])
     case .delete(let key): command = ["DEL", key]
     case .add(let key, let delta): command = ["INCRBY", key, "\(delta)"]
+    case .push(let key, let value): command = ["LPUSH", key, value]
+    case .pop(let key, let seconds):
+      command = seconds.map { ["BRPOP", key, "\($0)"] } ?? ["RPOP", key]
     case .replace(let key, let seen, let new): return await replace(key, seen, new, deadline)
     case .read, .deleteVersion, .scan, .run: return CallResult(.unsupported)
     }
@@ -127,6 +130,10 @@ final class KVRedisClient: SystemClient {
       return self.result(of: .write(key: key, value: new), reply: replies[0])
     case (.delete, .integer(let count)): result.existed = count > 0
     case (.add, .integer(let sum)): result.sum = sum
+    case (.push, .integer(1...)), (.pop, .null): break
+    case (.pop(_, nil), .text(let value)): result.value = value
+    case (.pop(let key, _?), .array(let pair)) where pair.count == 2 && pair[0] == .text(key):
+      return self.result(of: .pop(key: key, blockSeconds: nil), reply: pair[1])
     default: result.outcome = .unknown("the reply does not match the command: \(reply)")
     }
     return result

@@ -12,7 +12,7 @@ enum RedisReply: Hashable, Sendable {
 
 struct RedisReplyParser: ResponseParser {
   private static let maximumBytes = 16 << 20
-  /// Only `EXEC` returns an array, and the commands that the harness queues return none.
+  /// Only `EXEC` and `BRPOP` return arrays, and the commands that the harness queues return none.
   private static let maximumDepth = 1
 
   private var bytes: [UInt8] = []

@@ -121,7 +121,7 @@ enum RandomHistory {
     (
       #"{"process":1,"op":"raed","key":"a"}"#,
       "line 1, column 19: unknown op; expected one of read, write, cas, delete, add, append,"
-        + " transfer, scan, generate, acquire, release, txn"
+        + " transfer, scan, generate, acquire, release, txn, push, pop"
     ),
     (start + #""end_ns":5,"ok":true}"#, #"line 1: field "start_ns" is missing"#),
     (start + #""start_ns":9,"end_ns":5,"ok":true}"#, "line 1: end_ns 5 is before start_ns 9"),
