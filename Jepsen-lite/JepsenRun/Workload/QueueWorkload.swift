@@ -13,7 +13,7 @@ struct QueueWorkload: Workload {
   /// Exceeds the faults of the nemeses. A node may confirm a reply that it has written to an
   /// abandoned connection, and that job would be lost even with redelivery.
   private static let popTimeout = Duration.seconds(60)
-  /// The drain of a queue ends after this many failed pops.
+  /// The drain of a queue ends after this many failed pops in a row.
   private static let maximumFailures = 10
   /// The drain of a queue ends after this many pops beyond two for each operation of the load.
   private static let sparePops = 1000
@@ -53,8 +53,8 @@ struct QueueWorkload: Workload {
       for _ in 0..<(2 * history.count + Self.sparePops) where failures < Self.maximumFailures {
         let isLate = caller.now >= due
         let (outcome, job) = await pop(queue, blocks: redelivers, caller)
-        if outcome != .done {
-          failures += 1
+        failures = outcome == .done ? 0 : failures + 1
+        if failures > 0 {
           due = caller.now + QueueCheck.redeliveryNanoseconds
           try? await Task.sleep(for: .milliseconds(200))
         } else if job != nil {
