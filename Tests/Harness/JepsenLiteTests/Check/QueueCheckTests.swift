@@ -5,8 +5,8 @@ import Testing
 
 @Suite struct QueueCheckTests {
   /// Checks a history of words. `+a` pushes a job, `-a` pops it, and `-` finds the queue empty. The
-  /// suffix `?` marks an unknown outcome, `!` a refusal, and `~` an operation that overlaps the next
-  /// one. `wait` lets the time for redelivery pass.
+  /// suffix `?` marks an unknown outcome, `!` a refusal, and `~` an operation that overlaps the
+  /// next one. `wait` lets the time for redelivery pass.
   private func check(_ words: String, redelivers: Bool) -> Verdict {
     var history: [HistoryOperation] = []
     var now: UInt64 = 0
