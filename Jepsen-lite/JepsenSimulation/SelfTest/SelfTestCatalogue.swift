@@ -258,5 +258,16 @@ enum SelfTestCatalogue {
     "progressAheadOfEvents": "a watch reports a revision before the events up to it",
     "futureWatchStartsEarly": "a watch from a future revision delivers earlier events",
     "watchSkipsRevisions": "a watch by revision skips the events that the feed lacks",
+    "redisJobSkipsBarrier": "Redis commands run before an earlier native write is applied",
+    "writeOvertakesRedisJob": "a native write precedes Redis commands that have not seen it",
+    "expiryOvertakesRedisJob": "an expiry precedes Redis commands that still saw the key",
+    "redisReadUnconfirmed": "a leader answers a Redis read without confirming its leadership",
+    "redisReadsUncommitted": "a Redis read returns writes that have not committed",
+    "redisAttemptsOverlap": "a retry of a Redis call runs while its first attempt is unapplied",
+    "redisReplyForgotten": "a retry of a Redis call runs again, because no session has its result",
+    "orphanKept": "the pages of a deleted Redis collection are never reclaimed",
+    "emptyRetryUnrecorded": "a delayed Redis call can run after its retry has found nothing to do",
+    "watchMissesUnapplied": "a Redis transaction misses unapplied writes to its watched keys",
+    "heldElementLost": "a popped element never returns, although its delivery is unconfirmed",
   ]
 }

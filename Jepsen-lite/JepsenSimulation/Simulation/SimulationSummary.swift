@@ -18,6 +18,7 @@ struct SimulationSummary: Sendable {
   private var controlsAccess = false
   private var hasTransactions = false
   private var hasHistory = false
+  private var redisFeatures: [RedisFeature] = []
 
   init() {}
 
@@ -48,6 +49,7 @@ struct SimulationSummary: Sendable {
     controlsAccess = SimulationProfile.named(report.profile)?.controlsAccess ?? false
     hasTransactions = SimulationProfile.named(report.profile)?.workload.hasTransactions ?? false
     hasHistory = SimulationProfile.named(report.profile)?.hasHistory ?? false
+    redisFeatures = SimulationProfile.named(report.profile)?.redisFeatures ?? []
     runs += 1
     if !report.violations.isEmpty { violated.append(report.seed) }
     if !report.undecided.isEmpty { undecided.append(report.seed) }
@@ -132,7 +134,7 @@ struct SimulationSummary: Sendable {
   /// The features that the profile must exercise.
   private var features: [(name: String, count: Int)] {
     if hasHistory { return HistoryFeature.allCases.map { ($0.rawValue, counts.history[$0] ?? 0) } }
-    guard hasTransactions else { return [] }
+    guard hasTransactions else { return redisFeatures.map { ($0.rawValue, counts.redis[$0] ?? 0) } }
     return TransactionFeature.allCases.map { ($0.rawValue, counts.transactions[$0] ?? 0) }
   }
 
@@ -171,7 +173,8 @@ struct SimulationSummary: Sendable {
     if controlsAccess { lines.append("access: \(accessText)") }
     if !features.isEmpty {
       let text = features.map { "\($0.name) \($0.count)" }.joined(separator: ", ")
-      lines.append((hasHistory ? "history: " : "transactions: ") + text)
+      lines.append(
+        (hasHistory ? "history: " : hasTransactions ? "transactions: " : "redis: ") + text)
     }
     // A profile without clients has no nodes either, so the remaining lines do not apply.
     guard !kinds.isEmpty else { return lines }

@@ -16,6 +16,7 @@ import KVWire
 /// | `ClientRunner` | runs the clients and checks their responses | `World` |
 /// | `TransactionRunner` | runs the clients of transactions, watches and locks | `World`, nodes |
 /// | `HistoryRunner` | runs the clients of a history keyspace | `World`, nodes |
+/// | `RedisRunner` | runs the clients of a Redis database | `World`, nodes |
 /// | `FaultInjector` | executes the fault plan | `World`, nodes |
 /// | `MemberOperator`, `AddressOperator` | membership and address changes | `World`, nodes |
 /// | `UpgradeOperator` | releases upgrade holds | `World`, nodes |
@@ -43,6 +44,7 @@ package final class Simulation {
   private var guests: GuestClient?
   private var transactions: TransactionRunner?
   private var history: HistoryRunner?
+  private var redis: RedisRunner?
   /// When a node last lost power during a log write. That can be long after the fault has ended,
   /// because the power loss waits for the node's next write.
   private var lastPowerLoss: UInt64 = 0
@@ -90,6 +92,7 @@ package final class Simulation {
       transactions = TransactionRunner(clients, nodes: nodes)
     }
     if profile.hasHistory { history = HistoryRunner(profile, nodes: nodes, &random) }
+    if profile.redis != nil { redis = RedisRunner(profile, nodes: nodes, &random) }
     faults = FaultInjector(plan, nodes: nodes, random: faultRandom)
   }
 
@@ -115,6 +118,7 @@ package final class Simulation {
     }
     if transactions != nil { world.schedule(.transactionSetup, at: 0) }
     if profile.hasHistory { world.schedule(.historyStep, at: 0) }
+    if redis != nil { world.schedule(.redisStep, at: 0) }
     if let (node, time) = world.options.powerLoss {
       runUntil(time)
       nodes[node].stop(losesPower: true)
@@ -153,7 +157,7 @@ package final class Simulation {
     while !world.isOver, world.time < deadline,
       !recovery.isComplete(clients, world) || !isMembershipStable || !isUpgraded
         || transactions?.unfinished(world).isEmpty == false || restores?.unfinished != nil
-        || history?.unfinished(world) != nil
+        || history?.unfinished(world) != nil || redis?.unfinished(world) != nil
     {
       let before = world.time
       clients.retryUnclearSaga(world)
@@ -180,6 +184,7 @@ package final class Simulation {
     for (check, what) in transactions?.unfinished(world) ?? [] { world.violate(check, what) }
     if let (check, what) = restores?.unfinished { world.violate(check, what) }
     if let (check, what) = history?.unfinished(world) { world.violate(check, what) }
+    if let (check, what) = redis?.unfinished(world) { world.violate(check, what) }
     if !isUpgraded { world.violate(.upgrade, "the cluster version did not rise on every node") }
     return world.time
   }
@@ -213,6 +218,7 @@ package final class Simulation {
       transactions?.wake(client: index, world)
     case .clientWake(let index) where history?.client(index) != nil:
       history?.client(index)?.wake(world)
+    case .clientWake(let index) where redis?.client(index) != nil: redis?.client(index)?.wake(world)
     case .clientWake(let index): clients.wake(index, world)
     case .clientNextOperation(let index, let lane):
       clients.startNextOperation(index, lane: lane, world)
@@ -227,6 +233,7 @@ package final class Simulation {
     case .restoreOperatorStep: restores?.act(world)
     case .accessOperatorStep: access?.act(world)
     case .historyStep: history?.act(world)
+    case .redisStep: redis?.act(world)
     case .guestStep: guests?.act(world)
     case .transactionSetup: transactions?.setUp(world)
     case .threadWake(let thread): transactions?.wake(thread: thread, world)
@@ -248,6 +255,8 @@ package final class Simulation {
       transactions?.receive(arrival, at: index, world)
     case .client(let index, let arrival) where history?.client(index) != nil:
       history?.client(index)?.receive(arrival, world)
+    case .client(let index, let arrival) where redis?.client(index) != nil:
+      redis?.client(index)?.receive(arrival, world)
     case .client(let index, let arrival): clients.receive(arrival, at: index, world)
     case .node(let index, .closed(let connection, let isRefused, _)):
       nodes[index].enqueue(.core(.closed(connection, isRefused: isRefused)))
@@ -297,6 +306,7 @@ package final class Simulation {
     for node in nodes { counts.disk.add(node.machine.disk.counts) }
     counts.access = observer.access.counts
     counts.transactions = observer.transactions.counts
+    counts.redis = observer.redis.counts
     counts.elections = observer.raft.elections
     counts.entriesChecked = observer.raft.entriesChecked
     counts.readsChecked = observer.effects.readsChecked

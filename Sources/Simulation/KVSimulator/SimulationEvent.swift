@@ -29,6 +29,7 @@ enum SimulationEvent {
   case accessOperatorStep
   case guestStep
   case historyStep
+  case redisStep
   case transactionSetup
   case threadWake(Int)
   case datagram(to: Int, Bytes)

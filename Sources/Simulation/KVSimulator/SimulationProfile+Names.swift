@@ -7,7 +7,7 @@ extension SimulationProfile {
     "members", "replaced", "saga-members", "aborts", "ap-aborts", "addresses", "backup",
     "ap-backup", "access", "transactions", "transactions-members", "cluster-restored",
     "cluster-snapshot", "cluster-backup", "cluster-recovered", "history", "history-full",
-    SagaRulesRun.profile,
+    "redis", "redis-queue", "redis-clocks", "redis-members", "redis-full", SagaRulesRun.profile,
   ]
 
   package static func named(_ name: String) -> SimulationProfile? {
@@ -35,6 +35,11 @@ extension SimulationProfile {
     case "transactions-members": sagaMembers.runningTransactions(as: name)
     case "history": cp.keepingHistory(as: name)
     case "history-full": cp.keepingHistory(as: name).fillingDisks(as: name, alone: true)
+    case "redis": cp.takingBackups(as: name).callingRedis(.keys, as: name)
+    case "redis-queue": cp.callingRedis(.queues, as: name)
+    case "redis-clocks": clocks.callingRedis(.keys, as: name)
+    case "redis-members": members.callingRedis(.keys, as: name)
+    case "redis-full": cp.fillingDisks(as: name).callingRedis(.keys, as: name)
     case "full": cp.fillingDisks(as: name)
     case "ap-full": ap.fillingDisks(as: name)
     case "saga-full": sagas.fillingDisks(as: name)
@@ -66,8 +71,10 @@ extension SimulationProfile {
     }
   }
 
-  /// Whether any client sends transactions, as the holder of a lock does.
-  var usesTransactions: Bool { workload.hasTransactions || restoresCluster || hasHistory }
+  /// Whether any client sends transactions, as the holder of a lock does, or Redis calls.
+  var usesTransactions: Bool {
+    workload.hasTransactions || restoresCluster || hasHistory || redis != nil
+  }
 
   package var restoresCluster: Bool { restore != nil }
   var restoresBackups: Bool { restore == .backup || restore == .survivors }
@@ -79,6 +86,7 @@ extension SimulationProfile {
   /// The number of clients that operators have for themselves.
   var operatorClients: Int {
     if hasHistory { return HistoryRunner.clientCount }
+    if redis != nil { return RedisRunner.clientCount }
     return restoresCluster ? RestoreOperator.clientCount : takesBackups || controlsAccess ? 1 : 0
   }
 
@@ -153,6 +161,11 @@ extension SimulationProfile {
     case "transactions-members": "transactions, watches and locks while nodes join and leave"
     case "history": "revisions, compaction, leases and watches by revision, under all faults"
     case "history-full": "a history keyspace; disks fill up and get space again"
+    case "redis": "Redis calls beside native writes, expiry and backups, under all faults"
+    case "redis-queue": "Redis lists as job queues, with and without redelivery, under all faults"
+    case "redis-clocks": "Redis calls with clock drift far beyond the bound, and ReadIndex reads"
+    case "redis-members": "Redis calls while nodes join, leave and are replaced"
+    case "redis-full": "Redis calls while disks fill up and get space again"
     case "full": "disks fill up and get space again"
     case "ap-full": "an ap keyspace; disks fill up and get space again"
     case "saga-full": "sagas run while disks fill up and get space again"

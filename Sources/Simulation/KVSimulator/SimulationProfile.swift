@@ -27,6 +27,8 @@ package struct SimulationProfile: Sendable {
   package var controlsAccess = false
   /// Whether further clients use a history keyspace (see `HistoryRunner`).
   package var hasHistory = false
+  /// The workload of further clients, which make Redis calls (see `RedisRunner`).
+  var redis: RedisCalls?
   package var partitions = 4
   package var workload = Workload()
   /// Settings of the clients' keyspace if it is an ap keyspace; `nil` for a cp keyspace.

@@ -59,6 +59,7 @@ package struct SimulationCounts: Hashable, Sendable {
   package var access = AccessCounts()
   package var transactions: [TransactionFeature: Int] = [:]
   package var history: [HistoryFeature: Int] = [:]
+  package var redis: [RedisFeature: Int] = [:]
 
   package init() {}
 }
@@ -125,6 +126,7 @@ extension SimulationCounts {
     sagas.merge(other.sagas) { $0 + $1 }
     transactions.merge(other.transactions) { $0 + $1 }
     history.merge(other.history) { $0 + $1 }
+    redis.merge(other.redis) { $0 + $1 }
     boundsReached.formUnion(other.boundsReached)
     network.add(other.network)
     disk.add(other.disk)

@@ -83,7 +83,8 @@ package struct CallRunner {
   private mutating func run(_ call: RedisCall) throws(ReadFailure) -> CommandResult?? {
     (dataset.isRESP3, dataset.rights) = (call.isRESP3, call.rights)
     dataset.mayWrite = call.stamp.client != .none
-    isRecorded = call.isRetry && dataset.mayWrite && !RedisFault.emptyRetryUnrecorded.isPlanted
+    let isRetry = call.isRetry && dataset.mayWrite
+    isRecorded = isRetry && !RedisFault.emptyRetryUnrecorded.isPlanted
     var result = RedisResult(.done)
     switch try call.kind == .pipeline ? runPipeline(call) : runUnit(call, into: &result) {
     case nil: break
@@ -92,7 +93,7 @@ package struct CallRunner {
     case .refused(let error)?: result = fail(.refused, error)
     case .tooLarge(let error)?: result = fail(.tooLarge, error)
     }
-    (result.replies, result.isRecorded) = (output.take(), isRecorded)
+    (result.replies, result.isRecorded) = (output.take(), isRecorded || isRetry)
     returnedBytes += result.replies.count
     if isRecorded {
       recorded.append(.init(stamp: call.stamp, fingerprint: call.fingerprint, result: result))

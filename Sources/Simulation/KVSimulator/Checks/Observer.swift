@@ -28,6 +28,7 @@ struct Observer {
   var transactions: TransactionChecks
   var locks = LockChecks()
   var history = HistoryLedger()
+  var redis = RedisLedger()
 
   init(_ options: SimulationOptions) {
     trace = Trace(keepsText: options.keepsTrace)

@@ -101,6 +101,9 @@ package enum Check: String, Sendable, CaseIterable {
   case transactions
   /// A history keyspace gives the replies of a naive model, and a restore reuses no revision.
   case revisions
+  /// Redis calls give the replies of a naive model, in an order that respects real time. A queue
+  /// with redelivery loses no element, and one without it doubles and reorders none.
+  case redis
   /// Nothing expires before its time to live has passed, and everything expires after healing.
   case expiry
   /// A watch delivers every change once and in order, or ends with an error.

@@ -211,6 +211,19 @@ package enum Planting {
     ),
     (["restoreKeepsRevisions", "reusedNameRestarts"], "cluster-backup", [.revisions]),
     (["historyExpiresOnFullDisk"], "history-full", [.revisions]),
+    (
+      [
+        "redisJobSkipsBarrier", "writeOvertakesRedisJob", "expiryOvertakesRedisJob",
+        "redisReadsUncommitted", "watchMissesUnapplied",
+      ], "redis", [.redis]
+    ),
+    (
+      ["redisAttemptsOverlap", "redisReplyForgotten", "emptyRetryUnrecorded"], "redis",
+      [.exactlyOnce]
+    ),
+    (["orphanKept"], "redis", [.leftOver]),
+    (["redisReadUnconfirmed"], "redis-clocks", [.redis]),
+    (["heldElementLost"], "redis-queue", [.redis]),
   ]
 }
 

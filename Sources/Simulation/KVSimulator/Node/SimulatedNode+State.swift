@@ -47,6 +47,9 @@ extension SimulatedNode {
     if world.options.profile.workload.hasTransactions {
       world.observer.transactions.compare(snapshot, group, on: id)
     }
+    if let (check, what) = world.observer.redis.check(snapshot, of: group) {
+      world.violate(check, "\(id) at entry \(snapshot.index): \(what)")
+    }
     if isRead {
       world.observer.states.compare(
         snapshot, stored: try state.machines.storedSnapshot(of: group), group, "\(id)")

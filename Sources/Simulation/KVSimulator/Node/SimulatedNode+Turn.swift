@@ -1,8 +1,10 @@
 import KVBase
+import KVCommand
 import KVDriver
 internal import KVNodeContract
 import KVNodeCore
 import KVState
+import KVWire
 
 /// A node's event loop. Each iteration ("turn") passes all queued inputs to the driver and then
 /// ends the driver's turn.
@@ -214,6 +216,16 @@ extension SimulatedNode {
       outputs.digests[at] = .read(group, index, maxBytes: min(bytes, 128 << self.index))
     }
     chooseCacheMisses()
+    for job in outputs.redisJobs { willRun(job, now: now) }
+  }
+
+  /// Sends half of the jobs to the background, because most of the executor's rules concern those.
+  private func willRun(_ job: RedisJob, now: Now) {
+    state.machines.store.missesMemory = random.chance(1, in: 2)
+    let groups = process.withCore { $0.measurements(now: now).report.groups } ?? []
+    for replica in groups where replica.group == job.group && replica.role == .leader {
+      world.observer.redis.started(job, on: replica)
+    }
   }
 
   func didApply(_ requests: [ApplyRequest], _ results: [ApplyResult]) throws(StorageError) {
@@ -232,6 +244,10 @@ extension SimulatedNode {
       for at in firstApplied where world.options.profile.hasHistory {
         let problem = world.observer.history.append(at, of: request.entries, result)
         if let problem { world.violate(.revisions, problem) }
+      }
+      for at in firstApplied {
+        let finding = world.observer.redis.append(at, of: request.entries, result)
+        if let (check, what) = finding { world.violate(check, what) }
       }
       if world.options.profile.workload.hasTransactions {
         world.observer.transactions.applied(

@@ -1,0 +1,118 @@
+import KVBase
+import KVClientCore
+import KVCommand
+import KVState
+import KVWire
+
+/// Creates a pinned keyspace, runs a `RedisWorkload` in it, and passes the outcomes to the ledger.
+struct RedisRunner {
+  private struct Call {
+    let id: CallID
+    let step: RedisStep
+    /// The position of the ledger's latest state at the invocation.
+    let first: Int
+  }
+
+  /// Includes the first extra client, which is left to the `BackupOperator`.
+  static let clientCount = 3
+  private static let keyspace = "redis"
+  private static let stepInterval: UInt64 = 10_000_000
+
+  private let clients: [PolledClient]
+  private let nodes: [SimulatedNode]
+  private var workload: any RedisWorkload
+  private var random: SeededRandom
+  /// `nil` until the keyspace exists.
+  private var maker: RedisCallMaker?
+  private var lanes = [Call?](repeating: nil, count: 6)
+
+  init(_ profile: SimulationProfile, nodes: [SimulatedNode], _ random: inout SeededRandom) {
+    (self.nodes, self.random) = (nodes, random.fork())
+    workload = profile.redis == .queues ? QueueWorkload() : KeysWorkload()
+    clients = (1..<Self.clientCount).map {
+      PolledClient(Simulation.makeExtraClient($0, profile, &random))
+    }
+  }
+
+  func client(_ index: Int) -> PolledClient? { clients.first { $0.client.index == index } }
+
+  /// Describes work that must end after the faults are healed.
+  func unfinished(_ world: World) -> RedisLedger.Finding? {
+    if let what = workload.unfinished(world.observer.redis.latest) { return (.redis, what) }
+    if lanes.contains(where: { $0 != nil }) { return (.liveness, "a Redis call has not ended") }
+    guard let group = world.observer.redis.keyspace?.group,
+      let leader = world.leader(of: Int(group.rawValue)),
+      let records = try? nodes[leader.node].state.machines.stateSnapshot(of: group)?.records()
+    else { return nil }
+    return RedisRows(records).orphans.first.map { (.leftOver, "orphan \($0) was not reclaimed") }
+  }
+
+  mutating func act(_ world: World) {
+    world.schedule(.redisStep, at: world.time + Self.stepInterval)
+    guard var calls = maker else { return create(world) }
+    defer { maker = calls }
+    // Calls start in bursts, so that they meet running jobs and unapplied entries.
+    let isBurst = random.chance(1, in: 6)
+    for at in lanes.indices {
+      let client = clients[at % clients.count]
+      var next: RedisStep?
+      if let call = lanes[at] {
+        guard let outcome = client.takeOutcome(of: call.id) else { continue }
+        lanes[at] = nil
+        if let (check, what) = Self.check(outcome, of: call, &world.observer.redis) {
+          world.violate(check, what)
+        }
+        next = workload.completed(call.step, outcome, &calls, world)
+      }
+      if next == nil, isBurst { next = workload.next(&calls, world) }
+      guard var step = next else { continue }
+      step.start = world.time
+      var options = CallOptions(keyspace: Self.keyspace, timeout: .seconds(1))
+      options.onlyReads = step.onlyReads
+      // The lanes of the first client give up early, which leaves outcomes unknown.
+      if at % clients.count == 1 { options.timeoutIfUnknown = .seconds(3) }
+      let first = world.observer.redis.states.count - 1
+      lanes[at] = Call(
+        id: client.call(step.operation, options, in: world), step: step, first: first)
+    }
+  }
+
+  private mutating func create(_ world: World) {
+    guard let map = nodes.newestMap, map.version >= .third else { return }
+    if let keyspace = map.keyspace(named: Self.keyspace), let partition = keyspace.pinnedPartition {
+      world.observer.redis.keyspace = (keyspace.id, GroupID(partition: partition))
+      maker = RedisCallMaker(partition, random: random.fork())
+    } else if random.chance(1, in: 5), let leader = world.leader(of: 0) {
+      nodes[leader.node].propose(.createPinnedKeyspace(name: Self.keyspace))
+    }
+  }
+
+  private static func check(_ outcome: Outcome, of call: Call, _ ledger: inout RedisLedger)
+    -> RedisLedger.Finding?
+  {
+    switch (call.step.operation, outcome) {
+    case (.redis(let request, _), .applied(.redis(let result), let receipt)):
+      ledger.check(result, of: request, from: call.first, receipt)
+    case (.redis(let request, _), .rejected): ledger.close(request)
+    case (.get(let key), .record(let record, _)): ledger.check(record, of: key, from: call.first)
+    default: nil
+    }
+  }
+}
+
+extension SimulationProfile {
+  enum RedisCalls { case keys, queues }
+
+  /// The features that the profile must exercise.
+  package var redisFeatures: [RedisFeature] {
+    guard let redis else { return [] }
+    return RedisFeature.allCases.filter { $0 != (redis == .keys ? .redelivery : .abort) }
+  }
+
+  func callingRedis(_ calls: RedisCalls, as name: String) -> SimulationProfile {
+    var profile = self
+    (profile.name, profile.redis) = (name, calls)
+    (profile.partitions, profile.workload.clients) = (1, 1)
+    return profile
+  }
+}
