@@ -37,7 +37,7 @@ extension SimulationProfile {
     case "history-full": cp.keepingHistory(as: name).fillingDisks(as: name, alone: true)
     case "redis": cp.takingBackups(as: name).callingRedis(.keys, as: name)
     case "redis-queue": cp.callingRedis(.queues, as: name)
-    case "redis-clocks": clocks.callingRedis(.keys, as: name)
+    case "redis-clocks": .redisClocks
     case "redis-members": members.callingRedis(.keys, as: name)
     case "redis-full": cp.fillingDisks(as: name).callingRedis(.keys, as: name)
     case "full": cp.fillingDisks(as: name)

@@ -29,6 +29,10 @@ struct QueueWorkload: RedisWorkload {
     return "\(held) jobs with redelivery were lost, and \(plain) in \(unknownPops) unknown pops"
   }
 
+  static func read(_ calls: inout RedisCallMaker) -> [String] {
+    ["LLEN", calls.below(2) == 0 ? held : plain]
+  }
+
   mutating func next(_ calls: inout RedisCallMaker, _ world: World) -> RedisStep? {
     let queue = calls.below(2) == 0 ? Self.held : Self.plain
     if world.time >= world.loadEnds {

@@ -130,8 +130,9 @@ struct RedisLedger {
       }
       return logged == result ? nil : (.redis, "\(name), but the log has \(logged.text)")
     }
-    var expected = "a later state"
-    for (index, state) in states[first...] where index <= receipt.index {
+    var expected = "no result, because no job had the call"
+    // The first state can follow the receipt, because a job does not wait for an expiry entry.
+    for (index, state) in states[first...] where index <= max(receipt.index, states[first].index) {
       for time in times[call.fingerprint] ?? [] {
         var after = state
         // A key must not appear expired before the log's time has reached its deadline.

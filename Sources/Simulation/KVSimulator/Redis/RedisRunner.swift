@@ -14,7 +14,7 @@ struct RedisRunner {
   }
 
   /// Includes the first extra client, which is left to the `BackupOperator`.
-  static let clientCount = 3
+  static let clientCount = 4
   private static let keyspace = "redis"
   private static let stepInterval: UInt64 = 10_000_000
 
@@ -24,7 +24,9 @@ struct RedisRunner {
   private var random: SeededRandom
   /// `nil` until the keyspace exists.
   private var maker: RedisCallMaker?
-  private var lanes = [Call?](repeating: nil, count: 6)
+  /// Lane 0 only reads, through a client of its own. It can thus keep reading from an isolated
+  /// leader, whose writes would block it.
+  private var lanes = [Call?](repeating: nil, count: 7)
 
   init(_ profile: SimulationProfile, nodes: [SimulatedNode], _ random: inout SeededRandom) {
     (self.nodes, self.random) = (nodes, random.fork())
@@ -40,10 +42,7 @@ struct RedisRunner {
   func unfinished(_ world: World) -> RedisLedger.Finding? {
     if let what = workload.unfinished(world.observer.redis.latest) { return (.redis, what) }
     if lanes.contains(where: { $0 != nil }) { return (.liveness, "a Redis call has not ended") }
-    guard let group = world.observer.redis.keyspace?.group,
-      let leader = world.leader(of: Int(group.rawValue)),
-      let records = try? nodes[leader.node].state.machines.stateSnapshot(of: group)?.records()
-    else { return nil }
+    guard let records = try? leaderState(world)?.snapshot.records() else { return nil }
     return RedisRows(records).orphans.first.map { (.leftOver, "orphan \($0) was not reclaimed") }
   }
 
@@ -51,30 +50,62 @@ struct RedisRunner {
     world.schedule(.redisStep, at: world.time + Self.stepInterval)
     guard var calls = maker else { return create(world) }
     defer { maker = calls }
+    if random.chance(1, in: 100) { checkLeader(world) }
     // Calls start in bursts, so that they meet running jobs and unapplied entries.
     let isBurst = random.chance(1, in: 6)
     for at in lanes.indices {
-      let client = clients[at % clients.count]
+      let client = clients[at == 0 ? 2 : at % 2]
       var next: RedisStep?
       if let call = lanes[at] {
-        guard let outcome = client.takeOutcome(of: call.id) else { continue }
+        guard let outcome = client.takeOutcome(of: call.id) else {
+          if world.time == call.step.start + Self.stepInterval { provokeRetry(by: client, world) }
+          continue
+        }
         lanes[at] = nil
         if let (check, what) = Self.check(outcome, of: call, &world.observer.redis) {
           world.violate(check, what)
         }
         next = workload.completed(call.step, outcome, &calls, world)
       }
-      if next == nil, isBurst { next = workload.next(&calls, world) }
+      if at == 0, world.time < world.loadEnds, isBurst || random.chance(1, in: 8) {
+        next = calls.step(.pipeline, [type(of: workload).read(&calls)])
+      } else if at > 0, next == nil, isBurst {
+        next = workload.next(&calls, world)
+      }
       guard var step = next else { continue }
       step.start = world.time
       var options = CallOptions(keyspace: Self.keyspace, timeout: .seconds(1))
-      options.onlyReads = step.onlyReads
+      options.onlyReads = at == 0
       // The lanes of the first client give up early, which leaves outcomes unknown.
-      if at % clients.count == 1 { options.timeoutIfUnknown = .seconds(3) }
+      if at % 2 == 1 { options.timeoutIfUnknown = .seconds(3) }
       let first = world.observer.redis.states.count - 1
       lanes[at] = Call(
         id: client.call(step.operation, options, in: world), step: step, first: first)
     }
+  }
+
+  /// Sometimes breaks the connections of a client with a slow call, so that the retry meets the job
+  /// or the entry of the first attempt.
+  private mutating func provokeRetry(by client: PolledClient, _ world: World) {
+    guard world.time < world.loadEnds, random.chance(1, in: 8) else { return }
+    let endpoint = nodes.count + client.client.index
+    _ = world.transports.network.breakConnections(time: world.time) { from, _ in from == endpoint }
+    world.drainNetwork()
+  }
+
+  private func leaderState(_ world: World) -> (snapshot: StateSnapshot, group: GroupID)? {
+    guard let group = world.observer.redis.keyspace?.group,
+      let leader = world.leader(of: Int(group.rawValue)),
+      let snapshot = try? nodes[leader.node].state.machines.stateSnapshot(of: group)
+    else { return nil }
+    return (snapshot, group)
+  }
+
+  private func checkLeader(_ world: World) {
+    guard let (snapshot, group) = leaderState(world),
+      let (check, what) = world.observer.redis.check(snapshot, of: group)
+    else { return }
+    world.violate(check, "the leader at entry \(snapshot.index): \(what)")
   }
 
   private mutating func create(_ world: World) {
@@ -107,6 +138,14 @@ extension SimulationProfile {
   package var redisFeatures: [RedisFeature] {
     guard let redis else { return [] }
     return RedisFeature.allCases.filter { $0 != (redis == .keys ? .redelivery : .abort) }
+  }
+
+  /// An isolated leader with a slow clock still leads after its successor has committed writes.
+  static var redisClocks: SimulationProfile {
+    var profile = clocks.callingRedis(.keys, as: "redis-clocks")
+    profile.faults = [(.clockRate, 10), (.isolateLeader, 4), (.slowDisk, 2)]
+    (profile.clockBoundPartsPerMillion, profile.meanGapNanoseconds) = (800_000, 400_000_000)
+    return profile
   }
 
   func callingRedis(_ calls: RedisCalls, as name: String) -> SimulationProfile {

@@ -6,6 +6,8 @@ import KVCommand
 protocol RedisWorkload {
   /// Describes a condition that must hold after healing and does not hold yet.
   func unfinished(_ model: ReferenceDatabase) -> String?
+  /// Returns a command that changes nothing.
+  static func read(_ calls: inout RedisCallMaker) -> [String]
   /// Returns `nil` if the lane stays idle for now.
   mutating func next(_ calls: inout RedisCallMaker, _ world: World) -> RedisStep?
   /// Returns the call that the same lane must make next, if there is one.
@@ -16,7 +18,6 @@ protocol RedisWorkload {
 
 struct RedisStep {
   let operation: ClientOperation
-  var onlyReads = false
   /// The true time of the invocation.
   var start: UInt64 = 0
 }
@@ -58,6 +59,8 @@ struct RedisCallMaker {
 /// Pipelines, transactions and native calls on a few keys of changing types, with short deadlines.
 struct KeysWorkload: RedisWorkload {
   private static let fields = (0..<6).map { "f\($0)" }
+  /// A lane that sets this key increments it next, which is close to its deadline.
+  private static let expiring = "key/expiring"
 
   func unfinished(_: ReferenceDatabase) -> String? { nil }
 
@@ -68,10 +71,9 @@ struct KeysWorkload: RedisWorkload {
     case 0: return RedisStep(operation: .mutate(key: key, .delete()))
     case 1: return RedisStep(operation: .mutate(key: key, .put(value: Bytes(calls.unique()))))
     case 2...4: return RedisStep(operation: .get(key: key))
-    case 5...8:
-      var step = calls.step(.pipeline, (0...calls.below(2)).map { _ in Self.read(&calls) })
-      step.onlyReads = true
-      return step
+    case 5...7:
+      let lifetime = "\(10 + calls.below(20))"
+      return calls.step(.pipeline, [["SET", Self.expiring, calls.unique(), "PX", lifetime]])
     default: return calls.step(calls.below(4) == 0 ? .transaction : .pipeline, Self.mix(&calls))
     }
   }
@@ -80,6 +82,11 @@ struct KeysWorkload: RedisWorkload {
   func completed(_ step: RedisStep, _ outcome: Outcome, _ calls: inout RedisCallMaker, _: World)
     -> RedisStep?
   {
+    if case .redis(let call, _) = step.operation, let command = call.commandList.last,
+      command[0] == "SET", command[1].string == Self.expiring
+    {
+      return calls.step(.pipeline, [["INCR", Self.expiring]])
+    }
     guard case .get(let key) = step.operation, case .record(let record, _) = outcome else {
       return nil
     }
@@ -96,7 +103,7 @@ struct KeysWorkload: RedisWorkload {
     (0...calls.below(3)).map { _ in calls.below(4) == 0 ? read(&calls) : write(&calls) }
   }
 
-  private static func read(_ calls: inout RedisCallMaker) -> [String] {
+  static func read(_ calls: inout RedisCallMaker) -> [String] {
     switch calls.below(6) {
     case 0: ["DBSIZE"]
     case 1: ["LLEN", key(2, &calls)]
