@@ -7,6 +7,7 @@ import KVWire
 package enum RedisFeature: String, Sendable, CaseIterable {
   case reply = "checked replies"
   case backgroundJob = "background jobs"
+  case page = "entries with pages"
   case largeReply = "large recorded replies"
   case emptyRetry = "recorded retries without an effect"
   case abort = "aborted transactions"
@@ -17,7 +18,7 @@ package enum RedisFeature: String, Sendable, CaseIterable {
 /// the ledger.
 ///
 /// The model takes the commands and their time from the leader's job, and their order from the
-/// entry's replies. It never looks at the entry's writes. Each call has a unique fingerprint.
+/// entry's replies. It ignores the entry's writes. Each call has a unique fingerprint.
 struct RedisLedger {
   typealias Finding = (check: Check, what: String)
 
@@ -79,6 +80,7 @@ struct RedisLedger {
     else { return (.redis, "entry \(entry.index) has no job from before its time of \(time) ms") }
     latest.advance(to: job.time)
     counts[.redelivery, default: 0] += latest.returnOverdueElements()
+    if effects.writes.all.contains(where: \.isRow) { counts[.page, default: 0] += 1 }
     latest.messages = []
     states.append((entry.index, latest))
     for reply in effects.replies {

@@ -112,10 +112,10 @@ struct KeysWorkload: RedisWorkload {
     }
   }
 
-  /// A padded value needs a page of its own.
+  /// A padded value does not fit in the head of its collection.
   private static func write(_ calls: inout RedisCallMaker) -> [String] {
     let (any, lifetime) = (calls.below(6), "\(1 + calls.below(120))")
-    let (field, value) = (fields[calls.below(6)], calls.value(paddedBy: 260, oneIn: 3))
+    let (field, value) = (fields[calls.below(6)], calls.value(paddedBy: 1024, oneIn: 8))
     return switch calls.below(20) {
     case 0: ["SET", key(0, &calls), calls.unique()]
     case 1, 2: ["SET", key(0, &calls), calls.unique(), "PX", lifetime]
