@@ -44,6 +44,8 @@ package struct SimulationProfile: Sendable {
   /// Maximum error of a clock's rate. The leader lease is safe as long as both the leader's and the
   /// followers' clocks stay within 45,000 ppm.
   package var clockBoundPartsPerMillion = 45_000
+  /// Whether an isolated leader has the slowest clock, and keeps only the last client.
+  var slowsIsolatedLeaders = false
   package var reads = Reads.mixed
   /// Log bytes written between two flushes of the state store. This value and `logKeepBytes` (the
   /// amount of log kept for lagging followers) are small so that followers need snapshots.

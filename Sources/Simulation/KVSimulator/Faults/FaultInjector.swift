@@ -180,6 +180,7 @@ struct FaultInjector {
   ) -> String {
     switch fault {
     case .halves, .isolate, .isolateLeader, .oneWay, .deafLeader, .muteLeader, .flapping:
+      for node in ended.nodes { nodes[node].machine.restoreClockRate(at: world.time) }
       unblock(&ended, world)
       ended.tookEffect = seen > 0 || ended.connections > 0
       return "\(seen) frames held back on blocked links, \(ended.connections) connections broken"
@@ -263,8 +264,12 @@ struct FaultInjector {
     case .isolateLeader(let group, let resets):
       // Some clients stay on the leader's side, as they would if a whole rack were cut off.
       guard let leader = leader(of: group, &active, world) else { return }
-      let clients = (nodes.count..<world.transports.network.endpoints).filter { _ in
-        random.chance(1, in: 3)
+      let endpoints = world.transports.network.endpoints
+      var clients = (nodes.count..<endpoints).filter { _ in random.chance(1, in: 3) }
+      if world.options.profile.slowsIsolatedLeaders {
+        let rate = -Int64(world.options.profile.clockBoundPartsPerMillion)
+        nodes[leader].machine.clock.setRate(partsPerMillion: rate, at: world.time)
+        (active.nodes, clients) = ([leader], [endpoints - 1])
       }
       separate([leader] + clients, resets: resets, &active, world)
     case .oneWay(let from, let to): block([(from, to)], &active, world)

@@ -5,7 +5,7 @@ import KVCommand
 /// Pushes unique jobs to two lists, and pops them. Its checks use only the clients' outcomes.
 ///
 /// The consumers of `held` confirm each job, unless they die first. No job may be lost there. In
-/// `plain`, no job may be doubled or reordered, and only a pop with an unknown outcome may lose one.
+/// `plain`, no job may be doubled or reordered, and only an unknown outcome may lose one.
 struct QueueWorkload: RedisWorkload {
   private static let (held, plain) = ("queue/held", "queue/plain")
   private static let popCount = 2

@@ -140,6 +140,7 @@ struct RedisLedger {
         // A key must not appear expired before the log's time has reached its deadline.
         after.advance(to: min(time, elapsed[receipt.index] ?? 0))
         after.version = .zero
+        _ = after.returnOverdueElements()
         let correct = after.run(call, returning: result)
         if correct == nil, after.items == state.items, after.holds.count == state.holds.count,
           after.messages == state.messages

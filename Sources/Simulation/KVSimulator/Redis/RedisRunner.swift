@@ -24,7 +24,7 @@ struct RedisRunner {
   private var random: SeededRandom
   /// `nil` until the keyspace exists.
   private var maker: RedisCallMaker?
-  /// Lane 0 only reads, through a client of its own. It can thus keep reading from an isolated
+  /// Lane 0 only reads, through the last client. It can thus keep reading from an isolated
   /// leader, whose writes would block it.
   private var lanes = [Call?](repeating: nil, count: 7)
 
@@ -143,8 +143,8 @@ extension SimulationProfile {
   /// An isolated leader with a slow clock still leads after its successor has committed writes.
   static var redisClocks: SimulationProfile {
     var profile = clocks.callingRedis(.keys, as: "redis-clocks")
-    profile.faults = [(.clockRate, 10), (.isolateLeader, 4), (.slowDisk, 2)]
-    (profile.clockBoundPartsPerMillion, profile.meanGapNanoseconds) = (800_000, 400_000_000)
+    profile.faults = [(.isolateLeader, 4), (.clockRate, 2), (.slowDisk, 1)]
+    (profile.clockBoundPartsPerMillion, profile.slowsIsolatedLeaders) = (800_000, true)
     return profile
   }
 
