@@ -17,7 +17,7 @@ struct ScriptedDatabase {
   let dataset: Dataset
 
   init(engine: any ScriptEngine = LuaEngine()) {
-    var context = Dataset.Context()
+    var context = RedisJob.Context()
     context.wallMilliseconds = 1_234_567
     dataset = Dataset(EmptyReader(), context, scripts: engine)
   }
