@@ -62,7 +62,8 @@ KEY_COMMANDS = {
         hset app/b f v, hsetnx app/b f v, blmove app/c app/b left left 0.01,
         blmpop 0.01 1 app/b left, blpop app/b 0.01, brpop app/b 0.01, brpoplpush app/c app/b 0.01,
         linsert app/b before p e, lmove app/c app/b left left, lmpop 1 app/b left, lpop app/b,
-        lpush app/b e, lpushx app/b e, lrem app/b 0 e, lset app/list 0 e, ltrim app/b 0 1, rpop app/b,
+        lpush app/b e, lpushx app/b e, lrem app/b 0 e, lset app/list 0 e, ltrim app/b 0 1,
+        rpop app/b,
         rpoplpush app/c app/b, rpush app/b e, rpushx app/b e, sadd app/b m, sdiffstore app/b app/c,
         sinterstore app/b app/c, smove app/c app/b m, spop app/b, srem app/b m,
         sunionstore app/b app/c, xadd app/b * f v, xdel app/b 1, xtrim app/b maxlen 1,
@@ -174,7 +175,9 @@ class AccessTable(ExitStack):
     def send(self, name: str, commands: list[str]) -> list[Any]:
         replies = self.connection(name).pipeline(*commands)
         verbs = {command.split()[0] for command in commands}
-        if verbs & {"quit", "reset", "select", "watch", "subscribe", "psubscribe"} or commands == ["multi"]:
+        if verbs & {"quit", "reset", "select", "watch", "subscribe", "psubscribe"} or commands == [
+            "multi"
+        ]:
             del self.connections[name]
         return replies
 

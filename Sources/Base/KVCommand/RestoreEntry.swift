@@ -168,7 +168,8 @@ package enum RestoreRefusal: UInt8, Sendable {
       "a backup is being restored into this cluster: wait for 'kvctl backup restore' to finish, or "
         + "run it again if it was interrupted"
     case .notEmpty:
-      "the cluster is not empty: it has records, sagas or a Redis database; restore into a new cluster"
+      "the cluster is not empty: it has records, sagas or a Redis database; "
+        + "restore into a new cluster"
     case .hasKeyspaces:
       "the cluster is not empty: it has or had a keyspace other than a cp keyspace 'default'; "
         + "restore into a new cluster whose nodes were started without --mode ap"

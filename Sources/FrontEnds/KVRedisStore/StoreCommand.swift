@@ -6,7 +6,7 @@ package struct StoreCommand: Sendable {
   package let spec: CommandSpec
   package var arguments: [Bytes]
 
-  /// The leader does not know the selected `database`, so the option `DB` of `COPY` is checked here.
+  /// The leader does not know the selected `database`, so `COPY … DB` is checked here.
   package init(_ spec: CommandSpec, _ arguments: [Bytes], database: Int) throws(CommandError) {
     (self.spec, self.arguments) = (spec, arguments)
     guard arguments.count > 3, spec.name == "copy",

@@ -9,7 +9,8 @@ enum StoreLimits {
   static var evaluationSlice: Duration { .milliseconds(10) }
   /// Maximum number of keys of an `OptimisticTransaction` that writes. More get an error.
   static var writtenKeys: Int { TransactionLimits.operations }
-  /// Maximum number of keys of one that only reads, and of a connection's watched keys. More get an error.
+  /// Maximum number of keys of one that only reads, and of a connection's watched keys. More get an
+  /// error.
   static var readKeys: Int { Limits.multiGetKeys }
   /// The number of mutations whose results a client session keeps for a retry. A batch whose
   /// replies depend on the results ends here.

@@ -54,7 +54,7 @@ package final class NodeDriver<IO: NodeIO> {
     configuration: NodeConfiguration, recovery: NodeRecovery, stores: NodeStores<IO.Store, IO.Log>,
     files: IO.Files, io: IO, random: SeededRandom,
     limits: DriverLimits = DriverLimits(), reporting: RequestReporting? = nil,
-    scripts: (any ScriptEngine)? = nil
+    jobs: JobRunner = JobRunner()
   ) {
     let core = NodeCore(
       configuration: configuration, recovery: recovery, random: random, now: io.now)
@@ -66,7 +66,7 @@ package final class NodeDriver<IO: NodeIO> {
     backups = BackupIO(runner, stores.machines, gate, limits: limits)
     applies = ApplyScheduler(
       runner, stores.machines, stores.apStates, gate, digests, backups, limits: limits)
-    redis = RedisScheduler(runner, stores.machines, scripts: scripts)
+    redis = RedisScheduler(runner, stores.machines, jobs)
     snapshots = SnapshotIO(runner, stores.machines, gate)
     disk = DiskWork(runner: runner, configuration: configuration, stores: stores, files: files)
     commits = CommitMarker(

@@ -10,11 +10,10 @@ internal import KVState
 final class RedisScheduler<IO: NodeIO> {
   private let runner: CoreRunner<IO>
   private let machines: StateMachines<IO.Store>
-  private let scripts: (any ScriptEngine)?
+  private let jobs: JobRunner
 
-  init(_ runner: CoreRunner<IO>, _ machines: StateMachines<IO.Store>, scripts: (any ScriptEngine)?)
-  {
-    (self.runner, self.machines, self.scripts) = (runner, machines, scripts)
+  init(_ runner: CoreRunner<IO>, _ machines: StateMachines<IO.Store>, _ jobs: JobRunner) {
+    (self.runner, self.machines, self.jobs) = (runner, machines, jobs)
   }
 
   /// The core has failed the calls of a group that is no longer open.
@@ -35,10 +34,9 @@ final class RedisScheduler<IO: NodeIO> {
     guard let (reader, context, answers) = try machines.begin(job, isInline: isInline) else {
       return nil
     }
-    return { [scripts] () throws(StorageError) in
-      var calls = CallRunner(Dataset(reader, context, scripts: scripts))
+    return { [jobs] () throws(StorageError) in
       do throws(ReadFailure) {
-        return try calls.run(job.calls, answers: answers)
+        return try jobs.run(job.calls, answers: answers, on: reader, context)
       } catch {
         if case .storage(let error) = error { throw error }
         return nil

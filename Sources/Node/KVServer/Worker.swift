@@ -8,6 +8,7 @@ internal import KVLoop
 internal import KVLua
 internal import KVNodeContract
 internal import KVNodeCore
+internal import KVRedisCommands
 internal import KVRocks
 internal import KVState
 internal import KVTLS
@@ -80,7 +81,7 @@ actor Worker {
       stores: NodeStores(
         log: stores.log, machines: stores.machines.value, apStates: stores.apStates.value),
       files: stores.directory, io: io, random: SeededRandom(seed: seed.next()),
-      reporting: reporter.reporting, scripts: LuaEngine())
+      reporting: reporter.reporting, jobs: JobRunner(scripts: LuaEngine()))
     self.io = io
     let file = FeedFile(stores.directory.path, configuration.node)
     if let notice = driver.withCore({ core, _ in file.load(into: &core) }) {

@@ -7,10 +7,10 @@ internal import KVWire
 
 /// The connections of a port that run a blocking command, in a queue for each key.
 ///
-/// A blocking command is an ordinary one that is repeated while it finds nothing. A `KeyFeed` reports
-/// each write that leaves the key in existence, which wakes the oldest waiter. If that one leaves
-/// elements behind, its own pop wakes the next. A waiter joins its queues before its first attempt,
-/// and the start of a feed counts as a write, so no write after an attempt is missed.
+/// A blocking command is an ordinary one that is repeated while it finds nothing. A `KeyFeed`
+/// reports each write that leaves the key in existence, which wakes the oldest waiter. If that one
+/// leaves elements behind, its own pop wakes the next. A waiter joins its queues before its first
+/// attempt, and the start of a feed counts as a write, so no write after an attempt is missed.
 final class BlockedClients {
   final class Waiter {
     fileprivate let scopes: [KeyFeed.Scope]

@@ -6,7 +6,8 @@ internal import KVRedisStore
 /// Confirms the elements of blocking pops to their leaders, with `--redis-redeliver`.
 ///
 /// The confirmation follows the reply by about a second. A node that dies in that time may not have
-/// got the reply to its client, or may have failed the commands with which the client claims the job.
+/// got the reply to its client, or may have failed the commands with which the client claims the
+/// job.
 final class Deliveries: @unchecked Sendable {
   private struct Pending {
     let delivery: Delivery

@@ -15,7 +15,7 @@ final class Subscription {
   let pattern: GlobPattern?
   fileprivate let stream: Subscriptions.Stream
   fileprivate weak var session: RedisSession?
-  /// Earlier messages were published before the subscription, although the feed may still have them.
+  /// Earlier messages were published before the subscription, but the feed may still have them.
   fileprivate let start: [PartitionID: LogIndex]
 
   fileprivate init(

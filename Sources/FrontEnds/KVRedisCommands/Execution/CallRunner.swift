@@ -1,12 +1,12 @@
 internal import KVBase
-package import KVCommand
+internal import KVCommand
 internal import KVRESP
 
 /// Executes the calls of one `RedisJob`, and builds its entry.
 ///
 /// A *unit* is a command, a script or a transaction. A unit that does not fit in the entry is
 /// rolled back. It fails if the entry was empty, and otherwise waits for the next job.
-package struct CallRunner {
+struct CallRunner {
   /// A job starts no further unit beyond this size of its entry, its replies or its work.
   private static var entryBytes: Int { 1 << 20 }
   private static var replyBytes: Int { 4 << 20 }
@@ -29,7 +29,7 @@ package struct CallRunner {
   private var output = ByteWriter()
   private var isRecorded = false
 
-  package init(_ dataset: Dataset) { self.dataset = dataset }
+  init(_ dataset: Dataset) { self.dataset = dataset }
 
   private var isEntryEmpty: Bool { dataset.effectBytes == 0 && recorded.isEmpty }
 
@@ -39,7 +39,7 @@ package struct CallRunner {
   }
 
   /// `answers` has the result of each call that must not run.
-  package mutating func run(_ calls: [RedisCall], answers: [CommandResult?]) throws(ReadFailure)
+  mutating func run(_ calls: [RedisCall], answers: [CommandResult?]) throws(ReadFailure)
     -> RedisJob.Outcome
   {
     var outcome = RedisJob.Outcome()

@@ -9,7 +9,7 @@ internal import KVCommand
 struct HeldElements {
   /// The time after which an element without a confirmation returns to its key.
   private static var milliseconds: UInt64 { 30_000 }
-  /// Maximum number of holds that one job returns, and their size. The others wait for the next job.
+  /// Maximum number and size of the holds that one job returns. The others wait for the next job.
   private static var returnsPerJob: Int { 256 }
   private static var returnedBytes: Int { 256 << 10 }
 

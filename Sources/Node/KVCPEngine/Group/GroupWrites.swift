@@ -57,18 +57,12 @@ struct GroupWrites: Sendable {
   }
 
   @inline(never) private mutating func submitBesideRedis(
-    _ command: Bytes, from caller: Caller, mayDefer: Bool = true, to replica: inout RaftReplica,
-    in turn: inout CPTurn, _ outputs: inout NodeOutputs
+    _ command: Bytes, from caller: Caller, to replica: inout RaftReplica, in turn: inout CPTurn,
+    _ outputs: inout NodeOutputs
   ) {
-    let conflicts =
-      (try? Command(decoding: command)).map { redis.conflict(with: $0.body) } == .write
-    guard conflicts, mayDefer, redis.isBusy || !deferred.isEmpty,
+    guard redis.isBusy || !deferred.isEmpty, conflictsWithRedis(command),
       !CPEngineFault.writeOvertakesRedisJob.isPlanted
-    else {
-      let isProposed = propose(command, from: caller, to: &replica, in: &turn, &outputs)
-      if isProposed, conflicts { redis.waitUntilApplied(replica.raft.lastIndex) }
-      return
-    }
+    else { return proposeBesideRedis(command, from: caller, to: &replica, in: &turn, &outputs) }
     let uncommitted = turn.shared.uncommitted
     guard
       deferred.count < CPLimits.heldWrites && !uncommitted.isFull
@@ -80,6 +74,18 @@ struct GroupWrites: Sendable {
     deferred.append(.command(command, caller))
     deferredBytes += command.count
     countUncommitted(replica.raft.unappliedBytes, in: &turn)
+  }
+
+  private mutating func proposeBesideRedis(
+    _ command: Bytes, from caller: Caller, to replica: inout RaftReplica, in turn: inout CPTurn,
+    _ outputs: inout NodeOutputs
+  ) {
+    let isProposed = propose(command, from: caller, to: &replica, in: &turn, &outputs)
+    if isProposed, conflictsWithRedis(command) { redis.waitUntilApplied(replica.raft.lastIndex) }
+  }
+
+  private func conflictsWithRedis(_ command: Bytes) -> Bool {
+    (try? Command(decoding: command)).map { redis.conflict(with: $0.body) } == .write
   }
 
   /// Ends the hold, and proposes the commands that waited for it.
@@ -222,7 +228,7 @@ struct GroupWrites: Sendable {
     for next in due {
       switch next {
       case .command(let command, let caller):
-        submitBesideRedis(command, from: caller, mayDefer: false, to: &replica, in: &turn, &outputs)
+        proposeBesideRedis(command, from: caller, to: &replica, in: &turn, &outputs)
       case .internal(let body):
         _ = proposeInternal(body, mayDefer: false, to: &replica, now: turn.now)
       }

@@ -14,7 +14,7 @@ internal import KVWire
 ///
 /// - While calls are waiting or running, other writers of their databases wait for the end of the
 ///   next job (`isBusy`).
-/// - No job starts before the entries of those writers and of earlier terms are applied (`barrier`).
+/// - Jobs wait until the entries of those writers and of earlier terms are applied (`barrier`).
 /// - An expiry waits only for a running job. A later job has a later time, so it treats everything
 ///   that the expiry deletes as absent.
 struct RedisExecutor: Sendable {

@@ -123,8 +123,9 @@ struct SessionTable {
     return .execute(position: position)
   }
 
-  /// Returns the result of a Redis call that the leader must not execute. Unlike `admit`, it changes
-  /// nothing. It refuses a client from the future, so that `admit` need not refuse the call's entry.
+  /// Returns the result of a Redis call that the leader must not execute. Unlike `admit`, it
+  /// changes nothing. It refuses a client from the future, so that `admit` need not refuse the
+  /// call's entry.
   func answer(to call: RedisCall, logTimeMilliseconds logTime: UInt64, wallMilliseconds: UInt64)
     -> CommandResult?
   {

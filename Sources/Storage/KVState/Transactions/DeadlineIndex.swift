@@ -93,7 +93,7 @@ extension DeadlineRow {
 }
 
 extension KeyspaceID {
-  /// The start of the keys of this user keyspace's leases, idempotency keys, history and Redis rows.
+  /// The key prefixes of this user keyspace's leases, idempotency keys, history and Redis rows.
   var rowPrefix: Bytes {
     var writer = ByteWriter(capacity: 4)
     writer.append(rawValue)
