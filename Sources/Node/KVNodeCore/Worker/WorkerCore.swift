@@ -121,10 +121,7 @@ struct WorkerCore: Sendable {
         outputs.fail(caller, router.notReplica(of: group))
       }
     case .engine(let group, var cpRequest):
-      if case .redis(var redis) = cpRequest {
-        redis.call.isWatchedNatively = watchRouter.isWatched(redis.call.keyspace, now: now.instant)
-        cpRequest = .redis(redis)
-      }
+      noteNativeWatchers(in: &cpRequest, now: now.instant)
       (arrival.mode, arrival.group, arrival.level) = (.cp, group, arrival.level ?? .linearizable)
       var version = ClusterVersion.first
       if arrival.operation == .admin, request.method == .backup { version = .second }
@@ -145,6 +142,12 @@ struct WorkerCore: Sendable {
       }
     }
     return nil
+  }
+
+  private mutating func noteNativeWatchers(in request: inout CPRequest, now: Instant) {
+    guard case .redis(var redis) = request else { return }
+    redis.call.isWatchedNatively = watchRouter.isWatched(redis.call.keyspace, now: now)
+    request = .redis(redis)
   }
 
   @inline(never) private mutating func openHistory(for arrival: RequestArrival) -> Bool {
