@@ -4,19 +4,25 @@
 struct UncommittedBytes: Sendable {
   private let limit: Int
   private var bytes = 0
+  /// The part of `bytes` that is in Redis calls.
+  private var callBytes = 0
 
   init(limit: Int) { self.limit = limit }
 
   var isFull: Bool { bytes >= limit }
+  /// If calls counted against their own entries, a full queue of calls would make every job fail.
+  var isFullWithoutCalls: Bool { bytes - callBytes >= limit }
   var isReserveFull: Bool { bytes - CPLimits.reservedBytes(above: limit) >= limit }
 
   /// One group's contribution to the total.
   struct Share: Sendable {
     private var bytes = 0
+    private var callBytes = 0
 
-    mutating func update(_ bytes: Int, in all: inout UncommittedBytes) {
-      all.bytes += bytes - self.bytes
-      self.bytes = bytes
+    mutating func update(_ otherBytes: Int, calls: Int, in all: inout UncommittedBytes) {
+      all.bytes += otherBytes + calls - bytes
+      all.callBytes += calls - callBytes
+      (bytes, callBytes) = (otherBytes + calls, calls)
     }
   }
 }

@@ -225,6 +225,7 @@ struct GroupWrites: Sendable {
     guard !deferred.isEmpty, !hold.isActive, !redis.isRunning else { return }
     let due = deferred
     (deferred, deferredBytes) = ([], 0)
+    countUncommitted(replica.raft.unappliedBytes, in: &turn)
     for next in due {
       switch next {
       case .command(let command, let caller):
@@ -246,7 +247,7 @@ struct GroupWrites: Sendable {
   /// Sets this group's share of the node's uncommitted bytes.
   mutating func countUncommitted(_ bytes: Int, in turn: inout CPTurn) {
     uncommitted.update(
-      bytes + hold.bytes + deferredBytes + redis.bytes, in: &turn.shared.uncommitted)
+      bytes + hold.bytes + deferredBytes, calls: redis.bytes, in: &turn.shared.uncommitted)
   }
 
   mutating func applied(

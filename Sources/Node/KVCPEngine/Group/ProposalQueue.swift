@@ -23,11 +23,11 @@ struct ProposalQueue: Sendable {
   /// Whether only the reserved part of the queue is left.
   private var isFull: Bool { pending.count >= CPLimits.pendingProposals }
 
-  /// Proposes a client's command or a Redis entry. Returns the failure if the command is rejected.
+  /// Proposes a client's command, or a Redis entry without a caller. Returns the failure if the
+  /// command is rejected.
   mutating func propose(
     _ command: Bytes, from caller: Caller?, usesReserve: Bool = false,
-    to replica: inout RaftReplica,
-    in turn: inout CPTurn
+    to replica: inout RaftReplica, in turn: inout CPTurn
   ) -> Failure? {
     let now = turn.now
     guard replica.isLeader else {
@@ -48,7 +48,9 @@ struct ProposalQueue: Sendable {
       guard !turn.status.isUnderPressure, !isFull else {
         return turn.status.overloaded("state store")
       }
-      guard !turn.shared.uncommitted.isFull else { return turn.status.overloaded("Raft log") }
+      let isLogFull =
+        caller == nil ? turn.shared.uncommitted.isFullWithoutCalls : turn.shared.uncommitted.isFull
+      guard !isLogFull else { return turn.status.overloaded("Raft log") }
     }
     do {
       let index = try replica.raft.propose(

@@ -90,6 +90,21 @@ import Testing
     #expect(try run("llen q") == [":1"])
   }
 
+  @Test func aCallDoesNotTakeTheMemoryOfItsOwnEntry() throws {
+    let small = try TestCluster(partitions: 1) { $0.memory.uncommittedBytes = 500 }
+    try small.run(milliseconds: 2000)
+    var push = call(["rpush q \(large)"])
+    if case .mutate(let command, _) = small.mutation(.endSession).body {
+      push.stamp = command.session
+    }
+    let reply = try small.askLeader(Request(.redis(push), group: group))
+    guard case .redis(let result)? = reply?.commandResult else {
+      Issue.record("unexpected reply \(String(describing: reply))")
+      return
+    }
+    #expect(lastLines(result) == [":1"])
+  }
+
   @Test func aRetryWhoseLargeReplyHasExpiredDoesNotRunAgain() throws {
     try run("rpush q \(large) second")
     let pop = call(["lpop q"])
