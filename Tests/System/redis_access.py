@@ -27,8 +27,8 @@ GRANTS = {
 # Before each command, app/b and app/c are absent. The key app/a has this value, and a time to live.
 SECRET = "7319"
 FUTURE = 4_000_000_000
-# The tables separate words by spaces and rows by commas, so the scripts have neither.
-READ_SCRIPT = "t={'get'}t[2]=KEYS[1]return(redis.call(unpack(t)))"
+# The tables use spaces, commas and semicolons as separators, so the scripts have none.
+READ_SCRIPT = "return(redis.call(('get:'..KEYS[1]):match'(.-):(.*)'))"
 WRITE_SCRIPT = READ_SCRIPT.replace("get", "incr")
 READ_DIGEST, WRITE_DIGEST = (sha1(s.encode()).hexdigest() for s in (READ_SCRIPT, WRITE_SCRIPT))
 KEY_COMMANDS = {

@@ -23,6 +23,7 @@ ENDLESS_MATCH = "string.find(('a'):rep(99), ('a*'):rep(30) .. 'b')"
 def cluster(programs, port):
     with Cluster(programs, port, is_secure=True, has_http=True, has_redis=True) as cluster:
         cluster.start_all().wait_balanced()
+        cluster.kvctl.run("keyspace", "create", "redis", "--pinned")
         yield cluster
 
 
@@ -66,15 +67,16 @@ def busy_interpreter(cluster: Cluster) -> tuple[int, int]:
     return found[0]
 
 
-def elections(cluster: Cluster) -> list[float]:
-    return [cluster.http(n, cluster.admin).metric("kv_raft_elections_total") for n in cluster.ids]
+def elections(cluster: Cluster, monitor) -> list[float]:
+    return [cluster.http(n, monitor).metric("kv_raft_elections_total") for n in cluster.ids]
 
 
 def test_a_stopped_script_changes_nothing_and_causes_no_election(cluster, owner):
+    monitor = cluster.add_user("watcher", "--role", "monitor")
     with cluster.redis(1, owner) as client:
         assert client.call("eval", "return 1", 0) == 1
         cluster.wait_balanced()
-        before = elections(cluster)
+        before = elections(cluster, monitor)
         for source, limit in (
             ("while true do end", "the script exceeded its"),
             (ENDLESS_MATCH, "time limit"),
@@ -87,7 +89,7 @@ def test_a_stopped_script_changes_nothing_and_causes_no_election(cluster, owner)
         os.kill(busy_interpreter(cluster)[1], signal.SIGKILL)
         assert client.read() == "ERR the Lua process ended with signal 9; nothing was changed"
         assert client.call("eval", "return redis.call('exists', 'written')", 0) == 0
-    assert elections(cluster) == before
+    assert elections(cluster, monitor) == before
 
 
 def test_a_script_has_only_its_users_grants(cluster, owner):

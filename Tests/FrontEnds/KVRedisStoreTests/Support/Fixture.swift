@@ -79,7 +79,7 @@ extension RESPValue {
     case .null: "null"
     case .nullArray: "aborted"
     case .array(let items): "[\(items.map(\.summary).joined(separator: " "))]"
-    case .map, .set, .verbatim: "\(self)"
+    case .map, .set, .verbatim, .boolean, .double, .encoded, .push: "\(self)"
     }
   }
 }

@@ -1,5 +1,6 @@
 import KVBase
 import KVCommand
+import KVNodeContract
 import KVState
 import KVWire
 import Testing
@@ -67,8 +68,8 @@ import Testing
   }
 
   private func lastIndex() throws -> LogIndex {
-    try #require(cluster.nodes[try #require(cluster.leader(of: group))].report(group, cluster.now))
-      .last
+    let leader = try #require(cluster.leader(of: group))
+    return try #require(cluster.nodes[leader].report(group, cluster.now)).last
   }
 
   private func fill(keys count: Int) throws {
