@@ -26,7 +26,7 @@ struct RedisConnectionTests {
     #expect(try await client.call("RESET", "CLIENT GETNAME") == ["+RESET", "$-1"])
   }
 
-  @Test(arguments: ["NOSUCH", "GET", "SELECT 1", "KEYS *", "MULTI", "AUTH token"])
+  @Test(arguments: ["NOSUCH", "GET", "SELECT 1", "FLUSHALL", "MULTI", "AUTH token"])
   func aRefusedCommandAbortsTheTransaction(command: String) async throws {
     let client = try RedisFixture().connect()
     let replies = try await client.call("MULTI", command, "SET a b", "EXEC", "EXEC")
