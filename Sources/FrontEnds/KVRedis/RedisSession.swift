@@ -122,7 +122,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     if blocking == nil { limitCurrentCall() } else { task?.cancel() }
   }
 
-  /// A pop with an unknown outcome is retried only while somebody can receive its element.
+  /// A pop with an unknown outcome is retried only while a client can receive its element.
   private func limitCurrentCall() {
     guard isBusy, let task else { return }
     Task(executorPreference: table.executor) {

@@ -16,6 +16,10 @@ package final class LuaEngine: ScriptEngine {
   /// The first script starts a process.
   package init() {}
 
+  /// Ends the idle processes and waits for them. They would also end with the node, but would then
+  /// remain as zombies in a container whose first process reaps none.
+  package func stop() { idle.withLock { $0.removeAll() } }
+
   package func digest(of bytes: Bytes) -> Bytes {
     var digest = [UInt8](repeating: 0, count: Int(SHA_DIGEST_LENGTH))
     _ = unsafe bytes.withUnsafeBytes { unsafe SHA1($0.baseAddress, $0.count, &digest) }

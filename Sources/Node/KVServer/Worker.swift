@@ -35,6 +35,7 @@ actor Worker {
   nonisolated let configuration: ServerConfiguration
   private let stores: OpenedStores
   private let reports: WriterThread<String>
+  private let lua = LuaEngine()
   private let onStop: @Sendable (String?) -> Void
 
   private var space = DiskSpace()
@@ -81,7 +82,7 @@ actor Worker {
       stores: NodeStores(
         log: stores.log, machines: stores.machines.value, apStates: stores.apStates.value),
       files: stores.directory, io: io, random: SeededRandom(seed: seed.next()),
-      reporting: reporter.reporting, jobs: JobRunner(scripts: LuaEngine()))
+      reporting: reporter.reporting, jobs: JobRunner(scripts: lua))
     self.io = io
     let file = FeedFile(stores.directory.path, configuration.node)
     if let notice = driver.withCore({ core, _ in file.load(into: &core) }) {
@@ -340,10 +341,11 @@ actor Worker {
     let feed = problem == nil ? driver.withCore { core, _ in feedFile.contents(core) } : nil
     // Use a separate thread, because joining threads blocks and the event loop must keep running to
     // close its connections.
-    _ = NamedThread(name: "kv-stop") { [loop, reports, spans, auditLog, onStop] in
+    _ = NamedThread(name: "kv-stop") { [loop, reports, spans, auditLog, lua, onStop] in
       machines.value.store.cancelCompactions()
       logThread?.stop()
       threads.stop()
+      lua.stop()
       events?.stop()
       auditLog.stop()
       if problem == nil || history.fencedBecause != nil {

@@ -46,7 +46,7 @@ final class BlockedClients {
   /// The oldest waiter of each key tries again at this interval. That covers a feed that has failed
   /// or is over the limit, and it returns unconfirmed elements.
   private static var renewal: TimeAmount { .seconds(1) }
-  /// A feed ends when nobody has slept on its key for this long.
+  /// A feed ends when no client has slept on its key for this long.
   private static var linger: TimeAmount { .seconds(5) }
 
   private let frontEnd: FrontEnd
