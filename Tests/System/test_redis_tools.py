@@ -257,6 +257,16 @@ def test_backup(running, client, port, size):
         assert contents(restored) == expected | added
 
 
+def test_a_restored_database_counts_its_strings_again(programs, port, tmp_path):
+    with Cluster(programs, port + 60, size=1, partitions=2, has_redis=True) as cluster:
+        cluster.start_all().wait_ready()
+        send(cluster.enter_context(cluster.redis()), *(("SET", n, n) for n in range(50)))
+        cluster.kvctl.run("backup", "create", backup := tmp_path / "backup")
+    with Cluster(programs, port + 60, size=1, partitions=2, has_redis=True) as cluster:
+        cluster.start_all().wait_until(lambda: cluster.kvctl.run("backup", "restore", backup))
+        assert cluster.enter_context(cluster.redis()).call("DBSIZE") == 50
+
+
 def test_figures(running, client):
     def counts() -> tuple[int, str]:
         return client.call("DBSIZE"), info(client, "keyspace").get("db0", "").split(",avg_ttl")[0]

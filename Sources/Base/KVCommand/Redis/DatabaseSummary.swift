@@ -13,6 +13,9 @@ package struct DatabaseSummary: Hashable, Sendable {
 
   package init() {}
 
+  /// Whether the database has never had a collection or a stored script.
+  package var hasOnlyStrings: Bool { nextCollection == RedisRow.firstCollection }
+
   /// Counts a change of `key`. Each deadline is `nil` for an absent key, and 0 for a permanent one.
   package mutating func replace(_ key: Bytes, deadline old: UInt64?, by new: UInt64?) {
     if let uncounted, key >= uncounted { return }

@@ -301,6 +301,10 @@ package final class Dataset {
 
   private func store(_ write: consuming RedisWrites.Write) throws(CommandError) {
     let bytes = write.record?.value.count ?? 0
+    // A small collection needs no ID, but `DatabaseSummary.hasOnlyStrings` must become false.
+    if write.isRow || write.record?.isCollection == true {
+      entry.nextCollection = max(entry.nextCollection, RedisRow.firstCollection + 1)
+    }
     if let at = entry.writes.position(of: write.name, isRow: write.isRow) {
       let old = entry.writes.all[at]
       unit.journal.willReplace(old, at: at)

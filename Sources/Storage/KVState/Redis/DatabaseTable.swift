@@ -59,7 +59,7 @@ struct DatabaseTable {
 
   /// Adopts a checked row of a snapshot or a backup, if it is a summary.
   mutating func load(_ row: BackupPage.Row, _ record: Record) {
-    guard row.keyspace == .redis, row.key == row.owner.redisRow(RedisRow.summary) else { return }
+    guard row.isSummary else { return }
     self[row.owner] = try? GroupState.decode(record.value, DatabaseSummary.init(from:))
   }
 }
@@ -92,6 +92,14 @@ extension KeyspaceID {
 }
 
 extension BackupPage.Row {
+  var isSummaryOfStrings: Bool {
+    guard isSummary, let record = try? checkedRecord() else { return false }
+    return (try? GroupState.decode(record.value, DatabaseSummary.init(from:)))?.hasOnlyStrings
+      ?? false
+  }
+
+  fileprivate var isSummary: Bool { keyspace == .redis && key == owner.redisRow(RedisRow.summary) }
+
   /// Throws if the apply rules could not process this row of the keyspace `redis`.
   func checkRedisRow(_ record: Record) throws(WireError) {
     guard key.count > 4, !owner.isInternal, let kind = RedisRow.kind(of: key[4..<key.count]),

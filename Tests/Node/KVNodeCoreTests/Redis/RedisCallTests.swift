@@ -155,6 +155,20 @@ import Testing
     #expect(try rows(.page) == ofOneList)
   }
 
+  /// The summary makes a backup need cluster version 3, without which a head would be misread.
+  @Test func aBackupHasTheSummaryOnlyAfterACollection() throws {
+    func summaries() throws -> Int {
+      let leader = try #require(cluster.leader(of: group))
+      let view = try #require(try cluster.nodes[leader].machines.beginBackup(of: group))
+      return try view.page(from: nil).0.rows.count { $0.keyspace == .redis }
+    }
+    try run("set k 1")
+    #expect(try rows(.summary) == [1])
+    #expect(try summaries() == 0)
+    try run("sadd small 1")
+    #expect(try summaries() == 1)
+  }
+
   @Test func nativeMutationsDoNotChangeAHead() throws {
     try run("hset k f v")
     for mutation in [KeyMutation.append(suffix: "x"), .add(delta: 1)] {
