@@ -157,10 +157,10 @@ import Testing
 
   /// The summary makes a backup need cluster version 3, without which a head would be misread.
   @Test func aBackupHasTheSummaryOnlyAfterACollection() throws {
-    func summaries() throws -> Int {
+    func summaries() throws -> Int? {
       let leader = try #require(cluster.leader(of: group))
-      let view = try #require(try cluster.nodes[leader].machines.beginBackup(of: group))
-      return try view.page(from: nil).0.rows.count { $0.keyspace == .redis }
+      let view = try cluster.nodes[leader].machines.beginBackup(of: group)
+      return try view?.page(from: nil).0.rows.count { $0.keyspace == .redis }
     }
     try run("set k 1")
     #expect(try rows(.summary) == [1])
