@@ -77,7 +77,8 @@ static int checked_unpack(lua_State *lua) {
 // BitOp overflows a buffer if the number of digits is INT_MIN (CVE-2024-31449).
 static int checked_tohex(lua_State *lua) {
   lua_Number digits = lua_tonumber(lua, 2);
-  if (digits < -8 || digits > 8) {
+  // This form also catches NaN, whose payload BitOp would read as the number.
+  if (!(digits >= -8 && digits <= 8)) {
     lua_pushinteger(lua, digits < 0 ? -8 : 8);
     lua_replace(lua, 2);
   }

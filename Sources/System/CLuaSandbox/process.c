@@ -131,6 +131,9 @@ static void report_exhausted_memory(void) { _exit(KV_LUA_EXIT_MEMORY); }
 __attribute__((constructor)) static void become_child(int count, char **arguments) {
   if (count != 1 || strcmp(arguments[0], child_name) != 0) return;
   prctl(PR_SET_NAME, child_name);
+  // glibc's first allocation calls getrandom(2), which the filter forbids.
+  void *volatile first_allocation = malloc(1);
+  free(first_allocation);
   bool is_confined = atexit(report_exhausted_memory) == 0 && prctl(PR_SET_DUMPABLE, 0) == 0 &&
                      setrlimit(RLIMIT_CORE, &(struct rlimit){0, 0}) == 0 && limit_memory() &&
                      die_with_parent() && kv_lua_install_filter();

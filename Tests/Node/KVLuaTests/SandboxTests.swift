@@ -33,6 +33,7 @@ import Testing
 
   @Test func knownOverflowsDoNotCrashTheInterpreter() {
     #expect(database.eval("return bit.tohex(65535, -2 ^ 31)") == "$8 0000FFFF")
+    #expect(database.eval("return bit.tohex(65535, 'nan(0x80000000)')") == "$8 0000ffff")
     #expect(database.eval("return unpack({1}, 0, 2 ^ 31 - 1)").contains("too many results"))
   }
 
