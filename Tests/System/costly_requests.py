@@ -7,6 +7,7 @@ values of 1 MiB under `LARGE_KEYS`. So does the history keyspace `past`, with th
 import json
 from collections.abc import Callable
 from dataclasses import dataclass
+from hashlib import sha1
 from struct import pack
 
 from System.cluster import HTTP, REDIS
@@ -126,20 +127,22 @@ ROUTES = [
 
 
 def command(line: str) -> Case:
-    """The word KEY or VALUE grows to its limit."""
+    """The word KEY, OWN or VALUE grows to its limit. OWN is a key that only this command uses."""
     name, *rest = line.split()
-    return Case(
-        REDIS,
-        name,
-        MIB if "VALUE" in rest else KEY,
-        lambda n: encode(name, *(b"k" * n if word in ("KEY", "VALUE") else word for word in rest)),
-    )
+
+    def build(size: int) -> bytes:
+        grown = {"KEY": b"k" * size, "VALUE": b"k" * size, "OWN": name.ljust(size, "-")}
+        setup = encode("script", "load", SCRIPT) if DIGEST in rest else b""
+        return setup + encode(name, *(grown.get(word, word) for word in rest))
+
+    return Case(REDIS, name, MIB if "VALUE" in rest else KEY, build)
 
 
 def with_keys(name: str, limit: int, value: bytes = b"") -> Case:
     def build(count: int) -> bytes:
         words = [word for n in range(count) for word in (b"%04000d" % n, value) if word]
-        return encode(name, *([count] if name == "msetex" else []), *words)
+        setup = encode("del", *words[::2]) if name == "msetnx" else b""
+        return setup + encode(name, *([count] if name == "msetex" else []), *words)
 
     return Case(REDIS, name, limit, build)
 
@@ -179,22 +182,52 @@ KEY_COMMANDS = """
     delifeq KEY x, set w VALUE GET, setex w 9999 VALUE, psetex w 9999999 VALUE, setnx w VALUE,
     getset w VALUE
 """
+SCRIPT = "return(redis.call('strlen',KEYS[1]))"
+DIGEST = sha1(SCRIPT.encode()).hexdigest()
+# These commands get their largest key or element. Tests/Benchmarks measures large collections.
+COLLECTION_COMMANDS = f"""
+    bitcount KEY; bitfield OWN set u4 8388600 1; bitfield_ro KEY get u4 0; bitop not OWN big0;
+    bitpos KEY 1; getbit KEY 0; setbit OWN 8388607 1; hdel OWN f; hexists OWN f; hget OWN f;
+    hgetall OWN; hgetdel OWN fields 1 f; hincrby OWN f 1; hincrbyfloat OWN f 1; hkeys OWN; hlen OWN;
+    hmget OWN f; hmset h f VALUE; hrandfield OWN; hscan OWN 0; hset h VALUE v; hsetnx h g VALUE;
+    hstrlen OWN f; hvals OWN; blmove OWN OWN left left 0.001; blmpop 0.001 1 OWN left;
+    blpop OWN 0.001; brpop OWN 0.001; brpoplpush OWN OWN 0.001; lindex OWN 0;
+    linsert OWN before p e; llen OWN; lmove OWN OWN left left; lmpop 1 OWN left; lpop OWN;
+    lpos l VALUE; lpush l VALUE; lpushx OWN e; lrange OWN 0 -1; lrem OWN 0 e; lset OWN 0 e;
+    ltrim OWN 0 1; rpop OWN; rpoplpush OWN OWN; rpush OWN e; rpushx OWN e; sadd s VALUE; scard OWN;
+    sdiff OWN; sdiffstore OWN OWN; sinter OWN; sintercard 1 OWN; sinterstore OWN OWN;
+    sismember s VALUE; smembers OWN; smismember OWN m; smove OWN OWN m; spop OWN; srandmember OWN;
+    srem s VALUE; sscan OWN 0; sunion OWN; sunionstore OWN OWN; xadd OWN * f v; xdel OWN 1;
+    xlen OWN; xrange OWN - +; xread streams OWN 0; xrevrange OWN + -; xtrim OWN maxlen 1;
+    bzmpop 0.001 1 OWN min; bzpopmax OWN 0.001; bzpopmin OWN 0.001; zadd z 1 VALUE; zcard OWN;
+    zcount OWN 0 1; zdiff 1 OWN; zdiffstore OWN 1 OWN; zincrby z 1 VALUE; zinter 1 OWN;
+    zintercard 1 OWN; zinterstore OWN 1 OWN; zlexcount OWN - +; zmpop 1 OWN min; zmscore OWN m;
+    zpopmax OWN; zpopmin OWN; zrandmember OWN; zrange OWN 0 1; zrangebylex OWN - +;
+    zrangebyscore OWN 0 1; zrangestore OWN OWN 0 1; zrank z VALUE; zrem z VALUE;
+    zremrangebylex OWN - +; zremrangebyrank OWN 0 1; zremrangebyscore OWN 0 1; zrevrange OWN 0 1;
+    zrevrangebylex OWN + -; zrevrangebyscore OWN 1 0; zrevrank OWN m; zscan OWN 0; zscore OWN m;
+    zunion 1 OWN; zunionstore OWN 1 OWN; eval {SCRIPT} 1 KEY;
+    eval_ro {SCRIPT} 1 KEY; evalsha {DIGEST} 1 KEY; evalsha_ro {DIGEST} 1 KEY; publish c VALUE;
+    subscribe OWN; psubscribe OWN
+"""
 WITHOUT_LARGE_INPUT = """
     dbsize, flushall, flushdb, randomkey, auth, client setinfo, command info, config get, discard,
-    hello, multi, reset, select, time, unwatch, wait
+    hello, multi, pubsub numpat, reset, select, time, unwatch, wait
 """
 COMMANDS = [
-    *map(command, KEY_COMMANDS.split(",")),
+    *map(command, KEY_COMMANDS.split(",") + COLLECTION_COMMANDS.split(";")),
     Case(REDIS, "append", MIB, lambda n: encode("del", "w") + encode("append", "w", b"k" * n)),
     Case(REDIS, "setrange", MIB - 1, lambda n: encode("setrange", "w", n, "x")),
-    *(with_keys(name, 1024) for name in ("mget", "exists", "touch")),
+    *(with_keys(name, 1031) for name in ("mget", "exists", "touch", "del", "unlink")),
     Case(REDIS, "mget values", 8, lambda n: encode("mget", *["big0"] * n)),
-    *(with_keys(name, 128) for name in ("del", "unlink", "watch")),
-    *(with_keys(name, 128, b"v" * 8000) for name in ("mset", "msetex", "msetnx")),
-    Case(REDIS, "exec", 8, exec_of),
+    with_keys("watch", 1024),
+    *(with_keys(name, 32, b"v" * 100_000) for name in ("mset", "msetex", "msetnx")),
+    Case(REDIS, "script", MIB, lambda n: encode("script", "load", b"-" * n)),
+    Case(REDIS, "exec", 9, exec_of),
     *(with_text(line, needs_grant=True) for line in ("keys", "scan 0 COUNT 1024 MATCH")),
     *(with_text(line, needs_grant=False) for line in ("echo", "ping")),
     *(with_arguments(name, is_invalid=False) for name in ("info", "quit")),
+    *(with_arguments(name, is_invalid=False) for name in ("unsubscribe", "punsubscribe")),
     *map(with_arguments, WITHOUT_LARGE_INPUT.split(",")),
 ]
 
@@ -244,6 +277,13 @@ def history_reads(count: int) -> bytes:
     return method(0x107, pack(">I", 4), b"\0", outer)
 
 
+def redis_transaction(count: int) -> bytes:
+    """One read, after a check of `count` watched keys."""
+    watched = listed([short(b"%04000d" % n) + bytes(8) for n in range(count)])
+    head = NO_SESSION + pack(">?IB?", False, 2, 1, False)
+    return method(0x108, head, watched, listed([sized(b"strlen"), sized(b"big0")]), group=1)
+
+
 def padded(name: str, number: int) -> Case:
     """An administrative request that fills a frame."""
 
@@ -266,6 +306,7 @@ METHODS = [
     Case(NATIVE, "readTransaction", 3, lambda n: method(0x105, reads(n))),
     Case(NATIVE, "readHistory", 64, history_reads),
     Case(NATIVE, "watch", KEY, watch),
+    Case(NATIVE, "redis", 1024, redis_transaction),
     *(padded(name, number) for number, name in enumerate(ADMINISTRATION.split(), 0x201)),
 ]
 
