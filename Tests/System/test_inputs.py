@@ -85,7 +85,7 @@ def test_exec_stops_at_the_limit_of_a_transaction(cluster):
     def run_exec():
         with cluster.redis() as redis:
             writes = [f"SETRANGE m{number} {MIB - 1} x" for number in range(128)]
-            assert "values too large" in redis.pipeline("MULTI", *writes, "EXEC")[-1]
+            assert "too many changes" in redis.pipeline("MULTI", *writes, "EXEC")[-1]
 
     assert growth_mib(cluster, run_exec) < 64
 

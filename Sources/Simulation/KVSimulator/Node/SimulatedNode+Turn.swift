@@ -223,8 +223,10 @@ extension SimulatedNode {
   private func willRun(_ job: RedisJob, now: Now) {
     state.machines.store.missesMemory = random.chance(1, in: 2)
     let groups = process.withCore { $0.measurements(now: now).report.groups } ?? []
+    // The driver derives the same time, because applies do not change it within a term.
+    guard let context = try? state.machines.begin(job, isInline: true)?.context else { return }
     for replica in groups where replica.group == job.group && replica.role == .leader {
-      world.observer.redis.started(job, on: replica)
+      world.observer.redis.started(job, at: context.elapsedMilliseconds, on: replica)
     }
   }
 

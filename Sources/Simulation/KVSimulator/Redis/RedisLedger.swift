@@ -42,8 +42,7 @@ struct RedisLedger {
   /// The calls that have ended without an effect, as far as their clients know.
   private var closed: Set<UInt64> = []
 
-  mutating func started(_ job: RedisJob, on leader: NodeReport.Group) {
-    let time = job.context.elapsedMilliseconds
+  mutating func started(_ job: RedisJob, at time: UInt64, on leader: NodeReport.Group) {
     jobs[leader.term, default: []].append(Job(after: leader.last, time: time, calls: job.calls))
     for call in job.calls { times[call.fingerprint, default: []].append(time) }
   }
