@@ -231,6 +231,7 @@ def check_connections(cluster: Cluster, users: Users, invalid: dict[str, Credent
     # No sample has a key to which these users have access.
     lines = (ROOT / "Tests/Golden/requests.txt").read_text().splitlines()[1:]
     samples = {name: bytes.fromhex(text) for name, text in map(str.split, lines)}
+    redis_call = samples.pop("redis")
     # Head, size and the list of leases need any grant, and a lease's grant and renewal need any
     # write grant. They then get status 3, because the keyspace has no history.
     for user, kinds in ((users.reader, (1, 2, 10)), (users.writer, (1, 2, 6, 7, 10))):
@@ -241,7 +242,19 @@ def check_connections(cluster: Cluster, users: Users, invalid: dict[str, Credent
                 response = link.call(request).data
                 expected = permitted.get(name, PERMISSION_DENIED)
                 assert response[0] == expected, f"the request '{name}' got {response!r}"
+        seconds_until(partial(is_denied_by_leader, cluster, user, redis_call), "NOPERM")
     print(f"{len(cases)} refused connections, and {len(samples)} requests of 2 users")
+
+
+def is_denied_by_leader(cluster: Cluster, user: Credentials, call: bytes) -> bool:
+    """Any grant in the keyspace admits a Redis call, whose keys the leader checks as it runs."""
+    responses = []
+    for node in cluster.ids:
+        with Link(cluster.port(node), user) as link:
+            responses.append(link.greeted().call(call).data)
+    executed = [response for response in responses if response[0] == 0]
+    assert all(b"NOPERM" in response for response in executed), executed
+    return bool(executed)
 
 
 def check_audit_log(cluster: Cluster) -> None:
