@@ -48,7 +48,7 @@ struct ReferenceDatabase {
   mutating func returnOverdueElements() -> Int {
     let overdue = holds.prefix { $0.deadline <= now }
     holds.removeFirst(overdue.count)
-    for hold in overdue { _ = runOnList(["LPUSH", hold.key, hold.element]) }
+    for hold in overdue.reversed() { _ = runOnList(["LPUSH", hold.key, hold.element]) }
     return overdue.count
   }
 
