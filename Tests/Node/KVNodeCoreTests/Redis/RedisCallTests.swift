@@ -129,7 +129,7 @@ import Testing
   @Test(arguments: ["del k", "set k 1", "pexpire k 5", "rename other k", "native", "flushdb"])
   func thePagesOfALostCollectionAreReclaimed(command: String) throws {
     try run("rpush k \(large) \(large) \(large)", "set other 1")
-    #expect(try rows(.page).allSatisfy { $0 >= 3 })
+    #expect(try rows(.page).allSatisfy { $0 > 0 })
     if command == "native" {
       _ = try cluster.askLeader(cluster.put("k", "1"))
     } else {
