@@ -239,13 +239,20 @@ def test_native_tools_recognize_collections(running, client):
     assert exported == {"c": "text", "d": base64.b64encode(LIKE_A_HEAD).decode()}
 
 
-def test_backup(running, client, port, size):
+@pytest.mark.parametrize("way", ["backup", "recover"])
+def test_backup(running, client, port, size, way):
     script = b"return redis.call('LLEN', KEYS[1])"
     fill(client, size)
     send(client, ("SCRIPT", "LOAD", script))
-    expected, backup = contents(client), running.folder / "backup"
+    expected, backup = contents(client), running.folder / way
     running.kvctl.run("verify")
-    running.kvctl.run("backup", "create", backup)
+    if way == "backup":
+        running.kvctl.run("backup", "create", backup)
+    else:
+        running.stop_node(3)
+        flags = ("--from", running.data(3), "--backup", backup, "--backup-only", "--yes")
+        processes.run(running.programs / "kvnode", "recover", *flags)
+        running.start_node(3)
     with Cluster(running.programs, port + 60, size=1, partitions=2, has_redis=True) as cluster:
         cluster.start_all().wait_until(lambda: cluster.kvctl.run("backup", "restore", backup))
         restored = cluster.enter_context(cluster.redis())

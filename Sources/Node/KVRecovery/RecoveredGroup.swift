@@ -40,7 +40,7 @@ struct RecoveredGroup<Store: StateStore> {
 
   /// Returns the user keyspaces that have records, with one seek for each.
   func keyspaces() throws(StorageError) -> [KeyspaceID] {
-    let (view, end) = (try store.makeView(), key.records(of: .history).from)
+    let (view, end) = (try store.makeView(), key.records(of: .firstInternal).from)
     var found: [KeyspaceID] = []
     var from = key.start(of: .record)
     while from < end {

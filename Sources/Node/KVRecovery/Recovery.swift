@@ -164,7 +164,8 @@ package final class Recovery<Store: StateStore, Log: LogStore> {
           while keyspace == .history, lost.first.map({ $0.keyspace < row.owner }) == true {
             try cp.append(lost.removeFirst().row)
           }
-          guard row.owner.isInternal || map.keyspace(row.owner) != nil else { return }
+          guard row.owner.isInternal || map.keyspace(row.owner) != nil, !row.isOmittedFromBackups
+          else { return }
           try cp.append(row)
           if keyspace == .idempotencyKeys || keyspace == .redis {
             manifest.map.raise(to: row.requiredVersion)

@@ -92,7 +92,13 @@ extension KeyspaceID {
 }
 
 extension BackupPage.Row {
-  var isSummaryOfStrings: Bool {
+  /// Whether backups leave the row out. No session outlives a restore, so nothing would read a
+  /// stored reply, and a restored database counts its strings again. Release 0.3.0 can thus read the
+  /// backup of a database that has only ever had strings.
+  package var isOmittedFromBackups: Bool {
+    let target = deadlineRow?.target ?? KeyName(keyspace, key)
+    guard target.keyspace == .redis, target.key.count > 4 else { return false }
+    if RedisRow.kind(of: target.key[4..<target.key.count]) == .reply { return true }
     guard isSummary, let record = try? checkedRecord() else { return false }
     return (try? GroupState.decode(record.value, DatabaseSummary.init(from:)))?.hasOnlyStrings
       ?? false

@@ -40,8 +40,7 @@ package struct BackupView<View: StateView> {
       let row = BackupPage.Row(
         keyspace: KeyspaceID(suffix.load(UInt32.self, at: 1)), key: suffix[5..<suffix.count],
         value: value)
-      // A restored database counts its strings again, and release 0.3.0 can read such a backup.
-      if row.isSummaryOfStrings { return true }
+      if row.isOmittedFromBackups { return true }
       if page.hasRoom(for: row) { page.append(row) } else { next = KeyName(row.keyspace, row.key) }
       return next == nil
     }
