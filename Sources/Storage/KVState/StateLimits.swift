@@ -10,7 +10,8 @@ package enum StateLimits {
   /// fetched per group at a time, and the bytes after which a read job stops. The rest follow.
   package static var applyLookups: Int { 64 }
   package static var applyLookupBytes: Int { 256 << 10 }
-  /// Bytes of values after which a transaction or an expiry moves to a read thread.
+  /// The records, and the bytes of their values, after which an entry moves to a read thread.
+  static var inlineReads: Int { 2048 }
   static var inlineReadBytes: Int { 2 << 20 }
   /// Maximum groups that fetch records from disk at once, and total bytes fetched. Others wait.
   package static var applyLookupGroups: Int { 8 }

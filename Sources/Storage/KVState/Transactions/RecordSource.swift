@@ -6,7 +6,7 @@ internal import KVSaga
 enum Interruption: Error {
   /// A record is not in memory.
   case needsRow
-  /// The work is too slow for the event loop, because it scans a range or reads many bytes.
+  /// The work is too slow for the event loop, because it scans a range or reads too much.
   case needsView
   case storage(StorageError)
   /// The transaction has no effect and returns this result.
@@ -27,6 +27,7 @@ struct RecordSource<Store: StateStore> {
   var reader = BatchReader()
   /// The size of the values that `record` has returned.
   private(set) var valueBytes = 0
+  private var reads = 0
 
   init(_ stateKey: StateKey, _ origin: Origin) {
     self.stateKey = stateKey
@@ -34,9 +35,12 @@ struct RecordSource<Store: StateStore> {
   }
 
   mutating func record(_ keyspace: KeyspaceID, _ key: Bytes) throws(Interruption) -> Record? {
-    if case .batch(_, _, .memory) = origin, valueBytes > StateLimits.inlineReadBytes {
+    if case .batch(_, _, .memory) = origin,
+      reads >= StateLimits.inlineReads || valueBytes > StateLimits.inlineReadBytes
+    {
       throw .needsView
     }
+    reads += 1
     let found: Record??
     do throws(StorageError) {
       switch origin {

@@ -156,14 +156,15 @@ import Testing
   }
 
   /// The summary makes a backup need cluster version 3, without which a head would be misread.
+  /// A stored reply and its deadline would have the same effect.
   @Test func aBackupHasTheSummaryOnlyAfterACollection() throws {
     func summaries() throws -> Int? {
       let leader = try #require(cluster.leader(of: group))
       let view = try cluster.nodes[leader].machines.beginBackup(of: group)
-      return try view?.page(from: nil).0.rows.count { $0.keyspace == .redis }
+      return try view?.page(from: nil).0.rows.count { $0.requiredVersion == .third }
     }
-    try run("set k 1")
-    #expect(try rows(.summary) == [1])
+    _ = try send(call(["set k \(large)", "getset k 1"], .transaction))
+    #expect(try rows(.summary) == [1] && rows(.reply) != [0])
     #expect(try summaries() == 0)
     try run("sadd small 1")
     #expect(try summaries() == 1)
@@ -223,6 +224,17 @@ import Testing
     #expect(try rows(.page) == [0])
     #expect(try watch(.changes, after: before)?.status == .tooOld)
     #expect(try watch(.messages, after: before)?.status == .ok)
+  }
+
+  /// Reading the old records of so many keys would keep a replica from answering heartbeats.
+  @Test func aLargeEntryReadsItsRecordsInTheBackground() throws {
+    let follower = cluster.nodes[(try #require(cluster.leader(of: group)) + 1) % 3]
+    follower.holdsLookups = true
+    for keys in [2000, 4000] {
+      try fill(keys: keys)
+      try cluster.run(milliseconds: 300)
+      #expect(follower.lookedUp.isEmpty == (keys == 2000))
+    }
   }
 
   @Test func onlySubscribersSeeMessages() throws {
