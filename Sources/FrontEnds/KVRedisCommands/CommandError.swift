@@ -28,7 +28,8 @@ package struct CommandError: Error, Hashable, Sendable {
   static let usedBySaga = Self("TRYAGAIN a saga is using the key; wait for the saga to end")
   static let readOnlyCall = Self("ERR a call without a client session cannot write")
   static let tooMuchWork = Self(
-    "ERR the command reads too much data; use a smaller range, or a command of the SCAN family")
+    "ERR the command or script needs too much work; use a smaller range, fewer calls, or a command"
+      + " of the SCAN family")
   static let writesTooLarge = Self(
     "ERR too many changes: one command, script or transaction can write"
       + " \(RedisCallLimits.writtenKeys) keys and \(RedisCallLimits.writtenBytes >> 10) KiB;"

@@ -18,6 +18,7 @@ package enum CommandTable {
     guard spec.arity < 0 ? arguments.count >= -spec.arity : arguments.count == spec.arity else {
       throw .arity(spec.name)
     }
+    if spec.name == "script" { try ScriptCommands.checkSubcommand(arguments) }
     return spec
   }
 

@@ -47,6 +47,25 @@ struct MemberTests {
     #expect(seen.filter { $0 < 200 }.sorted() == Array(0..<200))
   }
 
+  @Test func aScanDividesAFewLargeFields() {
+    let value = Bytes(String(repeating: "v", count: 32_000))
+    for field in 0..<128 { _ = database.run(["hset", "h", Bytes(String(field)), value]) }
+    var (cursor, pages) = ("0", [Int]())
+    repeat {
+      let reply = strings(database.run("hscan h \(cursor)"))
+      cursor = reply.first ?? "0"
+      pages.append(reply.count / 2)
+    } while cursor != "0"
+    #expect(pages.reduce(0, +) == 128 && pages.allSatisfy { $0 * value.count < 2 << 20 })
+  }
+
+  @Test func anIntersectionReadsEachPageOnce() {
+    add(0..<3000)
+    let reads = database.rowReads
+    #expect(database.run("sintercard 2 s s") == .integer(3000))
+    #expect(database.rowReads - reads == database.rows.count)
+  }
+
   @Test func randomPicksAreUniform() {
     add(0..<4)
     let repeated = strings(database.run("srandmember s -400"))

@@ -76,6 +76,11 @@ final class BlockingCommand {
           spec, ["xrevrange", key, "+", "-", "count", "1"], database: 0),
         let reply = await store.run([last], for: caller).first
       else { continue }
+      // `XREAD` itself reports a wrong type, after the errors of earlier streams.
+      guard reply.errorMessage?.hasPrefix("WRONGTYPE") != true else {
+        command.arguments[at] = "0-0"
+        continue
+      }
       guard case .encoded(let bytes) = reply, !reply.isError else { return (reply, nil) }
       // The lines are the lengths of two arrays, the length of the ID, and the ID.
       let lines = bytes[0..<min(bytes.count, 80)].array.split { $0 == 13 || $0 == 10 }

@@ -65,11 +65,11 @@ final class Subscriptions {
     let covered = arePatterns ? names.map { GlobPattern($0).literalPrefix } : names
     let readable = try await store.readablePrefixes(for: caller)
     var streams: [Stream] = []
-    for name in covered {
+    for (name, given) in zip(covered, names) {
       guard let prefix = readable.filter(name.hasPrefix).min() else {
         throw CommandError(
           "NOPERM permission denied: the user '\(caller.user.name)' may not read the channel"
-            + " '\(name.excerpt())'; 'kvctl whoami' lists the user's roles and grants")
+            + " '\(given.excerpt())'; 'kvctl whoami' lists the user's roles and grants")
       }
       streams.append(await started(prefix, for: caller))
     }

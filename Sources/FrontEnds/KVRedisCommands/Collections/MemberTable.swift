@@ -16,6 +16,8 @@ struct MemberTable {
   private static var hashBytes: Int { 6 }
   /// A scan returns all members of a table up to this size at once, as Valkey does.
   private static var smallCount: Int { 128 }
+  /// A scan ends beyond this size, so that its reply fits with any further member.
+  private static var scanBytes: Int { 1 << 20 }
   /// The memory that a collected member needs in addition to its bytes.
   static var entryOverhead: Int { 96 }
 
@@ -48,6 +50,11 @@ struct MemberTable {
       try dataset.delete(key)
       return
     }
+    // The pages would exceed the limit too, but only after seconds of work.
+    let copies = kind == .zset ? 2 : 1
+    let bytes = entries.reduce(0) { $0 + hashBytes + copies * ($1.member.count + $1.value.count) }
+    guard bytes <= RedisCallLimits.writtenBytes
+    else { throw dataset.interrupt(.tooLarge(.writesTooLarge)) }
     try dataset.chargeSorting(entries.lazy.map(\.member))
     let stored = StoredCollection(key, kind, in: dataset)
     // Insertion in key order fills the pages.
@@ -104,16 +111,18 @@ struct MemberTable {
     let start = try stored.tree.rank(of: Self.hashed(Bytes(), position: cursor)).rank
     let limit = count <= Self.smallCount ? count : limit
     var (entries, last, next) = ([Entry](), cursor, UInt64.zero)
+    var bytes = 0
     try visit(from: start) { entry throws(CommandError) in
       let position = Self.position(of: entry.member)
       // A cursor cannot point between members with equal hashes.
-      guard entries.count < limit || position == last else {
+      guard entries.count < limit && bytes < Self.scanBytes || position == last else {
         next = position
         return false
       }
       try hold(entry)
       entries.append(entry)
       last = position
+      bytes += Self.entryOverhead + entry.member.count + entry.value.count
       return true
     }
     return (entries, next)

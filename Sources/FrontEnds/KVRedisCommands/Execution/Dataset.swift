@@ -23,6 +23,9 @@ package final class Dataset {
   private static var inlineWork: Int { 4 << 20 }
   /// Maximum bytes that one command reads and collects.
   private static var memoryLimit: Int { 64 << 20 }
+  /// A job keeps this many stored pages of up to `nodeBytes`, which its searches pass repeatedly.
+  private static var cachedNodes: Int { 16_384 }
+  private static var nodeBytes: Int { 1024 }
 
   let context: RedisJob.Context
   let reader: any DatabaseReader
@@ -43,6 +46,7 @@ package final class Dataset {
   private var command = (journal: WriteJournal(), memory: 0)
   /// Counts the writes and messages that have not been rolled back.
   private var changes = 0
+  private var nodes: [Bytes: Bytes] = [:]
 
   package init(
     _ reader: any DatabaseReader, _ context: RedisJob.Context, scripts: (any ScriptEngine)?
@@ -112,6 +116,9 @@ package final class Dataset {
   }
 
   // MARK: Limits
+
+  /// A read in the background cannot use the record cache.
+  private var readWork: Int { context.isInline ? 512 : 4096 }
 
   /// Counts work whose size the arguments and the rows that are read do not bound.
   func charge(_ bytes: Int) throws(CommandError) {
@@ -238,7 +245,7 @@ package final class Dataset {
   func current(_ key: Bytes) throws(CommandError) -> Record? {
     if let written = unapplied(key, isRow: false) { return live(key, written) }
     let record = try read { () throws(ReadFailure) in try reader.record(key) }
-    try charge(512 + (record?.value.count ?? 0))
+    try charge(readWork + (record?.value.count ?? 0))
     return live(key, record)
   }
 
@@ -264,8 +271,14 @@ package final class Dataset {
       try charge(256)
       return written?.value
     }
+    if let page = nodes[name] {
+      try charge(256 + page.count)
+      return page
+    }
     let page = try read { () throws(ReadFailure) in try reader.row(name) }
-    try charge(512 + (page?.count ?? 0))
+    try charge(readWork + (page?.count ?? 0))
+    if nodes.count >= Self.cachedNodes { nodes.removeAll(keepingCapacity: true) }
+    if let page, page.count <= Self.nodeBytes { nodes[name] = page.detached() }
     return page
   }
 

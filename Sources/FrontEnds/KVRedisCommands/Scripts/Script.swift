@@ -9,6 +9,9 @@ struct Script {
     "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys",
   ]
 
+  /// The node's work for the two messages of a call, which the script's CPU time does not include.
+  private static var callWork: Int { 16 << 10 }
+
   /// It keeps the line break after a shebang, so that errors have the right line numbers.
   private let source: Bytes
   /// `nil` without a shebang.
@@ -57,6 +60,7 @@ struct Script {
     let mayWrite = !isReadOnly && declaresWrites != false
     let (outcome, microseconds) = try dataset.scriptEngine().run(request) { arguments, isRESP3 in
       dataset.isRESP3 = isRESP3
+      try? dataset.charge(Self.callWork)
       let reply = Self.call(arguments, mayWrite: mayWrite, in: dataset)
       return dataset.interruption == nil ? reply : nil
     }

@@ -62,17 +62,17 @@ enum ScriptCommands {
   private static func script(
     _ arguments: [Bytes], dataset: Dataset
   ) throws(CommandError) -> RESPValue {
-    let name = arguments[1].keyword
-    switch (name, arguments.count) {
-    case ("load", 3): return .bulk(try load(arguments[2], in: dataset))
-    case ("exists", 3...):
+    switch arguments[1].keyword {
+    case "load": return .bulk(try load(arguments[2], in: dataset))
+    case "exists":
       let tree = try stored(in: dataset).tree
       return .array(
         try arguments[2...].map { digest throws(CommandError) in
           guard let digest = normalized(digest) else { return .flag(false) }
           return .flag(try tree.rank(of: digest).isFound)
         })
-    case ("flush", let count):
+    case "flush":
+      let count = arguments.count
       guard count == 2 || (count == 3 && ["sync", "async"].contains(arguments[2].keyword)) else {
         throw CommandError("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
       }
@@ -82,10 +82,18 @@ enum ScriptCommands {
       try scripts.tree.remove(ranks: 0..<scripts.tree.count)
       try scripts.save()
       return .ok
-    case ("kill", 2): throw CommandError("NOTBUSY No scripts in execution right now.")
-    case ("help", 2):
+    case "kill": throw CommandError("NOTBUSY No scripts in execution right now.")
+    default:
       let forms = ["LOAD source", "EXISTS sha1 [sha1 ...]", "FLUSH [SYNC|ASYNC]", "KILL", "HELP"]
       return .array(forms.map { .simple("SCRIPT " + $0) })
+    }
+  }
+
+  /// These errors precede the execution, so that they abort a transaction.
+  static func checkSubcommand(_ arguments: [Bytes]) throws(CommandError) {
+    let name = arguments[1].keyword
+    switch (name, arguments.count) {
+    case ("load", 3), ("exists", 3...), ("flush", _), ("kill", 2), ("help", 2): break
     case ("load", _), ("exists", _), ("kill", _), ("help", _): throw .arity("script|" + name)
     default:
       throw CommandError("ERR unknown subcommand '\(arguments[1].excerpt())'. Try SCRIPT HELP.")

@@ -131,7 +131,7 @@ struct RedisImport {
   private mutating func countExpiring(_ fields: [Bytes], in key: Bytes) throws -> Int {
     guard hasFieldExpiry, !fields.isEmpty else { return 0 }
     try source.send([["HPTTL", key, "FIELDS", Bytes(fields.count.description)] + fields])
-    let reply = try source.next(tolerating: ["ERR unknown command"])
+    let reply = try source.next(tolerating: ["ERR unknown command", "ERR unsupported command"])
     if case .error = reply { hasFieldExpiry = false }
     return hasFieldExpiry ? try reply.items.count { try $0.number >= 0 } : 0
   }
