@@ -23,19 +23,15 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   private let table: SessionTable
   private let runner: CommandRunner
   private let order = PipelineOrder()
-  private var requests = RequestQueue()
+  private var input: ConnectionInput
   private var batch: Batch?
   /// Whether a call to the store or a deferred step is pending.
   private var isBusy = false
   /// Whether no further request may run.
   private var isFinished = false
-  private var reads = 0
-  private var isPaused = false
   /// When the store last completed a command of this connection without an error, or the client
   /// resumed reading its replies.
   private var lastProgress = ContinuousClock.now
-  /// Runs while the server waits for the rest of a request.
-  private var requestTimer: LoopTimer?
   private let memory: RequestBudget.Reservation
   /// Runs while a batch waits for working memory.
   private var memoryTimer: LoopTimer?
@@ -46,6 +42,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   init(_ connection: Connection, table: SessionTable) {
     self.connection = connection
     self.table = table
+    input = ConnectionInput(connection, order: order)
     client = ClientState(
       id: connection.id, remote: connection.remoteAddress ?? "", frontEnd: table.frontEnd)
     runner = CommandRunner(client: client, table: table)
@@ -68,8 +65,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
       return close(after: .error("ERR this port requires TLS"))
     }
     client.isConfidential = connection.isEncrypted || connection.isLoopback
-    requests.append(bytes)
-    reads += 1
+    input.append(bytes)
     advance()
   }
 
@@ -113,10 +109,9 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
 
   private func finish() {
     isFinished = true
-    requests = RequestQueue()
+    input.removeAll()
     batch = nil
     memoryTimer.take()?.close()
-    requestTimer.take()?.close()
     runner.subscriber.removeAll(isClosing: true)
     blocking?.cancel()
     if blocking == nil { limitCurrentCall() } else { task?.cancel() }
@@ -155,13 +150,9 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
       }
     }
     guard !isFinished else { return }
-    let isLarge = connection.isCongested && client.user != nil
-    let limit = isLarge ? RedisLimits.congestedReadAheadBytes : RedisLimits.readAheadBytes
-    // The end of the input closes the connection. A one-shot client such as `nc` ends its input
-    // right after its first write, so read no further until that write has been answered.
-    setPaused(requests.unparsedBytes >= limit || (reads == 1 && isBusy && !isBlocked))
+    input.updatePause(isAuthenticated: client.user != nil, awaitsReply: isBusy && !isBlocked)
     connection.share?.heldBytes =
-      requests.bufferedBytes + (batch?.bytes ?? 0) + runner.bufferedBytes
+      input.requests.bufferedBytes + (batch?.bytes ?? 0) + runner.bufferedBytes
   }
 
   /// The store refuses such a batch, so it needs no memory.
@@ -193,9 +184,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
       return nil
     }
     do {
-      let request = try requests.next(limits: isTrusted ? .standard : .unauthenticated)
-      if request != nil { requestTimer.take()?.close() }
-      return request
+      return try input.next(limits: isTrusted ? .standard : .unauthenticated)
     } catch {
       let note = isTrusted ? "" : " (unauthenticated connection)"
       close(after: .error("ERR Protocol error: \(error.reason)\(note)"))
@@ -206,16 +195,10 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   private func awaitInput() {
     guard !isFinished else { return }
     guard connection.isOpen else { return abort() }
-    guard requests.isInsideRequest else {
-      requestTimer.take()?.close()
-      return
-    }
-    guard requestTimer == nil else { return }
     let timeout = table.limits.requestTimeout
-    requestTimer = LoopTimer(loop: connection.loop) { [weak self] in
+    input.limitIncompleteRequest(to: timeout) { [weak self] in
       self?.close(after: .error("ERR Protocol error: request incomplete after \(timeout)"))
     }
-    requestTimer?.start(after: timeout)
   }
 
   private func handle(_ request: RequestQueue.Request) {
@@ -249,11 +232,11 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   private func extended(_ start: consuming Batch) -> Batch {
     var batch = start
     while batch.commands.count < RedisLimits.batchCommands,
-      batch.bytes < RedisLimits.readAheadBytes, !requests.isEmpty,
-      let request = try? requests.next(limits: .standard)
+      batch.bytes < RedisLimits.readAheadBytes, !input.requests.isEmpty,
+      let request = try? input.next(limits: .standard)
     {
       guard let command = client.storeCommand(request.arguments) else {
-        requests.putBack(request)
+        input.putBack(request)
         break
       }
       table.statistics.commands += 1
@@ -344,7 +327,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
       client.auditDenial(in: table.store.name(of: client.database))
     }
     memory.release()
-    if succeeded, batch != nil || !requests.isEmpty { noteProgress() }
+    if succeeded, batch != nil || !input.requests.isEmpty { noteProgress() }
     resume()
   }
 
@@ -364,12 +347,5 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     guard connection.isOpen else { return }
     reply.encode(into: &connection.output.bytes, isRESP3: client.isRESP3)
     connection.setNeedsFlush()
-  }
-
-  private func setPaused(_ pauses: Bool) {
-    guard pauses != isPaused else { return }
-    isPaused = pauses
-    if !pauses { order.readingResumed() }
-    pauses ? connection.pauseReading() : connection.resumeReading()
   }
 }

@@ -22,6 +22,7 @@ struct ExecutedCalls {
   /// Returns the replies of at least one command. A thrown error is the first command's reply.
   func run(_ all: ArraySlice<StoreCommand>) async throws(StoreError) -> [RESPValue] {
     guard let first = all.first else { return [] }
+    if all.count == 1, let value = try await getNatively(first) { return [value] }
     if layout.partitionIDs.count > 1, first.spec.name == "script" {
       return [try await broadcast(first)]
     }
@@ -45,6 +46,16 @@ struct ExecutedCalls {
     }
     guard result.status == .tooLarge else { return result.replyList.map(RESPValue.encoded) }
     return try await runOptimistically([first], WatchedKeys(), instead: result) ?? []
+  }
+
+  /// A native read is cheaper than a call. Returns `nil` unless the command is `GET` of a string.
+  private func getNatively(_ command: StoreCommand) async throws(StoreError) -> RESPValue? {
+    guard command.spec.name == "get", (1...Limits.keyBytes).contains(command.arguments[1].count)
+    else { return nil }
+    let outcome = try await database.read(.get(key: command.arguments[1]))
+    guard case .record(let record, _) = outcome else { throw StoreError(withoutEffect: outcome) }
+    guard let value = record?.value else { return .null }
+    return CollectionHead(value) == nil ? .bulk(value) : nil
   }
 
   /// Returns a reply for each command, or `nil` if a watched key has changed.

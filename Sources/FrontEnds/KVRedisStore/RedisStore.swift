@@ -19,11 +19,8 @@ package actor RedisStore {
   private let keyspace: String
   package nonisolated let loop: EventLoop
   private var layouts = [DatabaseLayout?](repeating: nil, count: RedisStore.databases)
-  /// The keyspaces that are being created, by user, because the rights of a user can be involved.
-  private var creations: [[String]: Creation] = [:]
+  private let creator: KeyspaceCreator
   private var cursors = ScanCursors()
-
-  private final class Creation { var error: KVError? }
 
   /// - Parameter keyspace: The keyspace of database 0. Database N is the keyspace `keyspace-N`.
   package init(frontEnd: FrontEnd, keyspace: String, loop: EventLoop) {
@@ -35,6 +32,7 @@ package actor RedisStore {
     self.cluster = cluster
     self.keyspace = keyspace
     self.loop = loop
+    creator = KeyspaceCreator(cluster, loop: loop)
   }
 
   package nonisolated var unownedExecutor: UnownedSerialExecutor {
@@ -48,9 +46,6 @@ package actor RedisStore {
     do {
       let replies = try await withDatabase(of: caller) { database throws(StoreError) in
         guard !database.layout.isExecuted else {
-          if commands.count == 1, let value = try await database.getNatively(first) {
-            return [value]
-          }
           return try await ExecutedCalls(database: database).run(commands)
         }
         var parsed = [try database.parse(first)]
@@ -132,7 +127,7 @@ package actor RedisStore {
         guard !database.layout.isExecuted else {
           return try await ExecutedCalls(database: database).exec(commands, watching: watched)
         }
-        return try await database.execOptimistically(commands, watching: watched)
+        return try await OptimisticTransaction.exec(commands, watching: watched, in: database)
       }
       return replies.map(RESPValue.array) ?? .nullArray
     } catch {
@@ -260,7 +255,7 @@ package actor RedisStore {
   {
     do {
       return try await withDatabase(of: caller) { database throws(StoreError) in
-        try await database.positions(of: channels, arePrefixes: arePrefixes)
+        try await ChannelPositions(database: database).read(channels, arePrefixes: arePrefixes)
       }
     } catch {
       throw CommandError(error.message)
@@ -293,100 +288,10 @@ package actor RedisStore {
         guard error.cause == .keyspace else { throw error }
       }
     }
-    let layout = try await findOrCreateKeyspace(requests)
+    let layout = try await creator.findOrCreate(name(of: caller.database), requests)
     layouts[caller.database] = layout
     try layout.requireSingleValues()
     return try await body(Database(layout: layout, requests: requests))
   }
 
-  /// The creation has its own task, because it can take longer than the caller may wait.
-  private func findOrCreateKeyspace(_ requests: Requests) async throws(StoreError) -> DatabaseLayout
-  {
-    let name = name(of: requests.caller.database)
-    var creation: Creation?
-    while true {
-      if let layout = DatabaseLayout(name: name, in: try await requests.fetchMap()) {
-        return layout
-      }
-      if var error = creation?.error {
-        error.message = "cannot create the keyspace '\(name)': \(error.message)"
-        if error.kind == .permissionDenied {
-          error.message =
-            "the keyspace '\(name)' does not exist, and only an admin can create it with"
-            + " 'kvctl keyspace create \(name) --pinned'"
-        }
-        throw StoreError(withoutEffect: error)
-      }
-      creation = creation ?? startCreation(of: name, for: requests.caller.user)
-      // If the task is cancelled, the next request fails.
-      try? await Task.sleep(for: .milliseconds(10))
-    }
-  }
-
-  private func startCreation(of name: String, for user: FrontEndUser) -> Creation {
-    if let running = creations[[name, user.name]] { return running }
-    let creation = Creation()
-    creations[[name, user.name]] = creation
-    Task {
-      do throws(KVError) {
-        try await cluster.createPinnedKeyspace(name, for: user)
-      } catch {
-        creation.error = error
-      }
-      creations[[name, user.name]] = nil
-    }
-    return creation
-  }
-}
-
-extension Database {
-  /// A native read is cheaper than a call. Returns `nil` unless the command is `GET` of a string.
-  fileprivate func getNatively(_ command: StoreCommand) async throws(StoreError) -> RESPValue? {
-    guard command.spec.name == "get", (1...Limits.keyBytes).contains(command.arguments[1].count)
-    else { return nil }
-    let outcome = try await read(.get(key: command.arguments[1]))
-    guard case .record(let record, _) = outcome else { throw StoreError(withoutEffect: outcome) }
-    guard let value = record?.value else { return .null }
-    return CollectionHead(value) == nil ? .bulk(value) : nil
-  }
-
-  /// A command with invalid arguments gets its error, and does not stop the others.
-  fileprivate func execOptimistically(_ commands: [StoreCommand], watching watched: WatchedKeys)
-    async throws(StoreError) -> [RESPValue]?
-  {
-    guard layout.keyspace.mode == .cp else { throw layout.needsConsensus("MULTI") }
-    var (valid, slots) = ([DataCommand](), [RESPValue?]())
-    for command in commands {
-      do {
-        valid.append(try parse(command))
-        slots.append(nil)
-      } catch {
-        guard command.spec.kind == .data else { throw error }
-        slots.append(error.reply)
-      }
-    }
-    var rest = try await OptimisticTransaction(valid, watching: watched, in: self).run()?[...]
-    return rest == nil ? nil : slots.compactMap { $0 ?? rest?.popFirst() }
-  }
-
-  fileprivate func positions(of channels: [Bytes], arePrefixes: Bool) async throws(StoreError)
-    -> [PartitionID: LogIndex]
-  {
-    var positions: [PartitionID: LogIndex] = [:]
-    for channel in channels {
-      let key = channel.isEmpty ? "*" : channel
-      let own = layout.partition(of: key)
-      for partition in arePrefixes ? layout.partitionIDs : [own] where positions[partition] == nil {
-        let scan = ScanCommand(
-          keyspace: layout.keyspace.id, from: key, to: KeyRange(key: key).to, descending: false,
-          keysOnly: true, limit: 1)
-        switch try await read(partition == own ? .get(key: key) : .partitionPage(partition, scan)) {
-        case .record(_, let receipt): positions[partition] = receipt.index
-        case .page(let page): positions[partition] = page.receipt?.index
-        case let outcome: throw StoreError(withoutEffect: outcome)
-        }
-      }
-    }
-    return positions
-  }
 }

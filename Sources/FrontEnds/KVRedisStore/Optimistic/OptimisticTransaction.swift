@@ -37,6 +37,27 @@ struct OptimisticTransaction {
     try database.layout.requireOnePartition(all.keys)
   }
 
+  /// A command with invalid arguments gets its error, and does not stop the others.
+  static func exec(_ commands: [StoreCommand], watching watched: WatchedKeys, in database: Database)
+    async throws(StoreError) -> [RESPValue]?
+  {
+    guard database.layout.keyspace.mode == .cp else {
+      throw database.layout.needsConsensus("MULTI")
+    }
+    var (valid, slots) = ([DataCommand](), [RESPValue?]())
+    for command in commands {
+      do {
+        valid.append(try database.parse(command))
+        slots.append(nil)
+      } catch {
+        guard command.spec.kind == .data else { throw error }
+        slots.append(error.reply)
+      }
+    }
+    var rest = try await Self(valid, watching: watched, in: database).run()?[...]
+    return rest == nil ? nil : slots.compactMap { $0 ?? rest?.popFirst() }
+  }
+
   /// Returns a reply for each command, or `nil` if a watched key has changed.
   func run() async throws(StoreError) -> [RESPValue]? {
     if let replies = try await runNatively() { return replies }

@@ -12,16 +12,10 @@ internal import KVWire
 /// gets a second attempt if the `LeaseReserve` admits it. A command that conflicts with the
 /// `RedisExecutor` is deferred until the end of its next job.
 struct GroupWrites: Sendable {
-  private enum Deferred: Sendable {
-    case command(Bytes, Caller)
-    case `internal`(CommandBody)
-  }
-
   private var proposals = ProposalQueue()
   private var hold = BackupHold()
   private(set) var redis = RedisExecutor()
-  private var deferred: [Deferred] = []
-  private var deferredBytes = 0
+  private var deferred = DeferredWrites()
   private var uncommitted = UncommittedBytes.Share()
   /// The last version floor that this replica has proposed, and the term in which it did.
   private var raised = (floor: UInt64(0), term: Term.zero)
@@ -63,16 +57,9 @@ struct GroupWrites: Sendable {
     guard redis.isBusy || !deferred.isEmpty, conflictsWithRedis(command),
       !CPEngineFault.writeOvertakesRedisJob.isPlanted
     else { return proposeBesideRedis(command, from: caller, to: &replica, in: &turn, &outputs) }
-    let uncommitted = turn.shared.uncommitted
-    guard
-      deferred.count < CPLimits.heldWrites && !uncommitted.isFull
-        || deferred.count < CPLimits.heldWrites + CPLimits.reservedProposals
-          && !uncommitted.isReserveFull && LeaseReserve.admits(command)
-    else {
+    guard deferred.add(command, of: caller, within: turn.shared.uncommitted) else {
       return outputs.fail(caller, turn.status.overloaded("writes that wait for Redis commands"))
     }
-    deferred.append(.command(command, caller))
-    deferredBytes += command.count
     countUncommitted(replica.raft.unappliedBytes, in: &turn)
   }
 
@@ -167,9 +154,7 @@ struct GroupWrites: Sendable {
     let conflict = redis.isUnused ? .none : redis.conflict(with: body)
     let mustWait = conflict == .write ? redis.isBusy : conflict == .expiry && redis.isRunning
     guard !mustWait || !mayDefer else {
-      guard deferred.count < CPLimits.heldWrites else { return nil }
-      deferred.append(.internal(body))
-      return replica.raft.lastIndex.next
+      return deferred.add(body) ? replica.raft.lastIndex.next : nil
     }
     let index = proposals.proposeInternal(body, usesReserve: usesReserve, to: &replica, now: now)
     if let index, conflict == .write || conflict == .drop { redis.waitUntilApplied(index) }
@@ -223,8 +208,7 @@ struct GroupWrites: Sendable {
     on replica: inout RaftReplica, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     guard !deferred.isEmpty, !hold.isActive, !redis.isRunning else { return }
-    let due = deferred
-    (deferred, deferredBytes) = ([], 0)
+    let due = deferred.removeAll()
     countUncommitted(replica.raft.unappliedBytes, in: &turn)
     for next in due {
       switch next {
@@ -247,7 +231,7 @@ struct GroupWrites: Sendable {
   /// Sets this group's share of the node's uncommitted bytes.
   mutating func countUncommitted(_ bytes: Int, in turn: inout CPTurn) {
     uncommitted.update(
-      bytes + hold.bytes + deferredBytes, calls: redis.bytes, in: &turn.shared.uncommitted)
+      bytes + hold.bytes + deferred.bytes, calls: redis.bytes, in: &turn.shared.uncommitted)
   }
 
   mutating func applied(
@@ -268,7 +252,6 @@ struct GroupWrites: Sendable {
       .unavailable, .notLeader, notStarted: true, message, leader: failure.leader)
     redis.failAll(unknown: failure, notStarted: notStarted, &outputs)
     for (_, caller) in hold.end() { outputs.fail(caller, notStarted) }
-    for case .command(_, let caller) in deferred { outputs.fail(caller, notStarted) }
-    (deferred, deferredBytes) = ([], 0)
+    for case .command(_, let caller) in deferred.removeAll() { outputs.fail(caller, notStarted) }
   }
 }
