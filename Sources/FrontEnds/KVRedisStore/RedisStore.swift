@@ -293,5 +293,4 @@ package actor RedisStore {
     try layout.requireSingleValues()
     return try await body(Database(layout: layout, requests: requests))
   }
-
 }

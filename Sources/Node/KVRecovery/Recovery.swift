@@ -166,7 +166,8 @@ package final class Recovery<Store: StateStore, Log: LogStore> {
           }
           guard row.owner.isInternal || map.keyspace(row.owner) != nil, !row.isOmittedFromBackups
           else { return }
-          try cp.append(row)
+          // The repair of the sagas has written keys without counting them.
+          try cp.append(row.withoutCounts)
           if keyspace == .idempotencyKeys || keyspace == .redis {
             manifest.map.raise(to: row.requiredVersion)
           }

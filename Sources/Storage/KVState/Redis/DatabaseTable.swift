@@ -99,9 +99,22 @@ extension BackupPage.Row {
     let target = deadlineRow?.target ?? KeyName(keyspace, key)
     guard target.keyspace == .redis, target.key.count > 4 else { return false }
     if RedisRow.kind(of: target.key[4..<target.key.count]) == .reply { return true }
-    guard isSummary, let record = try? checkedRecord() else { return false }
-    return (try? GroupState.decode(record.value, DatabaseSummary.init(from:)))?.hasOnlyStrings
-      ?? false
+    return summary?.hasOnlyStrings == true
+  }
+
+  /// If this row is a summary, one that makes its database count the keys again. Otherwise itself.
+  package var withoutCounts: Self {
+    guard let summary else { return self }
+    var (uncounted, writer) = (DatabaseSummary(), ByteWriter())
+    uncounted.nextCollection = summary.nextCollection
+    RecordFormat.appendHeader(version: .zero, to: &writer)
+    writer.append(raw: uncounted.encoded)
+    return Self(keyspace: keyspace, key: key, value: writer.take())
+  }
+
+  private var summary: DatabaseSummary? {
+    guard isSummary, let record = try? checkedRecord() else { return nil }
+    return try? GroupState.decode(record.value, DatabaseSummary.init(from:))
   }
 
   fileprivate var isSummary: Bool { keyspace == .redis && key == owner.redisRow(RedisRow.summary) }

@@ -228,12 +228,13 @@ import Testing
 
   /// Reading the old records of so many keys would keep a replica from answering heartbeats.
   @Test func aLargeEntryReadsItsRecordsInTheBackground() throws {
-    let follower = cluster.nodes[(try #require(cluster.leader(of: group)) + 1) % 3]
-    follower.holdsLookups = true
+    try run("set k 1")
+    try cluster.run(milliseconds: 300)
     for keys in [2000, 4000] {
+      let before = cluster.nodes[0].lookupCount
       try fill(keys: keys)
       try cluster.run(milliseconds: 300)
-      #expect(follower.lookedUp.isEmpty == (keys == 2000))
+      #expect(cluster.nodes[0].lookupCount - before == (keys == 2000 ? 0 : 1))
     }
   }
 

@@ -60,6 +60,7 @@ final class TestNode {
   var holdsLookups = false
   /// The lookups that have read their records and are held back.
   private(set) var lookedUp: [BackgroundJob] = []
+  private(set) var lookupCount = 0
   var frames: [(connection: ConnectionID, frame: Frame)] = []
   var connections: [NodeOutputs.ConnectionAction] = []
   var replies: [(stream: UInt32, reply: Reply)] = []
@@ -184,6 +185,7 @@ final class TestNode {
   private func run(_ job: BackgroundJob) {
     if job.kind == .apLookup, quorumHolds.lookups { return quorumHolds.jobs.append(job) }
     job.run()
+    if job.kind == .applyLookup { lookupCount += 1 }
     if job.kind == .applyLookup, holdsLookups { return lookedUp.append(job) }
     driver.complete(job)
   }
