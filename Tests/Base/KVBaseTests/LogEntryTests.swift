@@ -89,7 +89,7 @@ import Testing
     reader = ByteReader(Bytes(length))
     #expect(
       throws: WireError.tooLong(
-        what: "entry", length: 0x7f00_0003, limit: Limits.commandBytes)
+        what: "entry", length: 0x7f00_0003, limit: Limits.entryBytes)
     ) {
       try LogEntry(from: &reader)
     }

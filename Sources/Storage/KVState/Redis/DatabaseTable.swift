@@ -93,8 +93,8 @@ extension KeyspaceID {
 
 extension BackupPage.Row {
   /// Whether backups leave the row out. No session outlives a restore, so nothing would read a
-  /// stored reply, and a restored database counts its strings again. Release 0.3.0 can thus read the
-  /// backup of a database that has only ever had strings.
+  /// stored reply, and a restored database counts its strings again. Release 0.3.0 can thus read
+  /// the backup of a database that has only ever had strings.
   package var isOmittedFromBackups: Bool {
     let target = deadlineRow?.target ?? KeyName(keyspace, key)
     guard target.keyspace == .redis, target.key.count > 4 else { return false }
