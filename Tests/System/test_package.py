@@ -234,6 +234,19 @@ def start_and_wait(hosts: Hosts, node: Container, command: list[str]) -> None:
     hosts.wait_until(lambda: require(b"READY=1" in listener.recv(4096).split(), "not ready"))
 
 
+def check_lua(root: Path) -> None:
+    note("running a Lua script")
+    script = """
+        kvnode --id 1 --peers 1=127.0.0.1:7401 --data-dir /tmp/lua --redis 127.0.0.1:6379 >&2 &
+        trap 'kill $!; wait' EXIT
+        kvctl health --wait 60s >&2
+        exec 3<>/dev/tcp/127.0.0.1/6379
+        echo 'EVAL "return cjson.decode(bit.bor(1, 2))" 0' >&3
+        head -n 1 <&3
+    """
+    assert Container(root).run("bash", "-ec", script).strip() == ":3"
+
+
 def check_harness(root: Path) -> None:
     note("running jepsen-lite compare, and a power loss, which needs the fault library")
     user = Container(root, user="nobody:nogroup")
@@ -420,6 +433,7 @@ def test_packages(pytestconfig):
         check_tarball(container, packages)
         image = build_image(container, packages)
         with private_network():
+            check_lua(host)
             check_harness(host)
             check_service(host)
             check_compose(image)
