@@ -237,7 +237,8 @@ def start_and_wait(hosts: Hosts, node: Container, command: list[str]) -> None:
 def check_lua(root: Path) -> None:
     note("running a Lua script")
     script = """
-        kvnode --id 1 --peers 1=127.0.0.1:7401 --data-dir /tmp/lua --redis 127.0.0.1:6379 >&2 &
+        data=$(mktemp -d)
+        kvnode --id 1 --peers 1=127.0.0.1:7401 --data-dir "$data" --redis 127.0.0.1:6379 >&2 &
         trap 'kill $!; wait' EXIT
         kvctl health --wait 60s >&2
         exec 3<>/dev/tcp/127.0.0.1/6379
