@@ -18,7 +18,10 @@ struct SimulatedClock: Sendable {
 
   private func local(at time: UInt64) -> UInt64 {
     let elapsed = Int64(time - anchorTrue)
-    return anchorLocal + UInt64(elapsed + elapsed / 1_000 * partsPerMillion / 1_000)
+    // Rounding the elapsed time first would make a slow clock step back.
+    let drift = elapsed / 1_000_000 * partsPerMillion
+    let rest = elapsed % 1_000_000 * partsPerMillion / 1_000_000
+    return anchorLocal + UInt64(elapsed + drift + rest)
   }
 
   func now(at time: UInt64) -> Now {
