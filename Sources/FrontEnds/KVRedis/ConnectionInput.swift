@@ -24,7 +24,7 @@ struct ConnectionInput {
 
   mutating func next(limits: RESPLimits) throws(RESPError) -> RequestQueue.Request? {
     let request = try requests.next(limits: limits)
-    if request != nil { timer.take()?.close() }
+    if request != nil { stopTimer() }
     return request
   }
 
@@ -32,14 +32,12 @@ struct ConnectionInput {
 
   mutating func removeAll() {
     requests = RequestQueue()
-    timer.take()?.close()
+    stopTimer()
   }
 
+  mutating func stopTimer() { timer.take()?.close() }
+
   mutating func limitIncompleteRequest(to timeout: TimeAmount, onTimeout: @escaping () -> Void) {
-    guard requests.isInsideRequest else {
-      timer.take()?.close()
-      return
-    }
     guard timer == nil else { return }
     timer = LoopTimer(loop: connection.loop, onTimeout)
     timer?.start(after: timeout)

@@ -195,6 +195,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
   private func awaitInput() {
     guard !isFinished else { return }
     guard connection.isOpen else { return abort() }
+    guard input.requests.isInsideRequest else { return input.stopTimer() }
     let timeout = table.limits.requestTimeout
     input.limitIncompleteRequest(to: timeout) { [weak self] in
       self?.close(after: .error("ERR Protocol error: request incomplete after \(timeout)"))
