@@ -108,7 +108,8 @@ struct Permissions: Hashable, Sendable {
     switch command {
     case .createKeyspace, .dropKeyspace, .addMember, .removeMember, .replaceMember, .drainMember,
       .undrainMember, .preferLeaders, .pauseMoves, .limitMoves, .abortMoves, .access,
-      .createPinnedKeyspace, .createHistoryKeyspace:
+      .createPinnedKeyspace, .createHistoryKeyspace, .setDefaultLevel, .setReplication,
+      .recordBackup:
       isAdmin
     case .registerMember, .abortMove, .move, .advanceMove, .completeMove, .deleteMember, .bootstrap:
       false

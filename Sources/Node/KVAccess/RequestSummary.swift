@@ -124,6 +124,9 @@ struct RequestSummary: Hashable, Sendable {
       .createHistoryKeyspace(let name, _):
       Self("keyspace_create", name)
     case .dropKeyspace(let name): Self("keyspace_drop", name)
+    case .setDefaultLevel(let name, let level): Self("keyspace_set", "\(name) \(level.name)")
+    case .setReplication(let factor): Self("replication_set", "\(factor)")
+    case .recordBackup: Self("backup_finish")
     case .addMember(let member): Self("member_add", "node \(member.node.rawValue)")
     case .removeMember(let node): Self("member_remove", "node \(node.rawValue)")
     case .replaceMember(let node, _): Self("member_replace", "node \(node.rawValue)")

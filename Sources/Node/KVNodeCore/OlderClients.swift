@@ -37,7 +37,7 @@ enum OlderClients {
     guard version < .newest else { return }
     switch reply {
     case .map(var view):
-      view.map.version = min(view.map.version, version)
+      view.map.lower(to: version)
       view.map.keyspaces = view.map.keyspaces.map { adapted($0, to: version) }
       reply = .map(view)
     case .read(let result, var receipt):

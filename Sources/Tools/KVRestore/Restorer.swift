@@ -4,7 +4,6 @@ package import KVClient
 internal import KVClientCore
 internal import KVCommand
 package import KVCommandLine
-internal import KVFiles
 internal import KVLoop
 internal import KVWire
 
@@ -16,16 +15,16 @@ package struct Restorer: Sendable {
     "keep the restored tokens valid, including any that were revoked later (default: disable them)")
 
   private let cluster: TargetCluster
-  private let directory: String
+  private let source: BackupSource
   private let keepsTokens: Bool
 
   /// `timeout` applies to each request. Once the restore has started, failed requests are repeated
   /// for at least `TargetCluster.retryTime`.
   ///
   /// - Parameter keepsTokens: Whether the backup's tokens stay valid. Otherwise they are disabled.
-  package init(client: Client, directory: String, timeout: Duration, keepsTokens: Bool) {
+  package init(client: Client, source: BackupSource, timeout: Duration, keepsTokens: Bool) {
     cluster = TargetCluster(client: client, timeout: timeout)
-    self.directory = directory
+    self.source = source
     self.keepsTokens = keepsTokens
   }
 
@@ -34,7 +33,7 @@ package struct Restorer: Sendable {
   ///
   /// - Parameter versionWait: How long to wait for a new cluster to raise its version.
   package func run(versionWait: Duration = .seconds(5)) async throws -> RestoredUsers {
-    let manifest = try BackupManifest(in: PosixDirectory(directory, isReadOnly: true))
+    let manifest = source.manifest
     try await awaitVersion(.second, for: versionWait, BackupRequest.versionMessage)
     // Refuse an unsuitable cluster early, because verifying a large backup takes long.
     _ = try await suitableMap(for: manifest)
@@ -43,7 +42,7 @@ package struct Restorer: Sendable {
         "warning: the backup's cluster required authentication, but this cluster does not. Every"
           + " client can read and change the restored data until you run 'kvctl auth enable'")
     }
-    let backup = try VerifiedBackup(path: directory, manifest: manifest)
+    let backup = try VerifiedBackup(source)
     try await awaitVersion(
       backup.requiredVersion, for: versionWait,
       "cannot restore this backup: " + TransactionRefusal.needs(backup.requiredVersion).text)

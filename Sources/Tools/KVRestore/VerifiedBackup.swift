@@ -2,15 +2,14 @@ internal import KVBackup
 internal import KVBase
 internal import KVCommand
 internal import KVCommandLine
-internal import KVFiles
 internal import KVLeaderless
 internal import KVSaga
 internal import KVState
 
 /// A backup whose checksums match and whose rows can all be decoded.
 struct VerifiedBackup: Sendable {
-  let path: String
-  let manifest: BackupManifest
+  let source: BackupSource
+  var manifest: BackupManifest { source.manifest }
   /// At least as high as every cp version in the backup.
   private(set) var highestVersion: UInt64 = 0
   /// At least as late as every ap version, stable time and reserved version in the backup.
@@ -19,9 +18,9 @@ struct VerifiedBackup: Sendable {
   /// The sagas whose current step has reserved an ap version.
   private(set) var reservations: [(saga: SagaID, version: Version)] = []
 
-  init(path: String, manifest: BackupManifest) throws {
-    self.path = path
-    self.manifest = manifest
+  init(_ source: BackupSource) throws {
+    self.source = source
+    let path = source.name
     if manifest.map.keyspaces.contains(where: \.hasHistory) { requiredVersion = .third }
     var meter = RowMeter("verify", manifest)
     defer { meter.clear() }
@@ -49,20 +48,17 @@ struct VerifiedBackup: Sendable {
 
   var partitions: [PartitionID] { manifest.partitions.indices.map { PartitionID(UInt16($0)) } }
 
-  func pages(of partition: PartitionID, _ plane: Plane) throws(StorageError) -> Pages {
-    let directory = try PosixDirectory(path, isReadOnly: true)
-    return Pages(
-      reader: try BackupFileReader(partition, plane, of: manifest, in: directory),
-      dropped: manifest.map.dropped)
+  func pages(of partition: PartitionID, _ plane: Plane) throws -> Pages {
+    Pages(read: try source.pages(of: partition, plane), dropped: manifest.map.dropped)
   }
 
   /// Reads a data file. It omits the rows of dropped keyspaces, which replicas delete with a delay.
   struct Pages {
-    fileprivate var reader: BackupFileReader<PosixDirectory>
+    fileprivate let read: () throws -> BackupPage?
     fileprivate let dropped: KeyspaceIDSet
 
-    mutating func next() throws(StorageError) -> BackupPage? {
-      guard let page = try reader.next() else { return nil }
+    mutating func next() throws -> BackupPage? {
+      guard let page = try read() else { return nil }
       guard page.rows.contains(where: { dropped.contains($0.owner) }) else { return page }
       var kept = BackupPage()
       for row in page.rows where !dropped.contains(row.owner) { kept.append(row) }

@@ -144,7 +144,8 @@ struct RecoveredNode: Sendable {
   {
     let client = try Client(endpoints: [address], security: .init(tls: tls, token: nil))
     let restorer = Restorer(
-      client: client, directory: backup, timeout: Self.timeout, keepsTokens: keepsTokens)
+      client: client, source: try BackupSource(directory: backup), timeout: Self.timeout,
+      keepsTokens: keepsTokens)
     func restore() async throws -> RestoredUsers {
       try await restorer.run(versionWait: Self.timeout)
     }

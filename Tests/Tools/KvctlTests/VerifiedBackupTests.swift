@@ -34,9 +34,10 @@ import Testing
     )
     for row in rows { try cp.append(row) }
     (manifest.partitions[0].cpFile, manifest.partitions[0].apFile) = try (cp.finish(), ap.finish())
+    try manifest.write(in: directory)
     // Release the directory's lock.
     _ = consume directory
-    try body(VerifiedBackup(path: path, manifest: manifest))
+    try body(VerifiedBackup(BackupSource(directory: path)))
   }
 
   private func row(_ keyspace: KeyspaceID, _ encode: (inout ByteWriter) -> Void = { _ in })
@@ -68,8 +69,9 @@ import Testing
     try withBackup([]) { backup in
       var manifest = backup.manifest
       manifest.partitions[0].cpFile.bytes = .max
+      try manifest.write(in: PosixDirectory(backup.source.name))
       #expect(throws: StorageError.self) {
-        try VerifiedBackup(path: backup.path, manifest: manifest)
+        try VerifiedBackup(BackupSource(directory: backup.source.name))
       }
     }
   }

@@ -21,6 +21,9 @@ extension ClusterMap {
           firstRevision: formerKeyspaces.firstRevision(of: name, atMilliseconds: wallMilliseconds)),
         at: time)
     case .dropKeyspace(let name): dropKeyspace(name)
+    case .setDefaultLevel(let name, let level): setDefaultLevel(of: name, to: level)
+    case .setReplication(let factor): setReplication(factor)
+    case .recordBackup: recordBackup(atMilliseconds: wallMilliseconds)
     case .registerMember(let member): register(member)
     case .addMember(let member): add(member)
     case .removeMember(let node): remove(node)
@@ -113,6 +116,28 @@ extension ClusterMap {
     access.removeGrants { $0 == descriptor.id }
     advanceEpoch()
     return .keyspace(descriptor)
+  }
+
+  private mutating func setDefaultLevel(of name: String, to level: QuorumLevel) -> CommandResult {
+    guard let at = keyspaces.firstIndex(where: { $0.name == name }) else { return .noSuchKeyspace }
+    if keyspaces[at].mode == .ap, keyspaces[at].apSettings.level != level {
+      keyspaces[at].apSettings.level = level
+      advanceEpoch()
+    }
+    return .keyspace(keyspaces[at])
+  }
+
+  private mutating func setReplication(_ factor: UInt8) -> CommandResult {
+    if replication != factor { advanceEpoch() }
+    replication = factor
+    return .done
+  }
+
+  /// The time is the entry's, so that one correct clock repairs the record of a wrong one.
+  private mutating func recordBackup(atMilliseconds time: UInt64) -> CommandResult {
+    lastBackupMilliseconds = time
+    advanceEpoch()
+    return .done
   }
 
   /// Records a member's data directory ID and address. Returns `directoryIDConflict` if the ID was

@@ -91,10 +91,11 @@ extension MetaCommand {
   package var conflictsWithRestore: Bool {
     switch self {
     case .createKeyspace, .dropKeyspace, .addMember, .removeMember, .replaceMember, .move,
-      .createPinnedKeyspace, .createHistoryKeyspace:
+      .createPinnedKeyspace, .createHistoryKeyspace, .setDefaultLevel, .setReplication:
       true
     case .registerMember, .drainMember, .undrainMember, .preferLeaders, .pauseMoves, .limitMoves,
-      .abortMoves, .abortMove, .advanceMove, .completeMove, .deleteMember, .bootstrap, .access:
+      .abortMoves, .abortMove, .advanceMove, .completeMove, .deleteMember, .bootstrap, .access,
+      .recordBackup:
       false
     }
   }

@@ -37,6 +37,9 @@ package struct ClusterMap: Hashable, Sendable {
   /// Always empty before the third cluster version, and in a client's map.
   package var formerKeyspaces = FormerKeyspaces()
   package var restore: RestoreState?
+  /// The wall time at which the last backup was completed, or 0. Always 0 before the third cluster
+  /// version.
+  package var lastBackupMilliseconds: UInt64 = 0
   /// The users and roles. Always empty at the first cluster version, and in a client's map.
   package var access = AccessTable()
 
@@ -82,9 +85,16 @@ package struct ClusterMap: Hashable, Sendable {
   /// the release refuses it.
   package var forBackup: ClusterMap {
     var map = self
-    (map.version, map.formerKeyspaces) = (min(version, .second), FormerKeyspaces())
+    map.lower(to: .second)
     if keyspaces.contains(where: \.hasHistory) { map.version = .third }
     return map
+  }
+
+  /// Removes the fields that a build of `older` cannot decode. The keyspaces stay as they are.
+  package mutating func lower(to older: ClusterVersion) {
+    version = min(version, older)
+    guard older < .third else { return }
+    (formerKeyspaces, lastBackupMilliseconds) = (FormerKeyspaces(), 0)
   }
 
   package var isBootstrapped: Bool { epoch > Epoch(0) }
@@ -114,7 +124,7 @@ package struct ClusterMap: Hashable, Sendable {
   /// `ClusterVersion` follows it. Format 7 appends the removed directories (u32 count; u64 each).
   /// Format 8 appends the `RestoreState` to that. Format 9 instead appends a u8 whether the
   /// `RestoreState` follows, that state, and the `AccessTable`. Format 10 appends the
-  /// `FormerKeyspaces` to format 9.
+  /// `FormerKeyspaces` to format 9. Format 11 appends the u64 time of the last backup.
   package func encode(into writer: inout ByteWriter) {
     let format = format
     writer.append(format)
@@ -141,16 +151,18 @@ package struct ClusterMap: Hashable, Sendable {
     restore?.encode(into: &writer)
     if format >= 9 { access.encode(into: &writer) }
     if format >= 10 { formerKeyspaces.encode(into: &writer) }
+    if format >= 11 { writer.append(lastBackupMilliseconds) }
   }
 
   /// The oldest format that can hold the map.
   private var format: UInt8 {
+    if lastBackupMilliseconds != 0 { return 11 }
     if !formerKeyspaces.isEmpty { return 10 }
     if !access.isEmpty { return 9 }
     return version == .first ? 5 : restore != nil ? 8 : removedDirectoryIDs.isEmpty ? 6 : 7
   }
 
-  private static let formatVersion: UInt8 = 10
+  private static let formatVersion: UInt8 = 11
 
   package init(from reader: inout ByteReader) throws(WireError) {
     let format = try reader.read(UInt8.self)
@@ -192,5 +204,6 @@ package struct ClusterMap: Hashable, Sendable {
     if hasRestore { restore = try RestoreState(from: &reader) }
     if format >= 9 { access = try AccessTable(from: &reader) }
     if format >= 10 { formerKeyspaces = try FormerKeyspaces(from: &reader) }
+    if format >= 11 { lastBackupMilliseconds = try reader.read() }
   }
 }

@@ -24,6 +24,9 @@ extension MetaCommand {
     case access = 51
     case createPinnedKeyspace = 52
     case createHistoryKeyspace = 53
+    case setDefaultLevel = 54
+    case setReplication = 55
+    case recordBackup = 56
   }
 
   var kind: Kind {
@@ -49,6 +52,9 @@ extension MetaCommand {
     case .access: .access
     case .createPinnedKeyspace: .createPinnedKeyspace
     case .createHistoryKeyspace: .createHistoryKeyspace
+    case .setDefaultLevel: .setDefaultLevel
+    case .setReplication: .setReplication
+    case .recordBackup: .recordBackup
     }
   }
 
@@ -88,7 +94,11 @@ extension MetaCommand {
     case .limitMoves(let atOnce, let bytesPerSecond):
       writer.append(atOnce)
       writer.append(bytesPerSecond)
-    case .abortMoves: break
+    case .setDefaultLevel(let name, let level):
+      writer.append(short: name)
+      writer.append(level.rawValue)
+    case .setReplication(let factor): writer.append(factor)
+    case .abortMoves, .recordBackup: break
     case .access(let command): command.encode(into: &writer)
     }
   }
@@ -136,6 +146,11 @@ extension MetaCommand {
       let atOnce = try reader.read(UInt16.self)
       self = .limitMoves(atOnce: atOnce, bytesPerSecond: try reader.read(UInt64.self))
     case .abortMoves: self = .abortMoves
+    case .setDefaultLevel:
+      let name = try reader.readText(limit: MapLimits.keyspaceNameBytes, what: "keyspace name")
+      self = .setDefaultLevel(name: name, try reader.readCase(what: "quorum level"))
+    case .setReplication: self = .setReplication(try reader.read())
+    case .recordBackup: self = .recordBackup
     case .access: self = .access(try AccessCommand(from: &reader))
     case .abortMove:
       let group = GroupID(try reader.read(UInt32.self))

@@ -11,6 +11,12 @@ package enum MetaCommand: Hashable, Sendable {
   /// Creates a pinned keyspace with history. Requires `ClusterVersion.third`.
   case createHistoryKeyspace(name: String, retentionSeconds: UInt32)
   case dropKeyspace(name: String)
+  /// Changes the default level of an ap keyspace. Requires `ClusterVersion.third`.
+  case setDefaultLevel(name: String, QuorumLevel)
+  /// Changes the replication factor, which moves then establish. Requires `ClusterVersion.third`.
+  case setReplication(UInt8)
+  /// Records that a backup has been completed. Requires `ClusterVersion.third`.
+  case recordBackup
   /// Records a member's data directory ID and address, at first contact or after an address change.
   /// Rejected if the node is not a member, the ID was declared lost, or a different ID is recorded.
   case registerMember(MemberRecord)
@@ -60,7 +66,8 @@ package enum MetaCommand: Hashable, Sendable {
     switch self {
     case .createKeyspace, .dropKeyspace, .addMember, .removeMember, .replaceMember, .drainMember,
       .undrainMember, .preferLeaders, .pauseMoves, .limitMoves, .abortMoves, .access,
-      .createPinnedKeyspace, .createHistoryKeyspace:
+      .createPinnedKeyspace, .createHistoryKeyspace, .setDefaultLevel, .setReplication,
+      .recordBackup:
       false
     case .registerMember, .abortMove, .move, .advanceMove, .completeMove, .deleteMember, .bootstrap:
       true

@@ -94,6 +94,8 @@ enum Work: Sendable {
     case .meta(.createKeyspace), .meta(.createPinnedKeyspace), .meta(.createHistoryKeyspace):
       "create keyspace"
     case .meta(.dropKeyspace): "drop keyspace"
+    case .meta(.setDefaultLevel): "change of the default level"
+    case .meta(.recordBackup): "recording of the backup"
     case .meta(.access): "change of users and roles"
     case .meta: "membership change"
     case .get: "get"
@@ -320,7 +322,9 @@ struct Call: Sendable {
     switch work {
     case .transaction(let transaction): transaction.requiredVersion
     case .readTransaction, .watch, .meta(.createPinnedKeyspace): .second
-    case .history, .redis, .meta(.createHistoryKeyspace): .third
+    case .history, .redis, .meta(.createHistoryKeyspace), .meta(.setDefaultLevel),
+      .meta(.setReplication), .meta(.recordBackup):
+      .third
     default: lifetime == nil ? .first : .second
     }
   }

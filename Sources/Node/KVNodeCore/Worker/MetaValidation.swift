@@ -19,6 +19,8 @@ enum MetaValidation {
       // A migrated member has no address until it registers, which must not prevent joins.
       let known = map.members.filter { $0.directoryID != 0 || !$0.address.isEmpty }
       return (known + [new]).first { !MemberRecord.isConnectable($0.address) }.map(unreachable)
+    case .setDefaultLevel, .setReplication, .recordBackup:
+      return map.version >= .third ? nil : RequestRouter.needs(.third)
     case .access where map.version < .second:
       // A build of the first version could not decode the log entry.
       return Failure(.failedPrecondition, .none, notStarted: true, AccessRefusal.oldVersion.text)

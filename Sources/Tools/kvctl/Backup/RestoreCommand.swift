@@ -25,9 +25,9 @@ enum RestoreCommand {
         + " stays unavailable or its disk stays full for 30s, or for --timeout if that is longer.",
     ]
   ) { context in
-    let directory = context.positional(0) ?? ""
+    let source = try BackupSource(directory: context.positional(0) ?? "")
     let restored = try await Restorer(
-      client: context.client, directory: directory, timeout: context.timeout,
+      client: context.client, source: source, timeout: context.timeout,
       keepsTokens: context.settings.isOn("keep-tokens")
     ).run()
     func names(_ names: [String]) -> JSON { .array(names.map { .text($0) }) }
