@@ -145,7 +145,7 @@ let package = Package(
     library("KVRedisCommands", in: .frontEnds, ["KVRESP", "KVCommand", "KVPlacement"]),
     library("KVRocks", in: .storage, ["KVState", "CRocksDB"]),
     library("KVFiles", in: .storage, ["KVLog", "CStatx"]),
-    library("KVBackup", in: .storage, ["KVState", "KVLog"]),
+    library("KVBackup", in: .storage, ["KVState", "KVLog", "KVPlacement"]),
     library("KVTLS", in: .network, ["KVBase", "COpenSSL"]),
     library("KVLoop", in: .network, ["KVBase", "KVTLS", "CLibUV"]),
     // Layer 5.

@@ -30,7 +30,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     add("--prepare", action="store_true", help="only install tools and build earlier releases")
     add("--old", metavar="COMMIT|DIR", help="upgrade only from this commit or from these programs")
     add("--seed", type=int, default=1, help="seed of bit flips and of random requests")
-    add("--port", type=int, default=20000, help="first of 4,000 loopback ports (default: 20000)")
+    add("--port", type=int, default=20000, help="first of 5,000 loopback ports (default: 20000)")
     add("--keyspace-mib", type=int, metavar="N", help="the size for test_etcd_size.py")
     add("--packages", type=caller_path, metavar="DIR", help="the output of deploy/package")
     add(

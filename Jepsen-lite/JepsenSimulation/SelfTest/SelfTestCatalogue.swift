@@ -237,6 +237,8 @@ enum SelfTestCatalogue {
     "restoreKeepsVersions": "versions and fencing tokens repeat after a restore from copies",
     "versionBaseIgnored": "versions and fencing tokens repeat after a restore from a backup",
     "loadingGroupServesReads": "a group serves reads while a restore loads its rows",
+    "sealedGroupTakesRows": "delayed rows change a keyspace after its restore",
+    "stagedKeyspaceServed": "a lagging replica serves a part of a restored keyspace",
     "lostSagaRunsAgain": "a saga whose record was lost runs again after a recovery",
     "watchSkipsGap": "a watch skips the changes that a node no longer has",
     "watchRepeatsChange": "a watch delivers the changes at its cursor again",

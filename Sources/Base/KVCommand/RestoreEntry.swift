@@ -1,7 +1,7 @@
 package import KVBase
 
 /// A log entry of a restore. Every entry is idempotent, so none needs a client session. Requires
-/// `ClusterVersion.second`. See docs/internals/restore.md.
+/// `ClusterVersion.second`, or `.third` from `lockUsed` on. See docs/internals/restore.md.
 package struct RestoreEntry: Hashable, Sendable {
   package enum Step: Hashable, Sendable {
     /// Records the restore in the cluster map, if the map's epoch is still `attempt`.
@@ -24,6 +24,21 @@ package struct RestoreEntry: Hashable, Sendable {
     case activate(Activation)
     /// Unlocks a group after the restore was cancelled.
     case unlock
+    /// Like `lock`, but accepts a group with Redis databases, because `clear` follows.
+    case lockUsed
+    /// Locks a group and deletes all its rows, unless it has received rows of this attempt.
+    case clear
+    /// Ends the restore of one keyspace, or turns a full restore into an aborted one.
+    case abort
+    /// Records the restore of one keyspace in the cluster map, if its epoch is still `attempt`.
+    case stage(KeyspaceDescriptor)
+    /// Makes a group accept `rows` of the staged keyspace. The result is a `TransactionResult` with
+    /// the group's version and elapsed time.
+    case open(KeyspaceID)
+    /// Makes a group refuse further rows, and raises its versions to at least `version`.
+    case seal(KeyspaceID, version: UInt64)
+    /// Adds the staged keyspace to the cluster map's keyspaces.
+    case publish(KeyspaceID)
   }
 
   /// The state that a group adopts in addition to its rows.
@@ -56,11 +71,18 @@ package struct RestoreEntry: Hashable, Sendable {
   /// The stage in which a partition's group accepts the entry, or `nil` for a meta group entry.
   package var partitionStage: RestoreState.Stage? {
     switch step {
-    case .start, .install, .resume, .cancel, .finish: nil
-    case .lock: .checking
-    case .rows: .loading
+    case .start, .install, .resume, .cancel, .finish, .abort, .stage, .publish: nil
+    case .lock, .lockUsed: .checking
+    case .rows, .clear, .open, .seal: .loading
     case .activate: .resuming
     case .unlock: .cancelling
+    }
+  }
+
+  package var requiredVersion: ClusterVersion {
+    switch step {
+    case .start, .install, .resume, .cancel, .finish, .lock, .rows, .activate, .unlock: .second
+    case .lockUsed, .clear, .abort, .stage, .open, .seal, .publish: .third
     }
   }
 }
@@ -77,6 +99,13 @@ extension RestoreEntry {
     case rows = 7
     case activate = 8
     case unlock = 9
+    case lockUsed = 10
+    case clear = 11
+    case abort = 12
+    case stage = 13
+    case open = 14
+    case seal = 15
+    case publish = 16
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -107,6 +136,22 @@ extension RestoreEntry {
       writer.append(activation.elapsedMilliseconds)
       activation.dropped.encode(into: &writer)
     case .unlock: writer.append(Kind.unlock.rawValue)
+    case .lockUsed: writer.append(Kind.lockUsed.rawValue)
+    case .clear: writer.append(Kind.clear.rawValue)
+    case .abort: writer.append(Kind.abort.rawValue)
+    case .stage(let keyspace):
+      writer.append(Kind.stage.rawValue)
+      keyspace.encode(into: &writer)
+    case .open(let keyspace):
+      writer.append(Kind.open.rawValue)
+      writer.append(keyspace.rawValue)
+    case .seal(let keyspace, let version):
+      writer.append(Kind.seal.rawValue)
+      writer.append(keyspace.rawValue)
+      writer.append(version)
+    case .publish(let keyspace):
+      writer.append(Kind.publish.rawValue)
+      writer.append(keyspace.rawValue)
     }
   }
 
@@ -137,6 +182,15 @@ extension RestoreEntry {
           elapsedMilliseconds: try Self.counter(&reader), dropped: try KeyspaceIDSet(from: &reader))
       )
     case .unlock: step = .unlock
+    case .lockUsed: step = .lockUsed
+    case .clear: step = .clear
+    case .abort: step = .abort
+    case .stage: step = .stage(try KeyspaceDescriptor(from: &reader))
+    case .open: step = .open(KeyspaceID(try reader.read(UInt32.self)))
+    case .seal:
+      let keyspace = KeyspaceID(try reader.read(UInt32.self))
+      step = .seal(keyspace, version: try Self.counter(&reader))
+    case .publish: step = .publish(KeyspaceID(try reader.read(UInt32.self)))
     case nil: throw .unknownValue(what: "restore step", value: UInt64(raw))
     }
   }
@@ -166,13 +220,13 @@ package enum RestoreRefusal: UInt8, Sendable {
     switch self {
     case .inProgress:
       "a backup is being restored into this cluster: wait for 'kvctl backup restore' to finish, or "
-        + "run it again if it was interrupted"
+        + "run it again if it was interrupted; 'kvctl backup restore --abort' discards it"
     case .notEmpty:
-      "the cluster is not empty: it has records, sagas or a Redis database; "
-        + "restore into a new cluster"
+      "the cluster is not empty: it has records or sagas; an earlier restore may have completed; "
+        + "otherwise, restore into a new cluster, or restore one keyspace with --keyspace"
     case .hasKeyspaces:
-      "the cluster is not empty: it has or had a keyspace other than a cp keyspace 'default'; "
-        + "restore into a new cluster whose nodes were started without --mode ap"
+      "the cluster has or had a keyspace other than a cp keyspace 'default', so a restore needs "
+        + "cluster version 3; see 'kvctl upgrade'"
     case .changingMembers:
       "cannot restore while replicas are moving: retry when 'kvctl moves' shows no moves"
     case .outdated: "the request does not match the current stage of the restore; retry"

@@ -68,6 +68,11 @@ extension ClientCore {
     case .mutate(let key, _), .get(let key): group = routes.group(of: key, in: keyspace)
     case .gets(let keys, _): group = routes.group(of: keys[0], in: keyspace)
     case .page(_, let partition): group = partition + 1
+    case .redis where calls[slot].options.plannedKeyspace ?? keyspace.id != keyspace.id:
+      fetchMap(now)
+      let message = "keyspace '\(keyspace.name)' was replaced; retry"
+      fail(slot, Failure(.notFound, .unknownKeyspace, notStarted: true, message), now, &outputs)
+      return false
     case .repair(let partition, _, _), .redis(_, let partition, _):
       group = Int(GroupID(partition: partition).rawValue)
     case .transaction(let transaction), .readTransaction(let transaction):

@@ -112,6 +112,8 @@ package struct CallOptions: Sendable {
   package var includesPending = false
   /// Validates a transaction, and then sends only the claim of its idempotency key.
   package var onlyClaims = false
+  /// The keyspace for whose placement a Redis call was planned. Another one of that name fails it.
+  package var plannedKeyspace: KeyspaceID?
   /// Whether a Redis call has no write.
   package var onlyReads = false
   /// Replaces `timeout` while an attempt of a Redis call has an unknown outcome. Giving up on a pop

@@ -200,6 +200,7 @@ struct ExecutedCalls {
   {
     var options = try database.requests.options(keyspace: layout.keyspace.name)
     (options.onlyReads, options.timeoutIfUnknown) = (!writes, pops ? Self.popTimeout : nil)
+    options.plannedKeyspace = layout.keyspace.id
     let (cluster, user) = (database.requests.cluster, database.requests.caller.user)
     let outcome = await cluster.perform(.redis(call, partition), options, as: user)
     switch outcome {

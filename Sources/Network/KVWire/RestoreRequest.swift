@@ -14,6 +14,9 @@ package enum RestoreRequest: Hashable, Sendable {
   /// Completes the ap replica on the receiving node, after all its rows were acknowledged. `clock`
   /// is at least as late as every timestamp in the backup.
   case apEnd(attempt: Epoch, stable: HybridTime, clock: HybridTime, PurgePoints)
+  /// Like `apRows`, for records with new versions. The replica refuses them if its write fence has
+  /// passed one. The receipt's index is the node's clock. Requires `ClusterVersion.third`.
+  case apWrites(attempt: Epoch, Bytes)
 
   func encode(into writer: inout ByteWriter) {
     switch self {
@@ -28,15 +31,20 @@ package enum RestoreRequest: Hashable, Sendable {
       writer.append(UInt8(3))
       for number in [attempt.rawValue, stable.rawValue, clock.rawValue] { writer.append(number) }
       purge.encode(into: &writer)
+    case .apWrites(let attempt, let page):
+      writer.append(UInt8(4))
+      writer.append(attempt.rawValue)
+      writer.append(sized: page)
     }
   }
 
   init(from reader: inout ByteReader) throws(WireError) {
     switch try reader.read(UInt8.self) {
     case 1: self = .entry(try RestoreEntry(from: &reader))
-    case 2:
+    case let kind where kind == 2 || kind == 4:
       let attempt = Epoch(try reader.read(UInt64.self))
-      self = .apRows(attempt: attempt, try reader.readSized(limit: Limits.frameBytes, what: "rows"))
+      let page = try reader.readSized(limit: Limits.frameBytes, what: "rows")
+      self = kind == 2 ? .apRows(attempt: attempt, page) : .apWrites(attempt: attempt, page)
     case 3:
       self = .apEnd(
         attempt: Epoch(try reader.read(UInt64.self)),

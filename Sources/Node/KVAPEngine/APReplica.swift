@@ -135,6 +135,7 @@ struct APReplica: Sendable {
     _ step: APRestoreStep, using shared: inout APSharedState, given status: NodeStatus,
     random: inout SeededRandom
   ) throws(Failure) {
+    if case .barrier = step, !writes.isEmpty { throw Refusals.restoreInProgress }
     for entry in try step.admit(to: local, using: &shared, given: status) { local.append(entry) }
     // A replica of the source cluster may have had this replica's ID. Its versions are unknown to
     // `writes`, which must therefore track only later ones, as it does after a restart.

@@ -10,11 +10,16 @@ package enum APRestoreStep: Sendable {
   case rows([KeyedRecord])
   /// Must follow all rows, because a merge drops unknown versions at or below the stable time.
   case end(stable: HybridTime, clock: HybridTime, PurgePoints)
+  /// Records with new versions. Like a coordinator's update, they must be above the write fence.
+  case writes([KeyedRecord])
+  /// Succeeds once the replica coordinates no write, so that a scan then finds all of them.
+  case barrier
 
   /// Advances the node's clock past the step, and returns the log entries of the step.
   func admit(
     to local: borrowing LocalReplica, using shared: inout APSharedState, given status: NodeStatus
   ) throws(Failure) -> [APEntry] {
+    if case .barrier = self { return [] }
     guard !status.disk.isFull else {
       throw Refusals.diskFull(
         on: [status.node], in: GroupID(partition: local.partition), retry: .never)
@@ -27,9 +32,13 @@ package enum APRestoreStep: Sendable {
     let latest: HybridTime
     let entries: [APEntry]
     switch self {
-    case .rows(let records):
+    case .writes(let records) where Self.earliest(of: records) <= local.log.fence:
+      throw Failure(
+        .outOfRange, .none, notStarted: true, "anti-entropy has passed the versions of the rows")
+    case .barrier: return []
+    case .rows(let records), .writes(let records):
       latest = records.map(\.record.latest).max() ?? .zero
-      entries = [.merge(records, floor: .zero)]
+      entries = records.isEmpty ? [] : [.merge(records, floor: .zero)]
     case .end(let stable, let clock, let purge):
       latest = max(stable, clock)
       // A higher fence would reject the versions that running sagas have reserved.
@@ -40,5 +49,9 @@ package enum APRestoreStep: Sendable {
     }
     shared.clocks.noteOlderData()
     return entries
+  }
+
+  private static func earliest(of records: [KeyedRecord]) -> HybridTime {
+    records.compactMap { $0.record.live.first?.version.time }.min() ?? HybridTime(.max)
   }
 }

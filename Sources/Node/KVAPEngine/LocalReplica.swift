@@ -117,7 +117,7 @@ struct LocalReplica: Sendable {
     case .restored(let caller):
       let receipt = Receipt(
         served: .commit, node: status.node, group: GroupID(partition: partition), term: .zero,
-        index: .zero, replicas: 1)
+        index: LogIndex(shared.clocks.read().rawValue), replicas: 1)
       outputs.reply(caller, .applied(.done, receipt))
     case .copied:
       let actions = membership.pageStored(

@@ -59,7 +59,8 @@ struct RequestSummary: Hashable, Sendable {
     case .compact(let id): Self("compact", hexadecimal(id), .step)
     case .backup(let backup): Self("backup", hexadecimal(backup.attempt), .step)
     case .restore(.entry(let entry)): of(entry)
-    case .restore(.apRows(let attempt, _)), .restore(.apEnd(let attempt, _, _, _)):
+    case .restore(.apRows(let attempt, _)), .restore(.apEnd(let attempt, _, _, _)),
+      .restore(.apWrites(let attempt, _)):
       Self("restore", "attempt \(attempt.rawValue)", .step)
     }
   }
@@ -111,9 +112,11 @@ struct RequestSummary: Hashable, Sendable {
   private static func of(_ entry: RestoreEntry) -> Self {
     let action =
       switch entry.step {
-      case .finish: "restore_finish"
-      case .cancel: "restore_cancel"
-      case .start, .install, .resume, .lock, .rows, .activate, .unlock: "restore"
+      case .finish, .publish: "restore_finish"
+      case .cancel, .abort: "restore_cancel"
+      case .start, .install, .resume, .lock, .rows, .activate, .unlock, .lockUsed, .clear, .stage,
+        .open, .seal:
+        "restore"
       }
     return Self(action, "attempt \(entry.attempt.rawValue)", .step)
   }

@@ -6,6 +6,8 @@ package enum CPEngineFault: String, PlantedFault {
   case acknowledgeBeforeCommit
   /// The leaders of a cluster that was restored from copies assign versions for a second time.
   case restoreKeepsVersions
+  /// A lagging replica serves reads of a restored keyspace of which it has only some rows.
+  case stagedKeyspaceServed
   /// A follower that cannot apply entries keeps accepting new ones.
   case backlogUnbounded
   /// A follower keeps refusing entries after its disk has space again.

@@ -32,6 +32,8 @@ package struct KeyspaceRepair: Sendable {
   init(_ surviving: ClusterMap, holdings: [Holding], dropped: [KeyspaceID], mentioned: [KeyspaceID])
   {
     map = surviving
+    // The entry that published a staged keyspace may be lost, so its records are recovered too.
+    map.staged = nil
     for id in dropped { map.dropped.insert(id) }
     removed = map.keyspaces.filter { map.dropped.contains($0.id) }
     map.keyspaces.removeAll { removed.contains($0) }

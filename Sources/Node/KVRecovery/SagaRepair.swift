@@ -46,13 +46,7 @@ struct SagaRepair: Sendable {
     var record: Record?
 
     /// The record as a row of a backup.
-    var row: BackupPage.Row? {
-      guard let record else { return nil }
-      var writer = ByteWriter()
-      RecordFormat.appendHeader(of: record, to: &writer)
-      writer.append(raw: record.value)
-      return BackupPage.Row(keyspace: name.keyspace, key: name.key, value: writer.take())
-    }
+    var row: BackupPage.Row? { record.map { BackupPage.Row(name.keyspace, name.key, $0) } }
   }
 
   private let partitions: [SagaInventory]

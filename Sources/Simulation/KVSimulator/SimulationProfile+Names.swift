@@ -6,7 +6,8 @@ extension SimulationProfile {
     "sagas", "restored", "ap-restored", "upgrade", "ap-upgrade", "full", "ap-full", "saga-full",
     "members", "replaced", "saga-members", "aborts", "ap-aborts", "addresses", "backup",
     "ap-backup", "access", "transactions", "transactions-members", "cluster-restored",
-    "cluster-snapshot", "cluster-backup", "cluster-recovered", "history", "history-full",
+    "cluster-snapshot", "cluster-backup", "cluster-recovered", "keyspace-restored", "history",
+    "history-full",
     "redis", "redis-queue", "redis-clocks", "redis-members", "redis-full", SagaRulesRun.profile,
   ]
 
@@ -26,6 +27,7 @@ extension SimulationProfile {
     case "cluster-snapshot": cp.restoringCluster(from: .snapshots, as: name)
     case "cluster-backup": cp.restoringCluster(from: .backup, as: name)
     case "cluster-recovered": cp.restoringCluster(from: .survivors, as: name)
+    case "keyspace-restored": cp.restoringCluster(from: .keyspace, as: name)
     case "upgrade": sagas.upgrading(as: name)
     case "ap-upgrade": ap.upgrading(as: name)
     case "backup": sagas.takingBackups(as: name)
@@ -152,6 +154,7 @@ extension SimulationProfile {
     case "cluster-snapshot": "all nodes return to unmarked disk snapshots under running watches"
     case "cluster-backup": "a backup is restored into a new cluster under watches and locks"
     case "cluster-recovered": "a new cluster is recovered from survivors under watches and locks"
+    case "keyspace-restored": "single keyspaces are restored under running watches and locks"
     case "upgrade": "the cluster version rises during saga transfers, under all faults"
     case "ap-upgrade": "the cluster version rises under an ap keyspace, under all faults"
     case "backup": "backups are taken during saga transfers, under all faults"

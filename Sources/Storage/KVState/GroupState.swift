@@ -68,6 +68,7 @@ struct GroupState {
     guard dropped.ranges.count < Limits.droppedKeyspaceRanges || dropped.isAdjacentToRange(keyspace)
     else { return false }
     dropped.insert(keyspace)
+    if progress.stagedKeyspace == keyspace { progress.stagedKeyspace = nil }
     changed.insert(.dropped)
     return true
   }
@@ -99,12 +100,18 @@ struct GroupState {
     }
   }
 
+  /// The queues that may expire rows. A staged keyspace must wait until its rows are complete.
+  var activeDeadlines: DeadlineBounds {
+    guard let staged = progress.stagedKeyspace else { return deadlines }
+    return deadlines.excluding { $0.keyspace == staged }
+  }
+
   /// See `ApplyResult.nextDeadline`. Nothing expires during a restore.
   var nextDeadlines: (plain: UInt64?, history: UInt64?) {
     guard !progress.isRestoring else { return (nil, nil) }
     var (plain, history) = (histories.isEmpty ? nil : histories.nextToTrim?.trimAt, UInt64?.none)
     if !databases.isEmpty, databases.nextToCount != nil { plain = 0 }
-    for bound in deadlines.bounds {
+    for bound in activeDeadlines.bounds {
       if histories.copiesExpiries(of: bound.first.queue) {
         history = min(history ?? .max, bound.first.deadline)
       } else {
@@ -124,6 +131,7 @@ struct GroupState {
     status.nextDeadline = nextDeadlines.plain
     status.versionBase = progress.versionBase
     (status.history, status.isLoading) = (progress.history, progress.isLoading)
+    status.stagedKeyspace = progress.stagedKeyspace
     return status
   }
 

@@ -69,6 +69,8 @@ package enum StateFault: String, PlantedFault {
   case versionBaseIgnored
   /// A group serves reads while a restore loads its rows.
   case loadingGroupServesReads
+  /// A group stores delayed rows of a keyspace whose restore it has completed.
+  case sealedGroupTakesRows
   /// The result of a Redis call is not kept in the client's session, so a retry runs again.
   case redisReplyForgotten
   /// The pages of a collection that has lost its head are never deleted.

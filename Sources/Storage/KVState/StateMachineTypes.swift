@@ -49,8 +49,9 @@ package struct ApplyResult: Sendable {
   package var history: UInt32 = 0
   /// If these entries have changed the mark, the mark before them and each new one.
   package var marks = HistoryMarks()
-  /// See `GroupProgress.isLoading`.
+  /// See the properties of `GroupProgress`.
   package var isLoading = false
+  package var stagedKeyspace: KeyspaceID?
   /// Whether a restore has written records, which `changes` does not list.
   package var hasRestoredRecords = false
   /// Whether `applyInMemory` has stopped at a digest entry, so that the caller can take a view of
@@ -114,6 +115,7 @@ package struct GroupStatus: Sendable, Hashable {
   package var versionBase: UInt64 = 0
   package var history: UInt32 = 0
   package var isLoading = false
+  package var stagedKeyspace: KeyspaceID?
   /// See `ApplyResult.nextDeadline`.
   package var nextDeadline: UInt64?
 

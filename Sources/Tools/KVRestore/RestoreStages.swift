@@ -7,86 +7,86 @@ internal import KVSaga
 internal import KVState
 internal import KVWire
 
-/// The work of each stage of a restore. A stage can be repeated from its beginning.
+/// The work of each stage of a full restore. A stage can be repeated from its beginning.
 struct RestoreStages: Sendable {
-  /// Maximum number of steps, or of pages of rows, in flight.
-  private static let window = 8
-
   let backup: VerifiedBackup
-  let cluster: TargetCluster
-  let map: ClusterMap
+  let target: RestoreAttempt
   let state: RestoreState
+  /// `nil` if the rows are restored as they are.
+  let conversion: KeyspaceConversion?
   /// The users and roles to install.
   let access: AccessTable
+
+  private var manifest: BackupManifest { backup.manifest }
+  private var hasAPKeyspace: Bool { target.map.keyspaces.contains { $0.mode == .ap } }
 
   /// Does the work of the current stage, and returns the meta group's step that ends the stage.
   func runCurrent() async throws -> RestoreEntry.Step {
     switch state.stage {
     case .checking:
       do {
-        try await forEachPartition { try await send(.lock, to: $0) }
-      } catch is TargetCluster.HasSagas {
+        try await target.forEachPartition {
+          try await target.send(conversion == nil ? .lock : .lockUsed, to: $0)
+          if hasAPKeyspace { try await target.apClock(of: $0) }
+        }
+      } catch is TargetCluster.NotLockable {
         return .cancel
       }
-      // Locked groups reject writes, so this result is final.
-      guard try await cluster.isEmpty() else { return .cancel }
-      return backup.manifest.installStep(access: access)
+      // No replica accepts a write any more, so this result is final.
+      guard try await target.cluster.isEmpty(target.map) else { return .cancel }
+      guard let conversion else { return manifest.installStep(access: access) }
+      return .install(conversion.keyspaces, dropped: [], next: conversion.next, access: access)
     case .loading:
-      var meter = RowMeter("restore", backup.manifest)
-      defer { meter.clear() }
-      try await load(.cp, &meter)
-      guard map.hasHadAPKeyspace else { return .resume }
-      try await load(.ap, &meter)
-      try await forEachPartition { try await endAPRows(of: $0) }
+      let loader = RowLoader(backup: backup, target: target)
+      guard let conversion else {
+        try await loader.load(convertedBy: nil)
+        if hasAPKeyspace { try await target.forEachPartition { try await endAPRows(of: $0) } }
+        return .resume
+      }
+      try await target.forEachPartition { try await target.send(.clear, to: $0) }
+      let elapsed = target.partitions.map { _ in latest(\.elapsedMilliseconds) }
+      try await loader.load(
+        convertedBy: BackupConverter(manifest, keyspaces: conversion.byOldID, elapsed: elapsed))
       return .resume
     case .resuming:
-      try await forEachPartition { try await activate($0) }
-      for (saga, version) in backup.reservations { try await awaitStep(of: saga, version) }
+      try await target.forEachPartition { try await target.send(activation(of: $0), to: $0) }
+      for (saga, version) in backup.reservations where conversion == nil {
+        try await awaitStep(of: saga, version)
+      }
       return .finish
     case .cancelling:
-      try await forEachPartition { try await send(.unlock, to: $0) }
+      try await target.forEachPartition { try await target.send(.unlock, to: $0) }
       return .finish
-    }
-  }
-
-  /// Sends one partition after the other, in descending order of the nodes' store keys, so that
-  /// the flushed files do not overlap earlier ones. See docs/internals/restore.md.
-  private func load(_ plane: Plane, _ meter: inout RowMeter) async throws {
-    try await withThrowingTaskGroup(of: Void.self) { tasks in
-      var started = 0
-      for partition in backup.partitions.reversed() {
-        var pages = try backup.pages(of: partition, plane)
-        while let page = try pages.next() {
-          if started >= Self.window { try await tasks.next() }
-          started += 1
-          tasks.addTask {
-            guard plane == .ap else { return try await send(.rows(page.encoded), to: partition) }
-            try await sendToReplicas(.apRows(attempt: state.attempt, page.encoded), of: partition)
-          }
-          meter.add(page)
-        }
-      }
-      for try await _ in tasks {}
     }
   }
 
   private func endAPRows(of partition: PartitionID) async throws {
-    let stored = backup.manifest.partitions[Int(partition.rawValue)].ap
-    try await sendToReplicas(
+    let stored = manifest.partitions[Int(partition.rawValue)].ap
+    try await target.sendToReplicas(
       .apEnd(attempt: state.attempt, stable: stored.stable, clock: backup.clock, stored.purge),
       of: partition)
   }
 
-  private func activate(_ partition: PartitionID) async throws {
-    let step = backup.manifest.activationStep(of: partition, state, dropped: map.dropped)
-    try await send(step, to: partition)
+  private func latest(_ time: (GroupProgress) -> UInt64) -> UInt64 {
+    manifest.partitions.map { time($0.cp) }.max() ?? 0
+  }
+
+  private func activation(of partition: PartitionID) -> RestoreEntry.Step {
+    let dropped = target.map.dropped
+    guard conversion != nil else {
+      return manifest.activationStep(of: partition, state, dropped: dropped)
+    }
+    return .activate(
+      RestoreEntry.Activation(
+        versionBase: state.versionBase, logTimeMilliseconds: latest(\.logTimeMilliseconds),
+        elapsedMilliseconds: latest(\.elapsedMilliseconds), dropped: dropped))
   }
 
   /// Waits until a saga no longer needs its reserved version. An earlier anti-entropy round would
   /// raise the stable time above that version, and the saga would be stuck.
   private func awaitStep(of saga: SagaID, _ version: Version) async throws {
-    let deadline = ContinuousClock.now + cluster.retryTime
-    while try await cluster.record(of: saga)?.reservedVersion == version {
+    let deadline = ContinuousClock.now + target.cluster.retryTime
+    while try await target.cluster.record(of: saga)?.reservedVersion == version {
       guard ContinuousClock.now < deadline else {
         throw KVError(
           .rejected, .unavailable,
@@ -95,30 +95,40 @@ struct RestoreStages: Sendable {
       try await Task.sleep(for: .milliseconds(50))
     }
   }
+}
 
-  private func send(_ step: RestoreEntry.Step, to partition: PartitionID) async throws {
-    let entry = RestoreEntry(state.attempt, step)
-    try await cluster.send(.entry(entry), to: GroupID(partition: partition))
-  }
+/// The keyspaces of a full restore that cannot keep the backup's IDs.
+struct KeyspaceConversion: Sendable {
+  let keyspaces: [KeyspaceDescriptor]
+  let next: KeyspaceID
+  let byOldID: [KeyspaceID: KeyspaceDescriptor]
 
-  private func sendToReplicas(_ request: RestoreRequest, of partition: PartitionID) async throws {
-    let group = GroupID(partition: partition)
-    try await withThrowingDiscardingTaskGroup { tasks in
-      for replica in map.replicaSet(of: group)?.voters ?? [] {
-        tasks.addTask { try await cluster.send(request, to: group, on: replica.node) }
+  /// Returns `nil` if the rows can stay as they are, or an interrupted run has left them so.
+  init?(from source: ClusterMap, to map: ClusterMap, isForced: Bool) {
+    if map.restore?.stage == .loading || map.restore?.stage == .resuming {
+      guard map.nextKeyspace != source.nextKeyspace else { return nil }
+      (keyspaces, next) = (map.keyspaces, map.nextKeyspace)
+    } else {
+      guard isForced || !map.isUnused || map.partitions != source.partitions else { return nil }
+      // The IDs exceed the backup's too, so that a later run recognizes the conversion.
+      let first = max(map.nextKeyspace, source.nextKeyspace).rawValue
+      keyspaces = source.keyspaces.enumerated().map {
+        $1.moved(to: KeyspaceID(first &+ UInt32($0)), from: source, to: map)
       }
+      next = KeyspaceID(first &+ UInt32(keyspaces.count) &+ 1)
     }
+    byOldID = Dictionary(zip(source.keyspaces.map(\.id), keyspaces)) { first, _ in first }
   }
+}
 
-  private func forEachPartition(
-    _ body: @escaping @Sendable (PartitionID) async throws -> Void
-  ) async throws {
-    try await withThrowingTaskGroup(of: Void.self) { tasks in
-      for (started, partition) in backup.partitions.enumerated() {
-        if started >= Self.window { try await tasks.next() }
-        tasks.addTask { try await body(partition) }
-      }
-      for try await _ in tasks {}
+extension KeyspaceDescriptor {
+  /// The descriptor in another cluster. A pinned keyspace keeps its place on the ring.
+  func moved(to id: KeyspaceID, from source: ClusterMap, to map: ClusterMap) -> Self {
+    var moved = self
+    moved.id = id
+    moved.pinnedPartition = pinnedPartition.map {
+      PartitionID(UInt16(Int($0.rawValue) * map.partitions / source.partitions))
     }
+    return moved
   }
 }

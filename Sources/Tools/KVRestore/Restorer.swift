@@ -1,19 +1,26 @@
 internal import KVBackup
 internal import KVBase
 package import KVClient
-internal import KVClientCore
 internal import KVCommand
 package import KVCommandLine
 internal import KVLoop
 internal import KVWire
 
-/// Restores a backup into a new, empty cluster, or continues an interrupted restore of the same
-/// backup. See docs/internals/restore.md.
+/// Restores a backup into a cluster without data, or continues an interrupted restore of the
+/// same backup. See docs/internals/restore.md.
 package struct Restorer: Sendable {
   package static let keepTokensFlag = Flag(
     "keep-tokens", isSetting: false,
     "keep the restored tokens valid, including any that were revoked later (default: disable them)")
 
+  /// What a run has learned, for the retries after an outdated map.
+  private struct Run {
+    var attempt: Epoch?
+    var forcesConversion = false
+  }
+
+  /// Whether to omit the sagas and leases that cannot continue, instead of refusing the backup.
+  package var discardsUnfinished = false
   private let cluster: TargetCluster
   private let source: BackupSource
   private let keepsTokens: Bool
@@ -33,73 +40,61 @@ package struct Restorer: Sendable {
   ///
   /// - Parameter versionWait: How long to wait for a new cluster to raise its version.
   package func run(versionWait: Duration = .seconds(5)) async throws -> RestoredUsers {
-    let manifest = source.manifest
-    try await awaitVersion(.second, for: versionWait, BackupRequest.versionMessage)
+    try await cluster.awaitVersion(.second, for: versionWait, BackupRequest.versionMessage)
+    if try await cluster.map().restore?.isAborted == true {
+      _ = try await RestoreAborter(cluster: cluster).run()
+    }
     // Refuse an unsuitable cluster early, because verifying a large backup takes long.
-    _ = try await suitableMap(for: manifest)
-    if manifest.map.access.isEnabled, try await !cluster.accessReport().table.isEnabled {
+    _ = try await suitableMap(after: nil)
+    if source.manifest.map.access.isEnabled, try await !cluster.accessReport().table.isEnabled {
       Console.err(
         "warning: the backup's cluster required authentication, but this cluster does not. Every"
           + " client can read and change the restored data until you run 'kvctl auth enable'")
     }
     let backup = try VerifiedBackup(source)
-    try await awaitVersion(
-      backup.requiredVersion, for: versionWait,
-      "cannot restore this backup: " + TransactionRefusal.needs(backup.requiredVersion).text)
-    var retries = 0
-    while true {
-      do {
-        return try await restore(backup)
-      } catch is TargetCluster.Outdated {
-        // The map was stale, or has changed since it was fetched.
-        retries += 1
-        guard retries <= 50 else { throw KVError(.outdated) }
-        try await Task.sleep(for: .milliseconds(100))
-      }
-    }
-  }
-
-  private func awaitVersion(_ version: ClusterVersion, for wait: Duration, _ message: String)
-    async throws
-  {
-    let deadline = ContinuousClock.now + wait
-    while try await cluster.client.map(cluster.options).map.version < version {
-      guard .now < deadline else { throw KVError(.rejected, .conditionFailed, message) }
-      try await Task.sleep(for: .milliseconds(100))
-    }
+    try await cluster.awaitVersion(
+      backup.requiredVersion, toRestore: "this backup", for: versionWait)
+    var run = Run()
+    return try await cluster.repeatingIfOutdated { try await restore(backup, &run) }
   }
 
   /// Returns the cluster map, unless the backup cannot be restored into the cluster.
-  private func suitableMap(for manifest: BackupManifest) async throws -> ClusterMap {
-    let map = try await cluster.client.map(cluster.options).map
-    guard map.partitions == manifest.map.partitions else {
-      throw KVError(
-        .rejected, .conditionFailed,
-        "partition counts differ: the backup has \(manifest.map.partitions) and the cluster has "
-          + "\(map.partitions); restore into a new cluster whose nodes were started with "
-          + "--partitions \(manifest.map.partitions)")
+  private func suitableMap(after attempt: Epoch?) async throws -> ClusterMap {
+    var map = try await cluster.map()
+    if let attempt, map.restore?.attempt != attempt {
+      if map.epoch <= attempt { throw TargetCluster.Outdated() }
+      throw KVError.restoreSuperseded
     }
     if let restore = map.restore {
-      guard restore.backup != manifest.id else { return map }
+      guard restore.backup != source.manifest.id else { return map }
       throw KVError(
         .rejected, .conditionFailed,
         "the cluster has an unfinished restore of another backup: run that restore again, or "
-          + "restore into a new cluster")
+          + "discard it with 'kvctl backup restore --abort'")
     }
-    if let obstacle = map.obstacleToRestore {
-      let isDefaultAP = map.keyspaces.contains { $0.id == .default && $0.mode == .ap }
-      throw KVError(obstacle, isDefaultAP: isDefaultAP)
+    let partitions = source.manifest.map.partitions
+    if map.partitions != partitions, map.version < .third {
+      try await cluster.awaitVersion(.third, toRestore: "a backup of \(partitions) partitions")
+      map = try await cluster.map()
     }
-    guard try await cluster.isEmpty() else { throw KVError(.notEmpty) }
+    if let obstacle = map.obstacleToRestore { throw KVError(obstacle, in: map) }
+    guard try await cluster.isEmpty(map) else { throw KVError(.notEmpty, in: map) }
     return map
   }
 
-  private func restore(_ backup: VerifiedBackup) async throws -> RestoredUsers {
+  private func restore(_ backup: VerifiedBackup, _ run: inout Run) async throws -> RestoredUsers {
     // This copy of the map only tracks the stages. It lacks the cluster's users and roles.
-    var map = try await suitableMap(for: backup.manifest)
+    var map = try await suitableMap(after: run.attempt)
     let target = try await cluster.accessReport()
     guard target.epoch == map.epoch else { throw TargetCluster.Outdated() }
-    let access = RestoredUsers.table(from: backup.manifest.map.access, keepsTokens: keepsTokens)
+    let conversion = KeyspaceConversion(
+      from: backup.manifest.map, to: map, isForced: run.forcesConversion)
+    var access = RestoredUsers.table(from: backup.manifest.map.access, keepsTokens: keepsTokens)
+    if let conversion {
+      access.moveGrants { conversion.byOldID[$0]?.id }
+      try backup.checkConversion(
+        of: nil, toPartitions: map.partitions, discardsUnfinished: discardsUnfinished)
+    }
     let isInstalled = map.restore?.stage == .loading || map.restore?.stage == .resuming
     let users = RestoredUsers(access, into: target.table, isInstalled: isInstalled)
     if map.restore == nil {
@@ -109,11 +104,16 @@ package struct Restorer: Sendable {
       try await cluster.send(.entry(start), to: .meta)
       _ = map.apply(start)
     }
-    var cancellation = KVError(.notEmpty)
+    run.attempt = map.restore?.attempt
+    var cancellation: KVError?
     while let state = map.restore {
       let stages = RestoreStages(
-        backup: backup, cluster: cluster, map: map, state: state, access: access)
+        backup: backup, target: RestoreAttempt(cluster: cluster, map: map, id: state.attempt),
+        state: state, conversion: conversion, access: access)
       var next = RestoreEntry(state.attempt, try await stages.runCurrent())
+      // A Redis database without keys, which only the lock reveals, needs a conversion.
+      let converts = next.step == .cancel && conversion == nil && map.version >= .third
+      run.forcesConversion = run.forcesConversion || converts
       do {
         try await cluster.send(.entry(next), to: .meta)
       } catch let error as TargetCluster.NotInstallable {
@@ -123,7 +123,12 @@ package struct Restorer: Sendable {
         try await cluster.send(.entry(next), to: .meta)
       }
       _ = map.apply(next)
-      if state.stage == .cancelling { throw cancellation }
+      guard state.stage == .cancelling else { continue }
+      guard run.forcesConversion, conversion == nil else {
+        throw cancellation ?? KVError(.notEmpty, in: map)
+      }
+      run.attempt = nil
+      throw TargetCluster.Outdated()
     }
     let table = isInstalled ? target.table : target.table.merged(with: access)
     if let table, table.encodedSize > AccessLimits.tableBytes {

@@ -9,8 +9,10 @@ internal import KVWire
 struct TargetCluster: Sendable {
   /// A step does not match the cluster's stage of the restore.
   struct Outdated: Error {}
-  /// A group cannot be locked, because it has taken part in a saga.
-  struct HasSagas: Error {}
+  /// A group cannot be locked, because it has taken part in a saga or has a Redis database.
+  struct NotLockable: Error {}
+  /// An ap replica's write fence has passed the new versions of some rows.
+  struct VersionsPassed: Error {}
   /// The backup's keyspaces or users were rejected, so repeating the restore cannot complete it.
   struct NotInstallable: Error { let reason: String }
 
@@ -23,16 +25,58 @@ struct TargetCluster: Sendable {
   /// How long a request is repeated. It is long enough for a node to restart.
   var retryTime: Duration { max(timeout, .seconds(30)) }
 
+  func map() async throws -> ClusterMap { try await client.map(options).map }
+
+  func awaitVersion(_ version: ClusterVersion, for wait: Duration, _ message: String) async throws {
+    let deadline = ContinuousClock.now + wait
+    while try await map().version < version {
+      guard .now < deadline else { throw KVError(.rejected, .conditionFailed, message) }
+      try await Task.sleep(for: .milliseconds(100))
+    }
+  }
+
+  /// `subject` is `nil` for an abort.
+  func awaitVersion(
+    _ version: ClusterVersion, toRestore subject: String?, for wait: Duration = .seconds(5)
+  ) async throws {
+    let action = subject.map { "restore \($0)" } ?? "abort the restore"
+    try await awaitVersion(
+      version, for: wait, "cannot \(action): \(TransactionRefusal.needs(version).text)")
+  }
+
+  /// Repeats `body` if its map was stale, or has changed since it was fetched.
+  func repeatingIfOutdated<Result>(_ body: () async throws -> Result) async throws -> Result {
+    for _ in 0..<50 {
+      do {
+        return try await body()
+      } catch is Outdated {
+        try await Task.sleep(for: .milliseconds(100))
+      }
+    }
+    throw KVError(.rejected, .conditionFailed, RestoreRefusal.outdated.text)
+  }
+
+  /// Sends an entry to the meta group, and ignores the outcome.
+  func sendOnce(_ entry: RestoreEntry) async {
+    _ = await client.perform(.restore(.entry(entry), .meta, nil), options)
+  }
+
   /// Sends a step to the leader of `group`, or to `node`.
-  func send(_ request: RestoreRequest, to group: GroupID, on node: NodeID? = nil) async throws {
+  @discardableResult
+  func send(_ request: RestoreRequest, to group: GroupID, on node: NodeID? = nil) async throws
+    -> (result: CommandResult, receipt: KVWire.Receipt)
+  {
     let outcome = try await perform(.restore(request, group, node), options)
     switch outcome {
-    case .applied(.done, _): return
+    case .applied(.done, let receipt): return (.done, receipt)
+    case .applied(.transaction(let state), let receipt): return (.transaction(state), receipt)
+    case .rejected(let failure) where failure.code == .outOfRange: throw VersionsPassed()
+    case .unknown(let failure) where failure.code == .outOfRange: throw VersionsPassed()
     case .applied(.restoreRefused(.outdated), _): throw Outdated()
     case .rejected(let failure) where failure.code == .failedPrecondition: throw Outdated()
     case .unknown(let failure) where failure.code == .failedPrecondition: throw Outdated()
-    case .applied(.restoreRefused(.notEmpty), _): throw HasSagas()
-    case .applied(.restoreRefused(let refusal), _): throw KVError(refusal)
+    case .applied(.restoreRefused(.notEmpty), _): throw NotLockable()
+    case .applied(.restoreRefused(let refusal), _): throw KVError(refusal, in: nil)
     case .applied(.accessRefused, _):
       throw NotInstallable(
         reason: "the users and roles of the backup and of the cluster exceed the size limit; remove"
@@ -51,14 +95,20 @@ struct TargetCluster: Sendable {
     return report
   }
 
-  /// Whether a cluster whose only keyspace is `default` has neither records nor sagas.
-  func isEmpty() async throws -> Bool {
-    for keyspace in ["default", KeyspaceDescriptor.sagas.name] {
-      var options = options
-      options.keyspace = keyspace
-      let outcome = try await perform(.scan(ScanQuery(limit: 1)), options)
-      guard case .page(let page) = outcome else { throw KVError(outcome) }
-      guard page.records.isEmpty else { return false }
+  /// Whether the cluster has neither records nor sagas.
+  func isEmpty(_ map: ClusterMap) async throws -> Bool {
+    for keyspace in map.keyspaces + [.sagas] {
+      var (options, query) = (options, ScanQuery(keysOnly: true, limit: 1))
+      (options.keyspace, options.consistency) = (keyspace.name, keyspace.mode == .ap ? .all : nil)
+      repeat {
+        let outcome = try await perform(.scan(query), options)
+        switch outcome {
+        case .page(let page): if !page.records.isEmpty { return false }
+        case .keyPage(let page): if !page.records.isEmpty { return false }
+        default: throw KVError(outcome)
+        }
+        query.advance(past: outcome)
+      } while query.token != nil
     }
     return true
   }
@@ -91,20 +141,13 @@ struct TargetCluster: Sendable {
 }
 
 extension KVError {
-  /// - Parameter isDefaultAP: Whether the cluster's keyspace `default` is an ap keyspace.
-  init(_ refusal: RestoreRefusal, isDefaultAP: Bool = false) {
-    guard refusal == .notEmpty || refusal == .hasKeyspaces else {
-      self.init(.rejected, .conditionFailed, refusal.text)
-      return
-    }
-    let content =
-      refusal == .notEmpty
-      ? "has records or sagas" : "has or had a keyspace other than a cp keyspace 'default'"
-    self.init(
-      .rejected, .conditionFailed,
-      "the cluster is not empty: it \(content); an earlier restore may have completed; otherwise, "
-        + "restore into a new cluster"
-        + (isDefaultAP ? " whose nodes were started without --mode ap" : ""))
+  static let restoreSuperseded = KVError(
+    .rejected, .conditionFailed,
+    "another command has aborted, replaced or completed this restore; see 'kvctl status'")
+
+  init(_ refusal: RestoreRefusal, in map: ClusterMap?) {
+    let staged = refusal == .inProgress ? map?.staged : nil
+    self.init(.rejected, .conditionFailed, staged?.text ?? refusal.text)
   }
 
   /// A full disk has no error code of its own. The node's advice to delete keys is omitted, because

@@ -1,5 +1,6 @@
 internal import KVBackup
 internal import KVBase
+internal import KVClient
 internal import KVCommand
 internal import KVCommandLine
 internal import KVLeaderless
@@ -17,6 +18,7 @@ struct VerifiedBackup: Sendable {
   private(set) var requiredVersion = ClusterVersion.second
   /// The sagas whose current step has reserved an ap version.
   private(set) var reservations: [(saga: SagaID, version: Version)] = []
+  private(set) var unfinished = UnfinishedWork()
 
   init(_ source: BackupSource) throws {
     self.source = source
@@ -36,7 +38,7 @@ struct VerifiedBackup: Sendable {
         var pages = try pages(of: partition, plane)
         while let page = try pages.next() {
           do throws(WireError) {
-            try note(page, plane)
+            try note(page, plane, elapsed: stored.cp.elapsedMilliseconds)
           } catch {
             throw StorageError.damaged("\(path) has an invalid row in \(partition): \(error)")
           }
@@ -47,6 +49,18 @@ struct VerifiedBackup: Sendable {
   }
 
   var partitions: [PartitionID] { manifest.partitions.indices.map { PartitionID(UInt16($0)) } }
+
+  /// Throws if a conversion of the keyspaces would omit unfinished work, unless that is allowed.
+  func checkConversion(
+    of keyspace: KeyspaceDescriptor?, toPartitions count: Int, discardsUnfinished: Bool
+  ) throws(KVError) {
+    let work = unfinished.omitted(
+      from: keyspace.map { [$0] } ?? manifest.map.keyspaces, isFull: keyspace == nil,
+      isRepartitioned: count != partitions.count)
+    guard let work else { return }
+    guard discardsUnfinished else { throw KVError(omitting: work, partitions: partitions.count) }
+    Console.err("warning: the restore discards these unfinished sagas or leases: \(work)")
+  }
 
   func pages(of partition: PartitionID, _ plane: Plane) throws -> Pages {
     Pages(read: try source.pages(of: partition, plane), dropped: manifest.map.dropped)
@@ -66,9 +80,11 @@ struct VerifiedBackup: Sendable {
     }
   }
 
-  private mutating func note(_ page: BackupPage, _ plane: Plane) throws(WireError) {
+  private mutating func note(_ page: BackupPage, _ plane: Plane, elapsed: UInt64)
+    throws(WireError)
+  {
     guard plane == .cp else {
-      for keyed in try RestoredRows.apRecords(in: page, manifest.map) {
+      for keyed in try RestoredRows.apRecords(in: page, manifest.map.keyspaces) {
         clock = max(clock, keyed.record.latest)
       }
       return
@@ -76,8 +92,10 @@ struct VerifiedBackup: Sendable {
     requiredVersion = max(requiredVersion, RestoredRows.requiredVersion(of: page))
     for (row, record) in zip(page.rows, try RestoredRows.cpRecords(in: page)) {
       highestVersion = max(highestVersion, record.version.rawValue)
+      try unfinished.note(row, record, elapsed: elapsed)
       guard row.keyspace == .sagas, try EndedSaga.read(record.value) == nil else { continue }
       let saga = try SagaRecord(decoding: record.value.detached())
+      unfinished.note(saga)
       guard let version = saga.reservedVersion else { continue }
       reservations.append((saga.id, version))
       clock = max(clock, version.time)

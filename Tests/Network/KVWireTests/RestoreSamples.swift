@@ -15,6 +15,11 @@ enum RestoreSamples {
         .activate(
           .init(versionBase: 258, logTimeMilliseconds: 7, elapsedMilliseconds: 5, dropped: [])))
     ),
+    ("restore-stage", restore(.stage(.sagas))),
+    ("restore-open", restore(.open(KeyspaceID(3)))),
+    ("restore-seal", restore(.seal(KeyspaceID(3), version: 258))),
+    ("restore-publish", restore(.publish(KeyspaceID(3)))),
+    ("restore-ap-writes", Request(.restore(.apWrites(attempt: Epoch(2), "p")), group: GroupID(1))),
     ("restore-ap-rows", Request(.restore(.apRows(attempt: Epoch(2), "page")), group: GroupID(1))),
     (
       "restore-ap-end",

@@ -229,11 +229,35 @@ import Testing
     #expect(version < LogIndex(base))
   }
 
-  @Test func aClusterWithAnotherKeyspaceIsRefused() throws {
-    _ = try result(cluster.mutation(.meta(.createKeyspace(name: "other", mode: .ap))))
-    let start = RestoreEntry(Epoch(attempt.rawValue + 1), .start(backup: 9, versionBase: base))
-    let refusal = try result(Request(.restore(.entry(start)), group: .meta))
-    #expect(refusal == .restoreRefused(.hasKeyspaces))
+  @Test func aStagedAPKeyspaceTakesOnlyVersionsAboveTheFence() throws {
+    let staged = KeyspaceDescriptor(id: KeyspaceID(2), name: "carts", mode: .ap)
+    try send(.stage(staged))
+    func write(at time: HybridTime) throws -> [StatusCode] {
+      let record = APRecord(.lastWriteWins, live: [VersionedValue(version(time), "v")])
+      let rows = page(staged.id, "k") { record.encode(into: &$0) }
+      return try (0..<3).map {
+        try code(of: Request(.restore(.apWrites(attempt: attempt, rows)), group: group), on: [$0])
+      }
+    }
+    let now = HybridTime(milliseconds: cluster.now.wallMilliseconds)
+    #expect(try write(at: now) == [.ok, .ok, .ok])
+    try cluster.run(milliseconds: 8_000)
+    #expect(try write(at: now.next) == [.outOfRange, .outOfRange, .outOfRange])
+
+    // These steps would damage the keyspaces that serve.
+    let end = RestoreRequest.apEnd(attempt: attempt, stable: stable, clock: stable, PurgePoints())
+    for step in [request(.clear), request(.lock), Request(.restore(end), group: group)] {
+      #expect(try code(of: step) == .failedPrecondition)
+    }
+    let get = Request(.read(.get(keyspace: staged.id, key: "k")))
+    #expect(try code(of: get) == .notFound)
+    try send(.publish(staged.id))
+    #expect(try code(of: get) == .ok)
+  }
+
+  private func code(of request: Request, on nodes: [Int] = [0, 1, 2]) throws -> StatusCode {
+    if case .failed(let failure) = try #require(try ask(request, on: nodes)) { return failure.code }
+    return .ok
   }
 
   @Test func stepsThatReachTheInternalKeyspacesAreRejected() throws {

@@ -34,7 +34,7 @@ enum Layers {
     ("KVLoop", ["KVBase", "KVTLS", "CLibUV"]),
     ("KVHTTP", ["KVLoop", "CMicroHTTPD"]),
     ("KVGRPC", ["KVHTTP", "KVWire", "CNGHTTP2"]),
-    ("KVBackup", ["KVState", "KVLog"]),
+    ("KVBackup", ["KVState", "KVLog", "KVPlacement"]),
     ("KVDriver", ["KVNodeCore", "KVMetrics", "KVRedisCommands"]),
     ("KVTracing", ["KVLoop", "KVMetrics", "CCurl"]),
     ("KVLua", ["KVRedisCommands", "CLuaSandbox", "COpenSSL"]),

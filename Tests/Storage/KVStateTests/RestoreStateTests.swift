@@ -115,6 +115,57 @@ import Testing
     #expect(try target.apply(SagaExample.put("k", "v")) == .written(version: LogIndex(7)))
   }
 
+  @Test func aStagedKeyspaceExpiresNothingAndTakesRowsOnlyUntilItsSeal() throws {
+    let staged = KeyspaceID(5)
+    func rows(_ keyspace: KeyspaceID) -> CommandBody {
+      var (page, record) = (BackupPage(), Record(version: LogIndex(1), value: "restored"))
+      record.deadline = 1
+      page.append(.init(keyspace, "k", record))
+      return Self.entry(.rows(page.encoded))
+    }
+    var target = try stage()
+    try target.apply(.version(.third))
+    #expect(try target.apply(rows(staged)) == .restoreRefused(.outdated))
+    try target.apply(Self.entry(.open(staged)))
+    try target.restart()
+    #expect(try target.apply(rows(.default)) == .restoreRefused(.invalidRows))
+    for body in [rows(staged), SagaExample.put("k", "served")] { target.log.append(body) }
+    let loaded = try target.machines.apply([
+      target.log.request(after: target.log.lastIndex.previous.previous)
+    ])[0]
+    #expect(loaded.nextDeadline == nil && !loaded.hasRestoredRecords)
+    #expect(loaded.stagedKeyspace == staged && loaded.changes.map(\.keyspace) == [.default])
+
+    target.log.append(Self.entry(.seal(staged, version: Self.base)))
+    let sealed = try target.machines.apply([
+      target.log.request(after: target.log.lastIndex.previous)
+    ])[0]
+    #expect(sealed.nextDeadline == 1 && sealed.stagedKeyspace == nil)
+    #expect(
+      try target.apply(SagaExample.put("k", "v")) == .written(version: LogIndex(Self.base + 1)))
+    for late in [rows(staged), Self.entry(.open(staged))] {
+      #expect(try target.apply(late) == .restoreRefused(.outdated))
+    }
+  }
+
+  @Test func onlyANewAttemptClearsLoadedRows() throws {
+    var source = try stage()
+    try source.apply(SagaExample.put("k", "restored"))
+    try source.apply(transfer())
+    var target = try stage()
+    try target.apply(.version(.third))
+    for body in try [lock, Self.entry(.clear)] + rows(of: source) + [Self.entry(.clear), activate] {
+      #expect(try target.apply(body) == .done)
+    }
+    #expect(try target.apply(Self.entry(.clear)) == .restoreRefused(.outdated))
+    #expect(try target.value("k") == "restored")
+    for step in [RestoreEntry.Step.clear, .unlock] {
+      try target.apply(Self.entry(step, attempt: 4))
+    }
+    #expect(try rows(of: target).isEmpty)
+    #expect(try target.apply(Self.entry(.lock, attempt: 5)) == .done)
+  }
+
   @Test func aGroupWithSagasIsNotLocked() throws {
     var target = try stage()
     try target.apply(transfer())

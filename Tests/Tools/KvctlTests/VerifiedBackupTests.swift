@@ -77,9 +77,7 @@ import Testing
   }
 
   @Test func errorsGiveOnlyAdviceThatApplies() {
-    let message = KVError(.hasKeyspaces).message
-    #expect(message.contains("earlier restore") && !message.contains("--mode ap"))
-    #expect(KVError(.hasKeyspaces, isDefaultAP: true).message.contains("--mode ap"))
+    #expect(KVError(.notEmpty, in: nil).message.contains("earlier restore"))
     #expect(
       KVError(interruptedBy: "disk full on node 1; delete keys").message
         == "restore interrupted (disk full on node 1); add disk space, and run the restore again")

@@ -53,6 +53,12 @@ extension SagaRecord {
     return writer.take()
   }
 
+  /// Gives the steps other keyspace IDs. The digest follows, so that a repeated request matches.
+  package mutating func moveSteps(to successor: (KeyspaceID) -> KeyspaceID) {
+    for at in operations.indices { operations[at].keyspace = successor(operations[at].keyspace) }
+    digest = SagaPlan(createdMilliseconds: 0, title: title, steps: operations).digest
+  }
+
   /// Replaces a refusal that a client of `ClusterVersion.first` cannot decode.
   private mutating func replace(_ refusal: CommandResult, with known: CommandResult) {
     if case .refused(let step, refusal)? = cause { cause = .refused(step: step, known) }

@@ -18,7 +18,7 @@ package struct SagaRecord: Hashable, Sendable {
   /// The name of the saga's definition, for display.
   package let title: String
   /// Digest of the plan. A request with the same ID and another digest is a different saga.
-  package let digest: UInt64
+  package internal(set) var digest: UInt64
   package internal(set) var operations: [SagaOperation]
   package let age: SagaAge
   package internal(set) var run: SagaRun

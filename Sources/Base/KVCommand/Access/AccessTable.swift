@@ -21,6 +21,8 @@ package struct AccessTable: Hashable, Sendable {
 
   package var isEmpty: Bool { !isEnabled && users.isEmpty && roles.isEmpty }
 
+  package var names: [String] { users.map(\.name) + roles.map(\.name) }
+
   package func user(_ name: String) -> User? { users.first { $0.name == name } }
   package func role(_ name: String) -> Role? { roles.first { $0.name == name } }
 
@@ -41,14 +43,33 @@ package struct AccessTable: Hashable, Sendable {
 
   /// Removes the grants on keyspaces that the predicate selects.
   package mutating func removeGrants(on isGone: (KeyspaceID) -> Bool) {
-    for at in users.indices { users[at].grants.removeAll { $0.keyspace.map(isGone) == true } }
-    for at in roles.indices { roles[at].grants.removeAll { $0.keyspace.map(isGone) == true } }
+    moveGrants { isGone($0) ? nil : $0 }
+  }
+
+  /// Moves each grant on one keyspace to the keyspace that `successor` returns, or removes it.
+  package mutating func moveGrants(to successor: (KeyspaceID) -> KeyspaceID?) {
+    func moved(_ grant: Grant) -> Grant? {
+      guard let old = grant.keyspace else { return grant }
+      return successor(old).map { Grant(grant.permission, $0, prefix: grant.prefix) }
+    }
+    for at in users.indices { users[at].grants = users[at].grants.compactMap(moved) }
+    for at in roles.indices { roles[at].grants = roles[at].grants.compactMap(moved) }
+  }
+
+  /// Removes users and roles, unless that would lock the administrators out.
+  mutating func remove(_ names: [String]) {
+    let gone = Set(names)
+    var rest = self
+    rest.users.removeAll { gone.contains($0.name) }
+    rest.roles.removeAll { gone.contains($0.name) }
+    for at in rest.users.indices { rest.users[at].roles.removeAll(where: gone.contains) }
+    if !isEnabled || rest.users.contains(where: \.isAdmin) { self = rest }
   }
 
   /// Adds the users and roles of a backup. Existing ones are kept, so that the administrator who
   /// runs the restore keeps access. Returns `nil` if the result would be too large.
   package func merged(with restored: AccessTable) -> AccessTable? {
-    let taken = Set(users.map(\.name) + roles.map(\.name))
+    let taken = Set(names)
     var merged = self
     merged.roles += restored.roles.filter { !taken.contains($0.name) }
     for var user in restored.users where !taken.contains(user.name) {

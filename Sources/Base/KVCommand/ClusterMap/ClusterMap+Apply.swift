@@ -72,10 +72,10 @@ extension ClusterMap {
   ) -> CommandResult {
     guard KeyspaceDescriptor.problem(withName: name) == nil else { return .invalidName }
     if let existing = keyspace(named: name) { return .keyspaceExists(existing) }
+    if staged?.descriptor.name == name { return .restoreRefused(.inProgress) }
     if mode == .ap, !hasHadAPKeyspace, isChangingMembers { return .memberRefused(.moving) }
-    guard keyspaces.count < MapLimits.keyspaces, !nextKeyspace.isInternal else {
-      return .tooManyKeyspaces
-    }
+    let count = keyspaces.count + (staged == nil ? 0 : 1)
+    guard count < MapLimits.keyspaces, !nextKeyspace.isInternal else { return .tooManyKeyspaces }
     var descriptor = KeyspaceDescriptor(
       id: nextKeyspace, name: name, mode: mode, apSettings: quorum)
     (descriptor.pinnedPartition, descriptor.history) = (pinnedTo, history)

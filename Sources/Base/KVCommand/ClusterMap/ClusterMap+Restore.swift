@@ -21,6 +21,9 @@ package struct RestoreState: Hashable, Sendable {
   package var versionBase: UInt64
   package var stage = Stage.checking
 
+  /// Whether an operator has aborted the restore. Its stage `loading` then deletes the rows.
+  package var isAborted: Bool { backup == 0 }
+
   /// Encoding: u64 attempt, u64 backup, u64 version base, u8 stage.
   func encode(into writer: inout ByteWriter) {
     for number in [attempt.rawValue, backup, versionBase] { writer.append(number) }
@@ -39,25 +42,25 @@ extension RestoreState {
 }
 
 extension ClusterMap {
-  /// The reason why no restore can start, as far as the map shows it.
-  ///
-  /// A cluster that never had an ap keyspace has blank ap replicas and no ap write in flight, so
-  /// only its Raft groups need to be locked.
+  /// Whether a backup can be restored with its own keyspace IDs and ap versions. A cluster that
+  /// never had an ap keyspace has blank ap replicas and no ap write in flight.
+  package var isUnused: Bool {
+    !hasHadAPKeyspace && dropped.isEmpty && keyspaces.map(\.id) == [.default]
+  }
+
+  /// The reason why no full restore can start, as far as the map shows it.
   package var obstacleToRestore: RestoreRefusal? {
-    guard !hasHadAPKeyspace, dropped.isEmpty, keyspaces.map(\.id) == [.default] else {
-      return .hasKeyspaces
-    }
-    return isChangingMembers ? .changingMembers : nil
+    guard isUnused || version >= .third else { return .hasKeyspaces }
+    return staged != nil ? .inProgress : isChangingMembers ? .changingMembers : nil
   }
 
   /// Applies a meta group entry of a restore. Increments the epoch if the entry changed the map.
   package mutating func apply(_ entry: RestoreEntry) -> CommandResult {
     guard let state = restore else {
       if case .finish = entry.step { return .done }
+      guard case .start(let backup, let base) = entry.step else { return applyToStaged(entry) }
       // The epoch keeps a delayed duplicate from starting a second restore.
-      guard case .start(let backup, let base) = entry.step, entry.attempt == epoch else {
-        return .restoreRefused(.outdated)
-      }
+      guard entry.attempt == epoch else { return .restoreRefused(.outdated) }
       if let obstacle = obstacleToRestore { return .restoreRefused(obstacle) }
       restore = RestoreState(attempt: epoch, backup: backup, versionBase: base)
       advanceEpoch()
@@ -66,23 +69,48 @@ extension ClusterMap {
     guard entry.attempt == state.attempt else { return .restoreRefused(.outdated) }
     switch (entry.step, state.stage) {
     case (.start(state.backup, state.versionBase), .checking), (.install, .loading),
-      (.resume, .resuming), (.cancel, .cancelling):
+      (.resume, .resuming), (.cancel, .cancelling), (.abort, .cancelling):
       return .done
     case (.install(let installed, let dropped, let next, let restored), .checking):
+      let hasNewIDs = next >= nextKeyspace && installed.allSatisfy { $0.id >= nextKeyspace }
+      guard isUnused || hasNewIDs else { return .restoreRefused(.hasKeyspaces) }
       guard let merged = access.merged(with: restored) else { return .accessRefused(.tooLarge) }
+      let own = Set(access.names)
+      if version >= .third { restoredNames = merged.names.filter { !own.contains($0) } }
       access = merged
-      access.removeGrants(on: dropped.contains)
-      (keyspaces, self.dropped, nextKeyspace) = (installed, dropped, next)
-      hasHadAPKeyspace = installed.contains { $0.mode == .ap }
-      if version >= .third { formerKeyspaces.isIncomplete = true }
+      if isUnused { self.dropped = dropped }
+      replaceKeyspaces(by: installed, next: next)
       restore?.stage = .loading
-    case (.resume, .loading): restore?.stage = .resuming
-    case (.cancel, .checking): restore?.stage = .cancelling
-    case (.finish, .resuming), (.finish, .cancelling): restore = nil
+    case (.resume, .loading) where !state.isAborted: restore?.stage = .resuming
+    case (.cancel, .loading) where state.isAborted: restore?.stage = .cancelling
+    case (.cancel, .checking), (.abort, .checking): restore?.stage = .cancelling
+    case (.abort, .loading), (.abort, .resuming):
+      // The new attempt makes the groups refuse the remaining steps of the old one.
+      restore = RestoreState(attempt: epoch, backup: 0, versionBase: 0, stage: .loading)
+      access.remove(restoredNames)
+      let empty = KeyspaceDescriptor(id: nextKeyspace, name: "default", mode: .cp)
+      replaceKeyspaces(by: [empty], next: KeyspaceID(nextKeyspace.rawValue + 1))
+    case (.finish, .resuming), (.finish, .cancelling): (restore, restoredNames) = (nil, [])
     default: return .restoreRefused(.outdated)
     }
     advanceEpoch()
     return .done
+  }
+
+  /// From the third cluster version on, a grant passes to the new keyspace of the same name.
+  private mutating func replaceKeyspaces(by installed: [KeyspaceDescriptor], next: KeyspaceID) {
+    if version >= .third {
+      formerKeyspaces.isIncomplete = true
+      let gone = keyspaces.filter { old in !installed.contains { $0.id == old.id } }
+      for old in gone { dropped.insert(old.id) }
+      access.moveGrants { id in
+        guard let old = gone.first(where: { $0.id == id }) else { return id }
+        return installed.first { $0.name == old.name }?.id
+      }
+    }
+    access.removeGrants(on: dropped.contains)
+    (keyspaces, nextKeyspace) = (installed, next)
+    if installed.contains(where: { $0.mode == .ap }) { hasHadAPKeyspace = true }
   }
 }
 

@@ -37,6 +37,11 @@ package struct ClusterMap: Hashable, Sendable {
   /// Always empty before the third cluster version, and in a client's map.
   package var formerKeyspaces = FormerKeyspaces()
   package var restore: RestoreState?
+  /// The users and roles that an unfinished `restore` has added, and that its abort removes. Always
+  /// empty before the third cluster version, and in a client's map.
+  package var restoredNames: [String] = []
+  /// Always `nil` before the third cluster version.
+  package var staged: StagedKeyspace?
   /// The wall time at which the last backup was completed, or 0. Always 0 before the third cluster
   /// version.
   package var lastBackupMilliseconds: UInt64 = 0
@@ -85,6 +90,7 @@ package struct ClusterMap: Hashable, Sendable {
   /// the release refuses it.
   package var forBackup: ClusterMap {
     var map = self
+    map.discardStaged()
     map.lower(to: .second)
     if keyspaces.contains(where: \.hasHistory) { map.version = .third }
     return map
@@ -95,6 +101,7 @@ package struct ClusterMap: Hashable, Sendable {
     version = min(version, older)
     guard older < .third else { return }
     (formerKeyspaces, lastBackupMilliseconds) = (FormerKeyspaces(), 0)
+    (staged, restoredNames) = (nil, [])
   }
 
   package var isBootstrapped: Bool { epoch > Epoch(0) }
@@ -124,7 +131,9 @@ package struct ClusterMap: Hashable, Sendable {
   /// `ClusterVersion` follows it. Format 7 appends the removed directories (u32 count; u64 each).
   /// Format 8 appends the `RestoreState` to that. Format 9 instead appends a u8 whether the
   /// `RestoreState` follows, that state, and the `AccessTable`. Format 10 appends the
-  /// `FormerKeyspaces` to format 9. Format 11 appends the u64 time of the last backup.
+  /// `FormerKeyspaces` to format 9. Format 11 appends the u64 time of the last backup, a u8 whether
+  /// the `StagedKeyspace` follows, that keyspace, and the restored names (u32 count; u16 length and
+  /// bytes).
   package func encode(into writer: inout ByteWriter) {
     let format = format
     writer.append(format)
@@ -151,12 +160,17 @@ package struct ClusterMap: Hashable, Sendable {
     restore?.encode(into: &writer)
     if format >= 9 { access.encode(into: &writer) }
     if format >= 10 { formerKeyspaces.encode(into: &writer) }
-    if format >= 11 { writer.append(lastBackupMilliseconds) }
+    guard format >= 11 else { return }
+    writer.append(lastBackupMilliseconds)
+    writer.append(staged != nil)
+    staged?.encode(into: &writer)
+    writer.append(UInt32(restoredNames.count))
+    for name in restoredNames { writer.append(short: name) }
   }
 
   /// The oldest format that can hold the map.
   private var format: UInt8 {
-    if lastBackupMilliseconds != 0 { return 11 }
+    if lastBackupMilliseconds != 0 || staged != nil || !restoredNames.isEmpty { return 11 }
     if !formerKeyspaces.isEmpty { return 10 }
     if !access.isEmpty { return 9 }
     return version == .first ? 5 : restore != nil ? 8 : removedDirectoryIDs.isEmpty ? 6 : 7
@@ -204,6 +218,10 @@ package struct ClusterMap: Hashable, Sendable {
     if hasRestore { restore = try RestoreState(from: &reader) }
     if format >= 9 { access = try AccessTable(from: &reader) }
     if format >= 10 { formerKeyspaces = try FormerKeyspaces(from: &reader) }
-    if format >= 11 { lastBackupMilliseconds = try reader.read() }
+    guard format >= 11 else { return }
+    lastBackupMilliseconds = try reader.read()
+    if try reader.readBool() { staged = try StagedKeyspace(from: &reader) }
+    let names = try reader.readCount(limit: AccessLimits.tableBytes, minimumSize: 3, what: "names")
+    for _ in 0..<names { restoredNames.append(try AccessTable.name(from: &reader)) }
   }
 }

@@ -122,7 +122,7 @@ struct MemberTable {
       try hold(entry)
       entries.append(entry)
       last = position
-      bytes += Self.entryOverhead + entry.member.count + entry.value.count
+      bytes += Self.size(of: entry)
       return true
     }
     return (entries, next)
@@ -189,7 +189,11 @@ struct MemberTable {
   // MARK: Keys of the trees
 
   private func hold(_ entry: Entry) throws(CommandError) {
-    try dataset.hold(Self.entryOverhead + entry.member.count + entry.value.count)
+    try dataset.hold(Self.size(of: entry))
+  }
+
+  private static func size(of entry: Entry) -> Int {
+    entryOverhead + entry.member.count + entry.value.count
   }
 
   private static func entry(_ element: Tree.Element) -> Entry {

@@ -81,14 +81,19 @@ struct HeldElements {
     var (overdue, bytes) = ([[[Bytes]]](), 0)
     while holds.tree.count > 0, overdue.count < Self.returnsPerJob,
       case let oldest = try holds.tree.element(at: 0), oldest.key.count == 9,
-      oldest.value.count > 8,
-      oldest.value.load(UInt64.self, at: 0) <= dataset.context.elapsedMilliseconds
+      oldest.value.count > 8, isOverdue(oldest.value.load(UInt64.self, at: 0))
     {
       bytes += oldest.value.count
       guard overdue.isEmpty || bytes <= Self.returnedBytes else { break }
       overdue.append(try remove(oldest.key[0..<8], from: holds))
     }
     return overdue
+  }
+
+  /// A deadline that is too late for a hold comes from a backup, which has another elapsed time.
+  private func isOverdue(_ deadline: UInt64) -> Bool {
+    let now = dataset.context.elapsedMilliseconds
+    return deadline <= now || deadline > now + Self.milliseconds
   }
 
   func removeAll() throws(CommandError) {

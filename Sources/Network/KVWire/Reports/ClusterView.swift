@@ -6,16 +6,20 @@ package import KVCommand
 package struct ClusterView: Hashable, Sendable {
   /// The map without its users and roles.
   package var map: ClusterMap {
-    didSet { (map.access, map.formerKeyspaces) = (AccessTable(), FormerKeyspaces()) }
+    didSet { map = Self.stripped(map) }
   }
   /// The leader of each group, indexed by group ID with the meta group first. 0 means unknown.
   package var leaders: [NodeID]
 
   package init(map: ClusterMap, leaders: [NodeID]) {
-    var map = map
-    (map.access, map.formerKeyspaces) = (AccessTable(), FormerKeyspaces())
-    self.map = map
+    self.map = Self.stripped(map)
     self.leaders = leaders
+  }
+
+  private static func stripped(_ map: ClusterMap) -> ClusterMap {
+    var map = map
+    (map.access, map.restoredNames, map.formerKeyspaces) = (AccessTable(), [], FormerKeyspaces())
+    return map
   }
 
   /// Encoding: u8 version 2, the cluster map, leaders (u32 count; u32 node).

@@ -3,7 +3,7 @@ internal import KVCommand
 
 /// The ap engine's view of the keyspaces in the last cluster map.
 struct APKeyspaces: Sendable {
-  /// IDs of the ap keyspaces, sorted.
+  /// IDs of the ap keyspaces, including a staged one, sorted.
   private(set) var ids: [KeyspaceID] = []
   /// Whether there is an ap keyspace or an ap replica move. If not, clocks need not be compared.
   private(set) var areUsed = false
@@ -16,11 +16,14 @@ struct APKeyspaces: Sendable {
   mutating func update(from map: ClusterMap) -> [KeyspaceID] {
     // Also drop keyspaces that this node never saw in a cluster map, because other coordinators may
     // have written to them on this node. A backup's dropped keyspaces were never in this cluster.
-    let known = map.restore == nil ? dropped ?? map.dropped : map.dropped
-    let gone = map.dropped.subtracting(known, limit: .max).filter { !cpIDs.contains($0) }
+    let gone =
+      map.restore == nil
+      ? map.dropped.subtracting(dropped ?? map.dropped, limit: .max).filter { !cpIDs.contains($0) }
+      : ids.filter(map.dropped.contains)
     dropped = map.dropped
-    ids = map.keyspaces.filter { $0.mode == .ap }.map(\.id)
-    cpIDs = map.keyspaces.filter { $0.mode == .cp }.map(\.id)
+    let all = map.keyspaces + (map.staged.map { [$0.descriptor] } ?? [])
+    ids = all.filter { $0.mode == .ap }.map(\.id).sorted()
+    cpIDs = all.filter { $0.mode == .cp }.map(\.id)
     areUsed = !ids.isEmpty || map.replicaSets.contains { ($0.move?.stage ?? .ready) != .ready }
     areRestoring = map.restore != nil
     return gone

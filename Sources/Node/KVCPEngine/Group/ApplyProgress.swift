@@ -20,7 +20,8 @@ struct ApplyProgress: Sendable {
   private(set) var version: ClusterVersion
   /// See the properties of `GroupProgress`.
   private(set) var history: UInt32
-  private(set) var isLoading: Bool
+  private var isLoadingAll: Bool
+  private var stagedKeyspace: KeyspaceID?
   private var isApplying = false
   /// Whether a follower may apply entries even if no read waits for them. It becomes false once all
   /// available entries have been dispatched, and true again on the next tick.
@@ -36,7 +37,14 @@ struct ApplyProgress: Sendable {
     self.generation = generation
     digest = status.digest
     version = status.version
-    (history, isLoading) = (status.history, status.isLoading)
+    history = status.history
+    (isLoadingAll, stagedKeyspace) = (status.isLoading, status.stagedKeyspace)
+  }
+
+  /// Whether a read could find only some of the rows that a restore writes. A replica can lag
+  /// behind a cluster map that shows the restore as complete.
+  func isLoading(_ keyspace: KeyspaceID) -> Bool {
+    isLoadingAll || stagedKeyspace == keyspace && !CPEngineFault.stagedKeyspaceServed.isPlanted
   }
 
   /// The latest time at which the state is known to have had all committed entries.
@@ -125,7 +133,8 @@ struct ApplyProgress: Sendable {
     index = result.index
     digest = result.digest
     version = result.version
-    (history, isLoading) = (result.history, result.isLoading)
+    history = result.history
+    (isLoadingAll, stagedKeyspace) = (result.isLoading, result.stagedKeyspace)
     return first
   }
 
@@ -135,7 +144,8 @@ struct ApplyProgress: Sendable {
     generation = status.generation
     digest = status.digest
     version = status.version
-    (history, isLoading) = (status.history, status.isLoading)
+    history = status.history
+    (isLoadingAll, stagedKeyspace) = (status.isLoading, status.stagedKeyspace)
     isApplying = false
     logRead = nil
     readThrough = nil

@@ -32,47 +32,81 @@ enum RestoreRoute {
   static func route(
     _ request: RestoreRequest, of group: GroupID?, _ map: ClusterMap, behind: Failure
   ) -> RequestRouter.Route {
-    let (attempt, stage): (Epoch, RestoreState.Stage?) =
-      switch request {
-      case .entry(let entry): (entry.attempt, entry.partitionStage)
-      case .apRows(let attempt, _), .apEnd(let attempt, _, _, _): (attempt, .loading)
-      }
+    let (attempt, stage) = position(of: request, map)
     guard let group, (group == .meta) == (stage == nil) else {
       return .refused(Refusals.malformed("a restore request must specify the group of its step"))
     }
-    if let stage, map.restore?.attempt != attempt || map.restore?.stage != stage {
+    let current: (attempt: Epoch, stage: RestoreState.Stage)? =
+      isOfStagedKeyspace(request, map)
+      ? map.staged.map { ($0.attempt, .loading) } : map.restore.map { ($0.attempt, $0.stage) }
+    if let stage, current?.attempt != attempt || current?.stage != stage {
       let isBehind =
         map.epoch <= attempt
-        || map.restore.map { $0.attempt == attempt && $0.stage.rawValue < stage.rawValue } ?? false
+        || current.map { $0.attempt == attempt && $0.stage.rawValue < stage.rawValue } ?? false
       let outdated = Failure(
         .failedPrecondition, .none, notStarted: true, RestoreRefusal.outdated.text)
       return .refused(isBehind ? behind : outdated)
     }
     switch request {
-    case .entry(let entry):
-      if let problem = problem(with: entry.step, map) {
-        return .refused(Refusals.malformed("invalid restore step: \(problem)"))
-      }
-      var writer = ByteWriter()
-      Command(session: .none, body: .restore(entry)).encode(into: &writer)
-      // No row needs more than the newest version, so only an older cluster must look at them.
-      var version = max(map.version, .second)
-      if version < .newest, case .rows(let encoded) = entry.step,
-        let page = try? BackupPage(decoding: encoded)
-      {
-        version = RestoredRows.requiredVersion(of: page)
-      }
-      return .restore(group, .entry(writer.take(), version))
-    case .apRows(_, let page):
+    case .entry(let entry): return route(entry, of: group, map)
+    case .apWrites where stage != .loading: return .restore(group, .ap(.barrier))
+    case .apRows(_, let page), .apWrites(_, let page):
       do throws(WireError) {
-        let records = try RestoredRows.apRecords(in: BackupPage(decoding: page), map)
-        return .restore(group, .ap(.rows(records)))
+        let keyspaces = map.staged.map { [$0.descriptor] } ?? map.keyspaces
+        let records = try RestoredRows.apRecords(in: BackupPage(decoding: page), keyspaces)
+        if case .apRows = request { return .restore(group, .ap(.rows(records))) }
+        return .restore(group, .ap(.writes(records)))
       } catch {
         return .refused(Refusals.malformed("cannot decode the rows of the backup: \(error)"))
       }
     case .apEnd(_, let stable, let clock, let purge):
       return .restore(group, .ap(.end(stable: stable, clock: clock, purge)))
     }
+  }
+
+  /// Returns the request's attempt, and the stage that it needs unless it is for the meta group.
+  private static func position(of request: RestoreRequest, _ map: ClusterMap)
+    -> (Epoch, RestoreState.Stage?)
+  {
+    switch request {
+    case .entry(let entry): (entry.attempt, entry.partitionStage)
+    case .apWrites(let attempt, let page) where page.isEmpty && map.restore?.stage == .checking:
+      (attempt, .checking)
+    case .apRows(let attempt, _), .apEnd(let attempt, _, _, _), .apWrites(let attempt, _):
+      (attempt, .loading)
+    }
+  }
+
+  /// The other steps would damage a cluster that serves, so a staged keyspace must not admit them.
+  private static func isOfStagedKeyspace(_ request: RestoreRequest, _ map: ClusterMap) -> Bool {
+    switch request {
+    case .apWrites: return map.restore == nil
+    case .apRows, .apEnd: return false
+    case .entry(let entry):
+      switch entry.step {
+      case .open, .seal: return true
+      case .rows: return map.restore == nil
+      default: return false
+      }
+    }
+  }
+
+  private static func route(_ entry: RestoreEntry, of group: GroupID, _ map: ClusterMap)
+    -> RequestRouter.Route
+  {
+    if let problem = problem(with: entry.step, map) {
+      return .refused(Refusals.malformed("invalid restore step: \(problem)"))
+    }
+    var writer = ByteWriter()
+    Command(session: .none, body: .restore(entry)).encode(into: &writer)
+    // No row needs more than the newest version, so only an older cluster must look at them.
+    var version = max(map.version, entry.requiredVersion)
+    if version < .newest, case .rows(let encoded) = entry.step,
+      let page = try? BackupPage(decoding: encoded)
+    {
+      version = RestoredRows.requiredVersion(of: page)
+    }
+    return .restore(group, .entry(writer.take(), version))
   }
 
   /// Rejects a step that would let clients write to the internal keyspaces, or would drop them.
@@ -86,19 +120,30 @@ enum RestoreRoute {
       guard Set(keyspaces.map(\.name)).count == ids.count else {
         return "a keyspace name is repeated"
       }
-      guard keyspaces.compactMap(\.pinnedPartition).allSatisfy({ $0.rawValue < map.partitions })
-      else { return "a keyspace is pinned to a partition that does not exist" }
-      guard map.version >= .third || !keyspaces.contains(where: \.hasHistory) else {
-        return TransactionRefusal.needs(.third).text
-      }
-      return keyspaces.compactMap { KeyspaceDescriptor.problem(withName: $0.name) }.first
+      return keyspaces.compactMap { problem(with: $0, map) }.first
         ?? problem(with: access, keyspaces: Set(ids), target: map.access)
+    case .stage(let keyspace): return problem(with: keyspace, map)
+    case .open(let id), .seal(let id, _):
+      return id == map.staged?.descriptor.id ? nil : "the keyspace is not the staged one"
     case .activate(let activation):
       let matches =
         activation.dropped == map.dropped && activation.versionBase == map.restore?.versionBase
       return matches ? nil : "the version base or the dropped keyspaces differ from the cluster map"
-    case .start, .resume, .cancel, .finish, .lock, .rows, .unlock: return nil
+    case .start(0, _): return "the backup's ID is 0"
+    case .start, .resume, .cancel, .finish, .lock, .rows, .unlock, .lockUsed, .clear, .abort,
+      .publish:
+      return nil
     }
+  }
+
+  private static func problem(with keyspace: KeyspaceDescriptor, _ map: ClusterMap) -> String? {
+    guard keyspace.pinnedPartition?.rawValue ?? 0 < map.partitions else {
+      return "a keyspace is pinned to a partition that does not exist"
+    }
+    guard map.version >= .third || !keyspace.hasHistory else {
+      return TransactionRefusal.needs(.third).text
+    }
+    return KeyspaceDescriptor.problem(withName: keyspace.name)
   }
 
   /// Rejects a table that no series of `AccessCommand`s could have produced. Its decoder has
@@ -109,7 +154,7 @@ enum RestoreRoute {
     guard table.encodedSize <= 2 * AccessLimits.tableBytes else {
       return "the users and roles exceed the size limit"
     }
-    let names = table.users.map(\.name) + table.roles.map(\.name)
+    let names = table.names
     if let problem = names.lazy.compactMap(AccessTable.problem).first { return problem }
     let roles = Set(table.roles.map(\.name) + [Role.admin, Role.monitor])
     guard Set(names).count == names.count, roles.count == table.roles.count + 2 else {

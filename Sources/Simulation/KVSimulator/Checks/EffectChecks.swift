@@ -92,6 +92,11 @@ package struct EffectChecks: Sendable {
     if case .restore(let restore) = command.body, case .activate(let activation) = restore.step {
       versionBases[group] = activation.versionBase
     }
+    if case .restore(let restore) = command.body, case .seal(_, let floor) = restore.step,
+      result == .done, own.rawValue < floor
+    {
+      versionBases[group] = floor - entry.index.rawValue
+    }
     guard case .mutate(let keyspace, let key, let change) = command.body, keyspace != .sagas,
       case .effective(let version) = result.conclusion
     else { return }

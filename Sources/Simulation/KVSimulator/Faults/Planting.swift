@@ -192,6 +192,7 @@ package enum Planting {
     (["restoreKeepsVersions"], "cluster-restored", [.locks]),
     (["versionBaseIgnored"], "cluster-backup", [.locks]),
     (["loadingGroupServesReads"], "cluster-backup", [.readContent]),
+    (["sealedGroupTakesRows", "stagedKeyspaceServed"], "keyspace-restored", [.readContent]),
     (["lostSagaRunsAgain"], "cluster-recovered", [.sagas]),
     // A watch can deliver a wrong revision before any other reply shows it.
     (

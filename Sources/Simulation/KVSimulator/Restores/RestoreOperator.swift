@@ -15,6 +15,8 @@ struct RestoreOperator {
     case backup
     /// Like `backup`, but the backup is recovered from a minority of the nodes.
     case survivors
+    /// Only one keyspace at a time, into the running cluster.
+    case keyspace
   }
 
   private struct Copy {
@@ -30,6 +32,7 @@ struct RestoreOperator {
     /// All nodes but these are lost in the next step.
     case failing(survivors: [SimulatedNode])
     case loading(BackupLoader)
+    case staging(KeyspaceLoader)
   }
 
   static let clientCount = 3
@@ -59,6 +62,7 @@ struct RestoreOperator {
     if case .loading(let loader) = phase, !loader.isDone {
       return (.liveness, "the restore of a backup has not finished")
     }
+    if case .staging = phase { return (.liveness, "the restore of a keyspace has not finished") }
     return workload.unfinished
   }
 
@@ -66,6 +70,9 @@ struct RestoreOperator {
     do {
       switch phase {
       case .loading(let loader): load(loader, world)
+      case .staging(var loader):
+        loader.advance(clients[Self.restorer], reader: clients[Self.reader], world)
+        phase = loader.isDone ? .running : .staging(loader)
       case .failing(let survivors): try recover(from: survivors, world)
       case .running, .copied, .backedUp:
         sagas?.check(clients[Self.application], world)
@@ -108,6 +115,13 @@ struct RestoreOperator {
         let backup = try SimulatedBackup(of: nodes, map, world)
       else { return }
       phase = .backedUp(backup)
+    case (_, .keyspace):
+      guard let map = ready.newestMap else { return }
+      if workload.holdsLock { world.observer.counts.restoresUnderLock += 1 }
+      let readNode = Int(random.below(UInt64(nodes.count)))
+      let partition = PartitionID(UInt16(random.below(UInt64(map.partitions))))
+      clients[Self.reader] = makeClient(Self.reader, pinnedNode: readNode, world)
+      phase = .staging(KeyspaceLoader(map, readNode: readNode, partition: partition, world))
     case (_, .survivors):
       let survivors = ready.filter { _ in random.chance(1, in: 4) }.prefix(nodes.count / 2)
       // A recovery refuses a map with an unfinished restore.

@@ -151,6 +151,7 @@ struct BatchApplier {
     if !state.databases.isEmpty { state.databases.write(to: &records, of: state.key) }
     (result.nextDeadline, result.nextHistoryDeadline) = state.nextDeadlines
     (result.history, result.isLoading) = (state.progress.history, state.progress.isLoading)
+    result.stagedKeyspace = state.progress.stagedKeyspace
     swap(&result.marks, &marks)
     swap(&result.hasRestoredRecords, &hasRestoredRecords)
   }
@@ -366,14 +367,10 @@ struct BatchApplier {
   private mutating func restore(
     _ entry: RestoreEntry, on state: inout GroupState
   ) throws(StorageError) -> CommandResult {
-    var restored: [GroupRestore.Write] = []
-    let result = try GroupRestore.apply(entry, to: &state, writes: &restored)
-    if !restored.isEmpty { hasRestoredRecords = true }
-    for (keyspace, key, record) in restored {
-      records.store(record, keyspace, key, of: state.key, isBlind: true)
-      records.reader.writes.note(state.group, keyspace, key, record)
-      // A recovered backup has no deadline index, so the records supply their own rows.
-      records.reschedule(KeyName(keyspace, key), from: 0, to: record.deadline, of: &state)
+    let result = try GroupRestore.apply(entry, to: &state, &records)
+    // No watch can have begun in a staged keyspace.
+    if state.progress.isRestoring, case .rows = entry.step {
+      hasRestoredRecords = hasRestoredRecords || result == .done
     }
     records.writeSagas(of: &state)
     return result

@@ -153,8 +153,10 @@ struct BatchRecords {
         from: key.record(rows, keyspace.rowPrefix),
         to: key.record(rows, KeyspaceID(keyspace.rawValue + 1).rowPrefix))
     }
-    if state.histories[keyspace] != nil { deleteRows(in: .history) }
-    if state.databases.contains(keyspace) { deleteRows(in: .redis) }
+    // An aborted restore can leave rows without their head or their summary.
+    let mayBePartial = state.progress.restoreAttempt > Epoch(0)
+    if mayBePartial || state.histories[keyspace] != nil { deleteRows(in: .history) }
+    if mayBePartial || state.databases.contains(keyspace) { deleteRows(in: .redis) }
     state.histories.remove(keyspace)
     state.databases[keyspace] = nil
     for kind in DeadlineRow.Kind.allCases

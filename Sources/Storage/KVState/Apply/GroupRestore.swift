@@ -20,44 +20,91 @@ struct StagedSagaRows {
 
 /// The apply rules of a restore. See docs/internals/restore.md.
 enum GroupRestore {
-  /// A record that the caller must write.
-  typealias Write = (keyspace: KeyspaceID, key: Bytes, record: Record)
-
   static func apply(
-    _ entry: RestoreEntry, to state: inout GroupState, writes: inout [Write]
+    _ entry: RestoreEntry, to state: inout GroupState, _ records: inout BatchRecords
   ) throws(StorageError) -> CommandResult {
     if let before = state.meta?.epoch {
       let result = state.meta?.apply(entry) ?? .done
       if state.meta?.epoch != before { state.changed.insert(.map) }
       return result
     }
-    let (attempt, isLocked) = (state.progress.restoreAttempt, state.progress.isRestoring)
+    let isNew = entry.attempt > state.progress.restoreAttempt
+    let isCurrent = entry.attempt == state.progress.restoreAttempt
+    let isLocked = state.progress.isRestoring
     switch entry.step {
-    case .lock where entry.attempt > attempt:
-      guard !state.sagas.hasRows, state.databases.isEmpty else { return .restoreRefused(.notEmpty) }
-      (state.progress.restoreAttempt, state.progress.isRestoring) = (entry.attempt, true)
-    case .lock where entry.attempt == attempt && isLocked: break
-    // The attempt is recorded even if the group is not locked, because its lock may still arrive.
-    case .unlock where entry.attempt >= attempt:
-      (state.progress.restoreAttempt, state.progress.isRestoring) = (entry.attempt, false)
-    case .rows(let encoded) where entry.attempt == attempt && isLocked:
-      guard let page = try? BackupPage(decoding: encoded),
-        let records = try? RestoredRows.cpRecords(in: page)
-      else { return .restoreRefused(.invalidRows) }
-      state.progress.isLoading = state.progress.version >= .third
-      if StateFault.loadingGroupServesReads.isPlanted { state.progress.isLoading = false }
-      for (row, record) in zip(page.rows, records) {
-        writes.append((row.keyspace, row.key, record))
-        if let head = row.head(in: record) { state.histories.set(head) }
-        state.databases.load(row, record)
-        if row.isSagaRow { state.stagedSagaRows.add(row) }
-        if let scheduled = row.deadlineRow { state.deadlines.inserted(scheduled) }
+    case .lock where isNew, .lockUsed where isNew:
+      guard !state.sagas.hasRows, state.databases.isEmpty || entry.step == .lockUsed else {
+        return .restoreRefused(.notEmpty)
       }
-    case .activate(let activation) where entry.attempt == attempt:
+      (state.progress.restoreAttempt, state.progress.isRestoring) = (entry.attempt, true)
+    case .lock where isCurrent && isLocked, .lockUsed where isCurrent && isLocked: break
+    case .clear where isNew || isCurrent && isLocked:
+      guard isNew || !state.progress.isLoading else { break }
+      (state.progress.restoreAttempt, state.progress.isRestoring) = (entry.attempt, true)
+      try clear(&state, &records)
+    // The attempt is recorded even if the group is not locked, because its lock may still arrive.
+    case .unlock where isNew || isCurrent:
+      (state.progress.restoreAttempt, state.progress.isRestoring) = (entry.attempt, false)
+    case .rows(let encoded) where isCurrent: return store(encoded, in: &state, &records)
+    case .activate(let activation) where isCurrent:
       if isLocked { try activate(&state, activation) }
+    case .open(let keyspace) where !isLocked && !state.isDropped(keyspace):
+      guard isNew || isCurrent && state.progress.stagedKeyspace == keyspace else {
+        return .restoreRefused(.outdated)
+      }
+      (state.progress.restoreAttempt, state.progress.stagedKeyspace) = (entry.attempt, keyspace)
+      return .transaction(
+        TransactionResult(
+          version: state.progress.recordVersion, succeeded: true,
+          elapsedMilliseconds: state.progress.elapsedMilliseconds, results: []))
+    case .seal(let keyspace, let version) where isCurrent && !state.isDropped(keyspace):
+      guard state.progress.stagedKeyspace == keyspace else { break }
+      state.progress.stagedKeyspace = nil
+      state.raiseVersions(to: version)
+      guard var head = state.histories[keyspace] else { break }
+      head.restore(atMicroseconds: version, now: state.progress.elapsedMilliseconds)
+      state.histories.set(head)
     default: return .restoreRefused(.outdated)
     }
     return .done
+  }
+
+  /// A locked group takes any rows, and another group only those of its staged keyspace.
+  private static func store(
+    _ encoded: Bytes, in state: inout GroupState, _ records: inout BatchRecords
+  ) -> CommandResult {
+    let (isLocked, staged) = (state.progress.isRestoring, state.progress.stagedKeyspace)
+    let takesAny = isLocked || StateFault.sealedGroupTakesRows.isPlanted && staged == nil
+    guard takesAny || staged != nil else { return .restoreRefused(.outdated) }
+    guard let page = try? BackupPage(decoding: encoded),
+      let restored = try? RestoredRows.cpRecords(in: page),
+      takesAny || page.rows.allSatisfy({ $0.owner == staged })
+    else { return .restoreRefused(.invalidRows) }
+    state.progress.isLoading = isLocked && state.progress.version >= .third
+    if StateFault.loadingGroupServesReads.isPlanted { state.progress.isLoading = false }
+    for (row, record) in zip(page.rows, restored) {
+      if let head = row.head(in: record) { state.histories.set(head) }
+      state.databases.load(row, record)
+      if row.isSagaRow { state.stagedSagaRows.add(row) }
+      if let scheduled = row.deadlineRow { state.deadlines.inserted(scheduled) }
+      records.store(record, row.keyspace, row.key, of: state.key, isBlind: true)
+      records.reader.writes.note(state.group, row.keyspace, row.key, record)
+      // A recovered or converted backup has no deadline index, so the records supply its rows.
+      records.reschedule(KeyName(row.keyspace, row.key), from: 0, to: record.deadline, of: &state)
+    }
+    return .done
+  }
+
+  private static func clear(
+    _ state: inout GroupState, _ records: inout BatchRecords
+  ) throws(StorageError) {
+    records.batch.deleteRange(from: state.key.start(of: .record), to: state.key.start(of: .hint))
+    // Later entries of this batch would still find the deleted records in the store.
+    records.batch.close()
+    (state.progress.isLoading, state.progress.stagedKeyspace) = (false, nil)
+    (state.deadlines, state.stagedSagaRows) = (DeadlineBounds(), StagedSagaRows())
+    (state.histories, state.databases) = (HistoryTable(), DatabaseTable())
+    try state.sagas.replace(by: [], dropped: [])
   }
 
   private static func activate(

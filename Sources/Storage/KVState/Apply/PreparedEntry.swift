@@ -135,10 +135,10 @@ struct PreparedEntry {
     case .expire(let id, let keys): (work, keyspace) = (.expire(id, keys: keys), id)
     case .redis(let effects): (work, keyspace) = (.redis(effects), effects.keyspace)
     case .expireDue:
-      let queues = state.deadlines.excluding(state.histories.copiesExpiries)
+      let queues = state.activeDeadlines.excluding(state.histories.copiesExpiries)
       (work, keyspace) = (.expireDue(queues, state.histories), nil)
     case .expireDueWithHistory:
-      (work, keyspace) = (.expireDue(state.deadlines, state.histories), nil)
+      (work, keyspace) = (.expireDue(state.activeDeadlines, state.histories), nil)
     case .history(let id, let request):
       // The result of a read can differ between replicas.
       guard !request.isReadOnly else { return nil }

@@ -3,7 +3,7 @@ package import KVCommand
 
 /// The state of one history keyspace apart from its keys. See docs/internals/history.md.
 package struct HistoryHead: Hashable, Sendable {
-  package let keyspace: KeyspaceID
+  package private(set) var keyspace: KeyspaceID
   package let settings: HistorySettings
   var revision: Int64
   var floor: Int64
@@ -78,11 +78,14 @@ package struct HistoryHead: Hashable, Sendable {
 
   /// The head as a backup has it.
   package var row: BackupPage.Row {
-    var writer = ByteWriter()
-    let value = record.encodeHeader(into: &writer)
-    writer.append(raw: value)
-    return BackupPage.Row(
-      keyspace: .history, key: HistoryRow.head.key(keyspace), value: writer.take())
+    BackupPage.Row(.history, HistoryRow.head.key(keyspace), record)
+  }
+
+  /// The head under another ID. It trims nothing until `restore` has run.
+  package func moved(to keyspace: KeyspaceID) -> Self {
+    var head = self
+    (head.keyspace, head.trimAt) = (keyspace, 0)
+    return head
   }
 
   /// Reads the heads of a group, with one seek for each.

@@ -1,5 +1,5 @@
-internal import KVBase
-internal import KVCommand
+package import KVBase
+package import KVCommand
 internal import KVLeaderless
 
 /// The summaries of a group's Redis databases. A keyspace has one from its first `RedisEntry` on.
@@ -83,7 +83,7 @@ extension DatabaseTable {
 
 extension KeyspaceID {
   /// The key of this database's `RedisRow` in the keyspace `redis`.
-  func redisRow(_ name: Bytes) -> Bytes {
+  package func redisRow(_ name: Bytes) -> Bytes {
     var writer = ByteWriter(capacity: 4 + name.count)
     writer.append(rawValue)
     writer.append(raw: name)
@@ -92,10 +92,14 @@ extension KeyspaceID {
 }
 
 extension BackupPage.Row {
+  private static let redisDeadline = Bytes([DeadlineRow.Kind.redisRow.rawValue])
+
   /// Whether backups leave the row out. No session outlives a restore, so nothing would read a
   /// stored reply, and a restored database counts its strings again. Release 0.3.0 can thus read
   /// the backup of a database that has only ever had strings.
   package var isOmittedFromBackups: Bool {
+    // The first byte of a deadline's key is its kind, which spares decoding the other ones.
+    guard keyspace == .redis || key.hasPrefix(Self.redisDeadline) else { return false }
     let target = deadlineRow?.target ?? KeyName(keyspace, key)
     guard target.keyspace == .redis, target.key.count > 4 else { return false }
     if RedisRow.kind(of: target.key[4..<target.key.count]) == .reply { return true }
@@ -105,14 +109,18 @@ extension BackupPage.Row {
   /// If this row is a summary, one that makes its database count the keys again. Otherwise itself.
   package var withoutCounts: Self {
     guard let summary else { return self }
-    var (uncounted, writer) = (DatabaseSummary(), ByteWriter())
-    uncounted.nextCollection = summary.nextCollection
-    RecordFormat.appendHeader(version: .zero, to: &writer)
-    writer.append(raw: uncounted.encoded)
-    return Self(keyspace: keyspace, key: key, value: writer.take())
+    return Self(uncounted: owner, nextCollection: summary.nextCollection)
   }
 
-  private var summary: DatabaseSummary? {
+  /// The summary of a database that must count its keys.
+  package init(uncounted keyspace: KeyspaceID, nextCollection: UInt64) {
+    var summary = DatabaseSummary()
+    summary.nextCollection = nextCollection
+    self.init(
+      .redis, keyspace.redisRow(RedisRow.summary), Record(version: .zero, value: summary.encoded))
+  }
+
+  package var summary: DatabaseSummary? {
     guard isSummary, let record = try? checkedRecord() else { return nil }
     return try? GroupState.decode(record.value, DatabaseSummary.init(from:))
   }

@@ -10,8 +10,8 @@ internal import KVSaga
 /// - 3, a watermark: u32 coordinator group
 /// - 4, the creation time up to which unknown saga IDs are rejected: no fields
 /// - 8, the elapsed time at which a saga ended: the saga ID
-enum SagaRowName {
-  enum Kind: UInt8 {
+package enum SagaRowName {
+  package enum Kind: UInt8 {
     case key = 1
     case step = 2
     case watermark = 3

@@ -47,14 +47,14 @@ package enum RestoredRows {
     page.rows.lazy.map(\.requiredVersion).max() ?? .second
   }
 
-  /// Returns the records of an ap page, which must match their keyspaces in `map`.
-  package static func apRecords(in page: BackupPage, _ map: ClusterMap) throws(WireError)
-    -> [KeyedRecord]
+  /// Returns the records of an ap page, which must match their keyspaces.
+  package static func apRecords(in page: BackupPage, _ keyspaces: [KeyspaceDescriptor])
+    throws(WireError) -> [KeyedRecord]
   {
     var records: [KeyedRecord] = []
     for row in page.rows {
       let record = try APRecord(decoding: row.value)
-      guard let keyspace = map.keyspace(row.keyspace), keyspace.mode == .ap,
+      guard let keyspace = keyspaces.first(where: { $0.id == row.keyspace }), keyspace.mode == .ap,
         keyspace.apSettings.conflict == record.policy, (1...Limits.keyBytes).contains(row.key.count)
       else { throw .invalid("ap row: it does not match its keyspace") }
       records.append(KeyedRecord(KeyName(row.keyspace, row.key), record))
@@ -64,6 +64,13 @@ package enum RestoredRows {
 }
 
 extension BackupPage.Row {
+  package init(_ keyspace: KeyspaceID, _ key: Bytes, _ record: Record) {
+    var writer = ByteWriter(capacity: record.encodedSize)
+    RecordFormat.appendHeader(of: record, to: &writer)
+    writer.append(raw: record.value)
+    self.init(keyspace: keyspace, key: key, value: writer.take())
+  }
+
   var isSagaRow: Bool { keyspace == .sagas || keyspace == .sagaState }
 
   /// The keyspace with which the row is dropped. For an internal row other than a saga's,
@@ -108,9 +115,13 @@ extension BackupPage.Row {
   }
 
   /// The head of a history keyspace that this row is, if any.
-  func head(in record: Record) -> HistoryHead? {
+  package func head(in record: Record) -> HistoryHead? {
     keyspace == .history && key.count == HistoryRow.prefixSize
       ? try? HistoryRow.check(key, record) : nil
+  }
+
+  package func anchor(ofLease record: Record) throws(WireError) -> Bytes {
+    try GroupState.decode(record.value, LeaseRow.init(from:)).anchor
   }
 
   /// The row of the deadline index that this row is, if any.

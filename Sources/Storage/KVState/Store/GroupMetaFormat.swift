@@ -21,6 +21,8 @@ package struct GroupProgress: Hashable, Sendable {
   package var isRestoring = false
   /// Whether the locked group has received rows. Always false before `ClusterVersion.third`.
   package var isLoading = false
+  /// The keyspace whose rows the group accepts from that restore, if it restores only one.
+  package var stagedKeyspace: KeyspaceID?
   /// Keeps new versions above those of an earlier history. It is 0 if there was none.
   package var versionBase: UInt64 = 0
   /// The value of the `HistoryMark` at `index`.
@@ -71,7 +73,8 @@ package struct ProgressRow: Hashable, Sendable {
 ///   version, the first byte is 3 and the `ClusterVersion` and the u64 elapsed time follow the
 ///   session floor. After a restore, the first byte is 4, and the u64 attempt, the u8 lock flag and
 ///   the u64 version base follow the elapsed time. From the third cluster version on, the u32
-///   history mark and a u8 (bit 0: no command in the term, bit 1: loading) come last.
+///   history mark and a u8 (bit 0: no command in the term, bit 1: loading, bit 2: a u32 staged
+///   keyspace follows) come last.
 /// - configuration: see `GroupConfiguration`
 /// - dropped keyspaces: u8 2, `KeyspaceIDSet`
 /// - cluster map: see `ClusterMap`
@@ -105,7 +108,9 @@ package enum GroupMetaFormat {
     }
     guard progress.version >= .third else { return }
     writer.append(progress.history)
-    writer.append(UInt8((progress.awaitsCommand ? 1 : 0) | (progress.isLoading ? 2 : 0)))
+    let flags: UInt8 = (progress.awaitsCommand ? 1 : 0) | (progress.isLoading ? 2 : 0)
+    writer.append(flags | (progress.stagedKeyspace == nil ? 0 : 4))
+    if let staged = progress.stagedKeyspace { writer.append(staged.rawValue) }
   }
 
   package static func progress(from reader: inout ByteReader) throws(WireError) -> GroupProgress {
@@ -131,6 +136,7 @@ package enum GroupMetaFormat {
     progress.history = try reader.read(UInt32.self)
     let flags = try reader.read(UInt8.self)
     (progress.awaitsCommand, progress.isLoading) = (flags & 1 != 0, flags & 2 != 0)
+    if flags & 4 != 0 { progress.stagedKeyspace = KeyspaceID(try reader.read(UInt32.self)) }
     return progress
   }
 

@@ -1,4 +1,4 @@
-internal import KVBase
+package import KVBase
 internal import KVCommand
 internal import KVLeaderless
 
@@ -94,7 +94,7 @@ extension DeadlineRow {
 
 extension KeyspaceID {
   /// The key prefixes of this user keyspace's leases, idempotency keys, history and Redis rows.
-  var rowPrefix: Bytes {
+  package var rowPrefix: Bytes {
     var writer = ByteWriter(capacity: 4)
     writer.append(rawValue)
     return writer.take()

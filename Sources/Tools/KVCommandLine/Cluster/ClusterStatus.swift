@@ -184,6 +184,7 @@ package struct ClusterStatus: Sendable {
     if view.map.restore != nil {
       lines += TextLayout.wrapped("unavailable: \(RestoreRefusal.inProgress.text)", width: width)
     }
+    if let staged = view.map.staged { lines += TextLayout.wrapped(staged.text, width: width) }
     if stuckSagas > 0 {
       let count = Measure.counted(stuckSagas, "stuck saga")
       lines += TextLayout.wrapped("\(count): run 'kvctl saga ls --stuck'.", width: width)

@@ -1,42 +1,100 @@
 internal import KVBase
+internal import KVCommand
 internal import KVCommandLine
 internal import KVRestore
 
 /// The `kvctl backup restore` command.
 enum RestoreCommand {
+  /// A default keyspace in the environment must not turn a full restore into another kind.
+  private static let flags = [
+    Flag(
+      "keyspace", short: "k", value: "NAME", isSetting: false,
+      "restore only this keyspace, into a running cluster"),
+    Flag("as", value: "NAME", isSetting: false, "with --keyspace, the name of the new keyspace"),
+    Flag(
+      "discard-unfinished", isSetting: false,
+      "omit the unfinished sagas and the leases that cannot continue, with the keys of those leases"
+    ),
+    Flag("abort", isSetting: false, "discard an unfinished restore instead of continuing it"),
+    Restorer.keepTokensFlag,
+  ]
+
   static let restore = Kvctl.command(
-    "backup restore", "restore a backup into a new, empty cluster",
+    "backup restore", "restore a backup into a cluster without data, or one keyspace into any",
     examples: [
       ("kvctl backup restore /backups/monday", "restore all keyspaces, sagas and users"),
-      ("kvctl backup restore nightly --keep-tokens", "let clients keep their tokens"),
+      ("kvctl backup restore nightly --keyspace carts --as old-carts", "restore one keyspace"),
+      ("kvctl backup restore --abort", "discard an interrupted restore"),
     ],
-    positionals: [Positional("DIR", "directory of the backup")],
-    flags: [Restorer.keepTokensFlag],
+    positionals: [Positional("DIR", optional: true, "directory of the backup")],
+    flags: flags,
     notes: [
-      "The cluster must have as many partitions as the backup, and can have any number of nodes."
-        + " All nodes must be running. It must have no records, no sagas and only the cp keyspace"
-        + " 'default', which the backup's keyspaces replace.",
-      "The whole backup is verified before anything is written. The cluster serves no data until"
-        + " the restore is complete. If the command is interrupted, run it again.",
-      "The cluster keeps its own users and roles, and whether it requires authentication. It gains"
-        + " the backup's users and roles that have other names.",
-      "Exits with 1 if the backup is incomplete or damaged, and with 4 if the cluster is not empty,"
-        + " has another number of partitions or is below cluster version 2. Exits with 5 if a node"
-        + " stays unavailable or its disk stays full for 30s, or for --timeout if that is longer.",
+      "The whole backup is verified before anything is written. All nodes must be running. If the"
+        + " command is interrupted, run it again.",
+      "A full restore needs a cluster without records and sagas, and replaces its keyspaces. The"
+        + " cluster serves no data until the restore is complete. It keeps its own users and"
+        + " roles, and whether it requires authentication. It gains the backup's users and roles"
+        + " that have other names.",
+      "With --keyspace, the cluster keeps serving. The keyspace appears when it is complete, and"
+        + " its name must be free. Its grants are not restored.",
+      "Exits with 1 if the backup is incomplete or damaged, and with 3 if it lacks the keyspace."
+        + " Exits with 4 if the cluster is not empty, the name is taken, the cluster version is too"
+        + " low, or unfinished sagas or leases cannot continue. Exits with 5 if a node stays"
+        + " unavailable or its disk stays full for 30s, or for --timeout if that is longer.",
     ]
   ) { context in
+    let settings = context.settings
+    try checkFlags(context)
+    guard !settings.isOn("abort") else {
+      let isAborted = try await RestoreAborter(client: context.client, timeout: context.timeout)
+        .run()
+      let text = isAborted ? "The restore was aborted." : "The cluster has no unfinished restore."
+      return show(.object(["done": .bool(true), "aborted": .bool(isAborted)]), [text], context)
+    }
     let source = try BackupSource(directory: context.positional(0) ?? "")
-    let restored = try await Restorer(
+    if let name = settings.text("keyspace") {
+      let new = settings.text("as") ?? name
+      var restorer = KeyspaceRestorer(
+        client: context.client, source: source, timeout: context.timeout)
+      restorer.discardsUnfinished = settings.isOn("discard-unfinished")
+      try await restorer.run(name, as: new)
+      let text = "Keyspace '\(new)' was restored, without its grants."
+      return show(.object(["done": .bool(true), "keyspace": .text(new)]), [text], context)
+    }
+    var restorer = Restorer(
       client: context.client, source: source, timeout: context.timeout,
-      keepsTokens: context.settings.isOn("keep-tokens")
-    ).run()
+      keepsTokens: settings.isOn("keep-tokens"))
+    restorer.discardsUnfinished = settings.isOn("discard-unfinished")
+    let restored = try await restorer.run()
     func names(_ names: [String]) -> JSON { .array(names.map { .text($0) }) }
     let json = JSON.object([
       "done": .bool(true), "users": names(restored.users), "roles": names(restored.roles),
       "kept": names(restored.kept), "disabled_tokens": .integer(Int64(restored.disabledTokens)),
     ])
-    let text = TextLayout.sentences(["The backup was restored."] + restored.sentences, width: 80)
-    Console.out(context.form == .json ? json.line + "\n" : text)
+    return show(json, ["The backup was restored."] + restored.sentences, context)
+  }
+
+  private static func checkFlags(_ context: Context) throws(UsageError) {
+    let settings = context.settings
+    guard !settings.isOn("abort") else {
+      guard settings.has("keyspace") || settings.has("as") else { return }
+      throw UsageError("--abort takes no keyspace: a cluster has at most one unfinished restore")
+    }
+    guard context.positional(0) != nil else { throw UsageError("missing argument DIR") }
+    guard settings.has("keyspace") || !settings.has("as") else {
+      throw UsageError("--as needs --keyspace")
+    }
+    guard !settings.has("keyspace") || !settings.isOn("keep-tokens") else {
+      throw UsageError("--keep-tokens does not apply to --keyspace, which restores no users")
+    }
+    for name in ["keyspace", "as"].compactMap(settings.text) {
+      if let problem = KeyspaceDescriptor.problem(withName: name) { throw UsageError(problem) }
+    }
+  }
+
+  private static func show(_ json: JSON, _ sentences: [String], _ context: Context) -> ExitCode {
+    Console.out(
+      context.form == .json ? json.line + "\n" : TextLayout.sentences(sentences, width: 80))
     return .ok
   }
 }

@@ -1,0 +1,255 @@
+package import KVBase
+package import KVCommand
+internal import KVLeaderless
+internal import KVPlacement
+internal import KVSaga
+package import KVState
+
+/// Rewrites the rows of a backup for other keyspace IDs, partitions and elapsed times. It omits the
+/// `UnfinishedWork` that cannot continue there. See docs/internals/restore.md.
+package struct BackupConverter: Sendable {
+  package typealias Placed = (partition: PartitionID, row: BackupPage.Row)
+
+  private struct Place: Hashable, Comparable {
+    let partition: Int
+    let keyspace: KeyspaceID
+
+    static func < (a: Self, b: Self) -> Bool {
+      (a.partition, a.keyspace) < (b.partition, b.keyspace)
+    }
+  }
+
+  private struct Collection: Hashable {
+    let keyspace: KeyspaceID
+    let id: UInt64
+  }
+
+  private let manifest: BackupManifest
+  /// The new descriptors, by their IDs in the backup. Other keyspaces are omitted.
+  private let keyspaces: [KeyspaceID: KeyspaceDescriptor]
+  /// The elapsed time of each new partition, from which the remaining times to live count.
+  private let elapsed: [UInt64]
+  /// The version that all records get if one keyspace is restored. `nil` in a full restore.
+  private let version: LogIndex?
+  private var source = 0
+  private var converted: [Placed] = []
+  /// The new partition of each collection of `source`, if its keyspace is partitioned again.
+  private var collections: [Collection: Int] = [:]
+  private var nextCollections: [Place: UInt64] = [:]
+  private var idempotencyKeys: [Place: UInt64] = [:]
+  private var sagaFloors: [UInt64?]
+
+  package init(
+    _ manifest: BackupManifest, keyspaces: [KeyspaceID: KeyspaceDescriptor], elapsed: [UInt64],
+    version: LogIndex? = nil
+  ) {
+    (self.manifest, self.keyspaces) = (manifest, keyspaces)
+    (self.elapsed, self.version) = (elapsed, version)
+    sagaFloors = elapsed.map { _ in nil }
+  }
+
+  /// Whether a data file can have rows that `convert` keeps.
+  package func needs(_ partition: PartitionID, _ plane: Plane) -> Bool {
+    version == nil
+      || manifest.map.keyspaces.contains {
+        keyspaces[$0.id] != nil && ($0.mode == .ap) == (plane == .ap)
+          && $0.pinnedPartition ?? partition == partition
+      }
+  }
+
+  /// Converts a verified page. The pages of a file must arrive in their order, because the head of
+  /// a Redis collection decides where its pages go.
+  package mutating func convert(_ page: BackupPage, of partition: PartitionID, _ plane: Plane)
+    throws(WireError) -> [Placed]
+  {
+    if source != partition.rawValue { (source, collections) = (Int(partition.rawValue), [:]) }
+    defer { converted = [] }
+    for var row in page.rows where row.keyspace != .deadlines {
+      if row.keyspace == .sagas || row.keyspace == .sagaState {
+        if version == nil { try convertSaga(row.keyspace, row.key, RecordFormat.decode(row.value)) }
+      } else if let keyspace = keyspaces[row.owner] {
+        guard plane == .ap else {
+          try convert(row, in: keyspace)
+          continue
+        }
+        guard try APRecord(decoding: row.value).live.contains(where: { $0.value != nil }) else {
+          continue
+        }
+        row.keyspace = keyspace.id
+        converted.append((PartitionID(UInt16(home(of: row.key))), row))
+      }
+    }
+    return converted
+  }
+
+  /// The rows that sum up the cp pages. A group must have all other rows before it gets these.
+  package mutating func finish() -> [Placed] {
+    defer { converted = [] }
+    for (place, next) in nextCollections.sorted(by: { $0.key < $1.key }) {
+      let summary = BackupPage.Row(uncounted: place.keyspace, nextCollection: next)
+      converted.append((PartitionID(UInt16(place.partition)), summary))
+    }
+    for (place, count) in idempotencyKeys.sorted(by: { $0.key < $1.key }) {
+      add(.idempotencyKeys, place.keyspace.rowPrefix, Self.record(of: count), to: place.partition)
+    }
+    for case (let partition, let floor?) in sagaFloors.enumerated() {
+      let name = Bytes([SagaRowName.Kind.floor.rawValue])
+      add(.sagaState, name, Self.record(of: floor), to: partition)
+    }
+    return converted
+  }
+
+  // MARK: Partitions and times
+
+  private func home(of key: Bytes) -> Int {
+    Int(Ring.partition(of: key, partitions: elapsed.count).rawValue)
+  }
+
+  /// The new partitions that take keys from `source`. A partition is a range of hashes.
+  private var successors: Range<Int> {
+    let (old, new) = (manifest.partitions.count, elapsed.count)
+    return source * new / old..<source * new / old + max(1, new / old)
+  }
+
+  /// The number of the backup's partitions that merge into one.
+  private var fanIn: UInt64 { UInt64(max(1, manifest.partitions.count / elapsed.count)) }
+
+  /// Moves an elapsed time of `source` to the scale of a new partition.
+  private func rebased(_ time: UInt64, for partition: Int) -> UInt64 {
+    let (old, new) = (manifest.partitions[source].cp.elapsedMilliseconds, elapsed[partition])
+    return time >= old ? new + min(time - old, .max - new) : new - min(new, old - time)
+  }
+
+  private mutating func add(_ keyspace: KeyspaceID, _ key: Bytes, _ record: Record, to at: Int) {
+    var record = record
+    if record.deadline != 0 { record.deadline = max(1, rebased(record.deadline, for: at)) }
+    converted.append((PartitionID(UInt16(at)), BackupPage.Row(keyspace, key, record)))
+  }
+
+  private static func record(of number: UInt64) -> Record {
+    var writer = ByteWriter(capacity: 8)
+    writer.append(number)
+    return Record(version: .zero, value: writer.take())
+  }
+
+  // MARK: Rows of a keyspace
+
+  private mutating func convert(_ row: BackupPage.Row, in keyspace: KeyspaceDescriptor)
+    throws(WireError)
+  {
+    var record = try RecordFormat.decode(row.value)
+    let pinned = keyspace.pinnedPartition.map { Int($0.rawValue) }
+    let targets = pinned.map { $0..<$0 + 1 } ?? successors
+    let isRepartitioned = pinned == nil && elapsed.count != manifest.partitions.count
+    guard row.keyspace.isInternal else {
+      let target = pinned ?? home(of: row.key)
+      if isRepartitioned, record.lease != 0 { return }
+      // The version of a leased record is the fencing token of its holder.
+      if let version, record.lease == 0 { record.version = version }
+      if isRepartitioned, var head = record.head, head.id != 0 {
+        collections[Collection(keyspace: keyspace.id, id: head.id)] = target
+        head.id = renumbered(head.id)
+        record.value = head.encoded
+      }
+      return add(keyspace.id, row.key, record, to: target)
+    }
+    var name = row.key[4..<row.key.count]
+    var receivers = targets
+    if let head = row.head(in: record) {
+      return converted.append(
+        (PartitionID(UInt16(targets.lowerBound)), head.moved(to: keyspace.id).row))
+    } else if let summary = row.summary {
+      // The counters depend on the deadlines, so the database counts its keys again.
+      let next = min(summary.nextCollection, 1 << 50) * (isRepartitioned ? fanIn : 1)
+      for place in targets.map({ Place(partition: $0, keyspace: keyspace.id) }) {
+        nextCollections[place] = max(next, nextCollections[place] ?? 0)
+      }
+      return
+    } else if row.keyspace == .idempotencyKeys {
+      // A row does not name the keys of its request, so every successor gets a copy.
+      guard !name.isEmpty else { return }
+      for at in targets {
+        idempotencyKeys[Place(partition: at, keyspace: keyspace.id), default: 0] += 1
+      }
+    } else if isRepartitioned {
+      guard row.keyspace == .redis, let page = movedPage(name, in: keyspace.id) else { return }
+      (name, receivers) = page
+    }
+    let key = Bytes(keyspace.id.rowPrefix.array + name.array)
+    for at in receivers { add(row.keyspace, key, record, to: at) }
+  }
+
+  /// Each partition numbers its collections by itself, so merging partitions must keep them apart.
+  private func renumbered(_ collection: UInt64) -> UInt64 {
+    collection &* fanIn &+ UInt64(source) % fanIn
+  }
+
+  /// Returns the new name and partitions of a `RedisRow`, unless it belongs to no key or script.
+  private func movedPage(_ name: Bytes, in keyspace: KeyspaceID) -> (Bytes, Range<Int>)? {
+    guard RedisRow.kind(of: name) == .page else { return nil }
+    let id = RedisRow.collection(in: name)
+    if id == RedisRow.scripts { return UInt64(source) % fanIn == 0 ? (name, successors) : nil }
+    guard let target = collections[Collection(keyspace: keyspace, id: id)] else { return nil }
+    return (RedisRow.page(name.load(UInt64.self, at: 9), of: renumbered(id)), target..<target + 1)
+  }
+
+  // MARK: Sagas
+
+  /// Keeps the rows that prevent the ID of a saga from running again.
+  private mutating func convertSaga(_ keyspace: KeyspaceID, _ key: Bytes, _ record: Record)
+    throws(WireError)
+  {
+    var (record, value) = (record, ByteReader(record.value))
+    guard keyspace == .sagaState else {
+      var saga = try SagaRecord(decoding: record.value)
+      guard saga.outcome != nil else {
+        return raiseFloor(of: home(of: key), to: saga.id.createdMilliseconds)
+      }
+      // No converted keyspace gets the first ID, so it stands for the dropped ones.
+      saga.moveSteps { keyspaces[$0]?.id ?? .default }
+      var writer = ByteWriter()
+      saga.encode(into: &writer)
+      record.value = writer.take()
+      return add(.sagas, key, record, to: home(of: key))
+    }
+    switch SagaRowName.Kind(rawValue: key[0]) {
+    case .endTime:
+      let target = home(of: key[1..<key.count])
+      record.value = Self.record(of: rebased(try value.read(), for: target)).value
+      add(.sagaState, key, record, to: target)
+    case .floor:
+      let floor = try value.read(UInt64.self)
+      for at in successors { raiseFloor(of: at, to: floor) }
+    case .key, .step, .watermark, nil: break
+    }
+  }
+
+  private mutating func raiseFloor(of partition: Int, to milliseconds: UInt64) {
+    sagaFloors[partition] = max(sagaFloors[partition] ?? 0, milliseconds)
+  }
+}
+
+extension BackupPage {
+  /// The converted ap rows with versions from just above `time`, and the latest of those versions.
+  /// They supersede the versions that an earlier call with a lower `time` has assigned.
+  package func withVersions(after time: HybridTime) throws(WireError) -> (Self, HybridTime) {
+    // No replica has this ID, so no coordinator assigns or claims these versions.
+    let replica = ReplicaID(rawValue: 0)
+    var (page, latest) = (Self(), time)
+    for var row in rows {
+      var (record, last) = (try APRecord(decoding: row.value), time)
+      for at in record.live.indices {
+        last = last.next
+        record.live[at].version = Version(time: last, replica: replica)
+      }
+      if record.policy == .siblings, last > .zero {
+        record.seen = SeenVersions(replica, after: .zero, through: last)
+      }
+      var writer = ByteWriter(capacity: row.value.count + 32)
+      record.encode(into: &writer)
+      (row.value, latest) = (writer.take(), max(latest, last))
+      page.append(row)
+    }
+    return (page, latest)
+  }
+}
