@@ -25,7 +25,8 @@ KEYSPACES = {
     "past": ["--history"],
 }
 STEP = {"name": "a", "add": {"keyspace": "default", "key": "sagas", "delta": 1}}
-SAGA = {"definition": {"name": "s", "steps": [STEP]}}
+PUT = {"name": "b", "put": {"keyspace": "default", "key": "saga-put", "value": "v"}}
+SAGA = {"definition": {"name": "s", "steps": [STEP, PUT]}}
 PORTS: dict[str, Any] = {"has_http": True, "has_redis": True, "flags": ["--http-api"]}
 
 Export = list[tuple[str, str, int | None]]
@@ -142,6 +143,10 @@ def test_used_cluster(source, programs, port):
     with Cluster(programs, port + 50, size=1, partitions=32, **PORTS) as target:
         kvctl = target.start_all("--mode", "ap").kvctl
         kvctl.run("keyspace", "create", "smoke", "--history")
+        step = {"name": "a", "delete": {"keyspace": "jobs", "key": "k"}, "lock": True}
+        kvctl.run("keyspace", "create", "jobs")
+        saga = {"definition": {"name": "smoke", "steps": [step]}}
+        assert target.http().send("POST /v1/sagas", saga).json["state"] == "completed"
         redis = target.enter_context(target.redis())
         send(redis, ("RPUSH", "list", *range(900)), ("DEL", "list"))
         for name in ("default", "smoke"):
@@ -236,7 +241,7 @@ def test_one_keyspace(source):
 
 
 def test_killed_restores(source, programs, port, is_short, seed):
-    """The command or a node is killed while another keyspace is written and watched."""
+    """The command or a node is killed while another keyspace is written."""
     choices = random.Random(seed)
     with Cluster(programs, port + 50, partitions=4) as target:
         kvctl = target.start_all().kvctl

@@ -24,7 +24,7 @@ package struct RestoreEntry: Hashable, Sendable {
     case activate(Activation)
     /// Unlocks a group after the restore was cancelled.
     case unlock
-    /// Like `lock`, but accepts a group with Redis databases, because `clear` follows.
+    /// Like `lock`, but accepts Redis databases and ended sagas, because `clear` follows.
     case lockUsed
     /// Locks a group and deletes all its rows, unless it has received rows of this attempt.
     case clear

@@ -15,12 +15,20 @@ package enum APRestoreStep: Sendable {
   /// Succeeds once the replica coordinates no write, so that a scan then finds all of them.
   case barrier
 
+  private var addsRecords: Bool {
+    switch self {
+    case .rows(let records), .writes(let records): !records.isEmpty
+    case .end, .barrier: false
+    }
+  }
+
   /// Advances the node's clock past the step, and returns the log entries of the step.
   func admit(
     to local: borrowing LocalReplica, using shared: inout APSharedState, given status: NodeStatus
   ) throws(Failure) -> [APEntry] {
     if case .barrier = self { return [] }
-    guard !status.disk.isFull else {
+    // The other steps must work on a full disk, which is a reason to abort a restore.
+    guard !status.disk.isFull || !addsRecords else {
       throw Refusals.diskFull(
         on: [status.node], in: GroupID(partition: local.partition), retry: .never)
     }

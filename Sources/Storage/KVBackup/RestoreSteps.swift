@@ -4,10 +4,16 @@ internal import KVState
 
 /// The steps of a restore that depend on the manifest. See docs/internals/restore.md.
 extension BackupManifest {
+  /// The ID under which the map records a restore that converts the backup. Release 0.3.0 takes it
+  /// for another backup's, and so does not continue that restore with unconverted rows.
+  package var convertedID: UInt64 { ~id }
+
   /// The time keeps new versions above those that the source cluster issued after the backup.
-  package func startStep(highestVersion: UInt64, wallMilliseconds: UInt64) -> RestoreEntry.Step {
+  package func startStep(highestVersion: UInt64, wallMilliseconds: UInt64, converts: Bool = false)
+    -> RestoreEntry.Step
+  {
     let base = GroupProgress.versionFloor(after: highestVersion, wallMilliseconds: wallMilliseconds)
-    return .start(backup: id, versionBase: base)
+    return .start(backup: converts ? convertedID : id, versionBase: base)
   }
 
   package func installStep(access: AccessTable) -> RestoreEntry.Step {

@@ -10,24 +10,31 @@ package struct RestoreAborter: Sendable {
 
   /// Returns false if the cluster has no unfinished restore.
   package func run() async throws -> Bool {
-    var hasSeenRestore = false
+    var (first, isAborted) = (Epoch?.none, false)
     return try await cluster.repeatingIfOutdated {
       var map = try await cluster.map()
-      guard let attempt = map.restore?.attempt ?? map.staged?.attempt else { return hasSeenRestore }
-      hasSeenRestore = true
-      if map.restore?.isAborted != true {
+      guard let attempt = map.restore?.attempt ?? map.staged?.attempt else { return isAborted }
+      if map.restore?.isAborted != true, map.restore?.stage != .cancelling {
+        // A restore that has started since is not the one that the operator meant.
+        guard first ?? attempt == attempt else { return isAborted }
+        first = attempt
         try await cluster.awaitVersion(.third, toRestore: nil)
         try await cluster.send(.entry(RestoreEntry(attempt, .abort)), to: .meta)
+        isAborted = true
         // The aborted restore has a new attempt, which only the cluster knows.
-        guard map.restore?.stage == .cancelling else { throw TargetCluster.Outdated() }
+        throw TargetCluster.Outdated()
       }
+      isAborted = true
       while let state = map.restore {
         let target = RestoreAttempt(cluster: cluster, map: map, id: state.attempt)
+        let isCleared = state.stage == .cancelling
         try await target.forEachPartition {
-          guard state.stage == .cancelling else { return try await Self.clear($0, target) }
-          try await target.send(.unlock, to: $0)
+          try await target.send(isCleared ? .unlock : .clear, to: $0)
         }
-        let next = RestoreEntry(state.attempt, state.stage == .cancelling ? .finish : .cancel)
+        if !isCleared, map.hasHadAPKeyspace {
+          try await target.forEachPartition { try await Self.alignStableTimes(of: $0, target) }
+        }
+        let next = RestoreEntry(state.attempt, isCleared ? .finish : .cancel)
         try await cluster.send(.entry(next), to: .meta)
         _ = map.apply(next)
       }
@@ -35,9 +42,9 @@ package struct RestoreAborter: Sendable {
     }
   }
 
-  private static func clear(_ partition: PartitionID, _ target: RestoreAttempt) async throws {
-    try await target.send(.clear, to: partition)
-    guard target.map.hasHadAPKeyspace else { return }
+  private static func alignStableTimes(of partition: PartitionID, _ target: RestoreAttempt)
+    async throws
+  {
     // Only some ap replicas may have the backup's stable time, and the others would then ignore
     // their messages. All ap keyspaces are dropped, so any later time is stable.
     let clock = try await target.apClock(of: partition)

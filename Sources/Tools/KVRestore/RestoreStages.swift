@@ -103,19 +103,19 @@ struct KeyspaceConversion: Sendable {
   let next: KeyspaceID
   let byOldID: [KeyspaceID: KeyspaceDescriptor]
 
-  /// Returns `nil` if the rows can stay as they are, or an interrupted run has left them so.
-  init?(from source: ClusterMap, to map: ClusterMap, isForced: Bool) {
+  /// Returns `nil` if the rows can stay as they are, or an interrupted run has chosen that.
+  init?(of manifest: BackupManifest, to map: ClusterMap, isForced: Bool) {
+    let source = manifest.map
+    let isNeeded = isForced || !map.isUnused || map.partitions != source.partitions
+    guard map.restore.map({ $0.backup == manifest.convertedID }) ?? isNeeded else { return nil }
     if map.restore?.stage == .loading || map.restore?.stage == .resuming {
-      guard map.nextKeyspace != source.nextKeyspace else { return nil }
       (keyspaces, next) = (map.keyspaces, map.nextKeyspace)
     } else {
-      guard isForced || !map.isUnused || map.partitions != source.partitions else { return nil }
-      // The IDs exceed the backup's too, so that a later run recognizes the conversion.
-      let first = max(map.nextKeyspace, source.nextKeyspace).rawValue
+      let first = map.nextKeyspace.rawValue
       keyspaces = source.keyspaces.enumerated().map {
-        $1.moved(to: KeyspaceID(first &+ UInt32($0)), from: source, to: map)
+        $1.moved(to: KeyspaceID(first + UInt32($0)), from: source, to: map)
       }
-      next = KeyspaceID(first &+ UInt32(keyspaces.count) &+ 1)
+      next = KeyspaceID(first + UInt32(keyspaces.count))
     }
     byOldID = Dictionary(zip(source.keyspaces.map(\.id), keyspaces)) { first, _ in first }
   }

@@ -66,7 +66,7 @@ package struct Restorer: Sendable {
       throw KVError.restoreSuperseded
     }
     if let restore = map.restore {
-      guard restore.backup != source.manifest.id else { return map }
+      if [source.manifest.id, source.manifest.convertedID].contains(restore.backup) { return map }
       throw KVError(
         .rejected, .conditionFailed,
         "the cluster has an unfinished restore of another backup: run that restore again, or "
@@ -88,7 +88,7 @@ package struct Restorer: Sendable {
     let target = try await cluster.accessReport()
     guard target.epoch == map.epoch else { throw TargetCluster.Outdated() }
     let conversion = KeyspaceConversion(
-      from: backup.manifest.map, to: map, isForced: run.forcesConversion)
+      of: backup.manifest, to: map, isForced: run.forcesConversion)
     var access = RestoredUsers.table(from: backup.manifest.map.access, keepsTokens: keepsTokens)
     if let conversion {
       access.moveGrants { conversion.byOldID[$0]?.id }
@@ -99,7 +99,8 @@ package struct Restorer: Sendable {
     let users = RestoredUsers(access, into: target.table, isInstalled: isInstalled)
     if map.restore == nil {
       let step = backup.manifest.startStep(
-        highestVersion: backup.highestVersion, wallMilliseconds: SystemClock.wallMilliseconds())
+        highestVersion: backup.highestVersion, wallMilliseconds: SystemClock.wallMilliseconds(),
+        converts: conversion != nil)
       let start = RestoreEntry(map.epoch, step)
       try await cluster.send(.entry(start), to: .meta)
       _ = map.apply(start)
@@ -111,7 +112,7 @@ package struct Restorer: Sendable {
         backup: backup, target: RestoreAttempt(cluster: cluster, map: map, id: state.attempt),
         state: state, conversion: conversion, access: access)
       var next = RestoreEntry(state.attempt, try await stages.runCurrent())
-      // A Redis database without keys, which only the lock reveals, needs a conversion.
+      // Ended sagas and empty Redis databases, which only the lock reveals, need a conversion.
       let converts = next.step == .cancel && conversion == nil && map.version >= .third
       run.forcesConversion = run.forcesConversion || converts
       do {

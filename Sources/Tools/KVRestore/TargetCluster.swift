@@ -95,9 +95,9 @@ struct TargetCluster: Sendable {
     return report
   }
 
-  /// Whether the cluster has neither records nor sagas.
+  /// Whether the cluster has no records. Before the third version, those of sagas count too.
   func isEmpty(_ map: ClusterMap) async throws -> Bool {
-    for keyspace in map.keyspaces + [.sagas] {
+    for keyspace in map.keyspaces + (map.version < .third ? [.sagas] : []) {
       var (options, query) = (options, ScanQuery(keysOnly: true, limit: 1))
       (options.keyspace, options.consistency) = (keyspace.name, keyspace.mode == .ap ? .all : nil)
       repeat {

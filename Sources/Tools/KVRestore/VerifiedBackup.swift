@@ -91,6 +91,7 @@ struct VerifiedBackup: Sendable {
     }
     requiredVersion = max(requiredVersion, RestoredRows.requiredVersion(of: page))
     for (row, record) in zip(page.rows, try RestoredRows.cpRecords(in: page)) {
+      guard record.version.rawValue < 1 << 62 else { throw .invalid("version of a record") }
       highestVersion = max(highestVersion, record.version.rawValue)
       try unfinished.note(row, record, elapsed: elapsed)
       guard row.keyspace == .sagas, try EndedSaga.read(record.value) == nil else { continue }

@@ -250,7 +250,7 @@ import Testing
       #expect(try code(of: step) == .failedPrecondition)
     }
     let get = Request(.read(.get(keyspace: staged.id, key: "k")))
-    #expect(try code(of: get) == .notFound)
+    #expect(try ask(get) == nil)
     try send(.publish(staged.id))
     #expect(try code(of: get) == .ok)
   }

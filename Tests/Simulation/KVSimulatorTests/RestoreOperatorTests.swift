@@ -4,7 +4,10 @@ import Testing
 
 @Suite struct RestoreOperatorTests {
   /// The checks prove nothing unless a restore interrupts watches and a lock holder.
-  @Test(arguments: ["cluster-restored", "cluster-snapshot", "cluster-backup", "cluster-recovered"])
+  @Test(arguments: [
+    "cluster-restored", "cluster-snapshot", "cluster-backup", "cluster-recovered",
+    "keyspace-restored",
+  ])
   func aClusterIsRestoredUnderItsClients(name: String) throws {
     let profile = try #require(SimulationProfile.named(name))
     var options = SimulationOptions(seed: 1, profile: profile, seconds: 8)

@@ -166,6 +166,18 @@ import Testing
     #expect(try target.apply(Self.entry(.lock, attempt: 5)) == .done)
   }
 
+  @Test func endedSagasOutlastACancelledRestoreAndARestart() throws {
+    var target = try stage()
+    try target.apply(.version(.third))
+    let started = try target.apply(transfer())
+    #expect(try target.apply(Self.entry(.lockUsed)) == .restoreRefused(.notEmpty))
+    while try target.step() {}
+    #expect(try target.apply(Self.entry(.lockUsed)) == .done)
+    try target.restart()
+    try target.apply(Self.entry(.unlock))
+    #expect(try target.apply(transfer()) == started)
+  }
+
   @Test func aGroupWithSagasIsNotLocked() throws {
     var target = try stage()
     try target.apply(transfer())

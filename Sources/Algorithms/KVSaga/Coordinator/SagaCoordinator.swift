@@ -70,7 +70,9 @@ package struct SagaCoordinator: Sendable {
       return known.digest == digest ? .known(known.age.first.index) : .differentPlan
     }
     if let known = ended.saga(id) {
-      return known.digest == digest ? .known(known.first) : .differentPlan
+      let isSame =
+        known.digest == digest || known.digest == SagaRecord.movedDigest(title: title, operations)
+      return isSame ? .known(known.first) : .differentPlan
     }
     if ended.isExpired(id) { return .expired }
     let bytes = operations.reduce(0) { $0 + $1.bytes }

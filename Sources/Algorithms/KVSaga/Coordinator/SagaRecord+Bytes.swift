@@ -53,10 +53,16 @@ extension SagaRecord {
     return writer.take()
   }
 
-  /// Gives the steps other keyspace IDs. The digest follows, so that a repeated request matches.
+  /// Gives the steps of an ended saga other keyspace IDs. A repeated request still matches.
   package mutating func moveSteps(to successor: (KeyspaceID) -> KeyspaceID) {
     for at in operations.indices { operations[at].keyspace = successor(operations[at].keyspace) }
-    digest = SagaPlan(createdMilliseconds: 0, title: title, steps: operations).digest
+    digest = Self.movedDigest(title: title, operations)
+  }
+
+  /// An ended saga has lost its values, so this digest omits them. It is inverted, or it would
+  /// equal the ordinary digest of a plan without values.
+  static func movedDigest(title: String, _ steps: [SagaOperation]) -> UInt64 {
+    ~SagaPlan(createdMilliseconds: 0, title: title, steps: steps.map(\.withoutValues)).digest
   }
 
   /// Replaces a refusal that a client of `ClusterVersion.first` cannot decode.

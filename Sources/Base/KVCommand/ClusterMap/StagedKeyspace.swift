@@ -9,8 +9,8 @@ package struct StagedKeyspace: Hashable, Sendable {
 
   /// Describes the restore to an operator.
   package var text: String {
-    "keyspace '\(descriptor.name)' is being restored: wait for 'kvctl backup restore' to finish, or "
-      + "run it again if it was interrupted; 'kvctl backup restore --abort' discards it"
+    "keyspace '\(descriptor.name)' is being restored: wait for 'kvctl backup restore' to finish, "
+      + "or run it again if it was interrupted; 'kvctl backup restore --abort' discards it"
   }
 
   /// Encoding: u64 attempt, `KeyspaceDescriptor`.

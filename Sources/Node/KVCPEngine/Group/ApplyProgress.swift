@@ -21,7 +21,8 @@ struct ApplyProgress: Sendable {
   /// See the properties of `GroupProgress`.
   private(set) var history: UInt32
   private var isLoadingAll: Bool
-  private var stagedKeyspace: KeyspaceID?
+  /// The last staged keyspace, and the last index at which it was incomplete.
+  private var staged: (keyspace: KeyspaceID, through: LogIndex)?
   private var isApplying = false
   /// Whether a follower may apply entries even if no read waits for them. It becomes false once all
   /// available entries have been dispatched, and true again on the next tick.
@@ -38,13 +39,16 @@ struct ApplyProgress: Sendable {
     digest = status.digest
     version = status.version
     history = status.history
-    (isLoadingAll, stagedKeyspace) = (status.isLoading, status.stagedKeyspace)
+    isLoadingAll = status.isLoading
+    if let keyspace = status.stagedKeyspace { staged = (keyspace, status.appliedIndex) }
   }
 
-  /// Whether a read could find only some of the rows that a restore writes. A replica can lag
-  /// behind a cluster map that shows the restore as complete.
-  func isLoading(_ keyspace: KeyspaceID) -> Bool {
-    isLoadingAll || stagedKeyspace == keyspace && !CPEngineFault.stagedKeyspaceServed.isPlanted
+  /// Whether a read at `index` could find only some of the rows that a restore writes. A replica
+  /// can lag behind a cluster map that shows the restore as complete.
+  func isLoading(_ keyspace: KeyspaceID, at index: LogIndex) -> Bool {
+    guard let staged, !isLoadingAll else { return isLoadingAll }
+    return staged.keyspace == keyspace && index <= staged.through
+      && !CPEngineFault.stagedKeyspaceServed.isPlanted
   }
 
   /// The latest time at which the state is known to have had all committed entries.
@@ -134,7 +138,8 @@ struct ApplyProgress: Sendable {
     digest = result.digest
     version = result.version
     history = result.history
-    (isLoadingAll, stagedKeyspace) = (result.isLoading, result.stagedKeyspace)
+    isLoadingAll = result.isLoading
+    if let keyspace = result.stagedKeyspace { staged = (keyspace, result.index) }
     return first
   }
 
@@ -145,7 +150,8 @@ struct ApplyProgress: Sendable {
     digest = status.digest
     version = status.version
     history = status.history
-    (isLoadingAll, stagedKeyspace) = (status.isLoading, status.stagedKeyspace)
+    isLoadingAll = status.isLoading
+    if let keyspace = status.stagedKeyspace { staged = (keyspace, status.appliedIndex) }
     isApplying = false
     logRead = nil
     readThrough = nil

@@ -181,7 +181,7 @@ struct GroupReads: Sendable {
     guard !turn.shared.reads.isFull else {
       return fail(read, with: turn.status.overloaded("read thread pool"), in: &turn, &outputs)
     }
-    guard !replica.applying.isLoading(read.command.keyspace) else {
+    guard !replica.applying.isLoading(read.command.keyspace, at: replica.appliedIndex) else {
       return fail(read, with: Refusals.restoreInProgress, in: &turn, &outputs)
     }
     var receipt = Receipt(

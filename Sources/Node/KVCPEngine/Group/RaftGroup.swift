@@ -117,7 +117,7 @@ struct RaftGroup: Sendable {
     _ read: OpenReads.Read, _ found: AppliedRead, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) {
-    guard !replica.applying.isLoading(read.keyspace) else {
+    guard !replica.applying.isLoading(read.keyspace, at: found.index) else {
       return read.fail(Refusals.restoreInProgress, &turn.shared.readBudget, &outputs)
     }
     var (read, found) = (read, found)

@@ -188,6 +188,7 @@ struct RequestRouter: Sendable {
       if map.dropped.contains(id) { return Refusals.dropped(id) }
       // Keyspace IDs increase, so an ID that is not assigned yet comes from a newer cluster map.
       if id >= map.nextKeyspace, !id.isInternal { return mapBehind }
+      if id == map.staged?.descriptor.id { return mapBehind }
       return Failure(
         .notFound, .unknownKeyspace, notStarted: true,
         "no keyspace has ID \(id.rawValue); fetch the cluster map again")

@@ -33,7 +33,8 @@ enum GroupRestore {
     let isLocked = state.progress.isRestoring
     switch entry.step {
     case .lock where isNew, .lockUsed where isNew:
-      guard !state.sagas.hasRows, state.databases.isEmpty || entry.step == .lockUsed else {
+      let isUnused = !state.sagas.hasRows && state.databases.isEmpty
+      guard entry.step == .lock ? isUnused : state.sagas.isIdle else {
         return .restoreRefused(.notEmpty)
       }
       (state.progress.restoreAttempt, state.progress.isRestoring) = (entry.attempt, true)
@@ -45,6 +46,10 @@ enum GroupRestore {
     // The attempt is recorded even if the group is not locked, because its lock may still arrive.
     case .unlock where isNew || isCurrent:
       (state.progress.restoreAttempt, state.progress.isRestoring) = (entry.attempt, false)
+      // A replica that has restarted under the lock has staged the rows of the ended sagas.
+      guard case let rows = state.stagedSagaRows.rows, !rows.isEmpty else { break }
+      try state.sagas.replace(by: rows, dropped: [])
+      state.stagedSagaRows = StagedSagaRows()
     case .rows(let encoded) where isCurrent: return store(encoded, in: &state, &records)
     case .activate(let activation) where isCurrent:
       if isLocked { try activate(&state, activation) }

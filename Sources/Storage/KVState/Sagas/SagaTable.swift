@@ -323,6 +323,9 @@ struct SagaTable {
 // MARK: Loading
 
 extension SagaTable {
+  /// Whether no unfinished saga has its record or a key in this group.
+  var isIdle: Bool { coordinator.live.isEmpty && keys.isEmpty }
+
   /// Adopts the rows of a backup, and reports them like the first entry of a term.
   mutating func replace(by rows: [BackupPage.Row], dropped: KeyspaceIDSet) throws(StorageError) {
     self = try SagaTable(coordinator.group, limits, rows: rows)

@@ -31,7 +31,7 @@ enum RestoreCommand {
     notes: [
       "The whole backup is verified before anything is written. All nodes must be running. If the"
         + " command is interrupted, run it again.",
-      "A full restore needs a cluster without records and sagas, and replaces its keyspaces. The"
+      "A full restore needs a cluster without records and unfinished sagas, and replaces its keyspaces. The"
         + " cluster serves no data until the restore is complete. It keeps its own users and"
         + " roles, and whether it requires authentication. It gains the backup's users and roles"
         + " that have other names.",
