@@ -173,6 +173,8 @@ let package = Package(
     library("KVDashboard", in: .tools, ["KVCommandLine"]),
     library("KVEtcdImport", in: .tools, ["KVCommandLine", "CCurl"]),
     library("KVRestore", in: .tools, ["KVCommandLine", "KVBackup", "KVFiles"]),
+    library(
+      "KVArchive", in: .tools, ["KVCommandLine", "KVBackup", "KVFiles", "CCurl", "COpenSSL"]),
     library("KVFrontEnd", in: .frontEnds, ["KVClient", "KVAccess"]),
     library("KVRedisStore", in: .frontEnds, ["KVRedisCommands", "KVFrontEnd"]),
     library("KVRedis", in: .frontEnds, ["KVRedisStore"]),
@@ -183,7 +185,11 @@ let package = Package(
       "kvnode",
       ["KVServer", "KVRecovery", "KVRestore", "KVDashboard", "KVHTTPAPI", "KVRedis", "KVEtcd"]),
     tool(
-      "kvctl", ["KVJSONForms", "KVRestore", "KVCertificates", "KVEtcdImport", "KVRESP", "CCurl"]),
+      "kvctl",
+      [
+        "KVJSONForms", "KVRestore", "KVArchive", "KVCertificates", "KVEtcdImport", "KVRESP",
+        "CCurl",
+      ]),
     tool("kvbench", ["KVClient", "KVCommandLine"]),
     // The harness.
     .target(name: "FaultControl", path: "Jepsen-lite/FaultControl"),
@@ -250,6 +256,7 @@ let package = Package(
     tests("KVClientTests", in: .client, ["KVClient", "KVClientFoundation", "Loopback"]),
     tests("KVCommandLineTests", in: .tools, ["KVCommandLine", "TestSupport"]),
     tests("KVCertificatesTests", in: .tools, ["KVCertificates", "TestSupport"]),
+    tests("KVArchiveTests", in: .tools, ["KVArchive", "GoldenBytes"]),
     tests("KVDashboardTests", in: .tools, ["KVDashboard", "Loopback"]),
     tests("KVNodeCoreTests", in: .node, ["KVDriver", "GoldenBytes"], exclude: ["Transcripts"]),
     tests("KVWatchTests", in: .node, ["KVWatch"]),

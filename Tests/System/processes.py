@@ -22,7 +22,7 @@ STEP_SECONDS = 300
 # The time limit for a reply, and for a change that takes moments.
 WAIT_SECONDS = 30
 # Settings in the environment would apply to only one side, or redirect a load to another cluster.
-SETTINGS = "KV(NODE|CTL|BENCH)_|ETCD(CTL)?_|PATRONI_|KUBE|TRACEPARENT"
+SETTINGS = "KV(NODE|CTL|BENCH)_|ETCD(CTL)?_|PATRONI_|KUBE|TRACEPARENT|AWS_"
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not re.match(SETTINGS, name)}
 
 Command = Sequence[object]

@@ -24,6 +24,7 @@ CONDA = {
     "coredns": "coredns=1.8.4",
     "kubernetes": "kubernetes-server=1.34.3 kubernetes-client=1.34.3",
     "postgresql": "postgresql=17",
+    "seaweedfs": "seaweedfs=4.18",
     "valkey": "valkey-server=9.1",
 }
 

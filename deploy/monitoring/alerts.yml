@@ -226,6 +226,25 @@ groups:
           summary: "An unfinished restore blocks data requests."
           runbook: docs/operating/monitoring.md#kvrestoreunfinished
 
+      - alert: KVBackupOverdue
+        expr: time() - (max by (job) (kv_last_backup_time_seconds) != 0) > 26 * 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last backup is {{ $value | humanizeDuration }} old."
+          runbook: docs/operating/monitoring.md#kvbackupoverdue
+
+      - alert: KVBackupMissing
+        expr: |
+          max by (job) (kv_last_backup_time_seconds) == 0
+          and max by (job) (kv_cluster_version) >= 3
+          and time() - min by (job) (kv_process_start_time_seconds) > 26 * 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster has never recorded a backup."
+          runbook: docs/operating/monitoring.md#kvbackupmissing
+
       - alert: KVCertificateExpiring
         expr: kv_alarm{kind="certificate_expiry"} == 1
         labels: {severity: warning}

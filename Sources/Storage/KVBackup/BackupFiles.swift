@@ -18,15 +18,64 @@ private enum DataFile {
   }
 }
 
-/// Writes one data file of a backup. Rows must arrive in ascending order of keyspace and key.
+/// Encodes one data file. Rows must arrive in ascending order of keyspace and key.
+package struct DataFileEncoder {
+  /// Describes the bytes that have been returned so far.
+  package private(set) var summary = BackupManifest.FileSummary()
+  private var page = BackupPage()
+
+  package init() {}
+
+  /// Returns the file's next bytes if the row starts a new page.
+  package mutating func append(_ row: BackupPage.Row) throws(StorageError) -> Bytes? {
+    if let problem = row.problem { throw .misuse(problem) }
+    defer { page.append(row) }
+    return page.hasRoom(for: row) ? nil : flush()
+  }
+
+  /// Ends the current page and returns its bytes, unless it is empty.
+  package mutating func flush() -> Bytes? {
+    guard !page.rows.isEmpty else { return nil }
+    let encoded = page.encoded
+    summary.checksum = DataFile.checksum(encoded, after: summary.checksum)
+    var writer = ByteWriter(capacity: encoded.count + 12)
+    writer.append(sized: encoded)
+    writer.append(summary.checksum)
+    summary.bytes += UInt64(writer.count)
+    summary.rows += UInt64(page.rows.count)
+    page = BackupPage()
+    return writer.take()
+  }
+}
+
+/// Decodes the pages of one data file in order.
+package struct DataFileDecoder {
+  /// Describes the pages that have been decoded so far.
+  package private(set) var summary = BackupManifest.FileSummary()
+
+  package init() {}
+
+  /// Takes a page and its checksum, without the length. Returns `nil` if they are damaged.
+  package mutating func decode(_ bytes: Bytes) -> BackupPage? {
+    let length = bytes.count - 8
+    summary.checksum = DataFile.checksum(bytes[0..<length], after: summary.checksum)
+    guard summary.checksum == bytes.load(UInt64.self, at: length),
+      let page = try? BackupPage(decoding: bytes[0..<length])
+    else { return nil }
+    summary.bytes += UInt64(length + 12)
+    summary.rows += UInt64(page.rows.count)
+    return page
+  }
+}
+
+/// Writes one data file of a backup into a directory.
 package struct BackupFileWriter<Directory: SegmentDirectory> {
   /// The file is synced after this many bytes, which bounds its unwritten pages in the page cache.
   private static var syncBytes: UInt64 { 4 << 20 }
 
   private let file: Directory.File
   private let didSync: (Directory.File) -> Void
-  private var page = BackupPage()
-  private var summary = BackupManifest.FileSummary()
+  private var encoder = DataFileEncoder()
   private var syncedBytes: UInt64 = 0
 
   package init(
@@ -38,35 +87,25 @@ package struct BackupFileWriter<Directory: SegmentDirectory> {
   }
 
   package mutating func append(_ row: BackupPage.Row) throws(StorageError) {
-    if let problem = row.problem { throw .misuse(problem) }
-    if !page.hasRoom(for: row) { try flush() }
-    page.append(row)
+    if let bytes = try encoder.append(row) { try write(bytes) }
   }
 
   /// Makes the file durable, and returns its entry for the manifest.
   package mutating func finish() throws(StorageError) -> BackupManifest.FileSummary {
-    if !page.rows.isEmpty { try flush() }
+    if let bytes = encoder.flush() { try write(bytes) }
     try sync()
-    return summary
+    return encoder.summary
   }
 
   private mutating func sync() throws(StorageError) {
     try file.sync()
-    syncedBytes = summary.bytes
+    syncedBytes = encoder.summary.bytes
     didSync(file)
   }
 
-  private mutating func flush() throws(StorageError) {
-    let encoded = page.encoded
-    summary.checksum = DataFile.checksum(encoded, after: summary.checksum)
-    var writer = ByteWriter(capacity: encoded.count + 12)
-    writer.append(sized: encoded)
-    writer.append(summary.checksum)
-    try file.write(writer.bytes, at: Int(summary.bytes))
-    summary.bytes += UInt64(writer.count)
-    summary.rows += UInt64(page.rows.count)
-    page = BackupPage()
-    if summary.bytes - syncedBytes >= Self.syncBytes { try sync() }
+  private mutating func write(_ bytes: Bytes) throws(StorageError) {
+    try file.write(bytes.array, at: Int(encoder.summary.bytes) - bytes.count)
+    if encoder.summary.bytes - syncedBytes >= Self.syncBytes { try sync() }
   }
 }
 
@@ -75,7 +114,7 @@ package struct BackupFileReader<Directory: SegmentDirectory> {
   private let file: Directory.File
   private let path: String
   private let expected: BackupManifest.FileSummary
-  private var read = BackupManifest.FileSummary()
+  private var decoder = DataFileDecoder()
 
   package init(
     _ partition: PartitionID, _ plane: Plane, of manifest: BackupManifest, in directory: Directory
@@ -91,6 +130,7 @@ package struct BackupFileReader<Directory: SegmentDirectory> {
 
   /// Returns the next page, or `nil` once the whole file has matched the manifest.
   package mutating func next() throws(StorageError) -> BackupPage? {
+    let read = decoder.summary
     let (offset, remaining) = (Int(read.bytes), Int(expected.bytes - read.bytes))
     guard remaining > 0 else {
       guard read == expected else { throw .damaged("\(path) does not belong to this backup") }
@@ -101,12 +141,7 @@ package struct BackupFileReader<Directory: SegmentDirectory> {
     let length = Int(try file.read(at: offset, count: 4).load(UInt32.self, at: 0))
     guard length <= min(BackupPage.maximumBytes, remaining - 12) else { throw damage }
     let bytes = try file.read(at: offset + 4, count: length + 8)
-    read.checksum = DataFile.checksum(bytes[0..<length], after: read.checksum)
-    guard read.checksum == bytes.load(UInt64.self, at: length),
-      let page = try? BackupPage(decoding: bytes[0..<length])
-    else { throw damage }
-    read.bytes += UInt64(length + 12)
-    read.rows += UInt64(page.rows.count)
+    guard let page = decoder.decode(bytes) else { throw damage }
     return page
   }
 }

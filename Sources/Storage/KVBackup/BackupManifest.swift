@@ -33,7 +33,7 @@ package struct BackupManifest: Hashable, Sendable {
   }
 
   package static let fileName = "manifest"
-  static let maximumBytes = 64 << 20
+  package static let maximumBytes = 64 << 20
   private static let magic: Bytes = "KVBACKUP"
   private static let formatVersion: UInt8 = 1
 
@@ -51,6 +51,12 @@ package struct BackupManifest: Hashable, Sendable {
 
   /// Identifies the backup, because it covers the checksums of all files.
   package var id: UInt64 { XXH3.hash(encoded) }
+
+  package var totals: (rows: UInt64, bytes: UInt64) {
+    partitions.flatMap { [$0.cpFile, $0.apFile] }.reduce((0, 0)) {
+      ($0.0 &+ $1.rows, $0.1 &+ $1.bytes)
+    }
+  }
 
   package var encoded: Bytes {
     var (writer, row) = (ByteWriter(), ByteWriter())

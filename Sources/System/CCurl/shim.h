@@ -102,6 +102,66 @@ static inline CURLcode kv_curl_post_json(CURL *handle, const char *url, const ch
   return code;
 }
 
+typedef struct {
+  unsigned char *bytes;
+  size_t count, capacity;
+} kv_curl_buffer;
+
+// Ends the transfer with CURLE_WRITE_ERROR if the buffer is too small.
+static inline size_t kv_curl_fill(char *data, size_t size, size_t count, void *context) {
+  kv_curl_buffer *buffer = context;
+  if (size * count > buffer->capacity - buffer->count) return 0;
+  memcpy(buffer->bytes + buffer->count, data, size * count);
+  buffer->count += size * count;
+  return size * count;
+}
+
+// Sends a request with an AWS signature, and follows no redirect. A request without a body has
+// `bytes` 0. Only https uses the proxy of the environment, because that proxy sees no headers.
+// `authority` and `failure` are those of kv_curl_post_json.
+static inline CURLcode kv_curl_signed(CURL *handle, const char *method, const char *url,
+                                      struct curl_slist *headers, const char *scope,
+                                      const char *key_id, const char *secret, const char *authority,
+                                      const void *body, long bytes, long stall_seconds,
+                                      long *status, kv_curl_buffer *response, char *failure) {
+  if (!handle || !headers) return CURLE_FAILED_INIT;
+  curl_easy_reset(handle);
+  kv_curl_use_files(handle, authority, "", "");
+  if (*method == 'P') {
+    curl_easy_setopt(handle, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)bytes);
+    curl_easy_setopt(handle, CURLOPT_POSTFIELDS, bytes ? body : "");
+  }
+  if (strncmp(url, "https:", 6) != 0) curl_easy_setopt(handle, CURLOPT_PROXY, "");
+  curl_easy_setopt(handle, CURLOPT_CUSTOMREQUEST, method);
+  curl_easy_setopt(handle, CURLOPT_HTTPHEADER, headers);
+  curl_easy_setopt(handle, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
+  curl_easy_setopt(handle, CURLOPT_USERAGENT, "kvctl");
+  curl_easy_setopt(handle, CURLOPT_USERNAME, key_id);
+  curl_easy_setopt(handle, CURLOPT_PASSWORD, secret);
+  curl_easy_setopt(handle, CURLOPT_NOSIGNAL, 1L);
+  curl_easy_setopt(handle, CURLOPT_CONNECTTIMEOUT, 10L);
+  curl_easy_setopt(handle, CURLOPT_LOW_SPEED_LIMIT, 1024L);
+  curl_easy_setopt(handle, CURLOPT_LOW_SPEED_TIME, stall_seconds);
+  curl_easy_setopt(handle, CURLOPT_WRITEFUNCTION, kv_curl_fill);
+  curl_easy_setopt(handle, CURLOPT_WRITEDATA, response);
+  curl_easy_setopt(handle, CURLOPT_ERRORBUFFER, failure);
+  // Without this option, libcurl would send the secret in a Basic authorization.
+  CURLcode code = curl_easy_setopt(handle, CURLOPT_AWS_SIGV4, scope);
+  if (code == CURLE_OK) code = curl_easy_setopt(handle, CURLOPT_URL, url);
+  if (code == CURLE_OK) code = curl_easy_perform(handle);
+  curl_easy_getinfo(handle, CURLINFO_RESPONSE_CODE, status);
+  if (!*failure) strncpy(failure, curl_easy_strerror(code), CURL_ERROR_SIZE - 1);
+  curl_easy_setopt(handle, CURLOPT_ERRORBUFFER, NULL);
+  curl_easy_setopt(handle, CURLOPT_HTTPHEADER, NULL);
+  return code;
+}
+
+// Returns a header of the last response, or an empty string.
+static inline const char *kv_curl_header(CURL *handle, const char *name) {
+  struct curl_header *header;
+  return curl_easy_header(handle, name, 0, CURLH_HEADER, -1, &header) ? "" : header->value;
+}
+
 // Opens a connection for another protocol, with TLS if the scheme is https. The paths and `failure`
 // are those of kv_curl_post_json.
 static inline CURLcode kv_curl_connect(CURL *handle, const char *url, const char *authority,

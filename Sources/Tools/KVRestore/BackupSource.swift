@@ -5,20 +5,29 @@ package import KVState
 
 /// A complete backup whose data files can be read in any order, and more than once.
 package struct BackupSource: Sendable {
+  package typealias Opener = @Sendable (PartitionID, Plane) throws -> () throws -> BackupPage?
+
   /// The location, for messages.
   package let name: String
   package let manifest: BackupManifest
+  private let open: Opener
+
+  package init(name: String, manifest: BackupManifest, open: @escaping Opener) {
+    (self.name, self.manifest, self.open) = (name, manifest, open)
+  }
 
   package init(directory: String) throws(StorageError) {
-    name = directory
-    manifest = try BackupManifest(in: PosixDirectory(directory, isReadOnly: true))
+    let manifest = try BackupManifest(in: PosixDirectory(directory, isReadOnly: true))
+    self.init(name: directory, manifest: manifest) { partition, plane in
+      var reader = try BackupFileReader(
+        partition, plane, of: manifest, in: PosixDirectory(directory, isReadOnly: true))
+      return { try reader.next() }
+    }
   }
 
   /// Opens a data file, and returns a function that reads and checks its next page. That function
   /// blocks, and returns `nil` once the whole file has matched the manifest.
   package func pages(of partition: PartitionID, _ plane: Plane) throws -> () throws -> BackupPage? {
-    var reader = try BackupFileReader(
-      partition, plane, of: manifest, in: PosixDirectory(name, isReadOnly: true))
-    return { try reader.next() }
+    try open(partition, plane)
   }
 }

@@ -66,6 +66,7 @@ struct RecoverCommand {
     guard let backup = settings.text("backup") else {
       throw UsageError("--backup is missing: specify a new directory for the recovered data")
     }
+    try PathSetting.requireDirectory(backup, for: "--backup")
     self.backup = backup
     isDryRun = settings.isOn("dry-run")
     node = isDryRun || settings.isOn("backup-only") ? nil : try RecoveredNode(settings)

@@ -57,6 +57,7 @@ enum Layers {
     ("KVCertificates", ["KVCommand", "KVFiles", "KVTLS", "COpenSSL"]),
     ("KVEtcdImport", ["KVCommandLine", "CCurl"]),
     ("KVRestore", ["KVCommandLine", "KVBackup", "KVFiles"]),
+    ("KVArchive", ["KVCommandLine", "KVBackup", "KVFiles", "CCurl", "COpenSSL"]),
     ("KVRESP", ["KVBase"]),
     ("KVRedisCommands", ["KVRESP", "KVCommand", "KVPlacement"]),
     ("KVFrontEnd", ["KVClient", "KVAccess"]),
@@ -69,7 +70,13 @@ enum Layers {
       "kvnode",
       ["KVServer", "KVRecovery", "KVRestore", "KVDashboard", "KVHTTPAPI", "KVRedis", "KVEtcd"]
     ),
-    ("kvctl", ["KVJSONForms", "KVRestore", "KVCertificates", "KVEtcdImport", "KVRESP", "CCurl"]),
+    (
+      "kvctl",
+      [
+        "KVJSONForms", "KVRestore", "KVArchive", "KVCertificates", "KVEtcdImport", "KVRESP",
+        "CCurl",
+      ]
+    ),
     ("kvbench", ["KVClient", "KVCommandLine"]),
     ("JepsenNetwork", ["KVBase", "CEpoll"]),
     ("FaultControl", []),
@@ -105,7 +112,7 @@ enum Layers {
     "JepsenRun",
     "JepsenHistory", "JepsenNetwork", "JepsenFaults", "JepsenReport", "JepsenTransactions",
     "kvnode", "kvctl", "kvbench", "jepsen-lite", "KVCertificates", "KVEtcdImport",
-    "KVTracing", "KVTLS", "KVRedis", "KVLua",
+    "KVTracing", "KVTLS", "KVRedis", "KVLua", "KVArchive",
   ]
   private static let systemLibraries: Set<String> = ["Glibc", "Musl", "Darwin", "Dispatch"]
 

@@ -77,6 +77,9 @@ struct NodeMetrics: Sendable {
     writer.single(
       "cluster_map_epoch", .gauge, "The epoch of the cluster map.", report.epoch.rawValue)
     writer.flag("restore_in_progress", "Whether a restore is unfinished.", core.map.restore != nil)
+    writer.single(
+      "last_backup_time_seconds", .gauge, "When the last backup was completed, or 0.",
+      core.map.lastBackupMilliseconds / 1000)
   }
 
   /// Writes a gauge with a sample for each peer that has a value.

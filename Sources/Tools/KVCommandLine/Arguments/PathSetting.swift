@@ -1,5 +1,26 @@
 /// Resolves the value of a setting that names a file or a directory.
-enum PathSetting {
+package enum PathSetting {
+  /// Returns the scheme in lowercase if `path` is a URL.
+  package static func scheme(of path: String) -> String? {
+    let name = path.prefix { $0.isASCII && ($0.isLetter || $0.isNumber || "+-.".contains($0)) }
+    let isURL = name.first?.isLetter == true && path.utf8.starts(with: "\(name)://".utf8)
+    return isURL ? name.lowercased() : nil
+  }
+
+  /// Refuses a URL, which the system would take for a path in a directory such as `s3:`. The
+  /// message shows only the scheme, because the rest can contain a password.
+  package static func refuseURL(_ path: String, for source: String) throws(UsageError) {
+    guard let scheme = scheme(of: path) else { return }
+    throw UsageError("unsupported URL for \(source): expected a local path, not \(scheme)://")
+  }
+
+  /// Refuses a URL and `-`, which a user would not expect to become a directory.
+  package static func requireDirectory(_ path: String, for source: String) throws(UsageError) {
+    try refuseURL(path, for: source)
+    guard path == "-" else { return }
+    throw UsageError("\(source) cannot be a pipe: expected a local directory, not '-'")
+  }
+
   /// Returns `path` with a leading `~` replaced by `home`. A shell does not do this in a config
   /// file, in a quoted variable or in `--flag=~/x`.
   ///
@@ -11,6 +32,8 @@ enum PathSetting {
     throws(UsageError) -> String
   {
     guard !path.isEmpty else { throw UsageError("\(source) is empty: expected a path") }
+    // Earlier releases created such a path, and it may hold a node's data.
+    if scheme(of: path) != nil, !Console.isFile(path) { try refuseURL(path, for: source) }
     let resolved = try expand(path, for: source, home: home)
     let literal = literal ?? path
     guard resolved == literal || !Console.isFile(literal) else {

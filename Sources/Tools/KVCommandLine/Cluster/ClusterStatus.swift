@@ -147,6 +147,10 @@ package struct ClusterStatus: Sendable {
 
   private var stuckSagas: Int { rows.reduce(0) { $0 + Int($1.report?.stuckSagas ?? 0) } }
 
+  private var lastBackup: UInt64? {
+    view.map.lastBackupMilliseconds == 0 ? nil : view.map.lastBackupMilliseconds
+  }
+
   private var hasAPKeyspaces: Bool { view.map.keyspaces.contains { $0.mode == .ap } }
 
   /// The replication factor: the number of replicas of each partition.
@@ -181,6 +185,9 @@ package struct ClusterStatus: Sendable {
     }
     var lines = [""]
     lines += TextLayout.wrapped(summary, width: width)
+    if let lastBackup {
+      lines.append(Console.time("Last backup: %Y-%m-%dT%H:%M:%SZ.", at: Int(lastBackup / 1000)))
+    }
     if view.map.restore != nil {
       lines += TextLayout.wrapped("unavailable: \(RestoreRefusal.inProgress.text)", width: width)
     }
@@ -268,6 +275,7 @@ package struct ClusterStatus: Sendable {
       "replication": .integer(Int64(replication)),
       "groups_without_leader": .integer(Int64(leaders.count { $0 == nil })),
       "nodes": .array(nodes), "stuck_sagas": .integer(Int64(stuckSagas)),
+      "last_backup_at_ms": lastBackup.map { .unsigned($0) } ?? .null,
     ])
   }
 }

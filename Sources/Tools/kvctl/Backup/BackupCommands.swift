@@ -1,10 +1,8 @@
-internal import Glibc
 internal import KVBackup
 internal import KVBase
 internal import KVClient
 internal import KVCommand
 internal import KVCommandLine
-internal import KVFiles
 internal import KVLoop
 internal import KVWire
 
@@ -20,8 +18,12 @@ enum BackupCommands {
     examples: [
       ("kvctl backup create /backups/monday", "write a backup into a new directory"),
       ("kvctl backup create nightly --rate 10MiB", "reduce the impact on clients"),
+      ("kvctl backup create s3://backups/monday", "upload a backup to an object store"),
+      ("kvctl backup create - | gzip > monday.gz", "write a backup to standard output"),
     ],
-    positionals: [Positional("DIR", "a new or empty directory")],
+    positionals: [
+      Positional("PATH", "a new or empty directory, s3://BUCKET/KEY, or - for standard output")
+    ],
     flags: [
       Flag(
         "rate", value: "BYTES", default: "64MiB", isSetting: false,
@@ -30,69 +32,73 @@ enum BackupCommands {
         "allow-missing-replicas", isSetting: false,
         "continue if a replica of an ap keyspace with the default level 'one' is unavailable. The"
           + " backup may then lack acknowledged writes and saga steps in that keyspace"),
+      BackupLocation.keyFlag,
     ],
     notes: [
       "The backup holds the cp keyspaces and sagas at one point in time, and every ap write that"
         + " was acknowledged at quorum before that point. Writes to cp keyspaces pause briefly at"
         + " the start. --timeout applies to each request.",
-      "Exits with 4 if DIR is not empty or the cluster version has not been raised yet. Exits with"
-        + " 5 if too few nodes are available.",
+      "An object store needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. AWS_SESSION_TOKEN,"
+        + " AWS_REGION, AWS_ENDPOINT_URL, AWS_CA_BUNDLE and AWS_MAX_ATTEMPTS are optional.",
+      "Exits with 4 if the directory is not empty, the object exists or the cluster version has not"
+        + " been raised yet. Exits with 5 if the object store or too many nodes are unavailable.",
     ]
   ) { context in
     let rate = try context.settings.bytes("rate") ?? 0
-    let path = try Self.path(context)
-    guard try await context.client.map(try context.options()).map.version >= .second else {
+    let location = try BackupLocation(context, isTarget: true)
+    let version = try await context.client.map(try context.options()).map.version
+    guard version >= .second else {
       throw KVError(.rejected, .conditionFailed, BackupRequest.versionMessage)
     }
-    try Files.makeDirectory(path)
-    let directory = try PosixDirectory(path, createsPrivateFiles: true)
-    guard try directory.list().isEmpty else {
-      throw KVError(
-        .rejected, .alreadyExists, "directory is not empty: \(path); use a new one for each backup")
-    }
-    directory.makePrivate()
+    let target = try location.create()
+    let manifest: BackupManifest
     do {
-      let manifest = try await copy(into: directory, rate: rate, context)
-      try manifest.write(in: directory)
-      return show(manifest, "created", in: path, context)
+      manifest = try await copy(into: target, rate: rate, context)
+      try target.finish(manifest)
     } catch {
-      // Leave the directory empty, so that the command can be repeated.
-      try? BackupManifest.discard(in: directory)
+      // Leave nothing behind, so that the command can be repeated.
+      target.discard()
       throw error
     }
+    if version >= .third { await record(context) }
+    let text = report(manifest, "created", location, context)
+    if location.isStandardStream { Console.err(text) } else { Console.out(text + "\n") }
+    return .ok
   }
 
   static let verify = Kvctl.command(
     "backup verify", "check that a backup is complete and undamaged",
-    examples: [("kvctl backup verify /backups/monday", "read every file and check its checksums")],
-    positionals: [Positional("DIR", "the backup's directory")],
-    notes: ["The command needs no cluster. Exits with 1 if the backup is incomplete or damaged."]
+    examples: [
+      ("kvctl backup verify /backups/monday", "read every file and check its checksums"),
+      ("zcat monday.gz | kvctl backup verify -", "check a backup on standard input"),
+    ],
+    positionals: [BackupLocation.source], flags: [BackupLocation.keyFlag],
+    notes: [
+      "The command needs no cluster. Exits with 1 if the backup is incomplete or damaged, or if the"
+        + " encryption key does not match."
+    ]
   ) { context in
-    let path = try Self.path(context)
-    let directory = try PosixDirectory(path, isReadOnly: true)
-    let manifest = try BackupManifest(in: directory)
+    let location = try BackupLocation(context)
     var progress = Progress("verify")
     defer { progress.clear() }
-    let (rows, bytes) = totals(of: manifest)
-    var read = 0
-    try manifest.verify(in: directory) {
-      read += $0
-      let share = min(1, Double(read) / Double(bytes))
-      // The manifest's counts are not verified yet. A row takes at least one byte.
-      progress.update(count: Int(min(share * Double(rows), Double(read))), share: share)
-    }
+    let manifest = try location.verify { progress.update(count: $0, share: $1) }
     progress.clear()
-    return show(manifest, "verified", in: path, context)
+    Console.out(report(manifest, "verified", location, context) + "\n")
+    return .ok
   }
 
-  private static func path(_ context: Context) throws(UsageError) -> String {
-    guard let path = context.positional(0), !path.isEmpty else {
-      throw UsageError("the directory name is empty")
+  /// The backup is complete, so a failure here only leaves the metric out of date.
+  private static func record(_ context: Context) async {
+    do {
+      try await Administration(context).change(.recordBackup)
+    } catch {
+      let reason = (error as? KVError)?.message ?? "\(error)"
+      Console.reportError(
+        "kvctl", "warning: the backup is complete, but its time was not recorded: \(reason)")
     }
-    return path
   }
 
-  private static func copy(into directory: PosixDirectory, rate: Int, _ context: Context)
+  private static func copy(into target: any BackupTarget, rate: Int, _ context: Context)
     async throws -> BackupManifest
   {
     let allowsGap = context.settings.isOn("allow-missing-replicas")
@@ -105,7 +111,7 @@ enum BackupCommands {
           let (cut, leaders) = try await taker.take(allowsGap: allowsGap)
           var copier = BackupCopier(
             cut, leaders: leaders, map: map,
-            reader: ViewReader(context, attempt: taker.attempt, rate: rate), directory: directory)
+            reader: ViewReader(context, attempt: taker.attempt, rate: rate), target: target)
           return try await copier.copy(
             createdMilliseconds: SystemClock.now().wallMilliseconds, allowsGap: allowsGap)
         }
@@ -121,43 +127,27 @@ enum BackupCommands {
     }
   }
 
-  private static func totals(of manifest: BackupManifest) -> (rows: UInt64, bytes: UInt64) {
-    manifest.partitions.flatMap { [$0.cpFile, $0.apFile] }.reduce((0, 0)) {
-      ($0.0 &+ $1.rows, $0.1 &+ $1.bytes)
-    }
-  }
-
-  private static func show(
-    _ manifest: BackupManifest, _ verb: String, in path: String, _ context: Context
-  ) -> ExitCode {
-    let (rows, bytes) = totals(of: manifest)
+  private static func report(
+    _ manifest: BackupManifest, _ verb: String, _ location: BackupLocation, _ context: Context
+  ) -> String {
+    let (rows, bytes) = manifest.totals
     let map = manifest.map
     guard context.form == .json else {
+      let time = Console.time("%Y-%m-%dT%H:%M:%SZ", at: Int(manifest.createdMilliseconds / 1000))
       let parts = [
         Measure.counted(map.keyspaces.count, "keyspace"),
         Measure.counted(map.partitions, "partition"), Measure.records(Int(clamping: rows)),
-        Measure.show(bytes: bytes), "taken at \(utc(manifest.createdMilliseconds))",
+        Measure.show(bytes: bytes), "taken at \(time)",
       ]
-      Console.out("\(verb) the backup in \(path): \(parts.joined(separator: ", "))\n")
-      return .ok
+      return "\(verb) the backup in \(location.name): \(parts.joined(separator: ", "))"
     }
     let members: [JSON.Member] = [
-      .init("directory", .text(path)),
+      .init("directory", .text(location.argument)),
       .init("created_at_ms", .unsigned(manifest.createdMilliseconds)),
       .init("partitions", .unsigned(UInt64(map.partitions))),
       .init("keyspaces", .array(map.keyspaces.map { .text($0.name) })),
       .init("records", .unsigned(rows)), .init("bytes", .unsigned(bytes)),
     ]
-    Console.out(JSON.object(members).line + "\n")
-    return .ok
-  }
-
-  private static func utc(_ milliseconds: UInt64) -> String {
-    var seconds = time_t(milliseconds / 1000)
-    var parts = unsafe tm()
-    unsafe gmtime_r(&seconds, &parts)
-    var text = [CChar](repeating: 0, count: 32)
-    let count = unsafe strftime(&text, text.count, "%Y-%m-%dT%H:%M:%SZ", &parts)
-    return String(decoding: text.prefix(count).map { UInt8($0) }, as: UTF8.self)
+    return JSON.object(members).line
   }
 }

@@ -2,7 +2,6 @@ internal import KVBackup
 internal import KVBase
 internal import KVCommand
 internal import KVCommandLine
-internal import KVFiles
 internal import KVLeaderless
 internal import KVState
 
@@ -14,7 +13,7 @@ struct BackupCopier {
   private var cut: BackupCut
   private let leaders: [GroupID: NodeID]
   private var reader: ViewReader
-  private let directory: PosixDirectory
+  private let target: any BackupTarget
   /// The map before the cut, until the meta group's view has been read.
   private var map: ClusterMap
   /// The nodes that have failed to deliver a page. They are tried last.
@@ -25,10 +24,10 @@ struct BackupCopier {
 
   init(
     _ cut: BackupCut, leaders: [GroupID: NodeID], map: ClusterMap, reader: ViewReader,
-    directory: PosixDirectory
+    target: any BackupTarget
   ) {
     (self.cut, self.leaders, self.map) = (cut, leaders, map)
-    (self.reader, self.directory) = (reader, directory)
+    (self.reader, self.target) = (reader, target)
   }
 
   /// Returns the manifest, which the caller must write to complete the backup.
@@ -92,14 +91,14 @@ struct BackupCopier {
   private mutating func copyCP(_ partition: PartitionID, on node: NodeID) async throws
     -> (GroupProgress, BackupManifest.FileSummary)
   {
-    var file = try createFile(partition, .cp)
+    try target.startFile(partition, .cp)
     var next: KeyName?
     while true {
       let (page, state, _) = try await readHeld(GroupID(partition: partition), on: node, from: next)
-      for row in page.content.rows { try append(row, to: &file) }
+      for row in page.content.rows { try append(row) }
       progress.update(count: rows, share: share)
       next = page.next
-      if next == nil { return (state, try file.finish()) }
+      if next == nil { return (state, try target.finishFile()) }
     }
   }
 
@@ -123,7 +122,7 @@ struct BackupCopier {
     -> (APProgress, BackupManifest.FileSummary)
   {
     let group = GroupID(partition: partition)
-    var file = try createFile(partition, .ap)
+    try target.startFile(partition, .ap)
     var pages: [ViewReader.Page] = []
     for node in nodes { pages.append(try await reader.read(group, .ap, on: node, from: nil)) }
     var merge = APMerge(try pages.map { try APRowFormat.progress($0.state) })
@@ -136,27 +135,18 @@ struct BackupCopier {
         merge.add(pages[at].content, isLast: pages[at].next == nil, from: at)
         progress.update(count: rows, share: share)
       } else if let row = try merge.next() {
-        try append(row, to: &file)
+        try append(row)
       }
     }
-    return (merge.progress, try file.finish())
+    return (merge.progress, try target.finishFile())
   }
 
   // MARK: Files
 
-  /// The file is evicted from the page cache, so that it does not displace a local node's data.
-  private func createFile(_ partition: PartitionID, _ plane: Plane) throws(StorageError)
-    -> BackupFileWriter<PosixDirectory>
-  {
-    try BackupFileWriter(partition, plane, in: directory) { $0.evictFromCache() }
-  }
-
   /// Skips the rows of a dropped keyspace, which a replica may not have deleted yet.
-  private mutating func append(
-    _ row: BackupPage.Row, to file: inout BackupFileWriter<PosixDirectory>
-  ) throws(StorageError) {
+  private mutating func append(_ row: BackupPage.Row) throws {
     guard !map.dropped.contains(row.keyspace) else { return }
-    try file.append(row)
+    try target.append(row)
     if row.keyspace.isInternal { map.raise(to: row.requiredVersion) }
     rows += 1
   }

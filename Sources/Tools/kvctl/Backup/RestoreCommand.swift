@@ -10,8 +10,8 @@ enum RestoreCommand {
       ("kvctl backup restore /backups/monday", "restore all keyspaces, sagas and users"),
       ("kvctl backup restore nightly --keep-tokens", "let clients keep their tokens"),
     ],
-    positionals: [Positional("DIR", "directory of the backup")],
-    flags: [Restorer.keepTokensFlag],
+    positionals: [BackupLocation.source],
+    flags: [Restorer.keepTokensFlag, BackupLocation.keyFlag],
     notes: [
       "The cluster must have as many partitions as the backup, and can have any number of nodes."
         + " All nodes must be running. It must have no records, no sagas and only the cp keyspace"
@@ -25,7 +25,7 @@ enum RestoreCommand {
         + " stays unavailable or its disk stays full for 30s, or for --timeout if that is longer.",
     ]
   ) { context in
-    let source = try BackupSource(directory: context.positional(0) ?? "")
+    let source = try BackupLocation(context).open()
     let restored = try await Restorer(
       client: context.client, source: source, timeout: context.timeout,
       keepsTokens: context.settings.isOn("keep-tokens")

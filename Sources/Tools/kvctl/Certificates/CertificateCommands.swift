@@ -43,6 +43,7 @@ enum CertificateCommands {
         + " Exits with 4 if DIR already has certificates or keys.",
     ]
   ) { context, report in
+    try PathSetting.requireDirectory(report.path, for: "DIR")
     report.created(
       try CertificateDirectory.create(
         report.path, nodes: nodes(context), validFor: lifetime(context, lifetimeFlag),

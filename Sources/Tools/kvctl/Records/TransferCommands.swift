@@ -127,6 +127,7 @@ enum TransferCommands {
     ]
   ) { context in
     let path = context.positional(0) ?? "-"
+    try PathSetting.refuseURL(path, for: "FILE")
     let options = try context.options()
     var output = try FileWriter(path: path)
     var progress = Progress("export")

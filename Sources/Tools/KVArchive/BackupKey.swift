@@ -1,0 +1,75 @@
+internal import COpenSSL
+package import KVBase
+package import KVCommandLine
+
+/// The secret of a key file. It never encrypts data itself, because each archive derives its own
+/// key from it.
+package struct BackupKey: Sendable {
+  /// 32 hexadecimal digits have 128 bits.
+  private static let minimumCharacters = 32
+  /// This refuses placeholders such as a row of zeros. Random digits almost never have fewer.
+  private static let minimumDistinctCharacters = 7
+
+  private let secret: [UInt8]
+
+  /// Takes the decoded text of the file at `path`. Line breaks, the spaces around them and the case
+  /// of hexadecimal digits do not matter. No message quotes the text.
+  ///
+  /// A passphrase is refused, because the derivation is fast and would not slow down guessing.
+  init(_ text: String, path: String) throws(UsageError) {
+    let joined = text.split(separator: "\n").map(Settings.trim).joined()
+    let problem: String
+    if !joined.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || "+/=-_".contains($0)) }) {
+      problem = "it is neither hexadecimal nor base64"
+    } else if joined.count < Self.minimumCharacters {
+      problem = "it has \(joined.count) characters, and needs at least \(Self.minimumCharacters)"
+    } else if Set(joined).count < Self.minimumDistinctCharacters {
+      problem = "it is not random"
+    } else {
+      secret = Array((joined.allSatisfy(\.isHexDigit) ? joined.lowercased() : joined).utf8)
+      return
+    }
+    throw Self.invalid(path, problem)
+  }
+
+  package init(file path: String) throws(UsageError) {
+    var bytes: [UInt8] = []
+    let text: String
+    do {
+      text = try Console.readText(path, original: &bytes)
+    } catch {
+      throw bytes.isEmpty ? error : Self.invalid(path, "it is not text")
+    }
+    try self.init(text, path: path)
+  }
+
+  private static func invalid(_ path: String, _ problem: String) -> UsageError {
+    UsageError(
+      "invalid encryption key in \(path): \(problem); create a key with 'openssl rand -hex 32'")
+  }
+
+  /// An unencrypted backup is refused if a key is given, because anyone could have written it.
+  package static func check(_ key: BackupKey?, isEncrypted: Bool, name: String) throws(StorageError)
+  {
+    guard isEncrypted != (key != nil) else { return }
+    throw .foreign(
+      isEncrypted
+        ? "\(name) is encrypted; give its key with --encryption-key-file"
+        : "\(name) is not encrypted, so it cannot be authenticated; if you trust it, omit"
+          + " --encryption-key-file")
+  }
+
+  /// Returns 32 bytes of HKDF-SHA256 (RFC 5869), for which one round of expansion suffices.
+  func derive(_ purpose: String, salt: Bytes) -> [UInt8] {
+    Self.hmac(Array(purpose.utf8) + [1], key: Self.hmac(secret, key: salt.array))
+  }
+
+  private static func hmac(_ message: [UInt8], key: [UInt8]) -> [UInt8] {
+    var code = [UInt8](repeating: 0, count: 32)
+    let result = unsafe HMAC(
+      EVP_sha256(), key, Int32(key.count), message, message.count, &code, nil)
+    let isDone = unsafe result != nil
+    precondition(isDone, "HMAC-SHA256 failed")
+    return code
+  }
+}

@@ -1,0 +1,130 @@
+internal import KVBase
+internal import KVClient
+internal import KVCommandLine
+
+/// Writes an archive as a multipart upload. The object exists only after `commit`.
+package final class S3Upload: ArchiveOutput {
+  static let maximumParts = 10_000
+
+  /// The size of an archive is not known in advance, and a part is kept in memory for retries. The
+  /// first 5,000 parts therefore have 16 MiB, and later ones grow to 2 GiB.
+  static func bytes(ofPart number: Int) -> Int { (16 << 20) << max(0, (number - 4281) / 720) }
+
+  /// Deletes the uploaded parts. Any thread may call it.
+  package let abort: @Sendable () -> Void
+  private let client: S3Client
+  private let query: String
+  private var part = ByteWriter(capacity: S3Upload.bytes(ofPart: 1))
+  private var etags: [String] = []
+  private var size = 0
+  /// The archive's header, whose random salt identifies it.
+  private var header: [UInt8] = []
+
+  package init(_ object: S3Object) throws {
+    let client = S3Client(object)
+    try Self.requireAbsence(client, mayBeUnreadable: true)
+    let response = try client.send(
+      S3Request(method: "POST", query: "uploads=", headers: [Self.contentType], result: "UploadId"))
+    guard response.status == 200, let id = response.element("UploadId") else {
+      throw client.refusal("start the upload of", response)
+    }
+    let query = "uploadId=\(S3Object.encoded(id))"
+    (self.client, self.query) = (client, query)
+    abort = {
+      let request = S3Request(method: "DELETE", query: query, stallSeconds: 5)
+      if let status = try? S3Client(object).send(request).status, [200, 204, 404].contains(status) {
+        return
+      }
+      Console.reportError(
+        "kvctl",
+        "warning: cannot abort the upload of \(object.name); its parts use space until you or a"
+          + " lifecycle rule of the bucket abort it")
+    }
+  }
+
+  /// libcurl would otherwise declare a form.
+  private static let contentType = "Content-Type: application/octet-stream"
+
+  /// Credentials may allow only writing. The condition in `commit` then protects an older backup.
+  private static func requireAbsence(_ client: S3Client, mayBeUnreadable: Bool) throws(KVError) {
+    let response = try client.send(.header)
+    switch response.status {
+    case 200, 206, 416: throw exists(client.object)
+    case 404 where response.element("Code") != "NoSuchBucket": return
+    case 403 where mayBeUnreadable: return
+    default: throw client.refusal("create", response)
+    }
+  }
+
+  private static func exists(_ object: S3Object) -> KVError {
+    KVError(
+      .rejected, .alreadyExists,
+      "object already exists: \(object.name); use a new name for each backup")
+  }
+
+  package func write(_ bytes: [UInt8]) throws {
+    if size == 0 { header = Array(bytes.prefix(ChunkSeal.headerBytes)) }
+    size += bytes.count
+    // Some stores require parts of equal size, so the bytes are split at the exact limit.
+    let room = Self.bytes(ofPart: etags.count + 1) - part.count
+    guard bytes.count > room else { return part.append(raw: bytes) }
+    part.append(raw: Array(bytes[..<room]))
+    try sendPart()
+    part = ByteWriter(capacity: Self.bytes(ofPart: etags.count + 1))
+    part.append(raw: Array(bytes[room...]))
+  }
+
+  private func sendPart() throws {
+    guard etags.count < Self.maximumParts else {
+      throw StorageError.io("backup too large: an upload has at most \(Self.maximumParts) parts")
+    }
+    let response = try client.send(
+      S3Request(
+        method: "PUT", query: "partNumber=\(etags.count + 1)&\(query)", headers: [Self.contentType],
+        body: part.take()))
+    guard response.status == 200, (1...256).contains(response.etag.utf8.count) else {
+      throw client.refusal("upload part \(etags.count + 1) of", response)
+    }
+    etags.append(response.etag.replacing("&", with: "&amp;").replacing("<", with: "&lt;"))
+  }
+
+  package func commit() throws {
+    try sendPart()
+    let parts = etags.enumerated().map {
+      "<Part><PartNumber>\($0 + 1)</PartNumber><ETag>\($1)</ETag></Part>"
+    }
+    let result = "CompleteMultipartUploadResult"
+    // A store can take minutes to assemble a large object.
+    var request = S3Request(
+      method: "POST", query: query, headers: ["Content-Type: application/xml", "If-None-Match: *"],
+      body: Bytes("<CompleteMultipartUpload>\(parts.joined())</CompleteMultipartUpload>"),
+      result: result, stallSeconds: 600)
+    let failure: KVError
+    do throws(KVError) {
+      var response = try client.send(request)
+      if response.status == 501 {
+        // The store has no conditional writes, so only another check protects an older backup.
+        try Self.requireAbsence(client, mayBeUnreadable: false)
+        request.headers.removeLast()
+        response = try client.send(request)
+      }
+      if response.status == 200, response.element(result) != nil { return }
+      throw response.status == 412
+        ? Self.exists(client.object) : client.refusal("complete the upload of", response)
+    } catch {
+      failure = error
+    }
+    try resolve(failure)
+  }
+
+  /// An attempt whose response was lost may have completed the upload, which makes its retry fail.
+  private func resolve(_ failure: KVError) throws(KVError) {
+    let found = try? client.send(.header)
+    if found?.objectSize == size, found?.body == header { return }
+    if let found, [200, 206, 404, 416].contains(found.status) { throw failure }
+    throw KVError(
+      .unknown, .unavailable, "\(failure.message). Check the object with 'kvctl backup verify'")
+  }
+
+  package func discard() { abort() }
+}

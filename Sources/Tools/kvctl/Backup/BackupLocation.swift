@@ -1,0 +1,131 @@
+internal import Glibc
+internal import KVArchive
+internal import KVBackup
+internal import KVBase
+internal import KVClient
+internal import KVCommandLine
+internal import KVFiles
+internal import KVRestore
+
+/// The place that a backup command names, and its encryption key.
+struct BackupLocation {
+  static let source = Positional(
+    "PATH", "the backup's directory or file, s3://BUCKET/KEY, or - for standard input")
+  static let keyFlag = Flag(
+    "encryption-key-file", value: "FILE",
+    "the key that encrypts and authenticates the backup, as written by 'openssl rand -hex 32'")
+
+  let argument: String
+  /// The location, for messages.
+  let name: String
+  private let object: S3Object?
+  private let key: BackupKey?
+
+  var isStandardStream: Bool { argument == "-" }
+
+  init(_ context: Context, isTarget: Bool = false) throws(UsageError) {
+    let argument = context.positional(0) ?? ""
+    guard !argument.isEmpty else { throw UsageError("the directory name is empty") }
+    let scheme = PathSetting.scheme(of: argument)
+    // A mistyped S3 URL must not become a directory either.
+    if scheme != "s3", let other = scheme ?? (argument.lowercased().hasPrefix("s3:") ? "s3" : nil) {
+      throw UsageError(
+        "unsupported backup location that starts with '\(other):'; expected a local path,"
+          + " s3://BUCKET/KEY, or - for a pipe to or from another tool")
+    }
+    object = scheme == nil ? nil : try S3Object(argument, environment: Console.environment)
+    self.argument = argument
+    name = argument != "-" ? argument : isTarget ? "standard output" : "standard input"
+    if argument == "-", isTarget ? Console.isOutputTerminal : Console.isInputTerminal {
+      throw UsageError("\(name) is a terminal, and a backup is binary; use a pipe or a redirection")
+    }
+    let keyFile = context.settings.text(Self.keyFlag.name)
+    if argument == "-", keyFile == "-", !isTarget {
+      throw UsageError("the backup and its key cannot both come from standard input")
+    }
+    key = if let keyFile { try BackupKey(file: keyFile) } else { nil }
+  }
+
+  // MARK: Writing
+
+  func create() throws -> any BackupTarget {
+    if isStandardStream { return ArchiveWriter(to: ArchiveFile.standardOutput, key: key) }
+    if let object {
+      let upload = try S3Upload(object)
+      Self.beforeTermination(upload.abort)
+      return ArchiveWriter(to: upload, key: key)
+    }
+    try Files.makeDirectory(argument)
+    let directory = try PosixDirectory(argument, createsPrivateFiles: true)
+    guard try directory.list().isEmpty else {
+      throw KVError(
+        .rejected, .alreadyExists, "directory is not empty: \(name); use a new one for each backup")
+    }
+    directory.makePrivate()
+    guard let key else { return DirectoryTarget(directory) }
+    return ArchiveWriter(to: try DirectoryArchive(directory), key: key)
+  }
+
+  /// Runs `cleanUp` if a signal asks the process to end. A second signal ends it at once.
+  private static func beforeTermination(_ cleanUp: @escaping @Sendable () -> Void) {
+    let numbers = [SIGINT, SIGTERM, SIGHUP].filter { !Signals.isIgnored($0) }
+    Signals.catchAll(numbers)
+    Task {
+      while true {
+        await Signals.pause()
+        guard let number = Signals.take().first else { continue }
+        for number in numbers { signal(number, SIG_DFL) }
+        cleanUp()
+        Signals.unblock(number)
+        raise(number)
+        // The first process of a container ignores a signal that has no handler.
+        _exit(128 + number)
+      }
+    }
+  }
+
+  // MARK: Reading
+
+  /// Reads the whole backup once. `progress` receives the rows so far and their share, if known.
+  func verify(progress: (Int, Double?) -> Void) throws -> BackupManifest {
+    if let object { return try S3Download(object).stream.verify(key: key, progress: progress) }
+    if let file = try archiveFile() {
+      return try file.sequential.verify(key: key, progress: progress)
+    }
+    let directory = try PosixDirectory(argument, isReadOnly: true)
+    let manifest = try BackupManifest(in: directory)
+    try BackupKey.check(key, isEncrypted: false, name: name)
+    let (rows, bytes) = manifest.totals
+    var read = 0
+    try manifest.verify(in: directory) {
+      read += $0
+      let share = min(1, Double(read) / Double(bytes))
+      // The manifest's counts are not verified yet. A row takes at least one byte.
+      progress(Int(min(share * Double(rows), Double(read))), share)
+    }
+    return manifest
+  }
+
+  func open() throws -> BackupSource {
+    let archive: any StoredArchive
+    if let object {
+      archive = try S3Download(object)
+    } else if let file = try archiveFile() {
+      archive = try file.seekable(key: key)
+    } else {
+      let source = try BackupSource(directory: argument)
+      try BackupKey.check(key, isEncrypted: false, name: name)
+      return source
+    }
+    let reader = try ArchiveReader(archive, key: key)
+    return BackupSource(name: name, manifest: reader.manifest) { try reader.pages(of: $0, $1) }
+  }
+
+  /// Returns `nil` if the path is missing, or is a directory without an archive.
+  private func archiveFile() throws -> ArchiveFile? {
+    let isFile = isStandardStream || Files.exists(argument) && !Files.exists(argument + "/")
+    let path = isFile ? argument : "\(argument)/\(DirectoryArchive.fileName)"
+    let hasManifest = Files.exists("\(argument)/\(BackupManifest.fileName)")
+    return isFile || Files.exists(path) && !hasManifest ? try ArchiveFile(reading: path) : nil
+  }
+}

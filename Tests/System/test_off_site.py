@@ -1,0 +1,319 @@
+"""Backups in pipes and in an object store, with and without encryption.
+
+At full size, 5 GB go to the store and back in flat memory, while the store is killed and restarted
+and connections are cut. The other checks use a small cluster.
+"""
+
+import itertools
+import json
+import os
+import pty
+import re
+import secrets
+import shlex
+import signal
+import subprocess
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from hashlib import sha256
+from pathlib import Path
+from threading import Event
+from urllib.parse import quote
+
+import pytest
+
+from System.cluster import Cluster
+from System.object_store import (
+    BUCKET,
+    CUT_REQUEST,
+    CUT_RESPONSE,
+    SECRET,
+    Fault,
+    ObjectStore,
+    Proxy,
+    variables,
+)
+from System.processes import BUILD_SECONDS, WAIT_SECONDS, attempt, memory_mib, started
+
+pytestmark = pytest.mark.conda("seaweedfs")
+
+VALUE_BYTES = 500_000
+MAXIMUM_MIB = 200
+RECORDS = 3
+
+
+def load(cluster: Cluster, records: int, value_bytes: int) -> None:
+    cluster.start_all()
+    cluster.kvctl.run("upgrade", "finalize")
+    # kvbench stores every key before a read workload.
+    shape = ["--keys", records, "--value-size", value_bytes, "--clients", 4, "--timeout", "1m"]
+    reads = ["--op", "get", "-k", "default", "--seconds", 0.01, "--warmup", 0]
+    cluster.kvbench(*reads, *shape, seconds=BUILD_SECONDS)
+
+
+def digest(cluster: Cluster) -> str:
+    """Return a hash of all records that does not depend on their order."""
+    with started(cluster.kvctl.command("export"), subprocess.PIPE, subprocess.DEVNULL) as process:
+        assert process.stdout
+        hashes = sorted(sha256(line).digest() for line in process.stdout)
+        assert process.wait() == 0
+    return f"{len(hashes)} records, {sha256(b''.join(hashes)).hexdigest()}"
+
+
+def new_key(path: Path) -> list[object]:
+    path.write_text(secrets.token_hex(32) + "\n")
+    return ["--encryption-key-file", path]
+
+
+def backup(cluster: Cluster, proxy: Proxy, *words: object) -> list[object]:
+    return ["env", *variables(proxy.server_port), *cluster.kvctl.command("backup", *words)]
+
+
+def expect(code: int, text: str, command: list[object], line: str = "{}") -> str:
+    """Run `command` at the braces of a shell line, and return its output and its errors."""
+    script = line.replace("{}", shlex.join(map(str, command)))
+    found, output, errors = attempt("bash", "-o", "pipefail", "-c", script)
+    assert found == code and text in output + errors, f"{script} gave {found}: {output}{errors}"
+    assert SECRET not in output + errors
+    return output + errors
+
+
+def is_completion(method: str, target: str) -> bool:
+    return method == "POST" and "uploadId=" in target
+
+
+@pytest.fixture(scope="module")
+def store(port: int) -> Iterator[ObjectStore]:
+    with ObjectStore(port + 50) as store:
+        store.launch()
+        yield store
+
+
+@pytest.fixture
+def proxy(store: ObjectStore) -> Iterator[Proxy]:
+    proxy = Proxy(store)
+    yield proxy
+    assert not proxy.violations, "AWS would refuse these signatures"
+
+
+@pytest.fixture(scope="module")
+def source(programs: Path, port: int) -> Iterator[Cluster]:
+    with Cluster(programs, port, 1, partitions=2, has_http=True) as cluster:
+        load(cluster, RECORDS, 100_000)
+        yield cluster
+
+
+@pytest.fixture
+def target(programs: Path, port: int) -> Iterator[Cluster]:
+    with Cluster(programs, port + 1, 1, partitions=2) as cluster:
+        yield cluster.start_all()
+
+
+def peak_mib(command: list[object]) -> float:
+    """Run a command that must succeed, and return its peak memory."""
+    peak = 0.0
+    with started(command, subprocess.DEVNULL, 2) as process:
+        deadline = time.monotonic() + BUILD_SECONDS
+        while process.poll() is None and time.monotonic() < deadline:
+            # A process that is exiting has no memory to report.
+            with suppress(IndexError):
+                peak = max(peak, memory_mib(process.pid, "VmHWM"))
+            time.sleep(0.02)
+        assert process.returncode == 0
+    return peak
+
+
+def test_round_trip_under_faults(programs, port, is_short, store, proxy, target):
+    records = 40 if is_short else 10_000
+    url, key = f"s3://{BUCKET}/large", new_key(store.folder / "large.key")
+    numbers, is_halfway = itertools.count(1), Event()
+    cuts = itertools.cycle((CUT_REQUEST, CUT_RESPONSE))
+
+    def choose(_: str, path: str) -> Fault:
+        if f"partNumber={2 if is_short else 150}&" in path and not is_halfway.is_set():
+            is_halfway.set()
+            return CUT_REQUEST
+        return None if next(numbers) % (3 if is_short else 20) else next(cuts)
+
+    proxy.choose = choose
+    with Cluster(programs, port + 2, 1, partitions=2) as large, ThreadPoolExecutor() as pool:
+        load(large, records, VALUE_BYTES)
+        created = pool.submit(peak_mib, backup(large, proxy, "create", url, *key, "--rate", 0))
+        while not is_halfway.wait(0.1):
+            assert not created.done(), f"the upload ended early: {created.result()}"
+        store.restart()
+        peaks = {"create": created.result()}
+        expected = digest(large)
+    for verb in ("verify", "restore"):
+        peaks[verb] = peak_mib(backup(target, proxy, verb, url, *key))
+    assert digest(target) == expected and expected.startswith(f"{records} records")
+    print(f"{records * VALUE_BYTES} bytes, {proxy.faults} cut connections, peak MiB: {peaks}")
+    assert proxy.faults >= 5 and max(peaks.values()) < MAXIMUM_MIB
+
+
+def test_wrong_key_and_flipped_bit(source, store, proxy, target):
+    name = "a b/c+d%20=é?#"
+    url, key = f"s3://{BUCKET}/{name}", new_key(store.folder / "key")
+    expect(0, "created", backup(source, proxy, "create", url, *key))
+    status, intact = store.request("GET", "/" + quote(name))
+    assert status == 200 and b"default" not in intact
+    expect(4, "already exists", backup(source, proxy, "create", url))
+    flipped = bytearray(intact)
+    flipped[len(intact) // 2] ^= 1
+    assert store.request("PUT", "/flipped", bytes(flipped))[0] == 200
+    for verb in ("verify", "restore"):
+        other = new_key(store.folder / "other.key")
+        expect(1, "wrong encryption key", backup(target, proxy, verb, url, *other))
+        expect(1, "is encrypted", backup(target, proxy, verb, url))
+        expect(1, "damaged", backup(target, proxy, verb, f"s3://{BUCKET}/flipped", *key))
+    assert not target.kvctl.json("scan")
+    expect(0, "restored", backup(target, proxy, "restore", url, *key))
+    assert digest(target) == digest(source)
+
+
+@pytest.mark.parametrize("how", [signal.SIGTERM, signal.SIGKILL])
+def test_interrupted_upload(source, store, proxy, how):
+    url, has_parts = f"s3://{BUCKET}/interrupted", Event()
+
+    def choose(method: str, path: str) -> Fault:
+        if not is_completion(method, path):
+            return None
+        has_parts.set()
+        return CUT_REQUEST
+
+    proxy.choose = choose
+    before = store.unfinished_uploads()
+    with started(backup(source, proxy, "create", url), 2, 2) as process:
+        assert has_parts.wait(WAIT_SECONDS)
+        process.send_signal(how)
+        assert process.wait(WAIT_SECONDS) == -how
+    assert store.unfinished_uploads() == before + (how == signal.SIGKILL)
+    expect(1, "incomplete", backup(source, proxy, "verify", url))
+
+
+def error(status: int, code: str, more: str = "") -> Fault:
+    return status, f"<Error><Code>{code}</Code>{more}</Error>"
+
+
+@pytest.mark.parametrize(
+    ("name", "faults", "code"),
+    [
+        ("late-error", [error(200, "InternalError")], 0),
+        ("lost-response", [CUT_RESPONSE, error(404, "NoSuchUpload")], 0),
+        ("no-conditions", [error(501, "NotImplemented")], 0),
+        ("refused", [error(200, "InvalidPart")], 1),
+    ],
+)
+def test_completion(source, store, proxy, name, faults, code):
+    url, pending, before = f"s3://{BUCKET}/{name}", list(faults), store.unfinished_uploads()
+    proxy.choose = lambda *request: pending.pop(0) if pending and is_completion(*request) else None
+    expect(code, url, backup(source, proxy, "create", url))
+    expect(code, url, backup(source, proxy, "verify", url))
+    assert not pending and store.unfinished_uploads() == before
+
+
+def test_concurrent_writer(source, store, proxy):
+    def choose(method: str, _: str) -> None:
+        if method == "PUT":
+            store.request("PUT", "/contested", b"first")
+
+    proxy.choose = choose
+    expect(4, "already exists", backup(source, proxy, "create", f"s3://{BUCKET}/contested"))
+    assert store.request("GET", "/contested") == (200, b"first")
+
+
+def test_refusals_of_the_store(source, proxy):
+    def create(*more: str, bucket: str = BUCKET) -> list[object]:
+        words = source.kvctl.command("backup", "create", f"s3://{bucket}/never")
+        return ["env", *variables(proxy.server_port), *more, *words]
+
+    with Proxy(proxy.store) as unchecked:
+        endpoint = variables(unchecked.server_port)[0]
+        expect(7, "SignatureDoesNotMatch", create("AWS_SECRET_ACCESS_KEY=wrong", endpoint))
+    proxy.choose = lambda *_: error(404, "NoSuchBucket")
+    expect(1, "NoSuchBucket", create(bucket="missing"))
+    proxy.choose = lambda *_: error(400, "InvalidToken", "<Message>no/such+token</Message>")
+    assert "such+token" not in expect(1, "InvalidToken", create("AWS_SESSION_TOKEN=no/such+token"))
+    proxy.choose, proxy.faults = lambda *_: error(307, "TemporaryRedirect"), 0
+    expect(1, "redirects are not followed", create())
+    assert proxy.faults == 1
+    proxy.choose = lambda *_: error(503, "SlowDown")
+    expect(5, "after 2 attempts", create("AWS_MAX_ATTEMPTS=2"))
+
+
+def test_pipes(source, proxy, target):
+    file, key = source.folder / "piped", new_key(source.folder / "key")
+    create, verify = backup(source, proxy, "create", "-"), backup(source, proxy, "verify", "-")
+    report = expect(0, '"records":3', [*create, "-o", "json"], f"{{}} >{file}")
+    assert json.loads(report)["directory"] == "-"
+    expect(0, "3 records", backup(source, proxy, "verify", file))
+    expect(0, "3 records", verify, f"cat {file} | {{}}")
+    expect(1, "incomplete", verify, f"head -c -1 {file} | {{}}")
+    expect(1, "not encrypted", [*verify, *key], f"{{}} <{file}")
+    expect(1, "the backup is incomplete", create, "{} | true")
+    expect(1, "No space left", create, "{} >/dev/full")
+    primary, terminal = pty.openpty()
+    expect(2, "is a terminal", create, f"{{}} >{os.ttyname(terminal)}")
+    expect(2, "is a terminal", verify, f"{{}} <{os.ttyname(terminal)}")
+    os.close(primary)
+    os.close(terminal)
+
+    expect(0, "created", [*create, *key], f"{{}} >{file}")
+    restore = backup(target, proxy, "restore", "-", *key)
+    expect(1, "incomplete", restore, f"head -c -1 {file} | {{}}")
+    expect(1, "set TMPDIR", restore, f"trap '' XFSZ; ulimit -f 100; cat {file} | {{}}")
+    assert not target.kvctl.json("scan")
+    (spool := source.folder / "spool").mkdir()
+    expect(0, "restored", restore, f"cat {file} | TMPDIR={spool} {{}}")
+    assert digest(target) == digest(source) and not list(spool.iterdir())
+
+
+def test_encrypted_directory(source, proxy, target):
+    folder, key = source.folder / "encrypted", new_key(source.folder / "key")
+    expect(0, "created", backup(source, proxy, "create", folder, *key))
+    assert [(f.name, f.stat().st_mode & 0o777) for f in folder.iterdir()] == [("archive", 0o600)]
+    expect(0, "created", backup(source, proxy, "create", source.folder / "plain"))
+    for verb in ("verify", "restore"):
+        expect(1, "not encrypted", backup(target, proxy, verb, source.folder / "plain", *key))
+    # The same key as Windows PowerShell saves it.
+    (copy := source.folder / "copy").write_text(
+        Path(str(key[1])).read_text(), "utf-16", None, "\r\n"
+    )
+    expect(0, "restored", backup(target, proxy, "restore", folder, key[0], copy))
+    assert digest(target) == digest(source)
+
+
+def test_no_url_becomes_a_directory(source, proxy, tmp_path):
+    recover = [source.programs / "kvnode", "recover", "--from", source.data(1), "--dry-run"]
+    commands = [backup(source, proxy, "create", url) for url in ("gs://b/k", "s3:/b/k", "s3://b")]
+    commands += [[*recover, "--backup", place] for place in ("s3://b/k", "-")]
+    commands += [source.kvctl.command("export", "s3://b/k")]
+    commands += [[source.programs / "kvctl", "certs", "init", "s3://b/k", "--nodes", "1=a"]]
+    for command in commands:
+        expect(2, "expected", command, f"cd {tmp_path} && {{}}")
+    assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.last_release
+def test_time_of_the_last_backup(programs, old_programs, port, proxy):
+    def recorded() -> int:
+        return int(cluster.http().metric("kv_last_backup_time_seconds"))
+
+    with Cluster(programs, port + 2, 1, partitions=1, has_http=True) as cluster:
+        cluster.start_node(1, programs=old_programs)
+        cluster.wait_ready()
+        cluster.kvctl.using(programs=old_programs).run("upgrade", "finalize")
+        report = expect(0, "created", backup(cluster, proxy, "create", cluster.folder / "old"))
+        assert "warning" not in report
+        cluster.stop_node(1)
+        cluster.start_all().kvctl.run("upgrade", "finalize")
+        expect(1, "incomplete", backup(cluster, proxy, "create", "-"), "{} >/dev/full")
+        assert recorded() == 0 and cluster.kvctl.json("status")[0]["last_backup_at_ms"] is None
+        for name in ("first", "second"):
+            (created,) = cluster.kvctl.json("backup", "create", cluster.folder / name)
+        assert created["created_at_ms"] // 1000 <= recorded() <= time.time()
+        assert re.search(r"^Last backup: 2", cluster.kvctl.run("status"), re.MULTILINE)
+        # The cluster map of the second backup must not include the time of the first.
+        cluster.kvctl.using(programs=old_programs).run("backup", "verify", cluster.folder / name)
