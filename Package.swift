@@ -173,8 +173,7 @@ let package = Package(
     library("KVDashboard", in: .tools, ["KVCommandLine"]),
     library("KVEtcdImport", in: .tools, ["KVCommandLine", "CCurl"]),
     library("KVRestore", in: .tools, ["KVCommandLine", "KVBackup", "KVFiles"]),
-    library(
-      "KVArchive", in: .tools, ["KVCommandLine", "KVBackup", "KVFiles", "CCurl", "COpenSSL"]),
+    library("KVArchive", in: .tools, ["KVCommandLine", "KVBackup", "CCurl", "COpenSSL"]),
     library("KVFrontEnd", in: .frontEnds, ["KVClient", "KVAccess"]),
     library("KVRedisStore", in: .frontEnds, ["KVRedisCommands", "KVFrontEnd"]),
     library("KVRedis", in: .frontEnds, ["KVRedisStore"]),

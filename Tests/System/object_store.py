@@ -7,6 +7,7 @@ import hmac
 import json
 import os
 import signal
+import ssl
 import time
 from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
@@ -113,8 +114,10 @@ Fault = str | tuple[int, str] | None
 class Proxy(ThreadingHTTPServer):
     """Relays requests to the store. It checks them by the rules of AWS, which are stricter."""
 
-    def __init__(self, store: ObjectStore) -> None:
+    def __init__(self, store: ObjectStore, tls: ssl.SSLContext | None = None) -> None:
         super().__init__((HOST, 0), Relay)
+        if tls:
+            self.socket = tls.wrap_socket(self.socket, server_side=True)
         self.store = store
         # Receives a request's method and target, and returns its fault.
         self.choose: Callable[[str, str], Fault] = lambda *_: None

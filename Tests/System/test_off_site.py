@@ -12,6 +12,7 @@ import re
 import secrets
 import shlex
 import signal
+import ssl
 import subprocess
 import time
 from collections.abc import Iterator
@@ -35,7 +36,7 @@ from System.object_store import (
     Proxy,
     variables,
 )
-from System.processes import BUILD_SECONDS, WAIT_SECONDS, attempt, memory_mib, started
+from System.processes import BUILD_SECONDS, HOST, WAIT_SECONDS, attempt, memory_mib, started
 
 pytestmark = pytest.mark.conda("seaweedfs")
 
@@ -47,10 +48,11 @@ RECORDS = 3
 def load(cluster: Cluster, records: int, value_bytes: int) -> None:
     cluster.start_all()
     cluster.kvctl.run("upgrade", "finalize")
-    # kvbench stores every key before a read workload.
+    # kvbench stores every key before a read workload, which may be too short for any read.
     shape = ["--keys", records, "--value-size", value_bytes, "--clients", 4, "--timeout", "1m"]
     reads = ["--op", "get", "-k", "default", "--seconds", 0.01, "--warmup", 0]
-    cluster.kvbench(*reads, *shape, seconds=BUILD_SECONDS)
+    cluster.kvbench(*reads, *shape, seconds=BUILD_SECONDS, may_fail=True)
+    assert int(cluster.kvctl.run("scan", "--count")) == records
 
 
 def digest(cluster: Cluster) -> str:
@@ -102,6 +104,8 @@ def proxy(store: ObjectStore) -> Iterator[Proxy]:
 def source(programs: Path, port: int) -> Iterator[Cluster]:
     with Cluster(programs, port, 1, partitions=2, has_http=True) as cluster:
         load(cluster, RECORDS, 100_000)
+        cluster.kvctl.run("keyspace", "create", "carts", "--mode", "ap")
+        cluster.kvctl.run("put", "cart", "tea", "--keyspace", "carts")
         yield cluster
 
 
@@ -143,7 +147,9 @@ def test_round_trip_under_faults(programs, port, is_short, store, proxy, target)
         created = pool.submit(peak_mib, backup(large, proxy, "create", url, *key, "--rate", 0))
         while not is_halfway.wait(0.1):
             assert not created.done(), f"the upload ended early: {created.result()}"
-        store.restart()
+        # The store takes too long to restart for the short form.
+        if not is_short:
+            store.restart()
         peaks = {"create": created.result()}
         expected = digest(large)
     for verb in ("verify", "restore"):
@@ -171,6 +177,7 @@ def test_wrong_key_and_flipped_bit(source, store, proxy, target):
     assert not target.kvctl.json("scan")
     expect(0, "restored", backup(target, proxy, "restore", url, *key))
     assert digest(target) == digest(source)
+    assert target.kvctl.json("get", "cart", "--keyspace", "carts")[0]["value"] == "tea"
 
 
 @pytest.mark.parametrize("how", [signal.SIGTERM, signal.SIGKILL])
@@ -229,9 +236,8 @@ def test_refusals_of_the_store(source, proxy):
         words = source.kvctl.command("backup", "create", f"s3://{bucket}/never")
         return ["env", *variables(proxy.server_port), *more, *words]
 
-    with Proxy(proxy.store) as unchecked:
-        endpoint = variables(unchecked.server_port)[0]
-        expect(7, "SignatureDoesNotMatch", create("AWS_SECRET_ACCESS_KEY=wrong", endpoint))
+    direct = variables(proxy.store.port)[0]
+    expect(7, "SignatureDoesNotMatch", create("AWS_SECRET_ACCESS_KEY=wrong", direct))
     proxy.choose = lambda *_: error(404, "NoSuchBucket")
     expect(1, "NoSuchBucket", create(bucket="missing"))
     proxy.choose = lambda *_: error(400, "InvalidToken", "<Message>no/such+token</Message>")
@@ -243,13 +249,25 @@ def test_refusals_of_the_store(source, proxy):
     expect(5, "after 2 attempts", create("AWS_MAX_ATTEMPTS=2"))
 
 
+def test_https(source, store):
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(source.certs / "node-1.crt", source.certs / "node-1.key")
+    proxy = Proxy(store, context)
+    port = proxy.server_port
+    env = ["env", *variables(port), f"AWS_ENDPOINT_URL_S3=https://{HOST}:{port}", "no_proxy=*"]
+    create = source.kvctl.command("backup", "create", f"s3://{BUCKET}/https")
+    expect(5, "after 1 attempt: SSL certificate", [*env, *create])
+    expect(0, "created", [*env, f"AWS_CA_BUNDLE={source.certs}/ca.crt", *create])
+    assert not proxy.violations
+
+
 def test_pipes(source, proxy, target):
     file, key = source.folder / "piped", new_key(source.folder / "key")
     create, verify = backup(source, proxy, "create", "-"), backup(source, proxy, "verify", "-")
-    report = expect(0, '"records":3', [*create, "-o", "json"], f"{{}} >{file}")
+    report = expect(0, '"records":4', [*create, "-o", "json"], f"{{}} >{file}")
     assert json.loads(report)["directory"] == "-"
-    expect(0, "3 records", backup(source, proxy, "verify", file))
-    expect(0, "3 records", verify, f"cat {file} | {{}}")
+    expect(0, "4 records", backup(source, proxy, "verify", file))
+    expect(0, "4 records", verify, f"cat {file} | {{}}")
     expect(1, "incomplete", verify, f"head -c -1 {file} | {{}}")
     expect(1, "not encrypted", [*verify, *key], f"{{}} <{file}")
     expect(1, "the backup is incomplete", create, "{} | true")

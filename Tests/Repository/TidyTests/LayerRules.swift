@@ -57,7 +57,7 @@ enum Layers {
     ("KVCertificates", ["KVCommand", "KVFiles", "KVTLS", "COpenSSL"]),
     ("KVEtcdImport", ["KVCommandLine", "CCurl"]),
     ("KVRestore", ["KVCommandLine", "KVBackup", "KVFiles"]),
-    ("KVArchive", ["KVCommandLine", "KVBackup", "KVFiles", "CCurl", "COpenSSL"]),
+    ("KVArchive", ["KVCommandLine", "KVBackup", "CCurl", "COpenSSL"]),
     ("KVRESP", ["KVBase"]),
     ("KVRedisCommands", ["KVRESP", "KVCommand", "KVPlacement"]),
     ("KVFrontEnd", ["KVClient", "KVAccess"]),

@@ -11,7 +11,7 @@ protocol BackupTarget: AnyObject {
   func append(_ row: BackupPage.Row) throws
   func finishFile() throws -> BackupManifest.FileSummary
   func finish(_ manifest: BackupManifest) throws
-  /// Removes what a failed backup has written, as far as that is possible.
+  /// Removes the data of a failed backup, as far as that is possible.
   func discard()
 }
 
