@@ -18,7 +18,7 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from hashlib import sha256
+from hashlib import file_digest
 from pathlib import Path
 from threading import Event
 from urllib.parse import quote
@@ -56,12 +56,11 @@ def load(cluster: Cluster, records: int, value_bytes: int) -> None:
 
 
 def digest(cluster: Cluster) -> str:
-    """Return a hash of all records that does not depend on their order."""
-    with started(cluster.kvctl.command("export"), subprocess.PIPE, subprocess.DEVNULL) as process:
-        assert process.stdout
-        hashes = sorted(sha256(line).digest() for line in process.stdout)
+    """Return a hash of all keys and values."""
+    with started(cluster.kvctl.command("scan"), subprocess.PIPE, 2) as process:
+        found = file_digest(process.stdout, "sha256").hexdigest()
         assert process.wait() == 0
-    return f"{len(hashes)} records, {sha256(b''.join(hashes)).hexdigest()}"
+    return found
 
 
 def new_key(path: Path) -> list[object]:
@@ -115,6 +114,85 @@ def target(programs: Path, port: int) -> Iterator[Cluster]:
         yield cluster.start_all()
 
 
+# The store delays uploads for its first 15 s, so the checks that do not need it come first.
+
+
+def test_pipes(source, proxy, target):
+    file, key = source.folder / "piped", new_key(source.folder / "key")
+    create, verify = backup(source, proxy, "create", "-"), backup(source, proxy, "verify", "-")
+    report = expect(0, '"records":4', [*create, "-o", "json"], f"{{}} >{file}")
+    assert json.loads(report)["directory"] == "-"
+    expect(0, "4 records", backup(source, proxy, "verify", file))
+    expect(0, "4 records", verify, f"cat {file} | {{}}")
+    expect(1, "incomplete", verify, f"head -c -1 {file} | {{}}")
+    expect(1, "not encrypted", [*verify, *key], f"{{}} <{file}")
+    expect(1, "the backup is incomplete", create, "{} | true")
+    expect(1, "No space left", create, "{} >/dev/full")
+    primary, terminal = pty.openpty()
+    expect(2, "is a terminal", create, f"{{}} >{os.ttyname(terminal)}")
+    expect(2, "is a terminal", verify, f"{{}} <{os.ttyname(terminal)}")
+    os.close(primary)
+    os.close(terminal)
+
+    expect(0, "created", [*create, *key], f"{{}} >{file}")
+    restore = backup(target, proxy, "restore", "-", *key)
+    expect(1, "incomplete", restore, f"head -c -1 {file} | {{}}")
+    expect(1, "set TMPDIR", restore, f"trap '' XFSZ; ulimit -f 100; cat {file} | {{}}")
+    assert not target.kvctl.json("scan")
+    (spool := source.folder / "spool").mkdir()
+    expect(0, "restored", restore, f"cat {file} | TMPDIR={spool} {{}}")
+    assert digest(target) == digest(source) and not list(spool.iterdir())
+
+
+def test_encrypted_directory(source, proxy, target):
+    folder, key = source.folder / "encrypted", new_key(source.folder / "key")
+    expect(0, "created", backup(source, proxy, "create", folder, *key))
+    assert [(f.name, f.stat().st_mode & 0o777) for f in folder.iterdir()] == [("archive", 0o600)]
+    expect(0, "created", backup(source, proxy, "create", source.folder / "plain"))
+    for verb in ("verify", "restore"):
+        expect(1, "not encrypted", backup(target, proxy, verb, source.folder / "plain", *key))
+    # The same key as Windows PowerShell saves it.
+    (copy := source.folder / "copy").write_text(
+        Path(str(key[1])).read_text(), "utf-16", None, "\r\n"
+    )
+    expect(0, "restored", backup(target, proxy, "restore", folder, key[0], copy))
+    assert digest(target) == digest(source)
+
+
+def test_no_url_becomes_a_directory(source, proxy, tmp_path):
+    recover = [source.programs / "kvnode", "recover", "--from", source.data(1), "--dry-run"]
+    commands = [backup(source, proxy, "create", url) for url in ("gs://b/k", "s3:/b/k", "s3://b")]
+    commands += [[*recover, "--backup", place] for place in ("s3://b/k", "-")]
+    commands += [source.kvctl.command("export", "s3://b/k")]
+    commands += [[source.programs / "kvctl", "certs", "init", "s3://b/k", "--nodes", "1=a"]]
+    for command in commands:
+        expect(2, "expected", command, f"cd {tmp_path} && {{}}")
+    assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.last_release
+def test_time_of_the_last_backup(programs, old_programs, port, proxy):
+    def recorded() -> int:
+        return int(cluster.http().metric("kv_last_backup_time_seconds"))
+
+    with Cluster(programs, port + 2, 1, partitions=1, has_http=True) as cluster:
+        cluster.start_node(1, programs=old_programs)
+        cluster.wait_ready()
+        cluster.kvctl.using(programs=old_programs).run("upgrade", "finalize")
+        report = expect(0, "created", backup(cluster, proxy, "create", cluster.folder / "old"))
+        assert "warning" not in report
+        cluster.stop_node(1)
+        cluster.start_all().kvctl.run("upgrade", "finalize")
+        expect(1, "incomplete", backup(cluster, proxy, "create", "-"), "{} >/dev/full")
+        assert recorded() == 0 and cluster.kvctl.json("status")[0]["last_backup_at_ms"] is None
+        for name in ("first", "second"):
+            (created,) = cluster.kvctl.json("backup", "create", cluster.folder / name)
+        assert created["created_at_ms"] // 1000 <= recorded() <= time.time()
+        assert re.search(r"^Last backup: 2", cluster.kvctl.run("status"), re.MULTILINE)
+        # The cluster map of the second backup must not include the time of the first.
+        cluster.kvctl.using(programs=old_programs).run("backup", "verify", cluster.folder / name)
+
+
 def peak_mib(command: list[object]) -> float:
     """Run a command that must succeed, and return its peak memory."""
     peak = 0.0
@@ -154,7 +232,8 @@ def test_round_trip_under_faults(programs, port, is_short, store, proxy, target)
         expected = digest(large)
     for verb in ("verify", "restore"):
         peaks[verb] = peak_mib(backup(target, proxy, verb, url, *key))
-    assert digest(target) == expected and expected.startswith(f"{records} records")
+    assert digest(target) == expected
+    assert int(target.kvctl.run("scan", "--count")) == records
     print(f"{records * VALUE_BYTES} bytes, {proxy.faults} cut connections, peak MiB: {peaks}")
     assert proxy.faults >= 5 and max(peaks.values()) < MAXIMUM_MIB
 
@@ -259,79 +338,3 @@ def test_https(source, store):
     expect(5, "after 1 attempt: SSL certificate", [*env, *create])
     expect(0, "created", [*env, f"AWS_CA_BUNDLE={source.certs}/ca.crt", *create])
     assert not proxy.violations
-
-
-def test_pipes(source, proxy, target):
-    file, key = source.folder / "piped", new_key(source.folder / "key")
-    create, verify = backup(source, proxy, "create", "-"), backup(source, proxy, "verify", "-")
-    report = expect(0, '"records":4', [*create, "-o", "json"], f"{{}} >{file}")
-    assert json.loads(report)["directory"] == "-"
-    expect(0, "4 records", backup(source, proxy, "verify", file))
-    expect(0, "4 records", verify, f"cat {file} | {{}}")
-    expect(1, "incomplete", verify, f"head -c -1 {file} | {{}}")
-    expect(1, "not encrypted", [*verify, *key], f"{{}} <{file}")
-    expect(1, "the backup is incomplete", create, "{} | true")
-    expect(1, "No space left", create, "{} >/dev/full")
-    primary, terminal = pty.openpty()
-    expect(2, "is a terminal", create, f"{{}} >{os.ttyname(terminal)}")
-    expect(2, "is a terminal", verify, f"{{}} <{os.ttyname(terminal)}")
-    os.close(primary)
-    os.close(terminal)
-
-    expect(0, "created", [*create, *key], f"{{}} >{file}")
-    restore = backup(target, proxy, "restore", "-", *key)
-    expect(1, "incomplete", restore, f"head -c -1 {file} | {{}}")
-    expect(1, "set TMPDIR", restore, f"trap '' XFSZ; ulimit -f 100; cat {file} | {{}}")
-    assert not target.kvctl.json("scan")
-    (spool := source.folder / "spool").mkdir()
-    expect(0, "restored", restore, f"cat {file} | TMPDIR={spool} {{}}")
-    assert digest(target) == digest(source) and not list(spool.iterdir())
-
-
-def test_encrypted_directory(source, proxy, target):
-    folder, key = source.folder / "encrypted", new_key(source.folder / "key")
-    expect(0, "created", backup(source, proxy, "create", folder, *key))
-    assert [(f.name, f.stat().st_mode & 0o777) for f in folder.iterdir()] == [("archive", 0o600)]
-    expect(0, "created", backup(source, proxy, "create", source.folder / "plain"))
-    for verb in ("verify", "restore"):
-        expect(1, "not encrypted", backup(target, proxy, verb, source.folder / "plain", *key))
-    # The same key as Windows PowerShell saves it.
-    (copy := source.folder / "copy").write_text(
-        Path(str(key[1])).read_text(), "utf-16", None, "\r\n"
-    )
-    expect(0, "restored", backup(target, proxy, "restore", folder, key[0], copy))
-    assert digest(target) == digest(source)
-
-
-def test_no_url_becomes_a_directory(source, proxy, tmp_path):
-    recover = [source.programs / "kvnode", "recover", "--from", source.data(1), "--dry-run"]
-    commands = [backup(source, proxy, "create", url) for url in ("gs://b/k", "s3:/b/k", "s3://b")]
-    commands += [[*recover, "--backup", place] for place in ("s3://b/k", "-")]
-    commands += [source.kvctl.command("export", "s3://b/k")]
-    commands += [[source.programs / "kvctl", "certs", "init", "s3://b/k", "--nodes", "1=a"]]
-    for command in commands:
-        expect(2, "expected", command, f"cd {tmp_path} && {{}}")
-    assert not list(tmp_path.iterdir())
-
-
-@pytest.mark.last_release
-def test_time_of_the_last_backup(programs, old_programs, port, proxy):
-    def recorded() -> int:
-        return int(cluster.http().metric("kv_last_backup_time_seconds"))
-
-    with Cluster(programs, port + 2, 1, partitions=1, has_http=True) as cluster:
-        cluster.start_node(1, programs=old_programs)
-        cluster.wait_ready()
-        cluster.kvctl.using(programs=old_programs).run("upgrade", "finalize")
-        report = expect(0, "created", backup(cluster, proxy, "create", cluster.folder / "old"))
-        assert "warning" not in report
-        cluster.stop_node(1)
-        cluster.start_all().kvctl.run("upgrade", "finalize")
-        expect(1, "incomplete", backup(cluster, proxy, "create", "-"), "{} >/dev/full")
-        assert recorded() == 0 and cluster.kvctl.json("status")[0]["last_backup_at_ms"] is None
-        for name in ("first", "second"):
-            (created,) = cluster.kvctl.json("backup", "create", cluster.folder / name)
-        assert created["created_at_ms"] // 1000 <= recorded() <= time.time()
-        assert re.search(r"^Last backup: 2", cluster.kvctl.run("status"), re.MULTILINE)
-        # The cluster map of the second backup must not include the time of the first.
-        cluster.kvctl.using(programs=old_programs).run("backup", "verify", cluster.folder / name)
