@@ -25,6 +25,7 @@ import Testing
     var map = ClusterMap(forming: 1, members: [], replicaSets: [set, set], defaultMode: .cp)
     map.dropped = [KeyspaceID(2)]
     var manifest = BackupManifest(createdMilliseconds: 1, map: map)
+    manifest.partitions[0].cp.version = .second
     manifest.partitions[0].cp.index = LogIndex(50)
     manifest.partitions[0].cp.versionBase = 1_000
     let directory = try PosixDirectory(path)

@@ -5,6 +5,7 @@ internal import KVRestore
 
 /// The `kvctl backup restore` command.
 enum RestoreCommand {
+  private static let location = BackupLocation.source
   /// A default keyspace in the environment must not turn a full restore into another kind.
   private static let flags = [
     Flag(
@@ -13,10 +14,9 @@ enum RestoreCommand {
     Flag("as", value: "NAME", isSetting: false, "with --keyspace, the name of the new keyspace"),
     Flag(
       "discard-unfinished", isSetting: false,
-      "omit the unfinished sagas and the leases that cannot continue, with the keys of those leases"
-    ),
+      "omit the unfinished sagas and leases that cannot continue, and the keys of those leases"),
     Flag("abort", isSetting: false, "discard an unfinished restore instead of continuing it"),
-    Restorer.keepTokensFlag,
+    Restorer.keepTokensFlag, BackupLocation.keyFlag,
   ]
 
   static let restore = Kvctl.command(
@@ -26,15 +26,15 @@ enum RestoreCommand {
       ("kvctl backup restore nightly --keyspace carts --as old-carts", "restore one keyspace"),
       ("kvctl backup restore --abort", "discard an interrupted restore"),
     ],
-    positionals: [Positional("DIR", optional: true, "directory of the backup")],
+    positionals: [Positional(location.name, optional: true, location.help)],
     flags: flags,
     notes: [
       "The whole backup is verified before anything is written. All nodes must be running. If the"
         + " command is interrupted, run it again.",
-      "A full restore needs a cluster without records and unfinished sagas, and replaces its keyspaces. The"
-        + " cluster serves no data until the restore is complete. It keeps its own users and"
-        + " roles, and whether it requires authentication. It gains the backup's users and roles"
-        + " that have other names.",
+      "A full restore needs a cluster without records and unfinished sagas, and replaces its"
+        + " keyspaces. The cluster serves no data until the restore is complete. It keeps its own"
+        + " users and roles, and whether it requires authentication. It gains the backup's users"
+        + " and roles that have other names.",
       "With --keyspace, the cluster keeps serving. The keyspace appears when it is complete, and"
         + " its name must be free. Its grants are not restored.",
       "Exits with 1 if the backup is incomplete or damaged, and with 3 if it lacks the keyspace."
@@ -51,7 +51,7 @@ enum RestoreCommand {
       let text = isAborted ? "The restore was aborted." : "The cluster has no unfinished restore."
       return show(.object(["done": .bool(true), "aborted": .bool(isAborted)]), [text], context)
     }
-    let source = try BackupSource(directory: context.positional(0) ?? "")
+    let source = try BackupLocation(context).open()
     if let name = settings.text("keyspace") {
       let new = settings.text("as") ?? name
       var restorer = KeyspaceRestorer(
@@ -80,7 +80,9 @@ enum RestoreCommand {
       guard settings.has("keyspace") || settings.has("as") else { return }
       throw UsageError("--abort takes no keyspace: a cluster has at most one unfinished restore")
     }
-    guard context.positional(0) != nil else { throw UsageError("missing argument DIR") }
+    guard context.positional(0) != nil else {
+      throw UsageError("missing argument \(location.name)")
+    }
     guard settings.has("keyspace") || !settings.has("as") else {
       throw UsageError("--as needs --keyspace")
     }
