@@ -56,9 +56,12 @@ class Container:
         for point, source in self.mounts.items():
             setup += [source, point]
         enter = ["setpriv", "--no-new-privs", "chroot", f"--userspec={self.user}", self.root]
+        return [*network, *unshare, *setup, "--", *enter, *self.variables(), *words]
+
+    def variables(self) -> list[str]:
+        """Return the prefix that gives a command exactly the container's environment."""
         variables = [f"{name}={value}" for name, value in self.environment.items()]
-        clean = ["/usr/bin/env", "-i", f"PATH={PATH}", *variables]
-        return [*network, *unshare, *setup, "--", *enter, *clean, *words]
+        return ["/usr/bin/env", "-i", f"PATH={PATH}", *variables]
 
     def run(self, *words: object) -> str:
         return run(*self.command(*words))
@@ -112,9 +115,14 @@ class Hosts(Nodes):
         run("ip", "link", "add", *port, "type", "veth", "peer", "name", "eth0", "netns", holder)
         script = 'ip link set lo up; ip link set eth0 up; ip address add "$0/24" dev eth0'
         run("nsenter", f"--net={namespace}", "sh", "-ec", script, container.address)
-        self.names.update(dict.fromkeys(names, container.address))
-        lines = [f"{address} {name}\n" for name, address in self.names.items()]
-        (self.root / "etc/hosts").write_text("".join(["127.0.0.1 localhost\n", *lines]))
+        self.publish(self.names | dict.fromkeys(names, container.address))
+
+    def publish(self, names: dict[str, str]) -> None:
+        """Make exactly these names resolve. A concurrent lookup sees the old or the new ones."""
+        self.names = names
+        lines = [f"{address} {name}\n" for name, address in names.items()]
+        (self.root / "etc/hosts.new").write_text("".join(["127.0.0.1 localhost\n", *lines]))
+        (self.root / "etc/hosts.new").replace(self.root / "etc/hosts")
 
     def launch(self, container: Container, *words: object) -> None:
         self.start(*container.command(*words))

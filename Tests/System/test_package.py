@@ -8,8 +8,6 @@ neither systemd nor a container engine has to run.
 Without --packages, only the linters of the Docker and Kubernetes files run. They do not need root.
 """
 
-import http.client
-import importlib
 import json
 import os
 import re
@@ -17,9 +15,7 @@ import shlex
 import shutil
 import signal
 import socket
-import ssl
 import tempfile
-from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -27,7 +23,9 @@ from typing import Any
 
 import pytest
 
+from System import pods
 from System.namespaces import Container, Hosts, private_network
+from System.pods import DOCKERFILE, Kubernetes, check_members, documents, image_in, instruction
 from System.processes import (
     CACHE,
     ROOT,
@@ -39,9 +37,7 @@ from System.processes import (
 )
 from System.tools import VIRTUAL_ENVIRONMENT
 
-DOCKERFILE = ROOT / "deploy/docker/Dockerfile"
 COMPOSE_FILE = ROOT / "deploy/docker/compose.yaml"
-MANIFESTS = ROOT / "deploy/kubernetes/kvstore.yaml"
 MANUAL = ROOT / "docs/operating/installing.md"
 UNIT = "lib/systemd/system/kvnode.service"
 DATA = "/var/lib/kvstore"
@@ -58,29 +54,13 @@ def test_lint():
     run(VIRTUAL_ENVIRONMENT / "bin/hadolint", DOCKERFILE)
     run("docker-compose", "--file", COMPOSE_FILE, "config", "--quiet")
     # The validator only warns about a kind for which it has no schema.
-    report = run(VIRTUAL_ENVIRONMENT / "bin/kubernetes-validate", "--strict", MANIFESTS)
+    manifests = sorted(pods.MANIFESTS.glob("*.yaml"))
+    report = run(VIRTUAL_ENVIRONMENT / "bin/kubernetes-validate", "--strict", *manifests)
     assert "WARN" not in report, report
 
 
-def read_yaml(path: Path) -> Any:
-    """Return the documents of a file. kubernetes-validate depends on PyYAML."""
-    return list(importlib.import_module("yaml").safe_load_all(path.read_text()))
-
-
-def instruction(name: str) -> str:
-    """Return the arguments of the only such instruction in the Dockerfile's last stage."""
-    stage = DOCKERFILE.read_text().replace("\\\n", "").split("\nFROM ")[-1]
-    found: list[str] = re.findall(rf"^{name} (.*)", stage, re.MULTILINE)
-    assert len(found) == 1, f"the Dockerfile's last stage must have one {name} instruction"
-    return found[0]
-
-
 def manual_block(text: str) -> str:
-    """Return the only shell block of the installation page that contains `text`."""
-    blocks: list[str] = re.findall(r"(?ms)^```sh\n(.*?)^```", MANUAL.read_text())
-    found = [block for block in blocks if text in block]
-    assert len(found) == 1, f"{MANUAL} must have one shell block with '{text}'"
-    return found[0]
+    return pods.manual_block(text, MANUAL)
 
 
 def only(folder: Path, pattern: str) -> Path:
@@ -148,8 +128,7 @@ def build_image(root: Path, packages: Path) -> Container:
     note("running the last stage of the Dockerfile")
     mount, script = instruction("RUN").split(maxsplit=1)
     Container(root, mounts={mount.split("target=")[1]: packages}).run("sh", "-c", script)
-    variables = dict(word.split("=", 1) for word in instruction("ENV").split())
-    return Container(root, user=instruction("USER"), environment=variables)
+    return image_in(root)
 
 
 # --- Running ---
@@ -274,7 +253,7 @@ def create_compose_certificates(hosts: Hosts, image: Container, service: Any) ->
 
 def check_compose(image: Container) -> None:
     note("running the services of the Compose file")
-    services = read_yaml(COMPOSE_FILE)[0]["services"]
+    services = documents(COMPOSE_FILE.read_text())[0]["services"]
     health_check = json.loads(instruction("HEALTHCHECK").split("CMD")[1])
     with Hosts(image.root) as hosts:
         create_compose_certificates(hosts, image, services.pop("certs"))
@@ -296,121 +275,12 @@ def check_compose(image: Container) -> None:
             hosts.stop(node, int(services[node.name]["stop_grace_period"].removesuffix("s")))
 
 
-class StatefulSet:
-    """Starts and probes the pods of the manifests as Kubernetes would."""
-
-    def __init__(self, hosts: Hosts, image: Container) -> None:
-        self.hosts, self.image = hosts, image
-        objects = {(item["kind"], item["metadata"]["name"]): item for item in read_yaml(MANIFESTS)}
-        self.spec = objects["StatefulSet", "kvstore"]["spec"]
-        self.pod = self.spec["template"]["spec"]
-        (self.container,) = self.pod["containers"]
-        (source,) = self.container["envFrom"]
-        self.settings = objects["ConfigMap", source["configMapRef"]["name"]]["data"]
-        headless = objects["Service", self.spec["serviceName"]]["spec"]
-        assert headless["publishNotReadyAddresses"], "the pods cannot resolve each other"
-        self.pods: dict[int, Container] = {}
-        self.secret = hosts.volume("secret", "0:0")
-
-    def store_secret(self, commands: str) -> None:
-        """Run commands of the manual, and then those that store the certificates in the Secret."""
-        (volume,) = self.pod["volumes"]
-        secret = volume["secret"]
-        store = manual_block(f"kubectl create secret generic {secret['secretName']} ")
-        kubectl = """kubectl() {
-            for word; do [[ $word != --from-file=* ]] || cp "${word#*=}" /mnt; done
-            [ "$1" = create ] || cat
-        }"""
-        script = f"{kubectl}\n{commands}{store}".replace("namespace=default", "namespace=demo")
-        run_as_operator(self.hosts, script, {"/mnt": self.secret})
-        for file in self.secret.iterdir():
-            os.chown(file, 0, self.pod["securityContext"]["fsGroup"])
-            file.chmod(secret["defaultMode"])
-
-    def start(self, ordinal: int, claim: str = "data") -> None:
-        name = f"kvstore-{ordinal}"
-        fields = {"metadata.name": name, "metadata.namespace": "demo"}
-        environment = self.image.environment | self.settings
-        for variable in self.container["env"]:
-            environment[variable["name"]] = fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
-        user = "{runAsUser}:{runAsGroup}".format(**self.pod["securityContext"])
-        assert user == self.image.user, "the pods and the image have different users"
-        # A volume belongs to root, and the pod writes to it through its group.
-        volume = self.hosts.volume(f"{claim}-{name}", f"0:{self.pod['securityContext']['fsGroup']}")
-        volume.chmod(0o2775)
-        sources = {"data": volume, "certs": self.secret}
-        mounts = {
-            item["mountPath"]: sources[item["name"]] for item in self.container["volumeMounts"]
-        }
-        is_read_only = self.container["securityContext"]["readOnlyRootFilesystem"]
-        pod = Container(self.image.root, name, user, is_read_only, environment, mounts)
-        # The client service always leads to the first pod.
-        service = ["kvstore"] if ordinal == 1 else []
-        self.hosts.connect(pod, f"{name}.{self.spec['serviceName']}.demo.svc", *service)
-        self.hosts.launch(pod, *self.container["command"])
-        self.pods[ordinal] = pod
-        self.hosts.wait_until(self.probe(ordinal, "startupProbe"))
-
-    def probe(self, ordinal: int, kind: str) -> Callable[[], None]:
-        probe = self.container[kind]
-        ports = {port["name"]: port["containerPort"] for port in self.container["ports"]}
-        address = (self.pods[ordinal].address, ports[probe["httpGet"]["port"]])
-
-        assert probe["httpGet"].get("scheme") == "HTTPS", f"the {kind} does not use HTTPS"
-        # The kubelet does not verify the certificate.
-        tls = ssl.create_default_context()
-        tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
-
-        def send() -> None:
-            seconds = probe["timeoutSeconds"]
-            connection = http.client.HTTPSConnection(*address, timeout=seconds, context=tls)
-            connection.request("GET", probe["httpGet"]["path"])
-            status = connection.getresponse().status
-            connection.close()
-            assert status == 200, f"the {kind} of pod {ordinal} returned {status}"
-
-        return send
-
-    def stop(self, ordinal: int) -> None:
-        self.hosts.stop(self.pods.pop(ordinal), self.pod["terminationGracePeriodSeconds"])
-
-    def check(self) -> None:
-        for ordinal in self.pods:
-            self.hosts.wait_until(self.probe(ordinal, "readinessProbe"))
-            self.probe(ordinal, "livenessProbe")()
-        check_cluster(self.hosts, self.pods[1], "kvstore:7401")
-        check_secured(self.pods[1], "kvstore:7401")
-
-
 def check_kubernetes(image: Container) -> None:
     note("running the pods of the StatefulSet")
     with Hosts(image.root) as hosts:
-        pods = StatefulSet(hosts, image)
-        first, *others = (pods.spec["ordinals"]["start"] + n for n in range(pods.spec["replicas"]))
-        create = manual_block("kvstore-peers.")
-        pods.store_secret(create)
-        pods.start(first)
-        # A pod without a quorum must not be restarted.
-        pods.probe(first, "livenessProbe")()
-        for ordinal in others:
-            pods.start(ordinal)
-        pods.check()
-        note("restarting a pod at another address")
-        pods.stop(2)
-        pods.start(2)
-        pods.check()
-        note("replacing a volume")
-        pods.stop(3)
-        pods.pods[1].run("kvctl", "members", "replace", 3, "--timeout", "30s")
-        pods.settings["REPLACED"] = "3"
-        pods.start(3, claim="new")
-        pods.pods[1].run("kvctl", "moves", "--wait", "4m")
-        pods.check()
-        note("adding a pod")
-        definitions = create.partition("kvctl certs init")[0]
-        pods.store_secret(definitions + manual_block("kvctl certs add-node"))
-        pods.start(4)
-        pods.check()
+        cluster = Kubernetes(hosts, image)
+        check_members(cluster)
+        check_secured(cluster.pods["kvstore-1"].container, "kvstore:7401")
 
 
 @pytest.mark.needs_packages

@@ -1,6 +1,6 @@
 # A three-node cluster for Kubernetes 1.27 or later. Before you apply this file, set the image and
-# create the Secret kvstore-certs. docs/operating/installing.md has the commands, and describes how
-# to add, remove and replace nodes.
+# create the Secret kvstore-certs. docs/operating/kubernetes.md has the commands, and describes how
+# to change the members, back up, restore and recover.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/name: kvstore
 # A pod reads these variables when it starts. KVNODE_NAME sets the flag --name of kvnode.
 data:
-  # The IDs of the nodes that create the cluster. Do not change them afterwards.
+  # The IDs of the nodes that create the cluster. Only a recovery or a restore changes them.
   FOUNDERS: "1 2 3"
   # The IDs of the founders whose disks were replaced. They join the cluster like new nodes.
   REPLACED: ""
@@ -90,8 +90,8 @@ spec:
       labels:
         app.kubernetes.io/name: kvstore
     spec:
-      # The node transfers its leaderships and exits within about 10 s.
-      terminationGracePeriodSeconds: 30
+      # The preStop hook waits for up to an hour. The node then exits within about 10 s.
+      terminationGracePeriodSeconds: 3660
       automountServiceAccountToken: false
       enableServiceLinks: false
       affinity:
@@ -137,18 +137,40 @@ spec:
           ports:
             - {name: kv, containerPort: 7401}
             - {name: http, containerPort: 8401}
+          # A rolling update ignores the disruption budget and the readiness of lower-numbered pods,
+          # so each pod delays its own stop while a quorum depends on it.
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - /bin/sh
+                  - -c
+                  - |
+                    end=$(($(date +%s) + 3600))
+                    while [ "$(date +%s)" -lt $end ]; do
+                      case $(kvctl health --safe-to-stop "${POD_NAME##*-}" --wait 5s -o json) in
+                        # Pods that are deleted together all pass the check before one stops.
+                        *'"safe":true'*) sleep 5; break ;;
+                        *'"worth_waiting":true'*) ;;
+                        *) break ;;
+                      esac
+                    done
+                    # A second stop signal ends a node whose shutdown hangs.
+                    (sleep 30; kill 1) >/dev/null 2>&1 &
           # Passes as soon as the HTTP port is open, which is before a log replay or a migration.
           startupProbe:
             httpGet: {path: /livez, port: http, scheme: HTTPS}
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 720
+            terminationGracePeriodSeconds: 30
           # /livez does not depend on a quorum, so an outage of other nodes restarts no pod.
           livenessProbe:
             httpGet: {path: /livez, port: http, scheme: HTTPS}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 30
           readinessProbe:
             httpGet: {path: /readyz, port: http, scheme: HTTPS}
             periodSeconds: 5

@@ -47,7 +47,8 @@ package final class TLSSession {
     unsafe SSL_set_bio(ssl, bio, bio)
     unsafe SSL_set_verify(ssl, SSL_VERIFY_PEER) { unsafe SessionIO.verified($0, $1) }
     switch role {
-    case .client(let host, let isAddress):
+    case .client(let dialed, let isDialedAddress):
+      let (host, isAddress) = context.serverHost ?? (dialed, isDialedAddress)
       unsafe SSL_set_connect_state(ssl)
       self.host = host
       guard !host.utf8.contains(0), isAddress ? expect(address: host) : expect(name: host) else {

@@ -398,6 +398,16 @@ package struct CPEngine: Sendable {
     table.live.reduce(0) { $0 + (table[$1].leader == nil ? 0 : 1) }
   }
 
+  /// The number of groups in which the map makes this node a voter, but whose replica is behind.
+  package func laggingVoters(in map: ClusterMap, _ peers: borrowing PeerTable, now: Instant) -> Int
+  {
+    var count = 0
+    for slot in table.live where table[slot].replica.isLagging(in: map, peers, now: now) {
+      count += 1
+    }
+    return count
+  }
+
   package func measure(in turn: borrowing CPTurn, into held: inout HeldItems) {
     for slot in table.live { table[slot].measure(into: &held) }
     held.reads += turn.shared.reads.all.map { ($0.caller.connection, $0.bytes) }

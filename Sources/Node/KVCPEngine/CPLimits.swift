@@ -1,5 +1,9 @@
+internal import KVBase
+
 /// The limits of the cp engine.
 package enum CPLimits {
+  /// A voter whose state is older than this counts as lagging for the node's readiness.
+  static var voterLag: TimeAmount { .seconds(5) }
   /// Maximum number of keyspace deletions that a group's leader has in flight. The rest wait.
   package static var dropsInFlight: Int { 64 }
   /// Maximum number of proposals with waiting callers per group. More get RESOURCE_EXHAUSTED.

@@ -275,6 +275,22 @@ package struct NodeCore: Sendable {
   /// quorum.
   package var canServe: Bool { host.isAdmitted && host.holdsPartitions && host.map.isBootstrapped }
 
+  /// The number of groups whose quorums cannot count on this node because its replica is behind.
+  package func laggingVoters(now: Instant) -> Int {
+    worker.cp.laggingVoters(in: host.map, worker.turn.status.peers, now: now)
+  }
+
+  /// The number of groups that still have to replace a voter on a lost disk of this node. A group
+  /// that has lost its majority with that disk is left out, because its move never finishes.
+  package var refillingVoters: Int {
+    guard let member = host.map.member(node), member.firstMove > 0 else { return 0 }
+    let map = host.map
+    return map.replicaSets.count { set in
+      set.voters.contains(where: member.hasLost)
+        && map.members.live(of: set.voters).count * 2 > set.voters.count
+    }
+  }
+
   /// See `NodeReport.waitsFor`.
   package var waitsFor: String { host.waitsFor }
 

@@ -36,6 +36,9 @@ final class HealthMonitor: Sendable {
     var waitsFor = ""
     var memberState: MemberRecord.State?
     var isRestoring = false
+    /// See the properties of `NodeCore`.
+    var refillingVoters = 0
+    var laggingVoters = 0
   }
 
   private struct State {
@@ -45,12 +48,17 @@ final class HealthMonitor: Sendable {
     /// When the log thread last made progress, or `nil` if it has no work.
     var logBusySince: Instant?
     var isStopping = false
+    /// When the node last served without a lagging replica, or `nil` if it has not since its start.
+    var caughtUpAt: Instant?
   }
 
   private let state = Locked(State())
 
   func record(_ sample: Sample, now: Instant) {
-    state.withLock { ($0.sample, $0.sampledAt) = (sample, now) }
+    state.withLock {
+      ($0.sample, $0.sampledAt) = (sample, now)
+      if sample.canServe, sample.laggingVoters == 0 { $0.caughtUpAt = now }
+    }
   }
 
   func recordLog(busySince: Instant?) { state.withLock { $0.logBusySince = busySince } }
@@ -83,6 +91,15 @@ final class HealthMonitor: Sendable {
     case .active, nil: break
     }
     if state.sample.isRestoring { notReady("restoring", RestoreRefusal.inProgress.text) }
+    // An orchestrator stops the next node once this one is ready, so quorums must count it by then.
+    if case let count = state.sample.refillingVoters, count > 0 {
+      notReady("refilling", "groups left to copy to the replaced disk: \(count); see 'kvctl moves'")
+    }
+    if case let count = state.sample.laggingVoters, count > 0,
+      state.caughtUpAt.map({ now >= $0 + ServerLimits.lagUntilNotReady }) ?? true
+    {
+      notReady("catching_up", "groups in which this node is behind: \(count)")
+    }
     let waitsFor = state.sample.waitsFor
     if !state.sample.canServe {
       notReady(

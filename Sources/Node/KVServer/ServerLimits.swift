@@ -14,6 +14,9 @@ enum ServerLimits {
   static var metricsTimeout: TimeAmount { .seconds(2) }
   /// Time without progress of the event loop or the log after which the node is not ready.
   static var stallUntilNotReady: TimeAmount { .seconds(3) }
+  /// Time for which a ready node may have lagging replicas. It outlasts elections and bursts of
+  /// writes, so that these do not affect readiness.
+  static var lagUntilNotReady: TimeAmount { .seconds(10) }
   /// Time without such progress after which the node is not live.
   static var stallUntilNotLive: TimeAmount { .seconds(20) }
   /// Number of threads for scans. Further jobs are queued.

@@ -185,12 +185,14 @@ actor Worker {
 
   private func sampleHealth() {
     guard !hasStopped else { return }
+    let now = SystemClock.instant()
     let sample = driver.withCore { [node = configuration.node.node] core, _ in
       HealthMonitor.Sample(
         canServe: core.canServe, waitsFor: core.waitsFor, memberState: core.map.member(node)?.state,
-        isRestoring: core.map.restore != nil)
+        isRestoring: core.map.restore != nil, refillingVoters: core.refillingVoters,
+        laggingVoters: core.laggingVoters(now: now))
     }
-    healthMonitor.record(sample, now: SystemClock.instant())
+    healthMonitor.record(sample, now: now)
     let urls = driver.withCore { core, _ in core.peerEtcdURLs }
     peerEtcdURLs.withLock { $0 = urls }
   }

@@ -47,6 +47,9 @@ struct Verdict: Hashable, Sendable {
     sentences += limits.isEmpty ? ["Every keyspace reads and writes at every level"] : limits
     let moving = map.replicaSets.dropFirst().count { $0.move != nil }
     if moving > 0 { sentences.append("Moving \(Measure.counted(moving, "partition"))") }
+    if overview.status.lostMajority != nil {
+      sentences.append("If a majority of the disks is permanently lost, use 'kvnode recover'")
+    }
     text = sentences.joined(separator: ". ") + "."
   }
 

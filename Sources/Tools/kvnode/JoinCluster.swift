@@ -90,6 +90,8 @@ struct JoinCluster: Sendable {
       // The existing member may be this node, if its first start was interrupted. Continuing is
       // safe because the other nodes check its data directory.
       break
+    case .rejected(let failure) where failure.message.hasPrefix("no quorum"):
+      return .failure(Problem(description: "\(failure.message). \(DirectoryAdvice.lostMajority)"))
     default: return .failure(Self.problem(KVError(outcome)))
     }
     let end = ContinuousClock.now + Self.joinTimeout

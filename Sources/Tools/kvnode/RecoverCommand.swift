@@ -31,7 +31,8 @@ struct RecoverCommand {
       Flag("data-dir", value: "DIR", isSetting: false, "a new or empty directory for that node"),
       Flag(
         "listen", value: "HOST:PORT",
-        "the address at which other nodes will reach that node (default: 127.0.0.1:7400+ID)"),
+        "the address at which other nodes will reach that node; it need not resolve yet (default:"
+          + " 127.0.0.1:7400+ID)"),
       Flag("dry-run", isSetting: false, "print the report and stop"),
       Flag("backup-only", isSetting: false, "write the backup, but create no cluster"),
       Flag("yes", isSetting: false, "skip the confirmation; required without a terminal"),

@@ -4,6 +4,8 @@ import KVClient
 import KVCommand
 import KVCommandLine
 import KVFiles
+import KVLoop
+internal import KVNodeContract
 import KVRestore
 import KVServer
 import KVTLS
@@ -16,6 +18,9 @@ struct RecoveredNode: Sendable {
   let directory: String
   private let id: UInt32
   private let address: String
+  /// The address on which the node listens during the restore. It is on loopback if `address` does
+  /// not lead to this machine yet, as with the name of a pod that starts only afterwards.
+  private let localAddress: String
   /// The flags that name the node's certificate files. They are empty without TLS.
   private let certificateFlags: [String]
   private let keepsTokens: Bool
@@ -38,6 +43,17 @@ struct RecoveredNode: Sendable {
         "\(address) is a wildcard address that other nodes can't connect to: specify this node's"
           + " own address with --listen")
     }
+    localAddress = HostPort(parsing: address).flatMap(Self.substitute) ?? address
+  }
+
+  private static func substitute(for address: HostPort) -> String? {
+    do {
+      _ = try Listener.numericAddress(of: address)
+      return nil
+    } catch {
+      let isElsewhere = error.kind == .nameNotFound || error.kind == .addressNotAvailable
+      return isElsewhere ? "127.0.0.1:\(address.port)" : nil
+    }
   }
 
   /// Ignores the environment, whose peers would describe the old cluster.
@@ -50,14 +66,22 @@ struct RecoveredNode: Sendable {
     ["--id", "\(id)", "--listen", address, "--data-dir", directory] + certificateFlags
   }
 
+  /// The flags of the node during the restore. The cluster map gets `address` in either case.
+  private var localFlags: [String] {
+    ["--id", "\(id)", "--listen", localAddress, "--peers", "\(id)=\(address)"]
+      + ["--data-dir", directory] + certificateFlags
+  }
+
   /// Throws if the node could not start, so that a long recovery does not fail at its end.
   func check() throws {
     guard !DataDirectory.isForeign(directory), !Files.exists(directory + "/identity") else {
       throw StorageError.foreign("\(directory) is not empty: \(DirectoryAdvice.notEmpty)")
     }
-    var configuration = try Self.configuration(flags)
+    var configuration = try Self.configuration(localFlags)
     try configuration.loadCertificates(log: Console.err)
     try Server.checkStart(configuration, log: Console.err)
+    guard localAddress != address else { return }
+    Console.err("\(address) does not lead to this machine yet, so the restore uses \(localAddress)")
   }
 
   /// Throws if the node would serve data without the authentication that protected it.
@@ -74,7 +98,10 @@ struct RecoveredNode: Sendable {
     let shape = ["--partitions", "\(map.partitions)", "--replication", "\(map.replication)"]
     func line(_ words: [String]) -> String { words.map(Settings.quoted).joined(separator: " ") }
     let start = line(["kvnode"] + flags)
-    var configuration = try Self.configuration(flags + shape)
+    var configuration = try Self.configuration(localFlags)
+    // As a flag, a replication factor above the number of `--peers` would be refused.
+    configuration.node.partitions = map.partitions
+    configuration.node.replication = Int(map.replication)
     // A node's certificate has the admin role, even if no user has valid credentials.
     var kvctl = ["kvctl", "--endpoints", address]
     if let files = configuration.tlsFiles, let certificate = files.certificate, let key = files.key
@@ -112,6 +139,10 @@ struct RecoveredNode: Sendable {
   private func run(
     _ configuration: ServerConfiguration, restoring backup: String, _ access: AccessTable
   ) throws -> [String] {
+    // The certificate must be valid for the node's own host, and need not include loopback.
+    let host = HostPort(parsing: address)?.host ?? ""
+    let isAddress = host.contains(":") || host.allSatisfy { $0.isNumber || $0 == "." }
+    let tls = try configuration.tlsFiles.map { try TLSContext($0, serverHost: (host, isAddress)) }
     let users = Locked<[String]>([])
     let failure = Locked<String?>(nil)
     let (restored, stopped) = (DispatchSemaphore(value: 0), DispatchSemaphore(value: 0))
@@ -125,7 +156,7 @@ struct RecoveredNode: Sendable {
     }
     Task.detached {
       do {
-        let report = try await load(backup, access, tls: configuration.tls)
+        let report = try await load(backup, access, at: "\(id)=\(localAddress)", tls: tls)
         users.withLock { $0 = report.sentences }
       } catch {
         failure.withLock { $0 = $0 ?? "\(error)" }
@@ -139,8 +170,8 @@ struct RecoveredNode: Sendable {
     return users.withLock { $0 }
   }
 
-  private func load(_ backup: String, _ access: AccessTable, tls: TLSContext?) async throws
-    -> RestoredUsers
+  private func load(_ backup: String, _ access: AccessTable, at address: String, tls: TLSContext?)
+    async throws -> RestoredUsers
   {
     let client = try Client(endpoints: [address], security: .init(tls: tls, token: nil))
     let restorer = Restorer(

@@ -21,6 +21,7 @@ import Testing
     case .lostData: try lostData()
     case .unmountedLog: try HostTests().unmountedLog()
     case .lostDisk: try lostDisk()
+    case .lostMajority: try RecoverCommandTests().lostMajority()
     case .joins: try joins()
     case .replaced: try replaced()
     case .rolledBack: try DirectoryCopies().rolledBack()

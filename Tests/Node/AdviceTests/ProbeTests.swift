@@ -54,6 +54,35 @@ import Testing
     try expect("/livez", of: 1, 200, "live\n")
   }
 
+  @Test func aRefillingDiskHoldsBackTheStopOfAnotherNode() throws {
+    for id in 1...3 { try start(id) }
+    try nodes.awaitReady()
+    #expect(try nodes.ask("keyspace", "create", "carts", "--mode", "ap").code == 0)
+    // At the lowest rate, the copy outlasts the checks.
+    let (file, value) = (nodes.folder + "/carts.jsonl", String(repeating: "v", count: 100_000))
+    try (0..<400).map { #"{"key":"\#($0)","value":"\#(value)"}"# }.joined(separator: "\n")
+      .write(toFile: file, atomically: false, encoding: .utf8)
+    try #require(try nodes.ask("import", file, "--keyspace", "carts").code == 0)
+    try #require(try nodes.ask("moves", "limit", "--rate", "1MiB").code == 0)
+    #expect(try nodes.ask("moves", "pause").code == 0)
+    try nodes.stop(3)
+    #expect(try nodes.ask("members", "replace", "3").code == 0)
+    nodes.extraFlags = ["--http", http.address(3)]
+    try nodes.start(3, in: nodes.folder + "/new", joining: 1)
+    try expect("/readyz", of: 3, 503, "not ready\nrefilling: ")
+    for id in 1...2 { try expect("/readyz", of: id, 200, "ready\n") }
+    let unsafeStop = try nodes.ask("health", "--safe-to-stop", "2")
+    #expect(unsafeStop.code == 5 && unsafeStop.text.contains("partition"), "\(unsafeStop.text)")
+    #expect(try nodes.ask("health", "--safe-to-stop", "3", "--wait", "60s").code == 0)
+    #expect(try nodes.ask("health", "--safe-to-stop", "4").code == 3)
+
+    #expect(try nodes.ask("moves", "limit", "--rate", "1GiB").code == 0)
+    try expect("/readyz", of: 3, 200, "ready\n")
+    #expect(try nodes.ask("health", "--safe-to-stop", "2", "--wait", "60s").code == 0)
+    try nodes.stop(2)
+    for key in ["a", "b", "c", "d"] { try nodes.put(key) }
+  }
+
   @Test func aNodeThatIsStillStartingIsLiveButNotReady() throws {
     let contact = try nodes.run(1, of: 1...1)
     try nodes.awaitText("listening on", of: 1)

@@ -96,6 +96,35 @@ import Testing
     #expect(!files.fileExists(atPath: nodes.folder + "/second"))
   }
 
+  /// Follows `DirectoryAdvice.lostMajority`.
+  func lostMajority() throws {
+    let nodes = try RealNodes()
+    try nodes.startAll()
+    try nodes.put("a")
+    for id in 2...3 { try nodes.stop(id) }
+    let refusal = try nodes.refusal(of: 3, in: nodes.folder + "/empty")
+    #expect(refusal.contains("kvnode recover"), "\(refusal)")
+    let join = try nodes.refusal(of: 2, in: nodes.folder + "/joining", joining: 1)
+    #expect(join.contains("\(DirectoryAdvice.lostMajority)"), "\(join)")
+    let commands = ["status", "health", "members", "moves", "members replace 3", "plan replace 3"]
+    for command in commands {
+      try nodes.wait("the advice of 'kvctl \(command)'") {
+        let text = try ask(nodes, command).text.split(whereSeparator: \.isWhitespace)
+          .joined(separator: " ")
+        return text.contains("\(DirectoryAdvice.lostMajority)") && !text.contains("members replace")
+      }
+    }
+    // With the disks of a majority, the disk can be replaced after all.
+    try nodes.start(2)
+    try nodes.expect(["a"])
+    #expect(try ask(nodes, "status").text.contains("replace"))
+    try nodes.stopAll()
+    let result = try recover(nodes, from: [nodes.directory(1)], "--yes")
+    try #require(result.code == 0, "\(result.text)")
+    try startRecoveredNode(nodes)
+    #expect(try succeed(nodes, "get a").contains("v-a"))
+  }
+
   private func version(in json: String) throws -> Substring {
     try #require(json.firstMatch(of: /"version":"?\d+/)).output
   }

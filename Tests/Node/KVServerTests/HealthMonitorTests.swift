@@ -43,6 +43,18 @@ import Testing
     #expect(codes(after: .seconds(600)) == [[], ["shutting_down"]])
   }
 
+  @Test func aStartedNodeWaitsForItsReplicasButAReadyOneToleratesBriefLag() {
+    func codes(lagging: Int, at time: TimeAmount) -> [[String]] {
+      monitor.record(.init(canServe: true, laggingVoters: lagging), now: .zero + time)
+      return self.codes(after: time)
+    }
+    monitor.record(.init(), now: .zero)
+    #expect(codes(lagging: 1, at: .zero) == [[], ["catching_up"]])
+    #expect(codes(lagging: 0, at: .zero) == [[], []])
+    #expect(codes(lagging: 1, at: .seconds(9)) == [[], []])
+    #expect(codes(lagging: 1, at: ServerLimits.lagUntilNotReady) == [[], ["catching_up"]])
+  }
+
   @Test func aLeavingNodeIsNotReady() {
     monitor.record(.init(canServe: true, memberState: .leaving), now: .zero)
     #expect(codes(after: .zero) == [[], ["leaving"]])

@@ -74,6 +74,57 @@ import Testing
         "n4 has too little free space"))
   }
 
+  private func stop(
+    _ node: UInt32, _ status: ClusterStatus, earlier: ClusterStatus? = nil, unfit: [NodeID] = []
+  ) -> StopSafety {
+    StopSafety(NodeID(node), status, earlier: earlier ?? status, unfit: unfit)
+  }
+
+  @Test func aStopIsSafeOnlyIfTheOtherReplicasFormAQuorum() {
+    #expect(stop(2, status(map())).isSafe)
+    #expect(stop(2, status(map(), down: 2)).isSafe)
+    #expect(stop(2, status(map(), down: 3)).isWorthWaiting)
+    #expect(!stop(2, status(map([.drainMember(NodeID(3))]))).isSafe)
+    #expect(!stop(2, status(map()), unfit: [NodeID(3)]).isSafe)
+    let refilling = status(map([.replaceMember(NodeID(3), directoryID: 3)]))
+    #expect(stop(3, refilling).isSafe)
+    #expect(
+      stop(2, refilling).summary.hasPrefix(
+        "n2 is not safe to stop: the meta group and partitions 0, 1, 2, 3 would have no quorum."
+          + " Lost disk that is not refilled yet: n3."))
+    var alone = status(map(), down: 3)
+    alone.rows[0].report = nil
+    #expect(!stop(2, alone).isSafe && !stop(2, alone).isWorthWaiting)
+  }
+
+  @Test func aReplicaCountsOnceItHasTheEntriesOfTheEarlierPoll() {
+    var ahead = status(map())
+    ahead.rows[0].report?.groups[2].commit = LogIndex(7)
+    ahead.rows[1].report?.groups[2].commit = LogIndex(7)
+    #expect(stop(2, ahead).json()["partitions"] == .array([.unsigned(1)]))
+    #expect(stop(3, ahead).isSafe)
+    #expect(stop(2, ahead, earlier: status(map())).isSafe)
+  }
+
+  @Test(arguments: [MoveStage.copying, .joint, .ready])
+  func aStopNeedsBothSidesOfAJointQuorum(_ stage: MoveStage) {
+    var map = map([.addMember(Self.member(4)), .registerMember(Self.member(4))])
+    let voters = [1, 2, 4].map { ReplicaID(node: NodeID($0)) }
+    map.replicaSets[1].move = ReplicaMove(number: 1, voters: voters, learners: [])
+    map.replicaSets[1].move?.stage = stage
+    #expect(stop(2, status(map, down: 4)).isSafe == !stage.isJoint)
+  }
+
+  @Test(arguments: [1, 2] as [UInt32])
+  func fewerThanThreeReplicasNeverAllowAStop(_ count: UInt32) {
+    let set = ReplicaSet(epoch: Epoch(1), voters: (1...count).map { ReplicaID(node: NodeID($0)) })
+    let map = ClusterMap(
+      forming: 9, members: (1...count).map(Self.member),
+      replicaSets: Array(repeating: set, count: 5), defaultMode: .cp)
+    let safety = stop(1, status(map))
+    #expect(!safety.isSafe && safety.isFinal && !safety.isWorthWaiting)
+  }
+
   @Test func whatWouldCostAMajorityOrAReplicaIsObjectedTo() {
     let replaced = map([.replaceMember(NodeID(3), directoryID: 3)])
     #expect(PlanListing(status(map(), down: 3), after: replaced).objection == nil)

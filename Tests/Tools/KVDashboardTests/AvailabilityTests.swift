@@ -44,7 +44,8 @@ import Testing
     expectVerdict(
       scenario, "unavailable",
       "No response from n1, n2. No leader for 1 of 1 partitions. The cp keyspaces read at level"
-        + " stale but cannot write. The ap keyspaces read and write at level one.")
+        + " stale but cannot write. The ap keyspaces read and write at level one. If a majority of"
+        + " the disks is permanently lost, use 'kvnode recover'.")
   }
 
   @Test func cpNeedsBothALeaderAndAMajority() {

@@ -30,6 +30,8 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
   case unmountedLog
   /// The cluster has a different data directory registered for this node.
   case lostDisk
+  /// A group has no majority, and the disks of its unreachable replicas may be lost.
+  case lostMajority
   /// The node, or its current disk, is new to an existing cluster, so it must start with `--join`.
   case joins
   /// The directory was declared lost. The node may already have a replacement directory.
@@ -82,17 +84,21 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
       "keep the data directory; the other nodes continue without this node as long as they are a "
         + "majority. Never start the node on an older copy of the directory. A disk image is safe "
         + "to use if it was taken after the node last stopped. To restore full replication, "
-        + "\(Self.replace)"
+        + "\(Self.replaceOrRecover)"
     case .unmountedLog:
       "if 'log' is a mount point or a link to another disk, mount that disk or correct the link, "
         + "and start the node again"
     case .lostDisk:
       "start the node with its previous --data-dir. If that disk is permanently lost, "
-        + "\(Self.replace)"
+        + "\(Self.replaceOrRecover)"
+    case .lostMajority:
+      "Start the unreachable nodes with their data directories. If a majority of a group's disks "
+        + "is permanently lost, the disks cannot be replaced: stop all nodes, and build a new "
+        + "cluster from the remaining directories with 'kvnode recover', or restore a backup"
     case .rolledBack:
       "run only one process for this node, with its most recent --data-dir (after a restore of "
         + "the whole cluster, the restored one). If that directory is lost or is also rejected, "
-        + "\(Self.replace)"
+        + "\(Self.replaceOrRecover)"
     case .setAside:
       "The data directory is kept on disk. It may hold the only copy of writes made at "
         + "consistency level 'one'. To recover them, print them with "
@@ -131,6 +137,11 @@ package enum DirectoryAdvice: CaseIterable, Sendable, CustomStringConvertible {
   private static var startFresh: String {
     "move the directory away and start again. Keep the old directory until you have verified that "
       + "no data is missing, and put it back if the cluster rejects the node"
+  }
+
+  /// A node that gives this advice cannot tell how many other disks are lost.
+  private static var replaceOrRecover: String {
+    "\(replace). If a majority of the disks is lost, use 'kvnode recover' instead"
   }
 
   private static var replace: String {

@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVCommand
 internal import KVLog
 internal import KVNodeContract
 internal import KVRaft
@@ -18,6 +19,25 @@ struct RaftReplica: Sendable {
   var identity: ReplicaIdentity { ReplicaIdentity(group: raft.group, id: raft.id) }
   var isLeader: Bool { raft.role == .leader }
   var appliedIndex: LogIndex { applying.index }
+
+  /// Whether `map` lists this replica as a voter, and it has yet to catch up with its group. That
+  /// does not apply while the group cannot elect a leader, because nothing could end the lag.
+  func isLagging(in map: ClusterMap, _ peers: borrowing PeerTable, now: Instant) -> Bool {
+    let age = raft.age(now: now)
+    if let age, age <= CPLimits.voterLag { return false }
+    guard let voters = map.replicaSet(of: group)?.voters, voters.contains(raft.id) else {
+      return false
+    }
+    if raft.leader != nil { return true }
+    // A replica that has just started may not have heard from its leader yet.
+    guard age == nil else { return false }
+    var reachable = 0
+    for voter in map.members.live(of: voters)
+    where voter == raft.id || peers.connection(to: voter.node) != nil {
+      reachable += 1
+    }
+    return reachable * 2 > voters.count
+  }
 
   /// Adds the core's writes to the log batch. The core requests writes only when it is flushed.
   mutating func flush(in turn: inout CPTurn) {

@@ -9,6 +9,9 @@ struct StartupMonitor: Sendable {
   /// Delay before the reason is logged. Nodes that start together connect within this time, so
   /// shorter waits are not logged.
   private static let logDelay = TimeAmount.seconds(1)
+  /// The remedy for a lost majority is logged only after this time, which outlasts a restart.
+  private static let adviceDelay = TimeAmount.seconds(30)
+  private static let noMajority = "waiting for a majority of the nodes to become reachable"
 
   /// The reason why the node cannot serve, or empty if there is none.
   private(set) var text = ""
@@ -16,6 +19,7 @@ struct StartupMonitor: Sendable {
   private(set) var isStale = true
   private var logged = ""
   private var logAt: Instant?
+  private var adviseAt: Instant?
   private var problems = PeerProblems()
 
   mutating func mayHaveChanged() { isStale = true }
@@ -30,6 +34,11 @@ struct StartupMonitor: Sendable {
       isAdmitted: isAdmitted, isBootstrapped: isBootstrapped, unreachable: unreachable,
       others: others)
     guard new != text else { return false }
+    if !new.hasPrefix(Self.noMajority) {
+      adviseAt = nil
+    } else if !text.hasPrefix(Self.noMajority) {
+      adviseAt = now + Self.adviceDelay
+    }
     text = new
     if logAt == nil { logAt = now + Self.logDelay }
     return true
@@ -46,7 +55,7 @@ struct StartupMonitor: Sendable {
     } else if !isBootstrapped {
       reason = "waiting for a majority of the nodes to bootstrap the cluster"
     } else if unreachable.count * 2 >= others + 1 {
-      reason = "waiting for a majority of the nodes to become reachable"
+      reason = Self.noMajority
     } else {
       return ""
     }
@@ -66,6 +75,11 @@ struct StartupMonitor: Sendable {
   mutating func clear(_ node: NodeID) { problems.clear(node) }
 
   mutating func tick(now: Instant, _ outputs: inout NodeOutputs) {
+    if let due = adviseAt, now >= due {
+      adviseAt = nil
+      let warning = "no majority for \(Self.adviceDelay). \(DirectoryAdvice.lostMajority)"
+      outputs.events.append(.note(.warning, warning))
+    }
     guard let due = logAt, now >= due else { return }
     logAt = nil
     guard text != logged else { return }

@@ -1,5 +1,6 @@
 package import KVBase
 package import KVCommand
+internal import KVMoves
 package import KVWire
 
 /// The cluster map together with every member's status report. This is the output of `kvctl status`
@@ -77,6 +78,17 @@ package struct ClusterStatus: Sendable {
     return found
   }
 
+  /// Describes the groups that have neither a leader nor a majority of responding replicas, with
+  /// the remedy. It replaces any advice to change the members, which needs these majorities.
+  package var lostMajority: String? {
+    let groups = view.map.redundancy(without: unresponsive, known: fixedVoters)
+    let count = zip(groups, leaders).count { $0.failuresSurvived < 0 && $1 == nil }
+    guard count > 0 else { return nil }
+    return "\(count) of \(groups.count) groups have no majority"
+      + (unresponsive.isEmpty ? "" : " without \(unresponsive.listed)")
+      + ". \(DirectoryAdvice.lostMajority)"
+  }
+
   /// The size of one replica of `group`, in bytes. Uses the smallest nonzero size that a voter
   /// reports, because the files of the other voters may still contain overwritten values.
   func bytes(of group: GroupID) -> UInt64 {
@@ -86,7 +98,7 @@ package struct ClusterStatus: Sendable {
   }
 
   /// The highest commit index that any node reports, indexed by group ID.
-  private var commits: [LogIndex] {
+  var commits: [LogIndex] {
     var found = [LogIndex](repeating: .zero, count: view.leaders.count)
     for row in rows {
       for group in row.report?.groups ?? [] where Int(group.group.rawValue) < found.count {
@@ -121,21 +133,19 @@ package struct ClusterStatus: Sendable {
     } ?? ""
   }
 
-  /// Explains why the cluster refuses `node`, or returns `nil` if none of the other nodes'
-  /// `reports` shows a refusal. A node is refused if it has the wrong data directory, so simply
-  /// restarting it would not help.
-  package static func refusal(of node: NodeID, _ reports: [NodeReport]) -> String? {
-    let refusing = reports.first { report in
+  /// Explains why the cluster refuses the node, or returns `nil` if no node reports a refusal.
+  /// A node is refused if it has the wrong data directory, so simply restarting it would not help.
+  package func refusal(of row: Row) -> String? {
+    guard row.report == nil else { return nil }
+    let node = row.node.node
+    let refusing = rows.compactMap(\.report).first { report in
       report.peers.contains { $0.node == node && $0.link == .refused }
     }
     return refusing.map {
       "wrong data directory: \(node) was refused by \($0.node) because the cluster has a different "
-        + "data directory registered for \(node); \(DirectoryAdvice.lostDisk)"
+        + "data directory registered for \(node)"
+        + (lostMajority == nil ? "; \(DirectoryAdvice.lostDisk)" : "")
     }
-  }
-
-  private func refusal(of row: Row) -> String? {
-    row.report == nil ? Self.refusal(of: row.node.node, rows.compactMap(\.report)) : nil
   }
 
   private func state(_ row: Row) -> String {
@@ -203,6 +213,7 @@ package struct ClusterStatus: Sendable {
         lines += TextLayout.wrapped(problem, width: width)
       }
     }
+    if let lostMajority { lines += TextLayout.wrapped(lostMajority + ".", width: width) }
     return table.text() + lines.joined(separator: "\n") + "\n"
   }
 
@@ -267,6 +278,7 @@ package struct ClusterStatus: Sendable {
       "partitions": .integer(Int64(view.map.partitions)),
       "replication": .integer(Int64(replication)),
       "groups_without_leader": .integer(Int64(leaders.count { $0 == nil })),
+      "advice": lostMajority.map { .text($0) } ?? .null,
       "nodes": .array(nodes), "stuck_sagas": .integer(Int64(stuckSagas)),
     ])
   }

@@ -80,9 +80,13 @@ package struct PlanListing: ClusterListing {
   package var objection: String? {
     if let lost = Self.lostMajorities(redundancy, down: down) {
       let withAllNodesUp = map.redundancy(without: [], known: status.fixedVoters)
-      guard withAllNodesUp.contains(where: { $0.failuresSurvived < 0 }) else { return lost }
+      let advice = status.lostMajority == nil ? "" : ". \(DirectoryAdvice.lostMajority)"
+      guard withAllNodesUp.contains(where: { $0.failuresSurvived < 0 }) else {
+        return lost + advice
+      }
       return "\(lost). A group that needs a lost disk for its majority never recovers, even if "
         + "another copy survives. Its cp data stays unavailable, and its move never finishes"
+        + advice
     }
     let before = MoveForecast(status.view.map).baseline
     guard forecast.copies < before.copies else {
@@ -116,7 +120,8 @@ package struct PlanListing: ClusterListing {
   /// Returns advice for the operator about each of the unresponsive `nodes` that a replica move is
   /// waiting for.
   package func blockedMoveAdvice(for nodes: [NodeID]) -> [String] {
-    nodes.compactMap { node in
+    if let lost = status.lostMajority { return [lost + "."] }
+    return nodes.compactMap { node in
       let count = moves.count { $0.needs.contains(node) }
       guard count > 0, let member = map.member(node) else { return nil }
       let id = node.rawValue

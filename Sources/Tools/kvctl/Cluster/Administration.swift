@@ -27,7 +27,10 @@ struct Administration {
 
   /// Parses the positional argument at `index` as a node ID, such as `3` or `n3`.
   func node(at index: Int = 0) throws(UsageError) -> NodeID {
-    let text = context.positional(index) ?? ""
+    try Self.node(context.positional(index) ?? "")
+  }
+
+  static func node(_ text: String) throws(UsageError) -> NodeID {
     guard let id = UInt16(text.hasPrefix("n") ? String(text.dropFirst()) : text), id > 0 else {
       throw UsageError("invalid node ID '\(text)': expected a number from 1 to 65535, such as 3")
     }

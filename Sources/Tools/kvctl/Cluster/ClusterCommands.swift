@@ -113,17 +113,29 @@ enum ClusterCommands {
     examples: [
       ("kvctl health", "exit with 0 if all nodes are ready"),
       ("kvctl health --wait 30s", "wait up to 30 s for all nodes"),
+      ("kvctl health --safe-to-stop 2 --wait 1h", "wait until node 2 can be stopped"),
     ],
     flags: [
-      Flag("wait", value: "TIME", isSetting: false, "poll for up to TIME until all nodes are ready")
+      Flag("wait", value: "TIME", isSetting: false, "poll for up to TIME until the check passes"),
+      Flag(
+        "safe-to-stop", value: "ID", isSetting: false,
+        "check instead whether every group of this node keeps its quorum without it"),
     ],
     notes: [
       "A node is ready if each of its Raft groups has a leader and it is not shutting down.",
       "Exits with 5 if any node is not ready. Alarms are listed below their node, and do not change"
         + " the exit code. Exits with 7 without the role monitor or admin.",
+      "--safe-to-stop exits with 5 and names the groups that would have no quorum, or with 3 if"
+        + " the node is not a member. It counts no replica that is behind or still being copied,"
+        + " and no node that is down, drained, shutting down or out of disk space. A group with"
+        + " one or two replicas needs all of them, so --wait does not wait for it. With -o json,"
+        + " worth_waiting is false if each named group is that small or has no majority already.",
     ]
   ) { context in
     let wait = try context.settings.duration("wait") ?? .zero
+    if let node = context.settings.text("safe-to-stop") {
+      return try await SafeToStop.run(context, try Administration.node(node), wait: wait)
+    }
     let clock = ContinuousClock()
     let end = clock.now + wait
     var output = ""
@@ -153,6 +165,8 @@ enum ClusterCommands {
     var alarms: [Alarm] = []
     var hasReport = false
     var denial: Failure?
+    /// The remedy for a lost majority, on each node that does not respond.
+    var advice: String?
   }
 
   private static func states(_ context: Context) async -> [State] {
@@ -196,26 +210,14 @@ enum ClusterCommands {
           alarms: report.alarms, hasReport: true))
     }
     guard !silent.isEmpty, silent.count < found.count else { return found }
-    let reports = await reports(of: view.map.members.map(\.node), but: silent.map(\.node), context)
+    let status = ClusterStatus(
+      view: view, rows: await ClusterStatus.rows(view, context.client, options))
     for (at, node) in silent {
-      found[at].text = ClusterStatus.refusal(of: node, reports) ?? found[at].text
+      let row = status.rows.first { $0.node.node == node }
+      found[at].text = row.flatMap { status.refusal(of: $0) } ?? found[at].text
+      found[at].advice = status.lostMajority
     }
     return found
-  }
-
-  /// Returns the status reports of `nodes`, skipping the unresponsive nodes in `silent`. The
-  /// reports show whether the cluster has refused one of the unresponsive nodes.
-  private static func reports(
-    of nodes: [NodeID], but silent: [NodeID], _ context: Context
-  ) async -> [NodeReport] {
-    guard let options = try? statusOptions(context) else { return [] }
-    var reports: [NodeReport] = []
-    for node in nodes where !silent.contains(node) {
-      if case .status(let report) = await context.client.perform(.status(node), options) {
-        reports.append(report)
-      }
-    }
-    return reports
   }
 
   private static func show(_ states: [State], _ context: Context) {
@@ -224,6 +226,7 @@ enum ClusterCommands {
         let json = JSON.object([
           "node": .text(state.name), "ready": .bool(state.isReady), "detail": .text(state.text),
           "alarms": .array(state.alarms.map { .object($0.jsonMembers) }),
+          "advice": state.advice.map { .text($0) } ?? .null,
         ])
         Console.out(json.line + "\n")
       } else {
@@ -232,6 +235,9 @@ enum ClusterCommands {
           show("ALARM    ", "\(state.name): \(alarm.kind.name): \(alarm.message)")
         }
       }
+    }
+    if context.form != .json, let advice = states.compactMap(\.advice).first {
+      show("ADVICE   ", advice)
     }
   }
 

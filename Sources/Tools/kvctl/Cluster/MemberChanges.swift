@@ -161,7 +161,7 @@ enum MemberChanges {
     throw KVError(
       .rejected, .unavailable,
       "cannot change the membership: the meta group has no majority (unreachable nodes:"
-        + " \(status.unresponsive.listed)); start enough nodes to restore the majority")
+        + " \(status.unresponsive.listed)). \(DirectoryAdvice.lostMajority)")
   }
 
   private static func objectionIfRunning(_ node: NodeID, _ status: ClusterStatus) -> String? {

@@ -34,12 +34,13 @@ enum MembersCommand {
     if context.form == .json {
       for member in members { Console.out(member.json.line + "\n") }
     } else {
-      Console.out(text(members, status.view.map, width: Console.outputWidth))
+      Console.out(text(members, status, width: Console.outputWidth))
     }
     return .ok
   }
 
-  private static func text(_ members: [Row], _ map: ClusterMap, width: Int) -> String {
+  private static func text(_ members: [Row], _ status: ClusterStatus, width: Int) -> String {
+    let map = status.view.map
     var table = Table([
       .left("ID"), .elastic("ADDRESS"), .elastic("ZONE"), .left("STATE"), .right("SINCE"),
       .right("LOAD"), .right("CLOCK"), .right("PING"), .elastic("VERSION"),
@@ -55,6 +56,7 @@ enum MembersCommand {
           ? "States as seen by \(first)."
           : "States as seen by \(first). The state of \(first) itself is as seen by \(second).")
     }
+    if let lost = status.lostMajority { lines.append(lost + ".") }
     if !MovePlan.isSettled(map) {
       lines.append("Replica moves are in progress or queued; see 'kvctl moves'.")
     }

@@ -142,6 +142,43 @@ import Testing
     #expect(cluster.nodes[0].notes == [text, "no longer waiting for other nodes"])
   }
 
+  @Test func aLastingLossOfTheMajorityLogsTheRemedyOnce() throws {
+    let cluster = try TestCluster(partitions: 1)
+    try cluster.run(milliseconds: 1_000)
+    for at in 1...2 { try cluster.setDown(at) }
+    for count in [0, 1, 1] {
+      try cluster.run(milliseconds: 20_000)
+      #expect(cluster.nodes[0].warnings.count { $0.contains("kvnode recover") } == count)
+    }
+  }
+
+  @Test func aVoterLagsOnlyWhileItCouldCatchUp() throws {
+    let cluster = try TestCluster(partitions: 1)
+    func lagging() -> [Int] {
+      cluster.nodes.map { $0.core.laggingVoters(now: cluster.now.instant) }
+    }
+    try cluster.run(milliseconds: 1_000)
+    #expect(lagging() == [0, 0, 0])
+    let leader = try #require(cluster.leader(of: "a"))
+    let (slow, other) = ((leader + 1) % 3, (leader + 2) % 3)
+    try cluster.setDown(slow)
+    try cluster.run(milliseconds: 1_000)
+    _ = try cluster.ask(leader, cluster.put("a", "1"), timeout: 200)
+    try cluster.restart(slow)
+    cluster.nodes[slow].holdsApplies = true
+    try cluster.run(milliseconds: 1_000)
+    #expect(lagging()[slow] > 0 && lagging()[leader] == 0)
+    try cluster.restart(slow)
+    try cluster.run(milliseconds: 1_000)
+    #expect(lagging() == [0, 0, 0])
+    for at in [slow, other] { try cluster.setDown(at) }
+    try cluster.run(milliseconds: 7_000)
+    #expect(lagging()[leader] == 0)
+    try cluster.restart(leader)
+    try cluster.run(milliseconds: 2_000)
+    #expect(lagging()[leader] == 0)
+  }
+
   @Test func nodesThatStartTogetherLogNoWait() throws {
     let cluster = try TestCluster()
     try cluster.run(milliseconds: 3_000)

@@ -1,0 +1,125 @@
+package import KVBase
+internal import KVCommand
+internal import KVMoves
+internal import KVWire
+
+/// The output of `kvctl health --safe-to-stop`: the groups that have no quorum without a node.
+///
+/// The cluster map decides which replicas count, so a refilling disk or an incomplete ap replica
+/// does not, and a moving group needs a quorum on both sides. The reports decide which of those
+/// replicas have caught up.
+package struct StopSafety: ClusterListing {
+  /// The maximum number of partitions that the text names. The JSON has all of them.
+  private static let namedPartitions = 32
+
+  private let node: NodeID
+  private var groups: [GroupID] = []
+  private var reasons: [String] = []
+  /// Whether one of the groups has a majority now, and may later keep it without the node.
+  package private(set) var isWorthWaiting = false
+  /// Whether every one of the groups has too few replicas to ever spare one.
+  package private(set) var isFinal = false
+
+  package var isSafe: Bool { groups.isEmpty && reasons.isEmpty }
+
+  /// The result if the cluster's status is unknown.
+  package init(_ node: NodeID, problem: String) {
+    self.node = node
+    reasons = [problem]
+  }
+
+  /// - Parameters:
+  ///   - earlier: A replica has caught up if it has the entries that were committed in this status.
+  ///     Under load, simultaneous reports differ even between healthy replicas.
+  ///   - unfit: The nodes that respond, but are shutting down or have a full disk.
+  package init(_ node: NodeID, _ status: ClusterStatus, earlier: ClusterStatus, unfit: [NodeID]) {
+    self.node = node
+    let map = status.view.map
+    let peers = status.rows.flatMap { $0.report?.peers ?? [] }.filter { $0.link == .connected }
+    let stopped = status.unresponsive.filter { silent in !peers.contains { $0.node == silent } }
+    guard !stopped.contains(node) else { return }
+    let drained = map.members.filter { $0.state == .drained }.map(\.node)
+    let absent = status.unresponsive + drained + unfit
+    // The voters that a leader reports are not those of the partition's ap quorums.
+    let known = map.hasHadAPKeyspace ? [:] : status.fixedVoters
+    let present = map.redundancy(without: stopped, known: known)
+    let (isSettled, lagging) = (MovePlan.isSettled(map), Self.lagging(status, earlier: earlier))
+    var remaining: [[NodeID]: [Redundancy]] = [:]
+    var (behind, refilling, small) = (Set<NodeID>(), Set<NodeID>(), 0)
+    for (at, set) in map.replicaSets.enumerated() {
+      let replicas = set.voters + set.incoming + (set.move?.leaving ?? [])
+      let live = map.members.live(of: replicas)
+      guard live.contains(where: { $0.node == node }) else { continue }
+      let missing = absent + lagging[at] + [node]
+      let after = remaining[missing] ?? map.redundancy(without: missing, known: known)
+      remaining[missing] = after
+      guard after[at].failuresSurvived < 0 else { continue }
+      groups.append(GroupID(UInt32(at)))
+      behind.formUnion(lagging[at])
+      refilling.formUnion(replicas.filter { !live.contains($0) }.map(\.node))
+      if isSettled, set.voters.count < 3 {
+        small += 1
+      } else if present[at].failuresSurvived >= 0 {
+        isWorthWaiting = true
+      }
+    }
+    guard !groups.isEmpty else { return }
+    isFinal = small == groups.count
+    let causes = [
+      ("Not responding", status.unresponsive), ("Drained", drained),
+      ("Shutting down or out of disk space", unfit), ("Behind or without a leader", Array(behind)),
+      ("Lost disk that is not refilled yet", Array(refilling)),
+    ]
+    for (cause, nodes) in causes {
+      let others = nodes.filter { $0 != node }.sorted()
+      if !others.isEmpty { reasons.append("\(cause): \(others.listed)") }
+    }
+    if small > 0 { reasons.append("A group with one or two replicas needs all of them") }
+    if !isSettled { reasons.append("Replica moves are unfinished; see 'kvctl moves'") }
+  }
+
+  /// Returns, for each group, the responding nodes whose replica is missing or behind.
+  private static func lagging(_ status: ClusterStatus, earlier: ClusterStatus) -> [[NodeID]] {
+    let commits = earlier.commits
+    let reports = status.rows.compactMap(\.report).map { report in
+      (report.node, Dictionary(report.groups.map { (Int($0.group.rawValue), $0) }) { $1 })
+    }
+    return zip(status.view.map.replicaSets.enumerated(), status.leaders).map { entry, leader in
+      let (at, set) = entry
+      // A leader promotes a new replica only after it has caught up.
+      let voters = reports.first { $0.0 == leader }?.1[at]?.voters ?? []
+      let counted = voters.isEmpty ? set.voters + set.incoming : voters
+      return reports.filter { node, groups in
+        guard counted.contains(where: { $0.node == node }) else { return false }
+        guard let replica = groups[at], replica.leader.rawValue != 0 else { return true }
+        return at < commits.count && replica.commit < commits[at]
+      }.map(\.0)
+    }
+  }
+
+  package var summary: String {
+    guard !isSafe else { return "\(node) is safe to stop." }
+    let partitions = groups.filter { $0 != .meta }.map(\.label)
+    var names = groups.contains(.meta) ? ["the meta group"] : []
+    if !partitions.isEmpty {
+      let more = partitions.count - Self.namedPartitions
+      names.append(
+        (partitions.count == 1 ? "partition " : "partitions ")
+          + partitions.prefix(Self.namedPartitions).joined(separator: ", ")
+          + (more > 0 ? " and \(more) more" : ""))
+    }
+    let loss = names.isEmpty ? "" : ": \(names.joined(separator: " and ")) would have no quorum"
+    return (["\(node) is not safe to stop\(loss)"] + reasons).joined(separator: ". ") + "."
+  }
+
+  package func text(width: Int) -> String { TextLayout.sentences([summary], width: width) }
+
+  package func json() -> JSON {
+    .object([
+      "node": .text("\(node)"), "safe": .bool(isSafe), "worth_waiting": .bool(isWorthWaiting),
+      "meta": .bool(groups.contains(.meta)),
+      "partitions": .array(groups.filter { $0 != .meta }.map(\.partitionJSON)),
+      "detail": .text(summary),
+    ])
+  }
+}

@@ -1,0 +1,63 @@
+internal import KVBase
+internal import KVClient
+internal import KVClientCore
+internal import KVCommand
+internal import KVCommandLine
+internal import KVWire
+
+/// `kvctl health --safe-to-stop`.
+struct SafeToStop {
+  /// A replica counts if it is at most this far behind.
+  private static let pollInterval = Duration.seconds(1)
+
+  private let context: Context
+  private let node: NodeID
+  private var previous: ClusterStatus?
+
+  private init(_ context: Context, _ node: NodeID) { (self.context, self.node) = (context, node) }
+
+  static func run(_ context: Context, _ node: NodeID, wait: Duration) async throws -> ExitCode {
+    let end = ContinuousClock.now + wait
+    var check = SafeToStop(context, node)
+    var safety = try await check.poll()
+    var shown = ""
+    // The first poll takes healthy replicas under load for lagging ones, so it never fails alone.
+    while !safety.isSafe {
+      try await Task.sleep(for: pollInterval)
+      safety = try await check.poll()
+      guard !safety.isSafe, !safety.isFinal, ContinuousClock.now < end else { break }
+      if safety.summary != shown {
+        shown = safety.summary
+        Console.err(TextLayout.wrapped("waiting: \(shown)", width: 80).joined(separator: "\n"))
+      }
+    }
+    Administration(context).show(safety)
+    return safety.isSafe ? .ok : .unavailable
+  }
+
+  private mutating func poll() async throws -> StopSafety {
+    let status: ClusterStatus
+    do { status = try await Administration(context).status() } catch let error as KVError {
+      if error.kind == .permissionDenied || error.kind == .invalidArgument { throw error }
+      return StopSafety(node, problem: error.message)
+    }
+    guard status.view.map.member(node) != nil else {
+      throw KVError(.rejected, .notFound, "node \(node.rawValue) is not a member of the cluster")
+    }
+    guard status.rows.contains(where: { $0.report != nil }) else {
+      return StopSafety(node, problem: "No member has responded")
+    }
+    let options = try ClusterCommands.statusOptions(context)
+    var unfit: [NodeID] = []
+    for other in status.rows.compactMap(\.report?.node) where other != node {
+      if case .health(let health) = await context.client.perform(.health(other), options),
+        !health.isShuttingDown, !health.alarms.contains(where: { $0.kind == .diskFull })
+      {
+        continue
+      }
+      unfit.append(other)
+    }
+    defer { previous = status }
+    return StopSafety(node, status, earlier: previous ?? status, unfit: unfit)
+  }
+}

@@ -1,0 +1,133 @@
+"""The runbooks of the Kubernetes page, with the manifests' own command lines.
+
+The pods run in private namespaces, on this machine's /usr. A directory replaces the bucket.
+"""
+
+import json
+import os
+import re
+import shutil
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from System.namespaces import PATH, Hosts, private_network
+from System.pods import MANIFESTS, Kubernetes, check_members, image_in, manual_block
+from System.processes import Nodes, attempt, note, run
+from System.tools import skip_outside_ci, unpacked
+
+pytestmark = [pytest.mark.pypi, pytest.mark.debian("iproute2", "openssl", "procps")]
+
+
+@pytest.fixture
+def cluster(programs):
+    if os.geteuid() != 0:
+        skip_outside_ci("namespaces need root")
+    with Nodes() as scratch, private_network():
+        root = scratch.folder / "root"
+        for name in ("etc", "proc"):
+            (root / name).mkdir(parents=True)
+        for name in ("bin", "lib", "lib64", "sbin"):
+            (root / name).symlink_to(f"usr/{name}")
+        image = image_in(root)
+        image.environment |= {"PATH": f"/programs:{PATH}", "KVNODE_PARTITIONS": "4"}
+        libraries = re.findall(r"=> (/(?!usr/|lib)\S+)/", run("ldd", programs / "kvnode"))
+        image.mounts = {path: Path(path) for path in ("/usr", "/dev", *libraries)}
+        with Hosts(root) as hosts:
+            bucket = hosts.volume("bucket", image.user)
+            image.mounts |= {"/programs": programs, "/bucket": bucket}
+            yield Kubernetes(hosts, image)
+
+
+def start_prometheus(cluster: Kubernetes) -> None:
+    cluster.shell(manual_block("kvstore-scrape"))
+    spec = cluster.objects["statefulset/kvstore"]["spec"]["template"]["spec"]
+    secret = cluster.volume(spec, {"secret": {"secretName": "kvstore-scrape", "defaultMode": 288}})
+    folder = cluster.hosts.volume("prometheus", "0:0")
+    shutil.copytree(secret, folder / "kvstore")
+    text = (MANIFESTS / "prometheus.yml").read_text()
+    (folder / "prometheus.yml").write_text(text)
+    tools = unpacked("prometheus") / "usr/bin"
+    run(tools / "promtool", "check", "config", folder / "prometheus.yml")
+    (folder / "prometheus.yml").write_text(text.replace("15s", "1s"))
+    mounts = cluster.image.mounts | {"/srv": folder, "/tools": tools}
+    cluster.hosts.launch(
+        replace(cluster.image, user="0:0", mounts=mounts),
+        *("/tools/prometheus", "--config.file=/srv/prometheus.yml", "--log.level=warn"),
+        *("--storage.tsdb.path=/srv/data", "--web.listen-address=127.0.0.1:9090"),
+    )
+
+
+def scraped_nodes() -> int:
+    query = ("query", "instant", "--format=json", "http://127.0.0.1:9090", "kv_raft_groups_led")
+    code, output, _ = attempt(unpacked("prometheus") / "usr/bin/promtool", *query)
+    return len(json.loads(output)) if code == 0 else 0
+
+
+@pytest.mark.full
+def test_the_hook_outlasts_a_refill(cluster):
+    cluster.install()
+    cluster.objects["configmap/kvstore"]["data"]["REPLACED"] = "3"
+    cluster.lose_volume("kvstore-3")
+    cluster.kvctl("members", "replace", 3)
+    # Without its pod, the volume cannot refill.
+    cluster.objects["statefulset/kvstore"]["spec"]["replicas"] = 2
+    pod = cluster.pods["kvstore-2"]
+    cluster.delete(pod)
+    # Each call of kvctl prints this once, so the hook has outlasted a failed call.
+    waiting = "waiting: n2 is not safe to stop"
+    log = cluster.hosts.log
+    cluster.until(lambda: pod.is_stopping or log.read_text().count(waiting) > 1, "the hook")
+    assert not pod.is_stopping
+    cluster.kvctl("put", "greeting", "hello")
+    cluster.objects["statefulset/kvstore"]["spec"]["replicas"] = 3
+    cluster.until(lambda: pod.process.poll() is not None, "the end of the hook")
+    assert pod.process.returncode == 0
+    cluster.kvctl("put", "greeting", "hello")
+    cluster.wait_ready()
+
+
+@pytest.mark.unpacked("prometheus")
+def test_runbooks(cluster):
+    cluster.install()
+    cluster.kvctl("put", "greeting", "hello")
+    start_prometheus(cluster)
+
+    note("backing up")
+    manifest = cluster.home / "deploy/kubernetes/backup.yaml"
+    manifest.write_text(manifest.read_text().replace("s3://BUCKET/kvstore", "/bucket"))
+    cluster.shell(f"AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b\n{manual_block('backup.key')}")
+    (backup,) = cluster.image.mounts["/bucket"].iterdir()
+    cluster.kvctl("put", "later", "kept")
+    cluster.until(lambda: scraped_nodes() == 3, "the scrapes")
+
+    note("recovering from the loss of two volumes")
+    functions = f"backup={backup.name} survivor=2\n{manual_block('run_job() {')}"
+    cluster.kvctl("verify")
+    for name in ("kvstore-1", "kvstore-3"):
+        cluster.lose_volume(name)
+    cluster.shell(functions + manual_block("run_job recover") + manual_block("for id in"))
+    assert cluster.kvctl("get", "later") == "kept"
+    cluster.kvctl("health", "--safe-to-stop", 2, "--wait", "60s")
+
+    note("restoring")
+    cluster.shell(functions + manual_block('"verify $backup"') + manual_block('"restore $backup"'))
+    cluster.wait_ready()
+    assert cluster.kvctl("get", "greeting") == "hello"
+    assert cluster.execute("kvstore-1", "kvctl", "get", "later")[0] == 3
+
+
+@pytest.mark.full
+def test_members(cluster):
+    check_members(cluster)
+
+
+@pytest.mark.full
+def test_hooks_end_when_all_pods_are_deleted(cluster):
+    cluster.install()
+    cluster.kvctl("health", "--wait", "60s")
+    cluster.shell("kubectl scale statefulset/kvstore --replicas 0")
+    pods = list(cluster.pods.values())
+    cluster.until(lambda: not cluster.pods, "the end of the pods")
+    assert [pod.process.returncode for pod in pods] == [0, 0, 0]
