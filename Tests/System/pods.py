@@ -247,10 +247,11 @@ class Kubernetes:
                 self.jobs[name] = self.run_pod(name, item["spec"]["template"]["spec"])
 
     def secret(self, name: str, flags: list[str]) -> Any:
-        data = {}
+        data: dict[str, str] = {}
         for flag, _, value in (flag.partition("=") for flag in flags):
             if flag == "--from-literal":
-                data.update([value.split("=", 1)])
+                key, _, text = value.partition("=")
+                data[key] = text
             elif flag == "--from-file":
                 key, _, path = value.rpartition("=")
                 data[key or Path(path).name] = (self.home / path).read_text()

@@ -44,7 +44,8 @@ import Testing
     try nodes.startAll()
     for id in 2...3 { try nodes.stop(id) }
     let refused = try nodes.ask("members", "remove", "3", "--lost")
-    #expect(refused.code == 5 && refused.text.contains("Start the unreachable nodes"), "\(refused.text)")
+    #expect(
+      refused.code == 5 && refused.text.contains("Start the unreachable nodes"), "\(refused.text)")
   }
 
   @Test func aNodeWithOnlyAWildcardAddressServesClientsAndRefusesJoins() throws {
