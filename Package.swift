@@ -170,7 +170,7 @@ let package = Package(
     library("KVClientFoundation", in: .client, ["KVClient"]),
     library("KVCommandLine", in: .tools, ["KVClient", "KVMoves", "KVText"]),
     library("KVJSONForms", in: .tools, ["KVCommandLine"]),
-    library("KVDashboard", in: .tools, ["KVCommandLine"]),
+    library("KVDashboard", in: .tools, ["KVJSONForms"]),
     library("KVEtcdImport", in: .tools, ["KVCommandLine", "CCurl"]),
     library("KVRestore", in: .tools, ["KVCommandLine", "KVBackup", "KVFiles"]),
     library("KVFrontEnd", in: .frontEnds, ["KVClient", "KVAccess"]),

@@ -113,7 +113,8 @@ def test_creation(cluster):
     assert cluster.kvctl.attempt("keyspace", "create", "made", "--retain", "1h")[0] == 2
     made = create(history=True).json
     assert (made["history"], made["retain"], made["pinned"]) == (True, "1h", True)
-    seconds_until(lambda: made in cluster.kvctl.json("keyspace", "ls"), "the keyspace")
+    listed = {**made, "keys": 0, "bytes": 0}
+    seconds_until(lambda: listed in cluster.kvctl.json("keyspace", "ls"), "the keyspace")
     code, _, errors = cluster.kvctl.attempt("revision")
     assert code == 2 and "history" in errors
 

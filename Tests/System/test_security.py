@@ -40,7 +40,7 @@ from System.tools import skip_outside_ci
 from System.wire import GOAWAY, Link
 
 PROBES = {"/livez": "live\n", "/readyz": "ready\n"}
-ROUTES = ("/", "/metrics", "/v1/status")
+ROUTES = ("/", "/metrics", "/v1/status", "/v1/activity")
 KEY, VALUE, SAGA = "app/secret-key", "secret-value", "secret-saga"
 TRANSFER = ("saga", "run", ROOT / "examples/sagas/transfer.json", "from=a", "to=b", "amount=0")
 # kvctl's exit code, a response's status code, and a GOAWAY's reason.
@@ -177,6 +177,7 @@ def check_commands(cluster: Cluster, users: Users, invalid: dict[str, Credential
         (TRANSFER, set()),
         (("saga", "get", SAGA), set()),
         (("keyspace", "ls"), {"reader", "writer", "monitor"}),
+        (("top",), {"reader", "writer", "monitor"}),
         (("whoami",), {"reader", "writer", "monitor"}),
         (("status",), {"monitor"}),
         (("health",), {"monitor"}),

@@ -16,6 +16,21 @@
     nanoseconds &+= duration
   }
 
+  /// Estimates a quantile in nanoseconds from the counts of the buckets, like `histogram_quantile`
+  /// in Prometheus. Returns `nil` if all counts are 0.
+  package static func quantile(_ fraction: Double, of counts: [UInt64]) -> UInt64? {
+    var (rank, lower) = (fraction * Double(counts.reduce(0, +)), UInt64(0))
+    guard rank > 0 else { return nil }
+    for (bucket, count) in counts.enumerated() {
+      guard let upper = bound(of: bucket) else { break }
+      if rank <= Double(count) {
+        return lower + UInt64(Double(upper - lower) * rank / Double(count))
+      }
+      (rank, lower) = (rank - Double(count), upper)
+    }
+    return lower
+  }
+
   /// The inclusive upper bound of a bucket in nanoseconds, or `nil` for the last bucket.
   static func bound(of bucket: Int) -> UInt64? {
     bucket < bounds ? firstBound << UInt64(bucket) : nil

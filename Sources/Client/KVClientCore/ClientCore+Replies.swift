@@ -103,6 +103,7 @@ extension ClientCore {
     case (.status, .status(let report)), (.statusAt, .status(let report)):
       finish(slot, .status(report), now, &outputs)
     case (.access, .access(let report)): finish(slot, .access(report), now, &outputs)
+    case (.usage, .usage(let report)): finish(slot, .usage(report), now, &outputs)
     case (.upgrade, .upgrade(let report)): finish(slot, .upgrade(report), now, &outputs)
     case (.health, .health(let report)):
       finish(slot, .health(report), now, &outputs)

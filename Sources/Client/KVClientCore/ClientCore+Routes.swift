@@ -34,7 +34,7 @@ extension ClientCore {
       guard checkClusterVersion(slot, now, &outputs) else { return false }
       calls[slot].route = .group(0)
       return true
-    case .restore(_, _, let node?), .access(let node?, _):
+    case .restore(_, _, let node?), .access(let node?, _), .usage(let node, _):
       return resolve(slot, to: node, now, &outputs)
     case .verify(let group, _), .restore(_, let group, nil):
       guard routes.hasMap else { return waitForMap(slot, now) }

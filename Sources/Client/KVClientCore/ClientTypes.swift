@@ -92,6 +92,7 @@ package enum ClientOperation: Sendable {
   indirect case restore(RestoreRequest, GroupID, NodeID?)
   /// Requests users and roles from the given node, or from any node.
   case access(NodeID?, AccessQuery)
+  case usage(NodeID, UsageQuery)
 }
 
 package struct CallOptions: Sendable {
@@ -177,6 +178,7 @@ package enum Outcome: Sendable {
   indirect case verify(VerificationStep)
   indirect case backup(BackupReply)
   indirect case access(AccessReport)
+  indirect case usage(UsageReport)
   /// Has a part for each cursor of the request, in the same order.
   case watch([WatchProgress])
   /// The call had no effect and never will. A failed read or `repair` may still have repaired

@@ -26,6 +26,7 @@ package enum Reply: Sendable {
   case compaction(CompactionReport)
   case backup(BackupReply)
   indirect case access(AccessReport)
+  indirect case usage(UsageReport)
   /// Has a part for each cursor of the request, in the same order.
   case watch([WatchProgress])
   case failed(Failure)
@@ -53,6 +54,7 @@ package enum Reply: Sendable {
     case .compaction: return header
     case .access(let report): return header + report.table.encodedSize
     case .backup(let reply): return header + reply.approximateSize
+    case .usage(let report): return header + report.approximateSize
     case .read, .applied, .stored, .map, .status, .health, .repair, .verify, .upgrade, .failed:
       return header
     }
@@ -79,6 +81,7 @@ extension Reply {
     case backup = 16
     case access = 17
     case watch = 18
+    case usage = 19
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -137,6 +140,9 @@ extension Reply {
       reply.encode(into: &writer)
     case .access(let report):
       Self.encodeHeader(.access, into: &writer)
+      report.encode(into: &writer)
+    case .usage(let report):
+      Self.encodeHeader(.usage, into: &writer)
       report.encode(into: &writer)
     case .watch(let parts):
       Self.encodeHeader(.watch, into: &writer)
@@ -250,6 +256,7 @@ extension Reply {
     case .compaction: self = .compaction(try CompactionReport(from: &reader))
     case .backup: self = .backup(try BackupReply(from: &reader))
     case .access: self = .access(try AccessReport(from: &reader))
+    case .usage: self = .usage(try UsageReport(from: &reader))
     case .watch: self = .watch(try WatchProgress.list(from: &reader))
     }
     try reader.finish()

@@ -22,6 +22,7 @@ package enum Method: UInt16, Sendable, CaseIterable {
   case backup = 0x0208
   case restore = 0x0209
   case access = 0x020A
+  case usage = 0x020B
 }
 
 /// The payload of a REQUEST frame: u16 method, u8 count of metadata pairs, the pairs (u8 tag, u16
@@ -44,6 +45,7 @@ package struct Request: Sendable {
     indirect case backup(BackupRequest)
     indirect case restore(RestoreRequest)
     case access(AccessQuery)
+    case usage(UsageQuery)
     indirect case watch(WatchRequest)
     /// Runs in the partition `group`.
     indirect case redis(RedisCall)
@@ -98,6 +100,7 @@ package struct Request: Sendable {
     case .backup: .backup
     case .restore: .restore
     case .access: .access
+    case .usage: .usage
     case .watch: .watch
     case .redis: .redis
     }
@@ -173,6 +176,7 @@ extension Request {
     case .map, .status, .health, .verify: break
     case .upgrade(let action): writer.append(action.rawValue)
     case .access(let query): writer.append(query.rawValue)
+    case .usage(let query): writer.append(query.rawValue)
     case .watch(let request): request.encode(into: &writer)
     case .redis(let call): call.encode(into: &writer)
     }
@@ -210,6 +214,7 @@ extension Request {
     case .backup: body = .backup(try BackupRequest(from: &reader))
     case .restore: body = .restore(try RestoreRequest(from: &reader))
     case .access: body = .access(try AccessQuery(from: &reader))
+    case .usage: body = .usage(try reader.readCase(what: "usage query"))
     case .watch: body = .watch(try WatchRequest(from: &reader))
     case .redis: body = .redis(try RedisCall(from: &reader))
     case .readHistory:

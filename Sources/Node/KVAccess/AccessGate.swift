@@ -241,6 +241,11 @@ package struct AccessGate: Sendable {
       table: query == .everyone ? policy.table : policy.table(of: principal))
   }
 
+  package func usageRights(of connection: ConnectionID) -> UsageRights {
+    let permissions = policy.enforcement == .off ? .unrestricted : clients[connection]?.permissions
+    return (permissions ?? Permissions()).usageRights
+  }
+
   // MARK: Audit records
 
   /// Reports that an authorized request was routed. `isAnswered` means that the last reply in

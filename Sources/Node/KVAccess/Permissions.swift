@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVCommand
+internal import KVNodeContract
 internal import KVSaga
 internal import KVWire
 
@@ -37,11 +38,17 @@ struct Permissions: Hashable, Sendable {
     // The executor checks each key (`rights`).
     case .redis(let call): hasAny(.read, call.keyspace) || hasAny(.write, call.keyspace)
     case .map, .access(.caller): true
+    // The report has only what `usageRights` allows.
+    case .usage: true
     case .status, .health, .upgrade(.report): mayMonitor
     case .upgrade(.hold), .upgrade(.release), .access(.everyone), .repair, .verify, .compact,
       .backup, .restore:
       isAdmin
     }
+  }
+
+  var usageRights: UsageRights {
+    UsageRights(mayMonitor: mayMonitor, grants: isAdmin ? [Grant(.read, nil)] : grants)
   }
 
   // MARK: Reads

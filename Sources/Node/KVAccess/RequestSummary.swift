@@ -48,6 +48,7 @@ struct RequestSummary: Hashable, Sendable {
     case .map: Self("map", "", .ordinary)
     case .status: Self("status", "", .ordinary)
     case .health: Self("health", "", .ordinary)
+    case .usage: Self("usage", "", .ordinary)
     case .access(.caller): Self("whoami", "", .ordinary)
     case .access(.everyone): Self("user_list", "", .ordinary)
     case .upgrade(.report): Self("upgrade_status", "", .ordinary)

@@ -23,6 +23,7 @@ internal import KVWire
 /// | `SnapshotIO` | reads and installs snapshots |
 /// | `DigestIO` | computes the digests with which replicas are compared |
 /// | `BackupIO` | keeps and reads the views of backups |
+/// | `UsageIO` | reports the load and the sizes of keyspaces |
 /// | `WriteGate` | holds back work on the state store while it ingests a snapshot |
 /// | `DiskWork` | reads the log, flushes the state and writes the small files |
 /// | `CommitMarker` | saves how far each group has been applied |
@@ -38,6 +39,7 @@ package final class NodeDriver<IO: NodeIO> {
   private let snapshots: SnapshotIO<IO>
   private let digests: DigestIO<IO>
   private let backups: BackupIO<IO>
+  private let usage: UsageIO<IO>
   private let disk: DiskWork<IO>
   private let gate: WriteGate<IO.Store>
   private let commits: CommitMarker<IO>
@@ -67,6 +69,7 @@ package final class NodeDriver<IO: NodeIO> {
     applies = ApplyScheduler(
       runner, stores.machines, stores.apStates, gate, digests, backups, limits: limits)
     redis = RedisScheduler(runner, stores.machines, jobs)
+    usage = UsageIO(runner, stores.machines)
     snapshots = SnapshotIO(runner, stores.machines, gate)
     disk = DiskWork(runner: runner, configuration: configuration, stores: stores, files: files)
     commits = CommitMarker(
@@ -213,6 +216,7 @@ package final class NodeDriver<IO: NodeIO> {
     for read in outputs.logReads { disk.read(read) }
     for operation in outputs.digests { digests.execute(operation) }
     for operation in outputs.backups { try backups.execute(operation) }
+    for request in outputs.usage { usage.execute(request, now: now.instant) }
     for (group, through) in outputs.compactions { io.enqueue(.compact(group, through: through)) }
     for group in outputs.rewrites { io.enqueue(.rewrite(group)) }
     if outputs.recyclesLog { io.enqueue(.recycle) }

@@ -19,12 +19,19 @@ final class RedisScheduler<IO: NodeIO> {
   /// The core has failed the calls of a group that is no longer open.
   func run(_ job: RedisJob) throws(StorageError) {
     guard let inline = try prepare(job, isInline: true) else { return }
-    if let outcome = try inline() { return runner.step(.executed(job.number, job.group, outcome)) }
+    if let outcome = try inline() { return Self.finish(job, outcome, runner) }
     guard let work = try prepare(job, isInline: false) else { return }
     runner.inBackground(.redis, work) { [runner] (outcome) throws(StorageError) in
       guard let outcome else { throw .misuse("a Redis job of \(job.group) could not read a view") }
-      runner.step(.executed(job.number, job.group, outcome))
+      Self.finish(job, outcome, runner)
     }
+  }
+
+  private static func finish(_ job: RedisJob, _ outcome: RedisJob.Outcome, _ runner: CoreRunner<IO>)
+  {
+    let now = runner.io.now
+    RedisLoad.count(job, outcome, into: &runner.core.load, now: now.instant)
+    runner.step(.executed(job.number, job.group, outcome), now: now)
   }
 
   /// The work returns `nil` if it would block.

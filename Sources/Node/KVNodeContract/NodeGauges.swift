@@ -15,6 +15,8 @@ package struct NodeGauges: Sendable {
   package var compactions: CompactionStatus
   /// Conditions that only the driver can detect, such as a certificate that expires soon.
   package var alarms: [Alarm] = []
+  /// See `UsageReport.certificateExpiry`.
+  package var certificateExpiry: UInt64 = 0
 
   package init(
     logRetainedBytes: Int = 0, logWrittenBytes: UInt64 = 0, disk: DiskUsage = DiskUsage(),

@@ -227,6 +227,7 @@ package struct NodeOutputs: Sendable {
   package var snapshots: [Snapshot] = []
   package var digests: [Digest] = []
   package var backups: [Backup] = []
+  package var usage: [UsageRequest] = []
   /// Compact each group's log through the given index.
   package var compactions: [(group: GroupID, through: LogIndex)] = []
   /// These groups must keep old entries, which prevents reuse of the shared log's segments. After
@@ -284,7 +285,7 @@ package struct NodeOutputs: Sendable {
       && digests.isEmpty && backups.isEmpty && !sealsLog && !recyclesLog && !flushState
       && datagrams.isEmpty && incarnation == nil && identity == nil && events.isEmpty
       && upgradeHold == nil && history == nil && fatal == nil && audits.isEmpty
-      && redisJobs.isEmpty
+      && redisJobs.isEmpty && usage.isEmpty
   }
 
   package mutating func removeAll() {
@@ -306,6 +307,7 @@ package struct NodeOutputs: Sendable {
     snapshots.empty()
     digests.empty()
     backups.empty()
+    usage.empty()
     compactions.empty()
     rewrites.empty()
     sealsLog = false

@@ -186,18 +186,33 @@ package struct NodeCore: Sendable {
       return outputs.fail(caller, failure)
     }
     guard let query = worker.request(request, caller: caller, now: now, &outputs) else { return }
-    var reply: Reply =
-      switch query {
-      case .map: .map(clusterView)
-      case .status: .status(report(now: now))
-      case .health: .health(health)
-      case .upgrade(let action):
-        .upgrade(host.upgrade(action, replicasAt: worker.cp.lowestVersion, &outputs))
-      case .compact(let id): .compaction(compactions.request(id, host.gauges.compactions))
-      case .access(let query): .access(gate.report(query, for: caller.connection))
-      }
+    var reply: Reply
+    switch query {
+    case .map: reply = .map(clusterView)
+    case .status: reply = .status(report(now: now))
+    case .health: reply = .health(health)
+    case .upgrade(let action):
+      reply = .upgrade(host.upgrade(action, replicasAt: worker.cp.lowestVersion, &outputs))
+    case .compact(let id): reply = .compaction(compactions.request(id, host.gauges.compactions))
+    case .access(let query): reply = .access(gate.report(query, for: caller.connection))
+    case .usage(let query): return outputs.usage.append(usage(query, for: caller, now: now.instant))
+    }
     OlderClients.adapt(&reply, to: host.newestVersion(of: caller.connection))
     outputs.reply(caller, reply)
+  }
+
+  @inline(never) private func usage(_ query: UsageQuery, for caller: Caller, now: Instant)
+    -> UsageRequest
+  {
+    let subject: UsageRequest.Subject
+    switch query {
+    case .load:
+      subject = .load(worker.load, at: now, certificateExpiry: host.gauges.certificateExpiry)
+    case .sizes:
+      let all = (0..<host.map.partitions).map { PartitionID(UInt16($0)) }
+      subject = .sizes(host.map.keyspaces, all.filter { worker.cp.leads(GroupID(partition: $0)) })
+    }
+    return UsageRequest(subject, for: caller, gate.usageRights(of: caller.connection))
   }
 
   private mutating func applied(_ results: [ApplyResult], now: Now, _ outputs: inout NodeOutputs) {
@@ -346,6 +361,12 @@ package struct NodeCore: Sendable {
   package var watches: Watches {
     _read { yield worker.watchRouter.watches }
     _modify { yield &worker.watchRouter.watches }
+  }
+
+  /// The driver adds the Redis commands that it has executed.
+  package var load: LoadSampler {
+    _read { yield worker.load }
+    _modify { yield &worker.load }
   }
 
   /// The node's current cluster map.

@@ -147,6 +147,9 @@ package final class Server: Sendable {
   /// `ServerLimits.metricsTimeout`, even if the event loop is blocked.
   package func metrics() async -> String { await collector.page() }
 
+  /// Returns the node's requests in each recent second, or `nil` if the event loop is blocked.
+  package func activity() async -> JSON? { await collector.activity() }
+
   /// Logs a final line before the process exits.
   package func report(last line: String) { worker.report(last: line) }
 

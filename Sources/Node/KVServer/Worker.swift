@@ -45,6 +45,7 @@ actor Worker {
   private var sampler: StoreSampler
   private var loadMeter = LoadMeter()
   private var warnings: SecurityWarnings
+  private var certificateExpiry: UInt64 = 0
   private var ticksSinceGauges = 0
   /// The epoch of the cluster map from which `accessPolicy` was derived.
   private var policyEpoch: Epoch?
@@ -176,6 +177,7 @@ actor Worker {
       isUnderPressure: sampler.isUnderPressure,
       load: loadMeter.load, compactions: compactions.status)
     gauges.alarms = warnings.alarms
+    gauges.certificateExpiry = certificateExpiry
     driver.tick(gauges)
     let ballast = driver.withCore { core, _ in core.ballastBytes }
     if let job = volumeMeter.tick(logBytes: log.bytesWritten, ballastBytes: ballast) {
@@ -211,6 +213,7 @@ actor Worker {
   }
 
   private func checkAlarms() {
+    certificateExpiry = certificates.expiry
     let alarms = certificates.alarms(wallMilliseconds: SystemClock.wallMilliseconds())
     for warning in warnings.update(alarms: alarms + auditLog.alarms) { report(warning) }
   }

@@ -3,6 +3,7 @@ package import KVClient
 internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
+internal import KVJSONForms
 internal import KVWire
 
 /// Produces the JSON of `/v1/status`. It queries the cluster as a client at the node would, and
@@ -12,10 +13,23 @@ package actor ClusterOverview {
   private struct Pages: Sendable {
     let admin: [UInt8]
     let monitor: [UInt8]
+    let load: ClusterLoad?
 
-    init(admin: JSON, monitor: JSON? = nil) {
+    init(admin: JSON, monitor: JSON? = nil, load: ClusterLoad? = nil) {
+      self.load = load
       self.admin = Array((admin.line + "\n").utf8)
       self.monitor = monitor.map { Array(($0.line + "\n").utf8) } ?? self.admin
+    }
+
+    /// Only the field `top` is encoded for each caller, because its keys depend on the grants.
+    func page(for viewer: Viewer) -> [UInt8] {
+      let shared = viewer.isAdmin ? admin : monitor
+      guard let load else { return shared }
+      let top = load.json(limit: 10) { keyspace, key in
+        let isReadable = viewer.readablePrefixes(keyspace).contains(where: key.hasPrefix)
+        return isReadable ? JSONForm(showsLifetimes: false).members("key", key) : nil
+      }
+      return Array(shared.dropLast("}\n".count)) + Array(",\"top\":\(top.line)}\n".utf8)
     }
   }
 
@@ -25,6 +39,8 @@ package actor ClusterOverview {
   private static let reportOptions = CallOptions(timeout: TimeAmount(reportTime))
   private static let transferTime = Duration.milliseconds(150)
   private static let cacheTime = Duration.seconds(1)
+  /// Sizes are measured at most this often, and a measurement may take as long.
+  private static let sizesInterval = Duration.seconds(10)
 
   private let endpoint: String
   private let overrides: [String]
@@ -35,6 +51,9 @@ package actor ClusterOverview {
   private var ownID: NodeID?
   private var sagas = SagaSurvey()
   private var isScanning = false
+  private var sizes = KeyspaceSizes()
+  /// It is `nil` while a measurement runs.
+  private var sizesExpiry: ContinuousClock.Instant? = .now
   /// The latest collection. It has no expiry while it is running.
   private var collection: (task: Task<Pages, Never>, expiry: ContinuousClock.Instant?)?
 
@@ -49,21 +68,18 @@ package actor ClusterOverview {
   /// Returns one line of JSON. Failures are described in it. Callers share recent results, so each
   /// of them must be authorized to monitor the cluster.
   ///
-  /// - Parameters:
-  ///   - security: This node's certificate, or otherwise the caller's token if there is one.
-  ///   - isAdmin: Whether the caller may list sagas.
-  package func json(security: Client.Security, isAdmin: Bool) async -> [UInt8] {
+  /// - Parameter security: This node's certificate, or otherwise the caller's token, if any.
+  package func json(security: Client.Security, for viewer: Viewer) async -> [UInt8] {
     let isCurrent = collection.map { $0.expiry.map { .now < $0 } ?? true } ?? false
     if !isCurrent {
       let task = Task {
-        let pages = await collect(security, scansSagas: isAdmin || security.tls != nil)
+        let pages = await collect(security, scansSagas: viewer.isAdmin || security.tls != nil)
         collection?.expiry = .now + Self.cacheTime
         return pages
       }
       collection = (task, nil)
     }
-    let pages = await collection?.task.value
-    return (isAdmin ? pages?.admin : pages?.monitor) ?? []
+    return await collection?.task.value.page(for: viewer) ?? []
   }
 
   /// Closes the connections, which ends a running collection at once.
@@ -108,6 +124,8 @@ package actor ClusterOverview {
     let deadline = ContinuousClock.now + Self.reportTime
     async let reports = Self.status(view, client, deadline: deadline)
     async let alarms = Self.alarms(view, client)
+    async let pendingLoad = ClusterLoad.fetch(view.map, client, Self.reportOptions)
+    async let measured: Void = measureSizes(view.map, client, waitingUntil: deadline)
     if ownID == nil,
       case .status(let report) = await client.perform(
         .statusAt(endpoint: endpoint), Self.reportOptions)
@@ -119,11 +137,28 @@ package actor ClusterOverview {
     if scansSagas {
       await advanceSagas(client, partitions: view.map.partitions, waitingUntil: deadline)
     }
+    let (load, _) = await (pendingLoad, measured)
     let overview = Overview(
-      node: ownID, status: status, alarms: found, sagas: sagas, problem: problem)
+      node: ownID, status: status, alarms: found, sagas: sagas, sizes: sizes,
+      certificateExpiries: load.certificateExpiries, problem: problem)
     var restricted = overview
     restricted.sagas = sagas.withoutList
-    return Pages(admin: overview.json(), monitor: restricted.json())
+    return Pages(admin: overview.json(), monitor: restricted.json(), load: load)
+  }
+
+  /// A measurement that outlasts the deadline appears in a later collection.
+  private func measureSizes(
+    _ map: ClusterMap, _ client: Client, waitingUntil deadline: ContinuousClock.Instant
+  ) async {
+    guard let expiry = sizesExpiry, .now >= expiry else { return }
+    // The page has not been open for a while, so the previous sizes could mislead.
+    if .now >= expiry + Self.sizesInterval { sizes = KeyspaceSizes() }
+    sizesExpiry = nil
+    Task {
+      sizes = await KeyspaceSizes.fetch(map, client, timeout: Self.sizesInterval)
+      sizesExpiry = .now + Self.sizesInterval
+    }
+    while sizesExpiry == nil, .now < deadline { try? await Task.sleep(for: .milliseconds(5)) }
   }
 
   /// A page of the scan can take seconds. It then appears in a later collection.

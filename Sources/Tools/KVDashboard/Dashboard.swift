@@ -1,4 +1,4 @@
-/// The dashboard, a single HTML page. It polls `v1/status` and `metrics`, relative to its own URL.
+/// The dashboard, a single HTML page. It polls `v1/status` and `v1/activity` by relative URLs.
 package enum Dashboard {
   package static let page = """
     <!doctype html>
@@ -25,10 +25,10 @@ package enum Dashboard {
   private static let style = PageStyle.css
   private static let script = [
     ElementsScript.source, TablesScript.source, RingScript.source, ChartsScript.source,
-    PollingScript.source,
+    UsageScript.source, PollingScript.source,
   ].joined(separator: "\n")
 
   // After a change to the script or the style, `PageTests` fails and prints the new hash.
-  private static let scriptHash = "g1uhlApPFWbjhFLk+0aGdWvT0l54bwd0qJ1Khx4Y9RM="
-  private static let styleHash = "6An8o2eeBaxOg33pjPwCfTp7gsEf3Zn1nm0dz5XCv+I="
+  private static let scriptHash = "HCHwNDUX5LfH9NM+2JHnqMJKp+GVuxxvP/zhg72rtcs="
+  private static let styleHash = "SkkmM4oYF/6BmOCHujgaC/9cG142Q1VtVsEvhGYoIks="
 }

@@ -16,6 +16,8 @@ struct Overview: Sendable {
   var status: ClusterStatus
   var alarms: [NodeAlarm] = []
   var sagas = SagaSurvey()
+  var sizes = KeyspaceSizes()
+  var certificateExpiries: [NodeID: UInt64] = [:]
   /// Why the cluster map could not be refreshed.
   var problem: String?
 
@@ -30,7 +32,8 @@ struct Overview: Sendable {
         Availability(status, fullNodes: fullNodes, pinned: $0)
       }
       let shares = (own ?? availability).json(of: keyspace.mode)
-      return JSON.object(keyspace.jsonMembers + [.init("availability", shares)])
+      let members = keyspace.jsonMembers + sizes.jsonMembers(of: keyspace.id)
+      return JSON.object(members + [.init("availability", shares)])
     }
     let metaLeader: NodeID? = status.leaders[0]
     let hints: [JSON] = HintList(status.rows).hints.map { $0.hints.json(keptBy: $0.keeper) }
@@ -47,6 +50,7 @@ struct Overview: Sendable {
       members.append(.init(name, summary[name] ?? .null))
     }
     members += [
+      .init("cluster_version", .unsigned(UInt64(map.version.rawValue))),
       .init("meta_leader", metaLeader?.json ?? .null), .init("nodes", nodes(summary)),
       .init("partitions", RingListing(status, listsPartitions: true).json()),
       .init("keyspaces", .array(keyspaces)), .init("hints", .array(hints)),
@@ -60,7 +64,16 @@ struct Overview: Sendable {
     guard case .array(let nodes)? = summary["nodes"] else { return .array([]) }
     return .array(
       zip(nodes, status.rows).map { json, row in
-        json.adding("membership", .text(row.node.isExpected ? "expected" : "\(row.node.state)"))
+        let (free, expiry) = (
+          row.report?.replicas.freeBytes ?? 0, certificateExpiries[row.node.node]
+        )
+        // A node reports 0 until it has measured its disk.
+        let isMeasured = free > 0 || row.report?.replicas.partitionBytes.isEmpty == false
+        return json.adding(
+          "membership", .text(row.node.isExpected ? "expected" : "\(row.node.state)")
+        )
+        .adding("free_bytes", isMeasured ? .unsigned(free) : .null)
+        .adding("certificate_expires_ms", expiry.map(JSON.unsigned) ?? .null)
       })
   }
 

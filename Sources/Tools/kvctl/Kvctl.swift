@@ -26,6 +26,7 @@ enum Kvctl {
     ("Watches, leases and locks", [WatchCommand.watch] + LeaseCommands.all + LockCommands.all),
     ("Sagas", SagaCommands.all),
     ("Cluster state", [ClusterCommands.status, ClusterCommands.health, WhereCommand.command]),
+    ("Load", [TopCommand.command]),
     ("Membership", MembersCommand.all + PlanCommands.all),
     ("Replicas and leaders", MoveCommands.all + LeaderCommands.all),
     ("Users and roles", UserCommands.all + RoleCommands.all + GrantCommands.all + AuthCommands.all),

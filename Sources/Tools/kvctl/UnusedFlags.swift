@@ -10,7 +10,7 @@ enum UnusedFlags {
   private static let withTable = [
     "get", "scan", "siblings", "hints", "status", "ring", "plan", "verify", "upgrade", "whoami",
     "keyspace ls", "saga get", "saga history", "saga ls", "saga plan", "user list", "user show",
-    "role list", "role show", "auth status", "auth enable", "certs list",
+    "role list", "role show", "auth status", "auth enable", "certs list", "top",
   ]
 
   static func warnings(

@@ -1,6 +1,8 @@
 import KVAccess
 import KVBase
+import KVCommand
 import KVCommandLine
+import KVDashboard
 import KVHTTP
 import KVNodeContract
 import KVTLS
@@ -8,7 +10,7 @@ import KVWire
 
 /// Decides whether a request to the HTTP port may see the state of the node and the cluster.
 enum HTTPAccess {
-  case granted(isAdmin: Bool, token: AccessToken?)
+  case granted(Viewer, token: AccessToken?)
   /// The record is `nil` if the node cannot decide yet.
   case refused(HTTPResponse, AuditRecord?)
 
@@ -17,7 +19,11 @@ enum HTTPAccess {
     ("WWW-Authenticate", #"Bearer realm="kvstore""#),
   ]
 
-  init(_ request: HTTPRequest, path: String, _ policy: AccessPolicy, wallMilliseconds: UInt64) {
+  /// `servesAPI` is whether the port also serves keys and values.
+  init(
+    _ request: HTTPRequest, path: String, _ policy: AccessPolicy, servesAPI: Bool,
+    wallMilliseconds: UInt64
+  ) {
     func refusal(_ status: UInt32, _ reason: String, user: String = "") -> HTTPAccess {
       .refused(
         HTTPResponse(status: status, headers: status == 401 ? Self.challenges : [], text: reason),
@@ -27,7 +33,11 @@ enum HTTPAccess {
     }
     switch policy.enforcement {
     // In both states, the node's own port also reports the node's status to anyone.
-    case .off, .provisional: self = .granted(isAdmin: true, token: nil)
+    case .off, .provisional:
+      // An anonymous caller sees keys only if the API would let the same request read them.
+      let showsKeys =
+        servesAPI && policy.enforcement == .off && (try? BrowserGuard.checkHost(request)) != nil
+      self = .granted(Viewer(isAdmin: true) { _ in showsKeys ? [Bytes()] : [] }, token: nil)
     case .pending:
       self = .refused(
         HTTPResponse(status: 503, text: AuthenticationFailure.tableUnknown.message), nil)
@@ -43,7 +53,8 @@ enum HTTPAccess {
           401, "authentication required: send a token as Bearer, or as the password of Basic")
       case .failure(let failure): self = refusal(401, failure.message)
       case .success(let user) where user.mayMonitor:
-        self = .granted(isAdmin: user.isAdmin, token: token)
+        self = .granted(
+          Viewer(isAdmin: user.isAdmin) { user.prefixes(.read, in: $0) }, token: token)
       case .success(let user):
         let remedy = "'kvctl role assign monitor \(user.name)'"
         self = refusal(

@@ -33,13 +33,14 @@ final class HTTPPort: Sendable {
     /// Anyone gets the status. Only those who may monitor the node get the reasons.
     case probe((KVServer.NodeHealth) -> Probe)
     /// The caller needs the role `monitor` or `admin`.
-    case monitor((Node, _ isAdmin: Bool, AccessToken?) async -> HTTPResponse)
+    case monitor((Node, Viewer, AccessToken?) async -> HTTPResponse)
   }
 
   private enum Route: String, CaseIterable {
     case dashboard = "/"
     case metrics = "/metrics"
     case status = "/v1/status"
+    case activity = "/v1/activity"
     case liveness = "/livez"
     case readiness = "/readyz"
 
@@ -53,11 +54,18 @@ final class HTTPPort: Sendable {
           return HTTPResponse(type: HTTPPort.metricsType, body: Array(page.utf8))
         }
       case .status:
-        .monitor { node, isAdmin, token in
+        .monitor { node, viewer, token in
           let security = node.security(token: token)
           return HTTPResponse(
             type: "application/json",
-            body: await node.overview.json(security: security, isAdmin: isAdmin))
+            body: await node.overview.json(security: security, for: viewer))
+        }
+      case .activity:
+        .monitor { node, _, _ in
+          guard let json = await node.server.activity() else {
+            return HTTPResponse(status: 503, text: "the event loop is blocked; retry later")
+          }
+          return HTTPResponse(type: "application/json", body: Array((json.line + "\n").utf8))
         }
       case .liveness: .probe { Probe(name: "live", failures: $0.notLive) }
       case .readiness:
@@ -92,7 +100,9 @@ final class HTTPPort: Sendable {
     let mode = configuration.node.security.mode
     var routes: [String: HTTPHandler] = [:]
     for route in Route.allCases {
-      routes[route.rawValue] = { await self.response(to: $0, route, mode: mode) }
+      routes[route.rawValue] = {
+        await self.response(to: $0, route, mode: mode, servesAPI: servesAPI)
+      }
     }
     var limits = HTTPLimits()
     limits.borrow = configuration.clientDescriptors.makeLoan()
@@ -117,7 +127,8 @@ final class HTTPPort: Sendable {
     }
   }
 
-  private func response(to request: HTTPRequest, _ route: Route, mode: TLSMode) async
+  private func response(to request: HTTPRequest, _ route: Route, mode: TLSMode, servesAPI: Bool)
+    async
     -> HTTPResponse
   {
     guard let node = node.withLock({ $0 }) else {
@@ -128,11 +139,11 @@ final class HTTPPort: Sendable {
       return probe(.starting).response(hasReasons: mode == .off)
     }
     let access = HTTPAccess(
-      request, path: route.rawValue, node.server.accessPolicy,
+      request, path: route.rawValue, node.server.accessPolicy, servesAPI: servesAPI,
       wallMilliseconds: SystemClock.wallMilliseconds())
     switch (route.rule, access) {
-    case (.monitor(let content), .granted(let isAdmin, let token)):
-      return await content(node, isAdmin, token)
+    case (.monitor(let content), .granted(let viewer, let token)):
+      return await content(node, viewer, token)
     case (.monitor, .refused(let response, let denial)):
       if let denial { frontEnd.record(denial) }
       return response

@@ -40,7 +40,7 @@ extension FakeCluster {
       return .health(
         HealthReport(node: node, groupsWithLeader: 3, groups: 3, isShuttingDown: false))
     case .compact(let id): return .compaction(CompactionReport(id: id))
-    case .repair, .verify, .upgrade, .backup, .restore, .access, .watch, .redis:
+    case .repair, .verify, .upgrade, .backup, .restore, .access, .watch, .redis, .usage:
       return Self.failure(.wrongMode, code: .invalidArgument)
     case .mutate(let command, _):
       let group = command.target.map { self.group(of: $0.key) } ?? request.group ?? .meta

@@ -29,7 +29,7 @@ extension FakeCluster {
     case .mutate(let command, _): id = command.target?.keyspace
     case .read(let read): id = read.keyspace
     case .map, .status, .health, .compact, .repair, .verify, .upgrade, .backup, .restore, .access,
-      .watch, .redis:
+      .usage, .watch, .redis:
       id = nil
     }
     guard let id, let keyspace = view.map.keyspace(id), keyspace.mode == .ap else { return nil }
@@ -58,7 +58,7 @@ extension FakeCluster {
       request.body = .read(plain)
       return quorumAnswer(node, request)
     case .map, .status, .health, .compact, .repair, .verify, .upgrade, .backup, .restore, .access,
-      .watch, .redis, .read(.transaction), .read(.history):
+      .usage, .watch, .redis, .read(.transaction), .read(.history):
       return nil
     }
   }

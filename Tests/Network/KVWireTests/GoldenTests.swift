@@ -104,6 +104,7 @@ import Testing
     ("mutate", Request(.mutate(put, encoded: bytes { put.encode(into: &$0) }))),
     ("map", Request(.map)), ("status", Request(.status)), ("health", Request(.health)),
     ("access", Request(.access(.everyone))),
+    ("usage-load", Request(.usage(.load))), ("usage-sizes", Request(.usage(.sizes))),
     ("compact", Request(.compact(id: 9))), ("upgrade", Request(.upgrade(.hold))),
     (
       "repair",
@@ -217,6 +218,14 @@ import Testing
     return step
   }
 
+  private static var usage: UsageReport {
+    var (report, load) = (UsageReport(), UsageReport.Load(.default, PartitionID(3)))
+    (load.key, load.keyHash, load.reads, load.writes) = ("key", 5, 6, 7)
+    (report.windowMilliseconds, report.load, report.certificateExpiry) = (10_000, [load], 8)
+    (report.partitions, report.sizes) = ([PartitionID(3)], [.init(.default, keys: 2, bytes: 9)])
+    return report
+  }
+
   private static let replies: [(name: String, reply: Reply)] = [
     ("stored", .stored(quorumReceipt)), ("values", .values(found, quorumReceipt)),
     ("values-of-keys", .valuesOfKeys([found, absent], quorumReceipt)),
@@ -231,6 +240,7 @@ import Testing
         AccessReport(
           epoch: Epoch(4), mode: .require, caller: "alice", table: AccessGoldenBytesTests.table))
     ),
+    ("usage", .usage(usage)),
     ("verify-running", .verify(.running(after: LogIndex(77)))),
     ("verify-done", .verify(.done(comparison))),
     ("backup-replicas", .backup(.replicas(epochs: [Epoch(3), nil]))),

@@ -33,6 +33,11 @@ final class RecordedRelease {
     try Self.lines(URL(filePath: "\(nodes.folder)/expected/\(name)"))
   }
 
+  /// Removes the estimates from a line of `keyspace ls`, because earlier releases have none.
+  static func withoutSizes(_ line: String) -> String {
+    line.replacing(#/,"keys":\w+,"bytes":\w+/#, with: "")
+  }
+
   private static func lines(_ file: URL) throws -> [String] {
     try String(contentsOf: file, encoding: .utf8).split(separator: "\n").map(String.init)
   }

@@ -148,7 +148,8 @@ import Testing
       try succeed(nodes, command + " -o json").split(separator: "\n").map(String.init)
         .filter { $0.hasPrefix("{") }
     }
-    #expect(try lines("keyspace ls") == release.expected("keyspaces"))
+    #expect(
+      try lines("keyspace ls").map(RecordedRelease.withoutSizes) == release.expected("keyspaces"))
     let expiring = "/expiring".utf8.map { String($0, radix: 16) }.joined()
     for keyspace in ["default", "accounts", "carts"] {
       let expected = try release.expected("\(keyspace).scan").filter { !$0.contains(expiring) }

@@ -53,7 +53,7 @@ enum Layers {
     ("KVClientFoundation", ["KVClient"]),
     ("KVCommandLine", ["KVClient", "KVMoves", "KVText"]),
     ("KVJSONForms", ["KVCommandLine"]),
-    ("KVDashboard", ["KVCommandLine"]),
+    ("KVDashboard", ["KVJSONForms"]),
     ("KVCertificates", ["KVCommand", "KVFiles", "KVTLS", "COpenSSL"]),
     ("KVEtcdImport", ["KVCommandLine", "CCurl"]),
     ("KVRestore", ["KVCommandLine", "KVBackup", "KVFiles"]),

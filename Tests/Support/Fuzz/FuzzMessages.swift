@@ -116,6 +116,7 @@ extension FuzzTarget {
     Request(.compact(id: 9)), Request(.read(.history(.default, HistorySamples.requests[3]))),
     Request(.restore(.entry(RestoreEntry(Epoch(2), .rows("page")))), group: GroupID(1)),
     Request(.redis(redisCallSample()), group: GroupID(1)),
+    Request(.usage(.load)), Request(.usage(.sizes)),
     Request(.verify, after: LogIndex(7), group: GroupID(1)),
     Request(.backup(BackupRequest(attempt: 9, .hold(GroupID(1))))),
     Request(
@@ -155,6 +156,7 @@ extension FuzzTarget {
     ]),
     .backup(.replicas(epochs: [Epoch(3), nil])),
     .backup(.page(state: "state", rows: "rows", next: KeyName(.default, "k"))),
+    .usage(usageSample()),
     .compaction(CompactionReport(id: 9, hasEnded: true, bytesBefore: 3, problem: "no space")),
     .health(
       HealthReport(
@@ -310,4 +312,12 @@ private func redisCallSample() -> RedisCall {
   var call = RedisCall(.pipeline, commands)
   call.stamp = sampleSession
   return call
+}
+
+private func usageSample() -> UsageReport {
+  var (report, load) = (UsageReport(), UsageReport.Load(.default, PartitionID(1)))
+  load.key = "key"
+  (report.load, report.partitions) = ([load], [PartitionID(1)])
+  report.sizes = [UsageReport.Size(.default, keys: 2, bytes: 9)]
+  return report
 }

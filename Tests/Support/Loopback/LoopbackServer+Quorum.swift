@@ -55,7 +55,7 @@ struct LoopbackQuorum {
       let keys = values.keys.sorted().map { FoundKey(key: $0, found: found($0)) }
       return .keyPage(keys, more: false, receipt(request, nil))
     case .read, .map, .status, .health, .compact, .repair, .verify, .upgrade, .backup, .restore,
-      .access, .watch, .redis:
+      .access, .watch, .redis, .usage:
       return nil
     }
   }

@@ -232,7 +232,7 @@ extension LoopbackServer {
       let caller = shared.withLock { $0.credentials.last ?? "" }
       return .access(AccessReport(epoch: Epoch(1), mode: .off, caller: caller, table: .init()))
     case .status, .compact, .repair, .verify, .upgrade, .backup, .restore, .watch, .redis,
-      .read(.history):
+      .usage, .read(.history):
       return .failed(Failure(.unimplemented, .none, notStarted: true, "not here"))
     }
   }

@@ -44,6 +44,6 @@ import Testing
 
 extension ClusterOverview {
   fileprivate func json() async -> [UInt8] {
-    await json(security: Client.Security(), isAdmin: true)
+    await json(security: Client.Security(), for: Viewer(isAdmin: true) { _ in [] })
   }
 }

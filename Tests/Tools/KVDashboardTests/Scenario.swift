@@ -24,7 +24,7 @@ struct Scenario {
 
   private func replicas(_ ids: [UInt32]) -> [ReplicaID] { ids.map { ReplicaID(node: NodeID($0)) } }
 
-  private var map: ClusterMap {
+  var map: ClusterMap {
     let members = Set(partitions.joined()).union(move?.to ?? []).sorted().map { id in
       var member = MemberRecord(node: NodeID(id), directoryID: UInt64(id), address: "n\(id):1")
       if lostDisks.contains(id) { member.declareDiskLost(firstMove: 1) }

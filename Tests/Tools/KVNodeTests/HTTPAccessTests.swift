@@ -6,6 +6,7 @@ import KVNodeContract
 import KVTLS
 import Testing
 
+@testable import KVDashboard
 @testable import KVHTTP
 @testable import kvnode
 
@@ -30,7 +31,9 @@ private func basic(_ pair: String) -> String { "Basic " + Encodings.base64(Array
     let request = HTTPRequest(
       headers: header.map { [("authorization", $0)] } ?? [], isEncrypted: isEncrypted,
       isLoopback: isLoopback, remote: "client:1")
-    return HTTPAccess(request, path: "/", AccessPolicy(table, enforcement), wallMilliseconds: 1000)
+    return HTTPAccess(
+      request, path: "/", AccessPolicy(table, enforcement), servesAPI: false, wallMilliseconds: 1000
+    )
   }
 
   private func status(_ access: HTTPAccess) -> UInt32 {
@@ -57,11 +60,12 @@ private func basic(_ pair: String) -> String { "Basic " + Encodings.base64(Array
   }
 
   @Test(arguments: ["root", "ops"]) func aMonitorIsNotAnAdmin(name: String) {
-    guard case .granted(let isAdmin, _) = access("Bearer kvt_" + name) else {
+    guard case .granted(let viewer, _) = access("Bearer kvt_" + name) else {
       Issue.record("the token was refused")
       return
     }
-    #expect(isAdmin == (name == "root"))
+    #expect(viewer.isAdmin == (name == "root"))
+    #expect(viewer.readablePrefixes(.default) == (name == "root" ? [Bytes()] : []))
   }
 
   @Test func plaintextIsAcceptedOnlyOnLoopback() {

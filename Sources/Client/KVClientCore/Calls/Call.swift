@@ -44,6 +44,7 @@ enum Work: Sendable {
   indirect case backup(NodeID?, BackupRequest)
   indirect case restore(RestoreRequest, GroupID, NodeID?)
   case access(NodeID?, AccessQuery)
+  case usage(NodeID, UsageQuery)
 
   var isMutation: Bool {
     switch self {
@@ -51,7 +52,7 @@ enum Work: Sendable {
     case .history(_, let writes), .redis(_, _, let writes): writes
     case .get, .gets, .page, .multiGet, .scan, .endSessions, .endSession, .map, .status, .statusAt,
       .health, .upgrade, .compact, .repair, .verify, .backup, .restore, .access, .readTransaction,
-      .watch:
+      .watch, .usage:
       false
     }
   }
@@ -77,7 +78,7 @@ enum Work: Sendable {
   /// Whether the request can be slow even on a healthy node, and so gets a longer attempt timeout.
   var isLong: Bool {
     switch self {
-    case .gets, .page, .repair, .backup, .restore: true
+    case .gets, .page, .repair, .backup, .restore, .usage: true
     case .history(let request, _): request.scans
     default: false
     }
@@ -112,6 +113,7 @@ enum Work: Sendable {
     case .backup: "backup request"
     case .restore: "restore"
     case .access: "request for users and roles"
+    case .usage: "usage request"
     }
   }
 }

@@ -35,6 +35,7 @@ extension ClientOperation {
     case .backup(let node, let request): .backup(node, request)
     case .restore(let step, let group, let node): .restore(step, group, node)
     case .access(let node, let query): .access(node, query)
+    case .usage(let node, let query): .usage(node, query)
     }
   }
 
@@ -78,7 +79,7 @@ extension ClientOperation {
       return call.bytes <= limit ? nil : "request too large: the limit is \(limit) bytes"
     case .watch(_, let request): return request.range.problem
     case .partitionPage(_, let scan): return KeyRange(from: scan.from, to: scan.to).problem
-    case .compact, .backup, .restore, .access: return nil
+    case .compact, .backup, .restore, .access, .usage: return nil
     case .changeMembers, .endSessions, .map, .status, .statusAt, .health, .upgrade, .repair,
       .verify:
       return nil

@@ -69,6 +69,7 @@ extension Call {
       (request.body, request.group) = (.restore(step), group)
       request.encode(into: &writer)
     case .access(_, let query): send(.access(query))
+    case .usage(_, let query): send(.usage(query))
     case .map: request.encode(into: &writer)
     case .status, .statusAt: send(.status)
     case .compact(_, let id): send(.compact(id: id))

@@ -6,6 +6,7 @@ internal import KVWire
 /// Counts the requests that have ended, by operation and consistency level.
 struct RequestCounters {
   private struct Series {
+    let operation: RequestArrival.Operation
     let labels: MetricsWriter.Labels
     var results = [UInt64](repeating: 0, count: RequestResult.Kind.allCases.count)
     var errors = [UInt64](repeating: 0, count: StatusCode.allCases.count)
@@ -41,7 +42,19 @@ struct RequestCounters {
   ) {
     positions[key] = Int16(series.count)
     let names = (RequestArrival.name(of: operation), RequestArrival.name(of: level))
-    series.append(Series(labels: [("operation", names.0), ("level", names.1)]))
+    series.append(
+      Series(operation: operation, labels: [("operation", names.0), ("level", names.1)]))
+  }
+
+  var totals: RequestHistory.Totals {
+    var totals = RequestHistory.Totals()
+    for one in series {
+      guard let position = RequestHistory.Totals.position(of: one.operation) else { continue }
+      totals.requests[position] += one.results.reduce(0, +)
+      totals.requests[RequestHistory.Totals.errors] += one.errors.reduce(0, +)
+      for (bucket, count) in one.latency.counts.enumerated() { totals.latencies[bucket] += count }
+    }
+    return totals
   }
 
   func write(to writer: inout MetricsWriter) {

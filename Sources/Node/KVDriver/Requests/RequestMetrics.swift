@@ -1,10 +1,19 @@
+package import KVBase
 package import KVMetrics
 
 /// A copy of the request counters, which another thread can render.
 package struct RequestMetrics: Sendable {
   let counters: RequestCounters
+  let history: RequestHistory
   let inFlight: Int
   let slowCount: UInt64
+
+  /// The requests of each recent second. docs/operating/dashboard.md describes the JSON.
+  package func recentSeconds(now: Instant) -> JSON {
+    var history = history
+    if now >= history.end { history.close(counters.totals, now: now) }
+    return .object(["seconds": history.json])
+  }
 
   package func write(to writer: inout MetricsWriter) {
     counters.write(to: &writer)

@@ -17,6 +17,7 @@ struct RequestRouter: Sendable {
     case upgrade(UpgradeAction)
     case compact(id: UInt64)
     case access(AccessQuery)
+    case usage(UsageQuery)
     case engine(GroupID, CPRequest)
     case partition(PartitionID, APRequest)
     case verify(GroupID)
@@ -112,6 +113,7 @@ struct RequestRouter: Sendable {
     case .upgrade(let action): return .upgrade(action)
     case .map where map.isBootstrapped: return .map
     case .access(let query) where map.isBootstrapped: return .access(query)
+    case .usage(let query) where map.isBootstrapped: return .usage(query)
     case .read(let command) where map.isBootstrapped: return route(command, request, now: now)
     case .mutate(let command, let encoded) where map.isBootstrapped:
       return route(command, encoded, request, now: now)
@@ -124,7 +126,7 @@ struct RequestRouter: Sendable {
     case .watch(let watch) where map.isBootstrapped:
       return problem(using: "watches", in: watch.keyspace).map(Route.refused) ?? .watch(watch)
     case .redis(let call) where map.isBootstrapped: return route(call, request, now: now)
-    case .map, .read, .mutate, .repair, .verify, .backup, .restore, .access, .watch, .redis:
+    case .map, .read, .mutate, .repair, .verify, .backup, .restore, .access, .watch, .redis, .usage:
       return .notServing
     }
   }

@@ -22,7 +22,7 @@ enum RestoreRoute {
         case .mutate, .transaction, .history: false
         default: true
         }
-      case .map, .status, .health, .upgrade, .compact, .verify, .restore, .access: true
+      case .map, .status, .health, .upgrade, .compact, .verify, .restore, .access, .usage: true
       default: false
       }
     return isServed ? nil : Refusals.restoreInProgress

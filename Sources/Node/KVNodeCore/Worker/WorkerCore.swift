@@ -27,6 +27,7 @@ struct WorkerCore: Sendable {
   private var moves = MoveCoordinator()
   private(set) var verifier: Verifier
   private var backups = BackupRequests()
+  var load: LoadSampler
   private var diskNotifier = DiskNotifier()
   private(set) var turn: CPTurn
   /// See `NodeConfiguration.versionFloor`.
@@ -45,6 +46,7 @@ struct WorkerCore: Sendable {
   ) {
     var random = random
     versionFloor = configuration.versionFloor
+    load = LoadSampler(seed: configuration.directoryID, now: now)
     turn = CPTurn(
       configuration, firstTransfer: random.next() >> 1, now: Now(instant: now, wallMilliseconds: 0))
     watchRouter = WatchRouter(configuration, recovery: recovery)
@@ -69,7 +71,10 @@ struct WorkerCore: Sendable {
     turn.now = now
     var arrival = RequestArrival(request, from: caller, at: now.instant)
     defer { outputs.arrivals.append(arrival) }
-    return dispatch(request, caller: caller, &arrival, now: now, &outputs)
+    let replies = outputs.replies.count
+    let query = dispatch(request, caller: caller, &arrival, now: now, &outputs)
+    RequestLoad.count(request, arrival, into: &load, &outputs, earlierReplies: replies)
+    return query
   }
 
   /// Neither method is inlined, so that a profile shows the cost of recording an arrival.
@@ -86,6 +91,7 @@ struct WorkerCore: Sendable {
     case .upgrade(let action): return .upgrade(action)
     case .compact(let id): return .compact(id: id)
     case .access(let query): return .access(query)
+    case .usage(let query): return .usage(query)
     case .refused(let failure): outputs.fail(caller, failure)
     case .watch(let watch):
       let failure = watchRouter.poll(

@@ -36,6 +36,10 @@ struct MetricsCollector: Sendable {
     }
   }
 
+  @concurrent func activity() async -> JSON? {
+    await loop.read()?.requests.recentSeconds(now: SystemClock.instant())
+  }
+
   @concurrent func page() async -> String {
     async let pendingRocks = rocks.read()
     let node = await loop.read()

@@ -20,7 +20,7 @@ struct NodeMetrics: Sendable {
   ]
 
   private let core: NodeMeasurements
-  private let requests: RequestMetrics
+  let requests: RequestMetrics
   private let events: EventCounts
   private let syncs: LatencyHistogram
   private let clientLimit: Int

@@ -39,6 +39,9 @@ final class CertificateMonitor: Sendable {
       + certificate.warnings(context)
   }
 
+  /// See `UsageReport.certificateExpiry`.
+  var expiry: UInt64 { loaded?.context.certificateExpiry ?? 0 }
+
   func connectionFailed(isInbound: Bool) {
     counts.withLock { if isInbound { $0.failedInbound += 1 } else { $0.failedOutbound += 1 } }
   }

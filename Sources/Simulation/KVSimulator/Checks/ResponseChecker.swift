@@ -57,7 +57,7 @@ struct ResponseChecker {
       Self.checkRepaired(found, pending, world)
       Self.record(found, pending, in: &operation, world)
     case .records, .page, .sessionsEnded, .map, .status, .health, .upgrade, .compaction, .repair,
-      .verify, .backup, .access, .watch:
+      .verify, .backup, .access, .watch, .usage:
       return world.violate(
         .readContent, "unexpected response to \(operation.kind.rawValue): \(outcome)")
     }

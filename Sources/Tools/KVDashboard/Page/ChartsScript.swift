@@ -1,58 +1,14 @@
-/// Derives rates and quantiles from two readings of `/metrics`, and draws them.
+/// Draws the rates and latencies of `/v1/activity`.
 enum ChartsScript {
   static let source = #"""
     const chartSeconds = 300;
-    const operations = ['get', 'put', 'delete', 'scan'];
-    // These include the dashboard's own requests.
-    const ignored = ['map', 'status', 'health', 'saga_read', 'end_session', 'admin'];
     let points = [];
-    let baseline = null;
 
-    // Sums the request metrics over the levels. Buckets are keyed by their upper bound in seconds.
-    function readCounters(text) {
-      const counters = new Map();
-      const sample = /^kv_(requests_total|request_errors_total|request_duration_seconds_bucket)\{/;
-      for (const line of text.split('\n')) {
-        const metric = sample.exec(line)?.[1];
-        if (!metric) continue;
-        const label = name => new RegExp(`[{,]${name}="([^"]*)"`).exec(line)?.[1];
-        const operation = label('operation');
-        if (ignored.includes(operation)) continue;
-        const key = metric === 'request_errors_total' ? 'errors'
-          : metric !== 'requests_total' ? Number(label('le').replace('+Inf', 'Infinity'))
-          : operations.includes(operation) ? operation : 'other';
-        counters.set(key, (counters.get(key) ?? 0) + Number(line.slice(line.lastIndexOf(' '))));
-      }
-      return counters;
-    }
-
-    // Interpolates within a bucket, like histogram_quantile in Prometheus. Returns milliseconds.
-    function quantile(buckets, fraction) {
-      const rank = fraction * (buckets.at(-1)?.[1] ?? 0);
-      if (!rank) return undefined;
-      const at = buckets.findIndex(([, count]) => count >= rank);
-      const [[lower, below], [upper, count]] = [buckets[at - 1] ?? [0, 0], buckets[at]];
-      if (upper === Infinity) return lower * 1000;
-      return (lower + (upper - lower) * (rank - below) / (count - below)) * 1000;
-    }
-
-    // `text` is null after a failed request. A failure or a counter reset leaves a gap.
-    function addReading(text, time) {
-      const counters = text === null ? null : readCounters(text);
-      const point = {time};
-      const isContinuous = counters && baseline && time > baseline.time
-        && [...baseline.counters].every(([key, value]) => counters.get(key) >= value);
-      if (isContinuous) {
-        const increase = key => (counters.get(key) ?? 0) - (baseline.counters.get(key) ?? 0);
-        for (const key of [...operations, 'other', 'errors']) {
-          point[key] = increase(key) / (time - baseline.time);
-        }
-        const buckets = [...counters.keys()].filter(key => typeof key === 'number')
-          .sort((a, b) => a - b).map(bound => [bound, increase(bound)]);
-        Object.assign(point, {p50: quantile(buckets, 0.5), p99: quantile(buckets, 0.99)});
-      }
-      baseline = counters && {counters, time};
-      points = [...points.filter(old => old.time > time - chartSeconds), point];
+    function setPoints(activity) {
+      const milliseconds = value => value === null ? undefined : value / 1000;
+      points = activity?.seconds.map((second, time) =>
+        ({...second, time, p50: milliseconds(second.p50_us), p99: milliseconds(second.p99_us)}))
+        ?? points;
     }
 
     // Each series is a name, a class for its color, and a dash pattern.

@@ -25,6 +25,15 @@ enum PageMarkup {
         <h2>Latency <small>milliseconds on this node</small></h2>
         <div id="latency"></div>
       </section>
+      <section>
+        <h2>Sizes <small>estimated, of one replica</small></h2>
+        <div id="sizes" class="scroll"></div>
+      </section>
+      <section>
+        <h2>Busiest keyspaces and partitions <small>on all nodes</small></h2>
+        <div id="load" class="scroll"></div>
+      </section>
+      <section class="wide"><h2>Busiest keys</h2><div id="keys" class="scroll"></div></section>
       <section><h2>Alarms</h2><div id="alarms" class="scroll"></div></section>
       <section><h2>Hints</h2><div id="hints" class="scroll"></div></section>
       <section><h2>Moves</h2><div id="moves" class="scroll"></div></section>

@@ -50,6 +50,8 @@ enum PageStyle {
     td.note div { position: sticky; left: 0; max-width: calc(100vw - 66px); font-size: 12px; }
     .number { text-align: right; }
     .number + :not(.number) { padding-left: 14px; }
+    .pair { display: flex; flex-wrap: wrap; align-items: start; gap: 8px 24px; }
+    .pair table { flex: 1 1 200px; width: auto; }
     .names { max-height: 190px; overflow: auto; }
     progress { width: 56px; margin-right: 6px; }
     summary { color: var(--muted); cursor: pointer; }

@@ -30,13 +30,15 @@ enum PollingScript {
       showVerdict(tone, title, status.verdict.text, false);
       show('identity', [
         status.node && `seen from n${status.node}`, status.cluster && `cluster ${status.cluster}`,
+        status.cluster && `cluster version ${status.cluster_version}`,
         status.cluster && `replication factor ${status.replication}`,
         status.cluster && `map epoch ${status.epoch}${status.problem ? ' (may be outdated)' : ''}`,
         `updated ${latestAt.toLocaleTimeString()}`].filter(Boolean).join(' · '));
       showNodes(status);
       const sections = {
         keyspaces: showKeyspaces, ring: showRing, partitions: showPartitions, alarms: showAlarms,
-        hints: showHints, moves: showMoves, sagas: showSagas};
+        hints: showHints, moves: showMoves, sagas: showSagas, sizes: showSizes, load: showLoad,
+        keys: showKeys};
       for (const [id, render] of Object.entries(sections)) {
         if (status.cluster) render(status); else show(id, muted('Unknown without a cluster map.'));
       }
@@ -56,8 +58,9 @@ enum PollingScript {
       showStatus(latest);
     }
 
-    async function pollMetrics() {
-      addReading(await request('metrics').catch(() => null), performance.now() / 1000);
+    async function pollActivity() {
+      // After a failure, the charts keep their data, and the banner marks it as stale.
+      setPoints(await request('v1/activity').then(JSON.parse).catch(() => null));
       showCharts();
     }
 
@@ -73,6 +76,6 @@ enum PollingScript {
     byId('details').addEventListener('toggle', () => latest?.cluster && showPartitions(latest));
     addEventListener('resize', showCharts);
     repeat(pollStatus);
-    repeat(pollMetrics);
+    repeat(pollActivity);
     """#
 }

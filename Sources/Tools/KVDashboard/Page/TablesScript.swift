@@ -12,8 +12,11 @@ enum TablesScript {
       // A node without partitions has only new replicas, which their leaders contact later.
       const state = node =>
         node.state === 'waits' && status.meta_leader && !held.has(node.id) ? 'up' : node.state;
-      const known = (value, format) => value === undefined ? '–' : format(value);
-      const numbers = ['Leads', 'Holds', 'Lag', 'Data', 'Uptime'].map(title => [title, 'number']);
+      const known = (value, format) => (value ?? null) === null ? '–' : format(value);
+      const expiry = time => time <= status.collected_ms ? marked('bad', 'expired')
+        : `${duration(time - status.collected_ms)} left`;
+      const numbers = ['Leads', 'Holds', 'Lag', 'Data', 'Free disk', 'Uptime', 'Certificate']
+        .map(title => [title, 'number']);
       // A long table scrolls, so it starts with the nodes that need attention.
       const rank = node => status.nodes.length > 10 && state(node) !== 'up' ? 0 : 1;
       const nodes = [...status.nodes].sort((a, b) => rank(a) - rank(b));
@@ -25,7 +28,8 @@ enum TablesScript {
             (node.membership ?? 'active') === 'active' ? '' : `, ${node.membership}`],
           known(node.leads, leads => grouped(leads - (node.id === status.meta_leader ? 1 : 0))),
           known(held.get(node.id), grouped), known(node.lag, grouped),
-          known(node.state_bytes || undefined, bytes), known(node.uptime_ms, duration),
+          known(node.state_bytes || undefined, bytes), known(node.free_bytes, bytes),
+          known(node.uptime_ms, duration), known(node.certificate_expires_ms, expiry),
           node.address || '–', node.zone || '–', node.version ?? '–'],
         node => [
           node.problem?.split('; nothing was changed')[0], node.reason, node.waits_for,

@@ -109,24 +109,37 @@ enum KeyspaceCommands {
   }
 
   static let list = Kvctl.command(
-    "keyspace ls", "list the keyspaces", examples: [("kvctl keyspace ls", "show names and modes")]
+    "keyspace ls", "list the keyspaces",
+    examples: [("kvctl keyspace ls", "show names, modes and estimated sizes")],
+    notes: [
+      "A size is unknown if you may neither monitor the cluster nor read the whole keyspace, or if"
+        + " a partition's leader does not report it within 2 s. Repeat the command if a large"
+        + " cluster needs longer."
+    ]
   ) { context in
     let view = try await context.client.map(try context.options())
+    let sizes = await KeyspaceSizes.fetch(
+      view.map, context.client, timeout: min(context.timeout, .seconds(2)))
     switch context.form {
     case .json:
       for keyspace in view.map.keyspaces {
-        Console.out(JSON.object(keyspace.jsonMembers).line + "\n")
+        let members = keyspace.jsonMembers + sizes.jsonMembers(of: keyspace.id)
+        Console.out(JSON.object(members).line + "\n")
       }
     case .simple, .table:
-      var table = Table([.elastic("NAME"), .left("MODE"), .right("ID"), .left("SETTINGS")])
+      var table = Table([
+        .elastic("NAME"), .left("MODE"), .right("ID"), .left("SETTINGS"), .right("KEYS"),
+        .right("BYTES"),
+      ])
+      // The sizes must not take room from the names.
+      table.width += 24
       for keyspace in view.map.keyspaces {
         let history = keyspace.retentionText.map { ", history retained \($0)" } ?? ""
         let settings =
           keyspace.pinnedPartition.map { "pinned to partition \($0.rawValue)\(history)" }
           ?? keyspace.settings.map(\.value).joined(separator: ", ")
-        table.add([
-          keyspace.name, keyspace.mode == .cp ? "cp" : "ap", "\(keyspace.id.rawValue)", settings,
-        ])
+        let cells = [keyspace.name, keyspace.mode == .cp ? "cp" : "ap", "\(keyspace.id.rawValue)"]
+        table.add(cells + [settings] + sizes.cells(of: keyspace.id))
       }
       Console.out(table.text())
     }

@@ -179,6 +179,7 @@ import Testing
     var bodies: [(Need, Request.Body)] = [
       (.user, .map), (.user, .access(.caller)), (.admin, .access(.everyone)), (.monitor, .status),
       (.monitor, .health), (.monitor, .upgrade(.report)), (.admin, .upgrade(.hold)),
+      (.user, .usage(.load)), (.user, .usage(.sizes)),
       (.admin, .upgrade(.release)), (.admin, .verify), (.admin, .compact(id: 1)),
       (.admin, .repair(RepairCommand(keyspace: .default, after: nil, isDryRun: true))),
       (.admin, .backup(BackupRequest(attempt: 1, .read(GroupID(1), .cp, from: nil)))),
