@@ -97,6 +97,10 @@ final class KVMembers: MemberControl {
     try await change(.replaceMember(id(node), directoryID: directoryID))
   }
 
+  func setReplication(_ factor: Int) async throws {
+    try await change(.setReplication(UInt8(factor)))
+  }
+
   func view() async -> MemberView? {
     guard let map = await map() else { return nil }
     var members: [Int: MemberView.Member] = [:]
@@ -107,7 +111,8 @@ final class KVMembers: MemberControl {
     }
     return MemberView(
       epoch: map.epoch.rawValue, members: members, moves: Int(map.lastMove),
-      isStable: MovePlan.isSettled(map))
+      isStable: MovePlan.isSettled(map),
+      replicasPerPartition: Set(map.replicaSets.dropFirst().map(\.voters.count)))
   }
 
   func replicas(on node: Int) async -> Int? {

@@ -32,6 +32,8 @@ package final class KVSystem: SystemUnderTest {
     package var frontEnd: KVFrontEndProtocol?
     /// Whether the Redis port returns the unconfirmed elements of blocking pops to their keys.
     package var redelivers = false
+    /// The last replication factor that the run sets. If it sets any, the cluster starts with 1.
+    package var finalReplication: Int?
 
     package init() {}
   }
@@ -93,8 +95,8 @@ package final class KVSystem: SystemUnderTest {
     return !words.contains("ddress already in use")
   }
 
-  /// The replication factor.
-  private var replicationFactor: Int { min(nodes, nodes > 3 ? 7 : 3) }
+  /// The replication factor at the end of the run.
+  private var replicationFactor: Int { settings.finalReplication ?? min(nodes, nodes > 3 ? 7 : 3) }
 
   // MARK: Startup
 
@@ -121,7 +123,8 @@ package final class KVSystem: SystemUnderTest {
       command += ["--peers", peers.joined(separator: ",")]
       // Raise the replication factor with the cluster size. Otherwise most faults would hit no
       // replica of most keys.
-      if nodes > 3 { command += ["--replication", "\(replicationFactor)"] }
+      let factor = settings.finalReplication == nil ? replicationFactor : 1
+      if factor != min(nodes, 3) { command += ["--replication", "\(factor)"] }
     }
     if usesTLS { command += ["--certs-dir", layout.certificates, "--tls-mode", "require"] }
     command += frontEnds?.flags(of: node) ?? []
@@ -153,10 +156,14 @@ package final class KVSystem: SystemUnderTest {
       ?? connect(client: number, to: settings.keyspaces[0], layout)
   }
 
-  package func connectToReplicas(
-    client number: Int, _ layout: Layout
+  package func connectToReplica(
+    on node: Int, client number: Int, _ layout: Layout
   ) async throws -> any SystemClient {
-    try connect(client: number, to: settings.keyspaces[0], layout)
+    let keyspace = settings.keyspaces[0]
+    guard keyspace.level != nil else { return try connect(client: number, to: keyspace, layout) }
+    // Rotating the coordinators would spend most of the time limit on the nodes that are cut off.
+    let client = try Client(reaching: node, of: layout.clientLinks, clientSecurity)
+    return KVAPClient([client], keyspace) { _ in nil }
   }
 
   /// Creates a client for `keyspace`. If `localNode` is given, the client is co-located with that

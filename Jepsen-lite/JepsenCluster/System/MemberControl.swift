@@ -10,6 +10,8 @@ package protocol MemberControl: Sendable {
   func remove(_ node: Int) async throws
   /// Declares one data directory of the node lost. Idempotent.
   func declareLost(directoryID: UInt64, of node: Int) async throws
+  /// Sets the replication factor. Idempotent.
+  func setReplication(_ factor: Int) async throws
 
   /// Returns the newest membership that any node has reported so far, or `nil` if none has.
   func view() async -> MemberView?
@@ -39,4 +41,6 @@ package struct MemberView: Hashable, Sendable {
   package var moves: Int
   /// Whether no replica move is in progress or pending.
   package var isStable: Bool
+  /// The different numbers of replicas that the partitions have.
+  package var replicasPerPartition: Set<Int> = []
 }

@@ -45,9 +45,11 @@ package protocol SystemUnderTest: Sendable {
   /// Creates a client that reaches the nodes through the proxies. `number` starts at 0.
   func connect(client number: Int, _ layout: Layout) async throws -> any SystemClient
 
-  /// Creates a client for comparing the replicas after healing. It must use `layout.clientLinks`,
+  /// Creates a client that reads one node after healing. It must use `layout.clientLinks`,
   /// and a stale read must return the data of the node that it reaches. The default is `connect`.
-  func connectToReplicas(client number: Int, _ layout: Layout) async throws -> any SystemClient
+  func connectToReplica(
+    on node: Int, client number: Int, _ layout: Layout
+  ) async throws -> any SystemClient
 
   /// Whether the system has leaders. If not, a nemesis that targets the leader picks a random node.
   var hasLeaders: Bool { get }
@@ -95,8 +97,8 @@ extension SystemUnderTest {
   package var memberControl: (any MemberControl)? { nil }
   package var usesTLS: Bool { false }
   package var forwardsAsClient: Bool { false }
-  package func connectToReplicas(
-    client number: Int, _ layout: Layout
+  package func connectToReplica(
+    on _: Int, client number: Int, _ layout: Layout
   ) async throws -> any SystemClient {
     try await connect(client: number, layout)
   }

@@ -182,7 +182,7 @@ struct ComparisonPlan {
     var liveVerdicts: [Verdict] = []
     if healed.status == .passed {
       var reads = ReplicaReads(cluster: cluster, firstClient: column.arguments.clients + 1) {
-        number in
+        number, _ in
         try system.connect(client: number, to: column.keyspace, cluster.layout)
       }
       reads.convergenceTimeout = HarnessLimits.convergence

@@ -1,14 +1,18 @@
 internal import KVBase
 
-/// A membership change: a node joins, is removed, or is replaced.
+/// A membership change: a node joins, is removed or is replaced, or the replication factor changes.
 struct MemberChange: Hashable, Sendable, CustomStringConvertible {
   /// The raw value is the keyword used in a schedule.
-  enum Kind: String, Sendable { case join, remove, replace }
+  enum Kind: String, Sendable { case join, remove, replace, replicate }
 
   var kind: Kind
-  var node: Int
+  /// The node's number. A change of the replication factor has no node.
+  var node = 0
+  var factor = 0
 
-  var description: String { "\(kind.rawValue) n\(node)" }
+  var description: String {
+    kind == .replicate ? "replicate \(factor)" : "\(kind.rawValue) n\(node)"
+  }
 
   func apply(to members: inout [Int]) {
     if kind == .join { members.append(node) }
@@ -23,6 +27,10 @@ struct MemberChanges: Hashable, Sendable {
     ("shrink", "remove a node while other nemeses run; must follow a grow", [.remove]),
     ("replace", "kill a node, erase its disk and replace it while other nemeses run", [.replace]),
     ("membership", "grow,grow,shrink,shrink,replace", [.join, .join, .remove, .remove, .replace]),
+    (
+      "replication", "start with replication factor 1, then set 3, 5 and 3; needs 5 nodes",
+      [.replicate, .replicate, .replicate]
+    ),
   ]
   /// The cluster size is limited because each pair of nodes needs two proxies.
   private static let maximumNodes = 9
@@ -41,6 +49,10 @@ struct MemberChanges: Hashable, Sendable {
     for name in arguments.nemeses {
       for kind in Self.nemeses.first(where: { $0.name == name })?.kinds ?? []
       where !members.isEmpty {
+        guard kind != .replicate else {
+          all.append(MemberChange(kind: kind, factor: factors.last == 3 ? 5 : 3))
+          continue
+        }
         // The first node to be removed must be one of the initial nodes. Otherwise the cluster
         // might just return to its original membership.
         let candidates = all.contains { $0.kind == .remove } ? members.count : initialNodes
@@ -55,6 +67,9 @@ struct MemberChanges: Hashable, Sendable {
   /// Total number of nodes in the run: the initial nodes plus those that join.
   var nodes: Int { initialNodes + all.count { $0.kind == .join } }
 
+  /// The replication factors that the run sets. If there are any, the cluster starts with factor 1.
+  var factors: [Int] { all.filter { $0.kind == .replicate }.map(\.factor) }
+
   /// The reason why these changes are not possible, or `nil` if they are.
   var problem: String? {
     guard !all.isEmpty else { return nil }
@@ -66,8 +81,14 @@ struct MemberChanges: Hashable, Sendable {
     }
     var members = Array(1...initialNodes)
     var next = initialNodes + 1
+    var factor = factors.isEmpty ? 3 : 1
     for change in all {
-      if change.kind == .join {
+      if change.kind == .replicate {
+        guard change.factor != factor else { return "can't \(change): that is already the factor" }
+        factor = change.factor
+      } else if change.kind == .replace, factor < 3 {
+        return "can't \(change): replication factor \(factor) survives no lost disk"
+      } else if change.kind == .join {
         guard change.node == next else {
           return "can't \(change): nodes must join in numerical order, and the next is n\(next)"
         }
@@ -76,6 +97,9 @@ struct MemberChanges: Hashable, Sendable {
         return "can't \(change): the node is not a cluster member at that point in the run"
       }
       change.apply(to: &members)
+      guard factor <= members.count else {
+        return "replication factor \(factor) needs \(factor) nodes: add --nodes \(factor)"
+      }
       guard members.count >= initialNodes else {
         return
           "\(change) would shrink the cluster below its initial \(initialNodes) nodes: grow first"
@@ -88,7 +112,7 @@ struct MemberChanges: Hashable, Sendable {
   var sizes: String {
     var members = Array(1...initialNodes)
     var text = "\(initialNodes)"
-    for change in all where change.kind != .replace {
+    for change in all where change.kind == .join || change.kind == .remove {
       change.apply(to: &members)
       text += " → \(members.count)"
     }

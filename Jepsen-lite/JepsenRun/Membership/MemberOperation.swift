@@ -11,7 +11,6 @@ internal import JepsenSupport
 struct MemberOperation {
   private let change: MemberChange
   private let cluster: LocalCluster
-  private let node: ClusterNode
   private let deadline: ContinuousClock.Instant
 
   init(
@@ -20,12 +19,14 @@ struct MemberOperation {
   ) {
     self.change = change
     self.cluster = cluster
-    node = cluster.node(change.node)
     deadline = .now + limit
   }
 
+  private var node: ClusterNode { cluster.node(change.node) }
+
   func execute() async -> FaultEffect {
-    var effect = FaultEffect(what: "\(change)", nodes: [change.node], proof: "", tookEffect: false)
+    let nodes = change.kind == .replicate ? [] : [change.node]
+    var effect = FaultEffect(what: "\(change)", nodes: nodes, proof: "", tookEffect: false)
     do {
       guard let control = cluster.system?.memberControl else {
         throw ClusterFailure("the system under test does not support membership changes")
@@ -36,6 +37,7 @@ struct MemberOperation {
         case .join: try await join(control, replacing: 0)
         case .remove: try await remove(control)
         case .replace: try await replace(control, before)
+        case .replicate: try await replicate(control)
         }
       let after = try await waitUntilStable(control) { _ in true }
       effect.proof =
@@ -102,6 +104,12 @@ struct MemberOperation {
     for name in Scratch.names(in: directory) { Scratch.remove("\(directory)/\(name)") }
     try await retry { try await control.declareLost(directoryID: lost, of: node.number) }
     return "killed, erased and replaced; \(try await join(control, replacing: lost))"
+  }
+
+  private func replicate(_ control: any MemberControl) async throws -> String {
+    try await retry { try await control.setReplication(change.factor) }
+    _ = try await waitUntilStable(control) { $0.replicasPerPartition == [change.factor] }
+    return "every partition has \(change.factor) replicas"
   }
 
   // MARK: Waiting

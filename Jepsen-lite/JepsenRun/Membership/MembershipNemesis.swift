@@ -68,7 +68,8 @@ struct MembershipNemesis {
       return await cluster.inject(FaultRound(plans: [plan]), startingAt: clock.now, clock)
     }()
     guard !others.isEmpty else { return await changed }
-    while !isOver.isSet, await moves() < trigger || !cluster.node(change.node).isPresent {
+    let subject = change.kind == .replicate ? nil : cluster.node(change.node)
+    while !isOver.isSet, await moves() < trigger || subject?.isPresent == false {
       try? await Task.sleep(for: HarnessLimits.poll)
     }
     var records: [FaultRecord] = []

@@ -114,6 +114,7 @@ extension FaultAction {
     ("join n4", "add a node; join, remove and replace last until all replicas have moved"),
     ("remove n1", "move the node's replicas away, after which it exits"),
     ("replace n1", "kill -9, erase the data directory, and rejoin with an empty one"),
+    ("replicate 3", "set the replication factor; a run with this fault starts with factor 1"),
   ]
 
   private static func verb(_ order: String) -> Substring { order.prefix { $0 != " " } }
@@ -181,6 +182,8 @@ extension FaultAction {
       let bits = try words.number(1...1000)
       try words.expect("on")
       self = .flipBits(try NodeChoice(scheduleText: &words), bits: bits)
+    case "replicate":
+      self = .members(MemberChange(kind: .replicate, factor: try words.number(1...7)))
     default:
       guard let kind = MemberChange.Kind(rawValue: String(verb)) else {
         throw .init(text: "unknown fault type '\(verb)': choose from \(Self.verbList)")

@@ -24,7 +24,7 @@ struct ReplicaReads {
   let firstClient: Int
   /// Creates a client with the given number. It connects through the proxies that all clients
   /// share.
-  let connect: (Int) async throws -> any SystemClient
+  let connect: (_ number: Int, _ node: Int) async throws -> any SystemClient
   /// Time allowed for the replicas to converge. Even with no new writes, a follower applies the
   /// last committed entries slightly after the leader has responded.
   var convergenceTimeout = ReplicaReads.pause
@@ -81,7 +81,7 @@ struct ReplicaReads {
     }
     let token = cluster.linkRules.addLayer(rules)
     defer { cluster.linkRules.removeLayer(token) }
-    guard let client = try? await connect(firstClient + node) else {
+    guard let client = try? await connect(firstClient + node, node) else {
       return Dictionary(uniqueKeysWithValues: keys.map { ($0, nil) })
     }
     var found: Found = [:]

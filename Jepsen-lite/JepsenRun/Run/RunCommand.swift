@@ -156,6 +156,7 @@ package enum RunCommand: HarnessCommand {
       settings.redelivers = arguments.redelivers
       settings.plant = arguments.plant
       settings.keyspaces = [arguments.keyspace]
+      settings.finalReplication = MemberChanges(arguments).factors.last
       // If membership changes are the only faults, let the client library choose the coordinators.
       // The harness then does not retry a refused call on another node, so the cost of replica
       // moves is measured as an application would see it.

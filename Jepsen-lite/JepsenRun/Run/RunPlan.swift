@@ -147,8 +147,8 @@ struct RunPlan {
   private func checkReplicas(_ cluster: LocalCluster, _ history: [HistoryOperation]) async
     -> [Verdict]
   {
-    var reads = ReplicaReads(cluster: cluster, firstClient: arguments.clients + 1) { number in
-      try await system.connectToReplicas(client: number, cluster.layout)
+    var reads = ReplicaReads(cluster: cluster, firstClient: arguments.clients + 1) {
+      try await system.connectToReplica(on: $1, client: $0, cluster.layout)
     }
     guard arguments.mode == .ap else { return [await reads.verdict(history)] }
     reads.convergenceTimeout = HarnessLimits.convergence

@@ -171,6 +171,8 @@ enum SelfTestCatalogue {
       "a node of another cluster is accepted as a member because it has that member's address",
     "jointQuorumIgnored":
       "during a replica move, writes succeed without a quorum of the new replicas",
+    "oldQuorumSizeKept":
+      "while the replication factor changes, the quorum of the new replicas has the old size",
     "sagasJudgedEarly":
       "a newly elected saga coordinator reports running sagas as finished before loading them",
     "sagaStepRepeated": "a participant forgets which saga steps it has executed",

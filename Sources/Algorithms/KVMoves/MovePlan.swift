@@ -8,9 +8,9 @@ internal import KVPlacement
 /// The target placement depends only on the cluster map, so a new leader continues where the
 /// previous one stopped. Reachability affects only when a move runs.
 package struct MovePlan: Sendable {
-  /// The target placement, cached until it is reached or the members change. It is expensive to
-  /// compute, and caching keeps the moves consistent with the prediction of `MoveForecast`.
-  private var target: (members: [MemberRecord], placement: Placement)?
+  /// The target placement, cached until it is reached, or the members or the factor change. It is
+  /// expensive to compute, and caching keeps the moves consistent with `MoveForecast`.
+  private var target: (members: [MemberRecord], replication: UInt8, placement: Placement)?
 
   package init() {}
 
@@ -37,11 +37,13 @@ package struct MovePlan: Sendable {
   }
 
   private mutating func placement(for map: ClusterMap) -> Placement {
-    if let target, target.members == map.members, !Self.isReached(target.placement, by: map) {
+    if let target, target.members == map.members, target.replication == map.replication,
+      !Self.isReached(target.placement, by: map)
+    {
       return target.placement
     }
     let placement = map.targetPlacement
-    target = (map.members, placement)
+    target = (map.members, map.replication, placement)
     return placement
   }
 
@@ -75,8 +77,10 @@ package struct MovePlan: Sendable {
     for (number, nodes) in placement.replicas.enumerated() where !nodes.isEmpty {
       let group = GroupID(UInt32(number + 1))
       let set = map.replicaSets[number + 1]
-      // Do not reduce the number of replicas while an expected node has yet to join.
-      let lacksNode = nodes.count < set.voters.count && !awaited.allSatisfy(nodes.contains)
+      // Do not shrink below the replication factor while an expected node has yet to join.
+      let lacksNode =
+        nodes.count < min(set.voters.count, Int(map.replication))
+        && !awaited.allSatisfy(nodes.contains)
       let wouldWait =
         lacksNode || map.nodesNeeded(toMove: set, to: nodes).contains(where: unreachable.contains)
       if let move = set.move, map.canAbortMove(of: set),
@@ -104,6 +108,7 @@ package struct MovePlan: Sendable {
   /// ap data, it is kept so that the data is not copied again. The exception is a move that depends
   /// on a leaving node, which may never respond.
   private static func maySupersedeMove(of set: ReplicaSet, _ map: ClusterMap) -> Bool {
+    if map.mustCompleteMove(of: set) { return false }
     if set.move?.stage == .announced || !map.hasHadAPKeyspace { return true }
     return set.nextVoters.contains { replica in
       guard let member = map.member(replica.node), member.isLeaving else { return false }

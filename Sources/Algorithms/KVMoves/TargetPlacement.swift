@@ -5,15 +5,28 @@ internal import KVPlacement
 extension ClusterMap {
   /// The placement that the cluster should reach, assuming that the running moves complete. Nodes
   /// with less than their fair share gain replicas. A leaving node loses all of its replicas,
-  /// unless no other node remains.
+  /// unless no other node remains. Every partition gets `replication` replicas, or one per node.
   var targetPlacement: Placement {
     func placed(_ record: MemberRecord) -> PlacementMember {
       PlacementMember(node: record.node, zone: record.zone)
     }
     let copies = Int(replication)
-    var placement = Placement(replicas: replicaSets.dropFirst().map { $0.nextVoters.map(\.node) })
+    var placement = Placement(
+      replicas: replicaSets.dropFirst().map { set in
+        // If the factor has returned to a partition's size, the partition keeps its replicas.
+        let isObsolete =
+          set.voters.count == copies && set.nextVoters.count != copies && canAbortMove(of: set)
+        return (isObsolete ? set.voters : set.nextVoters).map(\.node)
+      })
     let takers = members.filter { $0.directoryID != 0 && !$0.isLeaving }
-    let holders = members.filter { placement.load(of: $0.node) > 0 }
+    var holders = members.filter { placement.load(of: $0.node) > 0 }
+    // The factor has changed if a partition has a size that too few nodes cannot explain.
+    let staying = members.filter { takers.contains($0) || holders.contains($0) && !$0.isLeaving }
+    let sizes = min(copies, holders.count { !$0.isLeaving })...copies
+    if !staying.isEmpty, placement.replicas.contains(where: { !sizes.contains($0.count) }) {
+      placement = placement.resized(to: copies, among: staying.map(placed))
+      holders = staying
+    }
     var present = holders.map(placed)
     let underloaded = placement.underloaded(among: present, replication: copies)
     for taker in takers where underloaded.contains(taker.node) || !holders.contains(taker) {

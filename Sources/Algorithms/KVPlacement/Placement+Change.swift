@@ -36,6 +36,16 @@ extension Placement {
     return change.placement()
   }
 
+  /// Returns the placement for another replication factor. Each partition only gains or only loses
+  /// replicas, apart from those on nodes that are not among `members`.
+  package func resized(to replication: Int, among members: [PlacementMember]) -> Placement {
+    let table = MemberTable(members)
+    let quotas = PlacementQuotas(table, partitions: replicas.count, replication: replication)
+    var change = PlacementChange(table, quotas, lists: positions(in: table))
+    change.resize()
+    return change.placement()
+  }
+
   /// Converts the replica lists to indexes into `table`, omitting nodes that are not in the table.
   private func positions(in table: MemberTable) -> [[Int]] {
     replicas.map { $0.compactMap { table.position(of: $0) } }

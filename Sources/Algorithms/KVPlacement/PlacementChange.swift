@@ -129,4 +129,33 @@ struct PlacementChange {
         ? excess($0) < excess($1) : affinity($0, number) < affinity($1, number)
     }
   }
+
+  // MARK: - Changing the replication factor
+
+  /// Gives every partition the number of replicas in `quotas`, one replica per pass.
+  mutating func resize() {
+    while lists.contains(where: { $0.count != quotas.replication }) {
+      trim()
+      refill()
+      // Balancing has changed the choices that `loads` counted.
+      self = PlacementChange(table, quotas, lists: lists)
+    }
+  }
+
+  /// Removes a replica from every partition that has too many. It comes from a failure zone with
+  /// the most of the partition's replicas, and the nodes furthest above their quotas lose the most.
+  private mutating func trim() {
+    let oversized = lists.indices.filter { lists[$0].count > quotas.replication }
+    var donors = oversized.map { number in
+      let list = lists[number]
+      let most = list.map { replicasInZone(of: $0, list) }.max() ?? 0
+      return list.filter { replicasInZone(of: $0, list) == most }
+        .sorted { affinity($0, number) < affinity($1, number) }
+    }
+    BalancedAssignment.balance(&donors, loads: loads.indices.map { -excess($0) })
+    for (number, list) in zip(oversized, donors) {
+      lists[number].removeAll { $0 == list[0] }
+      loads[list[0]] -= 1
+    }
+  }
 }

@@ -54,4 +54,6 @@ package enum APEngineFault: String, PlantedFault {
   /// While ap replicas are moving, operations need quorums of both the old and the new replicas.
   /// With this fault, a quorum of the old replicas is enough.
   case jointQuorumIgnored
+  /// While the replication factor changes, the quorum of the new replicas has the old size.
+  case oldQuorumSizeKept
 }

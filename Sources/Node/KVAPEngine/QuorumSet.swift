@@ -6,9 +6,9 @@ internal import KVWire
 /// The ap replicas of a partition, as seen by one of them.
 ///
 /// A replica move has a joint phase, in which a quorum consists of a quorum of the old replicas and
-/// a quorum of the new ones. A joint quorum intersects every old and every new quorum, so nodes can
-/// enter and leave the phase at different times. No node uses the new replicas alone until all
-/// nodes have stopped using the old replicas alone.
+/// a quorum of the new ones, each by the size of its own set. A joint quorum intersects every old
+/// and every new quorum, so nodes can enter and leave the phase at different times. No node uses
+/// the new replicas alone until all nodes have stopped using the old replicas alone.
 ///
 /// The set is immutable. It is a class because nearly every operation takes it as an argument, and
 /// a reference is cheaper to pass than its arrays.
@@ -50,6 +50,7 @@ final class QuorumSet: Sendable {
     epoch = set.apEpoch
     quorumEpoch = isJoint ? epoch : set.epoch
     if APEngineFault.jointQuorumIgnored.isPlanted, sides.count > 1 { sides[1] = sides[0] }
+    if APEngineFault.oldQuorumSizeKept.isPlanted, sides.count > 1 { sides[1].size = present.size }
     self.sides = sides
   }
 

@@ -60,7 +60,7 @@ extension Simulation {
     configuration.holdsUpgrade = profile.upgrades
     if profile.controlsAccess { configuration.security = SimulatedCredentials.settings }
     configuration.partitions = profile.partitions
-    configuration.replication = min(3, profile.nodes)
+    configuration.replication = profile.replication
     if let quorum = profile.apSettings {
       configuration.defaultMode = .ap
       configuration.defaultAPSettings = quorum

@@ -7,7 +7,8 @@ extension SimulationProfile {
     "members", "replaced", "saga-members", "aborts", "ap-aborts", "addresses", "backup",
     "ap-backup", "access", "transactions", "transactions-members", "cluster-restored",
     "cluster-snapshot", "cluster-backup", "cluster-recovered", "history", "history-full",
-    "redis", "redis-queue", "redis-clocks", "redis-members", "redis-full", SagaRulesRun.profile,
+    "redis", "redis-queue", "redis-clocks", "redis-members", "redis-full", "replication",
+    "ap-replication", "replication-members", "ap-replication-members", SagaRulesRun.profile,
   ]
 
   package static func named(_ name: String) -> SimulationProfile? {
@@ -64,6 +65,10 @@ extension SimulationProfile {
     case "replaced": .replaced
     case "aborts": .aborts
     case "ap-aborts": .apAborts
+    case "replication": cp.changingReplication(as: name)
+    case "ap-replication": ap.changingReplication(as: name)
+    case "replication-members": aborts.mixingInReplication(as: name)
+    case "ap-replication-members": apAborts.mixingInReplication(as: name)
     case "addresses": .addresses
     case "saga-members": .sagaMembers
     case SagaRulesRun.profile: SimulationProfile(name: SagaRulesRun.profile)
@@ -180,6 +185,10 @@ extension SimulationProfile {
     case "saga-members": "saga transfers while nodes join, leave and are replaced"
     case "aborts": "replica moves are aborted or paused during membership changes"
     case "ap-aborts": "aborted and paused replica moves in an ap keyspace with siblings"
+    case "replication": "the replication factor goes from 1 to 3, 5 and 3, under all faults"
+    case "ap-replication": "an ap keyspace; the replication factor goes from 1 to 3, 5 and 3"
+    case "replication-members": "random factors during membership changes and aborted moves"
+    case "ap-replication-members": "an ap keyspace; random factors during membership changes"
     case "addresses": "nodes change address, and another cluster takes over the old addresses"
     case "replaced": "three nodes permanently lose their disks and are replaced, one at a time"
     case "members": "nodes join, leave and are replaced, under all faults"

@@ -15,6 +15,11 @@ package struct SimulationProfile: Sendable {
   /// Whether replica moves are aborted, paused and limited during the run (see `MoveInterference`).
   /// Requires `changesMembers`.
   package var interferesWithMoves = false
+  /// The replication factors that the cluster has in turn, instead of changing its members (see
+  /// `ReplicationOperator`). Requires `changesMembers`.
+  var factors: [Int] = []
+  /// Whether `MoveInterference` also changes the replication factor at random.
+  var interferesWithReplication = false
   /// Whether nodes move to new addresses while nodes of another cluster take over the old ones.
   var changesAddresses = false
   /// Whether the cluster starts at the first version and raises it (see `UpgradeOperator`).
@@ -86,6 +91,9 @@ package struct SimulationProfile: Sendable {
 
   package enum Buffers: Sendable { case mixed, tiny }
   package enum Reads: Sendable { case readIndex, lease, mixed }
+
+  /// The replication factor at bootstrap. No later factor is lower.
+  var replication: Int { factors.first ?? min(3, nodes) }
 
   /// Number of Raft groups: the meta group plus one per partition.
   package var groups: Int { partitions + 1 }

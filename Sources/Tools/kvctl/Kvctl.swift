@@ -27,7 +27,7 @@ enum Kvctl {
     ("Sagas", SagaCommands.all),
     ("Cluster state", [ClusterCommands.status, ClusterCommands.health, WhereCommand.command]),
     ("Membership", MembersCommand.all + PlanCommands.all),
-    ("Replicas and leaders", MoveCommands.all + LeaderCommands.all),
+    ("Replicas and leaders", ReplicationCommands.all + MoveCommands.all + LeaderCommands.all),
     ("Users and roles", UserCommands.all + RoleCommands.all + GrantCommands.all + AuthCommands.all),
     ("Backups", BackupCommands.all + [RestoreCommand.restore]),
     ("Certificates", CertificateCommands.all),

@@ -252,7 +252,9 @@ enum NodeSettings {
   private static func replication(
     _ settings: Settings, nodes: Int
   ) throws(UsageError) -> Int {
-    guard let asked = try settings.integer("replication", in: 1...7) else { return 3 }
+    guard let asked = try settings.integer("replication", in: MapLimits.replicationFactors) else {
+      return 3
+    }
     guard asked <= nodes || nodes == 0 || !settings.isExplicit("replication") else {
       throw UsageError(
         "--replication \(asked) needs at least \(asked) nodes, but --peers lists \(nodes)")

@@ -68,7 +68,7 @@ import Testing
   private func check(_ map: ClusterMap) {
     let nodes = map.members.map(\.node)
     let zones = Set(map.members.map(\.zone)).count
-    let copies = min(3, nodes.count)
+    let copies = min(Int(map.replication), nodes.count)
     for set in map.replicaSets.dropFirst() {
       #expect(Set(set.voters.map(\.node)).count == copies && set.voters.count == copies)
       let spread = Set(set.voters.compactMap { map.member($0.node)?.zone }).count
@@ -85,6 +85,77 @@ import Testing
     }
     #expect(MovePlan.isSettled(map) && map.balancedLeaders.isEmpty)
     #expect(map.replicaSets[0].voters.count == min(5, nodes.count))
+  }
+
+  @Test(arguments: [5, 6, 9] as [UInt32], [1, 3] as [UInt32])
+  func aNewFactorOnlyAddsOrOnlyRemovesReplicas(nodes: UInt32, zones: UInt32) {
+    var map = Self.formed(nodes, zones: zones, .ap, replication: 1)
+    _ = settle(&map)
+    for factor in [3, 5, 3, 4, 1] as [UInt8] {
+      let (before, grows) = (map, factor > map.replication)
+      _ = map.apply(.setReplication(factor))
+      let forecast = MoveForecast(map).moves
+      #expect(!MovePlan.isSettled(map) && forecast.count == 64)
+      #expect(forecast.allSatisfy { grows ? $0.from.isEmpty : $0.to.isEmpty }, "\(factor)")
+      _ = settle(&map)
+      check(map)
+      #expect(map.lastMove - before.lastMove == 64, "\(factor)")
+    }
+  }
+
+  @Test func oneNodeBecomesAReplicatedCluster() {
+    var map = Self.formed(1, zones: 1, .cp, replication: 1)
+    _ = map.apply(.setReplication(3))
+    #expect(MovePlan.isSettled(map))
+    for id in 2...4 as ClosedRange<UInt32> { join(id, &map) }
+    _ = settle(&map)
+    check(map)
+  }
+
+  @Test(arguments: [KeyspaceMode.cp, .ap], [2, 5] as [UInt8])
+  func theOldFactorAbortsTheMovesOfANewOne(_ mode: KeyspaceMode, factor: UInt8) {
+    var map = Self.formed(5, zones: 1, mode)
+    let before = map.replicaSets.map(\.voters)
+    _ = map.apply(.setReplication(factor))
+    #expect(!begin(&map).isEmpty)
+    _ = map.apply(.setReplication(3))
+    _ = settle(&map)
+    #expect(map.replicaSets.map(\.voters) == before)
+  }
+
+  @Test func aThirdFactorReplacesTheCachedTarget() {
+    var (map, plan) = (Self.formed(5, zones: 1, .cp), MovePlan())
+    for factor in [5, 2] as [UInt8] {
+      _ = map.apply(.setReplication(factor))
+      guard case .move(_, let voters, _) = plan.next(map) else {
+        Issue.record("no move")
+        return
+      }
+      #expect(voters.count == factor)
+    }
+  }
+
+  @Test func aDecreaseDoesNotWaitForALostDisk() {
+    var map = Self.formed(5, zones: 1, .cp, replication: 5)
+    _ = map.apply(.replaceMember(NodeID(5), directoryID: 5))
+    _ = map.apply(.setReplication(3))
+    _ = settle(&map, unreachable: [NodeID(5)])
+    #expect(map.replicaSets.contains { $0.voters.count == 3 && !$0.nodes.contains(NodeID(5)) })
+  }
+
+  @Test func theDiskOfAGroupThatMayHaveShrunkToItCannotBeDeclaredLost() throws {
+    var map = Self.formed(3, zones: 1, .cp)
+    map.version = .third
+    _ = map.apply(.setReplication(1))
+    let last = try #require(begin(&map).first?.nextVoters.first?.node)
+    for command in [MetaCommand.abortMoves, .setReplication(2), .pauseMoves(false)] {
+      _ = map.apply(command)
+      begin(&map)
+      let declaration = MetaCommand.replaceMember(last, directoryID: UInt64(last.rawValue))
+      #expect(map.apply(declaration) == .memberRefused(.last))
+    }
+    _ = settle(&map)
+    check(map)
   }
 
   @Test(arguments: [KeyspaceMode.cp, .ap])

@@ -102,6 +102,9 @@ enum Samples {
     (.meta(.pauseMoves(true)), head("2f") + "01"),
     (.meta(.limitMoves(atOnce: 2, bytesPerSecond: 258)), head("30") + "0002" + "0000000000000102"),
     (.meta(.abortMoves), head("31")),
+    (.meta(.setDefaultLevel(name: "ks", .all)), head("36") + "0002" + "6b73" + "03"),
+    (.meta(.setReplication(5)), head("37") + "05"),
+    (.meta(.recordBackup), head("38")),
     (.meta(.abortMove(GroupID(2), number: 7)), head("32") + "00000002" + "00000007"),
     (.meta(.bootstrap(map.state)), head("24") + map.bytes),
   ]

@@ -56,6 +56,23 @@ import Testing
     #expect(plan.json().line.contains("120500"))
   }
 
+  @Test func aPlanForAFactorNamesItsCostAndItsDangers() {
+    let four = map([.addMember(Self.member(4)), .registerMember(Self.member(4))])
+    func plan(_ factor: UInt8, down: UInt32? = nil) -> PlanListing {
+      var after = four
+      _ = after.apply(.setReplication(factor))
+      return PlanListing(status(four, down: down), after: after)
+    }
+    let text = plan(4).text(width: 200)
+    #expect(plan(4).objection == nil && text.contains("4 of 4 partitions move (4.0 GiB)"))
+    #expect(text.contains("the sibling limit falls from 1.0 MiB to 768"), "\(text)")
+    #expect(text.contains("survives no more failures than one of 3"))
+    #expect(plan(5).objection?.contains("needs 5 nodes, but the cluster has 4") == true)
+    #expect(plan(1).objection?.contains("survives no failure") == true)
+    #expect(plan(1).factorWarnings.isEmpty)
+    #expect(plan(2, down: 4).objection?.contains("not responding (n4)") == true)
+  }
+
   @Test func aPlanHasBytesTimeAndRisk() {
     #expect(
       PlanListing(status(map()), after: map([.addMember(Self.member(4))])).text(width: 80) == """

@@ -128,8 +128,11 @@ extension ClusterMap {
   }
 
   private mutating func setReplication(_ factor: UInt8) -> CommandResult {
-    if replication != factor { advanceEpoch() }
+    guard factor != replication, MapLimits.replicationFactors.contains(Int(factor)) else {
+      return .done
+    }
     replication = factor
+    advanceEpoch()
     return .done
   }
 

@@ -24,9 +24,15 @@ extension ClusterMap {
   package func soleCopies(on node: NodeID) -> Int {
     replicaSets.dropFirst().count { set in
       if members.live(of: set.voters).map(\.node) == [node] { return true }
-      // The group may have switched to the move's replica without having reported it yet.
-      guard replication == 1, let move = set.move, move.stage == .ready else { return false }
-      return members.live(of: move.voters + move.leaving).contains { $0.node == node }
+      // The group may have switched to the only voter of its move, or of a superseded one, without
+      // having reported it yet.
+      guard replication == 1 || version >= .third, let move = set.move, move.stage == .ready else {
+        return false
+      }
+      let alone =
+        (move.voters.count == 1 && !set.isMovingBack ? move.voters : [])
+        + (set.voters.count == 1 ? move.leaving : [])
+      return members.live(of: alone).contains { $0.node == node }
     }
   }
 

@@ -67,6 +67,14 @@ extension ClusterMap {
   /// group's current voters may be lost, because an abort returns to those voters.
   package func canAbortMove(of set: ReplicaSet) -> Bool {
     set.move != nil && !set.isMovingBack && members.live(of: set.voters) == set.voters
+      && !mustCompleteMove(of: set)
+  }
+
+  /// Whether the group may already have shrunk to one of its voters. Another move would hide that
+  /// from `soleCopies`, and the only voter's disk could then be declared lost.
+  package func mustCompleteMove(of set: ReplicaSet) -> Bool {
+    version >= .third && set.move?.stage == .ready && set.nextVoters.count == 1
+      && set.voters.count > 1
   }
 
   /// Aborts a move by superseding it with a move back to the current replicas. A reverse move is

@@ -10,6 +10,15 @@ package enum MapLimits {
   package static var replacedDisksPerMember: Int { 32 }
   /// Maximum number of recorded data directories of removed members. The oldest record is dropped.
   package static var removedDirectories: Int { 1024 }
+  /// The valid replication factors. Any other is rejected.
+  package static var replicationFactors: ClosedRange<Int> { 1...7 }
+  /// Maximum bytes of a key's siblings after all replicas have merged them.
+  package static var mergedSiblingBytes: Int { 3 << 20 }
+  /// Maximum bytes of a key's siblings at a write. Replicas that are cut off from each other accept
+  /// writes independently, so each may accept only an equal share of `mergedSiblingBytes`.
+  package static func siblingBytes(ofReplicas count: Int) -> Int {
+    min(1 << 20, mergedSiblingBytes / max(1, count))
+  }
   /// Maximum number of voters in the meta group. Additional nodes are learners.
   package static var metaVoters: Int { 5 }
   /// Default maximum number of concurrent partition moves; the rest wait unless they replace a lost

@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVCommand
 internal import KVLeaderless
 internal import KVWire
 
@@ -101,7 +102,7 @@ struct ReadResponse: Sendable {
     var bytes = 0
     let first = record.visibleValues(at: time).prefix { value in
       bytes += value.value?.count ?? 0
-      return bytes <= APLimits.mergedSiblingBytes
+      return bytes <= MapLimits.mergedSiblingBytes
     }
     let context = VersionContext(live: first.map(\.version), seen: SeenVersions(), floor: .zero)
     return FoundValues(values: Array(first), context: context.encoded(for: name))

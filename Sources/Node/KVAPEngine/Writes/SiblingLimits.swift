@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVCommand
 internal import KVLeaderless
 internal import KVWire
 
@@ -27,7 +28,7 @@ enum SiblingLimits {
     left.live.removeAll { $0.isGone(at: time) }
     let count = left.live.count + pending.count
     var bytes = left.valueBytes + pending.bytes + (put.value?.count ?? 0)
-    let limit = APLimits.siblingBytes(ofReplicas: set.count)
+    let limit = MapLimits.siblingBytes(ofReplicas: set.count)
     let expiredBytes = expired.reduce(0) { $0 + APRecord.headerSize + ($1.value?.count ?? 0) }
     let needsRoom = count + expired.count >= shared.limits.siblings || bytes + expiredBytes > limit
     var evicted = SeenVersions()

@@ -1,4 +1,5 @@
 internal import KVBase
+internal import KVCommand
 internal import KVLeaderless
 internal import KVNodeContract
 internal import KVWire
@@ -108,7 +109,7 @@ enum WriteReadiness {
   ) -> Failure? {
     guard WriteOperation.addsSibling(request, value) else { return nil }
     let bytes = value?.count ?? 0
-    let limit = APLimits.siblingBytes(ofReplicas: set.count)
+    let limit = MapLimits.siblingBytes(ofReplicas: set.count)
     guard bytes <= limit else { return APRefusals.siblingTooLong(bytes, limit, set.count) }
     return shared.hasRoomForReads ? nil : status.overloaded("reads")
   }

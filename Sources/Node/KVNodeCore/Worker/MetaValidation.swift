@@ -19,6 +19,14 @@ enum MetaValidation {
       // A migrated member has no address until it registers, which must not prevent joins.
       let known = map.members.filter { $0.directoryID != 0 || !$0.address.isEmpty }
       return (known + [new]).first { !MemberRecord.isConnectable($0.address) }.map(unreachable)
+    case .setDefaultLevel(let name, _) where map.keyspace(named: name)?.mode == .cp:
+      return Refusals.malformed(
+        "keyspace '\(name)' has mode cp, and only an ap keyspace has a default level; pass"
+          + " --consistency to the reads that may be weaker")
+    case .setReplication(let factor) where !MapLimits.replicationFactors.contains(Int(factor)):
+      return Refusals.malformed(
+        "invalid replication factor \(factor): expected 1 to"
+          + " \(MapLimits.replicationFactors.upperBound)")
     case .setDefaultLevel, .setReplication, .recordBackup:
       return map.version >= .third ? nil : RequestRouter.needs(.third)
     case .access where map.version < .second:

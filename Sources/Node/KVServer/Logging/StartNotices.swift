@@ -97,7 +97,7 @@ struct StartNotices: Sendable {
   private static func ignored(
     _ configuration: ServerConfiguration, _ map: ClusterMap
   ) -> [String] {
-    let replication = map.replicaSets.last?.voters.count ?? 0
+    let replication = min(Int(map.replication), map.members.count)
     var ignored: [String] = []
     if let given = configuration.givenPartitions, given != map.partitions {
       ignored.append("--partitions \(given) (the cluster has \(map.partitions))")

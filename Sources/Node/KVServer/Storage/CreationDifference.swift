@@ -18,7 +18,7 @@ struct CreationDifference {
   /// Returns a description such as `--partitions 4, but this node now has --partitions 8`. Returns
   /// `nil` if more than one setting differs or the original value is not among those tried.
   func sentence(of digest: UInt64) -> String? {
-    for replication in 1...7 {
+    for replication in MapLimits.replicationFactors {
       var tried = present
       tried.replication = replication
       if tried.creationDigest == digest {

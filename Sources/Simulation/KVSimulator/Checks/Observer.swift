@@ -35,7 +35,7 @@ struct Observer {
     raft = RaftChecks(nodes: options.profile.nodes, groups: options.profile.groups)
     ap = APChecks(
       nodes: options.profile.nodes, partitions: options.profile.partitions,
-      replication: min(3, options.profile.nodes),
+      replication: options.profile.replication,
       changesMembers: options.profile.changesMembers)
     apLogs = APLogChecks(
       nodes: options.profile.nodes, partitions: options.profile.partitions)

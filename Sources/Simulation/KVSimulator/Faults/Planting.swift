@@ -122,6 +122,7 @@ package enum Planting {
     (["helloInsteadOfPing"], "links", [.peerProtocol]),
     (["hintCountedAsCopy"], "ap-away", [.acknowledgedWrite]),
     (["jointQuorumIgnored"], "ap-members", [.acknowledgedWrite]),
+    (["oldQuorumSizeKept"], "ap-replication", [.acknowledgedWrite]),
     (["joinedMapNotReplayed"], "ap-members", [.liveness]),
     (["oversizedRecordNotSent"], "ap-aborts", [.convergence, .liveness, .stableTime]),
     (["updateCountedForever"], "ap-away", [.leftOver]),

@@ -32,6 +32,7 @@ struct MemberOperator {
 
   private var removed: RemovedDirectories
   private var interference: MoveInterference?
+  private var replication: ReplicationOperator?
   private let onlyChange: MoveScenario?
   /// Index of the node that joins, leaves or is replaced if the run makes a single membership
   /// change.
@@ -48,7 +49,8 @@ struct MemberOperator {
     self.nodes = nodes
     removed = RemovedDirectories(nodes)
     random = SeededRandom(seed: options.seed)
-    if options.profile.interferesWithMoves { interference = MoveInterference(seed: options.seed) }
+    if options.profile.interferesWithMoves { interference = MoveInterference(options) }
+    if !options.profile.factors.isEmpty { replication = ReplicationOperator(options) }
     onlyChange = options.profile.onlyChange
     awaitsFollowUp = onlyChange == .joinAndReplace || onlyChange == .joinAndAbort
     let initial = options.founders
@@ -65,7 +67,7 @@ struct MemberOperator {
       guard hasStarted, !awaitsFollowUp, map.holdsPartition(nodes[subject].id) == (gone == nil)
       else { return false }
     }
-    return MovePlan.isSettled(map)
+    return MovePlan.isSettled(map) && replication?.pending.isEmpty ?? true
       && nodes.indices.allSatisfy { at in
         at == gone
           ? states[at] == .outside
@@ -83,6 +85,7 @@ struct MemberOperator {
     }
     let others = states.indices.filter { states[$0] != .member }.map { "\(nodes[$0].id)" }
     return "non-member nodes: \(others); cluster map epoch: \(map.epoch); active moves: \(moves)"
+      + (replication.map { "; replication factors still to reach: \($0.pending)" } ?? "")
   }
 
   mutating func act(_ world: World) {
@@ -98,6 +101,10 @@ struct MemberOperator {
     for at in nodes.indices { advance(at, map, world) }
     if let command = interference?.next(map, hasLoadEnded: world.time >= world.loadEnds) {
       propose(command, world)
+    }
+    if replication != nil {
+      if let command = replication?.next(map, world) { propose(command, world) }
+      return
     }
     if let onlyChange { return make(onlyChange, map, world) }
     guard !map.isChangingMembers, states.allSatisfy({ $0 == .member || $0 == .outside }),

@@ -5,8 +5,12 @@ import KVCommand
 /// chooses leaders during membership changes. Moves are resumed after the load.
 struct MoveInterference {
   private var random: SeededRandom
+  private let changesReplication: Bool
 
-  init(seed: UInt64) { random = SeededRandom(seed: ~seed) }
+  init(_ options: SimulationOptions) {
+    random = SeededRandom(seed: ~options.seed)
+    changesReplication = options.profile.interferesWithReplication
+  }
 
   /// Returns the next command to propose, if any. Called ten times per second.
   mutating func next(_ map: ClusterMap, hasLoadEnded: Bool) -> MetaCommand? {
@@ -29,6 +33,8 @@ struct MoveInterference {
     case 10:
       return member.state == .drained ? .undrainMember(member.node) : .drainMember(member.node)
     case 11: return .preferLeaders([LeaderChoice(group, member.node)])
+    // A lower factor could not survive the lost disks.
+    case 12 where changesReplication: return .setReplication(3 + UInt8(random.below(3)))
     default: return nil
     }
   }

@@ -2,7 +2,8 @@ extension SimulationOptions {
   /// The index of a founder that never starts. One seed in four has one if five nodes make random
   /// membership changes. All five are founders then, because three cannot bootstrap without one.
   var absentFounder: Int? {
-    guard profile.changesMembers, profile.onlyChange == nil, profile.nodes == 5, seed % 4 == 2
+    guard profile.changesMembers, profile.onlyChange == nil, profile.factors.isEmpty,
+      profile.nodes == 5, seed % 4 == 2
     else { return nil }
     return Int(seed / 4 % 5)
   }
@@ -16,7 +17,7 @@ extension SimulationProfile {
   /// Number of nodes that bootstrap the cluster.
   var bootstrapNodes: Int {
     if let onlyChange { return onlyChange.addsNode ? nodes - 1 : nodes }
-    return changesMembers ? min(3, nodes) : nodes
+    return changesMembers && factors.isEmpty ? min(3, nodes) : nodes
   }
 
   /// Nodes join, leave and have their disks replaced, under the faults of `cp` except `wipe`.
@@ -39,6 +40,23 @@ extension SimulationProfile {
   private func abortingMoves(name: String) -> SimulationProfile {
     var profile = changingMembers(name: name)
     profile.interferesWithMoves = true
+    return profile
+  }
+
+  /// The replication factor of five nodes goes from 1 to 3, 5 and 3. Faults are further apart than
+  /// usual, because an ap move needs all of its replicas, and the changes must fit into the load.
+  func changingReplication(as name: String) -> SimulationProfile {
+    var profile = changingMembers(name: name)
+    profile.factors = [1, 3, 5, 3]
+    profile.meanGapNanoseconds = 1_500_000_000
+    profile.longestFaultNanoseconds = 1_500_000_000
+    return profile
+  }
+
+  /// The factor changes at random during membership changes, lost disks and aborted moves.
+  func mixingInReplication(as name: String) -> SimulationProfile {
+    var profile = self
+    (profile.name, profile.interferesWithReplication) = (name, true)
     return profile
   }
 

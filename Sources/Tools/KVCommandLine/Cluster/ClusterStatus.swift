@@ -149,8 +149,8 @@ package struct ClusterStatus: Sendable {
 
   private var hasAPKeyspaces: Bool { view.map.keyspaces.contains { $0.mode == .ap } }
 
-  /// The replication factor: the number of replicas of each partition.
-  private var replication: Int { view.map.replicaSets.last?.voters.count ?? 0 }
+  /// The replication factor. During a change, it is the fewest replicas that a partition has.
+  private var replication: Int { view.map.replicaSets.dropFirst().map(\.voters.count).min() ?? 0 }
 
   // MARK: Text
 

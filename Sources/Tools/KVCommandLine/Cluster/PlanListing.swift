@@ -85,13 +85,52 @@ package struct PlanListing: ClusterListing {
         + "another copy survives. Its cp data stays unavailable, and its move never finishes"
     }
     let before = MoveForecast(status.view.map).baseline
-    guard forecast.copies < before.copies else {
+    let changesFactor = map.replication != status.view.map.replication
+    if changesFactor, let objection = objectionToFactor(from: before.copies) { return objection }
+    guard forecast.copies < before.copies, !changesFactor else {
       let exposed = forecast.partitionsDependingOnAZone - before.partitionsDependingOnAZone
       guard exposed > 0 else { return nil }
       return "\(Measure.counted(exposed, "partition")) would no longer survive the loss of a zone"
     }
     return "each partition would have \(Measure.counted(forecast.copies, "replica")) instead of "
       + "\(before.copies), because too few nodes would remain"
+  }
+
+  private func objectionToFactor(from copies: Int) -> String? {
+    let (factor, nodes) = (Int(map.replication), map.members.count { !$0.isLeaving })
+    if factor > nodes {
+      return "replication factor \(factor) needs \(factor) nodes, but the cluster has \(nodes); add"
+        + " nodes first"
+    }
+    guard factor < copies else { return nil }
+    // The choice of the remaining replicas ignores liveness, so they may be the ones that are down.
+    if !status.unresponsive.isEmpty {
+      return "the replication factor would fall while nodes are not responding"
+        + " (\(status.unresponsive.listed)); start or remove them first"
+    }
+    return factor < 3 ? "with replication factor \(factor), a partition survives no failure" : nil
+  }
+
+  /// The warning that a write to a siblings keyspace gets a lower size limit, if it does.
+  private var siblingWarning: String? {
+    let copies = status.view.map.replicaSets.dropFirst().map(\.voters.count).min() ?? 0
+    let (old, new) = (MapLimits.siblingBytes(ofReplicas: copies), siblingBytes)
+    guard new < old else { return nil }
+    return "Warning: the sibling limit falls from \(Measure.show(bytes: UInt64(old))) to"
+      + " \(Measure.show(bytes: UInt64(new))) per key. In a siblings keyspace, larger records stay"
+      + " readable, but a put that exceeds the limit is refused."
+  }
+
+  private var siblingBytes: Int { MapLimits.siblingBytes(ofReplicas: forecast.copies) }
+
+  /// Warnings about the replication factor that are no reason to refuse it.
+  package var factorWarnings: [String] {
+    let factor = map.replication
+    let even =
+      "Warning: a majority of \(factor) replicas survives no more failures than one of"
+      + " \(factor - 1)."
+    let isEven = factor != status.view.map.replication && factor.isMultiple(of: 2)
+    return [siblingWarning, isEven ? even : nil].compactMap { $0 }
   }
 
   /// Returns the reason why draining `node` is unsafe, or `nil` if it is safe. The check assumes
@@ -145,13 +184,15 @@ package struct PlanListing: ClusterListing {
 
   package func text(width: Int) -> String {
     guard !moves.isEmpty else {
+      let warning = map.replication == status.view.map.replication ? nil : objection
       return "Nothing would move: every node has its share of the partitions.\n"
+        + (warning.map { TextLayout.sentences(["Warning: \($0)."], width: width) } ?? "")
     }
     var table = Table([
       .left("ID"), .elastic("ZONE"), .right("NOW"), .right("AFTER"), .right("GETS"),
       .right("BYTES"), .right("DROPS"), .right("BYTES"), .right("FREE"),
     ])
-    var warnings: [String] = []
+    var warnings = factorWarnings
     for member in map.members {
       let node = member.node
       // 0 means that the free space is unknown.
@@ -217,7 +258,8 @@ package struct PlanListing: ClusterListing {
     return .object([
       "bytes": .unsigned(totalBytes), "duration_ms": .unsigned(milliseconds),
       "objection": objection.map { .text($0) } ?? .null, "nodes": .array(nodes),
-      "moves": .array(moves),
+      "moves": .array(moves), "sibling_limit_bytes": .integer(Int64(siblingBytes)),
+      "warnings": .array(factorWarnings.map { .text($0) }),
     ])
   }
 }

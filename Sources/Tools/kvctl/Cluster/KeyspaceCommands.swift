@@ -7,7 +7,7 @@ internal import KVWire
 
 /// The `kvctl` commands `keyspace create`, `keyspace ls` and `keyspace drop`.
 enum KeyspaceCommands {
-  static let all: [Subcommand] = [create, list, drop]
+  static let all: [Subcommand] = [create, list, KeyspaceSetCommand.command, drop]
 
   static let create = Kvctl.command(
     "keyspace create", "create a keyspace",
@@ -53,7 +53,7 @@ enum KeyspaceCommands {
           + " failure can lose the last 10 ms of writes"
       ).offering(["synced", "periodic"]),
     ],
-    notes: ["These settings cannot be changed after the keyspace is created."]
+    notes: ["Only --level can be changed later, with 'kvctl keyspace set'."]
   ) { context in
     let name = context.positional(0) ?? ""
     let settings = context.settings

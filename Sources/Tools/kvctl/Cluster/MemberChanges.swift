@@ -10,7 +10,7 @@ internal import KVWire
 enum MemberChanges {
   static let all: [Subcommand] = [add, remove, replace, drain, undrain]
 
-  private static let forceFlag = Flag(
+  static let forceFlag = Flag(
     "force", isSetting: false, "make the change even if a safety check fails")
   private static let lostMajorityNote =
     "With --force, declaring a disk lost can destroy a group's majority although another copy"
@@ -151,7 +151,7 @@ enum MemberChanges {
   /// Returns the cluster status. Throws if the meta group has no majority, because the cluster map
   /// cannot change without one. `--force` skips the check, because nodes that this client cannot
   /// reach may still be up.
-  private static func changeableStatus(_ cluster: Administration) async throws -> ClusterStatus {
+  static func changeableStatus(_ cluster: Administration) async throws -> ClusterStatus {
     let status = try await cluster.confirmedStatus()
     guard !cluster.context.settings.isOn("force"), !status.unresponsive.isEmpty,
       let meta = status.view.map.redundancy(without: status.unresponsive, known: status.fixedVoters)
@@ -171,7 +171,7 @@ enum MemberChanges {
     return "node \(node.rawValue) is responding, so its disk is not lost; stop the node first"
   }
 
-  private static func refuse(_ objection: String?, _ context: Context) throws(KVError) {
+  static func refuse(_ objection: String?, _ context: Context) throws(KVError) {
     guard let objection else { return }
     if context.settings.isOn("force") { return Console.err("Warning: \(objection).") }
     throw KVError(

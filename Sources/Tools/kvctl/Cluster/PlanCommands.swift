@@ -6,7 +6,7 @@ internal import KVWire
 /// The `kvctl plan` commands, which preview the replica moves of a membership change without making
 /// it.
 enum PlanCommands {
-  static let all: [Subcommand] = [join, removal, replace, rebalance]
+  static let all: [Subcommand] = [join, removal, replace, replication, rebalance]
 
   static let join = plan(
     "join", "preview the moves caused by adding a node", example: "4 --zone east",
@@ -26,6 +26,11 @@ enum PlanCommands {
   static let replace = plan(
     "replace", "preview the copying caused by 'members replace'", example: "3"
   ) { cluster, status in [Administration.declaringDiskLost(of: try cluster.node(), status)] }
+
+  static let replication = plan(
+    "replication", "preview the moves caused by 'replication set'", example: "5",
+    positionals: [ReplicationCommands.factorArgument]
+  ) { cluster, _ in [.setReplication(try ReplicationCommands.factor(cluster.context))] }
 
   static let rebalance = plan(
     "rebalance", "preview the moves needed to balance the nodes", example: "-o json",

@@ -27,6 +27,14 @@ import Testing
     }
   }
 
+  @Test func replicationNeedsEnoughNodesAndLosesNoOnlyCopy() throws {
+    let planned = try changes("--nemesis", "replication,mix", "--nodes", "5")
+    #expect(planned.problem == nil && planned.factors == [3, 5, 3])
+    #expect(try changes("--nemesis", "replication").problem != nil)
+    #expect(try changes("--nemesis", "replace,replication", "--nodes", "5").problem != nil)
+    #expect(try changes("--schedule", "s", schedule: "at 1 s: replicate 3 for 1 s").factors == [3])
+  }
+
   @Test func impossibleChangesAreRefused() throws {
     #expect(try changes("--nemesis", "shrink,shrink,shrink,shrink").problem != nil)
     #expect(try changes("--nemesis", "grow", "--nodes", "9").problem != nil)

@@ -42,6 +42,7 @@ private struct IdleControl: MemberControl {
   func dismiss(_ node: Int) {}
   func remove(_ node: Int) {}
   func declareLost(directoryID: UInt64, of node: Int) {}
+  func setReplication(_ factor: Int) {}
   func view() -> MemberView? {
     MemberView(
       epoch: 1, members: [1: .init(directoryID: 7, replicas: 4)], moves: 0, isStable: true)
@@ -85,8 +86,10 @@ private struct IdleControl: MemberControl {
 
   @Test func aChangeOfMembersThatTheMapDoesNotShowDidNotBite() async throws {
     try await withStage(Sleepers(nodes: 2, memberControl: IdleControl())) { stage in
-      for (kind, node) in [(MemberChange.Kind.join, 2), (.remove, 1), (.replace, 1)] {
-        let change = MemberChange(kind: kind, node: node)
+      for (kind, node) in [
+        (MemberChange.Kind.join, 2), (.remove, 1), (.replace, 1), (.replicate, 0),
+      ] {
+        let change = MemberChange(kind: kind, node: node, factor: 3)
         let effect = await MemberOperation(change, on: stage, within: .zero).execute()
         #expect(!effect.tookEffect && effect.proof.hasPrefix("did not complete"), "\(effect)")
       }

@@ -128,6 +128,7 @@ import Testing
       .limitMoves(atOnce: 0, bytesPerSecond: 0), .access(.addRole("new")),
       .createPinnedKeyspace(name: "pinned"),
       .createHistoryKeyspace(name: "history", retentionSeconds: 0),
+      .setDefaultLevel(name: "absent", .one), .setReplication(3), .recordBackup,
     ]
     let internalMeta: [MetaCommand] = [
       .registerMember(member), .abortMove(.meta, number: 1), .deleteMember(absent),

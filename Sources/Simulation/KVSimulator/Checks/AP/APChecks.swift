@@ -37,7 +37,7 @@ struct APChecks {
   /// The latest status of each replica, indexed by node and then by partition.
   private var statuses: [[APStatus?]]
   private let partitions: Int
-  /// Number of replicas per partition.
+  /// The lowest number of replicas per partition. `JointQuorumChecks` follows any changes.
   let replication: Int
   /// Whether membership changes, in which case a node may lack replicas of some partitions.
   private let changesMembers: Bool

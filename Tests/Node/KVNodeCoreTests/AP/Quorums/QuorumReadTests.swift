@@ -124,7 +124,7 @@ import Testing
 
   @Test func siblingsMayHaveSoManyBytes() throws {
     let (cluster, carts) = try QuorumTests.cluster(APSettings(conflict: .siblings))
-    let half = Bytes([UInt8](repeating: 1, count: APLimits.siblingBytes / 2))
+    let half = Bytes([UInt8](repeating: 1, count: MapLimits.siblingBytes(ofReplicas: 3) / 2))
     for _ in 0..<2 {
       _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, half, at: 0, .quorum))
     }

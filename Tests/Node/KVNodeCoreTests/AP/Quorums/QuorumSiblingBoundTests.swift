@@ -112,7 +112,7 @@ import Testing
     let carts = try QuorumTests.keyspace(cluster, "carts", Self.settings)
     cluster.loses = { _, _, _ in true }
     for node in 0..<count {
-      let value = Self.value(node, 3 * APLimits.siblingBytes / count)
+      let value = Self.value(node, 3 * MapLimits.siblingBytes(ofReplicas: 3) / count)
       _ = try QuorumTests.receipt(try QuorumTests.put(cluster, carts, value, at: node, .one))
       let more = try QuorumTests.put(cluster, carts, "more", at: node, .one)
       #expect(try QuorumTests.failure(more).notStarted)
@@ -158,7 +158,7 @@ import Testing
     for _ in 0..<3 {
       let read = try QuorumTests.get(cluster, carts, at: 0, .one)
       let bytes = try QuorumTests.values(read).reduce(0) { $0 + $1.count }
-      #expect(bytes <= 3 * APLimits.siblingBytes)
+      #expect(bytes <= 3 * MapLimits.siblingBytes(ofReplicas: 3))
       try Self.resolve(cluster, carts, read)
     }
     try cluster.run(milliseconds: 5000)
@@ -189,7 +189,7 @@ import Testing
     let (first, second) = (ReplicaID(node: NodeID(1)), ReplicaID(node: NodeID(2)))
     let set = try #require(
       QuorumSet(ReplicaSet(epoch: Epoch(1), voters: [first, second]), own: NodeID(1)))
-    let long = record("z", APLimits.mergedSiblingBytes, by: 1)
+    let long = record("z", MapLimits.mergedSiblingBytes, by: 1)
     let short = (0..<9).map { record(Bytes("\($0)"), 110_000, by: 2) }
     scan.add(.init(replica: first, records: [long], more: false, stable: .zero))
     scan.add(.init(replica: second, records: short, more: false, stable: .zero))

@@ -1,0 +1,51 @@
+internal import KVCommand
+internal import KVCommandLine
+internal import KVWire
+
+/// The `kvctl replication` commands, which show and change the replication factor.
+enum ReplicationCommands {
+  static let all: [Subcommand] = [show, set]
+
+  private static let range = "1 to \(MapLimits.replicationFactors.upperBound)"
+  static let factorArgument = Positional("N", "number of replicas of each partition, \(range)")
+
+  static let show = Kvctl.command(
+    "replication", "show the replication factor",
+    examples: [("kvctl replication", "also shows how far a change has progressed")]
+  ) { context in
+    let cluster = Administration(context)
+    return cluster.show(ReplicationListing(try await cluster.status()))
+  }
+
+  static let set = Kvctl.command(
+    "replication set", "change the replication factor",
+    examples: [("kvctl replication set 5", "keep five replicas of every partition")],
+    positionals: [factorArgument], flags: [MemberChanges.forceFlag],
+    notes: [
+      "The replicas are added or removed by ordinary moves, while the cluster serves requests. Use"
+        + " 'kvctl plan replication' to preview them. To cancel a change, set the old factor.",
+      "The command fails with exit code 4 if N exceeds the number of nodes, if a group would lack a"
+        + " majority, or if a partition would no longer survive the loss of a zone. It also refuses"
+        + " a decrease below 3, and any decrease while a node is down.",
+    ]
+  ) { context in
+    let (cluster, factor) = (Administration(context), try Self.factor(context))
+    let status = try await MemberChanges.changeableStatus(cluster)
+    let plan = try Administration.plan([.setReplication(factor)], status)
+    try MemberChanges.refuse(plan.objection, context)
+    try await cluster.change(.setReplication(factor))
+    for warning in plan.factorWarnings { Console.err(warning) }
+    return cluster.done(
+      "The replication factor is \(factor). Run 'kvctl moves' to see the progress.",
+      plan.blockedMoveAdvice(for: status.unresponsive).joined(separator: " "),
+      status.view.map.movePolicy.isPaused ? "Moves are paused; run 'kvctl moves resume'." : "")
+  }
+
+  static func factor(_ context: Context) throws(UsageError) -> UInt8 {
+    let text = context.positional(0) ?? ""
+    guard let factor = UInt8(text), MapLimits.replicationFactors.contains(Int(factor)) else {
+      throw UsageError("invalid replication factor '\(text)': expected a number from \(range)")
+    }
+    return factor
+  }
+}
