@@ -57,7 +57,7 @@ import Testing
   }
 
   @Test func aPlanForAFactorNamesItsCostAndItsDangers() {
-    let four = map([.addMember(Self.member(4)), .registerMember(Self.member(4))])
+    var four = map([.addMember(Self.member(4)), .registerMember(Self.member(4))])
     func plan(_ factor: UInt8, down: UInt32? = nil) -> PlanListing {
       var after = four
       _ = after.apply(.setReplication(factor))
@@ -70,7 +70,11 @@ import Testing
     #expect(plan(5).objection?.contains("needs 5 nodes, but the cluster has 4") == true)
     #expect(plan(1).objection?.contains("survives no failure") == true)
     #expect(plan(1).factorWarnings.isEmpty)
-    #expect(plan(2, down: 4).objection?.contains("not responding (n4)") == true)
+    #expect(plan(2, down: 4).objection?.contains("would lack a majority") == true)
+    four.replication = 4
+    for at in 1...4 { four.replicaSets[at].voters.append(ReplicaID(node: NodeID(4))) }
+    #expect(plan(3).objection == nil)
+    #expect(plan(3, down: 4).objection?.contains("not responding (n4)") == true)
   }
 
   @Test func aPlanHasBytesTimeAndRisk() {

@@ -34,7 +34,7 @@ struct MoveInterference {
       return member.state == .drained ? .undrainMember(member.node) : .drainMember(member.node)
     case 11: return .preferLeaders([LeaderChoice(group, member.node)])
     // A lower factor could not survive the lost disks.
-    case 12 where changesReplication: return .setReplication(3 + UInt8(random.below(3)))
+    case 12: return changesReplication ? .setReplication(3 + UInt8(random.below(3))) : nil
     default: return nil
     }
   }
