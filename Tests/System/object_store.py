@@ -1,4 +1,4 @@
-"""An S3-compatible store on loopback, and a proxy that checks requests and injects faults.
+"""An S3-compatible store on loopback, and a proxy and a mock that check requests and inject faults.
 
 A test that uses the store needs the mark `conda("seaweedfs")`.
 """
@@ -9,9 +9,10 @@ import os
 import signal
 import ssl
 import time
+from base64 import b64encode
 from collections.abc import Callable, Mapping
-from contextlib import closing, suppress
-from hashlib import sha256
+from contextlib import ExitStack, closing, suppress
+from hashlib import md5, sha256
 from http.client import HTTPConnection, HTTPException
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
@@ -107,30 +108,75 @@ class ObjectStore(Nodes):
 
 # The faults that close the connection halfway through the request or the response.
 CUT_REQUEST, CUT_RESPONSE = "cut request", "cut response"
-# A tuple is a status and a body, which the proxy returns without asking the store.
+# This fault closes the connection before the response, so libcurl may repeat the request itself.
+NO_RESPONSE = "no response"
+# A tuple is a status and a body, which the server returns without asking the store.
 Fault = str | tuple[int, str] | None
+Response = tuple[int, bytes, list[tuple[str, str]]]
 
 
-class Proxy(ThreadingHTTPServer):
-    """Relays requests to the store. It checks them by the rules of AWS, which are stricter."""
+class Front(ThreadingHTTPServer):
+    """Injects faults, and checks requests by the rules of AWS, which are stricter."""
 
-    def __init__(self, store: ObjectStore, tls: ssl.SSLContext | None = None) -> None:
+    def __init__(self, owner: ExitStack, tls: ssl.SSLContext | None = None) -> None:
         super().__init__((HOST, 0), Relay)
         if tls:
             self.socket = tls.wrap_socket(self.socket, server_side=True)
-        self.store = store
         # Receives a request's method and target, and returns its fault.
         self.choose: Callable[[str, str], Fault] = lambda *_: None
         self.violations: list[str] = []
         self.faults = 0
-        Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
-        store.callback(self.server_close)
-        store.callback(self.shutdown)
+        Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
+        owner.callback(self.server_close)
+        owner.callback(self.shutdown)
+
+    def respond(self, request: "Relay", body: bytes) -> Response:
+        raise NotImplementedError
+
+
+class Proxy(Front):
+    """Relays requests to the store."""
+
+    def __init__(self, store: ObjectStore, tls: ssl.SSLContext | None = None) -> None:
+        self.store = store
+        super().__init__(store, tls)
+
+    def respond(self, request: "Relay", body: bytes) -> Response:
+        with closing(HTTPConnection(HOST, self.store.port, WAIT_SECONDS)) as far:
+            far.request(request.command, request.path, body, dict(request.headers))
+            response = far.getresponse()
+            return response.status, response.read(), response.getheaders()
+
+
+class Mock(Front):
+    """A store in memory for one object with one part."""
+
+    part = b""
+    content: bytes | None = None
+
+    def respond(self, request: "Relay", body: bytes) -> Response:
+        if request.command == "GET":
+            if self.content is None:
+                return 404, b"<Code>NoSuchKey</Code>", []
+            first, last = map(int, request.headers["range"].removeprefix("bytes=").split("-"))
+            span = f"bytes {first}-{last}/{len(self.content)}"
+            return 206, self.content[first : last + 1], [("Content-Range", span)]
+        if request.command == "PUT":
+            self.part = body
+            return 200, b"", [("ETag", "1")]
+        if request.command == "DELETE":
+            return 204, b"", []
+        if request.path.endswith("?uploads="):
+            return 200, b"<UploadId>1</UploadId>", []
+        if self.content is not None and "if-none-match" in request.headers:
+            return 412, b"<Code>PreconditionFailed</Code>", []
+        self.content = self.part
+        return 200, b"<CompleteMultipartUploadResult></CompleteMultipartUploadResult>", []
 
 
 class Relay(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
-    server: Proxy
+    server: Front
 
     def log_message(self, *_: object) -> None:
         pass
@@ -147,6 +193,10 @@ class Relay(BaseHTTPRequestHandler):
         is_intact = signed.get("x-amz-content-sha256") == sha256(body).hexdigest()
         if not is_intact or given != authorization(self.command, self.path, signed):
             self.server.violations.append(f"{self.command} {self.path} {signed}")
+        # A bucket with Object Lock retention requires this header.
+        checksum = b64encode(md5(body, usedforsecurity=False).digest()).decode()
+        if self.command == "PUT" and self.headers["content-md5"] != checksum:
+            self.server.violations.append(f"PUT {self.path} lacks the correct Content-MD5")
 
     def relay(self) -> None:
         fault = self.server.choose(self.command, self.path)
@@ -160,16 +210,13 @@ class Relay(BaseHTTPRequestHandler):
             status, content = fault[0], fault[1].encode()
             headers = [("Location", f"http://{HOST}:{self.server.server_port}/elsewhere")]
         else:
-            with closing(HTTPConnection(HOST, self.server.store.port, WAIT_SECONDS)) as far:
-                far.request(self.command, self.path, body, dict(self.headers))
-                response = far.getresponse()
-                status, content, headers = response.status, response.read(), response.getheaders()
+            status, content, headers = self.server.respond(self, body)
         self.send_response_only(status)
         for name, value in headers:
             if name.lower() in ("etag", "content-range", "location"):
                 self.send_header(name, value)
         self.send_header("Content-Length", str(len(content)))
-        if fault == CUT_RESPONSE and not content:
+        if fault == NO_RESPONSE or (fault == CUT_RESPONSE and not content):
             raise ConnectionAbortedError
         self.end_headers()
         self.wfile.write(content[: len(content) // 2] if fault == CUT_RESPONSE else content)

@@ -12,12 +12,13 @@ import re
 import secrets
 import shlex
 import signal
+import socket
 import ssl
 import subprocess
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from hashlib import file_digest
 from pathlib import Path
 from threading import Event
@@ -30,8 +31,11 @@ from System.object_store import (
     BUCKET,
     CUT_REQUEST,
     CUT_RESPONSE,
+    NO_RESPONSE,
     SECRET,
     Fault,
+    Front,
+    Mock,
     ObjectStore,
     Proxy,
     variables,
@@ -43,6 +47,7 @@ pytestmark = pytest.mark.conda("seaweedfs")
 VALUE_BYTES = 500_000
 MAXIMUM_MIB = 200
 RECORDS = 3
+MOCK_URL = f"s3://{BUCKET}/mock"
 
 
 def load(cluster: Cluster, records: int, value_bytes: int) -> None:
@@ -68,7 +73,7 @@ def new_key(path: Path) -> list[object]:
     return ["--encryption-key-file", path]
 
 
-def backup(cluster: Cluster, proxy: Proxy, *words: object) -> list[object]:
+def backup(cluster: Cluster, proxy: Front, *words: object) -> list[object]:
     return ["env", *variables(proxy.server_port), *cluster.kvctl.command("backup", *words)]
 
 
@@ -79,6 +84,10 @@ def expect(code: int, text: str, command: list[object], line: str = "{}") -> str
     assert found == code and text in output + errors, f"{script} gave {found}: {output}{errors}"
     assert SECRET not in output + errors
     return output + errors
+
+
+def error(status: int, code: str, more: str = "") -> Fault:
+    return status, f"<Error><Code>{code}</Code>{more}</Error>"
 
 
 def is_completion(method: str, target: str) -> bool:
@@ -96,7 +105,14 @@ def store(port: int) -> Iterator[ObjectStore]:
 def proxy(store: ObjectStore) -> Iterator[Proxy]:
     proxy = Proxy(store)
     yield proxy
-    assert not proxy.violations, "AWS would refuse these signatures"
+    assert not proxy.violations, "AWS would refuse these requests"
+
+
+@pytest.fixture
+def mock() -> Iterator[Mock]:
+    with ExitStack() as stack:
+        yield (mock := Mock(stack))
+    assert not mock.violations, "AWS would refuse these requests"
 
 
 @pytest.fixture(scope="module")
@@ -168,6 +184,78 @@ def test_no_url_becomes_a_directory(source, proxy, tmp_path):
     for command in commands:
         expect(2, "expected", command, f"cd {tmp_path} && {{}}")
     assert not list(tmp_path.iterdir())
+
+
+def test_local_directories_with_reserved_names(source, mock, tmp_path):
+    line = f"cd {tmp_path} && {{}}"
+    assert "./-" not in expect(1, "no backup header", backup(source, mock, "verify", "-"), line)
+    for folder in ("-", "s3:/b/x"):
+        (tmp_path / folder).mkdir(parents=True)
+    expect(0, "created", backup(source, mock, "create", "./s3:/b/x"), line)
+    expect(1, "use ./-", backup(source, mock, "restore", "-"), line)
+    expect(1, "use ./s3:/b/x", backup(source, mock, "verify", "s3://b/x"), line)
+    expect(2, "use ./s3:/b/x", backup(source, mock, "verify", "s3:/b/x"), line)
+    expect(0, "verified", backup(source, mock, "verify", "./s3:/b/x"), line)
+
+
+def test_pipe_is_kept_if_the_cluster_is_unreachable(source):
+    with socket.socket() as closed:
+        closed.bind((HOST, 0))
+        kvctl = source.kvctl.using(endpoints=f"{HOST}:{closed.getsockname()[1]}", timeout="200ms")
+        restore = kvctl.command("backup", "restore", "-")
+        expect(5, "still in the pipe", restore, "echo still in the pipe | ({}; s=$?; cat; exit $s)")
+
+
+DENIED, BUSY = error(403, "AccessDenied"), error(503, "SlowDown")
+UNSUPPORTED, GONE = error(501, "NotImplemented"), error(404, "NoSuchUpload")
+
+
+@pytest.mark.parametrize(
+    ("faults", "is_readable", "is_contested", "code"),
+    [
+        pytest.param([], False, False, 0, id="write-only"),
+        pytest.param([], False, True, 4, id="write-only-contested"),
+        pytest.param([DENIED], False, False, 7, id="write-only-denied", marks=pytest.mark.full),
+        pytest.param([UNSUPPORTED], False, True, 7, id="write-only-no-conditions"),
+        pytest.param(
+            [NO_RESPONSE], False, False, 6, id="write-only-repeated", marks=pytest.mark.full
+        ),
+        pytest.param([NO_RESPONSE], True, False, 0, id="repeated"),
+        pytest.param([UNSUPPORTED], True, True, 4, id="no-conditions-contested"),
+        pytest.param([BUSY], True, True, 4, id="repeated-contested"),
+        pytest.param([CUT_REQUEST, CUT_REQUEST], True, False, 6, id="unanswered"),
+        pytest.param([CUT_REQUEST, GONE], True, False, 6, id="still-assembling"),
+    ],
+)
+def test_outcome_of_the_completion(source, mock, faults, is_readable, is_contested, code):
+    pending = list(faults)
+
+    def choose(method: str, path: str) -> Fault:
+        if not is_completion(method, path):
+            return DENIED if method == "GET" and not is_readable else None
+        if is_contested and mock.content is None:
+            # The other writer's object has the same size, so only its header tells it apart.
+            mock.content = bytes(len(mock.part))
+        return pending.pop(0) if pending else None
+
+    mock.choose = choose
+    expect(code, MOCK_URL, backup(source, mock, "create", MOCK_URL), "AWS_MAX_ATTEMPTS=2 {}")
+    assert not pending
+    assert (mock.content == mock.part) == (code == 0 or NO_RESPONSE in faults)
+
+
+@pytest.mark.full
+def test_store_that_is_busy_at_first(source, mock):
+    times: list[float] = []
+
+    def choose(*_: str) -> Fault:
+        # The last refusal comes after the 10 s for which a silent endpoint is retried.
+        is_busy = not times or times[-1] - times[0] < 11
+        times.append(time.monotonic())
+        return BUSY if is_busy else None
+
+    mock.choose = choose
+    expect(0, "created", backup(source, mock, "create", MOCK_URL))
 
 
 @pytest.mark.last_release
@@ -279,16 +367,13 @@ def test_interrupted_upload(source, store, proxy, how):
     expect(1, "incomplete", backup(source, proxy, "verify", url))
 
 
-def error(status: int, code: str, more: str = "") -> Fault:
-    return status, f"<Error><Code>{code}</Code>{more}</Error>"
-
-
+@pytest.mark.full
 @pytest.mark.parametrize(
     ("name", "faults", "code"),
     [
         ("late-error", [error(200, "InternalError")], 0),
-        ("lost-response", [CUT_RESPONSE, error(404, "NoSuchUpload")], 0),
-        ("no-conditions", [error(501, "NotImplemented")], 0),
+        ("lost-response", [CUT_RESPONSE, GONE], 0),
+        ("no-conditions", [UNSUPPORTED], 0),
         ("refused", [error(200, "InvalidPart")], 1),
     ],
 )
@@ -300,6 +385,7 @@ def test_completion(source, store, proxy, name, faults, code):
     assert not pending and store.unfinished_uploads() == before
 
 
+@pytest.mark.full
 def test_concurrent_writer(source, store, proxy):
     def choose(method: str, _: str) -> None:
         if method == "PUT":
@@ -324,7 +410,7 @@ def test_refusals_of_the_store(source, proxy):
     proxy.choose, proxy.faults = lambda *_: error(307, "TemporaryRedirect"), 0
     expect(1, "redirects are not followed", create())
     assert proxy.faults == 1
-    proxy.choose = lambda *_: error(503, "SlowDown")
+    proxy.choose = lambda *_: BUSY
     expect(5, "after 2 attempts", create("AWS_MAX_ATTEMPTS=2"))
 
 

@@ -15,11 +15,12 @@ package struct BackupKey: Sendable {
   /// Takes the decoded text of the file at `path`. Line breaks, the spaces around them and the case
   /// of hexadecimal digits do not matter. No message quotes the text.
   ///
-  /// A passphrase is refused, because the derivation is fast and would not slow down guessing.
+  /// The derivation is fast and does not slow down guessing, so the key must be random. The
+  /// alphabet excludes the usual separators of a passphrase, but one without them is accepted.
   init(_ text: String, path: String) throws(UsageError) {
     let joined = text.split(separator: "\n").map(Settings.trim).joined()
     let problem: String
-    if !joined.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || "+/=-_".contains($0)) }) {
+    if !joined.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || "+/=".contains($0)) }) {
       problem = "it is neither hexadecimal nor base64"
     } else if joined.count < Self.minimumCharacters {
       problem = "it has \(joined.count) characters, and needs at least \(Self.minimumCharacters)"

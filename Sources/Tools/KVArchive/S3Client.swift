@@ -18,6 +18,8 @@ struct S3Request {
   var result: String?
   /// An attempt fails after this time below 1 KiB per second.
   var stallSeconds = 30
+  /// How long failures are retried. The default outlasts a restart of the store.
+  var retryTime = Duration.seconds(300)
 }
 
 struct S3Response {
@@ -40,8 +42,6 @@ struct S3Response {
 
 /// Sends signed requests for one object, and retries them. Its calls block.
 @safe final class S3Client {
-  /// How long a failing request is retried. It outlasts a restart of the store.
-  private static let retryTime = Duration.seconds(300)
   /// The retry time until the first response, because a wrong endpoint should be reported soon.
   private static let firstRetryTime = Duration.seconds(10)
   private static let longestPauseMilliseconds: UInt32 = 5000
@@ -52,12 +52,21 @@ struct S3Response {
   ]
 
   let object: S3Object
-  private let handle = unsafe curl_easy_init()
+  /// The number of times that any request was sent again.
+  private(set) var retries = 0
+  private var handle = unsafe curl_easy_init()
   private var hasResponded = false
 
   init(_ object: S3Object) { self.object = object }
 
   deinit { unsafe curl_easy_cleanup(handle) }
+
+  /// libcurl silently repeats a request if a reused connection closes without a response. After
+  /// this call, the next request uses a new connection, so `retries` counts all its repetitions.
+  func disconnect() {
+    unsafe curl_easy_cleanup(handle)
+    unsafe handle = curl_easy_init()
+  }
 
   /// Returns the first response that a retry would not change, which can be a refusal.
   func send(_ request: S3Request) throws(KVError) -> S3Response {
@@ -70,14 +79,12 @@ struct S3Response {
     while true {
       let (code, failure, response) = attempt(request, headers: headers)
       let isComplete = code == CURLE_OK || code == CURLE_WRITE_ERROR
-      if isComplete, !Self.isTransient(response, to: request) {
-        hasResponded = true
-        return response
-      }
+      if response.status != 0 { hasResponded = true }
+      if isComplete, !Self.isTransient(response, to: request) { return response }
       attempts += 1
       let reason = isComplete ? describe(response) : failure
       let began = firstFailure ?? .now
-      let limit = hasResponded ? Self.retryTime : Self.firstRetryTime
+      let limit = hasResponded ? request.retryTime : Self.firstRetryTime
       guard attempts < object.maximumAttempts, .now < began + limit,
         !Self.permanentFailures.contains(code)
       else {
@@ -90,6 +97,7 @@ struct S3Response {
         Console.reportError("kvctl", "warning: retrying a request to the object store: \(reason)")
       }
       firstFailure = began
+      retries += 1
       usleep(1000 * UInt32.random(in: pause / 2...pause))
       pause = min(2 * pause, Self.longestPauseMilliseconds)
     }

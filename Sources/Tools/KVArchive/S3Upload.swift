@@ -1,3 +1,4 @@
+internal import COpenSSL
 internal import KVBase
 internal import KVClient
 internal import KVCommandLine
@@ -7,7 +8,8 @@ package final class S3Upload: ArchiveOutput {
   static let maximumParts = 10_000
 
   /// The size of an archive is not known in advance, and a part is kept in memory for retries. The
-  /// first 5,000 parts therefore have 16 MiB, and later ones grow to 2 GiB.
+  /// first 5,000 parts therefore have 16 MiB, and later ones grow to 2 GiB. Stores that
+  /// require equal parts, such as Cloudflare R2, refuse to complete an upload with larger ones.
   static func bytes(ofPart number: Int) -> Int { (16 << 20) << max(0, (number - 4281) / 720) }
 
   /// Deletes the uploaded parts. Any thread may call it.
@@ -31,7 +33,9 @@ package final class S3Upload: ArchiveOutput {
     let query = "uploadId=\(S3Object.encoded(id))"
     (self.client, self.query) = (client, query)
     abort = {
-      let request = S3Request(method: "DELETE", query: query, stallSeconds: 5)
+      // The process is about to exit, so it does not wait for the store to recover.
+      let request = S3Request(
+        method: "DELETE", query: query, stallSeconds: 5, retryTime: .seconds(10))
       if let status = try? S3Client(object).send(request).status, [200, 204, 404].contains(status) {
         return
       }
@@ -78,14 +82,25 @@ package final class S3Upload: ArchiveOutput {
     guard etags.count < Self.maximumParts else {
       throw StorageError.io("backup too large: an upload has at most \(Self.maximumParts) parts")
     }
+    let body = part.take()
     let response = try client.send(
       S3Request(
-        method: "PUT", query: "partNumber=\(etags.count + 1)&\(query)", headers: [Self.contentType],
-        body: part.take()))
+        method: "PUT", query: "partNumber=\(etags.count + 1)&\(query)",
+        headers: [Self.contentType] + Self.checksumHeaders(body), body: body))
     guard response.status == 200, (1...256).contains(response.etag.utf8.count) else {
       throw client.refusal("upload part \(etags.count + 1) of", response)
     }
     etags.append(response.etag.replacing("&", with: "&amp;").replacing("<", with: "&lt;"))
+  }
+
+  /// A bucket with Object Lock retention refuses a part without `Content-MD5`. OpenSSL has no MD5
+  /// in FIPS mode, and other buckets accept the part without it.
+  private static func checksumHeaders(_ body: Bytes) -> [String] {
+    var digest = [UInt8](repeating: 0, count: 16)
+    let status = unsafe body.withUnsafeBytes {
+      unsafe EVP_Digest($0.baseAddress, $0.count, &digest, nil, EVP_md5(), nil)
+    }
+    return status == 1 ? ["Content-MD5: \(Encodings.base64(digest))"] : []
   }
 
   package func commit() throws {
@@ -99,31 +114,45 @@ package final class S3Upload: ArchiveOutput {
       method: "POST", query: query, headers: ["Content-Type: application/xml", "If-None-Match: *"],
       body: Bytes("<CompleteMultipartUpload>\(parts.joined())</CompleteMultipartUpload>"),
       result: result, stallSeconds: 600)
-    let failure: KVError
+    // Whether the store may have executed an attempt without confirming it.
+    var isInDoubt = false
+    func complete() throws(KVError) -> S3Response {
+      let (wasInDoubt, retries) = (isInDoubt, client.retries)
+      isInDoubt = true
+      client.disconnect()
+      let response = try client.send(request)
+      isInDoubt = wasInDoubt || client.retries > retries
+      return response
+    }
     do throws(KVError) {
-      var response = try client.send(request)
+      var response = try complete()
       if response.status == 501 {
         // The store has no conditional writes, so only another check protects an older backup.
         try Self.requireAbsence(client, mayBeUnreadable: false)
         request.headers.removeLast()
-        response = try client.send(request)
+        response = try complete()
       }
       if response.status == 200, response.element(result) != nil { return }
       throw response.status == 412
         ? Self.exists(client.object) : client.refusal("complete the upload of", response)
     } catch {
-      failure = error
+      guard isInDoubt else { throw error }
+      try resolve(error)
     }
-    try resolve(failure)
   }
 
   /// An attempt whose response was lost may have completed the upload, which makes its retry fail.
+  /// A missing object proves nothing, because the store may still be assembling it.
   private func resolve(_ failure: KVError) throws(KVError) {
     let found = try? client.send(.header)
     if found?.objectSize == size, found?.body == header { return }
-    if let found, [200, 206, 404, 416].contains(found.status) { throw failure }
+    // The store has answered the last attempt, and the name belongs to another writer's object.
+    if failure.kind != .unavailable, let found, [200, 206, 416].contains(found.status) {
+      throw Self.exists(client.object)
+    }
     throw KVError(
-      .unknown, .unavailable, "\(failure.message). Check the object with 'kvctl backup verify'")
+      .unknown, .unavailable,
+      "\(failure.message). The upload may still complete; check it with 'kvctl backup verify'")
   }
 
   package func discard() { abort() }

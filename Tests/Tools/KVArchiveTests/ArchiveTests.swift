@@ -137,6 +137,19 @@ import Testing
     #expect(throws: StorageError.self) { try rows(reader) }
   }
 
+  /// Equal headers would mean equal derived keys, and therefore reused nonces.
+  @Test func eachArchiveHasItsOwnHeader() throws {
+    func header() throws -> [UInt8] {
+      let output = Memory()
+      let writer = ArchiveWriter(to: output, key: try key(true))
+      try writer.startFile(Self.partition, .cp)
+      try writer.append(row(ChunkSeal.contentBytes))
+      _ = try writer.finishFile()
+      return output.read(0..<ChunkSeal.headerBytes)
+    }
+    #expect(try header() != header())
+  }
+
   @Test func aKeyThatDoesNotMatchIsNamedAsTheReason() throws {
     let cases = try [
       (key(true), key(true, "0"), "wrong encryption key"), (key(true), nil, "is encrypted"),

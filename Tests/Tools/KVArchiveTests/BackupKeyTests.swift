@@ -24,9 +24,10 @@ import Testing
 
   @Test(arguments: [
     "\n", String(digits.dropLast()), String(repeating: "01", count: 32), "'\(digits)'",
-    "correct horse battery staple and some more",
+    "correct horse battery staple and some more", "my-company-production-backup-key-2025",
+    "my_company_production_backup_key_2025",
   ])
-  func aWeakOrAmbiguousKeyIsRefusedWithoutBeingShown(text: String) {
+  func aShortRepetitiveOrMalformedKeyIsRefusedWithoutBeingShown(text: String) {
     let error = #expect(throws: UsageError.self) { try derived(text) }
     #expect(error?.description.contains(text) == false)
   }

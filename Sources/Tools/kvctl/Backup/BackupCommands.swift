@@ -41,7 +41,8 @@ enum BackupCommands {
       "An object store needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. AWS_SESSION_TOKEN,"
         + " AWS_REGION, AWS_ENDPOINT_URL, AWS_CA_BUNDLE and AWS_MAX_ATTEMPTS are optional.",
       "Exits with 4 if the directory is not empty, the object exists or the cluster version has not"
-        + " been raised yet. Exits with 5 if the object store or too many nodes are unavailable.",
+        + " been raised yet. Exits with 5 if the object store or too many nodes are unavailable,"
+        + " and with 6 if it is unknown whether the store has completed the upload.",
     ]
   ) { context in
     let rate = try context.settings.bytes("rate") ?? 0

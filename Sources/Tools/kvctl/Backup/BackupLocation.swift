@@ -20,11 +20,20 @@ struct BackupLocation {
   let name: String
   private let object: S3Object?
   private let key: BackupKey?
+  private let context: Context
 
   var isStandardStream: Bool { argument == "-" }
 
   init(_ context: Context, isTarget: Bool = false) throws(UsageError) {
     let argument = context.positional(0) ?? ""
+    do {
+      try self.init(argument, context, isTarget: isTarget)
+    } catch {
+      throw isTarget ? error : UsageError(error.description + Self.localPathAdvice(argument))
+    }
+  }
+
+  private init(_ argument: String, _ context: Context, isTarget: Bool) throws(UsageError) {
     guard !argument.isEmpty else { throw UsageError("the directory name is empty") }
     let scheme = PathSetting.scheme(of: argument)
     // A mistyped S3 URL must not become a directory either.
@@ -34,7 +43,7 @@ struct BackupLocation {
           + " s3://BUCKET/KEY, or - for a pipe to or from another tool")
     }
     object = scheme == nil ? nil : try S3Object(argument, environment: Console.environment)
-    self.argument = argument
+    (self.argument, self.context) = (argument, context)
     name = argument != "-" ? argument : isTarget ? "standard output" : "standard input"
     if argument == "-", isTarget ? Console.isOutputTerminal : Console.isInputTerminal {
       throw UsageError("\(name) is a terminal, and a backup is binary; use a pipe or a redirection")
@@ -86,8 +95,36 @@ struct BackupLocation {
 
   // MARK: Reading
 
+  /// Release 0.3.0 took `-` and URLs for local directories, which may still hold its backups.
+  private static func localPathAdvice(_ argument: String) -> String {
+    let isPath =
+      argument != "-" && PathSetting.scheme(of: argument) == nil
+      && !argument.lowercased().hasPrefix("s3:")
+    let path = "./" + argument.split(separator: "/").joined(separator: "/")
+    guard !isPath, Files.exists(path + "/") else { return "" }
+    return ". To read the local directory of that name, use \(path)"
+  }
+
+  private func advised(_ error: any Error) -> any Error {
+    let advice = Self.localPathAdvice(argument)
+    if case StorageError.damaged(let text) = error { return StorageError.damaged(text + advice) }
+    guard var failure = error as? KVError else { return error }
+    failure.message += advice
+    return failure
+  }
+
   /// Reads the whole backup once. `progress` receives the rows so far and their share, if known.
   func verify(progress: (Int, Double?) -> Void) throws -> BackupManifest {
+    do { return try readAll(progress: progress) } catch { throw advised(error) }
+  }
+
+  func open() async throws -> BackupSource {
+    // A pipe can be read only once, so an unreachable cluster must be reported before that.
+    if isStandardStream { _ = try await context.client.map(context.baseOptions.core()) }
+    do { return try openSource() } catch { throw advised(error) }
+  }
+
+  private func readAll(progress: (Int, Double?) -> Void) throws -> BackupManifest {
     if let object { return try S3Download(object).stream.verify(key: key, progress: progress) }
     if let file = try archiveFile() {
       return try file.sequential.verify(key: key, progress: progress)
@@ -106,7 +143,7 @@ struct BackupLocation {
     return manifest
   }
 
-  func open() throws -> BackupSource {
+  private func openSource() throws -> BackupSource {
     let archive: any StoredArchive
     if let object {
       archive = try S3Download(object)

@@ -25,7 +25,7 @@ enum RestoreCommand {
         + " stays unavailable or its disk stays full for 30s, or for --timeout if that is longer.",
     ]
   ) { context in
-    let source = try BackupLocation(context).open()
+    let source = try await BackupLocation(context).open()
     let restored = try await Restorer(
       client: context.client, source: source, timeout: context.timeout,
       keepsTokens: context.settings.isOn("keep-tokens")
