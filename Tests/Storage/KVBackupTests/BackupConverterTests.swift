@@ -7,7 +7,8 @@ import Testing
 
 /// The rows of keyspace 2 in a backup of two partitions, whose elapsed times are 1,000 and 50,000.
 @Suite struct BackupConverterTests {
-  private let (old, new) = (KeyspaceID(2), KeyspaceID(9))
+  private let old = KeyspaceID(2)
+  private let new = KeyspaceID(9)
 
   private func converter(elapsed: [UInt64], version: LogIndex? = nil) -> BackupConverter {
     let set = ReplicaSet(epoch: Epoch(1), voters: [ReplicaID(node: NodeID(1))])

@@ -51,7 +51,7 @@ enum RestoreCommand {
       let text = isAborted ? "The restore was aborted." : "The cluster has no unfinished restore."
       return show(.object(["done": .bool(true), "aborted": .bool(isAborted)]), [text], context)
     }
-    let source = try BackupLocation(context).open()
+    let source = try await BackupLocation(context).open()
     if let name = settings.text("keyspace") {
       let new = settings.text("as") ?? name
       var restorer = KeyspaceRestorer(
