@@ -249,9 +249,9 @@ class Kubernetes:
     def secret(self, name: str, flags: list[str]) -> Any:
         data: dict[str, str] = {}
         for flag, _, value in (flag.partition("=") for flag in flags):
-            if flag == "--from-literal":
-                key, _, text = value.partition("=")
-                data[key] = text
+            if flag == "--from-env-file":
+                lines = (self.home / value).read_text().splitlines()
+                data |= dict(line.split("=", 1) for line in lines)
             elif flag == "--from-file":
                 key, _, path = value.rpartition("=")
                 data[key or Path(path).name] = (self.home / path).read_text()
@@ -270,7 +270,8 @@ class Kubernetes:
                 template = self.objects[source]["spec"]["jobTemplate"]
                 self.apply({"kind": "Job", "metadata": {"name": name}, **template})
             case ["patch", name, "--patch", patch]:
-                self.objects[name]["data"] |= json.loads(patch)["data"]
+                data = self.objects[name]["data"] | json.loads(patch)["data"]
+                self.objects[name]["data"] = {k: v for k, v in data.items() if v is not None}
             case ["scale", name, "--replicas", count]:
                 self.objects[name]["spec"]["replicas"] = int(count)
             case ["rollout", "status", "statefulset/kvstore"]:
@@ -306,6 +307,12 @@ class Kubernetes:
                 for pod in self.pods.values():
                     self.delete(pod)
                 self.until(lambda: not any(pod.hook for pod in self.pods.values()), "the deletion")
+            case [name] if name.startswith("pod/"):
+                old = self.pods[name.removeprefix("pod/")]
+                self.delete(old)
+                self.until(lambda: all(pod is not old for pod in self.pods.values()), name)
+                # The StatefulSet creates the pod again.
+                self.reconcile()
             case ["pvc", "--selector", selector] if selector == NODES:
                 require(not self.pods, "a pod still protects its claim")
                 self.claims.clear()

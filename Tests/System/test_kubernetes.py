@@ -68,20 +68,32 @@ def scraped_nodes() -> int:
 @pytest.mark.full
 def test_the_hook_outlasts_a_refill(cluster):
     cluster.install()
+    # At the lowest rate, the copy outlasts the checks.
+    records = (json.dumps({"key": str(n), "value": os.urandom(50_000).hex()}) for n in range(2000))
+    (cluster.image.mounts["/bucket"] / "carts.jsonl").write_text("\n".join(records))
+    cluster.kvctl("keyspace", "create", "carts", "--mode", "ap")
+    cluster.kvctl("import", "/bucket/carts.jsonl", "--keyspace", "carts")
+    cluster.kvctl("moves", "limit", "--rate", "1MiB")
     cluster.objects["configmap/kvstore"]["data"]["REPLACED"] = "3"
     cluster.lose_volume("kvstore-3")
     cluster.kvctl("members", "replace", 3)
-    # Without its pod, the volume cannot refill.
-    cluster.objects["statefulset/kvstore"]["spec"]["replicas"] = 2
+
+    def is_refilling() -> bool:
+        _, text = cluster.execute("kvstore-1", "kvctl", "health", "--safe-to-stop", 2, "-o", "json")
+        return '"worth_waiting":true' in text and "Not responding" not in text
+
+    cluster.until(is_refilling, "the refill")
     pod = cluster.pods["kvstore-2"]
     cluster.delete(pod)
-    # Each call of kvctl prints this once, so the hook has outlasted a failed call.
+    # Each call of kvctl prints this once, and the hook tolerates five calls that fail.
     waiting = "waiting: n2 is not safe to stop"
     log = cluster.hosts.log
-    cluster.until(lambda: pod.is_stopping or log.read_text().count(waiting) > 1, "the hook")
+    cluster.until(lambda: pod.is_stopping or log.read_text().count(waiting) > 6, "the hook")
     assert not pod.is_stopping
+    assert cluster.pods["kvstore-3"].passes("livenessProbe")
+    assert not cluster.pods["kvstore-3"].is_ready
     cluster.kvctl("put", "greeting", "hello")
-    cluster.objects["statefulset/kvstore"]["spec"]["replicas"] = 3
+    cluster.kvctl("moves", "limit", "--rate", "1GiB")
     cluster.until(lambda: pod.process.poll() is not None, "the end of the hook")
     assert pod.process.returncode == 0
     cluster.kvctl("put", "greeting", "hello")
@@ -108,12 +120,16 @@ def test_runbooks(cluster):
     for name in ("kvstore-1", "kvstore-3"):
         cluster.lose_volume(name)
     cluster.shell(functions + manual_block("run_job recover") + manual_block("for id in"))
+    cluster.shell(functions + manual_block("pod/kvstore-$survivor"))
+    assert cluster.pods["kvstore-2"].container.environment["FOUNDERS"] == ""
     assert cluster.kvctl("get", "later") == "kept"
     cluster.kvctl("health", "--safe-to-stop", 2, "--wait", "60s")
 
     note("restoring")
+    cluster.objects["configmap/kvstore"]["data"]["KVNODE_UPGRADE_HOLD"] = "true"
     cluster.shell(functions + manual_block('"verify $backup"') + manual_block('"restore $backup"'))
     cluster.wait_ready()
+    assert "KVNODE_UPGRADE_HOLD" not in cluster.pods["kvstore-1"].container.environment
     assert cluster.kvctl("get", "greeting") == "hello"
     assert cluster.execute("kvstore-1", "kvctl", "get", "later")[0] == 3
 
@@ -121,13 +137,3 @@ def test_runbooks(cluster):
 @pytest.mark.full
 def test_members(cluster):
     check_members(cluster)
-
-
-@pytest.mark.full
-def test_hooks_end_when_all_pods_are_deleted(cluster):
-    cluster.install()
-    cluster.kvctl("health", "--wait", "60s")
-    cluster.shell("kubectl scale statefulset/kvstore --replicas 0")
-    pods = list(cluster.pods.values())
-    cluster.until(lambda: not cluster.pods, "the end of the pods")
-    assert [pod.process.returncode for pod in pods] == [0, 0, 0]

@@ -147,12 +147,14 @@ spec:
                   - -c
                   - |
                     end=$(($(date +%s) + 3600))
-                    while [ "$(date +%s)" -lt $end ]; do
+                    misses=0
+                    while [ "$(date +%s)" -lt $end ] && [ $misses -lt 5 ]; do
                       case $(kvctl health --safe-to-stop "${POD_NAME##*-}" --wait 5s -o json) in
                         # Pods that are deleted together all pass the check before one stops.
                         *'"safe":true'*) sleep 5; break ;;
-                        *'"worth_waiting":true'*) ;;
-                        *) break ;;
+                        *'"worth_waiting":true'*) misses=0 ;;
+                        # One timeout or election must not end the wait.
+                        *) misses=$((misses + 1)); sleep 2 ;;
                       esac
                     done
                     # A second stop signal ends a node whose shutdown hangs.

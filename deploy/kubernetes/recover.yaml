@@ -30,8 +30,10 @@ spec:
               id=ARGUMENTS
               cd /var/lib/kvstore
               work=$(mktemp -d "$PWD/recovery-XXXXXX")
+              # The command does not change `data`, so after a failure $work holds only copies.
               kvnode recover --from data --backup "$work/backup" --data-dir "$work/new" --yes \
-                --id $id --listen "kvstore-$id.kvstore-peers.$POD_NAMESPACE.svc:7401"
+                --id $id --listen "kvstore-$id.kvstore-peers.$POD_NAMESPACE.svc:7401" ||
+                { rm -rf "$work"; exit 1; }
               mv data "$work/old"
               mv "$work/new" data
               echo "The new directory is in place. The old one and the backup are in $work."

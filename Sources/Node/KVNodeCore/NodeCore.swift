@@ -323,7 +323,12 @@ package struct NodeCore: Sendable {
       groups: UInt32(worker.cp.groupCount), isShuttingDown: host.isShuttingDown,
       waitsFor: isRestoring ? RestoreRefusal.inProgress.text : host.waitsFor,
       alarms: host.diskAlarms + host.gauges.compactions.alarms + worker.ap.clockAlarms
-        + host.gauges.alarms + [divergenceAlarm].compactMap { $0 })
+        + host.gauges.alarms + [divergenceAlarm, stallAlarm].compactMap { $0 })
+  }
+
+  private var stallAlarm: Alarm? {
+    guard worker.turn.status.isDiskStalled else { return nil }
+    return Alarm(.diskStalled, "disk stalled: log writes do not complete; check the disk")
   }
 
   func report(now: Now, statistics: CPStatistics? = nil) -> NodeReport {

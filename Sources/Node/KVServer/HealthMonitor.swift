@@ -57,7 +57,8 @@ final class HealthMonitor: Sendable {
   func record(_ sample: Sample, now: Instant) {
     state.withLock {
       ($0.sample, $0.sampledAt) = (sample, now)
-      if sample.canServe, sample.laggingVoters == 0 { $0.caughtUpAt = now }
+      // A node that reaches no majority cannot know how far behind it is.
+      if sample.canServe, sample.waitsFor.isEmpty, sample.laggingVoters == 0 { $0.caughtUpAt = now }
     }
   }
 

@@ -55,6 +55,12 @@ import Testing
     #expect(codes(lagging: 1, at: ServerLimits.lagUntilNotReady) == [[], ["catching_up"]])
   }
 
+  @Test func aNodeThatStartsWithoutAMajorityHasNotCaughtUp() {
+    monitor.record(.init(canServe: true, waitsFor: "waiting for a majority"), now: .zero)
+    monitor.record(.init(canServe: true, laggingVoters: 1), now: .zero)
+    #expect(codes(after: .zero) == [[], ["catching_up"]])
+  }
+
   @Test func aLeavingNodeIsNotReady() {
     monitor.record(.init(canServe: true, memberState: .leaving), now: .zero)
     #expect(codes(after: .zero) == [[], ["leaving"]])

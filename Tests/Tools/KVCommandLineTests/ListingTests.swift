@@ -97,6 +97,12 @@ import Testing
     #expect(!stop(2, alone).isSafe && !stop(2, alone).isWorthWaiting)
   }
 
+  @Test func noStopIsSafeFromTheMinoritySideOfANetworkPartition() {
+    var minority = status(map(), down: 3)
+    minority.rows[1].report = nil
+    #expect(!stop(2, minority).isSafe && !stop(2, minority).isWorthWaiting)
+  }
+
   @Test func aReplicaCountsOnceItHasTheEntriesOfTheEarlierPoll() {
     var ahead = status(map())
     ahead.rows[0].report?.groups[2].commit = LogIndex(7)

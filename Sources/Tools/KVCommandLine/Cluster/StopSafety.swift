@@ -31,13 +31,13 @@ package struct StopSafety: ClusterListing {
   /// - Parameters:
   ///   - earlier: A replica has caught up if it has the entries that were committed in this status.
   ///     Under load, simultaneous reports differ even between healthy replicas.
-  ///   - unfit: The nodes that respond, but are shutting down or have a full disk.
+  ///   - unfit: The nodes that respond, but are shutting down or have a full or stalled disk.
   package init(_ node: NodeID, _ status: ClusterStatus, earlier: ClusterStatus, unfit: [NodeID]) {
     self.node = node
     let map = status.view.map
     let peers = status.rows.flatMap { $0.report?.peers ?? [] }.filter { $0.link == .connected }
+    // A node that seems stopped may be running across a network partition, so it is checked too.
     let stopped = status.unresponsive.filter { silent in !peers.contains { $0.node == silent } }
-    guard !stopped.contains(node) else { return }
     let drained = map.members.filter { $0.state == .drained }.map(\.node)
     let absent = status.unresponsive + drained + unfit
     // The voters that a leader reports are not those of the partition's ap quorums.
@@ -59,7 +59,7 @@ package struct StopSafety: ClusterListing {
       refilling.formUnion(replicas.filter { !live.contains($0) }.map(\.node))
       if isSettled, set.voters.count < 3 {
         small += 1
-      } else if present[at].failuresSurvived >= 0 {
+      } else if present[at].failuresSurvived >= 0, !stopped.contains(node) {
         isWorthWaiting = true
       }
     }
@@ -67,7 +67,8 @@ package struct StopSafety: ClusterListing {
     isFinal = small == groups.count
     let causes = [
       ("Not responding", status.unresponsive), ("Drained", drained),
-      ("Shutting down or out of disk space", unfit), ("Behind or without a leader", Array(behind)),
+      ("Shutting down, or with a full or stalled disk", unfit),
+      ("Behind or without a leader", Array(behind)),
       ("Lost disk that is not refilled yet", Array(refilling)),
     ]
     for (cause, nodes) in causes {

@@ -51,7 +51,8 @@ struct SafeToStop {
     var unfit: [NodeID] = []
     for other in status.rows.compactMap(\.report?.node) where other != node {
       if case .health(let health) = await context.client.perform(.health(other), options),
-        !health.isShuttingDown, !health.alarms.contains(where: { $0.kind == .diskFull })
+        !health.isShuttingDown,
+        !health.alarms.contains(where: { $0.kind == .diskFull || $0.kind == .diskStalled })
       {
         continue
       }

@@ -36,6 +36,19 @@ import Testing
     try cluster.deliver()
   }
 
+  @Test func aStalledDiskRaisesAnAlarmUntilAWriteCompletes() throws {
+    let cluster = try TestCluster(partitions: 1)
+    try cluster.run(milliseconds: 3_000)
+    let leader = try #require(cluster.leader(of: group))
+    cluster.nodes[leader].isDiskStuck = true
+    _ = try timeToPut(cluster)
+    try cluster.run(milliseconds: 3_000)
+    #expect(cluster.nodes[leader].core.health.alarms.map(\.kind) == [.diskStalled])
+    try release(cluster.nodes[leader], cluster)
+    try cluster.run(milliseconds: 1_000)
+    #expect(cluster.nodes[leader].core.health.alarms.isEmpty)
+  }
+
   /// `pause`: of good writes between two stalls, in milliseconds.
   @Test(arguments: [4_000, 8_000]) func theSixthStallIsNoticedAsSoonAsTheFirst(
     pause: UInt64
