@@ -133,7 +133,7 @@ def check_full_restore(source: Source, target: Cluster) -> None:
     target.kvctl.run("verify")
 
 
-@pytest.mark.parametrize("partitions", [8, 128])
+@pytest.mark.parametrize("partitions", [8, pytest.param(128, marks=pytest.mark.full)])
 def test_other_partition_count(source, programs, port, partitions):
     with Cluster(programs, port + 50, size=1, partitions=partitions, **PORTS) as target:
         check_full_restore(source, target.start_all())
@@ -143,10 +143,11 @@ def test_used_cluster(source, programs, port):
     with Cluster(programs, port + 50, size=1, partitions=32, **PORTS) as target:
         kvctl = target.start_all("--mode", "ap").kvctl
         kvctl.run("keyspace", "create", "smoke", "--history")
-        step = {"name": "a", "delete": {"keyspace": "jobs", "key": "k"}, "lock": True}
         kvctl.run("keyspace", "create", "jobs")
-        saga = {"definition": {"name": "smoke", "steps": [step]}}
-        assert target.http().send("POST /v1/sagas", saga).json["state"] == "completed"
+        step = {"name": "a", "put": {"keyspace": "jobs", "key": "k", "value": "v"}}
+        (file := target.folder / "saga.json").write_text(json.dumps({"name": "s", "steps": [step]}))
+        kvctl.run("saga", "run", file)
+        kvctl.run("del", "k", "-k", "jobs")
         redis = target.enter_context(target.redis())
         send(redis, ("RPUSH", "list", *range(900)), ("DEL", "list"))
         for name in ("default", "smoke"):
@@ -164,7 +165,7 @@ def interrupt(cluster: Cluster, *words: object, when) -> None:
         process.kill()
 
 
-@pytest.mark.parametrize("partitions", [32, 2])
+@pytest.mark.parametrize("partitions", [32, pytest.param(2, marks=pytest.mark.full)])
 def test_abort(source, programs, port, partitions):
     """The restore waits for a stopped node, because every ap replica needs the rows."""
     with Cluster(programs, port + 50, partitions=partitions, **PORTS) as target:
