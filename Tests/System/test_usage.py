@@ -1,8 +1,10 @@
 """`keyspace ls`, `top` and the dashboard find known sizes and hot keys, within the grants."""
 
+import itertools
 import signal
 from collections import Counter
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -62,29 +64,46 @@ def await_size(cluster: Cluster, name: str, keys: int, size: int, factor: float)
 def test_every_port_is_counted_once(cluster):
     kvctl, http, gateway = cluster.kvctl, cluster.http(2), cluster.gateway(3)
     kvctl.run("keyspace", "create", "carts", "--mode", "ap")
-    with cluster.redis(1) as redis:
-        redis.call("PING")
-        seconds_until(lambda: gateway.send("kv/range", key=b"start").status == 200, "the etcd port")
-        redis.pipeline(*["HSET redis f v"] * 8, *["HGET redis f"] * 16)
-    for _ in range(4):
-        assert http.send("PUT /v1/kv/carts/http", b"1").status < 300
-        gateway.call("kv/put", key=b"etcd", value=b"1")
-    for _ in range(2):
-        kvctl.run("put", "native\x1b[2J", "1")
-    (top,) = kvctl.json("top")
-    rows = {row["key"]: row for row in top["keys"]}
-    counts = operations(cluster)
-    assert (counts[b"redis", "read"], counts[b"redis", "write"]) == (16, 8)
-    assert [counts[key, "write"] for key in (b"http", b"etcd", b"native\x1b[2J")] == [4, 4, 2]
-    assert rows["redis"]["reads_per_second"] > rows["redis"]["writes_per_second"] > 0
-    assert rows["http"]["keyspace"] == "carts" and top["missing_nodes"] == []
-    assert rows["http"]["partition"] == kvctl.json("where", "http", "-k", "carts")[0]["partition"]
-    assert "native\\x1b[2J" in kvctl.run("top")
+    seconds_until(lambda: gateway.send("kv/range", key=b"start").status == 200, "the etcd port")
+    attempts = itertools.count()
 
-    status = http.get("/v1/status").json
-    assert hot_keys(status["top"])[0] == "redis" and status["cluster_version"] >= 3
-    rebound = http.send("GET /v1/status", headers={"Host": "rebound.example"}).json
-    assert rebound["top"]["keyspaces"] and not rebound["top"]["keys"]
+    # Samples expire after 10 s, so each attempt writes again. New keys keep its counts exact.
+    def counted() -> None:
+        number = next(attempts)
+        hashed, posted, etcd, native = (
+            f"{name}{number}" for name in ("redis", "http", "etcd", "native\x1b[2J")
+        )
+        with cluster.redis(1) as redis:
+            redis.call("PING")
+            redis.pipeline(*[f"HSET {hashed} f v"] * 8, *[f"HGET {hashed} f"] * 16)
+        for _ in range(4):
+            assert http.send(f"PUT /v1/kv/carts/{posted}", b"1").status < 300
+            gateway.call("kv/put", key=etcd.encode(), value=b"1")
+        for _ in range(2):
+            kvctl.run("put", native, "1")
+        counts = operations(cluster)
+        writes = [counts[key.encode(), "write"] for key in (hashed, posted, etcd, native)]
+        assert writes == [8, 4, 4, 2] and counts[hashed.encode(), "read"] == 16
+        (top,) = kvctl.json("top", "--limit", 100)
+        rows = {row["key"]: row for row in top["keys"]}
+        assert hashed in rows and posted in rows and top["missing_nodes"] == []
+        assert rows[hashed]["reads_per_second"] > rows[hashed]["writes_per_second"] > 0
+        (place,) = kvctl.json("where", posted, "-k", "carts")
+        assert rows[posted]["keyspace"] == "carts"
+        assert rows[posted]["partition"] == place["partition"]
+        assert "native\\x1b[2J" in kvctl.run("top", "--limit", 100)
+
+    def shown() -> None:
+        with cluster.redis(1) as redis:
+            redis.pipeline(*["GET hot"] * 50)
+        status = http.get("/v1/status").json
+        assert "top" in status and hot_keys(status["top"])[:1] == ["hot"]
+        assert status["cluster_version"] >= 3
+        rebound = http.send("GET /v1/status", headers={"Host": "rebound.example"}).json
+        assert rebound["top"]["keyspaces"] and not rebound["top"]["keys"]
+
+    cluster.wait_until(counted)
+    cluster.wait_until(shown)
 
     def puts() -> int:
         pages = [cluster.http(node).get("/v1/activity").json for node in cluster.ids]
@@ -96,12 +115,18 @@ def test_every_port_is_counted_once(cluster):
 def test_a_hot_key_is_found_under_load(cluster, is_short):
     cluster.kvctl.run("keyspace", "create", "skewed")
     load = ["--op", "put", "--distribution", "zipfian", "--keys", 1000, "-k", "skewed"]
-    cluster.kvbench(*load, "--warmup", 0, "--seconds", 1 if is_short else 12)
-    (top,) = cluster.kvctl.json("top")
-    # The most frequent of 1,000 keys gets 13 % of the requests.
-    assert top["keyspaces"][0]["keyspace"] == top["keys"][0]["keyspace"] == "skewed"
-    share = top["keys"][0]["writes_per_second"] / top["keyspaces"][0]["writes_per_second"]
-    assert 0.08 < share < 0.2, top
+
+    # A sample can miss the bounds by chance, but only a wrong count misses them every time.
+    def probe() -> None:
+        cluster.kvbench(*load, "--warmup", 0, "--seconds", 1 if is_short else 12)
+        (top,) = cluster.kvctl.json("top")
+        assert top["keys"] and top["missing_nodes"] == [], top
+        assert top["keyspaces"][0]["keyspace"] == top["keys"][0]["keyspace"] == "skewed"
+        # The most frequent of 1,000 keys gets 13 % of the requests.
+        share = top["keys"][0]["writes_per_second"] / top["keyspaces"][0]["writes_per_second"]
+        assert 0.08 < share < 0.2, top
+
+    cluster.wait_until(probe)
 
 
 def test_sizes(cluster, is_short):
@@ -138,18 +163,28 @@ def test_sizes_are_unknown_without_a_majority(cluster):
     cluster.kvctl.run("put", "kept", "1")
     cluster.stop_node(3, signal.SIGKILL)
     seconds_until(lambda: sizes(cluster.kvctl)["default"][0], "a size despite one failed node")
-    code, _, errors = cluster.kvctl.using(timeout="500ms").attempt("top")
-    assert code == 0 and "the load of n3 is missing" in errors
-    cluster.stop_node(2, signal.SIGKILL)
     hasty = cluster.kvctl.using(timeout="500ms")
+
+    def probe() -> None:
+        code, _, errors = hasty.attempt("top")
+        assert code == 0 and "the load of n3 is missing" in errors
+
+    cluster.wait_until(probe)
+    cluster.stop_node(2, signal.SIGKILL)
     seconds_until(lambda: sizes(hasty)["default"] == (None, None), "an unknown size")
 
 
 def test_an_open_port_without_the_api_shows_no_key(programs):
     with Cluster(programs, size=1, has_http=True) as cluster:
-        cluster.start_all().kvctl.run("put", "secret", "1")
-        reply = cluster.http().get("/v1/status")
-        assert reply.json["top"]["keyspaces"] and "secret" not in reply.text
+        kvctl = cluster.start_all().kvctl
+
+        def probe() -> None:
+            kvctl.run("put", "secret", "1")
+            reply = cluster.http().get("/v1/status")
+            assert "top" in reply.json and reply.json["top"]["keyspaces"]
+            assert "secret" not in reply.text
+
+        cluster.wait_until(probe)
 
 
 def test_grants_hide_keys(programs):
@@ -163,19 +198,27 @@ def test_grants_hide_keys(programs):
         }
         for name in ("tenant", "both"):
             admin.run("grant", name, "read", "default", "--prefix", "app/")
-        for key in ("secret", "secret", "app/1"):
-            admin.run("put", key, "1")
-        expected = {"tenant": ["app/1"], "watcher": [], "both": ["app/1"]}
-        for name, keys in {"root": ["secret", "app/1"], **expected}.items():
+
+        def probe(name: str, keys: list[str]) -> None:
+            # The secret is written last, so it is in the samples as long as any key is.
+            for key in ("app/1", "secret"):
+                admin.run("put", key, "1")
             kvctl = admin.using(user=users[name])
-            assert hot_keys(kvctl.json("top")[0]) == keys, name
+            (top,) = kvctl.json("top")
+            assert top["keyspaces"] and sorted(hot_keys(top)) == keys, name
             assert sizes(kvctl)["default"] == ((None, None) if name == "tenant" else (2, 13))
             reply = cluster.http(1, users[name]).get("/v1/status")
             if name == "tenant":
                 assert reply.status == 403
-                continue
-            assert hot_keys(reply.json["top"]) == keys, name
-            assert reply.json["nodes"][0]["certificate_expires_ms"] > reply.json["collected_ms"]
+                return
+            status = reply.json
+            assert "top" in status and status["top"]["keyspaces"], name
+            assert sorted(hot_keys(status["top"])) == keys, name
+            assert (status["nodes"][0]["certificate_expires_ms"] or 0) > status["collected_ms"]
+
+        expected = {"tenant": ["app/1"], "watcher": [], "both": ["app/1"]}
+        for name, keys in {"root": ["app/1", "secret"], **expected}.items():
+            cluster.wait_until(partial(probe, name, keys))
 
 
 @pytest.mark.full

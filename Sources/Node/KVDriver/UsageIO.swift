@@ -6,17 +6,22 @@ internal import KVWire
 
 /// Computes usage reports in the background, and only on request.
 ///
-/// At most one `SizeSurvey` runs, in short steps, and all waiting callers share it. Its result is
-/// reused for `reuseFactor` times its duration, so that requests cannot keep a thread busy.
+/// At most one load report and one `SizeSurvey` run at a time, because they share a queue with the
+/// clients' scans. A survey runs in short steps. Its result is reused for `reuseFactor` times its
+/// duration, up to `reuseLimit`, so that requests cannot keep a thread busy.
 final class UsageIO<IO: NodeIO> {
   /// The maximum number of unanswered requests of each kind. Further ones are overloaded.
   private static var requestLimit: Int { 64 }
   private static var reuseFactor: UInt64 { 10 }
+  private static var reuseLimit: TimeAmount { .seconds(30) }
 
   private let runner: CoreRunner<IO>
   private let machines: StateMachines<IO.Store>
-  private var loadReports = 0
-  /// The callers of the running survey.
+  /// The first one is running.
+  private var loadRequests: [UsageRequest] = []
+  /// The requests for which the running survey was started.
+  private var surveyed: [UsageRequest] = []
+  /// The requests that arrived during the survey. They may have other keyspaces or partitions.
   private var waiting: [UsageRequest] = []
   private var latest: (survey: SizeSurvey, expiry: Instant)?
 
@@ -26,18 +31,13 @@ final class UsageIO<IO: NodeIO> {
 
   func execute(_ request: UsageRequest, now: Instant) {
     switch request.subject {
-    case .load(let sampler, let time, let certificateExpiry):
-      guard loadReports < Self.requestLimit else { return refuse(request.caller) }
-      loadReports += 1
-      let (caller, rights) = (request.caller, request.rights)
-      runner.inBackground(.pageRead) {
-        sampler.report(now: time, rights)
-      } then: { [self] (report: UsageReport) in
-        var report = report
-        if rights.mayMonitor { report.certificateExpiry = certificateExpiry }
-        loadReports -= 1
-        reply(caller, .usage(report))
+    case .load:
+      guard request.rights.maySeeAnything else {
+        return reply(request.caller, .usage(UsageReport()))
       }
+      guard loadRequests.count < Self.requestLimit else { return refuse(request.caller) }
+      loadRequests.append(request)
+      if loadRequests.count == 1 { reportLoad() }
     case .sizes(let all, let partitions):
       guard all.contains(where: { request.rights.maySeeTotals(of: $0.id) }) else {
         return reply(request.caller, .usage(UsageReport()))
@@ -45,10 +45,37 @@ final class UsageIO<IO: NodeIO> {
       if let (survey, expiry) = latest, now < expiry, survey.covers(all, partitions) {
         return answer(request, from: survey)
       }
-      guard waiting.count < Self.requestLimit else { return refuse(request.caller) }
+      guard surveyed.count + waiting.count < Self.requestLimit else {
+        return refuse(request.caller)
+      }
       waiting.append(request)
-      if waiting.count == 1 { advance(SizeSurvey(all, partitions), began: now) }
+      if surveyed.isEmpty { startSurvey(now: now) }
     }
+  }
+
+  private func reportLoad() {
+    guard let request = loadRequests.first,
+      case .load(let sampler, let time, let certificateExpiry) = request.subject
+    else { return }
+    let (caller, rights) = (request.caller, request.rights)
+    runner.inBackground(.pageRead) {
+      sampler.report(now: time, rights)
+    } then: { [self] (report: UsageReport) in
+      var report = report
+      if rights.mayMonitor { report.certificateExpiry = certificateExpiry }
+      reply(caller, .usage(report))
+      loadRequests.removeFirst()
+      reportLoad()
+    }
+  }
+
+  /// The last request has the newest map. Its survey serves all waiting requests, so that none of
+  /// them waits for more than two surveys.
+  private func startSurvey(now: Instant) {
+    guard let newest = waiting.last, case .sizes(let all, let partitions) = newest.subject
+    else { return }
+    (surveyed, waiting) = (waiting, [])
+    advance(SizeSurvey(all, partitions), began: now)
   }
 
   private func advance(_ survey: SizeSurvey, began: Instant) {
@@ -57,9 +84,18 @@ final class UsageIO<IO: NodeIO> {
     } then: { [self] (survey: SizeSurvey) in
       guard survey.isFinished else { return advance(survey, began: began) }
       let now = runner.io.now.instant
-      latest = (survey, now + (now - began) * Self.reuseFactor)
-      for request in waiting { answer(request, from: survey) }
-      waiting = []
+      latest = (survey, now + min((now - began) * Self.reuseFactor, Self.reuseLimit))
+      for request in surveyed { answer(request, from: survey) }
+      let later = waiting
+      (surveyed, waiting) = ([], [])
+      for request in later {
+        if case .sizes(let all, let partitions) = request.subject, survey.covers(all, partitions) {
+          answer(request, from: survey)
+        } else {
+          waiting.append(request)
+        }
+      }
+      startSurvey(now: now)
     }
   }
 

@@ -55,7 +55,8 @@ package actor ClusterOverview {
   /// It is `nil` while a measurement runs.
   private var sizesExpiry: ContinuousClock.Instant? = .now
   /// The latest collection. It has no expiry while it is running.
-  private var collection: (task: Task<Pages, Never>, expiry: ContinuousClock.Instant?)?
+  private var collection:
+    (task: Task<Pages, Never>, security: Client.Security, expiry: ContinuousClock.Instant?)?
 
   /// - Parameters:
   ///   - endpoint: The `host:port` at which this node accepts clients.
@@ -65,19 +66,27 @@ package actor ClusterOverview {
     self.overrides = overrides
   }
 
-  /// Returns one line of JSON. Failures are described in it. Callers share recent results, so each
-  /// of them must be authorized to monitor the cluster.
+  /// Returns one line of JSON. Failures are described in it. Callers with the same `security` share
+  /// recent results, so each of them must be authorized to monitor the cluster.
   ///
   /// - Parameter security: This node's certificate, or otherwise the caller's token, if any.
   package func json(security: Client.Security, for viewer: Viewer) async -> [UInt8] {
-    let isCurrent = collection.map { $0.expiry.map { .now < $0 } ?? true } ?? false
+    // A collection with other credentials would close the client of the running one.
+    while let running = collection, running.expiry == nil, !Self.isSame(running.security, security)
+    {
+      _ = await running.task.value
+    }
+    var isCurrent = false
+    if let latest = collection, Self.isSame(latest.security, security) {
+      isCurrent = latest.expiry.map { .now < $0 } ?? true
+    }
     if !isCurrent {
       let task = Task {
         let pages = await collect(security, scansSagas: viewer.isAdmin || security.tls != nil)
         collection?.expiry = .now + Self.cacheTime
         return pages
       }
-      collection = (task, nil)
+      collection = (task, security, nil)
     }
     return await collection?.task.value.page(for: viewer) ?? []
   }
@@ -88,14 +97,14 @@ package actor ClusterOverview {
     await connection?.client.close()
   }
 
+  private static func isSame(_ a: Client.Security, _ b: Client.Security) -> Bool {
+    a.tls === b.tls && a.token == b.token
+  }
+
   /// Replaces the client if the credentials differ, so that no caller uses another one's token.
   private func client(_ security: Client.Security) async throws(KVError) -> Client {
     let previous = connection
-    if let previous, previous.security.tls === security.tls,
-      previous.security.token == security.token
-    {
-      return previous.client
-    }
+    if let previous, Self.isSame(previous.security, security) { return previous.client }
     let client = try Client(endpoints: [endpoint] + overrides, security: security)
     connection = (client, security)
     await previous?.client.close()
@@ -125,7 +134,7 @@ package actor ClusterOverview {
     async let reports = Self.status(view, client, deadline: deadline)
     async let alarms = Self.alarms(view, client)
     async let pendingLoad = ClusterLoad.fetch(view.map, client, Self.reportOptions)
-    async let measured: Void = measureSizes(view.map, client, waitingUntil: deadline)
+    async let measured: Void = measureSizes(view, client, waitingUntil: deadline)
     if ownID == nil,
       case .status(let report) = await client.perform(
         .statusAt(endpoint: endpoint), Self.reportOptions)
@@ -148,15 +157,21 @@ package actor ClusterOverview {
 
   /// A measurement that outlasts the deadline appears in a later collection.
   private func measureSizes(
-    _ map: ClusterMap, _ client: Client, waitingUntil deadline: ContinuousClock.Instant
+    _ view: ClusterView, _ client: Client, waitingUntil deadline: ContinuousClock.Instant
   ) async {
     guard let expiry = sizesExpiry, .now >= expiry else { return }
     // The page has not been open for a while, so the previous sizes could mislead.
     if .now >= expiry + Self.sizesInterval { sizes = KeyspaceSizes() }
     sizesExpiry = nil
     Task {
-      sizes = await KeyspaceSizes.fetch(map, client, timeout: Self.sizesInterval)
-      sizesExpiry = .now + Self.sizesInterval
+      let fetched = await KeyspaceSizes.fetch(view, client, timeout: Self.sizesInterval)
+      if connection?.client === client {
+        sizes = fetched
+        sizesExpiry = .now + Self.sizesInterval
+      } else {
+        // The client was closed during the measurement, so the next collection repeats it.
+        sizesExpiry = expiry
+      }
     }
     while sizesExpiry == nil, .now < deadline { try? await Task.sleep(for: .milliseconds(5)) }
   }

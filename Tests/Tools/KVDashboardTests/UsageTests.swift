@@ -38,6 +38,26 @@ import Testing
     #expect(keys() == ["unknown", "unknown"])
   }
 
+  @Test func anUnknownLeaderIsMissingOnlyIfEveryNodeHasEveryPartition() {
+    var view = ClusterView(map: map, leaders: [NodeID(0), NodeID(1), NodeID(2)])
+    view.map.replication = UInt8(view.map.members.count)
+    #expect(!KeyspaceSizes.lacksLeader(view))
+    view.leaders[2] = NodeID(0)
+    #expect(KeyspaceSizes.lacksLeader(view))
+    view.map.replication -= 1
+    #expect(!KeyspaceSizes.lacksLeader(view))
+  }
+
+  @Test func aKeyThatIsTruncatedInsideACharacterIsShownAsText() {
+    var (report, load) = (UsageReport(), UsageReport.Load(.default, PartitionID(1)))
+    load.key = Bytes(Array("a€€".utf8.dropLast()))
+    (load.keyHash, load.reads) = (1, 1)
+    report.load = [load]
+    let summary = ClusterLoad(map, [(NodeID(1), Outcome.usage(report))])
+    let text = summary.text(limit: 5) { $0.text ?? "binary" }
+    #expect(text.hasSuffix(" a€…\n"))
+  }
+
   @Test func ratesAreSummedOverNodesWithDifferentWindows() {
     func outcome(seconds: UInt32) -> Outcome {
       var (report, load) = (UsageReport(), UsageReport.Load(.default, PartitionID(1)))

@@ -28,6 +28,8 @@ package struct UsageRights: Sendable {
     (self.mayMonitor, self.grants) = (mayMonitor, grants.filter { $0.permission == .read })
   }
 
+  package var maySeeAnything: Bool { mayMonitor || !grants.isEmpty }
+
   /// Whether the caller may read all keys that start with `prefix`.
   func mayRead(_ prefix: Bytes, in keyspace: KeyspaceID) -> Bool {
     grants.contains { $0.keyspace ?? keyspace == keyspace && prefix.hasPrefix($0.prefix) }

@@ -20,7 +20,8 @@ package struct DataSize: Hashable, Sendable {
 /// overwritten and deleted rows, and depends on compression. The estimator therefore splits the
 /// range into parts, reads the start of each part, and scales the live data that it finds by the
 /// part's size in the files. Rows that are only in memtables are counted one by one if the scans
-/// reach them, so a small range is counted exactly.
+/// reach them, so a small range is counted exactly. The store's scans cannot stop among deleted
+/// rows, so those add work until their compaction.
 struct RangeEstimator<Store: StateStore> {
   typealias Measure = (_ key: Bytes, _ value: Bytes) -> DataSize
 
@@ -51,10 +52,11 @@ struct RangeEstimator<Store: StateStore> {
   mutating func size(from: Bytes, to: Bytes, samples: Int, _ measure: Measure)
     throws(StorageError) -> DataSize
   {
-    guard samples > 1, store.approximateBytes(from: from, to: to) > Self.pieceBytes,
-      let first = try view.firstRow(from: from, to: to),
-      let last = try view.firstRow(from: from, to: to, descending: true), first < last
+    guard samples > 1, store.approximateBytes(from: from, to: to) > Self.pieceBytes
     else { return try sample(from: from, to: to, measure) }
+    guard let first = try view.firstRow(from: from, to: to) else { return DataSize() }
+    guard let last = try view.firstRow(from: first, to: to, descending: true), first < last
+    else { return try sample(from: first, to: Self.successor(first), measure) }
     let (middle, end) = (Self.key(after: first, upTo: last), Self.successor(last))
     let lower = store.approximateBytes(from: first, to: middle)
     let share = samples * lower / max(1, lower + store.approximateBytes(from: middle, to: end))

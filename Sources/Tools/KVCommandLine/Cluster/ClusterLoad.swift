@@ -13,6 +13,15 @@ package struct ClusterLoad: Sendable {
     var key = Bytes()
     var keyHash: UInt64 = 0
 
+    /// A truncated key can end inside a UTF-8 sequence, and would then not be shown as text.
+    var shownKey: Bytes {
+      guard keyHash != 0, let lead = (0..<key.count).last(where: { key[$0] >= 0xC0 })
+      else { return key }
+      let sequenceLength = (~key[lead]).leadingZeroBitCount
+      let isCut = sequenceLength <= 4 && lead + sequenceLength > key.count
+      return isCut && key[0..<lead].text != nil ? key[0..<lead] : key
+    }
+
     static func < (a: Self, b: Self) -> Bool {
       (a.keyspace, a.partition, a.key, a.keyHash) < (b.keyspace, b.partition, b.key, b.keyHash)
     }
@@ -107,7 +116,7 @@ package struct ClusterLoad: Sendable {
     }
     var shown: [JSON] = []
     for (subject, rates) in keys where shown.count < limit {
-      guard var members = keyMembers(subject.keyspace, subject.key) else { continue }
+      guard var members = keyMembers(subject.keyspace, subject.shownKey) else { continue }
       members += [
         .init("truncated", .bool(subject.keyHash != 0)), name(subject), partition(subject),
       ]
@@ -136,7 +145,8 @@ package struct ClusterLoad: Sendable {
       table([.left("PARTITION")], partitions) { ["\($0.partition)"] },
     ]
     let hot = table([.left("KEYSPACE"), .left("PARTITION"), .left("KEY")], keys) {
-      [names[$0.keyspace] ?? "", "\($0.partition)", keyText($0.key) + ($0.keyHash == 0 ? "" : "…")]
+      let key = keyText($0.shownKey) + ($0.keyHash == 0 ? "" : "…")
+      return [names[$0.keyspace] ?? "", "\($0.partition)", key]
     }
     tables.append(keys.isEmpty ? "no key stands out among those that you may read\n" : hot)
     return tables.joined(separator: "\n")

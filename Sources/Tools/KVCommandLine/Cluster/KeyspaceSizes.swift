@@ -1,12 +1,17 @@
 package import KVBase
 package import KVClient
 internal import KVClientCore
-package import KVCommand
-internal import KVWire
+internal import KVCommand
+package import KVWire
 
 /// The estimated sizes of the keyspaces. Each partition is measured by its leader.
 package struct KeyspaceSizes: Sendable {
   private static let retryPause = Duration.milliseconds(100)
+  /// The wait if a partition has no leader. It lets a routine leadership transfer finish.
+  private static let transferTime = Duration.milliseconds(300)
+  /// The retries for a report without the newest keyspace. They are few, because the cause can be
+  /// a missing grant as well as an older map.
+  private static let mapRetries = 3
 
   private var known: [KeyspaceID: UsageReport.Size] = [:]
 
@@ -41,10 +46,23 @@ package struct KeyspaceSizes: Sendable {
     return leaders
   }
 
+  /// A node knows the leaders of its own replicas only, so an unknown leader is a missing one only
+  /// if every node has every partition.
+  static func lacksLeader(_ view: ClusterView) -> Bool {
+    view.map.members.count <= Int(view.map.replication)
+      && view.leaders.dropFirst().contains { $0.rawValue == 0 }
+  }
+
   /// Returns as soon as all partitions are covered, so that a silent node causes no delay once its
   /// partitions have new leaders. Failures only leave sizes unknown.
-  package static func fetch(_ map: ClusterMap, _ client: Client, timeout: Duration) async -> Self {
-    let deadline = ContinuousClock.now + timeout
+  package static func fetch(_ view: ClusterView, _ client: Client, timeout: Duration) async -> Self
+  {
+    let map = view.map
+    guard map.version >= .third else { return Self() }
+    let deadline = ContinuousClock.now + (lacksLeader(view) ? min(timeout, transferTime) : timeout)
+    let newest = map.keyspaces.last?.id
+    var retries = 0
+    var covered: KeyspaceSizes?
     while true {
       let options = CallOptions(timeout: TimeAmount(max(deadline - .now, retryPause)))
       var (reports, isCovered) = ([UsageReport](), false)
@@ -53,17 +71,29 @@ package struct KeyspaceSizes: Sendable {
           group.addTask { await client.perform(.usage(member.node, .sizes), options) }
         }
         while !isCovered, let outcome = await group.next() {
-          guard case .usage(let report) = outcome else { continue }
+          guard case .usage(let report) = outcome else {
+            if KVError(outcome).kind == .unimplemented { break }
+            continue
+          }
           reports.append(report)
           // A caller who may see no size gets an empty report.
           isCovered = report.sizes.isEmpty || leaders(map, reports).allSatisfy { $0.count == 1 }
         }
         group.cancelAll()
       }
-      // If all nodes have responded, the gap or overlap comes from a leadership transfer.
-      guard !isCovered, reports.count == map.members.count, .now + retryPause < deadline,
+      // If all nodes have responded, a gap or overlap comes from a leadership transfer.
+      var shouldRetry = reports.count == map.members.count
+      if isCovered {
+        covered = Self(map, reports)
+        retries += 1
+        let lacksNewest = reports.contains { report in
+          !report.sizes.isEmpty && !report.sizes.contains { $0.keyspace == newest }
+        }
+        shouldRetry = lacksNewest && retries <= mapRetries
+      }
+      guard shouldRetry, .now + retryPause < deadline,
         (try? await Task.sleep(for: retryPause)) != nil
-      else { return Self(map, reports) }
+      else { return covered ?? Self(map, reports) }
     }
   }
 

@@ -4,11 +4,12 @@ enum ChartsScript {
     const chartSeconds = 300;
     let points = [];
 
+    // A failed request adds an empty point, so that the charts do not look current.
     function setPoints(activity) {
       const milliseconds = value => value === null ? undefined : value / 1000;
       points = activity?.seconds.map((second, time) =>
         ({...second, time, p50: milliseconds(second.p50_us), p99: milliseconds(second.p99_us)}))
-        ?? points;
+        ?? [...points, {time: (points.at(-1)?.time ?? 0) + 1}].slice(-chartSeconds);
     }
 
     // Each series is a name, a class for its color, and a dash pattern.

@@ -59,7 +59,6 @@ enum PollingScript {
     }
 
     async function pollActivity() {
-      // After a failure, the charts keep their data, and the banner marks it as stale.
       setPoints(await request('v1/activity').then(JSON.parse).catch(() => null));
       showCharts();
     }

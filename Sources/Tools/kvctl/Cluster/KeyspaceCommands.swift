@@ -113,13 +113,13 @@ enum KeyspaceCommands {
     examples: [("kvctl keyspace ls", "show names, modes and estimated sizes")],
     notes: [
       "A size is unknown if you may neither monitor the cluster nor read the whole keyspace, or if"
-        + " a partition's leader does not report it within 2 s. Repeat the command if a large"
+        + " a partition's leader does not report it within 2 s. Set --timeout if a large"
         + " cluster needs longer."
     ]
   ) { context in
     let view = try await context.client.map(try context.options())
-    let sizes = await KeyspaceSizes.fetch(
-      view.map, context.client, timeout: min(context.timeout, .seconds(2)))
+    let wait: Duration = context.settings.isExplicit("timeout") ? context.timeout : .seconds(2)
+    let sizes = await KeyspaceSizes.fetch(view, context.client, timeout: wait)
     switch context.form {
     case .json:
       for keyspace in view.map.keyspaces {
