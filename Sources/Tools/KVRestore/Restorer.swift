@@ -13,7 +13,7 @@ package struct Restorer: Sendable {
     "keep-tokens", isSetting: false,
     "keep the restored tokens valid, including any that were revoked later (default: disable them)")
 
-  /// What a run has learned, for the retries after an outdated map.
+  /// The state that outlasts a retry after an outdated map.
   private struct Run {
     var attempt: Epoch?
     var forcesConversion = false

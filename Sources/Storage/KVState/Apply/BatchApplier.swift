@@ -368,7 +368,7 @@ struct BatchApplier {
     _ entry: RestoreEntry, on state: inout GroupState
   ) throws(StorageError) -> CommandResult {
     let result = try GroupRestore.apply(entry, to: &state, &records)
-    // No watch can have begun in a staged keyspace.
+    // A staged keyspace has no watchers that could miss its records.
     if state.progress.isRestoring, case .rows = entry.step {
       hasRestoredRecords = hasRestoredRecords || result == .done
     }
