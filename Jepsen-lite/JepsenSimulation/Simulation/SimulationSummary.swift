@@ -85,6 +85,7 @@ struct SimulationSummary: Sendable {
     if changesMembers, counts.memberChanges * 2 < UInt64(runs) {
       found.append("too few membership changes: \(counts.memberChanges) in \(runs) runs")
     }
+    found += untestedDecreases
     if abortsMoves, counts.runsWithAborts < UInt64(runs / 4) {
       found.append(
         "too few runs tested an aborted replica move: \(counts.runsWithAborts) of \(runs)")
@@ -129,6 +130,14 @@ struct SimulationSummary: Sendable {
       }
     }
     return found
+  }
+
+  /// Most runs with enough time must lower the replication factor under load. Fewer than four runs
+  /// are too small a sample, because one seed in four pauses the moves.
+  private var untestedDecreases: [String] {
+    let (done, expected) = (counts.runsWithDecrease, counts.runsWithTimeToDecrease)
+    guard expected >= 4, done * 2 <= expected else { return [] }
+    return ["too few runs lowered the replication factor under load: \(done) of \(expected)"]
   }
 
   /// The features that the profile must exercise.

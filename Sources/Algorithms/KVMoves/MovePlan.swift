@@ -119,10 +119,12 @@ package struct MovePlan: Sendable {
 
 extension ClusterMap {
   /// Returns the nodes that must be up for a partition's move to complete: those that gain a
-  /// replica and, if the cluster has ever had an ap keyspace, those that have a replica now.
+  /// replica and, if the cluster has ever had an ap keyspace, those that have a replica now. A move
+  /// that shrinks the group also needs the replicas that it keeps, or it could drop the live ones.
   func nodesNeeded(toMove set: ReplicaSet, to nodes: [NodeID]) -> [NodeID] {
     let holders = members.live(of: set.voters).map(\.node)
-    return nodes.filter { !holders.contains($0) } + (hasHadAPKeyspace ? holders : [])
+    let targets = nodes.count < holders.count ? nodes : nodes.filter { !holders.contains($0) }
+    return targets + (hasHadAPKeyspace ? holders : [])
   }
 }
 

@@ -9,8 +9,8 @@ extension Client {
   ///
   /// - Parameters:
   ///   - name: The name of the keyspace: 1 to 64 ASCII letters, digits, `-`, `_` or `.`.
-  ///   - mode: The consistency mode, which cannot be changed later. The default is `.cp`
-  ///     (linearizable).
+  ///   - mode: The consistency mode, `.cp` (linearizable) by default. Only the default level of an
+  ///     ap mode can be changed later, with `kvctl keyspace set`.
   ///   - options: Options for the call. Only the timeout is used.
   /// - Returns: The new keyspace.
   /// - Throws: `KVError`: `alreadyExists` if the name is taken, `invalidArgument` if the name is

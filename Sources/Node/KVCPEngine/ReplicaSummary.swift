@@ -17,7 +17,11 @@ package struct ReplicaSummary: Sendable {
       commit: raft.commitIndex, applied: applying.index, last: raft.lastIndex,
       base: raft.baseIndex, digest: applying.digest)
     configuration = raft.configuration
-    if raft.role == .leader, raft.isConfigurationCommitted, !configuration.isJoint {
+    if raft.role != .leader {
+      let isGrowing =
+        configuration.isJoint && configuration.outgoing.count < configuration.voters.count
+      report.voters = isGrowing ? configuration.outgoing : configuration.voters
+    } else if raft.isConfigurationCommitted, !configuration.isJoint {
       report.voters = configuration.voters
     }
     self.report = report

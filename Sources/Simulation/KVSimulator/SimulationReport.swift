@@ -24,6 +24,10 @@ package struct SimulationCounts: Hashable, Sendable {
   /// Membership changes made during the load: joins, removals, disk replacements and address
   /// changes.
   package var memberChanges: UInt64 = 0
+  /// Runs whose load lasts long enough for a decrease of the replication factor.
+  package var runsWithTimeToDecrease: UInt64 = 0
+  /// The number of those runs in which a decrease finished under load.
+  package var runsWithDecrease: UInt64 = 0
   /// Number of runs in which a partition's replica move was aborted.
   package var runsWithAborts: UInt64 = 0
   /// Backup attempts by outcome. An attempt is accepted if its cut is valid and enough views were
@@ -103,6 +107,8 @@ extension SimulationCounts {
     compactions += other.compactions
     logReads += other.logReads
     memberChanges += other.memberChanges
+    runsWithTimeToDecrease += other.runsWithTimeToDecrease
+    runsWithDecrease += other.runsWithDecrease
     runsWithAborts += other.runsWithAborts
     access.add(other.access)
     acceptedCuts += other.acceptedCuts

@@ -40,7 +40,7 @@ enum NodeFlags {
       "number of partitions, a power of two; fixed when the cluster is created"),
     Flag(
       "replication", value: "R", default: "3",
-      "replicas of each partition; fixed when the cluster is created"),
+      "replicas of each partition in a new cluster; 'kvctl replication set' changes it later"),
     Flag("zone", value: "NAME", "this node's zone; replicas are spread across zones"),
     Flag(
       "zones", value: "ID=ZONE,…",

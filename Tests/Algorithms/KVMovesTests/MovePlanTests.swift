@@ -143,6 +143,18 @@ import Testing
     #expect(map.replicaSets.contains { $0.voters.count == 3 && !$0.nodes.contains(NodeID(5)) })
   }
 
+  @Test(arguments: [1, 3] as [UInt8])
+  func aDecreaseDoesNotKeepAnUnreachableReplica(factor: UInt8) {
+    var map = Self.formed(5, zones: 1, .cp, replication: 5)
+    map.version = .third
+    _ = map.apply(.setReplication(factor))
+    _ = settle(&map, unreachable: [NodeID(1)])
+    let shrunk = map.replicaSets.dropFirst().filter { $0.voters.count < 5 }
+    #expect(!shrunk.isEmpty && shrunk.allSatisfy { !$0.nodes.contains(NodeID(1)) })
+    _ = settle(&map)
+    check(map)
+  }
+
   @Test func theDiskOfAGroupThatMayHaveShrunkToItCannotBeDeclaredLost() throws {
     var map = Self.formed(3, zones: 1, .cp)
     map.version = .third

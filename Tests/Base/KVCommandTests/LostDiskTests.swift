@@ -84,6 +84,16 @@ import Testing
     #expect(result == (version == .first ? .done : .memberRefused(.last)))
   }
 
+  @Test func theTargetOfAMoveThatAnIncreaseSupersededMayHaveTheOnlyCopy() {
+    var map = map(.third, holders: [3])
+    _ = map.apply(.move(GroupID(1), voters: [NodeID(4)], learners: []))
+    _ = map.apply(.advanceMove(GroupID(1), number: 1, to: .ready))
+    _ = map.apply(.setReplication(3))
+    _ = map.apply(.move(GroupID(1), voters: [4, 1, 2].map { NodeID($0) }, learners: []))
+    _ = map.apply(.advanceMove(GroupID(1), number: 2, to: .ready))
+    #expect(map.apply(.replaceMember(NodeID(4), directoryID: 4)) == .memberRefused(.last))
+  }
+
   @Test func theTargetOfAMoveMayHaveTheOnlyCopy() {
     var map = map(.second, holders: [3])
     _ = map.apply(.move(GroupID(1), voters: [NodeID(4)], learners: []))

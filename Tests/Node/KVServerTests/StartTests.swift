@@ -109,7 +109,9 @@ import Testing
       let said = StartNotices(configuration, map: map, clusterID: 7).all
       #expect(said.count == (isSaid ? 1 : 0), "\(said)")
       #expect(
-        said.allSatisfy { $0.hasSuffix("--mode ap (keyspace 'default' has mode cp)") }, "\(said)")
+        said.allSatisfy {
+          $0.hasSuffix("--mode ap (keyspace 'default' has mode cp); remove these flags")
+        }, "\(said)")
     }
   }
 

@@ -77,6 +77,40 @@ import Testing
     #expect(plan(3, down: 4).objection?.contains("not responding (n4)") == true)
   }
 
+  @Test func cancellingAnUnfinishedIncreaseIsADecrease() {
+    var before = map([.addMember(Self.member(4)), .registerMember(Self.member(4))])
+    before.replication = 4
+    for at in 1...3 { before.replicaSets[at].voters.append(ReplicaID(node: NodeID(4))) }
+    var after = before
+    after.replication = 3
+    #expect(PlanListing(status(before), after: after).objection == nil)
+    let objection = PlanListing(status(before, down: 4), after: after).objection
+    #expect(objection?.contains("not responding (n4)") == true)
+  }
+
+  @Test func aDecreaseToOneReplicaCannotBeForcedWhileANodeIsDown() {
+    func refusal(_ factor: UInt8, down: UInt32?) -> String? {
+      var after = map()
+      after.replication = factor
+      return PlanListing(status(map(), down: down), after: after).factorRefusal
+    }
+    #expect(refusal(1, down: 2)?.contains("not responding (n2)") == true)
+    #expect(refusal(1, down: nil) == nil && refusal(2, down: 2) == nil)
+  }
+
+  @Test func aLeaderlessGroupMayStillHaveTheVotersOfAnAbortedDecrease() {
+    let pair = [NodeID(1), NodeID(2)]
+    let before = map([.move(GroupID(1), voters: pair, learners: []), .abortMoves])
+    var after = before
+    #expect(after.apply(.replaceMember(NodeID(1), directoryID: 1)) == .done)
+    var found = status(before, down: 1)
+    found.rows[1].report?.groups[1].voters = before.replicaSets[1].voters
+    #expect(PlanListing(found, after: after).objection == nil)
+    found.rows[2].report?.groups[1].voters = before.replicaSets[1].voters
+    found.rows[1].report?.groups[1].voters = pair.map { ReplicaID(node: $0) }
+    #expect(PlanListing(found, after: after).objection?.contains("never recovers") == true)
+  }
+
   @Test func aPlanHasBytesTimeAndRisk() {
     #expect(
       PlanListing(status(map()), after: map([.addMember(Self.member(4))])).text(width: 80) == """

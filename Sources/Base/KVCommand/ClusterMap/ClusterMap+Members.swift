@@ -25,13 +25,13 @@ extension ClusterMap {
     replicaSets.dropFirst().count { set in
       if members.live(of: set.voters).map(\.node) == [node] { return true }
       // The group may have switched to the only voter of its move, or of a superseded one, without
-      // having reported it yet.
+      // having reported it yet. A superseded move's voter may also be a voter of the current move.
       guard replication == 1 || version >= .third, let move = set.move, move.stage == .ready else {
         return false
       }
       let alone =
-        (move.voters.count == 1 && !set.isMovingBack ? move.voters : [])
-        + (set.voters.count == 1 ? move.leaving : [])
+        set.voters.count == 1
+        ? move.voters + move.leaving : (move.voters.count == 1 ? move.voters : [])
       return members.live(of: alone).contains { $0.node == node }
     }
   }

@@ -14,8 +14,9 @@ package struct NodeReport: Hashable, Sendable {
     package var base: LogIndex
     /// The digest of all entries up to `applied`.
     package var digest: UInt64
-    /// The group's voters, if this replica is the leader and no change of the configuration is in
-    /// progress. Otherwise empty. The list needs protocol version 8.
+    /// The group's voters. A leader's list is empty during a change of the configuration. Another
+    /// replica's list may be stale, and is the smaller set of a joint configuration. The list needs
+    /// protocol version 8.
     package var voters: [ReplicaID] = []
 
     package init(

@@ -114,7 +114,7 @@ struct StartNotices: Sendable {
     guard !ignored.isEmpty else { return [] }
     return [
       "warning: flags ignored because the cluster already exists: "
-        + ignored.joined(separator: ", ")
+        + ignored.joined(separator: ", ") + "; remove these flags"
     ]
   }
 

@@ -62,15 +62,27 @@ package struct ClusterStatus: Sendable {
   /// A group is left out if its move may still change them. That is not the case while a future
   /// voter is down, because a learner is promoted only after it has caught up. A partition in
   /// the joint phase of an ap move is also left out, because ap quorums count the new replicas.
+  ///
+  /// A group without a leader is included if a surviving replica reports voters that lack a live
+  /// majority. Such a report may be stale, so it is never used to rate a group as safe.
   package var fixedVoters: [GroupID: [ReplicaID]] {
     var found: [GroupID: [ReplicaID]] = [:]
     let down = unresponsive
     for (at, leader) in leaders.enumerated() {
       let group = GroupID(UInt32(at))
-      guard let move = view.map.replicaSet(of: group)?.move, let leader,
-        let voters = report(of: leader)?.groups.first(where: { $0.group == group })?.voters,
-        !voters.isEmpty
-      else { continue }
+      guard let move = view.map.replicaSet(of: group)?.move else { continue }
+      func reportedVoters(_ node: NodeID) -> [ReplicaID] {
+        report(of: node)?.groups.first { $0.group == group }?.voters ?? []
+      }
+      guard let leader else {
+        found[group] = rows.map { reportedVoters($0.node.node) }.first { voters in
+          let live = view.map.members.live(of: voters).count { !down.contains($0.node) }
+          return !voters.isEmpty && live <= voters.count / 2
+        }
+        continue
+      }
+      let voters = reportedVoters(leader)
+      guard !voters.isEmpty else { continue }
       let isBlocked = move.voters.contains { !voters.contains($0) && down.contains($0.node) }
       let hasJointQuorums = view.map.hasHadAPKeyspace && group != .meta && move.stage.isJoint
       if isBlocked && !hasJointQuorums || Set(move.voters) == Set(voters) { found[group] = voters }

@@ -106,13 +106,28 @@ package struct PlanListing: ClusterListing {
       return "replication factor \(factor) needs \(factor) nodes, but the cluster has \(nodes); add"
         + " nodes first"
     }
-    guard factor < copies else { return nil }
     // The choice of the remaining replicas ignores liveness, so they may be the ones that are down.
-    if !status.unresponsive.isEmpty {
+    if shrinksWithNodesDown {
       return "the replication factor would fall while nodes are not responding"
         + " (\(status.unresponsive.listed)); start or remove them first"
     }
-    return factor < 3 ? "with replication factor \(factor), a partition survives no failure" : nil
+    guard factor < min(copies, 3) else { return nil }
+    return "with replication factor \(factor), a partition survives no failure"
+  }
+
+  /// Whether any partition would lose replicas while a node is not responding. The partitions
+  /// differ in size during an unfinished change of the factor.
+  private var shrinksWithNodesDown: Bool {
+    !status.unresponsive.isEmpty
+      && map.replicaSets.dropFirst().contains { $0.voters.count > Int(map.replication) }
+  }
+
+  /// The reason to refuse the replication factor even with `--force`, if any. A move down to one
+  /// replica cannot be aborted, so it never ends if that replica's disk is lost.
+  package var factorRefusal: String? {
+    guard map.replication == 1, shrinksWithNodesDown else { return nil }
+    return "cannot lower the replication factor to 1 while nodes are not responding"
+      + " (\(status.unresponsive.listed)), even with --force; start or remove them first"
   }
 
   /// The warning that a write to a siblings keyspace gets a lower size limit, if it does.

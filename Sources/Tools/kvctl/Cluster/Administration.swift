@@ -112,7 +112,8 @@ struct Administration {
           .rejected, .conditionFailed,
           "cannot declare the disk lost: node \(node.rawValue) has the only copy of"
             + " \(Measure.counted(count, "partition")). Start the node again, or restore the"
-            + " cluster from a backup. If replicas are moving to the node, run 'kvctl moves abort'")
+            + " cluster from a backup. If replicas are moving to the node, run 'kvctl moves abort'."
+            + " A decrease to one replica cannot be aborted in its last stage")
       }
       if case .memberRefused(let refusal) = map.apply(command) { throw error(refusal) }
     }

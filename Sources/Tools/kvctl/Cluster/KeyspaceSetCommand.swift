@@ -28,7 +28,8 @@ enum KeyspaceSetCommand {
       "The nodes apply the default, so running clients, front ends and sagas use the new one.",
       "A write at level one may be on a single replica, where quorum reads and backups can miss"
         + " it. A change from level one therefore waits until the earlier writes are on all"
-        + " replicas. It fails with exit code 4 while a node is down.",
+        + " replicas. It fails with exit code 4 while a node is down. Setting quorum or all again"
+        + " repeats the wait.",
     ]
   ) { context in
     let name = context.positional(0) ?? ""
@@ -36,8 +37,10 @@ enum KeyspaceSetCommand {
       throw UsageError("nothing to change: pass --level with one, quorum or all")
     }
     let (cluster, wait) = (Administration(context), try context.settings.duration("wait") ?? .zero)
-    let old = try await context.client.map(try context.options()).map.keyspace(named: name)
+    let old = try await cluster.status().view.map.keyspace(named: name)
     let leavesOne = old?.mode == .ap && old?.apSettings.level == .one && level != .one
+    // An earlier attempt may have changed the level and then failed to finish its wait.
+    let mayBeRetry = old?.apSettings.level == level && level != .one
     if leavesOne, case let down = try await cluster.confirmedStatus().unresponsive, !down.isEmpty {
       try MemberChanges.refuse(
         "writes at level one may exist only on nodes that are not responding (\(down.listed))",
@@ -46,7 +49,7 @@ enum KeyspaceSetCommand {
     let change = ClientOperation.changeMembers(.setDefaultLevel(name: name, level))
     let outcome = await context.client.perform(change, try context.options())
     guard case .applied(.keyspace(let changed), _) = outcome else { throw KVError(outcome) }
-    if leavesOne, !context.settings.isOn("force"),
+    if leavesOne || mayBeRetry, !context.settings.isOn("force"),
       try await !awaitEarlierWrites(before: changed, cluster, for: wait)
     {
       Console.reportError(

@@ -60,9 +60,9 @@ enum MoveCommands {
   static let abort = control(
     "abort", "roll back the moves in progress and pause further moves", .abortMoves,
     "Moves are paused. Moves in progress are rolled back, except those that replace a lost"
-      + " replica. Finished moves are kept. If a join caused the moves, cancel it with 'kvctl"
-      + " members remove ID'. If a removal caused them, cancel it with 'kvctl members undrain ID'."
-      + " Then run 'kvctl moves resume'.")
+      + " replica or are in the last stage of a decrease to one replica. Finished moves are kept."
+      + " If a join caused the moves, cancel it with 'kvctl members remove ID'. If a removal"
+      + " caused them, cancel it with 'kvctl members undrain ID'. Then run 'kvctl moves resume'.")
 
   private static func control(
     _ name: String, _ summary: String, _ command: MetaCommand, _ effect: String

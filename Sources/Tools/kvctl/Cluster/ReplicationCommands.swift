@@ -1,3 +1,4 @@
+internal import KVClient
 internal import KVCommand
 internal import KVCommandLine
 internal import KVWire
@@ -26,12 +27,14 @@ enum ReplicationCommands {
         + " 'kvctl plan replication' to preview them. To cancel a change, set the old factor.",
       "The command fails with exit code 4 if N exceeds the number of nodes, if a group would lack a"
         + " majority, or if a partition would no longer survive the loss of a zone. It also refuses"
-        + " a decrease below 3, and any decrease while a node is down.",
+        + " a decrease below 3, and any decrease while a node is down. Even with --force, it"
+        + " refuses a decrease to 1 while a node is down.",
     ]
   ) { context in
     let (cluster, factor) = (Administration(context), try Self.factor(context))
     let status = try await MemberChanges.changeableStatus(cluster)
     let plan = try Administration.plan([.setReplication(factor)], status)
+    if let refusal = plan.factorRefusal { throw KVError(.rejected, .conditionFailed, refusal) }
     try MemberChanges.refuse(plan.objection, context)
     try await cluster.change(.setReplication(factor))
     for warning in plan.factorWarnings { Console.err(warning) }
