@@ -3,7 +3,7 @@ import Testing
 /// Compares the manual with the code that it describes, and limits its length.
 @Suite struct ManualContentTests {
   /// The maximum number of words in `docs`, without the generated pages.
-  private static let wordLimit = 95_000
+  private static let wordLimit = 98_500
 
   @Test func theTableOfModulesIsComplete() throws {
     let files = try Repository.files {

@@ -84,6 +84,7 @@ struct WorkerCore: Sendable {
   ) -> NodeQuery? {
     // A client may reuse the stream of a request that was answered before its cancellation arrived.
     if !cancelled.isEmpty { cancelled.remove(caller) }
+    let isShuttingDown = turn.status.isShuttingDown
     switch router.route(request, now: now.instant) {
     case .map: return .map
     case .status: return .status
@@ -100,16 +101,14 @@ struct WorkerCore: Sendable {
       if let failure { outputs.fail(caller, failure) }
     case .notServing: outputs.fail(caller, router.notServing)
     case .verify(let group):
-      let failure = router.refusal(of: group, request, isShuttingDown: turn.status.isShuttingDown)
+      let failure = router.refusal(of: group, request, isShuttingDown: isShuttingDown)
       let reply =
         failure.map(Reply.failed)
         ?? verifier.serve(group, after: request.after, now: now.instant, turn.status, cp)
       outputs.reply(caller, reply ?? .failed(router.notReplica(of: group)))
     case .backup(let backup): backups.serve(backup, caller: caller, ap, turn.status, &outputs)
     case .restore(let group, let step):
-      if let failure = router.refusal(
-        of: group, request, isShuttingDown: turn.status.isShuttingDown)
-      {
+      if let failure = router.refusal(of: group, request, isShuttingDown: isShuttingDown) {
         outputs.fail(caller, failure)
       } else if !step.start(in: group, caller: caller, &cp, &ap, in: &turn, &outputs) {
         outputs.fail(caller, router.notReplica(of: group))
@@ -117,9 +116,7 @@ struct WorkerCore: Sendable {
     case .partition(let partition, let apRequest):
       let group = GroupID(partition: partition)
       (arrival.mode, arrival.group, arrival.level) = (.ap, group, apRequest.level)
-      if let failure = router.refusal(
-        of: group, request, isShuttingDown: turn.status.isShuttingDown)
-      {
+      if let failure = router.refusal(of: group, request, isShuttingDown: isShuttingDown) {
         outputs.fail(caller, failure)
       } else if !ap.request(
         apRequest, as: APCall(from: caller, to: partition), now: now, turn.status, &outputs)
@@ -132,9 +129,9 @@ struct WorkerCore: Sendable {
       var version = ClusterVersion.first
       if arrival.operation == .admin, request.method == .backup { version = .second }
       if arrival.operation == .transaction { version = cpRequest.transactionVersion }
-      let successor = turn.status.isShuttingDown ? cp.leader(of: group) : nil
+      let successor = isShuttingDown ? cp.leader(of: group) : nil
       if let failure = router.refusal(
-        of: group, request, successor: successor, isShuttingDown: turn.status.isShuttingDown)
+        of: group, request, successor: successor, isShuttingDown: isShuttingDown)
       {
         outputs.fail(caller, failure)
       } else if version != .first, cp.leads(group), cp.version(of: group) < version {
