@@ -241,6 +241,16 @@ def test_one_keyspace(source):
     assert contents(redis) == source.collections
 
 
+def test_a_full_disk_ends_a_keyspace_restore(source, programs, port):
+    with Cluster(programs, port + 50, size=1, partitions=2) as target:
+        target.start_all().stop_node(1)
+        target.start_node(1, "--disk-reserve", "900000GiB")
+        kvctl = target.kvctl.using(timeout="10m")
+        code, _, errors = kvctl.attempt("backup", "restore", source.backup, "-k", "jobs")
+        assert code == 5 and "disk full" in errors
+        assert kvctl.json("backup", "restore", "--abort") == [{"done": True, "aborted": False}]
+
+
 def test_killed_restores(source, programs, port, is_short, seed):
     """The command or a node is killed while another keyspace is written."""
     choices = random.Random(seed)

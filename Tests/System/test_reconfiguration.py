@@ -49,6 +49,11 @@ def test_one_node_becomes_a_replicated_cluster(programs: Path, port: int) -> Non
         cluster.start_node(1, *founder)
         kvctl.run("health", "--wait", "60s")
         assert kvctl.json("status")[0]["replication"] == 3
+        cluster.stop_node(1)
+        cluster.start_node(1, *founder, "--disk-reserve", "900000GiB")
+        # Without --force, the command is also refused before the node has measured its disk.
+        cluster.wait_until(lambda: refuses(kvctl, 4, "is full", "replication", "set", 1))
+        refuses(kvctl, 4, "is full", "replication", "set", 1, "--force")
 
 
 def test_a_running_front_end_uses_the_new_default_level(programs: Path, port: int) -> None:

@@ -33,7 +33,7 @@ package struct RestoreEntry: Hashable, Sendable {
     /// Records the restore of one keyspace in the cluster map, if its epoch is still `attempt`.
     case stage(KeyspaceDescriptor)
     /// Makes a group accept `rows` of the staged keyspace. The result is a `TransactionResult` with
-    /// the group's version and elapsed time.
+    /// the group's elapsed time, and a version that the leader's clock puts above all earlier ones.
     case open(KeyspaceID)
     /// Makes a group refuse further rows, and raises its versions to at least `version`.
     case seal(KeyspaceID, version: UInt64)

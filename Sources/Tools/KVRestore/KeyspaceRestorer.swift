@@ -2,7 +2,6 @@ internal import KVBackup
 internal import KVBase
 package import KVClient
 internal import KVCommand
-internal import KVLoop
 internal import KVWire
 
 /// Restores one keyspace into a running cluster. See docs/internals/restore.md.
@@ -13,7 +12,7 @@ package struct KeyspaceRestorer: Sendable {
   package var discardsUnfinished = false
 
   package init(client: Client, source: BackupSource, timeout: Duration) {
-    cluster = TargetCluster(client: client, timeout: timeout)
+    cluster = TargetCluster(client: client, timeout: timeout, waitsForSpace: false)
     self.source = source
   }
 
@@ -68,7 +67,8 @@ package struct KeyspaceRestorer: Sendable {
     let groups = new.mode == .ap ? [] : new.pinnedPartition.map { [$0] } ?? target.partitions
     var elapsed = target.partitions.map { _ in UInt64(0) }
     // A client may hold a version of the backup's history, or of an earlier keyspace of this name.
-    var version = max(SystemClock.wallMilliseconds() * 1000, backup.highestVersion + 1)
+    // The nodes' clocks decide, because the other keyspaces keep these versions forever.
+    var version = backup.highestVersion + 1
     let opened = try await RestoreAttempt.each(groups) {
       ($0, try await target.send(.open(new.id), to: $0))
     }

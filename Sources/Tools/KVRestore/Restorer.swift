@@ -104,6 +104,9 @@ package struct Restorer: Sendable {
       let start = RestoreEntry(map.epoch, step)
       try await cluster.send(.entry(start), to: .meta)
       _ = map.apply(start)
+      for keyspace in map.keyspaces where keyspace.hasHistory {
+        Console.err("warning: the restore discards the history of keyspace '\(keyspace.name)'")
+      }
     }
     run.attempt = map.restore?.attempt
     var cancellation: KVError?

@@ -20,6 +20,8 @@ struct TargetCluster: Sendable {
 
   let client: Client
   let timeout: Duration
+  /// A cluster that serves should not stay on a full disk while a request is repeated.
+  var waitsForSpace = true
 
   var options: CallOptions { CallOptions(timeout: TimeAmount(timeout)) }
   /// How long a request is repeated. It is long enough for a node to restart.
@@ -132,7 +134,8 @@ struct TargetCluster: Sendable {
         guard [.unavailable, .deadlineExceeded, .resourceExhausted].contains(failure.code) else {
           return outcome
         }
-        guard ContinuousClock.now < deadline else { throw KVError(interruptedBy: failure.message) }
+        let mayPass = waitsForSpace || !failure.message.contains(Failure.diskFullText)
+        guard mayPass, .now < deadline else { throw KVError(interruptedBy: failure.message) }
         try await Task.sleep(for: .milliseconds(100))
       default: return outcome
       }

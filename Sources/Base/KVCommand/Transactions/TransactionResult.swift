@@ -87,8 +87,7 @@ package enum TransactionRefusal: UInt8, Error, Sendable, CaseIterable {
       "transactions, expiry, leases, watches and pinned keyspaces need cluster version 2: finish "
         + "the upgrade, and see 'kvctl upgrade status'"
     case .idempotencyKeysUnsupported:
-      "history keyspaces and idempotency keys need cluster version 3: finish the upgrade, and see "
-        + "'kvctl upgrade status'"
+      "this feature needs cluster version 3: finish the upgrade, and see 'kvctl upgrade status'"
     case .idempotencyKeyReused:
       "the idempotency key was already used for a different request: repeat that request "
         + "unchanged, or use a new key"

@@ -144,6 +144,10 @@ extension SimulatedNode {
     let point = status.purge.last
     let oldFence = world.observer.ap.oldFences[Int(status.partition.rawValue)] ?? .zero
     if point.wallTime == point.stable, point.stable <= oldFence { return }
+    // Nodes without older data trust a clock that was wrong from their start. That is harmless if
+    // the same clock has set every expiry of the partition.
+    let earliest = world.observer.ap.earliest[status.partition]?.milliseconds ?? purged
+    if earliest > limit, earliest + (limit - SimulatedClock.wallStart) >= purged { return }
     world.violate(
       .acknowledgedWrite,
       "\(id) purges values of \(status.partition) \(purged - time) ms before they expire")

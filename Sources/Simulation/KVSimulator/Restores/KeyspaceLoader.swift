@@ -30,9 +30,10 @@ struct KeyspaceLoader {
     attempt = map.epoch
     let offset = UInt64(world.options.profile.wallOffsetMilliseconds)
     let version = (SimulatedClock.wallStart + offset) * 1000 + world.time / 1000
+    // The model of ordinary writes ignores keys with a slash.
     let rows: [RestoreEntry.Step] = (0...Self.pages).map {
       var page = BackupPage()
-      page.append(.init(keyspace.id, Bytes("k\($0)"), Record(version: LogIndex(1), value: "v")))
+      page.append(.init(keyspace.id, Bytes("k/\($0)"), Record(version: LogIndex(1), value: "v")))
       return .rows(page.encoded)
     }
     steps = [.stage(keyspace), .open(keyspace.id)] + rows.dropLast()

@@ -261,7 +261,7 @@ struct BatchApplier {
     switch decoded.command.body {
     case .mutate where state.progress.isRestoring, .saga where state.progress.isRestoring:
       return .restoreRefused(.inProgress)
-    case .restore(let entry): return try restore(entry, on: &state)
+    case .restore(let entry): return try restore(entry, position, on: &state)
     case .mutate(.sagas, let name, let mutation):
       return try executeSagaRequest(name, mutation, at: index, on: &state)
     case .mutate(let keyspace, let key, let mutation):
@@ -365,9 +365,10 @@ struct BatchApplier {
   }
 
   private mutating func restore(
-    _ entry: RestoreEntry, on state: inout GroupState
+    _ entry: RestoreEntry, _ position: BatchWrites.Position, on state: inout GroupState
   ) throws(StorageError) -> CommandResult {
-    let result = try GroupRestore.apply(entry, to: &state, &records)
+    let wall = records.reader.requests[position.request].entries[position.entry].wallMilliseconds
+    let result = try GroupRestore.apply(entry, wallMilliseconds: wall, to: &state, &records)
     // A staged keyspace has no watchers that could miss its records.
     if state.progress.isRestoring, case .rows = entry.step {
       hasRestoredRecords = hasRestoredRecords || result == .done

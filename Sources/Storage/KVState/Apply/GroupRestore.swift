@@ -21,7 +21,8 @@ struct StagedSagaRows {
 /// The apply rules of a restore. See docs/internals/restore.md.
 enum GroupRestore {
   static func apply(
-    _ entry: RestoreEntry, to state: inout GroupState, _ records: inout BatchRecords
+    _ entry: RestoreEntry, wallMilliseconds: UInt64, to state: inout GroupState,
+    _ records: inout BatchRecords
   ) throws(StorageError) -> CommandResult {
     if let before = state.meta?.epoch {
       let result = state.meta?.apply(entry) ?? .done
@@ -58,9 +59,11 @@ enum GroupRestore {
         return .restoreRefused(.outdated)
       }
       (state.progress.restoreAttempt, state.progress.stagedKeyspace) = (entry.attempt, keyspace)
+      // No partition uses more than one version per microsecond.
+      let time = LogIndex(min(wallMilliseconds, .max / 8000) * 1000)
       return .transaction(
         TransactionResult(
-          version: state.progress.recordVersion, succeeded: true,
+          version: max(state.progress.recordVersion, time), succeeded: true,
           elapsedMilliseconds: state.progress.elapsedMilliseconds, results: []))
     case .seal(let keyspace, let version) where isCurrent && !state.isDropped(keyspace):
       guard state.progress.stagedKeyspace == keyspace else { break }

@@ -54,8 +54,8 @@ enum KeyspaceSetCommand {
     {
       Console.reportError(
         "kvctl",
-        "the default level has changed, but earlier writes may still be on a single replica; start"
-          + " all nodes and run 'kvctl repair -k \(changed.name)' before the next backup")
+        "the default level has changed, but earlier writes may still be on a single replica; check"
+          + " 'kvctl health', and run 'kvctl repair -k \(changed.name)' before the next backup")
       return .unknown
     }
     Console.out(context.form == .json ? JSON.object(changed.jsonMembers).line + "\n" : "OK\n")

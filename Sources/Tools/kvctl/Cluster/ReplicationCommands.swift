@@ -1,4 +1,6 @@
+internal import KVBase
 internal import KVClient
+internal import KVClientCore
 internal import KVCommand
 internal import KVCommandLine
 internal import KVWire
@@ -27,14 +29,15 @@ enum ReplicationCommands {
         + " 'kvctl plan replication' to preview them. To cancel a change, set the old factor.",
       "The command fails with exit code 4 if N exceeds the number of nodes, if a group would lack a"
         + " majority, or if a partition would no longer survive the loss of a zone. It also refuses"
-        + " a decrease below 3, and any decrease while a node is down. Even with --force, it"
-        + " refuses a decrease to 1 while a node is down.",
+        + " a decrease below 3, any decrease while a node is down, and any change while a disk is"
+        + " full. Even with --force, it refuses a decrease to 1 in the last two cases.",
     ]
   ) { context in
     let (cluster, factor) = (Administration(context), try Self.factor(context))
     let status = try await MemberChanges.changeableStatus(cluster)
     let plan = try Administration.plan([.setReplication(factor)], status)
     if let refusal = plan.factorRefusal { throw KVError(.rejected, .conditionFailed, refusal) }
+    try await checkDisks(status, factor: factor, context)
     try MemberChanges.refuse(plan.objection, context)
     try await cluster.change(.setReplication(factor))
     for warning in plan.factorWarnings { Console.err(warning) }
@@ -42,6 +45,23 @@ enum ReplicationCommands {
       "The replication factor is \(factor). Run 'kvctl moves' to see the progress.",
       plan.blockedMoveAdvice(for: status.unresponsive).joined(separator: " "),
       status.view.map.movePolicy.isPaused ? "Moves are paused; run 'kvctl moves resume'." : "")
+  }
+
+  /// A move cannot finish without the replica on a full disk, and that could be the only one left.
+  private static func checkDisks(_ status: ClusterStatus, factor: UInt8, _ context: Context)
+    async throws
+  {
+    guard status.view.map.replicaSets.dropFirst().contains(where: { $0.voters.count != factor })
+    else { return }
+    let options = try ClusterCommands.statusOptions(context)
+    for node in status.rows.compactMap(\.report?.node) {
+      guard case .health(let health) = await context.client.perform(.health(node), options),
+        health.alarms.contains(where: { $0.kind == .diskFull })
+      else { continue }
+      let problem = "the disk of \(node) is full, which stalls the moves; free space first"
+      if factor == 1 { throw KVError(.rejected, .conditionFailed, problem) }
+      try MemberChanges.refuse(problem, context)
+    }
   }
 
   static func factor(_ context: Context) throws(UsageError) -> UInt8 {

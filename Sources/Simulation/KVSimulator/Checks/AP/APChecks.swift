@@ -50,6 +50,8 @@ struct APChecks {
   private var purges: [PurgePoints]
   /// For each partition, the highest write fence that a replica had at the first cluster version.
   private(set) var oldFences: [Int: HybridTime] = [:]
+  /// The lowest timestamp of an applied update, by partition.
+  private(set) var earliest: [PartitionID: HybridTime] = [:]
   var siblings = SiblingChecks()
   /// For each key that is always accessed at `quorum` or `all`, the highest acknowledged version.
   private var highest: [KeyName: Version] = [:]
@@ -118,6 +120,7 @@ struct APChecks {
       case .clear: forget(partition, of: node)
       case .update(let keyed, _, _):
         merged(keyed, by: node)
+        earliest[partition] = min(earliest[partition] ?? keyed.record.latest, keyed.record.latest)
         let version = keyed.record.assignedVersion
         if let at = updates[keyed.name]?.firstIndex(where: { $0.version == version }) {
           updates[keyed.name]?[at].holders.insert(node)
