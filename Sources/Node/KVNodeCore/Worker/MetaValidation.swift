@@ -21,8 +21,8 @@ enum MetaValidation {
       return (known + [new]).first { !MemberRecord.isConnectable($0.address) }.map(unreachable)
     case .setDefaultLevel(let name, _) where map.keyspace(named: name)?.mode == .cp:
       return Refusals.malformed(
-        "keyspace '\(name)' has mode cp, and only an ap keyspace has a default level; pass"
-          + " --consistency to the reads that may be weaker")
+        "keyspace '\(name)' has mode cp, and only an ap keyspace has a default level; give"
+          + " each weaker read its own --consistency")
     case .setReplication(let factor) where !MapLimits.replicationFactors.contains(Int(factor)):
       return Refusals.malformed(
         "invalid replication factor \(factor): expected 1 to"

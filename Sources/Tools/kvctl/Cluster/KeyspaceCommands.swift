@@ -53,7 +53,7 @@ enum KeyspaceCommands {
           + " failure can lose the last 10 ms of writes"
       ).offering(["synced", "periodic"]),
     ],
-    notes: ["Only --level can be changed later, with 'kvctl keyspace set'."]
+    notes: ["Only the level can be changed later, with 'kvctl keyspace set'."]
   ) { context in
     let name = context.positional(0) ?? ""
     let settings = context.settings

@@ -34,7 +34,7 @@ enum KeyspaceSetCommand {
   ) { context in
     let name = context.positional(0) ?? ""
     guard let level = try context.settings.choice("level", APFlags.levels) else {
-      throw UsageError("nothing to change: pass --level with one, quorum or all")
+      throw UsageError("nothing to change: pass --level one, quorum or all")
     }
     let (cluster, wait) = (Administration(context), try context.settings.duration("wait") ?? .zero)
     let old = try await cluster.status().view.map.keyspace(named: name)

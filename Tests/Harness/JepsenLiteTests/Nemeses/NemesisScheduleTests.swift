@@ -114,7 +114,8 @@ import Testing
       + "throttle duplicate reorder flip-bytes reset-connections kill-one kill-leader "
       + "kill-majority kill-all pause-leader pause-one clock-jump clock-strobe clock-rate "
       + "clock-rate-beyond power-loss-one power-loss-majority power-loss-all fsync-error full-disk "
-      + "slow-disk stalled-disk flip-bits grow shrink replace membership mix partition"
+      + "slow-disk stalled-disk flip-bits grow shrink replace membership mix partition "
+      + "replication"
     #expect(Set(all.map(\.name)) == Set(wanted.split(separator: " ").map(String.init)))
   }
 }
