@@ -293,7 +293,7 @@ def padded(name: str, number: int) -> Case:
     return Case(NATIVE, name, FRAME_PAYLOAD, build, needs_grant=False, is_invalid=True)
 
 
-ADMINISTRATION = "map status health repair upgrade verify compact backup restore access"
+ADMINISTRATION = "map status health repair upgrade verify compact backup restore access usage"
 METHODS = [
     Case(NATIVE, "get", KEY, lambda n: method(0x101, pack(">I", 1), short(b"k" * n))),
     Case(NATIVE, "multiGet", 1024, lambda n: multi_get([f"{k:04000}x" for k in range(n)])),
