@@ -27,7 +27,8 @@ import Testing
   }
 
   @Test(arguments: [
-    ("kvctl sa", "saga"), ("kvctl keyspace ", "create ls set drop"), ("kvctl help saga h", "history"),
+    ("kvctl sa", "saga"), ("kvctl keyspace ", "create ls set drop"),
+    ("kvctl help saga h", "history"),
     ("kvctl --endpoints a:1,b:2 -k get saga r", "run retry resolve"),
     ("kvctl get a --r", "--revision --raw"), ("kvctl get -o ", "simple json table"),
     ("kvctl get --output=j", "json"), ("kvctl cas --consistency ", "linearizable quorum"),
