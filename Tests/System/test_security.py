@@ -236,13 +236,15 @@ def check_connections(cluster: Cluster, users: Users, invalid: dict[str, Credent
     # Head, size and the list of leases need any grant, and a lease's grant and renewal need any
     # write grant. They then get status 3, because the keyspace has no history.
     for user, kinds in ((users.reader, (1, 2, 10)), (users.writer, (1, 2, 6, 7, 10))):
-        permitted = {"map": 0} | {f"history-{kind}": 3 for kind in kinds}
+        permitted = dict.fromkeys(("map", "usage-load", "usage-sizes"), 0)
+        permitted |= {f"history-{kind}": 3 for kind in kinds}
         with Link(port, user) as link:
             link.greeted()
             for name, request in samples.items():
                 response = link.call(request).data
                 expected = permitted.get(name, PERMISSION_DENIED)
                 assert response[0] == expected, f"the request '{name}' got {response!r}"
+                assert user is users.reader or KEY.encode() not in response, name
         seconds_until(partial(is_denied_by_leader, cluster, user, redis_call), "NOPERM")
     print(f"{len(cases)} refused connections, and {len(samples)} requests of 2 users")
 
