@@ -177,7 +177,15 @@ def test_abort(source, programs, port, partitions):
             time.sleep(1)
 
         interrupt(target, source.backup, when=has_loaded)
+        # Alone, node 3 has a map from before the restore, and must not report that none exists.
+        for node in (1, 2):
+            target.running[node].send_signal(signal.SIGSTOP)
         target.start_node(3)
+        alone = kvctl.using(endpoints=target.address(3), timeout="1s")
+        code, output, _ = alone.attempt("backup", "restore", "--abort")
+        for node in (1, 2):
+            target.running[node].send_signal(signal.SIGCONT)
+        assert code == 5, output
         assert kvctl.json("backup", "restore", "--abort") == [{"done": True, "aborted": True}]
         target.wait_ready()
         assert [keyspace["name"] for keyspace in kvctl.json("keyspace", "ls")] == ["default"]

@@ -2,6 +2,7 @@ internal import KVBase
 internal import KVClient
 internal import KVClientCore
 internal import KVCommand
+internal import KVCommandLine
 internal import KVSaga
 internal import KVWire
 
@@ -17,6 +18,8 @@ struct TargetCluster: Sendable {
   struct NotInstallable: Error { let reason: String }
 
   static let advice = "check that all nodes are running, and run the restore again"
+  /// The longest wait for the status of a node, which may be frozen.
+  private static let reportTimeout = Duration.seconds(2)
 
   let client: Client
   let timeout: Duration
@@ -27,7 +30,31 @@ struct TargetCluster: Sendable {
   /// How long a request is repeated. It is long enough for a node to restart.
   var retryTime: Duration { max(timeout, .seconds(30)) }
 
-  func map() async throws -> ClusterMap { try await client.map(options).map }
+  /// Returns a map that the meta group's leader has confirmed. A node that has just restarted or is
+  /// cut off serves an old one, which would hide an unfinished restore.
+  func map() async throws -> ClusterMap {
+    let deadline = ContinuousClock.now + timeout
+    let probe = CallOptions(timeout: TimeAmount(min(timeout, Self.reportTimeout)))
+    while true {
+      let view = try await client.map(options)
+      let reports = try await ClusterStatus.permittedRows(view, client, probe).compactMap(\.report)
+      let metas = reports.flatMap(\.groups).filter { $0.group == .meta }
+      let voters = view.map.replicaSet(of: .meta)?.voters.count ?? 0
+      // A new leader may not have applied its log yet, and a former one may not know its successor.
+      let hasLeader = metas.contains { leader in
+        leader.role == .leader && leader.applied == leader.last
+          && metas.count { $0.term == leader.term && $0.role != .learner } * 2 > voters
+      }
+      if hasLeader, reports.allSatisfy({ $0.epoch <= view.map.epoch }) { return view.map }
+      guard .now < deadline else {
+        throw KVError(
+          .rejected, .unavailable,
+          "no leader of the meta group confirms the cluster map; check that a majority of the nodes"
+            + " is running, and retry")
+      }
+      try await Task.sleep(for: .milliseconds(50))
+    }
+  }
 
   func awaitVersion(_ version: ClusterVersion, for wait: Duration, _ message: String) async throws {
     let deadline = ContinuousClock.now + wait
