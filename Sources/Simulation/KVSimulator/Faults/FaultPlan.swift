@@ -32,6 +32,9 @@ package struct FaultPlan: Hashable, Sendable {
       let longest = min(profile.longestFaultNanoseconds, end - time)
       var length = 20_000_000 + random.below(max(1, longest))
       if kind == .wipe || kind == .restore { length = min(max(length, shortestWipe), end - time) }
+      if kind == .muteNewLeaders, !profile.factors.isEmpty {
+        length = min(max(length, shortestWaitForElection), end - time)
+      }
       plan.faults.append(
         PlannedFault(
           startNanoseconds: time, lengthNanoseconds: length,
@@ -43,6 +46,9 @@ package struct FaultPlan: Hashable, Sendable {
   /// beyond the end of the plan's time span. The node needs up to 0.64 s to restart and is refused
   /// only once its peers have responded.
   private static let shortestWipe: UInt64 = 1_200_000_000
+  /// `muteNewLeaders` needs an election, and the faults that cause one are rare while a profile
+  /// changes the replication factor.
+  private static let shortestWaitForElection: UInt64 = 3_000_000_000
 
   private static func fault(
     _ kind: FaultKind, _ profile: SimulationProfile, random: inout SeededRandom

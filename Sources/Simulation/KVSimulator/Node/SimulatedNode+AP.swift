@@ -46,7 +46,8 @@ extension SimulatedNode {
             .nodeStopped, "\(id) wrote undecodable ap entries for \(partition)")
         }
         guard let entries = batch?.entries else { continue }
-        world.observer.ap.written(entries, by: index)
+        world.observer.ap.written(
+          entries, by: index, trueMilliseconds: SimulatedClock.wallStart + world.time / 1_000_000)
         written.append(
           WrittenAPEntries(number: persist.number, partition: partition, entries: entries))
       }
@@ -144,10 +145,9 @@ extension SimulatedNode {
     let point = status.purge.last
     let oldFence = world.observer.ap.oldFences[Int(status.partition.rawValue)] ?? .zero
     if point.wallTime == point.stable, point.stable <= oldFence { return }
-    // Nodes without older data trust a clock that was wrong from their start. That is harmless if
-    // the same clock has set every expiry of the partition.
-    let earliest = world.observer.ap.earliest[status.partition]?.milliseconds ?? purged
-    if earliest > limit, earliest + (limit - SimulatedClock.wallStart) >= purged { return }
+    // Nodes without older data trust a clock that was wrong from their start. That shortens no
+    // time to live if every write of the partition had a clock that was at least as far ahead.
+    if purged - limit <= world.observer.ap.smallestLead[status.partition] ?? .max { return }
     world.violate(
       .acknowledgedWrite,
       "\(id) purges values of \(status.partition) \(purged - time) ms before they expire")

@@ -50,8 +50,9 @@ struct APChecks {
   private var purges: [PurgePoints]
   /// For each partition, the highest write fence that a replica had at the first cluster version.
   private(set) var oldFences: [Int: HybridTime] = [:]
-  /// The lowest timestamp of an applied update, by partition.
-  private(set) var earliest: [PartitionID: HybridTime] = [:]
+  /// For each partition, the least by which the clock of a write was ahead of the true time, in
+  /// milliseconds.
+  private(set) var smallestLead: [PartitionID: UInt64] = [:]
   var siblings = SiblingChecks()
   /// For each key that is always accessed at `quorum` or `all`, the highest acknowledged version.
   private var highest: [KeyName: Version] = [:]
@@ -89,7 +90,7 @@ struct APChecks {
 
   /// Records entries when a node submits them to its log. They count from this moment because they
   /// may survive a crash even if the node never learns that they are durable.
-  mutating func written(_ entries: [APEntry], by node: Int) {
+  mutating func written(_ entries: [APEntry], by node: Int, trueMilliseconds: UInt64) {
     for case .update(let keyed, _, _) in entries {
       guard let version = keyed.record.assignedVersion else { continue }
       if updates[keyed.name] == nil { names.append(keyed.name) }
@@ -103,6 +104,12 @@ struct APChecks {
         }
         continue
       }
+      // A version stays ahead after a clock was corrected, but an expiry follows the clock.
+      let expiry = keyed.record.live.first { $0.version == version }?.expiry ?? .zero
+      let clock = (expiry == .zero ? version.time : min(version.time, expiry)).milliseconds
+      let partition = Ring.partition(of: keyed.name.key, partitions: partitions)
+      smallestLead[partition] = min(
+        smallestLead[partition] ?? .max, clock - min(clock, trueMilliseconds))
       var update = ObservedUpdate(version: version, record: keyed.record)
       if let at = early.firstIndex(where: { $0.key == keyed.name && $0.version == version }) {
         early.remove(at: at)
@@ -120,7 +127,6 @@ struct APChecks {
       case .clear: forget(partition, of: node)
       case .update(let keyed, _, _):
         merged(keyed, by: node)
-        earliest[partition] = min(earliest[partition] ?? keyed.record.latest, keyed.record.latest)
         let version = keyed.record.assignedVersion
         if let at = updates[keyed.name]?.firstIndex(where: { $0.version == version }) {
           updates[keyed.name]?[at].holders.insert(node)
