@@ -304,6 +304,26 @@ def test_redelivery(programs, port):
             assert survivor.call("blpop", "jobs", 2) is None
 
 
+@pytest.mark.full
+def test_a_restored_pop_returns(programs, port):
+    """A backup has an unconfirmed element, and no node of the restored database can confirm it."""
+    with Cluster(programs, port + 50, size=1, has_redis=True, flags=["--redis-redeliver"]) as node:
+        kvctl, backup = node.start_all().kvctl, node.folder / "backup"
+        with node.redis() as worker:
+            worker.pipeline("rpush jobs unconfirmed waiting")
+            assert worker.call("blpop", "jobs", 0) == ["jobs", "unconfirmed"]
+            node.stop_node(1, signal.SIGKILL)
+        node.start_node(1)
+        node.wait_ready()
+        kvctl.run("backup", "create", backup)
+        kvctl.run("keyspace", "drop", "redis", "--yes")
+        kvctl.run("backup", "restore", backup, "--keyspace", "redis")
+        with node.redis() as worker:
+            assert worker.call("lrange", "jobs", 0, -1) == ["waiting"]
+            seconds_until(lambda: worker.call("llen", "jobs") == 2, "the element", 90)
+            assert worker.call("lrange", "jobs", 0, -1) == ["unconfirmed", "waiting"]
+
+
 def publish_during_kill(cluster: Cluster, leader: int, publisher: RESPClient) -> int:
     """Publish consecutive numbers without a pause, and return how many."""
     counts: list[int] = []

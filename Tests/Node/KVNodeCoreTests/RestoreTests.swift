@@ -1,6 +1,7 @@
 import KVBase
 import KVCommand
 import KVLeaderless
+import KVNodeContract
 import KVSaga
 import KVState
 import KVWire
@@ -227,6 +228,32 @@ import Testing
       return
     }
     #expect(version < LogIndex(base))
+  }
+
+  /// The scan for data follows the barrier, and would miss a write that is stored later.
+  @Test func theCheckWaitsForAnAPWriteInFlight() throws {
+    let cluster = try TestCluster(partitions: 1) { $0.defaultMode = .ap }
+    try cluster.run(milliseconds: 1_500)
+    let attempt = cluster.nodes[0].core.map.epoch
+    let start = RestoreEntry(attempt, .start(backup: 9, versionBase: base))
+    let barrier = Request(.restore(.apWrites(attempt: attempt, Bytes())), group: group)
+    let leader = try #require(cluster.leader(of: .meta))
+    // The write needs the clocks of all replicas, and one of them does not receive the query.
+    let (writer, deaf) = ((leader + 1) % 3, (leader + 2) % 3)
+    cluster.loses = { from, to, _ in from == writer && to == deaf }
+    var put = cluster.put("k", "v")
+    put.consistency = .all
+    #expect(try cluster.ask(writer, put) == nil)
+    _ = try cluster.ask(leader, Request(.restore(.entry(start)), group: .meta), timeout: 100)
+    try cluster.run(milliseconds: 200)
+    #expect(try cluster.ask(leader, barrier, timeout: 50)?.refusal == nil)
+    #expect(try cluster.ask(writer, barrier, timeout: 50)?.refusal?.code == .unavailable)
+    cluster.loses = { _, _, _ in false }
+    try cluster.run(milliseconds: 6_000)
+    guard case .applied(.done, _)? = try cluster.ask(writer, barrier, timeout: 50) else {
+      Issue.record("the barrier outlasted the write")
+      return
+    }
   }
 
   @Test func aStagedAPKeyspaceTakesOnlyVersionsAboveTheFence() throws {

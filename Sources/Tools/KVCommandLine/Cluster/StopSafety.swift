@@ -39,7 +39,8 @@ package struct StopSafety: ClusterListing {
     // A node that seems stopped may be running across a network partition, so it is checked too.
     let stopped = status.unresponsive.filter { silent in !peers.contains { $0.node == silent } }
     let drained = map.members.filter { $0.state == .drained }.map(\.node)
-    let absent = status.unresponsive + drained + unfit
+    let silent = StopFault.silentNodeCounts.isPlanted ? [] : status.unresponsive
+    let absent = silent + drained + unfit
     // The voters that a leader reports are not those of the partition's ap quorums.
     let known = map.hasHadAPKeyspace ? [:] : status.fixedVoters
     let present = map.redundancy(without: stopped, known: known)
@@ -50,7 +51,7 @@ package struct StopSafety: ClusterListing {
       let replicas = set.voters + set.incoming + (set.move?.leaving ?? [])
       let live = map.members.live(of: replicas)
       guard live.contains(where: { $0.node == node }) else { continue }
-      let missing = absent + lagging[at] + [node]
+      let missing = absent + (StopFault.laggingReplicaCounts.isPlanted ? [] : lagging[at]) + [node]
       let after = remaining[missing] ?? map.redundancy(without: missing, known: known)
       remaining[missing] = after
       guard after[at].failuresSurvived < 0 else { continue }
@@ -123,4 +124,12 @@ package struct StopSafety: ClusterListing {
       "detail": .text(summary),
     ])
   }
+}
+
+/// The planted faults of `StopSafety`, which unit tests catch.
+package enum StopFault: String, PlantedFault {
+  /// A replica that is behind counts towards the remaining quorum.
+  case laggingReplicaCounts
+  /// A node that does not respond counts towards the remaining quorum.
+  case silentNodeCounts
 }
