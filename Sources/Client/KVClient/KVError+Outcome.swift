@@ -1,6 +1,6 @@
 internal import KVBase
 package import KVClientCore
-internal import KVCommand
+package import KVCommand
 internal import KVWire
 
 extension KVError {
@@ -32,7 +32,7 @@ extension KVError {
     }
   }
 
-  private init(_ result: CommandResult) {
+  package init(_ result: CommandResult) {
     switch result.conclusion {
     case .conditionFailed(let current):
       let found =

@@ -26,17 +26,6 @@ package enum APRestoreStep: Sendable {
   func admit(
     to local: borrowing LocalReplica, using shared: inout APSharedState, given status: NodeStatus
   ) throws(Failure) -> [APEntry] {
-    if case .barrier = self { return [] }
-    // The other steps must work on a full disk, which is a reason to abort a restore.
-    guard !status.disk.isFull || !addsRecords else {
-      throw Refusals.diskFull(
-        on: [status.node], in: GroupID(partition: local.partition), retry: .never)
-    }
-    guard !status.isLogFull, !status.isUnderPressure,
-      !local.isBacklogFull(using: shared, given: status)
-    else {
-      throw status.overloaded("the log or the state store")
-    }
     let latest: HybridTime
     let entries: [APEntry]
     switch self {
@@ -51,6 +40,16 @@ package enum APRestoreStep: Sendable {
       latest = max(stable, clock)
       // A higher fence would reject the versions that running sagas have reserved.
       entries = [.fence(stable), .commit(stable), .purge(purge), .ceiling(latest)]
+    }
+    // The other steps must work on a full disk, which is a reason to abort a restore.
+    guard !status.disk.isFull || !addsRecords else {
+      throw Refusals.diskFull(
+        on: [status.node], in: GroupID(partition: local.partition), retry: .never)
+    }
+    guard !status.isLogFull, !status.isUnderPressure,
+      !local.isBacklogFull(using: shared, given: status)
+    else {
+      throw status.overloaded("the log or the state store")
     }
     guard shared.clocks.observe(latest) else {
       throw Refusals.malformed("the backup has the invalid timestamp \(latest)")

@@ -51,7 +51,8 @@ package struct KeyspaceRestorer: Sendable {
     var new = old.moved(to: map.nextKeyspace, from: source.manifest.map, to: map)
     new.name = name
     switch map.obstacle(toStaging: new) {
-    case nil, .tooManyKeyspaces: return (map, new)
+    case nil: return (map, new)
+    case .tooManyKeyspaces: throw KVError(CommandResult.tooManyKeyspaces)
     case .restoreRefused(let refusal): throw KVError(refusal, in: map)
     case .some:
       throw KVError(

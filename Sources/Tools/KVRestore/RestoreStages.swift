@@ -44,7 +44,7 @@ struct RestoreStages: Sendable {
         return .resume
       }
       try await target.forEachPartition { try await target.send(.clear, to: $0) }
-      let elapsed = target.partitions.map { _ in latest(\.elapsedMilliseconds) }
+      let elapsed = Array(repeating: latest(\.elapsedMilliseconds), count: target.map.partitions)
       try await loader.load(
         convertedBy: BackupConverter(manifest, keyspaces: conversion.byOldID, elapsed: elapsed))
       return .resume

@@ -145,15 +145,9 @@ struct ApplyProgress: Sendable {
 
   /// Resets the progress to that of an installed snapshot.
   mutating func replace(by status: GroupStatus) {
-    index = status.appliedIndex
-    generation = status.generation
-    digest = status.digest
-    version = status.version
-    history = status.history
-    isLoadingAll = status.isLoading
-    if let keyspace = status.stagedKeyspace { staged = (keyspace, status.appliedIndex) }
-    isApplying = false
-    logRead = nil
-    readThrough = nil
+    var replaced = ApplyProgress(status, generation: status.generation)
+    // A read at an earlier index may still be waiting.
+    (replaced.staged, replaced.mayApply) = (replaced.staged ?? staged, mayApply)
+    self = replaced
   }
 }

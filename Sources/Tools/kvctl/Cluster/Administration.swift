@@ -86,6 +86,19 @@ struct Administration {
     return latest
   }
 
+  /// Requests the health of the responding nodes concurrently. Nodes that fail are omitted.
+  func health(of rows: [ClusterStatus.Row]) async throws -> [NodeID: HealthReport] {
+    let (client, options) = (context.client, try ClusterCommands.statusOptions(context))
+    return await withTaskGroup(of: Outcome.self) { tasks in
+      for node in rows.compactMap(\.report?.node) {
+        tasks.addTask { await client.perform(.health(node), options) }
+      }
+      var reports: [NodeID: HealthReport] = [:]
+      for await case .health(let report) in tasks { reports[report.node] = report }
+      return reports
+    }
+  }
+
   /// Polls the cluster status until `isDone` returns `true`. Returns `false` if `time` elapses
   /// first.
   func wait(_ time: Duration, until isDone: (ClusterStatus) -> Bool) async throws -> Bool {
@@ -156,5 +169,12 @@ struct Administration {
       context.form == .json
         ? "{\"done\":true}\n" : TextLayout.sentences(sentences.filter { !$0.isEmpty }, width: 80))
     return .ok
+  }
+}
+
+extension HealthReport {
+  /// The alarm that keeps the node from storing writes, if any.
+  var diskProblem: Alarm.Kind? {
+    alarms.map(\.kind).first { $0 == .diskFull || $0 == .diskStalled }
   }
 }

@@ -46,10 +46,10 @@ enum ClusterCommands {
     case let failure: return try await showEndpoints(context, options, KVError(failure))
     }
     var rows = try await ClusterStatus.permittedRows(view, client, options)
-    for at in rows.indices where rows[at].report != nil {
-      guard case .health(let health) = await client.perform(.health(rows[at].node.node), options)
-      else { continue }
-      rows[at].clockAlarms = health.alarms.filter { [.clockSkew, .clockStep].contains($0.kind) }
+    let health = try await Administration(context).health(of: rows)
+    for at in rows.indices {
+      let alarms = health[rows[at].node.node]?.alarms ?? []
+      rows[at].clockAlarms = alarms.filter { [.clockSkew, .clockStep].contains($0.kind) }
     }
     return Administration(context).show(ClusterStatus(view: view, rows: rows))
   }

@@ -37,11 +37,12 @@ enum KeyspaceSetCommand {
       throw UsageError("nothing to change: pass --level one, quorum or all")
     }
     let (cluster, wait) = (Administration(context), try context.settings.duration("wait") ?? .zero)
-    let old = try await cluster.status().view.map.keyspace(named: name)
+    let status = try await (level == .one ? cluster.status() : cluster.confirmedStatus())
+    let old = status.view.map.keyspace(named: name)
     let leavesOne = old?.mode == .ap && old?.apSettings.level == .one && level != .one
     // An earlier attempt may have changed the level and then failed to finish its wait.
     let mayBeRetry = old?.apSettings.level == level && level != .one
-    if leavesOne, case let down = try await cluster.confirmedStatus().unresponsive, !down.isEmpty {
+    if leavesOne, case let down = status.unresponsive, !down.isEmpty {
       try MemberChanges.refuse(
         "writes at level one may exist only on nodes that are not responding (\(down.listed))",
         context)

@@ -30,7 +30,7 @@ enum ReplicationCommands {
       "The command fails with exit code 4 if N exceeds the number of nodes, if a group would lack a"
         + " majority, or if a partition would no longer survive the loss of a zone. It also refuses"
         + " a decrease below 3, any decrease while a node is down, and any change while a disk is"
-        + " full. Even with --force, it refuses a decrease to 1 in the last two cases.",
+        + " full or stalled. Even with --force, it refuses a decrease to 1 in the last two cases.",
     ]
   ) { context in
     let (cluster, factor) = (Administration(context), try Self.factor(context))
@@ -47,18 +47,19 @@ enum ReplicationCommands {
       status.view.map.movePolicy.isPaused ? "Moves are paused; run 'kvctl moves resume'." : "")
   }
 
-  /// A move cannot finish without the replica on a full disk, and that could be the only one left.
+  /// A move cannot finish without the replica on such a disk, and that could be the only one left.
   private static func checkDisks(_ status: ClusterStatus, factor: UInt8, _ context: Context)
     async throws
   {
     guard status.view.map.replicaSets.dropFirst().contains(where: { $0.voters.count != factor })
     else { return }
-    let options = try ClusterCommands.statusOptions(context)
-    for node in status.rows.compactMap(\.report?.node) {
-      guard case .health(let health) = await context.client.perform(.health(node), options),
-        health.alarms.contains(where: { $0.kind == .diskFull })
-      else { continue }
-      let problem = "the disk of \(node) is full, which stalls the moves; free space first"
+    let health = try await Administration(context).health(of: status.rows)
+    for node in health.keys.sorted() {
+      guard let kind = health[node]?.diskProblem else { continue }
+      let problem =
+        kind == .diskFull
+        ? "the disk of \(node) is full, which stalls the moves; free space first"
+        : "the disk of \(node) is stalled, which stalls the moves too; repair it first"
       if factor == 1 { throw KVError(.rejected, .conditionFailed, problem) }
       try MemberChanges.refuse(problem, context)
     }

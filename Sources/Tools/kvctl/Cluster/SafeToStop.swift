@@ -47,16 +47,10 @@ struct SafeToStop {
     guard status.rows.contains(where: { $0.report != nil }) else {
       return StopSafety(node, problem: "No member has responded")
     }
-    let options = try ClusterCommands.statusOptions(context)
-    var unfit: [NodeID] = []
-    for other in status.rows.compactMap(\.report?.node) where other != node {
-      if case .health(let health) = await context.client.perform(.health(other), options),
-        !health.isShuttingDown,
-        !health.alarms.contains(where: { $0.kind == .diskFull || $0.kind == .diskStalled })
-      {
-        continue
-      }
-      unfit.append(other)
+    let others = status.rows.filter { $0.node.node != node }
+    let health = try await Administration(context).health(of: others)
+    let unfit = others.compactMap(\.report?.node).filter {
+      health[$0].map { $0.isShuttingDown || $0.diskProblem != nil } ?? true
     }
     defer { previous = status }
     return StopSafety(node, status, earlier: previous ?? status, unfit: unfit)
