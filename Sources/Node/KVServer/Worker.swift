@@ -44,6 +44,7 @@ actor Worker {
   private var volumeMeter: VolumeMeter
   private var sampler: StoreSampler
   private var loadMeter = LoadMeter()
+  private var pauses = PauseMonitor()
   private var warnings: SecurityWarnings
   private var certificateExpiry: UInt64 = 0
   private var ticksSinceGauges = 0
@@ -155,6 +156,7 @@ actor Worker {
   }
 
   private func tick() {
+    if let line = pauses.tick(now: SystemClock.instant()) { report(line) }
     ticksSinceGauges += 1
     if ticksSinceGauges.isMultiple(of: 10) { sampleHealth() }
     // These measurements query the stores, which is too expensive to do on every 10 ms tick.

@@ -19,6 +19,7 @@ struct LeaderDuties: Sendable {
   private var drops: DropProposals
   /// The version of the last version entry that this replica proposed in its current leadership.
   private var proposedVersion = ClusterVersion.first
+  var stepDowns = StepDownLog()
   var sagas = SagaDriver()
   var moves = MoveDriver()
   var expiry = ExpiryDriver()
@@ -59,24 +60,25 @@ struct LeaderDuties: Sendable {
     case .nodeUnreachable(let node):
       guard !replica.isLeader else { return false }
       replica.raft.nodeUnreachable(node, now: now)
-    case .stepDown: replica.raft.stepDown(now: now, into: &replica.raftOutputs)
+    case .stepDown: stepDowns.stepDown(.diskStalled, &replica, now: now)
     case .checkProgress:
       // The monitor must be consulted in every role.
       let isReady = replica.raft.bestSuccessor(.immediate, now: now)?.isReady ?? false
-      let mustStepDown = progress.mustStepDown(
+      let cause = progress.causeToStepDown(
         replica.raft, applied: replica.appliedIndex, hasHealthySuccessor: isReady, now: now)
-      guard mustStepDown else { return false }
-      replica.raft.stepDown(now: now, into: &replica.raftOutputs)
+      guard let cause else { return false }
+      stepDowns.stepDown(cause, &replica, now: now)
     case .transferLeadership:
       guard let best = successor(in: replica.raft, turn.status, now: now) else { return false }
-      _ = replica.raft.transferLeadership(to: best.replica, now: now, into: &replica.raftOutputs)
+      stepDowns.transfer(to: best.replica, .stopping, &replica, now: now)
     case .shedLeadership:
       // Only a healthy, nearly caught-up follower would do better than this node.
       guard now >= nextTransferAttempt,
         let best = successor(in: replica.raft, turn.status, now: now), best.isReady
       else { return false }
       nextTransferAttempt = now + Self.transferRetryInterval
-      _ = replica.raft.transferLeadership(to: best.replica, now: now, into: &replica.raftOutputs)
+      let cause: StepDownCause = turn.status.disk.isFull ? .diskFull : .overloaded
+      stepDowns.transfer(to: best.replica, cause, &replica, now: now)
     }
     return true
   }

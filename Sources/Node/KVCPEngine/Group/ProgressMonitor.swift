@@ -90,11 +90,11 @@ struct ProgressMonitor: Sendable {
     applied.restart(now: now)
   }
 
-  /// Returns whether the leader must step down. Must be called in every role, because progress as a
-  /// follower also adapts the timeouts.
-  mutating func mustStepDown(
+  /// Returns why the leader must step down, or `nil`. Must be called in every role, because
+  /// progress as a follower also adapts the timeouts.
+  mutating func causeToStepDown(
     _ raft: RaftCore, applied index: LogIndex, hasHealthySuccessor: Bool, now: Instant
-  ) -> Bool {
+  ) -> StepDownCause? {
     let isCommitDue =
       raft.lastIndex > raft.commitIndex && raft.majorityAcceptsEntries
       && !Self.isSendingSnapshot(raft, now: now)
@@ -102,13 +102,13 @@ struct ProgressMonitor: Sendable {
     let stores = !stable.isLagging(at: raft.stableIndex, behind: raft.commitIndex, now: now)
     let applies = !applied.isStalled(
       at: index, isWaitedFor: index < min(raft.commitIndex, raft.stableIndex), now: now)
-    if commits, stores, applies { return false }
-    guard raft.role == .leader, raft.configuration.voters.count > 1 else { return false }
+    if commits, stores, applies { return nil }
+    guard raft.role == .leader, raft.configuration.voters.count > 1 else { return nil }
     if !commits { commit.timedOut(now: now) }
-    guard hasHealthySuccessor else { return !commits }
+    guard hasHealthySuccessor else { return commits ? nil : .commitsStalled }
     if !stores { stable.timedOut(now: now) }
     if !applies { applied.timedOut(now: now) }
-    return true
+    return !stores ? .logBehind : !applies ? .appliesStalled : .commitsStalled
   }
 
   /// Returns whether a snapshot is being sent to a responsive voter. That voter may be needed for a

@@ -284,8 +284,10 @@ struct RaftGroup: Sendable {
       }
       if replica.raftOutputs.leadershipLost {
         writes.failAll(with: Refusals.leadershipLost(replica.raft, turn.status), into: &outputs)
+        outputs.events.append(duties.stepDowns.event(for: replica.raft, now: turn.now.instant))
       }
       if replica.raftOutputs.roleChanged {
+        if isLeader { duties.stepDowns.leadershipBegan(in: replica.raft.term) }
         duties.roleChanged(isLeader: isLeader, leader: leader, now: turn.now.instant)
       }
       replica.reportEvents(into: &outputs)
@@ -372,7 +374,7 @@ struct RaftGroup: Sendable {
       return false
     }
     defer { execute(in: &turn, &outputs) }
-    return replica.raft.transferLeadership(to: successor, now: now, into: &replica.raftOutputs)
+    return duties.stepDowns.transfer(to: successor, .balance, &replica, now: now)
   }
 
   /// Advances a replica move; leader only. Only learners in `verified` may become voters.

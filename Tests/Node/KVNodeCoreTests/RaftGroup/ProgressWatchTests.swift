@@ -92,9 +92,9 @@ import Testing
     /// After 100 ms more.
     mutating func isToStepDown(hasHealthySuccessor: Bool) -> Bool {
       now = now + .milliseconds(100)
-      return watch.mustStepDown(
+      return watch.causeToStepDown(
         core, applied: min(core.commitIndex, core.stableIndex),
-        hasHealthySuccessor: hasHealthySuccessor, now: now)
+        hasHealthySuccessor: hasHealthySuccessor, now: now) != nil
     }
 
     /// Until it is to step down, in milliseconds; 60 s: it is not.
