@@ -20,7 +20,11 @@ struct CheckReport {
   private var keys: Int {
     var keys: Set<String> = []
     for operation in recorded.operations {
-      keys.formUnion(operation.keys)
+      if operation.kind == .txn {
+        keys.formUnion(operation.keys)
+      } else {
+        keys.insert(operation.key)
+      }
     }
     return keys.count
   }

@@ -58,9 +58,9 @@ enum CheckWarnings {
   /// Returns a warning for each kind of operation that was attempted and never succeeded. The
   /// verdict holds for such a history, but it covers less than the workload intended.
   private static func unsuccessfulKinds(_ history: [HistoryOperation]) -> [String] {
-    HistoryOperation.Kind.allCases.compactMap { kind in
-      let counts = OutcomeCounts(history.lazy.filter { $0.kind == kind })
-      guard counts.total > 0, counts.ok == 0 else { return nil }
+    let byKind = OutcomeCounts.byKind(history)
+    return HistoryOperation.Kind.allCases.compactMap { kind in
+      guard let counts = byKind[kind], counts.ok == 0 else { return nil }
       return "0 of \(counts.total) \(kind.rawValue) operations succeeded"
     }
   }

@@ -89,8 +89,21 @@ package struct OutcomeCounts: Hashable, Sendable {
   package var refused = 0
   package var unknown = 0
 
-  package init(_ operations: some Sequence<HistoryOperation>) {
-    for operation in operations { add(operation) }
+  /// It is not generic, because another module could not specialize it.
+  package init(_ operations: [HistoryOperation]) {
+    for at in operations.indices { add(operations[at]) }
+  }
+
+  /// Counts each kind that occurs. It avoids a dictionary per operation, which would hash the name.
+  package static func byKind(_ history: [HistoryOperation]) -> [HistoryOperation.Kind: Self] {
+    var found: [(HistoryOperation.Kind, Self)] = []
+    for at in history.indices {
+      let kind = history[at].kind
+      let position = found.firstIndex { $0.0 == kind } ?? found.count
+      if position == found.count { found.append((kind, Self([]))) }
+      found[position].1.add(history[at])
+    }
+    return Dictionary(uniqueKeysWithValues: found)
   }
 
   package mutating func add(_ operation: HistoryOperation) {
@@ -112,10 +125,7 @@ package struct OutcomeCounts: Hashable, Sendable {
     _ history: [HistoryOperation], _ minimums: OutcomeMinimums = OutcomeMinimums()
   ) -> Verdict {
     let name = "enough definite outcomes"
-    var byKind: [HistoryOperation.Kind: OutcomeCounts] = [:]
-    for operation in history {
-      byKind[operation.kind, default: OutcomeCounts([])].add(operation)
-    }
+    let byKind = byKind(history)
     let all = OutcomeCounts(history)
     var problems = all.problems(
       "operations", share: minimums.definiteShare, answered: minimums.answered)
