@@ -69,6 +69,10 @@ package struct ScanCommand: Hashable, Sendable {
   /// Maximum number of records, at most `Limits.pageRecords`. A page may end earlier, for example
   /// when it reaches `Limits.pageBytes`.
   package var limit: Int
+  /// Further partitions whose pages the node should add if it can serve them, in ascending order.
+  package var otherPartitions: [PartitionID] = []
+
+  package static var maximumOtherPartitions: Int { 255 }
 
   package init(
     keyspace: KeyspaceID, from: Bytes, to: Bytes?, descending: Bool, keysOnly: Bool, limit: Int

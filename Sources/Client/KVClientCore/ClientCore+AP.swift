@@ -25,7 +25,7 @@ extension ClientCore {
       finish(slot, .valuesOfKeys(found, [receipt]), now, &outputs)
     case (.page(_, let partition), .keyPage(let keys, let more, let receipt)):
       clock = max(clock, receipt.clock)
-      pageArrived(slot, partition, .keys(keys), more: more, by: peer, now, &outputs)
+      pagesArrived(slot, [(partition, .keys(keys), more)], by: peer, now, &outputs)
     case (.repair, .repair(let step)): finish(slot, .repair(step), now, &outputs)
     default:
       protocolViolation(slot, "the response does not match the request", by: peer, now, &outputs)

@@ -112,7 +112,22 @@ extension ClientCore {
     calls[slot].composite = composites.beginScan(
       keyspace: keyspace.id, mode: keyspace.mode, query,
       partitions: routes.partitions(of: keyspace), after: after)
+    if query.readAhead == nil, keyspace.mode == .cp, keyspace.pinnedPartition == nil,
+      !keyspace.id.isInternal, calls[slot].options.consistency != .session,
+      !calls[slot].options.includesPending
+    {
+      requestOncePerLeader(slot)
+    }
     continueScan(slot, now, &outputs)
+  }
+
+  private mutating func requestOncePerLeader(_ slot: Int32) {
+    for partitions in routes.partitionsByLeader(limit: ScanCommand.maximumOtherPartitions + 1) {
+      guard partitions.count > 1,
+        let command = composites.firstRequest(of: partitions, calls[slot].composite)
+      else { continue }
+      addPart(slot, .page(command, partition: partitions[0]))
+    }
   }
 
   /// Finishes the scan call if its page of results is complete. Otherwise requests more records
@@ -129,24 +144,32 @@ extension ClientCore {
     }
   }
 
-  /// Merges the records that one partition returned into the results of the scan that requested
-  /// them.
-  mutating func pageArrived(
-    _ slot: Int32, _ partition: Int, _ page: PartitionPage, more: Bool, by peer: Int,
+  /// Merges the pages of one response into the scan that requested them. The partitions that the
+  /// response omits are requested again, one by one.
+  mutating func pagesArrived(
+    _ slot: Int32, _ pages: [(partition: Int, page: PartitionPage, more: Bool)], by peer: Int,
     _ now: Now, _ outputs: inout ClientOutputs
   ) {
-    guard let parent = calls[slot].parent, calls.isLive(parent) else {
+    guard let parent = calls[slot].parent, calls.isLive(parent),
+      case .page(let scan, let first) = calls[slot].work
+    else {
       calls.remove(slot)
       return
     }
     let composite = calls[parent.slot].composite
-    guard composites.receive(page, more: more, of: partition, for: composite) else {
-      let failure = Failure(
-        .internal, .none, notStarted: true,
-        "\(peers.name(of: peer)) returned out-of-order keys in a scan of partition \(partition)")
-      finish(slot, .rejected(failure), now, &outputs)
-      return
+    var missing = [first] + scan.otherPartitions.map { Int($0.rawValue) }
+    for (partition, page, more) in pages {
+      guard let at = missing.firstIndex(of: partition),
+        composites.receive(page, more: more, of: partition, for: composite)
+      else {
+        let failure = Failure(
+          .internal, .none, notStarted: true,
+          "\(peers.name(of: peer)) returned out-of-order keys in a scan of partition \(partition)")
+        return finish(slot, .rejected(failure), now, &outputs)
+      }
+      missing.remove(at: at)
     }
+    composites.requestAgain(missing, for: composite)
     composites.remove(calls.ref(slot), from: composite)
     calls.remove(slot)
     continueScan(parent.slot, now, &outputs)

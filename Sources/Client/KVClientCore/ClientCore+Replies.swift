@@ -76,11 +76,16 @@ extension ClientCore {
     case (.page(_, let partition), .read(.page(let records, let more), let receipt)):
       learnLeader(slot, from: receipt, peer)
       guard calls[slot].id != nil else {
-        return pageArrived(slot, partition, .records(records), more: more, by: peer, now, &outputs)
+        return pagesArrived(slot, [(partition, .records(records), more)], by: peer, now, &outputs)
       }
       var page = ScanPage(records: records, next: more ? records.last?.key : nil)
       page.receipt = receipt
       finish(slot, .page(page), now, &outputs)
+    case (.page(let scan, _), .pages(let pages)) where !scan.otherPartitions.isEmpty:
+      let found = pages.map {
+        (Int($0.receipt.group.rawValue) - 1, PartitionPage.records($0.records), $0.more)
+      }
+      pagesArrived(slot, found, by: peer, now, &outputs)
     case (.get, .read(.keyspaceDropped, _)), (.gets, .read(.keyspaceDropped, _)),
       (.page, .read(.keyspaceDropped, _)), (.get, .applied(.keyspaceDropped, _)),
       (.gets, .applied(.keyspaceDropped, _)), (.page, .applied(.keyspaceDropped, _)),

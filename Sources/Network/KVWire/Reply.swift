@@ -11,6 +11,8 @@ package enum Reply: Sendable {
   /// The command was applied, and the result describes its effect.
   case applied(CommandResult, Receipt)
   case read(ReadResult, Receipt)
+  /// Answers a scan with `otherPartitions`. It omits the partitions that the node did not serve.
+  case pages([GroupPage])
   /// A put or delete in an ap keyspace has met its consistency level.
   case stored(APReceipt)
   case values(FoundValues, APReceipt)
@@ -38,8 +40,9 @@ package enum Reply: Sendable {
     case .read(.record(let record), _): return header + (record?.value.count ?? 0)
     case .read(.records(let records), _):
       return records.reduce(header) { $0 + perRecord + ($1?.value.count ?? 0) }
-    case .read(.page(let records, _), _):
-      return records.reduce(header) { $0 + perRecord + $1.key.count + $1.record.value.count }
+    case .read(.page(let records, let more), let receipt):
+      return GroupPage(records, more: more, receipt).approximateSize
+    case .pages(let pages): return pages.reduce(0) { $0 + $1.approximateSize }
     case .values(let found, _): return header + found.encodedSize
     case .valuesOfKeys(let found, _): return found.reduce(header) { $0 + $1.encodedSize }
     case .keyPage(let keys, _, _):
@@ -82,6 +85,7 @@ extension Reply {
     case access = 17
     case watch = 18
     case usage = 19
+    case pages = 20
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -93,6 +97,10 @@ extension Reply {
       if case .history = result { writer.append(receipt.history) }
     case .read(let result, let receipt):
       Self.encode(result, receipt, into: &writer)
+    case .pages(let pages):
+      Self.encodeHeader(.pages, into: &writer)
+      writer.append(UInt32(pages.count))
+      for page in pages { page.encode(into: &writer) }
     case .stored(let receipt):
       Self.encodeHeader(.stored, into: &writer)
       receipt.encode(into: &writer)
@@ -172,14 +180,7 @@ extension Reply {
       for record in records { encode(record, into: &writer) }
     case .page(let records, let more):
       encodeHeader(.page, into: &writer)
-      receipt.encode(into: &writer)
-      writer.append(more)
-      writer.append(UInt32(records.count))
-      for scanned in records {
-        writer.append(short: scanned.key)
-        writer.append(scanned.record.version.rawValue)
-        writer.append(sized: scanned.record.value)
-      }
+      GroupPage(records, more: more, receipt).encode(into: &writer)
       if receipt.history != 0 { writer.append(receipt.history) }
     case .tooLarge:
       Reply.failed(
@@ -223,10 +224,10 @@ extension Reply {
       for _ in 0..<count { records.append(try Self.record(from: &reader)) }
       self = .read(.records(records), receipt)
     case .page:
-      var receipt = try Receipt(from: &reader)
-      let page = try Self.page(from: &reader)
-      if !reader.isAtEnd { receipt.history = try reader.read(UInt32.self) }
-      self = .read(page, receipt)
+      var page = try GroupPage(from: &reader)
+      if !reader.isAtEnd { page.receipt.history = try reader.read(UInt32.self) }
+      self = .read(.page(page.records, more: page.more), page.receipt)
+    case .pages: self = .pages(try GroupPage.list(from: &reader))
     case .stored: self = .stored(try APReceipt(from: &reader))
     case .values:
       let receipt = try APReceipt(from: &reader)
@@ -274,20 +275,6 @@ extension Reply {
     let version = LogIndex(try reader.read(UInt64.self))
     return Record(
       version: version, value: try reader.readStoredValue())
-  }
-
-  private static func page(from reader: inout ByteReader) throws(WireError) -> ReadResult {
-    let more = try reader.readBool()
-    let count = try reader.readCount(limit: Limits.pageRecords, minimumSize: 14, what: "records")
-    var records: [ScannedRecord] = []
-    records.reserveCapacity(count)
-    for _ in 0..<count {
-      let key = try reader.readShort(limit: Limits.keyBytes, what: "key")
-      let version = LogIndex(try reader.read(UInt64.self))
-      let value = try reader.readStoredValue()
-      records.append(ScannedRecord(key: key, record: Record(version: version, value: value)))
-    }
-    return .page(records, more: more)
   }
 }
 

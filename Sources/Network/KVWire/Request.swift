@@ -121,6 +121,7 @@ extension Request {
     case seen = 10
     case pending = 11
     case traceparent = 12
+    case otherPartitions = 13
   }
 
   package func encode(into writer: inout ByteWriter) {
@@ -145,6 +146,12 @@ extension Request {
     pair(.maximumAge, maximumAge?.microseconds)
     pair(.group, group?.rawValue)
     if case .read(.pending) = body { pair(.pending, UInt8(1)) }
+    if case .read(.scan(let scan)) = body, !scan.otherPartitions.isEmpty {
+      writer.append(Tag.otherPartitions.rawValue)
+      writer.append(UInt16(2 * scan.otherPartitions.count))
+      for partition in scan.otherPartitions { writer.append(partition.rawValue) }
+      count += 1
+    }
     if let apOptions {
       pair(.timeToLive, apOptions.timeToLive?.microseconds)
       pair(.clock, apOptions.clock?.rawValue)
@@ -190,16 +197,19 @@ extension Request {
     }
     self.init(.map)
     var isPending = false
+    var partitions: Bytes?
     for _ in 0..<(try reader.read(UInt8.self)) {
       let tag = try reader.read(UInt8.self)
       let limit = tag == Tag.context.rawValue ? LeaderlessLimits.contextBytes : Limits.metadataBytes
       let value = try reader.readShort(limit: limit, what: "metadata")
       if tag == Tag.pending.rawValue { isPending = true }
+      if tag == Tag.otherPartitions.rawValue { partitions = value }
       try setMetadata(tag, to: value)
     }
     switch method {
     case .get, .multiGet, .scan:
-      let command = try ReadCommand(from: &reader, method: method)
+      var command = try ReadCommand(from: &reader, method: method)
+      if let partitions, !isPending { try command.addPartitions(decoding: partitions) }
       body = .read(isPending ? .pending(command) : command)
     case .mutate:
       let encoded = reader.readRest()
@@ -253,7 +263,7 @@ extension Request {
     case .seen:
       let version = try Version(from: &reader)
       apOptions = updatedAPOptions { $0.seen = version }
-    case .pending: _ = reader.readRest()
+    case .pending, .otherPartitions: _ = reader.readRest()
     case .traceparent: traceparent = TraceParent(reader.readRest())
     }
     try reader.finish()
@@ -281,6 +291,19 @@ extension ReadCommand {
     case .transaction: .readTransaction
     case .history: .readHistory
     }
+  }
+
+  fileprivate mutating func addPartitions(decoding bytes: Bytes) throws(WireError) {
+    guard case .scan(var scan) = self else { return }
+    var reader = ByteReader(bytes)
+    while !reader.isAtEnd {
+      let partition = PartitionID(try reader.read(UInt16.self))
+      guard scan.otherPartitions.count < ScanCommand.maximumOtherPartitions,
+        scan.otherPartitions.last.map({ $0 < partition }) ?? true
+      else { throw .invalid("partitions of a scan: too many, or not in ascending order") }
+      scan.otherPartitions.append(partition)
+    }
+    self = .scan(scan)
   }
 
   /// Encoding, in which each key and bound is a u16 length followed by the bytes:

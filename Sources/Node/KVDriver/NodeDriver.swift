@@ -236,6 +236,7 @@ package final class NodeDriver<IO: NodeIO> {
     if !outputs.apApplies.isEmpty { try applies.apply(ap: outputs.apApplies) }
     try reads.resume()
     for read in outputs.reads { try reads.begin(.group(read)) }
+    for scans in outputs.sharedScans { try reads.begin(.groups(scans)) }
     for read in outputs.apReads { try reads.begin(.partition(read)) }
     for job in outputs.redisJobs { try redis.run(job) }
   }

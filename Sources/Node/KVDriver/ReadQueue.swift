@@ -10,11 +10,14 @@ internal import KVNodeCore
 struct ReadQueue {
   enum Read {
     case group(NodeOutputs.Read)
+    /// The scans of one request, whose bounds already have their own buffers.
+    case groups([NodeOutputs.Read])
     case partition(NodeOutputs.APRead)
 
     var connection: ConnectionID? {
       switch self {
       case .group(let read): read.connection
+      case .groups(let scans): scans[0].connection
       case .partition(let read): read.connection
       }
     }
@@ -25,6 +28,7 @@ struct ReadQueue {
       case .group(var read):
         read.command = read.command.detached()
         return .group(read)
+      case .groups: return self
       case .partition(var read):
         read.query = read.query.detached()
         return .partition(read)

@@ -48,6 +48,7 @@ final class ReadScheduler<IO: NodeIO> {
     guard !queue.holdIfCongested(read) else { return }
     switch read {
     case .group(let read): try serve(read)
+    case .groups(let scans): try serve(scans)
     case .partition(let requested):
       // Apply the memory limit only to reads whose result this node holds while it waits for other
       // replicas. A read on behalf of another node is limited by that node.
@@ -81,6 +82,20 @@ final class ReadScheduler<IO: NodeIO> {
     } then: { [self, number = read.number] (found) throws(StorageError) in
       runner.step(.readDone(number, found))
       try diskReadEnded(kind)
+    }
+  }
+
+  private func serve(_ scans: [NodeOutputs.Read]) throws(StorageError) {
+    guard queue[.pageRead].begin(.groups(scans)) else { return }
+    let started = try machines.beginReads(scans.map { ($0.group, $0.command) })
+    runner.inBackground(.pageRead) { () throws(StorageError) in
+      try PinnedRead.finish(started)
+    } then: { [self] (results) throws(StorageError) in
+      let now = runner.io.now
+      for (scan, found) in zip(scans, results) {
+        runner.step(.readDone(scan.number, found), now: now)
+      }
+      try diskReadEnded(.pageRead)
     }
   }
 

@@ -50,6 +50,7 @@ extension NodeOutputs {
     swap(&work.applies, &applies)
     swap(&work.apApplies, &apApplies)
     swap(&work.reads, &reads)
+    swap(&work.sharedScans, &sharedScans)
     swap(&work.redisJobs, &redisJobs)
     swap(&work.apReads, &apReads)
     swap(&work.flushState, &flushState)

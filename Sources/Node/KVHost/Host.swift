@@ -263,7 +263,8 @@ package struct Host: Sendable {
 
   // MARK: Upgrades
 
-  package func newestVersion(of client: ConnectionID) -> ClusterVersion {
+  /// It is `mutating` only so that a caller in another module does not copy the host first.
+  package mutating func newestVersion(of client: ConnectionID) -> ClusterVersion {
     links.inbound.newestVersion(of: client)
   }
 

@@ -218,6 +218,8 @@ package struct NodeOutputs: Sendable {
   /// Apply these entries, then report `applied`.
   package var applies: [ApplyRequest] = []
   package var reads: [Read] = []
+  /// Run each list of scans on one view of the state, then report all of their results at once.
+  package var sharedScans: [[Read]] = []
   /// Execute these Redis calls, then report `executed`.
   package var redisJobs: [RedisJob] = []
   /// Apply these entries to the ap replicas, then report `apApplied`.
@@ -285,7 +287,7 @@ package struct NodeOutputs: Sendable {
       && digests.isEmpty && backups.isEmpty && !sealsLog && !recyclesLog && !flushState
       && datagrams.isEmpty && incarnation == nil && identity == nil && events.isEmpty
       && upgradeHold == nil && history == nil && fatal == nil && audits.isEmpty
-      && redisJobs.isEmpty && usage.isEmpty
+      && redisJobs.isEmpty && usage.isEmpty && sharedScans.isEmpty
   }
 
   package mutating func removeAll() {
@@ -300,6 +302,7 @@ package struct NodeOutputs: Sendable {
     removals.empty()
     applies.empty()
     reads.empty()
+    sharedScans.empty()
     redisJobs.empty()
     apApplies.empty()
     apReads.empty()

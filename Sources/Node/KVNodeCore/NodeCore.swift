@@ -221,7 +221,7 @@ package struct NodeCore: Sendable {
     if results.contains(where: { $0.group == .meta }) { adaptReplies(from: earlier, &outputs) }
   }
 
-  private func adaptReplies(from first: Int, _ outputs: inout NodeOutputs) {
+  private mutating func adaptReplies(from first: Int, _ outputs: inout NodeOutputs) {
     for at in first..<outputs.replies.count {
       let version = host.newestVersion(of: outputs.replies[at].caller.connection)
       OlderClients.adapt(&outputs.replies[at].reply, to: version)
@@ -272,6 +272,7 @@ package struct NodeCore: Sendable {
     let isDrained = worker.turn.status.isShuttingDown && worker.isDrained
     host.dismissClientsIfDue(&gate, areReplicasDrained: isDrained, now: now.instant, &outputs)
     worker.watchRouter.endPollsOfDismissedClients(&outputs)
+    worker.sharedScans.finishTurn(&outputs)
     gate.finishTurn(&outputs)
   }
 

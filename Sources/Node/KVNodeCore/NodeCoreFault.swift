@@ -14,4 +14,6 @@ package enum NodeCoreFault: String, PlantedFault {
   case joinerNotFilled
   /// Members that gossip reports as down are left out of the replica sets of ap partitions.
   case gossipDecidesOwnership
+  /// A scan of several partitions reports a partition that the node cannot serve as empty.
+  case refusedPartitionLooksEmpty
 }

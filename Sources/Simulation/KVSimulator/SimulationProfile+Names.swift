@@ -8,7 +8,7 @@ extension SimulationProfile {
     "ap-backup", "access", "transactions", "transactions-members", "cluster-restored",
     "cluster-snapshot", "cluster-backup", "cluster-recovered", "keyspace-restored", "history",
     "history-full", "redis", "redis-queue", "redis-clocks", "redis-members", "redis-full",
-    "replication",
+    "scans", "replication",
     "ap-replication", "replication-members", "ap-replication-members", SagaRulesRun.profile,
   ]
 
@@ -67,6 +67,7 @@ extension SimulationProfile {
     case "replaced": .replaced
     case "aborts": .aborts
     case "ap-aborts": .apAborts
+    case "scans": cp.scanning(as: name)
     case "replication": cp.changingReplication(as: name)
     case "ap-replication": ap.changingReplication(as: name)
     case "replication-members": aborts.mixingInReplication(as: name)
@@ -119,6 +120,12 @@ extension SimulationProfile {
     var profile = self
     (profile.name, profile.hasHistory) = (name, true)
     (profile.partitions, profile.workload.clients) = (2, 1)
+    return profile
+  }
+
+  private func scanning(as name: String) -> SimulationProfile {
+    var profile = self
+    (profile.name, profile.partitions, profile.workload.hasScans) = (name, 8, true)
     return profile
   }
 
@@ -188,6 +195,7 @@ extension SimulationProfile {
     case "saga-members": "saga transfers while nodes join, leave and are replaced"
     case "aborts": "replica moves are aborted or paused during membership changes"
     case "ap-aborts": "aborted and paused replica moves in an ap keyspace with siblings"
+    case "scans": "scans read several cp partitions of a node at once, under all faults"
     case "replication": "the replication factor goes from 1 to 3, 5 and 3, under all faults"
     case "ap-replication": "an ap keyspace; the replication factor goes from 1 to 3, 5 and 3"
     case "replication-members": "random factors during membership changes and aborted moves"

@@ -88,7 +88,11 @@ package final class RocksStore: StateStore, Sendable {
   }
 
   package func makeView() throws(StorageError) -> RocksView {
-    RocksView(database, ticket: try writer.drain())
+    RocksView(database, ticket: try writer.drain(), cachesScans: false)
+  }
+
+  package func makeViewForShortScans() throws(StorageError) -> RocksView {
+    RocksView(database, ticket: try writer.drain(), cachesScans: true)
   }
 
   package func makeLoader() -> RocksLoader {

@@ -14,10 +14,11 @@ package final class RocksView: StateView, @unchecked Sendable {
   private let uncached = ReadOptionsHandle()
   /// Taken before the snapshot, so the cache accepts only values that are still current.
   private let ticket: UInt64
+  /// Long scans would evict the cached blocks that point reads need.
+  private let cachesScans: Bool
 
-  init(_ database: Database, ticket: UInt64) {
-    self.database = database
-    self.ticket = ticket
+  init(_ database: Database, ticket: UInt64, cachesScans: Bool) {
+    (self.database, self.ticket, self.cachesScans) = (database, ticket, cachesScans)
     unsafe snapshot = rocksdb_create_snapshot(database.handle.raw)
     unsafe rocksdb_readoptions_set_snapshot(options.raw, snapshot)
     unsafe rocksdb_readoptions_set_snapshot(uncached.raw, snapshot)
@@ -58,8 +59,7 @@ package final class RocksView: StateView, @unchecked Sendable {
     guard from < to else { return }
     let options = ReadOptionsHandle()
     unsafe rocksdb_readoptions_set_snapshot(options.raw, snapshot)
-    // Keep long scans from evicting the cached blocks that point reads need.
-    unsafe rocksdb_readoptions_set_fill_cache(options.raw, 0)
+    unsafe rocksdb_readoptions_set_fill_cache(options.raw, cachesScans ? 1 : 0)
     try options.withBounds(from: from, to: to) { () throws(StorageError) in
       var gaps = ScanGaps(database, from: from, to: to, descending: descending)
       var live = LiveKeys(database, options, descending: descending)

@@ -22,4 +22,6 @@ package enum StateLimits {
   package static var scannedBytes: Int { 4 << 20 }
   /// Bytes of keys after which a lookup of hints stops, so that the keys fit in one log record.
   package static var hintPageBytes: Int { 256 << 10 }
+  /// A client's scan fills the store's block cache if it asks for at most this many records.
+  static var cachedScanRecords: (group: Int, view: Int) { (16, 320) }
 }

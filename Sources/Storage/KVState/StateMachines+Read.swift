@@ -8,6 +8,8 @@ package struct AppliedRead: Sendable {
   /// The records that the read has met and that can expire, each with its own deadline or that of
   /// its lease. A record with a saga's write intent cannot expire.
   package var deadlines: [(key: Bytes, deadline: UInt64)] = []
+  /// Whether the pages of other groups wait for this result, so that the read must not run again.
+  package var isShared = false
 
   /// Returns the keys for the `CommandBody.expire` entry that a linearizable read must wait for,
   /// before it reads again. `elapsedMilliseconds` must not exceed the time of that entry. Keys that
@@ -63,6 +65,21 @@ package struct PinnedRead<Store: StateStore> {
     } catch {
       throw error.storageError
     }
+  }
+
+  /// Finishes the scans of several groups. Once the pages have `Limits.pageBytes` together, the
+  /// remaining results are `nil`, so that one reply can hold them all.
+  package static func finish(_ scans: [Self?]) throws(StorageError) -> [AppliedRead?] {
+    var (results, bytes) = ([AppliedRead?](), 0)
+    for scan in scans {
+      var found = bytes < Limits.pageBytes ? try scan?.finish() : nil
+      found?.isShared = true
+      if case .page(let records, _)? = found?.result {
+        bytes = records.reduce(bytes) { $0 + $1.key.count + $1.record.value.count + 16 }
+      }
+      results.append(found)
+    }
+    return results
   }
 
   private func read() throws(StorageError) -> ReadResult {
@@ -207,16 +224,36 @@ extension StateMachines {
   package func beginRead(
     _ group: GroupID, _ command: ReadCommand
   ) throws(StorageError) -> PinnedRead<Store>? {
+    try beginReads([(group, command)])[0]
+  }
+
+  /// Like `beginRead`, but all reads share one view.
+  package func beginReads(
+    _ reads: [(group: GroupID, command: ReadCommand)]
+  ) throws(StorageError) -> [PinnedRead<Store>?] {
+    let isShort =
+      if case .scan(let scan)? = reads.first?.command {
+        scan.limit <= StateLimits.cachedScanRecords.group
+          && scan.limit * reads.count <= StateLimits.cachedScanRecords.view
+      } else { false }
     // Installing a snapshot or dropping a keyspace updates `published` first and then deletes data.
     // If `published` changed while the view was being created, the view may lack data, so retry.
-    while let state = published.withLock({ $0[group] }) {
-      let view = try store.makeView()
-      let after = published.withLock { $0[group] }
-      guard after?.generation == state.generation, after?.dropped.count == state.dropped.count
-      else { continue }
-      return PinnedRead(view, group, command, state, HistoryRead(store: store, counts: counts))
+    while true {
+      let states = published.withLock { all in reads.map { all[$0.group] } }
+      let view = try isShort ? store.makeViewForShortScans() : store.makeView()
+      let isIntact = published.withLock { all in
+        reads.indices.allSatisfy {
+          let after = all[reads[$0].group]
+          return after?.generation == states[$0]?.generation
+            && after?.dropped.count == states[$0]?.dropped.count
+        }
+      }
+      guard isIntact else { continue }
+      let history = HistoryRead(store: store, counts: counts)
+      return zip(reads, states).map { read, state in
+        state.map { PinnedRead(view, read.group, read.command, $0, history) }
+      }
     }
-    return nil
   }
 
   /// Performs a whole read and returns the result without the applied index. With the `memory` tier

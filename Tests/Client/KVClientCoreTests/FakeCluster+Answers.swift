@@ -50,6 +50,14 @@ extension FakeCluster {
       let group = request.group ?? firstKey(of: read).map { self.group(of: $0) } ?? .meta
       let isLocal = request.consistency == .stale || request.consistency == .session
       if !isLocal, let refusal = refusal(node, group, request) { return refusal }
+      if sharesScans, case .scan(let scan) = read, !scan.otherPartitions.isEmpty {
+        let others = scan.otherPartitions.map(GroupID.init(partition:))
+        return .pages(
+          ([group] + others.filter { refusal(node, $0, request) == nil }).compactMap {
+            guard case .page(let records, let more) = perform(read, $0) else { return nil }
+            return GroupPage(records, more: more, receipt(node, $0, .readIndex))
+          })
+      }
       return .read(perform(read, group), receipt(node, group, isLocal ? .stale : .readIndex))
     }
   }

@@ -73,6 +73,8 @@ final class FakeCluster {
   var index: UInt64 = 0
   /// Pages are cut to this many records, whatever was asked.
   var pageLimit = 1024
+  /// Otherwise the nodes ignore the other partitions of a scan, as release 0.3.0 does.
+  var sharesScans = false
 
   enum Scripted {
     case reply(Reply)

@@ -92,6 +92,7 @@ import Testing
               keyspace: KeyspaceID(1), from: "a", to: "b", descending: true, keysOnly: true,
               limit: 100))), group: GroupID(5))
     ),
+    ("scan-of-several-partitions", Request(.read(.scan(sharedScan)), group: GroupID(5))),
     (
       "scan-of-all",
       Request(
@@ -218,6 +219,28 @@ import Testing
     return step
   }
 
+  private static var sharedScan: ScanCommand {
+    var scan = ScanCommand(
+      keyspace: KeyspaceID(1), from: "a", to: nil, descending: false, keysOnly: false, limit: 6)
+    scan.otherPartitions = [PartitionID(7), PartitionID(300)]
+    return scan
+  }
+
+  @Test func thePartitionsOfAScanAreAscendingAndBounded() throws {
+    for (numbers, isValid) in [
+      ([7, 7], false), ([8, 7], false), (Array(0..<256), false),
+      (Array(0..<255), true),
+    ] {
+      var scan = Self.sharedScan
+      scan.otherPartitions = numbers.map { PartitionID(UInt16($0)) }
+      let bytes = Self.bytes { Request(.read(.scan(scan))).encode(into: &$0) }
+      #expect(((try? Request(decoding: bytes)) != nil) == isValid)
+    }
+    #expect(throws: WireError.self) {
+      try Reply(decoding: Self.bytes { Reply.pages([]).encode(into: &$0) })
+    }
+  }
+
   private static var usage: UsageReport {
     var (report, load) = (UsageReport(), UsageReport.Load(.default, PartitionID(3)))
     (load.key, load.keyHash, load.reads, load.writes) = ("key", 5, 6, 7)
@@ -271,6 +294,13 @@ import Testing
     ("no-record", .read(.record(nil), receipt)),
     ("records", .read(.records([record, nil]), receipt)),
     ("page", .read(.page([ScannedRecord(key: "key", record: record)], more: true), receipt)),
+    (
+      "pages",
+      .pages([
+        GroupPage([ScannedRecord(key: "key", record: record)], more: true, receipt),
+        GroupPage([], more: false, receipt),
+      ])
+    ),
     ("keyspace-dropped", .read(.keyspaceDropped, receipt)),
     ("too-large", .read(.tooLarge, receipt)),
     ("map", .map(view)), ("status", .status(report(.connected))),

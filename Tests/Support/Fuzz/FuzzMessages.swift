@@ -149,6 +149,7 @@ extension FuzzTarget {
     .read(.record(record), receipt), .read(.record(nil), receipt),
     .read(.records([record, nil]), receipt),
     .read(.page([ScannedRecord(key: "key", record: record)], more: true), receipt),
+    .pages([GroupPage([ScannedRecord(key: "key", record: record)], more: true, receipt)]),
     .map(view), .status(report), .watch([events]),
     .watch([
       WatchProgress(PartitionID(0), .ok, through: LogIndex(4), leader: NodeID(1), changes: changes),

@@ -157,6 +157,26 @@ struct Composites: Sendable {
     }
   }
 
+  /// See `ScanMerge.firstRequest`. Also returns `nil` at `ClientLimits.scanFanOut`.
+  mutating func firstRequest(of partitions: [Int], _ slot: Int32) -> ScanCommand? {
+    guard slots[Int(slot)].parts.count < ClientLimits.scanFanOut else { return nil }
+    return withCPScan(slot) { $0.firstRequest(of: partitions) }
+  }
+
+  mutating func requestAgain(_ partitions: [Int], for slot: Int32) {
+    if !partitions.isEmpty { withCPScan(slot) { $0.requestAgain(partitions) } }
+  }
+
+  private mutating func withCPScan<Value>(
+    _ slot: Int32, _ body: (inout ScanMerge<ScannedRecord>) -> Value
+  ) -> Value {
+    guard case .scan(var merge) = take(slot) else {
+      preconditionFailure("cannot share a request: the call in slot \(slot) is not a cp scan")
+    }
+    defer { slots[Int(slot)].progress = .scan(merge) }
+    return body(&merge)
+  }
+
   /// Merges a page from one partition. Returns `false` if its keys are out of order or out of
   /// bounds.
   mutating func receive(

@@ -49,7 +49,9 @@ extension Call {
       encode(.get(keyspace: keyspace, key: keys[0]), &request, into: &writer)
     case .gets(let keys, _):
       encode(.multiGet(keyspace: keyspace, keys: keys), &request, into: &writer)
-    case .page(let scan, let partition):
+    case .page(var scan, let partition):
+      // Another node may lead other partitions, and only a single page waits for an expiry.
+      if attempts.count > 1 { scan.otherPartitions = [] }
       request.group = GroupID(UInt32(partition + 1))
       encode(.scan(scan), &request, into: &writer)
     case .endSession(let client, let group):
@@ -58,9 +60,7 @@ extension Call {
       encode(.endSession, stamp, &request, into: &writer)
     case .repair(let partition, let after, let isDryRun):
       request.group = GroupID(partition: partition)
-      request.body = .repair(
-        RepairCommand(keyspace: keyspace, after: after, isDryRun: isDryRun))
-      request.encode(into: &writer)
+      send(.repair(RepairCommand(keyspace: keyspace, after: after, isDryRun: isDryRun)))
     case .verify(let group, let after):
       (request.body, request.group, request.after) = (.verify, group, after)
       request.encode(into: &writer)

@@ -167,6 +167,21 @@ struct RouteTable: Sendable {
     }
   }
 
+  /// Returns the partitions of each presumed leader, in ascending order and in lists of at most
+  /// `limit`.
+  func partitionsByLeader(limit: Int) -> [[Int]] {
+    var lists: [(peer: Int32, partitions: [Int])] = []
+    for partition in 0..<partitions {
+      let peer = groups[partition + 1].leaderHint
+      if let at = lists.lastIndex(where: { $0.peer == peer }), lists[at].partitions.count < limit {
+        lists[at].partitions.append(partition)
+      } else if peer >= 0 {
+        lists.append((peer, [partition]))
+      }
+    }
+    return lists.map(\.partitions)
+  }
+
   /// Records `peer` as the leader because it sent a response that only the leader can send.
   mutating func confirmLeader(_ peer: Int, of route: Route) {
     if case .group(let group) = route { groups[group].leaderHint = Int32(peer) }

@@ -129,6 +129,29 @@ struct ScanMerge<Element: ScanElement>: Sendable {
     return (firstPartition + partition, command)
   }
 
+  /// Returns the first request of several partitions together, or `nil` if the range is empty.
+  mutating func firstRequest(of partitions: [Int]) -> ScanCommand? {
+    guard !needingRequest.isEmpty else { return nil }
+    for partition in partitions { cursors[partition - firstPartition].isInFlight = true }
+    needingRequest.removeAll { [cursors] in cursors[$0].isInFlight }
+    // Hashing makes a partition's share of the page binomial. Three standard deviations above the
+    // mean leave few partitions that need a second request.
+    let mean = Double(query.limit) / Double(cursors.count)
+    var command = ScanCommand(
+      keyspace: keyspace, from: from, to: to, descending: query.descending,
+      keysOnly: query.keysOnly, limit: min(query.limit, Int(mean + 3 * mean.squareRoot() + 1.5)))
+    command.otherPartitions = partitions.dropFirst().map { PartitionID(UInt16($0)) }
+    return command
+  }
+
+  /// Makes `nextRequest` ask for partitions that a response has omitted.
+  mutating func requestAgain(_ partitions: [Int]) {
+    for partition in partitions {
+      cursors[partition - firstPartition].isInFlight = false
+      needingRequest.append(partition - firstPartition)
+    }
+  }
+
   /// Merges a partition's response. Returns `false` if the node sent an invalid page, such as keys
   /// that are out of order or out of bounds.
   mutating func receive(partition number: Int, _ page: [Element], more: Bool) -> Bool {

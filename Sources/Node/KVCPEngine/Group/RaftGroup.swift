@@ -138,7 +138,7 @@ struct RaftGroup: Sendable {
         keys.isEmpty
         ? duties.expiry.proposeBatch(through: &writes, to: &replica, in: &turn)
         : writes.proposeInternal(.expire(read.keyspace, keys: keys), to: &replica, now: turn.now)
-      guard let index else { fallthrough }
+      guard let index, !found.isShared else { fallthrough }
       reads.serve(repeated, at: index, on: replica, in: &turn, &outputs)
     case .refuse: read.fail(Refusals.notExpired(in: group), &turn.shared.readBudget, &outputs)
     }

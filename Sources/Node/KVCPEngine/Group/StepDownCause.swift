@@ -17,7 +17,7 @@ enum StepDownCause: String, Sendable {
   case balance = "transferred to the preferred leader"
 }
 
-/// Remembers what this node did to end a leadership, and otherwise infers the cause.
+/// Records the step-downs and transfers that this node starts, and infers any other cause.
 struct StepDownLog: Sendable {
   private var term = Term.zero
   private var transfer: (cause: StepDownCause, until: Instant)?

@@ -72,6 +72,7 @@ struct RequestTracker {
     // This follows the replies, which belong to the previous batch of their group.
     for at in outputs.applies.indices { clock.applyStarted(outputs.applies[at].group, at: now) }
     for at in outputs.reads.indices { inFlight.readReleased(outputs.reads[at].caller, at: now) }
+    for scans in outputs.sharedScans { inFlight.readReleased(scans[0].caller, at: now) }
     if !outputs.endedClients.isEmpty { endRequests(of: &outputs.endedClients, now: now) }
   }
 

@@ -40,7 +40,12 @@ enum RequestLoad {
       load.add(key, in: keyspace, partition, isWrite: isWrite)
     }
     switch body {
-    case .read(let read): visit(read, add)
+    case .read(let read):
+      visit(read, add)
+      guard case .scan(let scan) = read else { return }
+      for other in scan.otherPartitions where load.selects(now: arrival.time) {
+        load.add(Bytes(), in: keyspace, other, isWrite: false)
+      }
     case .mutate(let command, _):
       switch command.body {
       case .mutate(_, let key, _): add(key, isWrite: true)

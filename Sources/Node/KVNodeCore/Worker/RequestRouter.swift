@@ -269,9 +269,12 @@ struct RequestRouter: Sendable {
       guard keys.allSatisfy({ self.group(of: $0, in: keyspace) == group }) else {
         return .refused(Refusals.malformed("all keys of a request must be in the same partition"))
       }
-    case .scan:
+    case .scan(let scan):
       guard let named = request.group, named != .meta else {
         return .refused(Refusals.malformed("a scan must specify its group"))
+      }
+      if let last = scan.otherPartitions.last, last.rawValue >= partitions {
+        return .refused(Refusals.malformed("there is no partition \(last.rawValue)"))
       }
       group = named
     case .transaction(let transaction):

@@ -27,6 +27,7 @@ struct WorkerCore: Sendable {
   private var moves = MoveCoordinator()
   private(set) var verifier: Verifier
   private var backups = BackupRequests()
+  var sharedScans = SharedScans()
   var load: LoadSampler
   private var diskNotifier = DiskNotifier()
   private(set) var turn: CPTurn
@@ -140,11 +141,24 @@ struct WorkerCore: Sendable {
         outputs.fail(caller, RequestRouter.historyNotOpen)
       } else if sagas.waiters.hold(cpRequest, of: group, caller: caller, now: now.instant, cp) {
         return nil
+      } else if arrival.operation == .scan, case .read(.scan(let scan), let limits) = cpRequest {
+        start(scan, limits, of: group, from: caller, &outputs)
       } else if !cp.request(cpRequest, of: group, from: caller, in: &turn, &outputs) {
         outputs.fail(caller, router.notReplica(of: group))
       }
     }
     return nil
+  }
+
+  @inline(never) private mutating func start(
+    _ scan: ScanCommand, _ limits: ReadConstraints, of group: GroupID, from caller: Caller,
+    _ outputs: inout NodeOutputs
+  ) {
+    let hasReplica =
+      scan.otherPartitions.isEmpty
+      ? cp.request(.read(.scan(scan), limits), of: group, from: caller, in: &turn, &outputs)
+      : sharedScans.start((scan, limits), of: group, from: caller, &cp, in: &turn, &outputs)
+    if !hasReplica { outputs.fail(caller, router.notReplica(of: group)) }
   }
 
   private mutating func noteNativeWatchers(in request: inout CPRequest, now: Instant) {
@@ -169,6 +183,7 @@ struct WorkerCore: Sendable {
 
   mutating func clientDisconnected(_ client: ConnectionID) {
     cp.clientDisconnected(client, in: &turn)
+    sharedScans.clientDisconnected(client)
     sagas.waiters.clientDisconnected(client)
     watchRouter.watches.clientDisconnected(client)
   }

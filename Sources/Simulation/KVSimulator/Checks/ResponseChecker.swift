@@ -56,7 +56,11 @@ struct ResponseChecker {
       let found = page.records.first { $0.key == Bytes(operation.key) }?.found
       Self.checkRepaired(found, pending, world)
       Self.record(found, pending, in: &operation, world)
-    case .records, .page, .sessionsEnded, .map, .status, .health, .upgrade, .compaction, .repair,
+    case .page(let page):
+      let record = page.records.first { $0.key == Bytes(operation.key) }?.record
+      operation.value = Workload.historyValue(record?.value.text, of: operation.key)
+      operation.outcome = .ok
+    case .records, .sessionsEnded, .map, .status, .health, .upgrade, .compaction, .repair,
       .verify, .backup, .access, .watch, .usage:
       return world.violate(
         .readContent, "unexpected response to \(operation.kind.rawValue): \(outcome)")

@@ -24,7 +24,7 @@ struct PlannedOperation: Sendable {
     case createKeyspace
   }
 
-  /// The request with which an ap key is read.
+  /// The request with which a key is read.
   enum ReadMethod: Sendable {
     case get, multiGet
     /// Scans all keys that differ from the key only in their last character.
@@ -104,6 +104,8 @@ package struct Workload: Sendable {
   package var sagasOfTwenty: UInt64 = 0
   /// Whether further clients use transactions, expiry, watches and locks (`TransactionRunner`).
   package var hasTransactions = false
+  /// Whether half of the linearizable reads of cp registers are scans.
+  var hasScans = false
   /// The timeout of most saga steps.
   var longStepMilliseconds: UInt32 = 5_000
   /// Sagas to run in order instead of the random workload. Each is retried until it has started.
@@ -234,7 +236,10 @@ package struct Workload: Sendable {
     let key = "r\(epoch)-\(number)"
     let kind: PlannedOperation.Kind
     switch random.below(20) {
-    case 0..<8: kind = .read(level(&random))
+    case 0..<8:
+      let level = level(&random)
+      let scans = hasScans && level == .linearizable && random.chance(1, in: 2)
+      return PlannedOperation(kind: .read(level), key: key, readMethod: scans ? .scan : .get)
     case 8..<14: kind = .write(unique())
     case 14..<18: kind = .cas(expected: lastSeen[key] ?? nil, new: unique())
     default: kind = .delete

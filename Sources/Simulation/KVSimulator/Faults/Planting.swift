@@ -83,6 +83,7 @@ package enum Planting {
       ],
       "lease", [.realTime]
     ),
+    (["refusedPartitionLooksEmpty"], "scans", [.linearizability]),
     (["sessionReadTooEarly"], "cp", [.sessionOrder]),
     (["sessionsIgnored"], "sessions", [.exactlyOnce, .commandIdentity]),
     (["evictedWithoutFloor"], "sessions", [.exactlyOnce]),

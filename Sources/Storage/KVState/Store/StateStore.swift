@@ -69,6 +69,8 @@ package protocol StateStore: AnyObject {
   func mayContain(from: Bytes, to: Bytes, tier: ReadTier) throws(StorageError) -> Bool
   /// Returns a point-in-time view of the store. Later writes do not affect the view.
   func makeView() throws(StorageError) -> View
+  /// Like `makeView`, but the blocks that the view's scans read stay in the store's cache.
+  func makeViewForShortScans() throws(StorageError) -> View
   /// Creates a loader without doing any file I/O.
   func makeLoader() -> Loader
   /// Blocks until all earlier writes are durable.
@@ -85,6 +87,8 @@ extension StateStore {
   /// The defaults suit a store whose loader does not block writes.
   package func beginWrites() -> Bool { true }
   package func endWrites() {}
+
+  package func makeViewForShortScans() throws(StorageError) -> View { try makeView() }
 }
 
 /// A read-only, point-in-time view of a `StateStore`.
