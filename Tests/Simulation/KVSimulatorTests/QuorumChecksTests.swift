@@ -157,7 +157,7 @@ import Testing
 
   private func write(_ entry: APEntry, by nodes: [Int], _ checks: inout APChecks) {
     for node in nodes {
-      checks.written([entry], by: node)
+      checks.written([entry], by: node, trueMilliseconds: 0)
       checks.applied([entry], Self.partition, by: node)
     }
   }
@@ -275,10 +275,10 @@ import Testing
     guard case .update(let record, _, _) = update(20) else { return }
     checks.checkEnd([record], holds: { _ in true }, "n1")
     #expect(!checks.hasFound)
-    checks.written([update(30)], by: 1)
+    checks.written([update(30)], by: 1, trueMilliseconds: 0)
     checks.checkEnd([record], holds: { _ in true }, "n1")
     #expect(checks.removeFindings().map(\.0) == [.acknowledgedWrite])
-    checks.written([update(20)], by: 1)
+    checks.written([update(20)], by: 1, trueMilliseconds: 0)
     checks.checkEnd([record], holds: { _ in true }, "n1")
     #expect(!checks.hasFound)
   }
