@@ -97,7 +97,7 @@ enum SelfTestCatalogue {
     "readWithoutMajority": "a leader serves reads without confirming leadership with a majority",
     "readBeforeOwnTermCommit": "a new leader serves reads before committing an entry of its term",
     "readFromFollower": "a follower serves linearizable reads",
-    "refusedPartitionLooksEmpty": "a scan reports a partition that its node cannot serve as empty",
+    "refusedPartitionEmpty": "a scan reports a partition that its node cannot serve as empty",
     "sessionReadTooEarly": "a session read is served by a replica that lags behind the session",
     "ageFromArrival": "a follower ignores network delay when it computes how stale its data is",
     "echoBeforeConfirmation":

@@ -15,5 +15,5 @@ package enum NodeCoreFault: String, PlantedFault {
   /// Members that gossip reports as down are left out of the replica sets of ap partitions.
   case gossipDecidesOwnership
   /// A scan of several partitions reports a partition that the node cannot serve as empty.
-  case refusedPartitionLooksEmpty
+  case refusedPartitionEmpty
 }

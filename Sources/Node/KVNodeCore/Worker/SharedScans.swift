@@ -58,7 +58,7 @@ struct SharedScans: Sendable {
         continue
       }
       outputs.replies.removeLast()
-      if NodeCoreFault.refusedPartitionLooksEmpty.isPlanted {
+      if NodeCoreFault.refusedPartitionEmpty.isPlanted {
         let receipt = Receipt(
           served: .stale, node: turn.status.node, group: other, term: .zero, index: .zero,
           replicas: 1)

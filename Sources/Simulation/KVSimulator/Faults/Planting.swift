@@ -83,7 +83,7 @@ package enum Planting {
       ],
       "lease", [.realTime]
     ),
-    (["refusedPartitionLooksEmpty"], "scans", [.linearizability]),
+    (["refusedPartitionEmpty"], "scans", [.linearizability]),
     (["sessionReadTooEarly"], "cp", [.sessionOrder]),
     (["sessionsIgnored"], "sessions", [.exactlyOnce, .commandIdentity]),
     (["evictedWithoutFloor"], "sessions", [.exactlyOnce]),
