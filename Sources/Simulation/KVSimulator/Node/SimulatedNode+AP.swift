@@ -146,8 +146,9 @@ extension SimulatedNode {
     let oldFence = world.observer.ap.oldFences[Int(status.partition.rawValue)] ?? .zero
     if point.wallTime == point.stable, point.stable <= oldFence { return }
     // Nodes without older data trust a clock that was wrong from their start. That shortens no
-    // time to live if every write of the partition had a clock that was at least as far ahead.
-    if purged - limit <= world.observer.ap.smallestLead[status.partition] ?? .max { return }
+    // time to live if every write that the point covers had a clock that was at least as far ahead.
+    let writes = world.observer.ap.leads[status.partition] ?? []
+    if writes.allSatisfy({ $0.time > point.stable || $0.lead >= purged - limit }) { return }
     world.violate(
       .acknowledgedWrite,
       "\(id) purges values of \(status.partition) \(purged - time) ms before they expire")

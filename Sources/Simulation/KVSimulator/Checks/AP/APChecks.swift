@@ -50,9 +50,8 @@ struct APChecks {
   private var purges: [PurgePoints]
   /// For each partition, the highest write fence that a replica had at the first cluster version.
   private(set) var oldFences: [Int: HybridTime] = [:]
-  /// For each partition, the least by which the clock of a write was ahead of the true time, in
-  /// milliseconds.
-  private(set) var smallestLead: [PartitionID: UInt64] = [:]
+  /// Each write's timestamp, and the milliseconds by which its clock was ahead, by partition.
+  private(set) var leads: [PartitionID: [(time: HybridTime, lead: UInt64)]] = [:]
   var siblings = SiblingChecks()
   /// For each key that is always accessed at `quorum` or `all`, the highest acknowledged version.
   private var highest: [KeyName: Version] = [:]
@@ -108,8 +107,7 @@ struct APChecks {
       let expiry = keyed.record.live.first { $0.version == version }?.expiry ?? .zero
       let clock = (expiry == .zero ? version.time : min(version.time, expiry)).milliseconds
       let partition = Ring.partition(of: keyed.name.key, partitions: partitions)
-      smallestLead[partition] = min(
-        smallestLead[partition] ?? .max, clock - min(clock, trueMilliseconds))
+      leads[partition, default: []].append((version.time, clock - min(clock, trueMilliseconds)))
       var update = ObservedUpdate(version: version, record: keyed.record)
       if let at = early.firstIndex(where: { $0.key == keyed.name && $0.version == version }) {
         early.remove(at: at)
