@@ -120,6 +120,9 @@ package struct ScannedRecord: Hashable, Sendable {
     self.key = key
     self.record = record
   }
+
+  /// What the record counts towards `Limits.pageBytes`, with 16 bytes for its lengths and version.
+  package var pageBytes: Int { key.count + record.value.count + 16 }
 }
 
 package enum ReadResult: Hashable, Sendable {

@@ -12,7 +12,7 @@ package struct GroupPage: Sendable {
     (self.records, self.more, self.receipt) = (records, more, receipt)
   }
 
-  var approximateSize: Int { records.reduce(64) { $0 + 16 + $1.key.count + $1.record.value.count } }
+  var approximateSize: Int { records.reduce(64) { $0 + $1.pageBytes } }
 
   func encode(into writer: inout ByteWriter) {
     receipt.encode(into: &writer)

@@ -75,7 +75,7 @@ package struct PinnedRead<Store: StateStore> {
       var found = bytes < Limits.pageBytes ? try scan?.finish() : nil
       found?.isShared = true
       if case .page(let records, _)? = found?.result {
-        bytes = records.reduce(bytes) { $0 + $1.key.count + $1.record.value.count + 16 }
+        bytes = records.reduce(bytes) { $0 + $1.pageBytes }
       }
       results.append(found)
     }
@@ -166,14 +166,22 @@ private struct RecordPage {
   mutating func add(_ key: Bytes, _ found: Record?) -> Bool {
     guard var record = found else { return true }
     if keysOnly { record.value = Bytes() }
-    // The 16 bytes account for the record's lengths and version.
-    bytes += key.count + record.value.count + 16
+    let scanned = ScannedRecord(key: key, record: record)
+    bytes += scanned.pageBytes
     guard records.count < limit, records.isEmpty || bytes <= Limits.pageBytes else {
       hasMore = true
       return false
     }
-    records.append(ScannedRecord(key: key, record: record))
+    records.append(scanned)
     return true
+  }
+}
+
+extension PublishedGroup {
+  /// Installing a snapshot or dropping a keyspace publishes the change first and then deletes data.
+  /// A view that was created between this state and a `later` one with such a change may lack data.
+  fileprivate func isIntact(in later: PublishedGroup?) -> Bool {
+    later?.generation == generation && later?.dropped.count == dropped.count
   }
 }
 
@@ -224,29 +232,24 @@ extension StateMachines {
   package func beginRead(
     _ group: GroupID, _ command: ReadCommand
   ) throws(StorageError) -> PinnedRead<Store>? {
-    try beginReads([(group, command)])[0]
+    while let state = published.withLock({ $0[group] }) {
+      let view = try makeView(for: command, groups: 1)
+      guard state.isIntact(in: published.withLock { $0[group] }) else { continue }
+      return PinnedRead(view, group, command, state, HistoryRead(store: store, counts: counts))
+    }
+    return nil
   }
 
   /// Like `beginRead`, but all reads share one view.
   package func beginReads(
     _ reads: [(group: GroupID, command: ReadCommand)]
   ) throws(StorageError) -> [PinnedRead<Store>?] {
-    let isShort =
-      if case .scan(let scan)? = reads.first?.command {
-        scan.limit <= StateLimits.cachedScanRecords.group
-          && scan.limit * reads.count <= StateLimits.cachedScanRecords.view
-      } else { false }
-    // Installing a snapshot or dropping a keyspace updates `published` first and then deletes data.
-    // If `published` changed while the view was being created, the view may lack data, so retry.
+    guard let command = reads.first?.command else { return [] }
     while true {
       let states = published.withLock { all in reads.map { all[$0.group] } }
-      let view = try isShort ? store.makeViewForShortScans() : store.makeView()
+      let view = try makeView(for: command, groups: reads.count)
       let isIntact = published.withLock { all in
-        reads.indices.allSatisfy {
-          let after = all[reads[$0].group]
-          return after?.generation == states[$0]?.generation
-            && after?.dropped.count == states[$0]?.dropped.count
-        }
+        reads.indices.allSatisfy { states[$0]?.isIntact(in: all[reads[$0].group]) ?? true }
       }
       guard isIntact else { continue }
       let history = HistoryRead(store: store, counts: counts)
@@ -254,6 +257,13 @@ extension StateMachines {
         state.map { PinnedRead(view, read.group, read.command, $0, history) }
       }
     }
+  }
+
+  private func makeView(for command: ReadCommand, groups: Int) throws(StorageError) -> Store.View {
+    guard case .scan(let scan) = command, scan.limit <= StateLimits.cachedScanRecords.group,
+      scan.limit * groups <= StateLimits.cachedScanRecords.view
+    else { return try store.makeView() }
+    return try store.makeViewForShortScans()
   }
 
   /// Performs a whole read and returns the result without the applied index. With the `memory` tier
