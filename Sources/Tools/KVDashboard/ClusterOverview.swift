@@ -210,15 +210,9 @@ package actor ClusterOverview {
   }
 
   private static func alarms(_ view: ClusterView, _ client: Client) async -> [NodeAlarm] {
-    await withTaskGroup(of: Outcome.self) { group in
-      for member in view.map.members {
-        group.addTask { await client.perform(.health(member.node), reportOptions) }
-      }
-      var alarms: [NodeAlarm] = []
-      for await case .health(let report) in group {
-        alarms += report.alarms.map { NodeAlarm(node: report.node, alarm: $0) }
-      }
-      return alarms.sorted { $0.node < $1.node }
+    let health = await ClusterStatus.health(of: view.map.members.map(\.node), client, reportOptions)
+    return health.sorted { $0.key < $1.key }.flatMap { node, report in
+      report.alarms.map { NodeAlarm(node: node, alarm: $0) }
     }
   }
 }

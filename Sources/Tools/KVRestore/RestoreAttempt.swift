@@ -11,7 +11,7 @@ struct RestoreAttempt: Sendable {
   let map: ClusterMap
   let id: Epoch
 
-  var partitions: [PartitionID] { (0..<map.partitions).map { PartitionID(UInt16($0)) } }
+  var partitions: [PartitionID] { map.partitionIDs }
 
   @discardableResult
   func send(_ step: RestoreEntry.Step, to partition: PartitionID) async throws -> CommandResult {

@@ -48,7 +48,7 @@ struct VerifiedBackup: Sendable {
     }
   }
 
-  var partitions: [PartitionID] { manifest.partitions.indices.map { PartitionID(UInt16($0)) } }
+  var partitions: [PartitionID] { manifest.map.partitionIDs }
 
   /// Throws if a conversion of the keyspaces would omit unfinished work, unless that is allowed.
   func checkConversion(

@@ -106,6 +106,7 @@ package struct ClusterMap: Hashable, Sendable {
 
   package var isBootstrapped: Bool { epoch > Epoch(0) }
   package var partitions: Int { max(0, replicaSets.count - 1) }
+  package var partitionIDs: [PartitionID] { (0..<partitions).map { PartitionID(UInt16($0)) } }
 
   package func keyspace(named name: String) -> KeyspaceDescriptor? {
     keyspaces.first { $0.name == name }

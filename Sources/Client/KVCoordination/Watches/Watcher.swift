@@ -214,7 +214,7 @@ package struct Watcher: CoordinationMachine {
     let descriptor = try plan.keyspace(in: map)
     let partitions =
       descriptor.partition(of: plan.range, partitions: map.partitions).map { [$0] }
-      ?? (0..<map.partitions).map { PartitionID(UInt16($0)) }
+      ?? map.partitionIDs
     let scope = WatchCursor.scope(
       cluster: map.clusterID, keyspace: descriptor.id, range: plan.range)
     queue = WatchQueue(try plan.cursor(scope: scope, partitions: partitions.count))

@@ -1,4 +1,4 @@
-internal import KVBase
+package import KVBase
 package import KVClient
 package import KVClientCore
 internal import KVCommand
@@ -14,6 +14,18 @@ extension ClusterStatus {
       return rows
     }
     throw KVError(.rejected, .permissionDenied, denied.problem)
+  }
+
+  /// Requests the health of `nodes` concurrently. Nodes that fail are omitted.
+  package static func health(
+    of nodes: [NodeID], _ client: Client, _ options: CallOptions
+  ) async -> [NodeID: HealthReport] {
+    await withTaskGroup(of: Outcome.self) { tasks in
+      for node in nodes { tasks.addTask { await client.perform(.health(node), options) } }
+      var reports: [NodeID: HealthReport] = [:]
+      for await case .health(let report) in tasks { reports[report.node] = report }
+      return reports
+    }
   }
 
   /// Requests the status report of every member concurrently. The rows are sorted by node ID.

@@ -37,7 +37,7 @@ struct BackupCopier {
       var rest = try await copier.readHeld(.meta, on: node, from: nil).rest
       return try ClusterMap(from: &rest)
     }
-    let partitions = (0..<map.partitions).map { PartitionID(UInt16($0)) }
+    let partitions = map.partitionIDs
     for partition in partitions {
       _ = try cut.apSources(of: partition, in: map, allowsGap: allowsGap)
     }

@@ -76,7 +76,13 @@ struct Administration {
   /// stalled, polls for up to `longestStall` so that it is not mistaken for a dead node.
   func confirmedStatus() async throws -> ClusterStatus {
     let began = ContinuousClock.now
-    var latest = try await status()
+    return try await confirm(status(), requestedAt: began)
+  }
+
+  func confirm(_ first: ClusterStatus, requestedAt began: ContinuousClock.Instant) async throws
+    -> ClusterStatus
+  {
+    var latest = first
     let hasHung = ContinuousClock.now - began > min(Self.hangTime, context.timeout / 2)
     guard !latest.unresponsive.isEmpty, hasHung else { return latest }
     _ = try await wait(Self.longestStall) {
@@ -88,15 +94,8 @@ struct Administration {
 
   /// Requests the health of the responding nodes concurrently. Nodes that fail are omitted.
   func health(of rows: [ClusterStatus.Row]) async throws -> [NodeID: HealthReport] {
-    let (client, options) = (context.client, try ClusterCommands.statusOptions(context))
-    return await withTaskGroup(of: Outcome.self) { tasks in
-      for node in rows.compactMap(\.report?.node) {
-        tasks.addTask { await client.perform(.health(node), options) }
-      }
-      var reports: [NodeID: HealthReport] = [:]
-      for await case .health(let report) in tasks { reports[report.node] = report }
-      return reports
-    }
+    let options = try ClusterCommands.statusOptions(context)
+    return await ClusterStatus.health(of: rows.compactMap(\.report?.node), context.client, options)
   }
 
   /// Polls the cluster status until `isDone` returns `true`. Returns `false` if `time` elapses

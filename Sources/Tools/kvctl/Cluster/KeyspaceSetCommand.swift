@@ -37,12 +37,14 @@ enum KeyspaceSetCommand {
       throw UsageError("nothing to change: pass --level one, quorum or all")
     }
     let (cluster, wait) = (Administration(context), try context.settings.duration("wait") ?? .zero)
-    let status = try await (level == .one ? cluster.status() : cluster.confirmedStatus())
+    let began = ContinuousClock.now
+    let status = try await cluster.status()
     let old = status.view.map.keyspace(named: name)
     let leavesOne = old?.mode == .ap && old?.apSettings.level == .one && level != .one
     // An earlier attempt may have changed the level and then failed to finish its wait.
     let mayBeRetry = old?.apSettings.level == level && level != .one
-    if leavesOne, case let down = status.unresponsive, !down.isEmpty {
+    let down = leavesOne ? try await cluster.confirm(status, requestedAt: began).unresponsive : []
+    if !down.isEmpty {
       try MemberChanges.refuse(
         "writes at level one may exist only on nodes that are not responding (\(down.listed))",
         context)

@@ -47,7 +47,7 @@ enum ReplicationCommands {
       status.view.map.movePolicy.isPaused ? "Moves are paused; run 'kvctl moves resume'." : "")
   }
 
-  /// A move cannot finish without the replica on such a disk, and that could be the only one left.
+  /// A move cannot finish without a replica whose disk is full or stalled.
   private static func checkDisks(_ status: ClusterStatus, factor: UInt8, _ context: Context)
     async throws
   {
