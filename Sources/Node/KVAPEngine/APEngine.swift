@@ -282,8 +282,10 @@ package struct APEngine: Sendable {
   /// The status of each partition's replica, or `nil` if this node has none that serves reads.
   package var backupStatuses: [APBackupStatus?] { replicas.map { $0.flatMap(APBackupStatus.init) } }
 
-  package var waitingWriteSizes: [Int] {
-    replicas.indices.flatMap { replicas[$0]?.writes.waitingSizes ?? [] }
+  package mutating func measure(into held: inout HeldItems) {
+    for at in replicas.indices where replicas[at]?.writes.isAnyWaiting == true {
+      held.waitingWrites += replicas[at]?.writes.waitingSizes ?? []
+    }
   }
 
   /// Describes resource counters that are not zero. See `APSharedState.leakedResources`.

@@ -408,7 +408,7 @@ package struct CPEngine: Sendable {
     return count
   }
 
-  package func measure(in turn: borrowing CPTurn, into held: inout HeldItems) {
+  package mutating func measure(in turn: borrowing CPTurn, into held: inout HeldItems) {
     for slot in table.live { table[slot].measure(into: &held) }
     held.reads += turn.shared.reads.all.map { ($0.caller.connection, $0.bytes) }
   }

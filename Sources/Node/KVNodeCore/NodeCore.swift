@@ -209,7 +209,7 @@ package struct NodeCore: Sendable {
     case .load:
       subject = .load(worker.load, at: now, certificateExpiry: host.gauges.certificateExpiry)
     case .sizes:
-      let all = (0..<host.map.partitions).map { PartitionID(UInt16($0)) }
+      let all = host.map.partitionIDs
       subject = .sizes(host.map.keyspaces, all.filter { worker.cp.leads(GroupID(partition: $0)) })
     }
     return UsageRequest(subject, for: caller, gate.usageRights(of: caller.connection))
@@ -430,12 +430,7 @@ package struct NodeCore: Sendable {
   package var heldAPResources: String? { worker.ap.leakedResources }
 
   /// The items that count against the node's memory bounds. For simulations.
-  package var heldItems: HeldItems {
-    var held = HeldItems()
-    worker.cp.measure(in: worker.turn, into: &held)
-    held.waitingWrites = worker.ap.waitingWriteSizes
-    return held
-  }
+  package mutating func heldItems() -> HeldItems { worker.heldItems() }
 
   /// Traps if any component's invariants are violated. Too expensive to run in every event loop
   /// iteration of a real node.

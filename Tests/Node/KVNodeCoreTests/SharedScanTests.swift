@@ -40,7 +40,7 @@ import Testing
   }
 
   private func expectNothingHeld(_ node: TestNode) {
-    #expect(node.core.heldItems.reads.isEmpty && !node.driver.hasReads)
+    #expect(node.heldItems.reads.isEmpty && !node.driver.hasReads)
   }
 
   @Test func aNodeServesOnlyThePartitionsThatItLeads() throws {
@@ -87,16 +87,22 @@ import Testing
     let cluster = try cluster(nodes: 3)
     let leader = try #require(cluster.leader(of: groups[0]))
     cluster.loses = { from, _, _ in from == leader }
-    let replies = cluster.nodes[leader].replies.count
-    for request in [request(), request(.stale, others: 0..<0)] {
+    let node = cluster.nodes[leader]
+    let replies = node.replies.count
+    // The first scan is still reading when the second one starts to wait for heartbeats.
+    for request in [request(.stale, others: 0..<0), request()] {
       var writer = ByteWriter()
       request.encode(into: &writer)
-      try cluster.send(leader, stream: 900, writer.take())
+      let frame = Frame(type: .request, stream: 900, payload: writer.take())
+      node.step(.frame(ConnectionID(1), frame), cluster.now)
+      node.driver.endTurn()
     }
+    #expect(node.replies.count == replies)
+    try node.endTurn(cluster.now)
+    #expect(node.replies[replies...].map { served($0.reply) } == [[groups[0]]])
     cluster.loses = { _, _, _ in false }
     try cluster.run(milliseconds: 200)
-    #expect(cluster.nodes[leader].replies.count > replies)
-    expectNothingHeld(cluster.nodes[leader])
+    expectNothingHeld(node)
   }
 
   @Test func largePagesLeaveTheOtherPartitionsOut() throws {
@@ -117,7 +123,7 @@ import Testing
     // The clock advances without a tick, so the leader has not proposed the expiry yet.
     cluster.milliseconds += 200
     let found = try #require(try served(cluster.ask(0, request(), timeout: 100)))
-    #expect(found.filter { $0 != groups[3] } == groups.filter { $0 != groups[3] })
+    #expect(found == groups.filter { $0 != groups[3] })
     #expect(try served(cluster.ask(0, request(), timeout: 100)) == groups)
   }
 }

@@ -9,11 +9,17 @@ extension RaftCore {
   /// total size of the applied entries in its cache. For simulations.
   package var heldEntries: (proposed: [Int], cached: Int) {
     let (applied, tail) = (appliedIndex, persistent.log.tail)
-    let own = tail.filter { $0.index > applied && $0.term == term && $0.kind == .command }
-    return (
-      role == .leader ? own.map(\.encodedSize) : [],
-      tail.prefix { $0.index <= applied }.reduce(0) { $0 + $1.encodedSize }
-    )
+    let ownTerm = role == .leader ? term : nil
+    var (proposed, cached) = ([Int](), 0)
+    // A simulation asks after every event loop iteration, so no entry is copied.
+    for at in tail.indices {
+      if tail[at].index <= applied {
+        cached += tail[at].encodedSize
+      } else if tail[at].term == ownTerm, tail[at].kind == .command {
+        proposed.append(tail[at].encodedSize)
+      }
+    }
+    return (proposed, cached)
   }
 
   /// Whether `nextToApply` has more entries to return.

@@ -76,7 +76,7 @@ struct RaftGroup: Sendable {
     isLeader ? nil : Refusals.notLeader(replica.raft, now: now, status)
   }
 
-  func measure(into held: inout HeldItems) {
+  mutating func measure(into held: inout HeldItems) {
     held.groups.append((group, replica.raft.heldEntries))
     held.reads += reads.all.map { ($0.caller.connection, ReadBudget.cost(of: $0.command)) }
   }

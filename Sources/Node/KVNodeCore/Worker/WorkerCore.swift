@@ -454,6 +454,13 @@ struct WorkerCore: Sendable {
 
   mutating func metaStatus(now: Instant) -> MetaStatus { cp.metaStatus(now: now) }
 
+  mutating func heldItems() -> HeldItems {
+    var held = HeldItems()
+    cp.measure(in: turn, into: &held)
+    ap.measure(into: &held)
+    return held
+  }
+
   mutating func checkInvariants() {
     cp.checkInvariants()
     ap.checkInvariants()

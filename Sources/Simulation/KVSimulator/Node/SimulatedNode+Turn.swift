@@ -126,7 +126,7 @@ extension SimulatedNode {
     AccessMonitor(self)?.observeTable()
     startLogWork()
     io.memory.turnEnded()
-    if world.limits.checksMemory, let held = process.withCore({ $0.heldItems }) {
+    if world.limits.checksMemory, let held = process.withCore({ $0.heldItems() }) {
       io.memory.check(held)
     }
     guard process.countTurn() % Self.turnsPerInvariantCheck == 0 else { return }

@@ -121,6 +121,7 @@ final class TestNode {
   }
 
   var core: NodeCore { driver.runner.core }
+  var heldItems: HeldItems { driver.runner.core.heldItems() }
   var heldReadBytes: Int { driver.runner.core.heldReadBytes }
 
   /// Passes an input to the core without ending the turn.

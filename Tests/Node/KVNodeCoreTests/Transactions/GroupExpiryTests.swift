@@ -104,7 +104,7 @@ import Testing
       #expect(try askWhileOverdue(Request(.read(read), group: group))?.recordCount == 0)
     }
     #expect(try cluster.nodes[leader].commands(of: group).count(where: isExpiryOfKey) == 4)
-    #expect(cluster.nodes[leader].core.heldItems.reads.isEmpty)
+    #expect(cluster.nodes[leader].heldItems.reads.isEmpty)
   }
 
   @Test func readTransactionsSeeNoOverdueRecordOrLease() throws {
