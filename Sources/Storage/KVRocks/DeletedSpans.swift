@@ -61,7 +61,7 @@ struct DeletedSpans: Sendable {
     return Bytes(end + [last + 1])
   }
 
-  private static func area(of key: Bytes) -> Bytes { key[0..<min(key.count, areaBytes)] }
+  static func area(of key: Bytes) -> Bytes { key[0..<min(key.count, areaBytes)] }
 
   mutating func noteRow(_ key: Bytes, sequence: UInt64) {
     guard let at = spans.index(forKey: Self.area(of: key)), spans.values[at].priorityKey != nil,

@@ -1,5 +1,6 @@
 internal import CRocksDB
 package import KVBase
+internal import Synchronization
 
 /// Compacts the key ranges in which deleted rows waste space or slow down scans. RocksDB itself
 /// compacts only as new data arrives, and takes no account of the size of deleted rows.
@@ -17,9 +18,12 @@ package struct RocksCompactor: Sendable {
     package var replicas: Bool
     /// Whether to compress a store whose data is mostly in level 0, which is not compressed.
     package var compresses: Bool
+    /// Whether to merge the memtables and level 0 if they slow down frequent scans.
+    package var merges: Bool
 
-    package init(rows: Bool, replicas: Bool, compresses: Bool) {
+    package init(rows: Bool, replicas: Bool, compresses: Bool, merges: Bool = false) {
       (self.rows, self.replicas, self.compresses) = (rows, replicas, compresses)
+      self.merges = merges
     }
   }
 
@@ -35,10 +39,14 @@ package struct RocksCompactor: Sendable {
   /// A drop reaches the partitions one by one, so the first attempts may still find much live data.
   private static let resetsPerDeletion = 3
   private static let lastKey = Bytes([0xFF])
+  /// A seek in one memtable or file takes about as long as the compaction of this many bytes.
+  private static let bytesPerSeek = 1024
 
   private let store: RocksStore
   private var database: Database { store.database }
   private var seenErrors: UInt64 = 0
+  /// The cost of recent seeks in full memtables and level 0, in compacted bytes.
+  private var seekCost = 0
   /// The sequence number at the first call of `RocksLoader.resetSpaceEstimate` for the latest
   /// deletion, and the number of calls since then.
   private var resets: (sequence: UInt64, count: Int)?
@@ -76,13 +84,32 @@ package struct RocksCompactor: Sendable {
     // The reset comes last, so that the first spans of the next pass benefit from it.
     if let failedAt { try resetSpaceEstimate(deletedAt: failedAt) }
     if let failure { throw failure }
-    if scope.compresses, levelZeroBytes >= max(Self.minimumCompressedBytes, Int(fileBytes / 2)) {
+    if scope.compresses, levelZero.bytes >= max(Self.minimumCompressedBytes, Int(fileBytes / 2)) {
       try compactStore(deletedAt: 0)
     }
+    try mergeForScans(isAllowed: scope.merges)
     let errors = database.backgroundErrors
     defer { seenErrors = errors }
     if errors > 0 { try store.writer.checkWritable() }
     if errors > seenErrors { throw RocksError.compactionFailed }
+  }
+
+  /// A scan seeks in every memtable and every file of level 0, which RocksDB merges only as writes
+  /// arrive. They are merged once those seeks have cost as much as the merge will. The cost decays,
+  /// so that occasional scans never add up to that.
+  private mutating func mergeForScans(isAllowed: Bool) throws(StorageError) {
+    let scans = database.scans.exchange(0, ordering: .relaxed)
+    seekCost -= seekCost / 16
+    guard scans > 0, isAllowed else { return }
+    let memtables = Int(database.property("rocksdb.num-immutable-mem-table"))
+    seekCost += scans * (memtables + levelZero.files) * Self.bytesPerSeek
+    let input = Int(fileBytes) + (memtables + 1) * store.options.memtableBytes
+    guard seekCost >= min(input, store.options.usualCompactionBytes) else { return }
+    seekCost = 0
+    try store.flush()
+    // The files of level 0 overlap, so one key selects all of them, but few files of other levels.
+    // RocksDB skips a level in which the key does not exist.
+    if let key = levelZero.key { try compact(from: key, to: Bytes(key.array + [0])) }
   }
 
   /// Compacts the whole store. `bytesBefore` is set to the size of its files, once they include the
@@ -230,15 +257,19 @@ package struct RocksCompactor: Sendable {
     }
   }
 
-  private var levelZeroBytes: Int {
+  /// `key` is the smallest key of one of the files.
+  private var levelZero: (files: Int, bytes: Int, key: Bytes?) {
     let files = unsafe rocksdb_livefiles(database.handle.raw)
     defer { unsafe rocksdb_livefiles_destroy(files) }
-    var bytes = 0
+    var (count, bytes, key) = (0, 0, Bytes?.none)
     for at in unsafe 0..<rocksdb_livefiles_count(files) {
-      if unsafe rocksdb_livefiles_level(files, at) == 0 {
-        bytes += unsafe rocksdb_livefiles_size(files, at)
-      }
+      guard unsafe rocksdb_livefiles_level(files, at) == 0 else { continue }
+      count += 1
+      bytes += unsafe rocksdb_livefiles_size(files, at)
+      var length = 0
+      let start = unsafe rocksdb_livefiles_smallestkey(files, at, &length)
+      key = unsafe Bytes(copying: start, count: length)
     }
-    return bytes
+    return (count, bytes, key)
   }
 }

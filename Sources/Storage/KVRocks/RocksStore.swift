@@ -21,7 +21,7 @@ package final class RocksStore: StateStore, Sendable {
 
   /// Opens the store in the directory `path`, creating it if necessary.
   package init(path: String, options: RocksOptions = RocksOptions()) throws(StorageError) {
-    database = Database(try DatabaseHandle.open(path, options), options)
+    database = Database(try DatabaseHandle.open(path, options), at: path, options)
     writer = RocksWriter(database)
     (self.path, self.options) = (path, options)
     RocksLoader.removeLeftoverFiles(in: path)
@@ -190,11 +190,15 @@ final class Database: @unchecked Sendable {
   let readMemory = ReadOptionsHandle(.memory)
   let readPersisted = ReadOptionsHandle(.persisted)
   let deleted = Locked(DeletedSpans())
+  let rangeTombstones: Locked<RangeTombstones>
+  /// The number of scans since `RocksCompactor` last looked.
+  let scans = Atomic<Int>(0)
   let recent: Locked<RecentRows>
   let gate = IngestionGate()
   let closing = Atomic<Bool>(false)
 
-  init(_ handle: consuming DatabaseHandle, _ options: RocksOptions) {
+  init(_ handle: consuming DatabaseHandle, at path: String, _ options: RocksOptions) {
+    rangeTombstones = Locked(RangeTombstones(handle, at: path))
     self.handle = handle
     recent = Locked(
       RecentRows(

@@ -2,6 +2,7 @@ internal import CRocksDB
 internal import Glibc
 package import KVBase
 internal import KVState
+internal import Synchronization
 
 /// A RocksDB snapshot, which is released when this object is deallocated.
 @safe
@@ -52,7 +53,7 @@ package final class RocksView: StateView, @unchecked Sendable {
 
   /// Rows and errors come from an iterator that ignores range tombstones, because only that kind
   /// reports every failed read. A point read decides whether a range tombstone covers a row, unless
-  /// `LiveKeys` already shows that none does.
+  /// `RangeTombstones` or `LiveKeys` already shows that none does.
   package func scan(
     from: Bytes, to: Bytes, descending: Bool, visit: (_ key: Bytes, _ value: Bytes) -> Bool
   ) throws(StorageError) {
@@ -60,9 +61,11 @@ package final class RocksView: StateView, @unchecked Sendable {
     let options = ReadOptionsHandle()
     unsafe rocksdb_readoptions_set_snapshot(options.raw, snapshot)
     unsafe rocksdb_readoptions_set_fill_cache(options.raw, cachesScans ? 1 : 0)
+    database.scans.add(1, ordering: .relaxed)
+    let isExact = !database.rangeTombstones.withLock { $0.mayCover(from: from, to: to) }
     try options.withBounds(from: from, to: to) { () throws(StorageError) in
-      var gaps = ScanGaps(database, from: from, to: to, descending: descending)
-      var live = LiveKeys(database, options, descending: descending)
+      var gaps = ScanGaps(database, from..<to, descending: descending, iterators: isExact ? 1 : 2)
+      var live = isExact ? LiveKeys.all : LiveKeys(database, options, descending: descending)
       let rows = RocksIterator(database, options, descending: descending, hidesDeletedRanges: false)
       while rows.isValid {
         let key = rows.key
@@ -82,21 +85,22 @@ package final class RocksView: StateView, @unchecked Sendable {
 /// Reports the long runs of deleted rows that a scan crosses, so that they are compacted.
 private struct ScanGaps: ~Copyable {
   private let database: Database
+  /// Each of the scan's iterators skips every point tombstone.
+  private let iterators: Int
   private var tombstones = TombstoneCounter()
   private var previous: Bytes
   private var skippedRows = 0
 
-  init(_ database: Database, from: Bytes, to: Bytes, descending: Bool) {
-    self.database = database
-    previous = descending ? to : from
+  init(_ database: Database, _ range: Range<Bytes>, descending: Bool, iterators: Int) {
+    (self.database, self.iterators) = (database, iterators)
+    previous = descending ? range.upperBound : range.lowerBound
   }
 
   /// Counts a row that a range tombstone covers.
   mutating func skippedRow() { skippedRows += 1 }
 
   mutating func reached(_ key: Bytes) {
-    // Both of a scan's iterators skip each point tombstone.
-    if skippedRows + tombstones.take() / 2 >= GarbageSample.rowLimit {
+    if skippedRows + tombstones.take() / iterators >= GarbageSample.rowLimit {
       let (from, to, sequence) = (min(previous, key), max(previous, key), database.sequence)
       database.deleted.withLock { $0.note(.rows, from: from, to: to, sequence: sequence) }
     }
@@ -115,8 +119,16 @@ private struct ScanGaps: ~Copyable {
 ///   on this thread, so it sets `errno`, and no further key is confirmed. A harmless `errno` costs
 ///   only time.
 private struct LiveKeys: ~Copyable {
-  private let iterator: RocksIterator
+  /// It is `nil` if no range tombstone can cover a row of the scan.
+  private let iterator: RocksIterator?
   private var isReliable: Bool
+
+  static var all: LiveKeys { LiveKeys() }
+
+  private init() {
+    iterator = nil
+    isReliable = true
+  }
 
   init(_ database: Database, _ options: borrowing ReadOptionsHandle, descending: Bool) {
     errno = 0
@@ -124,11 +136,19 @@ private struct LiveKeys: ~Copyable {
     isReliable = errno == 0
   }
 
-  func isAt(_ key: Bytes) -> Bool { isReliable && iterator.isAt(key) }
+  func isAt(_ key: Bytes) -> Bool {
+    switch iterator {
+    case .some(let iterator): isReliable && iterator.isAt(key)
+    case .none: true
+    }
+  }
 
   mutating func advance() {
     errno = 0
-    iterator.advance()
+    switch iterator {
+    case .some(let iterator): iterator.advance()
+    case .none: break
+    }
     if errno != 0 { isReliable = false }
   }
 }

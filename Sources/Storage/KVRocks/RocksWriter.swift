@@ -111,6 +111,7 @@ final class RocksWriter: @unchecked Sendable {
       unsafe key.withCharacters { unsafe rocksdb_writebatch_delete(pending.raw, $0, $1) }
     case .deleteRange(let from, let to):
       state.deletions.append((from, to))
+      database.rangeTombstones.withLock { $0.note(from: from, to: to) }
       unsafe from.withCharacters { fromStart, fromCount in
         unsafe to.withCharacters {
           unsafe rocksdb_writebatch_delete_range(pending.raw, fromStart, fromCount, $0, $1)

@@ -1,6 +1,9 @@
+import Foundation
 import KVBase
 import KVCommand
+import KVRocks
 import KVState
+import TestSupport
 import Testing
 
 /// The planted faults in client sessions and the store have the documented effect.
@@ -40,6 +43,22 @@ import Testing
     var comparison = try StoreComparison(seed: 1)
     let step = try FaultPlanting.with(fault: fault) { try comparison.firstDifference(steps: 5_000) }
     #expect(step != nil)
+  }
+
+  @Test(arguments: [nil, TombstoneFault.oldTombstonesIgnored])
+  func aScanAfterARestartShowsDeletedRows(fault: TombstoneFault?) throws {
+    let directory = try TemporaryDirectory()
+    do {
+      let store = try RocksStore(path: directory.url.path)
+      try store.put("b", "1")
+      try store.flush()
+      try store.write { $0.deleteRange(from: "a", to: "c") }
+      try store.flush()
+    }
+    let rows = try FaultPlanting.with(fault: fault) {
+      try RocksStore(path: directory.url.path).makeView().all().count
+    }
+    #expect(rows == (fault == nil ? 0 : 1))
   }
 
   @Test func aSnapshotWithoutSessionsExecutesARetry() throws {

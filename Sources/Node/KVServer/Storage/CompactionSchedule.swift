@@ -63,7 +63,7 @@ struct CompactionSchedule: Sendable {
     return .pass(
       RocksCompactor.Scope(
         rows: isQuiet || now >= rowsAt || status.problem != nil,
-        replicas: isIdle || isShort, compresses: isQuiet && !isShort))
+        replicas: isIdle || isShort, compresses: isQuiet && !isShort, merges: !isShort))
   }
 
   /// Executes a job on the store of the data directory `path`. Blocks.

@@ -71,9 +71,10 @@ import Testing
     #expect(error?.description.contains(text) != false, "\(String(describing: error))")
   }
 
-  @Test(arguments: [false, true])
-  func aScanFailsWhenItEntersADamagedFile(descending: Bool) throws {
+  @Test(arguments: [false, true], [false, true])
+  func aScanFailsWhenItEntersADamagedFile(descending: Bool, hasTombstone: Bool) throws {
     let store = try filledStore()
+    if hasTombstone { try store.write { $0.deleteRange(from: "a", to: "b") } }
     try flipBit(inRow: descending ? Self.middle.upperBound - 1 : Self.middle.lowerBound)
     expectScanToFail(store, descending: descending, with: "Corruption")
   }

@@ -60,6 +60,24 @@ import Testing
     try GarbageSample(store.database, from: key(5_000), to: key(9_000)).deletedRows
   }
 
+  @Test(arguments: [false, true], [false, true])
+  func frequentScansCauseAMerge(areFrequent: Bool, isAllowed: Bool) throws {
+    let store = try open()
+    for _ in 0..<4 { try fill(store, 0..<100, bytes: 100) }
+    var compactor = RocksCompactor(store)
+    let scope = RocksCompactor.Scope(
+      rows: false, replicas: false, compresses: false, merges: isAllowed)
+    for _ in 0..<40 {
+      let view = try store.makeView()
+      for _ in 0..<(areFrequent ? 100 : 20) {
+        try view.scan(from: key(500), to: key(501), descending: false) { _, _ in true }
+      }
+      try compactor.runPass(scope)
+    }
+    #expect(store.filesByLevel[0] == (areFrequent && isAllowed ? 0 : 4))
+    #expect(try store.makeView().all().count == 100)
+  }
+
   @Test(arguments: [false, true])
   func deletedDataIsFreed(isDrop: Bool) throws {
     let (store, surveyed) = try filled()
