@@ -47,6 +47,9 @@ def cluster(programs, port) -> Iterator[Cluster]:
         for keyspace in ("default", "redis", "ap"):
             for key in (*LARGE_KEYS[: 4 if keyspace == "redis" else None], "k" * KEY):
                 assert one.http().send(f"PUT /v1/kv/{keyspace}/{key}", LARGE_VALUE).status == 200
+        # A watch of the longest key returns its value, so a tenth of the key gets a tenth of it.
+        tenth = LARGE_VALUE[: len(LARGE_VALUE) // 10]
+        assert one.http().send(f"PUT /v1/kv/default/{'k' * -(-KEY // 10)}", tenth).status == 200
         yield one
 
 
