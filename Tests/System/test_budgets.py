@@ -32,7 +32,7 @@ BUDGETS = (
     Budget("get", 1, 32, 8.7, 6.9),
     Budget("ap-put", 64, 32, 28, 4.55),
     Budget("ap-get", 64, 32, 15.2, 2.2),
-    Budget("idle", 1, 256, 2050, 35_600),
+    Budget("idle", 1, 256, 2050, 416),
 )
 
 

@@ -1,4 +1,4 @@
-internal import KVBase
+package import KVBase
 
 /// Heartbeat rounds. Heartbeats keep followers from starting elections, and the responses confirm
 /// leadership for linearizable reads and the lease (dissertation §6.4).
@@ -64,6 +64,37 @@ extension RaftCore {
       leadership.hasCommittedInOwnTerm(volatile.commitIndex)
     else { return }
     volatile.noteConfirmedRound(startedAt: startedAt)
+  }
+
+  // MARK: Heartbeats that groups share
+
+  /// Whether the group needs nothing but heartbeats. Only an input or an expired timer ends that.
+  package var isSettled: Bool {
+    guard commitIndex == lastIndex, appliedIndex == lastIndex, stableIndex == lastIndex,
+      persistent.durability.outstandingHardState == nil, !volatile.isInstalling
+    else { return false }
+    guard roleState.isLeader else { return roleState.knownLeader != nil }
+    return hasCommittedInOwnTerm && !isTransferring && replication.isSettled(at: lastIndex)
+  }
+
+  /// Records that the leader, with this term and commit index, sent a heartbeat that arrived at
+  /// `time`.
+  package mutating func noteSharedHeartbeat(at time: Instant, echo: FollowerStamp?) {
+    if time > election.lastQuorumContact { election.recordLeaderContact(now: time) }
+    if let echo { volatile.noteLeaderCommit(commitIndex, asOf: echo, now: time) }
+  }
+
+  /// Records that all voters confirmed a round that started at `time`. It extends no lease.
+  package mutating func noteSharedRound(startedAt time: Instant) {
+    volatile.noteConfirmedRound(startedAt: time)
+  }
+
+  /// `confirmed` is an earlier timestamp of the follower that may already be echoed.
+  package mutating func noteSharedResponse(
+    from node: NodeID, at time: Instant, stamp: FollowerStamp, confirmed: FollowerStamp?
+  ) {
+    replication.noteSharedResponse(
+      from: node, at: time, stamp: stamp, confirmed: confirmed, during: rounds.current)
   }
 
   private var majorityRound: UInt64 {

@@ -77,7 +77,10 @@ package struct RaftCore: Sendable {
     self.id = id
     self.settings = settings
     persistent = PersistentState(recovery, id: id)
-    volatile = VolatileState(applied: recovery.appliedIndex, random: random, now: now)
+    var ownRandom = random
+    volatile = VolatileState(
+      applied: recovery.appliedIndex, stampOffset: settings.stampOffset ?? ownRandom.next(),
+      now: now)
     let configuration = persistent.configuration
     election = ElectionState(
       settings: settings, hasKnownATerm: recovery.hardState.term != .zero,

@@ -21,6 +21,9 @@ package struct RaftSettings: Sendable {
   /// Extra memory for entries that are durable but not yet applied, in bytes. It is in addition to
   /// `tailBytes`, the budget for recent entries.
   package var unappliedTailBytes: Int = RaftLimits.uncommittedBytes
+  /// The offset of the followers' timestamps (`Freshness`), if all replicas of a node share one.
+  /// It must be chosen at random at each start.
+  package var stampOffset: UInt64?
 
   package init() {}
 

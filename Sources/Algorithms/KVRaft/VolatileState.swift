@@ -20,8 +20,8 @@ struct VolatileState: Sendable {
   /// The backpressure and health flags that this replica reports in its responses to the leader.
   var condition: FollowerCondition = []
 
-  init(applied: LogIndex, random: SeededRandom, now: Instant) {
-    freshness = Freshness(random: random, now: now)
+  init(applied: LogIndex, stampOffset: UInt64, now: Instant) {
+    freshness = Freshness(offset: stampOffset, now: now)
     commitIndex = applied
     dispatchedIndex = applied
     appliedIndex = applied

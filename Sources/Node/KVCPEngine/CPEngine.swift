@@ -21,13 +21,16 @@ package struct CPEngine: Sendable {
   private var dirty = DirtySlots()
   private var timers = GroupTimers()
   private var totals = CPStatistics()
+  private var idle: IdleGroups
 
   package init(
     _ configuration: NodeConfiguration, recovery: NodeRecovery, partitions: Int,
     random: SeededRandom, now: Instant
   ) {
     self.random = random
-    raftSettings = configuration.raft.shared(by: partitions + 1)
+    var (settings, copy) = (configuration.raft.shared(by: partitions + 1), random)
+    settings.stampOffset = copy.next()
+    (raftSettings, idle) = (settings, IdleGroups(settings))
     for orphan in recovery.orphanedStates { table.note(orphan.generation, of: orphan.group) }
     for recovered in recovery.groups {
       add(recovered, id: recovered.identity(on: configuration.node), now: now)
@@ -37,6 +40,7 @@ package struct CPEngine: Sendable {
   private mutating func add(
     _ recovered: NodeRecovery.Group, id: ReplicaID, isDurable: Bool = true, now: Instant
   ) {
+    wake()
     let log = recovered.log
     let raft = RaftCore(
       group: recovered.group, id: id, settings: raftSettings,
@@ -55,8 +59,15 @@ package struct CPEngine: Sendable {
 
   /// Marks the replica at a table index as dirty, and returns that index.
   private mutating func touch(_ slot: Int?) -> Int? {
-    if let slot { dirty.mark(slot) }
+    guard let slot else { return nil }
+    wake()
+    dirty.mark(slot)
     return slot
+  }
+
+  /// Must precede every input that can change a replica, other than a heartbeat or a tick.
+  @inline(__always) private mutating func wake() {
+    if !idle.hasInput { idle.wake(&table, &dirty) }
   }
 
   // MARK: Requests
@@ -84,6 +95,7 @@ package struct CPEngine: Sendable {
   /// Returns a replica's status for watches, and briefly makes it apply entries without delay.
   package mutating func watch(_ group: GroupID, now: Instant) -> WatchedReplica? {
     guard let slot = table.slot(of: group) else { return nil }
+    idle.catchUp(slot, &table)
     table[slot].reads.watched(now: now)
     return table[slot].reads.watchStatus(of: table[slot].replica, now: now)
   }
@@ -106,8 +118,10 @@ package struct CPEngine: Sendable {
   /// Must precede each write to a history keyspace. Returns false if the write has to wait.
   package mutating func openHistory(of keyspace: KeyspaceDescriptor, now: Now) -> Bool {
     guard let settings = keyspace.history, let partition = keyspace.pinnedPartition,
-      let slot = touch(table.slot(of: GroupID(partition: partition)))
+      let slot = table.slot(of: GroupID(partition: partition)),
+      table[slot].mustOpenHistory(of: keyspace.id)
     else { return true }
+    _ = touch(slot)
     return table[slot].openHistory(of: keyspace.id, settings, now: now)
   }
 
@@ -120,7 +134,10 @@ package struct CPEngine: Sendable {
     if let heartbeat, let slot = table.slot(of: heartbeat.group) {
       switch table[slot].heartbeat(heartbeat, in: &turn, &outputs) {
       case .done(let nextTick): return timers.rearm(slot, nextTick)
-      case .needsTurn: return dirty.mark(slot)
+      // The response has only caused messages, so the replica's term and indexes are unchanged.
+      case .needsTurn:
+        _ = touch(slot)
+        return
       case .notHandled: break
       }
     }
@@ -132,6 +149,12 @@ package struct CPEngine: Sendable {
     }
     guard let slot = touch(table.slot(of: message.group)) else { return }
     try table[slot].message(message, in: &turn, &outputs)
+  }
+
+  package mutating func receive(
+    _ message: SharedHeartbeat, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
+    idle.receive(message, &table, &dirty, in: &turn, &outputs)
   }
 
   // MARK: Completions
@@ -172,7 +195,7 @@ package struct CPEngine: Sendable {
         : Refusals.removed(read.receipt.group, turn.status.node)
       return read.fail(failure, &turn.shared.readBudget, &outputs)
     }
-    if read.repeatable != nil { dirty.mark(slot) }
+    if read.repeatable != nil { _ = touch(slot) }
     table[slot].readDone(read, found, in: &turn, &outputs)
   }
 
@@ -238,6 +261,7 @@ package struct CPEngine: Sendable {
     _ group: GroupID, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
     guard let slot = table.slot(of: group) else { return }
+    wake()
     let handle = table[slot].handle
     table[slot].close(in: &turn, &outputs)
     turn.shared.snapshots.closed(of: handle)
@@ -263,12 +287,16 @@ package struct CPEngine: Sendable {
   package mutating func perform(
     _ duty: ReplicaDuty, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
-    for slot in table.live where table[slot].perform(duty, in: &turn, &outputs) {
-      dirty.mark(slot)
+    if case .checkProgress = duty {
+      guard !idle.isQuiescent else { return }
+    } else {
+      wake()
     }
+    for slot in table.live where table[slot].perform(duty, in: &turn, &outputs) { _ = touch(slot) }
   }
 
   package mutating func setPreferredLeaders(_ map: ClusterMap, _ status: NodeStatus) {
+    wake()
     for slot in table.live { setPreferredLeader(slot, map, status) }
   }
 
@@ -280,10 +308,11 @@ package struct CPEngine: Sendable {
 
   /// Transfers the leadership of at most `limit` groups to their preferred nodes.
   package mutating func balance(_ limit: Int, in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
+    guard !idle.isQuiescent else { return }
     var started = 0
     for slot in table.live where started < limit {
       guard table[slot].balance(in: &turn, &outputs) else { continue }
-      dirty.mark(slot)
+      _ = touch(slot)
       started += 1
     }
   }
@@ -292,8 +321,10 @@ package struct CPEngine: Sendable {
   package var lowestVersion: ClusterVersion? { table.live.map { table[$0].version }.min() }
 
   package mutating func dropRecords(of dropped: KeyspaceIDSet, now: Now) {
+    // A keyspace is dropped by a new cluster map, which ends the quiescence.
+    guard !idle.isQuiescent else { return }
     for slot in table.live where table[slot].group != .meta {
-      if table[slot].dropRecords(of: dropped, now: now) { dirty.mark(slot) }
+      if table[slot].dropRecords(of: dropped, now: now) { _ = touch(slot) }
     }
   }
 
@@ -302,6 +333,7 @@ package struct CPEngine: Sendable {
   ) {
     for flushed in flushed {
       guard let slot = table.slot(of: flushed.group) else { continue }
+      idle.catchUp(slot, &table)
       table[slot].compact(flushed, in: &turn, &outputs)
     }
   }
@@ -312,11 +344,25 @@ package struct CPEngine: Sendable {
   package mutating func tick(
     in turn: inout CPTurn, _ outbox: inout [SagaOutboxEntry], _ outputs: inout NodeOutputs
   ) {
+    idle.tick(&table, &dirty, in: &turn, &outputs)
+    guard idle.nextTick == nil else { return }
     var next = 0
-    while let slot = touch(timers.popDue(turn.now.instant, from: next)) {
+    while let slot = timers.popDue(turn.now.instant, from: next) {
       next = slot + 1
+      guard !idle.covers(groupLedBy: table[slot].leader) else { continue }
+      dirty.mark(slot)
+      idle.catchUp(slot, &table)
       table[slot].tick(in: &turn, &outbox, &outputs)
+      if idle.isQuiescent, !table[slot].isSettled() { idle.wake(&table, &dirty) }
     }
+  }
+
+  /// The time of the next shared heartbeat, if the engine needs no tick until then.
+  package var nextTickIfIdle: Instant? { mutating get { idle.nextTick } }
+
+  /// Must precede a query that depends on the time of the replica's last contact.
+  package mutating func catchUp(_ group: GroupID) {
+    if let slot = table.slot(of: group) { idle.catchUp(slot, &table) }
   }
 
   /// Emits the pending writes and messages of the dirty replicas. It may run more than once in an
@@ -374,6 +420,7 @@ package struct CPEngine: Sendable {
 
   package mutating func metaStatus(now: Instant) -> MetaStatus {
     guard let slot = table.slot(of: .meta) else { return MetaStatus() }
+    idle.catchUp(slot, &table)
     return table[slot].metaStatus(now: now)
   }
 
@@ -401,9 +448,10 @@ package struct CPEngine: Sendable {
   /// The number of groups in which the map makes this node a voter, but whose replica is behind.
   package func laggingVoters(in map: ClusterMap, _ peers: borrowing PeerTable, now: Instant) -> Int
   {
+    guard idle.nextTick == nil else { return 0 }
     var count = 0
     for slot in table.live where table[slot].replica.isLagging(in: map, peers, now: now) {
-      count += 1
+      if !idle.covers(groupLedBy: table[slot].leader) { count += 1 }
     }
     return count
   }

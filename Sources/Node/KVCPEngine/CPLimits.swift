@@ -4,6 +4,8 @@ internal import KVBase
 package enum CPLimits {
   /// A voter whose state is older than this counts as lagging for the node's readiness.
   static var voterLag: TimeAmount { .seconds(5) }
+  /// The time without any input but heartbeats after which a node's groups may become quiescent.
+  static var quiescenceDelay: TimeAmount { .milliseconds(500) }
   /// Maximum number of keyspace deletions that a group's leader has in flight. The rest wait.
   package static var dropsInFlight: Int { 64 }
   /// Maximum number of proposals with waiting callers per group. More get RESOURCE_EXHAUSTED.

@@ -4,6 +4,9 @@ internal import KVState
 /// The limits that the driver enforces. The simulator lowers them, so that its small workloads
 /// reach them.
 package struct DriverLimits: Sendable {
+  /// The time without requests or background work after which a node may omit ticks.
+  static var sleepDelay: TimeAmount { .milliseconds(500) }
+
   /// Bytes of replies in one event loop iteration after which further reads wait for the next.
   package var turnReplyBytes = 4 << 20
   /// Maximum number of concurrent client reads from disk; others wait. The first limit is for

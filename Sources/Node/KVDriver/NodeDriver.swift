@@ -50,6 +50,11 @@ package final class NodeDriver<IO: NodeIO> {
   /// The outputs that are being executed. Otherwise empty, and kept so that its capacity is reused.
   private var executing = NodeOutputs()
   package private(set) var hasStopped = false
+  /// If it is set after `endTurn`, the node is idle and needs no tick before this time.
+  package private(set) var sleepsUntil: Instant?
+  private var hasSlept = false
+  /// The last time at which the node did more than exchange messages with its peers.
+  private var workedAt = Instant.zero
 
   /// Creates the core from `recovery`. The caller must keep `io` alive.
   package init(
@@ -119,9 +124,11 @@ package final class NodeDriver<IO: NodeIO> {
     if case .closed(let connection, _, _) = input { drained(connection) }
   }
 
-  /// Must be called at least every `NodeConfiguration.tickInterval`.
+  /// Must be called every `NodeConfiguration.tickInterval`, except before `sleepsUntil`.
   package func tick(_ gauges: NodeGauges) {
     guard !hasStopped else { return }
+    var gauges = gauges
+    (gauges.followsSleep, hasSlept) = (hasSlept, false)
     // A client that reads none of its replies would otherwise hold its reads forever.
     let io = runner.io
     for connection in reads.queue.stalled(now: io.now.instant, io.hasProgressed) {
@@ -187,10 +194,19 @@ package final class NodeDriver<IO: NodeIO> {
       runner.needsTurn = runner.core.hasReadyPolls
       // Switch buffers, because the core appends new outputs while these are executed.
       swap(&executing, &runner.outputs)
+      noteWork(&executing, now: now.instant)
       requests.observe(&executing, now: now.instant)
       orStop { () throws(StorageError) in try execute(&executing, now: now) }
     }
     return true
+  }
+
+  /// The timers of requests and of background work are set while outputs show that work.
+  /// `outputs` is `inout` only for speed.
+  private func noteWork(_ outputs: inout NodeOutputs, now: Instant) {
+    if !outputs.arrivals.isEmpty || !outputs.onlySendsMessages { workedAt = now }
+    sleepsUntil = now - workedAt < DriverLimits.sleepDelay ? nil : runner.core.nextTickIfIdle
+    if sleepsUntil != nil { hasSlept = true }
   }
 
   /// Executes and clears `outputs`.

@@ -138,6 +138,7 @@ package struct Host: Sendable {
 
     guard readiness.bootstrap.isAdmitted else { return }
     tickLog(now: now.instant, &workerInputs, &outputs)
+    if gauges.followsSleep { transferRate.slept() }
     let budget = transferRate.tick(
       limit: map.transferBytesPerSecond, oldestWrite: log.oldestWrite,
       fastestWrite: log.fastestWrite ?? .zero, isUnderPressure: gauges.isUnderPressure,

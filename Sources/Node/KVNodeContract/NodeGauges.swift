@@ -17,6 +17,8 @@ package struct NodeGauges: Sendable {
   package var alarms: [Alarm] = []
   /// See `UsageReport.certificateExpiry`.
   package var certificateExpiry: UInt64 = 0
+  /// Whether the driver may have omitted ticks before this one, because the node was idle.
+  package var followsSleep = false
 
   package init(
     logRetainedBytes: Int = 0, logWrittenBytes: UInt64 = 0, disk: DiskUsage = DiskUsage(),

@@ -280,12 +280,17 @@ package struct NodeOutputs: Sendable {
   }
 
   package var isEmpty: Bool {
-    persists.isEmpty && replies.isEmpty && frames.isEmpty && connections.isEmpty
-      && peerFrames.isEmpty && creations.isEmpty && removals.isEmpty
+    onlySendsMessages && frames.isEmpty && peerFrames.isEmpty && datagrams.isEmpty
+  }
+
+  /// Whether there is no action other than messages to other nodes, which an idle node sends too.
+  package var onlySendsMessages: Bool {
+    persists.isEmpty && replies.isEmpty && connections.isEmpty
+      && creations.isEmpty && removals.isEmpty
       && applies.isEmpty && reads.isEmpty && apApplies.isEmpty && apReads.isEmpty
       && logReads.isEmpty && snapshots.isEmpty && compactions.isEmpty && rewrites.isEmpty
       && digests.isEmpty && backups.isEmpty && !sealsLog && !recyclesLog && !flushState
-      && datagrams.isEmpty && incarnation == nil && identity == nil && events.isEmpty
+      && incarnation == nil && identity == nil && events.isEmpty
       && upgradeHold == nil && history == nil && fatal == nil && audits.isEmpty
       && redisJobs.isEmpty && usage.isEmpty && sharedScans.isEmpty
   }

@@ -22,8 +22,9 @@ package import KVWire
 ///
 /// The driver calls `step` with each input and the current time. At the end of every event loop
 /// iteration (a "turn") it calls `finishTurn`, executes the outputs, and clears them. It delivers
-/// `tick` at least every `NodeConfiguration.tickInterval`. Anything that depends on a durable write
-/// (a vote, an acknowledgement, a reply) is held in the core until the driver reports `persisted`.
+/// `tick` every `NodeConfiguration.tickInterval`, unless the node is idle. Anything that depends on
+/// a durable write (a vote, an acknowledgement, a reply) is held in the core until the driver
+/// reports `persisted`.
 package struct NodeCore: Sendable {
   private var host: Host
   private var worker: WorkerCore
@@ -394,9 +395,10 @@ package struct NodeCore: Sendable {
   /// The node's current cluster map.
   package var map: ClusterMap { host.map }
 
-  /// The driver reads these two in every event loop iteration. The getters are `mutating` only so
+  /// The driver reads these in every event loop iteration. The getters are `mutating` only so
   /// that a caller in another module does not copy the core first.
   package var mapEpoch: Epoch { mutating get { gate.mapEpoch } }
+  package var nextTickIfIdle: Instant? { mutating get { worker.nextTickIfIdle() } }
   package var hasReadyPolls: Bool { mutating get { worker.watchRouter.watches.hasReadyPolls } }
 
   /// The cluster map, or an empty one if the connection may not learn about the cluster.

@@ -14,6 +14,7 @@ package enum PeerPayload: PeerEncodable, Hashable, Sendable {
   case move(MoveReport)
   case verification(VerificationMessage)
   case disk(DiskNotice)
+  case heartbeat(SharedHeartbeat)
 
   package var envelope: PeerEnvelope {
     switch self {
@@ -24,6 +25,7 @@ package enum PeerPayload: PeerEncodable, Hashable, Sendable {
     case .move(let report): report.envelope
     case .verification(let message): message.envelope
     case .disk(let notice): notice.envelope
+    case .heartbeat(let message): message.envelope
     }
   }
 
@@ -36,6 +38,7 @@ package enum PeerPayload: PeerEncodable, Hashable, Sendable {
     case .move(let report): report.encode(into: &writer)
     case .verification(let message): message.encode(into: &writer)
     case .disk(let notice): notice.encode(into: &writer)
+    case .heartbeat(let message): message.encode(into: &writer)
     }
   }
 
@@ -60,6 +63,7 @@ package enum PeerPayload: PeerEncodable, Hashable, Sendable {
     case .verification:
       self = .verification(try VerificationMessage(from: &reader, between: envelope))
     case .disk: self = .disk(try DiskNotice(from: &reader, between: envelope))
+    case .heartbeat: self = .heartbeat(try SharedHeartbeat(from: &reader, between: envelope))
     }
   }
 }

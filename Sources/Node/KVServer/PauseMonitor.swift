@@ -32,10 +32,14 @@ struct PauseMonitor {
   private var limit = RateLimit(every: .seconds(1))
 
   /// Returns the line to log if the previous tick was long ago.
-  mutating func tick(now: Instant, times: () -> Times? = Times.current) -> String? {
+  mutating func tick(
+    now: Instant, isIdle: Bool = false, times: () -> Times? = Times.current
+  ) -> String? {
     let pause = now - (lastTick ?? now)
     lastTick = now
-    guard sample.map({ now - $0.at >= Self.sampleInterval }) ?? true else { return nil }
+    // An idle loop adds little to the totals.
+    let interval = Self.sampleInterval * (isIdle && pause < Self.threshold ? 10 : 1)
+    guard sample.map({ now - $0.at >= interval }) ?? true else { return nil }
     let (before, after) = (sample?.times, times())
     sample = (after, now)
     guard pause >= Self.threshold, let suppressed = limit.take(now) else { return nil }

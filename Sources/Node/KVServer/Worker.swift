@@ -47,7 +47,10 @@ actor Worker {
   private var pauses = PauseMonitor()
   private var warnings: SecurityWarnings
   private var certificateExpiry: UInt64 = 0
-  private var ticksSinceGauges = 0
+  private var nextHealthSample = Instant.zero
+  private var nextGauges = SystemClock.instant() + .seconds(1)
+  /// The value of `NodeDriver.sleepsUntil` for which `timer` is set.
+  private var sleepsUntil: Instant?
   /// The epoch of the cluster map from which `accessPolicy` was derived.
   private var policyEpoch: Epoch?
 
@@ -156,15 +159,18 @@ actor Worker {
   }
 
   private func tick() {
-    if let line = pauses.tick(now: SystemClock.instant()) { report(line) }
-    ticksSinceGauges += 1
-    if ticksSinceGauges.isMultiple(of: 10) { sampleHealth() }
+    let (now, isIdle) = (SystemClock.instant(), sleepsUntil != nil)
+    if let line = pauses.tick(now: now, isIdle: isIdle) { report(line) }
+    if now >= nextHealthSample {
+      nextHealthSample = now + .milliseconds(isIdle ? 300 : 100)
+      sampleHealth()
+    }
     // These measurements query the stores, which is too expensive to do on every 10 ms tick.
-    if ticksSinceGauges >= 100 {
-      ticksSinceGauges = 0
+    if now >= nextGauges {
+      nextGauges = now + .seconds(1)
       measureState()
       checkAlarms()
-      loadMeter.measure(now: SystemClock.instant())
+      loadMeter.measure(now: now)
     }
     if sampler.tick() {
       let segmentsStarted = sampler.log.segmentsStarted
@@ -225,6 +231,7 @@ actor Worker {
   /// Called after the event loop has read all available input.
   private func endTurn() {
     if !driver.endTurn() { nextTurn?.start(after: .zero) }
+    if driver.sleepsUntil != sleepsUntil { rescheduleTicks() }
     publishPolicy()
     configuration.clientDescriptors.setConnections(listener?.connections ?? 0)
     // Check for shutdown last, after the final replies have been handed to their connections.
@@ -232,6 +239,14 @@ actor Worker {
     if driver.withCore({ core, _ in core.isDrained }) || SystemClock.instant() >= deadline {
       stop(nil)
     }
+  }
+
+  private func rescheduleTicks() {
+    sleepsUntil = driver.sleepsUntil
+    let now = SystemClock.instant()
+    // The timer drops fractions of a millisecond from both the delay and its own clock.
+    let delay = sleepsUntil.map { max($0, now) - now + .milliseconds(2) } ?? .zero
+    timer?.start(after: delay, every: NodeConfiguration.tickInterval)
   }
 
   // MARK: Background work

@@ -8,7 +8,7 @@ extension SimulationProfile {
     "ap-backup", "access", "transactions", "transactions-members", "cluster-restored",
     "cluster-snapshot", "cluster-backup", "cluster-recovered", "keyspace-restored", "history",
     "history-full", "redis", "redis-queue", "redis-clocks", "redis-members", "redis-full",
-    "scans", "replication",
+    "scans", "idle", "replication",
     "ap-replication", "replication-members", "ap-replication-members", SagaRulesRun.profile,
   ]
 
@@ -68,6 +68,7 @@ extension SimulationProfile {
     case "aborts": .aborts
     case "ap-aborts": .apAborts
     case "scans": cp.scanning(as: name)
+    case "idle": stale.idling(as: name)
     case "replication": cp.changingReplication(as: name)
     case "ap-replication": ap.changingReplication(as: name)
     case "replication-members": aborts.mixingInReplication(as: name)
@@ -126,6 +127,14 @@ extension SimulationProfile {
   private func scanning(as name: String) -> SimulationProfile {
     var profile = self
     (profile.name, profile.partitions, profile.workload.hasScans) = (name, 8, true)
+    return profile
+  }
+
+  private func idling(as name: String) -> SimulationProfile {
+    var profile = self
+    (profile.name, profile.meanGapNanoseconds) = (name, 1_500_000_000)
+    (profile.workload.clients, profile.workload.lanes) = (2, 1)
+    (profile.workload.meanPause, profile.workload.registers) = (1_000_000_000, 1)
     return profile
   }
 
@@ -196,6 +205,7 @@ extension SimulationProfile {
     case "aborts": "replica moves are aborted or paused during membership changes"
     case "ap-aborts": "aborted and paused replica moves in an ap keyspace with siblings"
     case "scans": "scans read several cp partitions of a node at once, under all faults"
+    case "idle": "requests are so rare that the nodes become quiescent between them"
     case "replication": "the replication factor goes from 1 to 3, 5 and 3, under all faults"
     case "ap-replication": "an ap keyspace; the replication factor goes from 1 to 3, 5 and 3"
     case "replication-members": "random factors during membership changes and aborted moves"

@@ -25,7 +25,7 @@ struct ApplyBacklogTests {
 
   /// Otherwise an idle follower could report a full backlog forever.
   @Test func duplicatesOfAppliedEntriesAreNotCounted() {
-    var state = VolatileState(applied: LogIndex(2), random: SeededRandom(seed: 1), now: .zero)
+    var state = VolatileState(applied: LogIndex(2), stampOffset: 1, now: .zero)
     state.received([entry(1), entry(2)], logEnd: LogIndex(2))
     #expect(state.backlog.bytes == 0)
   }

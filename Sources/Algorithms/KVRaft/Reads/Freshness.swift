@@ -1,10 +1,11 @@
-internal import KVBase
+package import KVBase
 
 /// An opaque timestamp from a follower's clock. The leader echoes it back, and only the follower
 /// that created it can interpret it.
 package struct FollowerStamp: Hashable, Sendable {
   package let rawValue: UInt64
   package init(rawValue: UInt64) { self.rawValue = rawValue }
+  package init(_ time: Instant, offset: UInt64) { rawValue = time.nanoseconds &+ offset }
 }
 
 /// Tracks the latest time, on the local clock, at which a replica's state is known to have been up
@@ -30,15 +31,9 @@ struct Freshness: Sendable {
   /// slightly would never learn how fresh its state is.
   private var next: (commit: LogIndex, at: Instant)?
 
-  init(random: SeededRandom, now: Instant) {
-    var random = random
-    offset = random.next()
-    startedAt = now
-  }
+  init(offset: UInt64, now: Instant) { (self.offset, startedAt) = (offset, now) }
 
-  func stamp(at now: Instant) -> FollowerStamp {
-    FollowerStamp(rawValue: now.nanoseconds &+ offset)
-  }
+  func stamp(at now: Instant) -> FollowerStamp { FollowerStamp(now, offset: offset) }
 
   /// Records that the leader's commit index was at most `leaderCommit` when this replica created
   /// the timestamp `stamp`. Ignores a timestamp from before this replica started or from the

@@ -30,6 +30,12 @@ struct StampEcho: Sendable {
     }
   }
 
+  /// Continues from the timestamps of shared heartbeats, which are at least as new as these.
+  mutating func adopt(_ stamp: FollowerStamp, during round: UInt64, confirmed: FollowerStamp?) {
+    (older, newest) = (Received(stamp: stamp, round: round), nil)
+    self.confirmed = confirmed ?? self.confirmed
+  }
+
   /// Records that a majority has confirmed the heartbeat rounds up to and including `round`.
   mutating func confirm(through round: UInt64) {
     while let first = older, first.round < round {

@@ -135,6 +135,26 @@ struct Replication: Sendable {
     return now - contact < settings.electionTimeout
   }
 
+  /// Whether every peer is healthy and has all entries through `lastIndex`.
+  func isSettled(at lastIndex: LogIndex) -> Bool {
+    !isJoint
+      && peers.allSatisfy {
+        $0.state == .replicate && $0.condition.isEmpty && $0.match == lastIndex
+      }
+  }
+
+  /// Ignores a response that is older than the peer's last one.
+  mutating func noteSharedResponse(
+    from node: NodeID, at time: Instant, stamp: FollowerStamp, confirmed: FollowerStamp?,
+    during round: UInt64
+  ) {
+    for at in peers.indices
+    where peers[at].replica.node == node && peers[at].lastContact ?? .zero <= time {
+      _ = peers[at].recordResponse(round: 0, at: time)
+      peers[at].echo.adopt(stamp, during: round, confirmed: confirmed)
+    }
+  }
+
   /// Marks the peers that have confirmed `round` as the prompt ones. They must be a majority.
   mutating func notePromptPeers(round: UInt64) {
     for position in peers.indices {

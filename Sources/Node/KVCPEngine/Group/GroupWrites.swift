@@ -24,6 +24,11 @@ struct GroupWrites: Sendable {
 
   var isEmpty: Bool { proposals.isEmpty && !hold.isActive && redis.isEmpty && deferred.isEmpty }
   var isHeld: Bool { hold.isActive }
+
+  func hasOpenedHistory(of keyspace: KeyspaceID, in term: Term) -> Bool {
+    opened.term == term && opened.keyspaces.contains(keyspace)
+  }
+
   var nextDeadline: Instant { hold.deadline }
   var proposalCount: Int { proposals.count }
 
@@ -128,14 +133,12 @@ struct GroupWrites: Sendable {
     return true
   }
 
-  /// Makes a leader propose `openHistory` once per term. Apply rules cannot read the cluster map,
-  /// so this entry must precede the keyspace's writes. Returns false if that is not possible now.
+  /// A leader must propose `openHistory` once per term. Apply rules cannot read the cluster map, so
+  /// this entry must precede the keyspace's writes. Returns false if that is not possible now.
   mutating func openHistory(
     of keyspace: KeyspaceID, _ settings: HistorySettings, on replica: inout RaftReplica, now: Now
   ) -> Bool {
-    guard replica.isLeader else { return true }
     if opened.term != replica.raft.term { opened = (KeyspaceIDSet(), replica.raft.term) }
-    guard !opened.keyspaces.contains(keyspace) else { return true }
     let body = CommandBody.openHistory(keyspace, settings)
     guard replica.applying.version >= .third,
       proposeInternal(body, usesReserve: true, to: &replica, now: now) != nil

@@ -33,6 +33,11 @@ struct LeaderDuties: Sendable {
 
   func hasDropped(_ keyspace: KeyspaceID) -> Bool { drops.dropped.contains(keyspace) }
 
+  func prefers(leaderOtherThan node: NodeID) -> Bool { preferredLeader ?? node != node }
+
+  /// The time in which progress was not monitored does not count as a stall.
+  mutating func resumeMonitoring(now: Instant) { progress.restart(now: now) }
+
   mutating func setPreferredLeader(_ node: NodeID?) {
     if node != preferredLeader { balance.preferenceChanged() }
     preferredLeader = node
@@ -41,7 +46,7 @@ struct LeaderDuties: Sendable {
   mutating func roleChanged(isLeader: Bool, leader: NodeID?, now: Instant) {
     expiry = ExpiryDriver()
     if isLeader {
-      progress.leadershipBegan(now: now)
+      progress.restart(now: now)
     } else {
       proposedVersion = .first
       drops.leadershipEnded()

@@ -84,7 +84,7 @@ struct ProgressMonitor: Sendable {
   private var stable = LagDetector(AdaptiveTimeout(from: .seconds(1), to: .seconds(10)))
   private var applied = StallDetector(AdaptiveTimeout(from: .seconds(2), to: .seconds(10)))
 
-  mutating func leadershipBegan(now: Instant) {
+  mutating func restart(now: Instant) {
     commit.restart(now: now)
     stable.restart(now: now)
     applied.restart(now: now)

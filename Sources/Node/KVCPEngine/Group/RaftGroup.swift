@@ -68,9 +68,21 @@ struct RaftGroup: Sendable {
   /// A follower applies committed entries on the next tick. This is `mutating` only for speed.
   private mutating func nextDeadline() -> Instant {
     guard replica.raft.commitIndex <= replica.appliedIndex else { return .zero }
-    let others = min(reads.nextDeadline, transfers.nextDeadline, duties.nextDeadline)
-    return min(replica.raft.nextDeadline, writes.nextDeadline, others)
+    return min(replica.raft.nextDeadline, otherDeadline())
   }
+
+  private mutating func otherDeadline() -> Instant {
+    min(reads.nextDeadline, transfers.nextDeadline, duties.nextDeadline, writes.nextDeadline)
+  }
+
+  /// Whether the replica needs no timer but that of its heartbeats or its election.
+  mutating func isSettled() -> Bool {
+    replica.raft.isSettled && writes.isEmpty && !held.holdsAll && !transfers.isResetting
+      && !backlog.space.needsReset && otherDeadline() == .distantFuture
+      && !(isLeader && duties.prefers(leaderOtherThan: replica.raft.id.node))
+  }
+
+  mutating func catchUp(with quiescence: borrowing Quiescence) { quiescence.catchUp(&replica.raft) }
 
   func notLeader(now: Instant, _ status: NodeStatus) -> Failure? {
     isLeader ? nil : Refusals.notLeader(replica.raft, now: now, status)
@@ -149,6 +161,10 @@ struct RaftGroup: Sendable {
     let index = writes.proposeInternal(body, to: &replica, now: turn.now)
     writes.countUncommitted(replica.raft.unappliedBytes, in: &turn)
     return index
+  }
+
+  mutating func mustOpenHistory(of keyspace: KeyspaceID) -> Bool {
+    isLeader && !writes.hasOpenedHistory(of: keyspace, in: replica.raft.term)
   }
 
   mutating func openHistory(of keyspace: KeyspaceID, _ settings: HistorySettings, now: Now) -> Bool

@@ -51,6 +51,9 @@ struct TransferRate: Sendable {
     load += (Double(loads[loads.count / 2]) / 1000 - load) / Self.averagedLoads
   }
 
+  /// The next tick does not count as late.
+  mutating func slept() { lastTick = nil }
+
   /// Updates the rate and returns the byte budget for this tick. `limit` is in bytes per second.
   mutating func tick(
     limit: Int, oldestWrite: Instant?, fastestWrite: TimeAmount, isUnderPressure: Bool, now: Instant

@@ -9,6 +9,7 @@ package enum PeerService: UInt8, Sendable {
   case move = 5
   case verification = 6
   case disk = 7
+  case heartbeat = 8
 }
 
 /// The header that consecutive messages in a PEER frame share, so that it is encoded only once: u8

@@ -101,12 +101,7 @@ struct WorkerCore: Sendable {
         &cp)
       if let failure { outputs.fail(caller, failure) }
     case .notServing: outputs.fail(caller, router.notServing)
-    case .verify(let group):
-      let failure = router.refusal(of: group, request, isShuttingDown: isShuttingDown)
-      let reply =
-        failure.map(Reply.failed)
-        ?? verifier.serve(group, after: request.after, now: now.instant, turn.status, cp)
-      outputs.reply(caller, reply ?? .failed(router.notReplica(of: group)))
+    case .verify(let group): outputs.reply(caller, verify(group, request, now: now.instant))
     case .backup(let backup): backups.serve(backup, caller: caller, ap, turn.status, &outputs)
     case .restore(let group, let step):
       if let failure = router.refusal(of: group, request, isShuttingDown: isShuttingDown) {
@@ -148,6 +143,14 @@ struct WorkerCore: Sendable {
       }
     }
     return nil
+  }
+
+  private mutating func verify(_ group: GroupID, _ request: Request, now: Instant) -> Reply {
+    cp.catchUp(group)
+    let failure = router.refusal(of: group, request, isShuttingDown: turn.status.isShuttingDown)
+    return failure.map(Reply.failed)
+      ?? verifier.serve(group, after: request.after, now: now, turn.status, cp)
+      ?? .failed(router.notReplica(of: group))
   }
 
   @inline(never) private mutating func start(
@@ -220,6 +223,7 @@ struct WorkerCore: Sendable {
       case .move(let report): moves.receive(report, &cp, in: &turn)
       case .verification(let message):
         verifier.receive(message, now: now.instant, turn.status, cp, &outputs)
+      case .heartbeat(let message): cp.receive(message, in: &turn, &outputs)
       case .disk(let notice):
         turn.status.disk.noticed(peer, isFull: notice.isFull, now: now.instant)
       }
@@ -453,6 +457,8 @@ struct WorkerCore: Sendable {
   // MARK: Status
 
   mutating func metaStatus(now: Instant) -> MetaStatus { cp.metaStatus(now: now) }
+
+  mutating func nextTickIfIdle() -> Instant? { cp.nextTickIfIdle }
 
   mutating func heldItems() -> HeldItems {
     var held = HeldItems()

@@ -4,7 +4,7 @@ internal import KVNodeContract
 /// Schedules the measurements of free disk space, and keeps the latest one for the core.
 struct VolumeMeter: Sendable {
   /// Space is measured after this many ticks or bytes of log, so that even the fastest writer uses
-  /// little of the reserve before the core reacts.
+  /// little of the reserve before the core reacts. An idle node has a third of the ticks.
   private static let intervalTicks = 10
   private static let intervalBytes = 4 << 20
   /// The ballast is resized again after this many ticks, in case its allocation failed.

@@ -39,7 +39,8 @@ extension SimulatedNode {
 
   func tick() {
     // A paused process gets a single tick after it resumes, not all the ticks that it missed.
-    if !process.isPaused {
+    let sleeps = process.running?.driver.sleepsUntil.map { now(world.time).instant < $0 } ?? false
+    if !process.isPaused, !sleeps {
       process.turns.append(.tick)
       runTurn()
       checkDeadlines(now: now(world.time).instant)

@@ -81,7 +81,7 @@ final class TranscribedCluster {
         lines.append(route + text)
       case .group(let message):
         lines += try newSagaEntries(in: message).map { "n\(from + 1) \($0)" }
-      case .clock, .move, .verification, .disk: break
+      case .clock, .move, .verification, .disk, .heartbeat: break
       }
     }
     let isLost = lines.contains(where: loses)

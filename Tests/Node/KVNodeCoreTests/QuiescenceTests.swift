@@ -1,0 +1,127 @@
+import GoldenBytes
+import KVBase
+import KVCommand
+import KVDriver
+import KVNodeContract
+import KVRaft
+import KVWire
+import Testing
+
+@testable import KVCPEngine
+@testable import KVNodeCore
+
+@Suite struct QuiescenceTests {
+  private let key: Bytes = "k"
+
+  private func idleCluster(nodes: Int = 3) throws -> TestCluster {
+    let cluster = try TestCluster(nodes: nodes, partitions: 8)
+    try cluster.run(milliseconds: 4_000)
+    try #require(cluster.nodes.allSatisfy { $0.driver.sleepsUntil != nil })
+    return cluster
+  }
+
+  private func terms(_ cluster: TestCluster) -> [Term] {
+    cluster.nodes.flatMap { $0.core.report(now: cluster.now).groups.map(\.term) }
+  }
+
+  private func freshGet() -> Request {
+    Request(
+      .read(.get(keyspace: .default, key: key)), consistency: .stale,
+      maximumAge: .milliseconds(120))
+  }
+
+  @Test(arguments: [1, 3, 6])
+  func anIdleClusterSendsNoHeartbeatOfAGroup(nodes: Int) throws {
+    let cluster = try idleCluster(nodes: nodes)
+    let before = terms(cluster)
+    var (shared, others) = (0, 0)
+    cluster.loses = { _, _, frame in
+      var (reader, last) = (ByteReader(frame.payload), PeerEnvelope?.none)
+      while frame.type == .peer, let payload = try? PeerPayload(from: &reader, after: &last) {
+        if case .heartbeat = payload { shared += 1 }
+        if case .group = payload { others += 1 }
+      }
+      return false
+    }
+    try cluster.run(milliseconds: 6_000)
+    #expect(others == 0 && shared <= 2 * 200 * nodes * (nodes - 1) && (shared > 0 || nodes == 1))
+    #expect(terms(cluster) == before)
+    #expect(cluster.nodes.allSatisfy { $0.core.laggingVoters(now: cluster.now.instant) == 0 })
+  }
+
+  /// Each read ends the quiescence of its node, at another point of the heartbeat interval.
+  @Test(arguments: [0, 10, 20] as [UInt64], [0, 1, 2])
+  func theAgeKeepsItsBoundWhenANodeWakes(offset: UInt64, node: Int) throws {
+    let cluster = try idleCluster()
+    try cluster.run(milliseconds: offset)
+    for first in [node, (node + 1) % 3] {
+      for step in 0..<30 {
+        let reply = try #require(try cluster.ask(step < 15 ? first : step % 3, freshGet()))
+        #expect(reply.refusal == nil, "step \(step)")
+        try cluster.run(milliseconds: 10)
+      }
+      try cluster.run(milliseconds: 1_000)
+    }
+  }
+
+  @Test func theAgeKeepsItsBoundWhileTheNodesBecomeQuiescent() throws {
+    for wait in stride(from: UInt64(480), through: 680, by: 20) {
+      let cluster = try idleCluster()
+      let leader = try #require(cluster.leader(of: key))
+      _ = try cluster.ask(leader, cluster.put(key, "v"), timeout: 100)
+      try cluster.run(milliseconds: wait)
+      for node in 0..<3 { #expect(try cluster.ask(node, freshGet())?.refusal == nil, "\(wait)") }
+    }
+  }
+
+  @Test func aSilentLeaderIsReplacedWithinTheElectionTimeout() throws {
+    let cluster = try idleCluster()
+    let old = try #require(cluster.leader(of: key))
+    cluster.loses = { from, to, _ in from == old || to == old }
+    try cluster.run(milliseconds: 290)
+    #expect(cluster.leader(of: key, seenBy: (old + 1) % 3) == old)
+    #expect(try cluster.ask(old, freshGet())?.refusal != nil)
+    try cluster.run(milliseconds: 330)
+    let new = try #require(cluster.leader(of: key, seenBy: (old + 1) % 3))
+    #expect(new != old && cluster.leader(of: key, seenBy: old) != old)
+  }
+
+  @Test func aWriteAfterALongRestCausesNoElection() throws {
+    let cluster = try idleCluster()
+    try cluster.run(milliseconds: 12_000)
+    let (before, leader) = (terms(cluster), try #require(cluster.leader(of: key)))
+    // The entry waits for one progress check.
+    for node in cluster.nodes { node.isDiskStuck = true }
+    #expect(try cluster.ask(leader, cluster.put(key, "v"), timeout: 120) == nil)
+    for node in cluster.nodes { try node.releaseDisk(cluster.now) }
+    try cluster.run(milliseconds: 2_000)
+    #expect(terms(cluster) == before && cluster.nodes[leader].replies.last?.reply.refusal == nil)
+    #expect(cluster.nodes.allSatisfy { $0.driver.sleepsUntil != nil })
+  }
+
+  @Test func aNodeUnderPressureStaysAwake() throws {
+    let cluster = try idleCluster()
+    cluster.nodes[1].isUnderPressure = true
+    try cluster.run(milliseconds: 1_000)
+    #expect(cluster.nodes.allSatisfy { $0.driver.sleepsUntil == nil })
+  }
+
+  @Test func everyMessageHasItsGoldenBytesAndIsReadBack() throws {
+    let samples = try [SharedHeartbeat.Kind.request, .confirmation, .refusal].map { kind in
+      let payload = PeerPayload.heartbeat(
+        SharedHeartbeat(
+          from: NodeID(1), to: NodeID(2), kind: kind, round: 7, digest: 0xABCD,
+          stamp: kind == .refusal ? nil : FollowerStamp(rawValue: 9)))
+      var (writer, written, read) = (ByteWriter(), PeerEnvelope?.none, PeerEnvelope?.none)
+      payload.encode(after: &written, into: &writer)
+      let bytes = writer.take()
+      var reader = ByteReader(bytes)
+      let decoded = try PeerPayload(from: &reader, after: &read)
+      #expect(decoded == payload && reader.isAtEnd)
+      return (name: "\(kind)", bytes: bytes.hexadecimal)
+    }
+    let problems = try GoldenBytes.problems(
+      "shared-heartbeats", version: Int(ClusterVersion.third.rawValue), samples)
+    #expect(problems.isEmpty, "\(problems.joined(separator: "\n"))")
+  }
+}
