@@ -121,7 +121,7 @@ package struct ScannedRecord: Hashable, Sendable {
     self.record = record
   }
 
-  /// What the record counts towards `Limits.pageBytes`, with 16 bytes for its lengths and version.
+  /// The record's size in a page (`Limits.pageBytes`). Its lengths and version count as 16 bytes.
   package var pageBytes: Int { key.count + record.value.count + 16 }
 }
 

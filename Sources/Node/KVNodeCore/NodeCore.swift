@@ -431,7 +431,8 @@ package struct NodeCore: Sendable {
   /// Simulations use it to find leaks: it must be `nil` when no operation is in progress.
   package var heldAPResources: String? { worker.ap.leakedResources }
 
-  /// The items that count against the node's memory bounds. For simulations.
+  /// The items that count against the node's memory bounds. For simulations. It is `mutating` only
+  /// so that the cores are not copied.
   package mutating func heldItems() -> HeldItems { worker.heldItems() }
 
   /// Traps if any component's invariants are violated. Too expensive to run in every event loop
