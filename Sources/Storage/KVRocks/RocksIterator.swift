@@ -15,15 +15,21 @@ struct RocksIterator: ~Copyable {
     _ database: Database, _ options: borrowing ReadOptionsHandle, descending: Bool,
     hidesDeletedRanges: Bool
   ) {
+    self.init(
+      unpositionedIn: database, options, descending: descending,
+      hidesDeletedRanges: hidesDeletedRanges)
+    rewind()
+  }
+
+  /// The iterator is invalid until `rewind`.
+  init(
+    unpositionedIn database: Database, _ options: borrowing ReadOptionsHandle, descending: Bool,
+    hidesDeletedRanges: Bool
+  ) {
     unsafe rocksdb_readoptions_set_ignore_range_deletions(options.raw, hidesDeletedRanges ? 0 : 1)
     // The call copies the options and never returns null.
     unsafe raw = rocksdb_create_iterator(database.handle.raw, options.raw)
     self.descending = descending
-    if descending {
-      unsafe rocksdb_iter_seek_to_last(raw)
-    } else {
-      unsafe rocksdb_iter_seek_to_first(raw)
-    }
   }
 
   deinit { unsafe rocksdb_iter_destroy(raw) }
@@ -49,6 +55,24 @@ struct RocksIterator: ~Copyable {
     return unsafe Bytes(copying: start, count: count)
   }
 
+  /// The size of the current key and value together.
+  var byteCount: Int {
+    var (key, value) = (0, 0)
+    _ = unsafe (rocksdb_iter_key(raw, &key), rocksdb_iter_value(raw, &value))
+    return key + value
+  }
+
+  /// Appends the current key and value, and returns the offsets at which they end.
+  func append(to writer: inout ByteWriter) -> (key: Int, value: Int) {
+    var count = 0
+    let key = unsafe rocksdb_iter_key(raw, &count)
+    unsafe writer.append(raw: UnsafeRawBufferPointer(start: key, count: count))
+    let keyEnd = writer.count
+    let value = unsafe rocksdb_iter_value(raw, &count)
+    unsafe writer.append(raw: UnsafeRawBufferPointer(start: value, count: count))
+    return (keyEnd, writer.count)
+  }
+
   /// Compares the current key with `key` without copying it.
   func isAt(_ key: Bytes) -> Bool {
     var count = 0
@@ -56,6 +80,14 @@ struct RocksIterator: ~Copyable {
       return false
     }
     return unsafe key.withCharacters { start, _ in unsafe memcmp(own, start ?? own, count) == 0 }
+  }
+
+  func rewind() {
+    if descending {
+      unsafe rocksdb_iter_seek_to_last(raw)
+    } else {
+      unsafe rocksdb_iter_seek_to_first(raw)
+    }
   }
 
   func advance() {

@@ -88,11 +88,11 @@ package final class RocksStore: StateStore, Sendable {
   }
 
   package func makeView() throws(StorageError) -> RocksView {
-    RocksView(database, ticket: try writer.drain(), cachesScans: false)
+    RocksView(database, ticket: try writer.drain())
   }
 
-  package func makeViewForShortScans() throws(StorageError) -> RocksView {
-    RocksView(database, ticket: try writer.drain(), cachesScans: true)
+  package func makeView(forScansOf rows: Int) throws(StorageError) -> RocksView {
+    RocksView(database, ticket: try writer.drain(), rowsPerScan: max(1, rows))
   }
 
   package func makeLoader() -> RocksLoader {

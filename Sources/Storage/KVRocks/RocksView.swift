@@ -7,7 +7,7 @@ internal import Synchronization
 /// A RocksDB snapshot, which is released when this object is deallocated.
 @safe
 package final class RocksView: StateView, @unchecked Sendable {
-  // A RocksDB snapshot is safe to read from several threads, and these properties are immutable.
+  // A RocksDB snapshot is safe to read from several threads, and only `idleScanner` changes.
   private let database: Database
   private let snapshot: OpaquePointer?
   private let options = ReadOptionsHandle()
@@ -15,11 +15,14 @@ package final class RocksView: StateView, @unchecked Sendable {
   private let uncached = ReadOptionsHandle()
   /// Taken before the snapshot, so the cache accepts only values that are still current.
   private let ticket: UInt64
-  /// Long scans would evict the cached blocks that point reads need.
-  private let cachesScans: Bool
+  /// The rows that each scan is expected to read, if the view is for short scans. Only those fill
+  /// the block cache, because long scans would evict the blocks that point reads need.
+  private let rowsPerScan: Int?
+  /// The scanner of the last short scan, unless a scan is using it.
+  private let idleScanner = Locked<ShortScanner?>(nil)
 
-  init(_ database: Database, ticket: UInt64, cachesScans: Bool) {
-    (self.database, self.ticket, self.cachesScans) = (database, ticket, cachesScans)
+  init(_ database: Database, ticket: UInt64, rowsPerScan: Int? = nil) {
+    (self.database, self.ticket, self.rowsPerScan) = (database, ticket, rowsPerScan)
     unsafe snapshot = rocksdb_create_snapshot(database.handle.raw)
     unsafe rocksdb_readoptions_set_snapshot(options.raw, snapshot)
     unsafe rocksdb_readoptions_set_snapshot(uncached.raw, snapshot)
@@ -27,9 +30,10 @@ package final class RocksView: StateView, @unchecked Sendable {
   }
 
   deinit {
-    // The release takes RocksDB's lock, which an ingestion holds during a sync.
+    // The releases take RocksDB's lock, which an ingestion holds during a sync.
     let address = unsafe UInt(bitPattern: snapshot)
-    database.gate.runOutsideIngestions { [database] in
+    database.gate.runOutsideIngestions { [database, idleScanner] in
+      idleScanner.withLock { $0 = nil }
       unsafe rocksdb_release_snapshot(database.handle.raw, OpaquePointer(bitPattern: address))
     }
   }
@@ -58,11 +62,17 @@ package final class RocksView: StateView, @unchecked Sendable {
     from: Bytes, to: Bytes, descending: Bool, visit: (_ key: Bytes, _ value: Bytes) -> Bool
   ) throws(StorageError) {
     guard from < to else { return }
-    let options = ReadOptionsHandle()
-    unsafe rocksdb_readoptions_set_snapshot(options.raw, snapshot)
-    unsafe rocksdb_readoptions_set_fill_cache(options.raw, cachesScans ? 1 : 0)
     database.scans.add(1, ordering: .relaxed)
     let isExact = !database.rangeTombstones.withLock { $0.mayCover(from: from, to: to) }
+    if let rowsPerScan, isExact, !from.isEmpty {
+      let idle = idleScanner.withLock { $0?.descending == descending ? $0.take() : nil }
+      let scanner = unsafe idle ?? ShortScanner(database, at: snapshot, descending: descending)
+      try scanner.scan(from: from, to: to, expectedRows: rowsPerScan, visit: visit)
+      return idleScanner.withLock { $0 = scanner }
+    }
+    let options = ReadOptionsHandle()
+    unsafe rocksdb_readoptions_set_snapshot(options.raw, snapshot)
+    unsafe rocksdb_readoptions_set_fill_cache(options.raw, rowsPerScan == nil ? 0 : 1)
     try options.withBounds(from: from, to: to) { () throws(StorageError) in
       var gaps = ScanGaps(database, from..<to, descending: descending, iterators: isExact ? 1 : 2)
       var live = isExact ? LiveKeys.all : LiveKeys(database, options, descending: descending)
@@ -79,32 +89,6 @@ package final class RocksView: StateView, @unchecked Sendable {
       if let text = rows.error { throw RocksError.failure("scan", text) }
       gaps.reached(descending ? from : to)
     }
-  }
-}
-
-/// Reports the long runs of deleted rows that a scan crosses, so that they are compacted.
-private struct ScanGaps: ~Copyable {
-  private let database: Database
-  /// Each of the scan's iterators skips every point tombstone.
-  private let iterators: Int
-  private var tombstones = TombstoneCounter()
-  private var previous: Bytes
-  private var skippedRows = 0
-
-  init(_ database: Database, _ range: Range<Bytes>, descending: Bool, iterators: Int) {
-    (self.database, self.iterators) = (database, iterators)
-    previous = descending ? range.upperBound : range.lowerBound
-  }
-
-  /// Counts a row that a range tombstone covers.
-  mutating func skippedRow() { skippedRows += 1 }
-
-  mutating func reached(_ key: Bytes) {
-    if skippedRows + tombstones.take() / iterators >= GarbageSample.rowLimit {
-      let (from, to, sequence) = (min(previous, key), max(previous, key), database.sequence)
-      database.deleted.withLock { $0.note(.rows, from: from, to: to, sequence: sequence) }
-    }
-    (previous, skippedRows) = (key, 0)
   }
 }
 

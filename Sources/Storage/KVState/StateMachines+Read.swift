@@ -159,6 +159,7 @@ private struct RecordPage {
   init(limit: Int, keysOnly: Bool) {
     self.limit = limit
     self.keysOnly = keysOnly
+    records.reserveCapacity(min(limit, StateLimits.cachedScanRecords.group))
   }
 
   /// Adds a record, or returns false if it does not fit. A `nil` record is skipped: it stands for a
@@ -166,7 +167,8 @@ private struct RecordPage {
   mutating func add(_ key: Bytes, _ found: Record?) -> Bool {
     guard var record = found else { return true }
     if keysOnly { record.value = Bytes() }
-    let scanned = ScannedRecord(key: key, record: record)
+    // The key can share a buffer with the value, which this page does not count.
+    let scanned = ScannedRecord(key: keysOnly ? key.detached() : key, record: record)
     bytes += scanned.pageBytes
     guard records.count < limit, records.isEmpty || bytes <= Limits.pageBytes else {
       hasMore = true
@@ -263,7 +265,8 @@ extension StateMachines {
     guard case .scan(let scan) = command, scan.limit <= StateLimits.cachedScanRecords.group,
       scan.limit * groups <= StateLimits.cachedScanRecords.view
     else { return try store.makeView() }
-    return try store.makeViewForShortScans()
+    // One more row shows whether the page is the last.
+    return try store.makeView(forScansOf: scan.limit + 1)
   }
 
   /// Performs a whole read and returns the result without the applied index. With the `memory` tier

@@ -171,7 +171,7 @@ struct Composites: Sendable {
     _ slot: Int32, _ body: (inout ScanMerge<ScannedRecord>) -> Value
   ) -> Value {
     guard case .scan(var merge) = take(slot) else {
-      preconditionFailure("cannot share a request: the call in slot \(slot) is not a cp scan")
+      preconditionFailure("the call in slot \(slot) is not a cp scan")
     }
     defer { slots[Int(slot)].progress = .scan(merge) }
     return body(&merge)
@@ -182,17 +182,15 @@ struct Composites: Sendable {
   mutating func receive(
     _ page: PartitionPage, more: Bool, of partition: Int, for slot: Int32
   ) -> Bool {
-    switch (take(slot), page) {
-    case (.scan(var merge), .records(let records)):
-      defer { slots[Int(slot)].progress = .scan(merge) }
-      return merge.receive(partition: partition, records, more: more)
-    case (.apScan(var merge), .keys(let keys)):
+    switch page {
+    case .records(let records):
+      return withCPScan(slot) { $0.receive(partition: partition, records, more: more) }
+    case .keys(let keys):
+      guard case .apScan(var merge) = take(slot) else {
+        preconditionFailure("unexpected ap page: the call in slot \(slot) is not an ap scan")
+      }
       defer { slots[Int(slot)].progress = .apScan(merge) }
       return merge.receive(partition: partition, keys, more: more)
-    default:
-      preconditionFailure(
-        "unexpected scan page: the call in slot \(slot) is not a scan of the matching kind. A cp "
-          + "page requires a cp scan, and an ap page requires an ap scan")
     }
   }
 }

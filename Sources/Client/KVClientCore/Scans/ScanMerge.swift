@@ -43,8 +43,8 @@ struct ScanMerge<Element: ScanElement>: Sendable {
     /// Whether the partition may have more records after those in `buffer`.
     var hasMore = true
     var isInFlight = false
-    /// The lower bound (ascending scan) or upper bound (descending scan) of the next request.
-    var bound: Bytes?
+    /// The last key received, after which the next request starts.
+    var lastKey: Bytes?
     /// The number of records to request next, if the scan has more than one page.
     var readAheadLimit = 0
 
@@ -60,8 +60,8 @@ struct ScanMerge<Element: ScanElement>: Sendable {
   /// its index here.
   private var cursors: [Cursor]
   private let firstPartition: Int
-  /// The partitions that have buffered records, as a heap ordered by their next key.
-  private var heap: [Int] = []
+  /// The partitions that have buffered records.
+  private var heap: PartitionHeap
   /// A stack of the partitions for which a request must be sent.
   private var needingRequest: [Int]
   /// The number of partitions that have no buffered records but may hold more. Merging pauses until
@@ -76,6 +76,7 @@ struct ScanMerge<Element: ScanElement>: Sendable {
     self.query = query
     cursors = Array(repeating: Cursor(), count: partitions.count)
     firstPartition = partitions.lowerBound
+    heap = PartitionHeap(descending: query.descending)
     needingRequest = Array(cursors.indices.reversed())
     drainedCount = partitions.count
     var from = query.from
@@ -120,7 +121,8 @@ struct ScanMerge<Element: ScanElement>: Sendable {
   mutating func nextRequest() -> (partition: Int, command: ScanCommand)? {
     guard let partition = needingRequest.popLast() else { return nil }
     cursors[partition].isInFlight = true
-    let bound = cursors[partition].bound
+    let last = cursors[partition].lastKey
+    let bound = query.descending ? last : last.flatMap(KeyOrder.successor)
     let limit = max(requestLimit, isFirstPage ? 0 : cursors[partition].readAheadLimit)
     let command = ScanCommand(
       keyspace: keyspace, from: query.descending ? from : bound ?? from,
@@ -165,10 +167,12 @@ struct ScanMerge<Element: ScanElement>: Sendable {
     cursors[partition].position = 0
     cursors[partition].hasMore = more
     cursors[partition].readAheadLimit = readAheadLimit(after: page)
-    if let last = page.last?.key {
-      cursors[partition].bound = query.descending ? last : KeyOrder.successor(of: last)
-      if !query.descending, cursors[partition].bound == nil { cursors[partition].hasMore = false }
-      push(partition)
+    if let first = page.first?.key, let last = page.last?.key {
+      cursors[partition].lastKey = last
+      if !query.descending, last.count == Limits.keyBytes, KeyOrder.successor(of: last) == nil {
+        cursors[partition].hasMore = false
+      }
+      heap.push(partition, at: first)
     }
     drainedCount -= 1
     merge()
@@ -184,16 +188,17 @@ struct ScanMerge<Element: ScanElement>: Sendable {
     return min(2 * page.count, share, Limits.pageRecords)
   }
 
-  private func isInOrder(_ page: [Element], of partition: Int) -> Bool {
-    let bound = cursors[partition].bound
-    let low = query.descending ? from : bound ?? from
-    let high = query.descending ? bound ?? to : to
-    for (position, record) in page.enumerated() {
-      if record.key < low { return false }
-      if let high, record.key >= high { return false }
-      guard position > 0 else { continue }
-      let previous = page[position - 1].key
-      if query.descending ? record.key >= previous : record.key <= previous { return false }
+  /// It is `mutating` only so that the merge is not copied.
+  private mutating func isInOrder(_ page: [Element], of partition: Int) -> Bool {
+    guard let first = page.first?.key, let last = page.last?.key else { return true }
+    let descending = query.descending
+    let (lowest, highest) = descending ? (last, first) : (first, last)
+    guard lowest >= from, to.map({ highest < $0 }) ?? true else { return false }
+    var previous = cursors[partition].lastKey
+    for at in page.indices {
+      let key = page[at].key
+      if let previous, descending ? key >= previous : key <= previous { return false }
+      previous = key
     }
     return true
   }
@@ -224,7 +229,7 @@ struct ScanMerge<Element: ScanElement>: Sendable {
         bytes += record.size
       }
       if cursors[partition].isDrained {
-        popFirst()
+        heap.advanceFirst(to: nil)
         cursors[partition].buffer = []
         cursors[partition].position = 0
         if cursors[partition].hasMore {
@@ -232,45 +237,8 @@ struct ScanMerge<Element: ScanElement>: Sendable {
           needingRequest.append(partition)
         }
       } else {
-        siftDown(0)
+        heap.advanceFirst(to: cursors[partition].buffer[cursors[partition].position].key)
       }
-    }
-  }
-
-  // MARK: Heap
-
-  private func head(_ partition: Int) -> Bytes {
-    cursors[partition].buffer[cursors[partition].position].key
-  }
-
-  private func comes(_ a: Int, before b: Int) -> Bool {
-    query.descending ? head(a) > head(b) : head(a) < head(b)
-  }
-
-  private mutating func push(_ partition: Int) {
-    heap.append(partition)
-    var at = heap.count - 1
-    while at > 0, comes(heap[at], before: heap[(at - 1) / 2]) {
-      heap.swapAt(at, (at - 1) / 2)
-      at = (at - 1) / 2
-    }
-  }
-
-  private mutating func popFirst() {
-    heap.swapAt(0, heap.count - 1)
-    heap.removeLast()
-    siftDown(0)
-  }
-
-  private mutating func siftDown(_ start: Int) {
-    var at = start
-    while true {
-      var child = 2 * at + 1
-      guard child < heap.count else { return }
-      if child + 1 < heap.count, comes(heap[child + 1], before: heap[child]) { child += 1 }
-      guard comes(heap[child], before: heap[at]) else { return }
-      heap.swapAt(at, child)
-      at = child
     }
   }
 }

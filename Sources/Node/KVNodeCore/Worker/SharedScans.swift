@@ -110,11 +110,14 @@ struct SharedScans: Sendable {
   }
 
   private mutating func hold(_ read: NodeOutputs.Read) -> Bool {
-    guard case .scan = read.command, self[read.caller]?.waiting ?? 0 > 0 else { return false }
-    self[read.caller]?.waiting -= 1
-    self[read.caller]?.held.append(read)
-    noteChange(of: read.caller)
-    return true
+    guard case .scan = read.command else { return false }
+    return change(read.caller) { scan in
+      guard scan.waiting > 0 else { return false }
+      if scan.held.isEmpty { scan.held.reserveCapacity(scan.waiting) }
+      scan.waiting -= 1
+      scan.held.append(read)
+      return true
+    }
   }
 
   private mutating func take(_ reply: Reply, for caller: Caller) -> Bool {
@@ -122,21 +125,27 @@ struct SharedScans: Sendable {
     case .failed, .read(.page, _), .read(.keyspaceDropped, _): break
     default: return false
     }
-    guard let open = self[caller].map({ ($0.running, $0.waiting) }), open != (0, 0) else {
-      return false
+    return change(caller) { scan in
+      guard scan.running > 0 || scan.waiting != 0 else { return false }
+      if scan.pages.isEmpty { scan.pages.reserveCapacity(scan.running) }
+      if scan.running > 0 { scan.running -= 1 } else { scan.waiting -= 1 }
+      if case .read(.page(let records, let more), let receipt) = reply {
+        scan.pages.append(GroupPage(records, more: more, receipt))
+        scan.hasResult = true
+      } else if scan.refusal == nil {
+        scan.refusal = reply
+      }
+      return true
     }
-    if open.0 > 0 { self[caller]?.running -= 1 } else { self[caller]?.waiting -= 1 }
-    if case .read(.page(let records, let more), let receipt) = reply {
-      self[caller]?.pages.append(GroupPage(records, more: more, receipt))
-      self[caller]?.hasResult = true
-    } else if self[caller]?.refusal == nil {
-      self[caller]?.refusal = reply
-    }
-    noteChange(of: caller)
-    return true
   }
 
-  private mutating func noteChange(of caller: Caller) {
+  /// Returns whether the caller has a scan and `body` has changed it.
+  private mutating func change(_ caller: Caller, _ body: (inout Scan) -> Bool) -> Bool {
+    guard let connection = scans.index(forKey: caller.connection),
+      let stream = scans.values[connection].index(forKey: caller.stream),
+      body(&scans.values[connection].values[stream])
+    else { return false }
     if changed.last != caller { changed.append(caller) }
+    return true
   }
 }

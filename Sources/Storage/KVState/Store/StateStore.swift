@@ -69,8 +69,9 @@ package protocol StateStore: AnyObject {
   func mayContain(from: Bytes, to: Bytes, tier: ReadTier) throws(StorageError) -> Bool
   /// Returns a point-in-time view of the store. Later writes do not affect the view.
   func makeView() throws(StorageError) -> View
-  /// Like `makeView`, but the blocks that the view's scans read stay in the store's cache.
-  func makeViewForShortScans() throws(StorageError) -> View
+  /// Returns a view for scans that will read about `rows` rows each. The blocks that they read stay
+  /// in the store's cache, and a key or value may share a buffer with its neighbors.
+  func makeView(forScansOf rows: Int) throws(StorageError) -> View
   /// Creates a loader without doing any file I/O.
   func makeLoader() -> Loader
   /// Blocks until all earlier writes are durable.
@@ -88,7 +89,7 @@ extension StateStore {
   package func beginWrites() -> Bool { true }
   package func endWrites() {}
 
-  package func makeViewForShortScans() throws(StorageError) -> View { try makeView() }
+  package func makeView(forScansOf _: Int) throws(StorageError) -> View { try makeView() }
 }
 
 /// A read-only, point-in-time view of a `StateStore`.

@@ -65,10 +65,13 @@ import Testing
   }
 
   private func expectScanToFail(_ store: RocksStore, descending: Bool, with text: String) {
-    let error = #expect(throws: StorageError.self) {
-      try store.makeView().all(descending: descending).count
+    for isShort in [false, true] {
+      let error = #expect(throws: StorageError.self) {
+        let view = try isShort ? store.makeView(forScansOf: 3) : store.makeView()
+        try view.scan(from: isShort ? "0" : "", to: "z", descending: descending) { _, _ in true }
+      }
+      #expect(error?.description.contains(text) != false, "\(String(describing: error))")
     }
-    #expect(error?.description.contains(text) != false, "\(String(describing: error))")
   }
 
   @Test(arguments: [false, true], [false, true])

@@ -1,0 +1,27 @@
+internal import KVBase
+
+/// Reports the long runs of deleted rows that a scan crosses, so that they are compacted.
+struct ScanGaps: ~Copyable {
+  private let database: Database
+  /// Each of the scan's iterators skips every point tombstone.
+  private let iterators: Int
+  private var tombstones = TombstoneCounter()
+  private var previous: Bytes
+  private var skippedRows = 0
+
+  init(_ database: Database, _ range: Range<Bytes>, descending: Bool, iterators: Int) {
+    (self.database, self.iterators) = (database, iterators)
+    previous = descending ? range.upperBound : range.lowerBound
+  }
+
+  /// Counts a row that a range tombstone covers.
+  mutating func skippedRow() { skippedRows += 1 }
+
+  mutating func reached(_ key: Bytes) {
+    if skippedRows + tombstones.take() / iterators >= GarbageSample.rowLimit {
+      let (from, to, sequence) = (min(previous, key), max(previous, key), database.sequence)
+      database.deleted.withLock { $0.note(.rows, from: from, to: to, sequence: sequence) }
+    }
+    (previous, skippedRows) = (key, 0)
+  }
+}
