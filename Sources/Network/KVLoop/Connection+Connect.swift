@@ -49,10 +49,10 @@ extension Connection {
       connection.close(reason: .loopStopped)
       return connection
     }
-    let timer = LoopTimer(loop: loop) { [weak connection] in
-      if case .handshaking = connection?.state { connection?.tls?.timedOut() }
-      connection?.close(
-        reason: .failed(LoopError(.timedOut, attempt: "connect to \(target)")))
+    // Closing the timer breaks this cycle. A weak reference would slow down every later retain.
+    let timer = LoopTimer(loop: loop) {
+      if case .handshaking = connection.state { connection.tls?.timedOut() }
+      connection.close(reason: .failed(LoopError(.timedOut, attempt: "connect to \(target)")))
     }
     timer.start(after: timeout)
     attempt.timer = timer

@@ -31,8 +31,9 @@ package final class Connection: LoopHandle, @unchecked Sendable {
   package var handler: (any ConnectionHandler)?
   /// Arbitrary state that the owner associates with the connection.
   package var context: AnyObject?
-  /// The buffer of outgoing bytes.
-  package var output = ByteWriter()
+  /// The buffer of outgoing bytes. Code that appends to it must not call the connection meanwhile,
+  /// which is not checked at run time.
+  @safe @exclusivity(unchecked) package var output = ByteWriter()
   /// Whether to stop reading while the peer is not consuming this connection's output. True for
   /// accepted connections. At most one side may enable this, because two congested sides would
   /// otherwise deadlock.
@@ -43,7 +44,7 @@ package final class Connection: LoopHandle, @unchecked Sendable {
   /// If set, the pending output counts against a budget.
   package var share: PortBuffers.Share?
   /// Maximum bytes of the next read.
-  package var readLimit = Limits.readBytes
+  @safe @exclusivity(unchecked) package var readLimit = Limits.readBytes
 
   /// Whether a TLS handshake has completed. Valid from `connectionDidOpen` or the first `didRead`.
   package private(set) var isEncrypted = false
@@ -53,22 +54,22 @@ package final class Connection: LoopHandle, @unchecked Sendable {
   /// Whether the peer's address is a loopback address.
   package private(set) var isLoopback = false
 
-  package private(set) var isCongested = false
+  @safe @exclusivity(unchecked) package private(set) var isCongested = false
   /// Whether the connection has failed, or was closed with unsent output.
   package private(set) var mayHaveLostOutput = false
   /// Bytes on the wire, including the overhead of TLS.
-  package internal(set) var bytesRead: UInt64 = 0
+  @safe @exclusivity(unchecked) package internal(set) var bytesRead: UInt64 = 0
   package internal(set) var bytesWritten: UInt64 = 0
   /// Byte counts at the last `hasDrained` call: acknowledged by the peer (`taken`), and not yet
   /// acknowledged (`waiting`).
   private var drain = (taken: 0, waiting: 0)
 
-  var state: State
+  @safe @exclusivity(unchecked) var state: State
   /// `nil` on a plaintext connection.
   var tls: TLSLayer?
   /// Bytes in the write that libuv is performing, or 0. At most one write is in flight.
-  var inFlightWriteBytes = 0
-  var flushScheduled = false
+  @safe @exclusivity(unchecked) var inFlightWriteBytes = 0
+  @safe @exclusivity(unchecked) var flushScheduled = false
   /// Whether the write side has been shut down.
   var sendingShutDown = false
   private var pausedByOwner = false

@@ -31,14 +31,16 @@ package final class EventLoop: SerialExecutor, @unchecked Sendable {
   let resolver = NameResolver()
   let handshakes = HandshakeScheduler()
   var connectionsMade: UInt64 = 0
-  var items: [LoopItem] = []
-  var running: [LoopItem] = []
-  var taken: [LoopItem] = []
-  var inboxSignalled = false
-  private var stopRequested = false
-  private var turnHasWork = false
-  private var toFlush: [Connection] = []
-  private var flushing: [Connection] = []
+  /// Every iteration uses these. No callback runs while one of them is being changed, so they need
+  /// no run-time checks.
+  @safe @exclusivity(unchecked) var items: [LoopItem] = []
+  @safe @exclusivity(unchecked) var running: [LoopItem] = []
+  @safe @exclusivity(unchecked) var taken: [LoopItem] = []
+  @safe @exclusivity(unchecked) var inboxSignalled = false
+  @safe @exclusivity(unchecked) private var stopRequested = false
+  @safe @exclusivity(unchecked) private var turnHasWork = false
+  @safe @exclusivity(unchecked) private var toFlush: [Connection] = []
+  @safe @exclusivity(unchecked) private var flushing: [Connection] = []
 
   /// Called at the end of each iteration that did any work, before connections are flushed. If the
   /// closure enqueues more work, that work runs in the same iteration and the closure is called

@@ -13,8 +13,9 @@ internal import KVWire
 /// It is used only on the event loop thread, which makes the unchecked `Sendable` conformance safe.
 final class Transport: ConnectionHandler, @unchecked Sendable {
   let id: ConnectionID
-  private var connection: Connection?
-  private var decoder: FrameDecoder
+  /// The decoder calls nothing outside itself, so these need no run-time checks.
+  @safe @exclusivity(unchecked) private var connection: Connection?
+  @safe @exclusivity(unchecked) private var decoder: FrameDecoder
   private let worker: Worker
   /// The worker's driver, which is used without `assumeIsolated` because that is slow for a call
   /// that every read makes.
@@ -37,9 +38,10 @@ final class Transport: ConnectionHandler, @unchecked Sendable {
     dialed = nil
     source = connection.remoteAddress
     decoder = FrameDecoder(limit: ServerLimits.helloFrameBytes)
-    connection.share = PortBuffers.Share(of: buffers) { [weak self, weak connection] in
-      self?.decoder = FrameDecoder()
-      connection?.close()
+    // The share ends before either object does. A weak reference would slow down every retain.
+    connection.share = PortBuffers.Share(of: buffers) { [unowned self, unowned connection] in
+      decoder = FrameDecoder()
+      connection.close()
     }
   }
 

@@ -275,7 +275,8 @@ struct APReads: Sendable {
       if let message { questions += message.replicas.map { (message.body, $0) } }
     }
     for number in keys.numbers {
-      guard var read = keys[number] else { continue }
+      guard keys[number]?.needsTick(in: quorumEpoch, now: now) == true, var read = keys[number]
+      else { continue }
       if now >= read.request.deadline || read.quorum.epoch != quorumEpoch {
         keys.remove(number)
         usage.heldReadBytes.release(read.heldBytes)

@@ -100,6 +100,12 @@ struct ReadOperation: Sendable {
   /// level `session` needs them if the local record is older than the version that the client saw.
   var waitsForOthers: Bool { !answers.isEmpty && (needed > 1 || merged == nil) }
 
+  /// Most reads are too young for any timer. It is `mutating` only so that the read is not copied.
+  mutating func needsTick(in epoch: Epoch, now: Instant) -> Bool {
+    now >= min(request.deadline, quorum.startedAt + Self.hedgeDelay) || quorum.epoch != epoch
+      || !behind.isEmpty
+  }
+
   /// Returns the request for up to `count` reachable replicas that have not been queried yet.
   mutating func queryMore(
     _ count: Int, for number: UInt64, in set: QuorumSet, peers: borrowing PeerTable

@@ -269,7 +269,9 @@ struct APWrites: Sendable {
     let (set, now) = (local.set, shared.now.instant)
     var actions: [ReplicaAction] = []
     for number in open.numbers {
-      guard let operation = open[number] else { continue }
+      guard open[number]?.needsTick(now: now) == true, let operation = open[number] else {
+        continue
+      }
       let failsEarly =
         !operation.wasSent && !set.isReachable(operation.request.level, status.peers)
         || operation.awaitsClocks && now - operation.startedAt > Self.clockQueryTimeout

@@ -76,6 +76,12 @@ struct WriteOperation: Sendable {
   var requestBytes: Int { Self.requestBytes(name, value) }
   var addsSibling: Bool { Self.addsSibling(request, value) }
 
+  /// Most writes are too young for any timer. It is `mutating` only to avoid a copy of the write.
+  mutating func needsTick(now: Instant) -> Bool {
+    !wasSent || awaitsClocks
+      || now >= min(request.deadline, retryAt, retransmitAt, sentAt + Self.acknowledgementTimeout)
+  }
+
   static func requestBytes(_ name: KeyName, _ value: Bytes?) -> Int {
     256 + name.key.count + (value?.count ?? 0)
   }
