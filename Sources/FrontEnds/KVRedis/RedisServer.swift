@@ -8,7 +8,7 @@ package import KVTLS
 /// Serves the Redis protocol. It has an event loop and a thread of its own, on which its
 /// connections, its store and the store's clients all run.
 package final class RedisServer: Sendable {
-  private let loop: EventLoop
+  package let loop: EventLoop
   private let thread: NamedThread
   private let table: SessionTable
   /// The address that the server listens on, with the chosen port if port 0 was requested.

@@ -12,7 +12,7 @@ package final class GRPCServer: Sendable {
   /// The address that the server listens on, with the chosen port if port 0 was requested.
   package let address: HostPort
   package let usage: GRPCUsage
-  private let loop: EventLoop
+  package let loop: EventLoop
   private let acceptor: SharedPortAcceptor?
 
   /// Blocks until the server listens on the numeric `address`.

@@ -8,7 +8,7 @@ package final class HTTPServer: Sendable {
     package let description: String
   }
 
-  private let loop: EventLoop
+  package let loop: EventLoop
   private let thread: NamedThread
   private let acceptor: HTTPAcceptor
   /// The address that the server listens on, with the chosen port if port 0 was requested.

@@ -1,5 +1,6 @@
 internal import KVBase
 internal import KVFiles
+internal import KVLoop
 
 /// Finds long gaps between the ticks of an event loop, and names their cause.
 struct PauseMonitor {
@@ -27,15 +28,33 @@ struct PauseMonitor {
   /// The totals are sampled at this interval, so up to this much earlier time counts as well.
   private static let sampleInterval = TimeAmount.milliseconds(100)
 
+  /// The port that the loop serves, or `nil` for the node's own loop.
+  var port: String?
+  /// The part of each gap that is not a pause.
+  var tickInterval = TimeAmount.zero
   private var lastTick: Instant?
   private var sample: (times: Times?, at: Instant)?
   private var limit = RateLimit(every: .seconds(1))
+
+  /// Logs the pauses of a port's event loop, which has no ticks of its own, until it stops.
+  static func start(
+    on loop: EventLoop, of port: String, log: @escaping @Sendable (String) -> Void
+  ) {
+    _ = loop.post {
+      var monitor = PauseMonitor()
+      (monitor.port, monitor.tickInterval) = (port, sampleInterval)
+      let timer = LoopTimer(loop: loop) {
+        if let line = monitor.tick(now: SystemClock.instant()) { log(line) }
+      }
+      timer.start(after: .zero, every: sampleInterval)
+    }
+  }
 
   /// Returns the line to log if the previous tick was long ago.
   mutating func tick(
     now: Instant, isIdle: Bool = false, times: () -> Times? = Times.current
   ) -> String? {
-    let pause = now - (lastTick ?? now)
+    let pause = now - min(now, (lastTick ?? now) + tickInterval)
     lastTick = now
     // An idle loop adds little to the totals.
     let interval = Self.sampleInterval * (isIdle && pause < Self.threshold ? 10 : 1)
@@ -44,6 +63,7 @@ struct PauseMonitor {
     sample = (after, now)
     guard pause >= Self.threshold, let suppressed = limit.take(now) else { return nil }
     var line = "warning: the event loop paused for \(pause.milliseconds) ms"
+    if let port { line += " on \(port)" }
     // The totals start again if the process was restored from a checkpoint.
     if let before, let after, before.running <= after.running, before.runnable <= after.runnable {
       let running = after.running.milliseconds - before.running.milliseconds

@@ -1,7 +1,7 @@
 internal import CMalloc
-internal import Dispatch
 internal import Glibc
 internal import KVFiles
+internal import KVLoop
 
 /// Tunes glibc's allocator to retain freed memory. With each state flush, a busy node allocates and
 /// frees several megabytes of memtables and cached log entries. By default glibc returns that
@@ -18,7 +18,7 @@ enum ProcessMemory {
   /// The growth of the resident memory after which the free pages inside the arenas are released.
   private static let growthPerTrim = 64 << 20
   /// Starts the trimming once per process.
-  private static let trimming: Void = trimAfterGrowth(from: 0)
+  private static let trimming = NamedThread(name: "kv-trim") { trimAfterGrowth() }
 
   static func configure() {
     _ = mallopt(M_TRIM_THRESHOLD, trimThreshold)
@@ -29,12 +29,15 @@ enum ProcessMemory {
 
   /// Each thread allocates from its own arena, and glibc keeps the free pages inside an arena. The
   /// peaks of all threads would therefore add up, even if they occur at different times.
-  private static func trimAfterGrowth(from lowest: Int) {
-    DispatchQueue.global().asyncAfter(deadline: .now() + .milliseconds(250)) {
+  private static func trimAfterGrowth() {
+    var lowest = 0
+    while true {
+      usleep(250_000)
       let bytes = residentBytes ?? lowest
-      guard bytes > lowest + growthPerTrim else { return trimAfterGrowth(from: min(bytes, lowest)) }
+      lowest = min(bytes, lowest)
+      guard bytes > lowest + growthPerTrim else { continue }
       _ = malloc_trim(0)
-      trimAfterGrowth(from: residentBytes ?? bytes)
+      lowest = residentBytes ?? bytes
     }
   }
 

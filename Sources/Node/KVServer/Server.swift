@@ -6,7 +6,7 @@ internal import KVDriver
 internal import KVFiles
 internal import KVHost
 internal import KVLog
-internal import KVLoop
+package import KVLoop
 internal import KVMigration
 package import KVNodeContract
 internal import KVNodeCore
@@ -149,6 +149,11 @@ package final class Server: Sendable {
 
   /// Returns the node's requests in each recent second, or `nil` if the event loop is blocked.
   package func activity() async -> JSON? { await collector.activity() }
+
+  /// Logs the long pauses of a port's event loop, as the node does for its own.
+  package func monitorPauses(of loop: EventLoop, port: String) {
+    PauseMonitor.start(on: loop, of: port) { [worker] in worker.report($0) }
+  }
 
   /// Logs a final line before the process exits.
   package func report(last line: String) { worker.report(last: line) }

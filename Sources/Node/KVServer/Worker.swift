@@ -275,13 +275,12 @@ actor Worker {
     let loaded = (0..<map.partitions).map {
       machines.value.loadedBytes(of: GroupID(partition: PartitionID(UInt16($0))))
     }
-    inBackground(io.threads.flushes) {
-      DataDirectory.isGone(path) ? nil : DiskSpace.measure(machines.value, loaded: loaded, at: path)
-    } then: { worker, usage in
+    inBackground(io.threads.flushes) { [space] in
+      DataDirectory.isGone(path) ? nil : space.measured(machines.value, loaded: loaded, at: path)
+    } then: { worker, space in
       // The log notices its own deletion, but it may be on another disk.
-      guard let usage else { return worker.stop(StorageError.deleted(path).description) }
-      worker.space.isMeasuring = false
-      worker.space.usage = usage
+      guard let space else { return worker.stop(StorageError.deleted(path).description) }
+      worker.space = space
       worker.compactIfDue()
     }
   }

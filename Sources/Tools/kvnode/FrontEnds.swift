@@ -101,6 +101,12 @@ final class FrontEnds: Sendable {
     (node.id, node.ownTLS) = (configuration.node.node, configuration.tls)
     node.etcdURLs = { ownURLs + server.peerEtcdURLs }
     frontEnd.nodeStarted(node)
+    for (port, _) in etcd.all {
+      server.monitorPauses(of: port.loop, port: "the etcd port \(port.address.port)")
+    }
+    if let port = redis.withLock({ $0 }) {
+      server.monitorPauses(of: port.loop, port: "the Redis port")
+    }
     http.nodeStarted(server, configuration, endpoint: endpoint, overrides: overrides)
     if servesHTTPAPI || !etcd.all.isEmpty { Task { try await monitorMajority(of: server) } }
   }

@@ -121,6 +121,9 @@ final class HTTPPort: Sendable {
   func nodeStarted(
     _ server: Server, _ configuration: ServerConfiguration, endpoint: String, overrides: [String]
   ) {
+    if let port = http.withLock({ $0 }) {
+      server.monitorPauses(of: port.loop, port: "the HTTP port")
+    }
     let overview = ClusterOverview(endpoint: endpoint, overrides: overrides)
     node.withLock {
       $0 = Node(server: server, overview: overview, configuration: configuration, etcd: etcd)

@@ -1,4 +1,6 @@
+import Glibc
 import KVBase
+import KVLoop
 import Testing
 
 @testable import KVServer
@@ -28,6 +30,23 @@ import Testing
     var monitor = PauseMonitor()
     let lines = [0, 249, 600, 900, 1_200, 1_700].compactMap { tick(&monitor, at: $0) }
     #expect(lines.count == 2 && lines[1].hasSuffix("; 2 earlier pauses were not logged"))
+  }
+
+  @Test func aBlockedLoopOfAPortIsLogged() async throws {
+    let (loop, lines) = (try EventLoop(), Locked<[String]>([]))
+    let thread = loop.start(name: "test")
+    defer {
+      loop.stop()
+      thread.join()
+    }
+    PauseMonitor.start(on: loop, of: "the Redis port") { line in lines.withLock { $0.append(line) }
+    }
+    for _ in 0..<20 where lines.withLock({ $0.isEmpty }) {
+      try await Task.sleep(for: .milliseconds(150))
+      _ = await loop.result { usleep(400_000) }
+    }
+    let line = try #require(lines.withLock { $0.first })
+    #expect(line.hasPrefix("warning: the event loop paused") && line.contains("on the Redis port"))
   }
 
   @Test func aPauseIsLoggedWithoutTheKernelsTotals() {

@@ -9,20 +9,26 @@ internal import KVNodeContract
 /// it proposes the next stage of each move.
 struct MoveCoordinator: Sendable {
   private var ledger = MoveLedger()
+  /// Whether the cp replicas match the map. A new map or another change of the replicas resets it.
+  var isReconciled = false
 
   /// Creates and removes this node's cp replicas to match the cluster map. A replica that a move
   /// adds starts empty and is filled by the group's leader. A replica that is no longer in the
   /// replica set is removed. The meta group's replica is never removed, because the node needs it
   /// to learn the cluster map.
-  static func reconcile(
+  mutating func reconcile(
     _ map: ClusterMap, _ cp: inout CPEngine, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
+    guard !isReconciled else { return }
+    isReconciled = true
     let node = turn.status.node
     for at in map.replicaSets.indices {
       let group = GroupID(UInt32(at))
       if let id = cp.replica(of: group) {
         guard group != .meta, !map.replicaSets[at].includes(id) else { continue }
         cp.removeReplica(group, in: &turn, &outputs)
+        // The next pass may have to create another replica of the group.
+        isReconciled = false
       } else if let id = map.replicaSets[at].move?.replica(on: node), id.ordinal > 0,
         // Skip a replica that was lost with this node's previous disk; another move will follow.
         map.member(node)?.hasLost(id) == false

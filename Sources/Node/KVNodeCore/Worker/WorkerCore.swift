@@ -323,6 +323,7 @@ struct WorkerCore: Sendable {
       if cp.replica(of: group) == nil {
         let identity = ReplicaIdentity(group: group, id: id)
         cp.createReplica(identity, among: set, under: router.map, in: &turn, &outputs)
+        moves.isReconciled = false
       }
       if set.voters.first == id { cp.campaignIfNew(group, now: now.instant) }
     case .map(let map): update(map)
@@ -356,7 +357,7 @@ struct WorkerCore: Sendable {
     case .reconcileWithMap(let isCurrent):
       guard router.map.isBootstrapped, !turn.status.isShuttingDown else { return }
       if isCurrent || NodeCoreFault.staleMapObeyed.isPlanted {
-        MoveCoordinator.reconcile(router.map, &cp, in: &turn, &outputs)
+        moves.reconcile(router.map, &cp, in: &turn, &outputs)
         ap.clearMovedPartitions(router.map, own: turn.status.node)
       }
       moves.advance(router.map, &cp, &ap, &verifier, in: &turn, &outputs)
@@ -377,10 +378,12 @@ struct WorkerCore: Sendable {
   /// For tests, which remove a replica at a chosen moment without a change to the cluster map.
   mutating func removeReplica(_ group: GroupID, _ outputs: inout NodeOutputs) {
     cp.removeReplica(group, in: &turn, &outputs)
+    moves.isReconciled = false
   }
 
   private mutating func update(_ map: ClusterMap) {
     router.update(map)
+    moves.isReconciled = false
     turn.status.peers.members = map.members
     turn.status.clusterVersion = map.version
     if map.version >= .third {
