@@ -20,14 +20,16 @@ extension BackupManifest {
     .install(map.keyspaces, dropped: map.dropped, next: map.nextKeyspace, access: access)
   }
 
-  /// `dropped` is from the new cluster's map.
+  /// `dropped` is from the new cluster's map. Without a partition, the step suits records from any
+  /// of the backup's partitions.
   package func activationStep(
-    of partition: PartitionID, _ state: RestoreState, dropped: KeyspaceIDSet
+    of partition: PartitionID?, _ state: RestoreState, dropped: KeyspaceIDSet
   ) -> RestoreEntry.Step {
-    let stored = partitions[Int(partition.rawValue)].cp
+    let stored = partition.map { [partitions[Int($0.rawValue)].cp] } ?? partitions.map(\.cp)
     return .activate(
       RestoreEntry.Activation(
-        versionBase: state.versionBase, logTimeMilliseconds: stored.logTimeMilliseconds,
-        elapsedMilliseconds: stored.elapsedMilliseconds, dropped: dropped))
+        versionBase: state.versionBase,
+        logTimeMilliseconds: stored.map(\.logTimeMilliseconds).max() ?? 0,
+        elapsedMilliseconds: stored.map(\.elapsedMilliseconds).max() ?? 0, dropped: dropped))
   }
 }

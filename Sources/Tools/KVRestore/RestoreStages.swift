@@ -72,14 +72,8 @@ struct RestoreStages: Sendable {
   }
 
   private func activation(of partition: PartitionID) -> RestoreEntry.Step {
-    let dropped = target.map.dropped
-    guard conversion != nil else {
-      return manifest.activationStep(of: partition, state, dropped: dropped)
-    }
-    return .activate(
-      RestoreEntry.Activation(
-        versionBase: state.versionBase, logTimeMilliseconds: latest(\.logTimeMilliseconds),
-        elapsedMilliseconds: latest(\.elapsedMilliseconds), dropped: dropped))
+    let source = conversion == nil ? partition : nil
+    return manifest.activationStep(of: source, state, dropped: target.map.dropped)
   }
 
   /// Waits until a saga no longer needs its reserved version. An earlier anti-entropy round would

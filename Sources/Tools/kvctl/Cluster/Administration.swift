@@ -74,17 +74,13 @@ struct Administration {
 
   /// Returns the status for a decision that depends on which nodes are up. If a node seems to be
   /// stalled, polls for up to `longestStall` so that it is not mistaken for a dead node.
-  func confirmedStatus() async throws -> ClusterStatus {
-    let began = ContinuousClock.now
-    return try await confirm(status(), requestedAt: began)
-  }
-
-  func confirm(_ first: ClusterStatus, requestedAt began: ContinuousClock.Instant) async throws
+  func confirmedStatus(if isNeeded: (ClusterStatus) -> Bool = { _ in true }) async throws
     -> ClusterStatus
   {
-    var latest = first
+    let began = ContinuousClock.now
+    var latest = try await status()
     let hasHung = ContinuousClock.now - began > min(Self.hangTime, context.timeout / 2)
-    guard !latest.unresponsive.isEmpty, hasHung else { return latest }
+    guard !latest.unresponsive.isEmpty, hasHung, isNeeded(latest) else { return latest }
     _ = try await wait(Self.longestStall) {
       latest = $0
       return $0.unresponsive.isEmpty

@@ -187,8 +187,11 @@ enum ClusterCommands {
     }
     var found: [State] = []
     var silent: [(at: Int, node: NodeID)] = []
-    for node in view.map.members {
-      let outcome = await context.client.perform(.health(node.node), options)
+    let requests = view.map.members.map { [client = context.client] member in
+      Task { await client.perform(.health(member.node), options) }
+    }
+    for (node, request) in zip(view.map.members, requests) {
+      let outcome = await request.value
       guard case .health(let report) = outcome else {
         silent.append((found.count, node.node))
         found.append(

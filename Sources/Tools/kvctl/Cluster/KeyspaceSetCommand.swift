@@ -37,13 +37,15 @@ enum KeyspaceSetCommand {
       throw UsageError("nothing to change: pass --level one, quorum or all")
     }
     let (cluster, wait) = (Administration(context), try context.settings.duration("wait") ?? .zero)
-    let began = ContinuousClock.now
-    let status = try await cluster.status()
-    let old = status.view.map.keyspace(named: name)
-    let leavesOne = old?.mode == .ap && old?.apSettings.level == .one && level != .one
+    let wouldLeaveOne = { (status: ClusterStatus) -> Bool in
+      let old = status.view.map.keyspace(named: name)
+      return old?.mode == .ap && old?.apSettings.level == .one && level != .one
+    }
+    let status = try await cluster.confirmedStatus(if: wouldLeaveOne)
+    let (old, leavesOne) = (status.view.map.keyspace(named: name), wouldLeaveOne(status))
     // An earlier attempt may have changed the level and then failed to finish its wait.
     let mayBeRetry = old?.apSettings.level == level && level != .one
-    let down = leavesOne ? try await cluster.confirm(status, requestedAt: began).unresponsive : []
+    let down = leavesOne ? status.unresponsive : []
     if !down.isEmpty {
       try MemberChanges.refuse(
         "writes at level one may exist only on nodes that are not responding (\(down.listed))",
