@@ -291,19 +291,6 @@ let package = Package(
   ]
 )
 
-// With KV_PLANTED_TESTS, a test target consists only of its planted-fault tests and its `Support`
-// folder. A build with the trait `PlantedFaults` then does not compile the other tests again.
-if ProcessInfo.processInfo.environment["KV_PLANTED_TESTS"] != nil {
-  let kept = ["PlantedFaultTests.swift", "Support"]
-  for target in package.targets where target.isTest {
-    let folder = "\(Context.packageDirectory)/\(target.path ?? target.name)"
-    let entries = try FileManager.default.contentsOfDirectory(atPath: folder).sorted()
-    target.sources = entries.filter(kept.contains)
-    target.exclude = entries.filter { !kept.contains($0) }
-  }
-  package.targets.removeAll { $0.sources?.contains(kept[0]) == false }
-}
-
 /// Returns the given targets and their transitive dependencies.
 @MainActor func withDependencies(_ names: [String]) -> [String] {
   var found = names

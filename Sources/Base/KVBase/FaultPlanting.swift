@@ -54,14 +54,22 @@ extension PlantedFault {
 
     @TaskLocal private static var scoped: Plant?
     private static let processWide = AtomicLazyReference<Plant>()
-    private static var active: Plant? { scoped ?? processWide.load() }
+    /// Reading a task-local value would slow down the processes that never plant a fault.
+    private static let wasUsed = Atomic<Bool>(false)
+    private static var active: Plant? {
+      wasUsed.load(ordering: .relaxed) ? scoped ?? processWide.load() : nil
+    }
 
     /// Activates a fault on every thread until the process exits. Only the first call has effect.
-    package static func plantInProcess(_ plant: Plant) { _ = processWide.storeIfNil(plant) }
+    package static func plantInProcess(_ plant: Plant) {
+      wasUsed.store(true, ordering: .relaxed)
+      _ = processWide.storeIfNil(plant)
+    }
 
     /// Activates a fault in the calling task or thread while `body` runs.
     package static func with<Value>(_ plant: Plant?, _ body: () throws -> Value) rethrows -> Value {
-      try $scoped.withValue(plant, operation: body)
+      if plant != nil { wasUsed.store(true, ordering: .relaxed) }
+      return try $scoped.withValue(plant, operation: body)
     }
   #else
     package static var isAvailable: Bool { false }
