@@ -17,8 +17,11 @@ from Benchmarks.tables import ratios
 from System.processes import Nodes, memory_mib, note
 
 # The load with which a cluster's caches are filled before its first measurement of gets.
-CACHE_WARMUP_CLIENTS = 1024
+CACHE_WARMUP_CLIENTS = 256
 CACHE_WARMUP_SECONDS = 3
+# kvstore repeats that load until it has read this many times the keys, which reaches 95% of them.
+CACHE_WARMUP_PASSES = 3
+CACHE_WARMUP_LOADS = 10
 # A cluster has settled when no node uses more than this share of a core during one window.
 SETTLED_SHARE = 0.15
 SETTLE_WINDOW_SECONDS = 0.25
@@ -95,15 +98,23 @@ class Run:
                     break
         os.sync()
 
+    def fill_caches(self, system: Side, load: Load) -> None:
+        # Valkey's clients cannot share connections.
+        clients = load.clients if isinstance(system, Valkey) else CACHE_WARMUP_CLIENTS
+        reads = 0.0
+        for _ in range(CACHE_WARMUP_LOADS if isinstance(system, Store) else 1):
+            warmup = replace(load, clients=clients).using(seed=next(SEEDS))
+            result = system.measure(warmup, CACHE_WARMUP_SECONDS, sizes.REPORT_WARMUP_SECONDS)
+            reads += result["ops_per_s"] * (CACHE_WARMUP_SECONDS + sizes.REPORT_WARMUP_SECONDS)
+            if reads >= CACHE_WARMUP_PASSES * sizes.KEYS:
+                return
+
     def measure(self, system: Side, load: Load) -> Figures:
         """Add the cores' microseconds per operation to the load's figures, as `machine_ticks`."""
         nodes = self.clusters[system]
         if load.op in ("get", "ap-get") and (nodes, load.mode) not in self.warmed:
             self.warmed.add((nodes, load.mode))
-            # Valkey's clients cannot share connections.
-            clients = load.clients if isinstance(system, Valkey) else CACHE_WARMUP_CLIENTS
-            warmup = replace(load, clients=clients).using(seed=next(SEEDS))
-            system.measure(warmup, CACHE_WARMUP_SECONDS, sizes.REPORT_WARMUP_SECONDS)
+            self.fill_caches(system, load)
         before = machine_ticks()
         result = system.measure(
             load.using(seed=next(SEEDS)), self.seconds, sizes.REPORT_WARMUP_SECONDS
