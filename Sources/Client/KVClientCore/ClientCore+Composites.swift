@@ -16,6 +16,20 @@ extension ClientCore {
     composites.add(calls.insert(part), to: calls[slot].composite)
   }
 
+  /// Discards the parts and results of a multi-get or a scan, and resolves its keyspace again.
+  /// Returns `false` for a later page of a scan, whose earlier pages were of the old keyspace.
+  mutating func startOver(_ slot: Int32) -> Bool {
+    if case .scan(let query) = calls[slot].work, query.token != nil || query.readAhead != nil {
+      return false
+    }
+    for part in composites.end(calls[slot].composite) where calls.isLive(part) {
+      calls.remove(part.slot)
+    }
+    calls[slot].composite = -1
+    calls.makeReady(slot)
+    return true
+  }
+
   // MARK: Sessions
 
   mutating func beginEndSessions(_ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs) {

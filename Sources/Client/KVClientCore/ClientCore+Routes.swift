@@ -172,10 +172,13 @@ extension ClientCore {
 
   /// Handles a call whose keyspace was dropped and created again, possibly in other partitions.
   /// Returns `true` if the call can start over in the new keyspace. A part cannot, because its
-  /// parent has divided the work by the old keyspace's partitions.
+  /// parent has divided the work by the old keyspace's partitions, so the parent starts over.
   private mutating func switchKeyspace(
     _ slot: Int32, _ now: Now, _ outputs: inout ClientOutputs
   ) -> Bool {
+    if let parent = calls[slot].parent, calls.isLive(parent), startOver(parent.slot) {
+      return false
+    }
     guard calls[slot].parent == nil, calls[slot].attempts.uncertain == 0 else {
       let message = "keyspace '\(calls[slot].options.keyspace)' was dropped"
       fail(slot, Failure(.notFound, .unknownKeyspace, notStarted: true, message), now, &outputs)

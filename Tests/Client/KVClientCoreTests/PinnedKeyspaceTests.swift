@@ -1,8 +1,9 @@
 import KVBase
-import KVClientCore
 import KVCommand
 import KVWire
 import Testing
+
+@testable import KVClientCore
 
 @Suite struct PinnedKeyspaceTests {
   private let cluster = FakeCluster.withPinnedKeyspace()
@@ -72,10 +73,33 @@ import Testing
     #expect(cluster.sentRequests.allSatisfy { $0.command?.target?.keyspace == KeyspaceID(7) })
   }
 
-  @Test(arguments: [true, false]) func partsDoNotFollowTheirKeyspace(isScan: Bool) {
+  /// The new keyspace is hashed, so the work must be divided again.
+  @Test(arguments: [true, false]) func aScanOrMultiGetStartsOverInTheNewKeyspace(isScan: Bool) {
+    _ = cluster.run(.map)
+    cluster.recreateConfig(id: 8, pinnedTo: nil)
+    cluster.answerAll { [unowned cluster] request in
+      guard case .read(let read) = request.body, read.keyspace == KeyspaceID(8) else {
+        return .reply(FakeCluster.failure(.unknownKeyspace, code: .notFound))
+      }
+      var result = ReadResult.page([], more: false)
+      if case .multiGet(_, let keys) = read {
+        result = .records(keys.map { Record(version: LogIndex(1), value: $0) })
+      }
+      return .reply(.read(result, cluster.receipt(NodeID(1), request.group ?? .meta, .stale)))
+    }
+    switch cluster.run(isScan ? .scan(ScanQuery()) : .multiGet(keys: keys), options) {
+    case .page(let page): #expect(isScan && page.next == nil)
+    case .records(let records, _): #expect(records.map { $0?.value } == keys)
+    case let other: Issue.record("\(String(describing: other))")
+    }
+    #expect(cluster.core.callsInProgress == 0)
+  }
+
+  @Test func aLaterPageDoesNotFollowItsKeyspace() {
     replaceKeyspace(pinnedTo: nil)
-    let failure = cluster.rejection(isScan ? .scan(ScanQuery()) : .multiGet(keys: keys), options)
-    #expect(failure?.message == "keyspace 'config' was dropped")
+    var query = ScanQuery()
+    query.token = PageToken(keyspace: KeyspaceID(7), query: query, lastKey: "k").encoded()
+    #expect(cluster.rejection(.scan(query), options)?.message == "keyspace 'config' was dropped")
     #expect(cluster.core.callsInProgress == 0)
   }
 }
