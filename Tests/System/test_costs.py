@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from http.client import HTTPResponse
+from pathlib import Path
 from statistics import median
 
 import pytest
@@ -95,18 +96,32 @@ def read_verdict(client, request: bytes) -> tuple[str, object]:
     return verdicts.get(response.status, "failed"), body[:200]
 
 
+def cpu_seconds_at_rest(cluster: Cluster) -> float:
+    """The kernel adds a thread's latest CPU time only at a timer tick or when the thread stops.
+
+    A reading just after a reply could therefore miss all the work for a small request.
+    """
+    threads = list(Path(f"/proc/{cluster.running[1].pid}/task").glob("*/stat"))
+    deadline = time.monotonic() + 0.02
+    for thread in threads:
+        with suppress(FileNotFoundError, ProcessLookupError):
+            while b") R " in thread.read_bytes() and time.monotonic() < deadline:
+                time.sleep(0.0002)
+    return cluster.cpu_seconds(1)
+
+
 def send(cluster: Cluster, case: Case, size: int, user: Credentials, expected: set[str]) -> float:
     """Return the CPU seconds of the node."""
     request = request_bytes(case, size, user)
     with connect(cluster, case, user) as client:
-        before = cluster.cpu_seconds(1)
+        before = cpu_seconds_at_rest(cluster)
         getattr(client, "socket", client).sendall(request)
         try:
             verdict, detail = read_verdict(client, request)
         except Failure as error:
             verdict, detail = "refused" if "frame too long" in str(error) else "failed", error
         assert verdict in expected, f"size {size}: {detail!r}"
-        return cluster.cpu_seconds(1) - before
+        return cpu_seconds_at_rest(cluster) - before
 
 
 def test_the_table_is_complete(cluster, users):
@@ -128,7 +143,7 @@ def test_limit_and_cpu_time(cluster, users, case):
         verdict = "denied" if is_denied else "refused" if case.is_invalid else "ran"
         refusals = {"refused", "denied"} if is_denied else {"refused"}
         # Ten times the size takes a hundred times as long in a quadratic parser. Background work
-        # adds time, and the clock lags while a thread runs, so the medians count.
+        # adds time, so the medians count.
         sizes = [(-(-case.limit // 10), {verdict}), (case.limit, {verdict})]
         sizes.append((case.limit + 1, refusals))
         rounds = []
