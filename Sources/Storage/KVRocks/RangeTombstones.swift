@@ -57,11 +57,6 @@ struct RangeTombstones: Sendable {
   }
 
   private static func firstIndex(in ranges: [Range<Bytes>], endingAfter key: Bytes) -> Int {
-    var (low, high) = (0, ranges.count)
-    while low < high {
-      let middle = (low + high) / 2
-      if key < ranges[middle].upperBound { high = middle } else { low = middle + 1 }
-    }
-    return low
+    firstPosition(below: ranges.count) { key < ranges[$0].upperBound }
   }
 }
