@@ -104,7 +104,7 @@ struct Quiescence: Sendable {
     for at in followers.indices { followers[at].pending = nil }
   }
 
-  /// Tells a replica what the rounds have shown. Repeating it has no effect.
+  /// Passes the results of the rounds to a replica. A second call has no effect.
   func catchUp(_ raft: inout RaftCore) {
     guard raft.leader == raft.id else {
       for peer in leaders where peer.node == raft.leader?.node {
