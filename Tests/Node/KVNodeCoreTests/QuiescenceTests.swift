@@ -99,6 +99,16 @@ import Testing
     #expect(cluster.nodes.allSatisfy { $0.driver.sleepsUntil != nil })
   }
 
+  @Test func aServedReadKeepsNoNodeAwakeUntilItsDeadline() throws {
+    let cluster = try idleCluster()
+    var get = cluster.get(key)
+    get.deadline = .seconds(60)
+    let leader = try #require(cluster.leader(of: key))
+    #expect(try #require(try cluster.ask(leader, get, timeout: 100)).refusal == nil)
+    try cluster.run(milliseconds: 2_000)
+    #expect(cluster.nodes.allSatisfy { $0.driver.sleepsUntil != nil })
+  }
+
   @Test func aNodeUnderPressureStaysAwake() throws {
     let cluster = try idleCluster()
     cluster.nodes[1].isUnderPressure = true

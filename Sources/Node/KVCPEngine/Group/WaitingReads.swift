@@ -65,7 +65,9 @@ struct WaitingReads: Sendable {
   var all: [PendingRead] { indexed.map(\.read) + (0..<ticketed.count).map { ticketed[$0] } }
   var ticketCount: Int { ticketed.count }
   /// The earliest time at which `GroupReads.tick` may have work to do.
-  var nextDeadline: Instant { min(earliestDeadline, detachAt) }
+  var nextDeadline: Instant {
+    tickets.isEmpty && indexed.isEmpty ? .distantFuture : min(earliestDeadline, detachAt)
+  }
 
   /// Queues a read until a majority has confirmed leadership for it. Returns false if the queue is
   /// full.
