@@ -32,11 +32,11 @@ against the Redis front end, which is compared with the native protocol and with
 that syncs every write. wrk runs against the HTTP front end and against etcd's JSON gateway, and
 rounds --seconds up to whole seconds.
 
---report runs the sections throughput (also named floors), bounds, valkey, ycsb, latency, cache and
-scaling, or the given ones, and saves each when it ends. docs/benchmarks.md describes them. --rounds
-and --seconds apply to every section. Some results are only printed: the project's floors and goals,
-the table of bounds, and the details behind ratios and plots. A missed floor does not change the
-exit code.
+--report runs the sections throughput (also named floors), bounds, valkey, ycsb, latency, cache,
+scaling and workers, or the given ones, and saves each when it ends. docs/benchmarks.md describes
+them. --rounds and --seconds apply to every section. Some results are only printed: the project's
+floors and goals, the table of bounds, and the details behind ratios and plots. A missed floor does
+not change the exit code.
 
 Builds, etcd and the nodes' data are kept in .build-bench. The exit code is 1 if a program or an
 operation failed, and 2 for a usage error.

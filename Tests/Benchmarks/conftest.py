@@ -34,6 +34,8 @@ SHORT_SIZES = {
     "sections.LARGE_KEYS": 200,
     "sections.CACHED_KEYS": 20,
     "sections.CLUSTER_SHAPES": ((3, 32), (5, 4)),
+    "sections.WORKER_COUNTS": (1, 2),
+    "sections.SATURATING_CLIENTS": 8,
     "backup.IDLE_SECONDS": 0.1,
     "backup.WRITE_SECONDS": 0.3,
     "etcd_api.ROUNDS": 1,

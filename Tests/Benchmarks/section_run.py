@@ -35,19 +35,20 @@ Results = dict[tuple[str, str], list[Figures]]
 SEEDS = count(2)
 
 
+def thread_times(nodes: Nodes) -> list[dict[Path, int]]:
+    """Return the nanoseconds of CPU time of each thread, for each node."""
+    # /proc/PID/stat counts in ticks of 10 ms, which is too coarse for an idle node.
+    threads = (Path(f"/proc/{p.pid}/task").glob("*/schedstat") for p in nodes.processes)
+    return [{file: int(file.read_text().split()[0]) for file in files} for files in threads]
+
+
 def cpu_shares(nodes: Nodes, seconds: float) -> list[float]:
     """Return the share of one core that each node uses during the next `seconds`."""
-
-    def nanoseconds() -> list[int]:
-        # /proc/PID/stat counts in ticks of 10 ms, which is too coarse for an idle node.
-        threads = (Path(f"/proc/{p.pid}/task").glob("*/schedstat") for p in nodes.processes)
-        return [sum(int(file.read_text().split()[0]) for file in files) for files in threads]
-
-    began, before = time.monotonic_ns(), nanoseconds()
+    began, before = time.monotonic_ns(), thread_times(nodes)
     time.sleep(seconds)
-    elapsed, after = time.monotonic_ns() - began, nanoseconds()
+    elapsed, after = time.monotonic_ns() - began, thread_times(nodes)
     nodes.check()
-    return [(end - start) / elapsed for start, end in zip(before, after)]
+    return [(sum(b.values()) - sum(a.values())) / elapsed for a, b in zip(before, after)]
 
 
 def machine_ticks() -> dict[str, int]:

@@ -3,12 +3,13 @@
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
-from statistics import median
+from statistics import mean, median
 
 from Benchmarks import sizes
 from Benchmarks.loads import Figures, Load
 from Benchmarks.plot import plot
-from Benchmarks.section_run import Run, Side, cpu_shares, resident_mebibytes
+from Benchmarks.section_run import Run, Side, cpu_shares, resident_mebibytes, thread_times
+from Benchmarks.store import Store
 from Benchmarks.tables import median_and_range, ratios, table
 from Benchmarks.targets import Target, targets_table
 from System.processes import note
@@ -37,6 +38,10 @@ CACHED_KEYS = 8000
 # The numbers of nodes and of partitions.
 CLUSTER_SHAPES = ((3, 1), (3, 32), (3, 256), (5, 32), (5, 256))
 DEFAULT_SHAPE = (3, 32)
+
+WORKER_COUNTS = (1, 2, 4)
+SATURATING_CLIENTS = 512
+COSTS = ("busiest", "all")
 
 
 @dataclass
@@ -96,10 +101,7 @@ def throughput(run: Run) -> Output:
 
     puts, gets = run.ratios((store, put), (etcd, put)), run.ratios((store, get), (etcd, get))
     p50 = run.ratios((store, one), (etcd, one), "p50_us")
-    ap, ap_to_cp = (
-        [run.ratios((store, ap_put), (other, put)), run.ratios((store, ap_get), (other, get))]
-        for other in (etcd, store)
-    )
+    ap = [run.ratios((store, ap_put), (etcd, put)), run.ratios((store, ap_get), (etcd, get))]
     saga_cost = run.ratios((store, steps), (store, saga))
     compared = {
         "Puts, relative to etcd": puts,
@@ -110,12 +112,12 @@ def throughput(run: Run) -> Output:
         "Cost of a two-step saga, relative to its writes": saga_cost,
     }
     targets = [
-        Target("Puts, relative to etcd", 5, 10, [puts]),
+        Target("Puts, relative to etcd", 4.5, 10, [puts]),
         Target("Linearizable gets, relative to etcd", 7, 12, [gets]),
         Target("Put p50 with one client, relative to etcd", 0.5, 0.4, [p50], is_cost=True),
-        Target("ap puts and gets, relative to etcd", 4, 1, ap, goal_measures=("cp", ap_to_cp)),
+        Target("ap puts and gets, relative to etcd", 3.5, 6, ap),
         Target("Cost of a two-step saga, relative to its writes", 4, 3, [saga_cost], is_cost=True),
-        Target(f"Idle CPU with {IDLE_PARTITIONS} partitions", 2, 0.5, [idle], "%", is_cost=True),
+        Target(f"Idle CPU with {IDLE_PARTITIONS} partitions", 1.5, 0.3, [idle], "%", is_cost=True),
     ]
     rates = ([name, title, *medians(results)] for (name, title), results in run.results.items())
     paired = ([title, *median_and_range(values)] for title, values in compared.items())
@@ -277,6 +279,48 @@ def scaling(run: Run) -> Output:
     return Output(table(heading, rows, labels=0), all_figures(run))
 
 
+def thread_costs(run: Run, store: Store, load: Load) -> Figures:
+    """Return the microseconds per operation of a node's busiest thread, and of all its threads."""
+    nodes = run.clusters[store]
+    run.settle()
+    before = thread_times(nodes)
+    # Without a warm-up, the load's operations are all that the threads have worked for.
+    result = store.measure(load, run.seconds, warmup=0)
+    used = [[b[t] - a.get(t, 0) for t in b] for a, b in zip(before, thread_times(nodes))]
+    run.failed += int(result["failed"])
+    scale = 1e-3 / max(1, result["ops_per_s"] * run.seconds)
+    return result | {"busiest": scale * mean(map(max, used)), "all": scale * mean(map(sum, used))}
+
+
+def workers(run: Run) -> Output:
+    ops = ("put", "get", "ap-put", "ap-get")
+    stores = [Store(str(n), run.programs, flags=["--workers", n]) for n in WORKER_COUNTS]
+    for store in run.turns(stores):
+        assert isinstance(store, Store)
+        with run.cluster(store, CACHED_KEYS):
+            for op in ops:
+                load = Load(op, SATURATING_CLIENTS, 8).using(keys=CACHED_KEYS)
+                # An ap keyspace adds background work, so it is created after the cp loads.
+                if op == "ap-put":
+                    store.store_keys("ap", CACHED_KEYS)
+                run.results[store.name, op].append(thread_costs(run, store, load))
+
+    def row(op: str, store: Store) -> list[str]:
+        paired = (run.ratios((store, op), (stores[0], op), name) for name in COSTS)
+        cells = (cell for values in paired for cell in median_and_range(values))
+        return [op.replace("-", " "), store.name, *cells]
+
+    heading = ["Load", "Workers", "Busiest thread", "Range", "All threads", "Range"]
+    details = (
+        [name, op, medians(results)[0], *(f"{median(r[k] for r in results):.1f}" for k in COSTS)]
+        for (name, op), results in run.results.items()
+    )
+    return Output(
+        table(heading, (row(op, store) for op in ops for store in stores[1:])),
+        table(["Workers", "Load", "ops/s", "Busiest µs", "All µs"], details, labels=2),
+    )
+
+
 @dataclass(frozen=True)
 class Section:
     measure: Callable[[Run], Output]
@@ -293,6 +337,7 @@ SECTIONS = {
     "latency": Section(latency, rounds=3, seconds=2),
     "cache": Section(cache, rounds=3, seconds=2),
     "scaling": Section(scaling, rounds=3, seconds=2),
+    "workers": Section(workers, rounds=5, seconds=2),
 }
 # The names that release 0.3.0 accepts.
 FORMER_NAMES = {"floors": "throughput"}

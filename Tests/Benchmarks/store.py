@@ -27,11 +27,12 @@ class Store:
         size: int = 3,
         partitions: int | None = None,
         is_secure: bool = False,
+        flags: Command = (),
     ) -> None:
         for program in PROGRAMS:
             executable(programs / program)
         self.name, self.programs, self.is_secure = name, programs.absolute(), is_secure
-        self.size, self.partitions = size, partitions
+        self.size, self.partitions, self.flags = size, partitions, flags
 
     @contextmanager
     def started(
@@ -51,7 +52,7 @@ class Store:
             is_secure=self.is_secure,
             has_http=has_http or has_front_ends,
             has_redis=has_front_ends,
-            flags=["--linearizable-reads", reads, *front_ends],
+            flags=["--linearizable-reads", reads, *front_ends, *self.flags],
         ) as cluster:
             for node in cluster.ids:
                 cluster.start_node(node, wrapper=wrapper)

@@ -15,8 +15,6 @@ class Target:
     goal: float
     measures: list[list[float]]
     unit: str = "×"
-    # The name and the values of another measure, if the goal applies to that one.
-    goal_measures: tuple[str, list[list[float]]] | None = None
     is_cost: bool = False
 
     def cells(self) -> list[str]:
@@ -27,15 +25,14 @@ class Target:
         def middle(measures: list[list[float]]) -> str:
             return " and ".join(f"{median(values):.2f} {self.unit}" for values in measures)
 
-        base, for_goal = self.goal_measures or ("", self.measures)
         return [
             self.title,
             f"{self.floor:g} {self.unit}",
-            f"{self.goal:g} {self.unit} {base}".strip(),
-            middle(self.measures) + (f" ({middle(for_goal)} {base})" if base else ""),
+            f"{self.goal:g} {self.unit}",
+            middle(self.measures),
             " and ".join(median_and_range(values)[1] for values in self.measures),
             verdicts(self.floor, self.measures),
-            verdicts(self.goal, for_goal),
+            verdicts(self.goal, self.measures),
         ]
 
 

@@ -58,7 +58,7 @@ def test_valkey(run_section, valkey):
     assert_rewritten("valkey")
 
 
-@pytest.mark.parametrize("name", ["ycsb", "cache", "scaling"])
+@pytest.mark.parametrize("name", ["ycsb", "cache", "scaling", "workers"])
 def test_tables(run_section, name):
     assert len(run_section(name)) == 2
     assert_rewritten(name)

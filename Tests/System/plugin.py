@@ -10,7 +10,7 @@ import pytest
 
 from System import tools
 from System.builds import PROGRAMS, build_commit, executable
-from System.processes import CACHE, Failure, Nodes
+from System.processes import CACHE, ENVIRONMENT, Failure, Nodes
 
 # The commits of the releases, newest first. The short form upgrades only from the first.
 RELEASES = ("b4924f01", "1ddabd9", "e36daf3")
@@ -29,6 +29,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     add("--short", action="store_true", help="run the short form of each check, as CI does")
     add("--prepare", action="store_true", help="only install tools and build earlier releases")
     add("--old", metavar="COMMIT|DIR", help="upgrade only from this commit or from these programs")
+    add("--workers", type=int, metavar="N", help="the workers of each node; not for upgrades")
     add("--seed", type=int, default=1, help="seed of bit flips and of random requests")
     add("--port", type=int, default=20000, help="first of 5,000 loopback ports (default: 20000)")
     add("--keyspace-mib", type=int, metavar="N", help="the size for test_etcd_size.py")
@@ -42,7 +43,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
 
 
-def pytest_configure() -> None:
+def pytest_configure(config: pytest.Config) -> None:
     def interrupt(*_: object) -> None:
         """End the run once, so that a second signal cannot keep the nodes from being killed."""
         for number in INTERRUPTS:
@@ -50,6 +51,8 @@ def pytest_configure() -> None:
         raise KeyboardInterrupt
 
     CACHE.mkdir(exist_ok=True)
+    if config.option.workers:
+        ENVIRONMENT["KVNODE_WORKERS"] = str(config.option.workers)
     for number in INTERRUPTS:
         signal.signal(number, interrupt)
 

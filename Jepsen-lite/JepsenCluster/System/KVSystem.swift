@@ -16,6 +16,8 @@ package final class KVSystem: SystemUnderTest {
     package var reads = "read-index"
     /// Amount of log retained for lagging followers, such as `1MiB`. `nil` uses the node's default.
     package var logKeep: String?
+    /// Each start of a node takes the next of these numbers of workers, if there are any.
+    package var workers: [Int] = []
     /// Name of a planted fault to enable. Requires a build that includes planted faults.
     package var plant: String?
     /// The keyspaces that clients use. The first is the default for clients that do not specify
@@ -44,6 +46,7 @@ package final class KVSystem: SystemUnderTest {
   private let members: KVMembers
   private let frontEnds: KVFrontEnds?
   private let version = Locked("")
+  private let starts = Locked(0)
 
   /// Throws if the `kvnode` executable is not found.
   package init(nodes: Int, settings: Settings = Settings()) throws(SystemProblem) {
@@ -129,6 +132,13 @@ package final class KVSystem: SystemUnderTest {
     if usesTLS { command += ["--certs-dir", layout.certificates, "--tls-mode", "require"] }
     command += frontEnds?.flags(of: node) ?? []
     if settings.redelivers { command.append("--redis-redeliver") }
+    if !settings.workers.isEmpty {
+      let start = starts.withLock { count in
+        defer { count += 1 }
+        return count
+      }
+      command += ["--workers", "\(settings.workers[start % settings.workers.count])"]
+    }
     if let keep = settings.logKeep { command += ["--log-keep", keep] }
     if let limit = settings.fileLimits[node] {
       command = ["/bin/sh", "-c", "ulimit -n \(limit) && exec \"$@\"", "sh"] + command

@@ -34,6 +34,7 @@ struct RunArguments: Hashable, Sendable {
   var level: QuorumLevel
   var keepsSiblings: Bool
   let logKeep: String?
+  let workers: [Int]?
   let keys: Int?
   let timeoutMilliseconds: Int
   /// Minimum completed operations per second for a valid run. `nil` means a fifth of `rate`, or 10
@@ -81,6 +82,7 @@ struct RunArguments: Hashable, Sendable {
     keepsSiblings = try settings.word("conflict", among: ["lww", "siblings"]) == "siblings"
     _ = try settings.bytes("log-keep")
     logKeep = settings.text("log-keep")
+    workers = try settings.workerCounts()
     keys = try settings.integer("keys", in: 1...100_000)
     frontEnd = try settings.choice("via") ?? (workload == QueueWorkload.name ? .redis : nil)
     redelivers = settings.isOn("redeliver")
@@ -184,7 +186,7 @@ struct RunArguments: Hashable, Sendable {
   }
 
   private static let kvnodeFlags = [
-    "reads", "log-keep", "plant", "mode", "level", "conflict", "tls",
+    "reads", "log-keep", "workers", "plant", "mode", "level", "conflict", "tls",
   ]
 
   /// Checks the combination of settings. `given` lists the flags on the command line.
@@ -322,6 +324,7 @@ struct RunArguments: Hashable, Sendable {
     if mode == .ap { words.append("--mode ap --level \(level.name)") }
     if keepsSiblings { words.append("--conflict siblings") }
     if reads != "read-index" { words.append("--reads \(reads)") }
+    if let workers { words.append("--workers " + workers.map(String.init).joined(separator: ",")) }
     if let logKeep { words.append("--log-keep \(Settings.quoted(logKeep))") }
     if let keys { words.append("--keys \(keys)") }
     if let timeoutFlag { words.append(timeoutFlag) }

@@ -72,6 +72,8 @@ package enum RunCommand: HarnessCommand {
         "redeliver",
         "with the workload queue, start the nodes with --redis-redeliver and allow no lost job"),
       tlsFlag,
+      Flag(
+        "workers", value: "N,…", "workers of each kvnode; each start takes the next number"),
       Flag("log-keep", value: "B", "amount of Raft log that each kvnode retains, such as 1MiB"),
       Flag(
         "plant", value: "NAME",
@@ -150,7 +152,7 @@ package enum RunCommand: HarnessCommand {
       var settings = KVSystem.Settings()
       settings.bin = arguments.bin
       settings.reads = arguments.reads
-      settings.logKeep = arguments.logKeep
+      (settings.logKeep, settings.workers) = (arguments.logKeep, arguments.workers ?? [])
       settings.usesTLS = arguments.usesTLS
       settings.frontEnd = arguments.frontEnd
       settings.redelivers = arguments.redelivers

@@ -240,6 +240,9 @@ struct RunPlan {
     if arguments.redelivers { all.append((name: "redelivery", value: "on")) }
     if system.usesTLS { all.append((name: "security", value: "TLS, clients with a token")) }
     if let keys = arguments.keys { all.append((name: "keys", value: "\(keys)")) }
+    if let counts = arguments.workers {
+      all.append((name: "workers", value: counts.map(String.init).joined(separator: ", ")))
+    }
     if let keep = arguments.logKeep { all.append((name: "log kept", value: keep)) }
     if let plant = arguments.plant { all.append((name: "planted fault", value: plant)) }
     return all

@@ -146,6 +146,7 @@ enum SelfTestCatalogue {
     "commitNotTakenFirst":
       "a replica handles a message before recording the anti-entropy progress in that message",
     "pieceMergedAsWhole": "one sibling of a record is merged as if it were the whole record",
+    "clockOfOneWorker": "a node answers a clock query with the clock of only one of its workers",
     "writeWithoutClocks":
       "a quorum write gets its timestamp without first reading the other replicas' clocks",
     "readWithoutWriteBack": "a read returns before read repair has reached a majority",

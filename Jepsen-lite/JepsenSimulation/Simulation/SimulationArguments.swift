@@ -13,6 +13,8 @@ struct SimulationArguments: Sendable {
   var profile = "cp"
   /// Number of nodes; `nil` uses the profile's.
   var nodes: Int?
+  /// The numbers of workers among which each start of a node chooses; `nil` uses the profile's.
+  var workers: [Int]?
   var jobs = 2
   var plant: String?
   var isReplay = false
@@ -47,6 +49,7 @@ struct SimulationArguments: Sendable {
       try settings.duration("seconds", 1...Double(Self.maximumSeconds), isWhole: true))
     profile = try settings.word("profile", among: SimulationProfile.names)
     nodes = try settings.choice("nodes", [("3", 3), ("5", 5)])
+    workers = try settings.workerCounts()
     jobs = try settings.number("jobs", 1...65_536)
     plant = settings.text("plant").map(Planting.canonicalName)
     variant = try settings.number("variant", 0...UInt64.max)
@@ -99,6 +102,7 @@ struct SimulationArguments: Sendable {
   ) -> String {
     var command = "jepsen-lite sim --seconds \(seconds) --profile \(profile)"
     if let nodes { command += " --nodes \(nodes)" }
+    if let workers { command += " --workers " + workers.map(String.init).joined(separator: ",") }
     if let plant { command += " --plant \(plant)" }
     if let faults { command += " --faults \(faults.text)" }
     if variant > 0 { command += " --variant \(variant)" }

@@ -22,6 +22,9 @@ package enum SimulationCommand: HarnessCommand {
         "seconds", value: "N", default: "60", "simulated seconds of load and faults in each run"),
       Flag("profile", value: "NAME", default: "cp", "workload and fault mix"),
       Flag("nodes", value: "N", "cluster size, 3 or 5 (default: set by the profile)"),
+      Flag(
+        "workers", value: "N,…",
+        "workers per node; each start draws one of the numbers (default: set by the profile)"),
       Flag("jobs", value: "N", default: "2", "number of parallel runs"),
       Flag("go-on", "continue a run after its first violation"),
       Flag("no-shrink", "do not shrink the faults of a failing run"),

@@ -49,6 +49,7 @@ struct SimulationRunner: Sendable {
       throw Failure(seed: seed, text: "unknown profile \(arguments.profile)")
     }
     if let nodes = arguments.nodes { profile.nodes = nodes }
+    if let workers = arguments.workers { profile.workers = workers }
     var options = SimulationOptions(seed: seed, profile: profile, seconds: arguments.seconds)
     options.plant = arguments.plant
     return options

@@ -23,8 +23,8 @@ enum EtcdLimits {
   /// The use of the request budget above which a large response of Range is refused. Queuing it
   /// could close its connection, with all other calls.
   static var rangeBudgetBytes: Int { 192 << 20 }
-  /// Maximum number of watchers. Further ones are cancelled at their creation. Each can have two
-  /// polls in flight, and all must fit in one connection to the leader.
+  /// Maximum number of watchers on each loop. Further ones are cancelled at their creation. Each
+  /// can have two polls in flight, and all must fit in one connection to the leader.
   static var watchers: Int { 8000 }
   /// Maximum number of credentials with streams or lock waiters, because each needs a client with
   /// its own connections. Further calls get "too many requests".

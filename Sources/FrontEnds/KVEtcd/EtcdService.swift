@@ -6,19 +6,29 @@ package import KVHTTP
 package import KVLoop
 internal import KVWire
 
-/// Serves one history keyspace as an etcd cluster, over gRPC and as JSON. The state of all types in
-/// this module is confined to the port's event loop. See docs/internals/etcd.md.
+/// Serves one history keyspace as an etcd cluster, over gRPC and as JSON. All state in this module
+/// but `ServedKeyspace` is confined to one event loop. See docs/internals/etcd.md.
 package final class EtcdService: GRPCService, HTTPService, @unchecked Sendable {
-  package let usage = GRPCUsage()
+  package let usage: GRPCUsage
   let frontEnd: FrontEnd
   let keyspace: ServedKeyspace
-  let streams = OpenStreams()
+  let ranges: RequestGate
+  let streams: OpenStreams
   let renewals = LeaseRenewals()
-  let ranges = RequestGate("range reads", limit: EtcdLimits.ranges)
 
-  package init(frontEnd: FrontEnd, keyspace: String) {
-    self.frontEnd = frontEnd
-    self.keyspace = ServedKeyspace(name: keyspace, frontEnd: frontEnd)
+  /// Returns one service for each loop of a port.
+  package static func make(_ count: Int, frontEnd: FrontEnd, keyspace: String) -> [EtcdService] {
+    let (usage, served) = (GRPCUsage(), ServedKeyspace(name: keyspace, frontEnd: frontEnd))
+    let ranges = RequestGate("range reads", limit: EtcdLimits.ranges)
+    return (0..<count).map { _ in EtcdService(usage, frontEnd, served, ranges, loops: count) }
+  }
+
+  private init(
+    _ usage: GRPCUsage, _ frontEnd: FrontEnd, _ keyspace: ServedKeyspace, _ ranges: RequestGate,
+    loops: Int
+  ) {
+    streams = OpenStreams(loops: loops)
+    (self.usage, self.frontEnd, self.keyspace, self.ranges) = (usage, frontEnd, keyspace, ranges)
   }
 
   var isHealthy: Bool { frontEnd.isReady && frontEnd.hasMajority }

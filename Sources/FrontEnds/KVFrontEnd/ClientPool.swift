@@ -16,13 +16,17 @@ struct ClientPool {
 
   private struct Evicted { weak var client: Client? }
 
+  /// The capacity for each loop of a port, because a token needs a client on each of them.
   static var capacity: Int { 64 }
 
+  private let loops: Int
   private var entries: [Key: (client: Client, lastUse: UInt64)] = [:]
   private var uses: UInt64 = 0
   /// The ports limit their requests, and thus the clients that outlive their eviction.
   private var evicted: [Key: Evicted] = [:]
   private(set) var isClosed = false
+
+  init(loops: Int) { self.loops = loops }
 
   mutating func client(for key: Key) -> Client? {
     guard let at = entries.index(forKey: key) else {
@@ -38,7 +42,7 @@ struct ClientPool {
   mutating func insert(_ client: Client, for key: Key) {
     uses += 1
     entries[key] = (client, uses)
-    guard entries.count > Self.capacity else { return }
+    guard entries.count > Self.capacity * loops else { return }
     if let oldest = entries.min(by: { $0.value.lastUse < $1.value.lastUse }) {
       entries[oldest.key] = nil
       evicted = evicted.filter { $0.value.client != nil }

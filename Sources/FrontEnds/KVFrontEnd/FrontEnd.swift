@@ -44,9 +44,10 @@ package final class FrontEnd: Sendable {
     let stop: AsyncStream<Void>.Continuation
   }
 
-  /// The file descriptors of the pooled clients, each of which may connect to every node. The
-  /// figure assumes eight nodes.
-  package static var descriptors: Int { 8 * ClientPool.capacity }
+  /// The file descriptors of the pooled clients of one loop, each of which may connect to every
+  /// node. The figure assumes eight nodes.
+  package static var descriptors: Int { 8 * clients }
+  package static var clients: Int { ClientPool.capacity }
 
   package let budget: RequestBudget
   private let node: Locked<Node?>
@@ -54,11 +55,12 @@ package final class FrontEnd: Sendable {
   private let isCutOff = Atomic(false)
   /// The calls of `untilStop` in progress.
   private let waits = Locked((lastID: UInt64(0), all: [UInt64: Wait]()))
-  private let pool = Locked(ClientPool())
+  private let pool: Locked<ClientPool>
   private let refusals = Locked((trail: AuditTrail(), isSummaryScheduled: false))
 
   /// Without a node, every caller is refused with `notReady` until `nodeStarted` is called.
-  package init(_ node: Node? = nil, budget: RequestBudget = RequestBudget()) {
+  package init(_ node: Node? = nil, budget: RequestBudget = RequestBudget(), loops: Int = 1) {
+    pool = Locked(ClientPool(loops: loops))
     self.node = Locked(node)
     self.budget = budget
   }

@@ -7,27 +7,33 @@ internal import KVRedisStore
 internal import KVWire
 
 /// The identity and the settings of one connection.
+@dynamicMemberLookup
 final class ClientState {
-  let id: UInt64
-  let remote: String
-  let connected = SystemClock.instant()
+  /// The values that other connections can see.
+  private(set) var listing: PortDirectory.Client { didSet { directory.update(listing) } }
   /// Whether the connection is encrypted or on loopback. Valid from its first read.
   var isConfidential = false
-  var isRESP3 = false
-  var database = 0
-  var name = ""
-  var library = (name: "", version: "")
   /// The result of the last authentication.
-  private(set) var user: FrontEndUser?
+  private(set) var user: FrontEndUser? {
+    didSet { if listing.user != user?.name { listing.user = user?.name } }
+  }
   /// Kept while authentication is off, so that enabling it does not interrupt this client.
   private var token: AccessToken?
   private let frontEnd: FrontEnd
+  private let directory: PortDirectory
 
-  init(id: UInt64, remote: String, frontEnd: FrontEnd) {
-    self.id = id
-    self.remote = remote
-    self.frontEnd = frontEnd
+  init(remote: String, frontEnd: FrontEnd, directory: PortDirectory) {
+    listing = .init(id: directory.nextID(), remote: remote, connected: SystemClock.instant())
+    (self.frontEnd, self.directory) = (frontEnd, directory)
   }
+
+  subscript<Value>(dynamicMember path: WritableKeyPath<PortDirectory.Client, Value>) -> Value {
+    get { listing[keyPath: path] }
+    set { listing[keyPath: path] = newValue }
+  }
+
+  var id: UInt64 { listing.id }
+  private var remote: String { listing.remote }
 
   /// Whether the connection has authenticated or does not need to.
   var isTrusted: Bool { user != nil || frontEnd.isAuthenticationOff }
@@ -78,7 +84,7 @@ final class ClientState {
     guard let spec = try? CommandTable.resolve(arguments),
       spec.kind == .data || spec.kind == .executed, spec.wait(in: arguments) == nil
     else { return nil }
-    return try? StoreCommand(spec, arguments, database: database)
+    return try? StoreCommand(spec, arguments, database: listing.database)
   }
 
   func auditDenial(in keyspace: String) {
@@ -90,7 +96,7 @@ final class ClientState {
 
   func reset() {
     (user, token) = (nil, nil)
-    (isRESP3, database, name) = (false, 0, "")
+    (listing.isRESP3, listing.database, listing.name) = (false, 0, "")
   }
 
   private static func commandError(_ refusal: FrontEndRefusal, ifInvalid: String) -> CommandError {

@@ -36,7 +36,7 @@ final class CommandRunner {
 
   init(client: ClientState, table: SessionTable) {
     (self.client, self.table) = (client, table)
-    subscriber = Subscriber(table.subscriptions)
+    subscriber = Subscriber(table.subscriptions, of: client)
     local = ConnectionCommands(client: client, table: table)
   }
 
@@ -199,8 +199,9 @@ final class CommandRunner {
     guard command.spec.kind == .executed, command.spec.name == "publish", !reply.isError else {
       return reply
     }
+    let (channel, database) = (command.arguments[1], client.database)
     return .count(
-      table.subscriptions.receivers(of: command.arguments[1], database: client.database))
+      table.directory.subscriptions.withLock { $0.receivers(of: channel, database: database) })
   }
 
   /// Returns the commands for the store, and a slot for the reply to each queued command. The

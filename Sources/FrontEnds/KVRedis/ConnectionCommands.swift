@@ -71,7 +71,7 @@ struct ConnectionCommands {
       case "config": return try ServerInfo(table: table).config(Subcommand(arguments))
       case "info": return ServerInfo(table: table).info(arguments.dropFirst(), for: user)
       case "pubsub":
-        return try table.subscriptions.describe(
+        return try table.directory.subscriptions.withLock { $0 }.describe(
           Subcommand(arguments), database: client.database, for: user)
       default: throw CommandError("ERR unsupported command '\(spec.name)'")
       }
@@ -124,21 +124,19 @@ struct ConnectionCommands {
       }
     case "info":
       try command.require(0...0)
-      return .verbatim(Self.line(for: client))
+      return .verbatim(Self.line(for: client.listing))
     case "list":
       guard command.operands.isEmpty else { throw .syntax }
-      let visible = table.sessions.map(\.client).filter {
-        user.mayMonitor || $0.user?.name == user.name
-      }
+      let visible = table.directory.clients.filter { user.mayMonitor || $0.user == user.name }
       return .verbatim(visible.map(Self.line).joined())
     default: return try command.help(["ID", "GETNAME", "SETNAME", "SETINFO", "INFO", "LIST"])
     }
     return .ok
   }
 
-  private static func line(for client: ClientState) -> String {
+  private static func line(for client: PortDirectory.Client) -> String {
     let age = (SystemClock.instant() - client.connected).milliseconds / 1000
-    let user = client.user?.name ?? ""
+    let user = client.user ?? ""
     return "id=\(client.id) addr=\(client.remote) name=\(client.name) age=\(age) flags=N"
       + " db=\(client.database) user=\(user.isEmpty ? "default" : user)"
       + " resp=\(client.isRESP3 ? 3 : 2) lib-name=\(client.library.name)"

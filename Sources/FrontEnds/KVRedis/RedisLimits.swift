@@ -30,7 +30,7 @@ package struct RedisLimits: Sendable {
   static var queuedCommands: Int { 65_536 }
   /// Maximum bytes of a client's name, library name or library version. More is an error.
   static var clientNameBytes: Int { 256 }
-  /// Maximum number of keys that a port watches for blocked clients. The clients of further keys
+  /// Maximum number of keys that a loop watches for blocked clients. The clients of further keys
   /// notice a new element within a second.
   static var watchedKeys: Int { 4096 }
   /// Maximum number of a port's subscriptions, the size of their patterns, and that of all their

@@ -4,13 +4,13 @@ package import KVLoop
 internal import KVRESP
 internal import KVRedisStore
 package import KVTLS
+internal import Synchronization
 
-/// Serves the Redis protocol. It has an event loop and a thread of its own, on which its
-/// connections, its store and the store's clients all run.
+/// Serves the Redis protocol. It has event loops and threads of its own. A connection, its store
+/// and the store's clients all run on one of them.
 package final class RedisServer: Sendable {
-  package let loop: EventLoop
-  private let thread: NamedThread
-  private let table: SessionTable
+  package let loops: PortLoops
+  private let tables: [SessionTable]
   /// The address that the server listens on, with the chosen port if port 0 was requested.
   package let address: HostPort
 
@@ -21,42 +21,39 @@ package final class RedisServer: Sendable {
   /// With `redelivers`, the element of a blocking pop returns if its delivery is not confirmed.
   package init(
     on address: HostPort, frontEnd: FrontEnd, keyspace: String, tls: TLSContext? = nil,
-    requiresTLS: Bool = false, redelivers: Bool = false, limits: RedisLimits = RedisLimits()
+    requiresTLS: Bool = false, redelivers: Bool = false, limits: RedisLimits = RedisLimits(),
+    loops count: Int = 1
   ) throws {
-    let loop = try EventLoop()
-    let sessions = SessionTable(
-      frontEnd: frontEnd, store: RedisStore(frontEnd: frontEnd, keyspace: keyspace, loop: loop),
-      requiresTLS: requiresTLS, redelivers: redelivers, limits: limits)
-    let (thread, port) = loop.start(name: "kv-redis") {
-      try sessions.listen(on: address, tls: tls, loop: loop)
+    loops = try PortLoops(count: count)
+    let (directory, shared) = (PortDirectory(loops: count), RedisStore.Shared())
+    let tables = loops.seats.map { seat in
+      let store = RedisStore(
+        frontEnd: frontEnd, keyspace: keyspace, loop: seat.loop, shared: shared)
+      return SessionTable(
+        seat, directory, frontEnd: frontEnd, store: store, requiresTLS: requiresTLS,
+        redelivers: redelivers, limits: limits)
     }
-    self.thread = thread
-    self.loop = loop
-    table = sessions
-    self.address = HostPort(host: address.host, port: (try? port.get()) ?? 0)
-    if case .failure(let error) = port {
-      stop()
-      throw error
+    self.tables = tables
+    let port = try loops.start(name: "kv-redis") {
+      try tables[$0.index].listen(on: address, tls: tls)
     }
+    self.address = HostPort(host: address.host, port: port)
   }
 
   /// Whether a command has yet to get its reply.
   package func isServing() async -> Bool {
-    await loop.result { [table] in
-      table.sessions.contains { $0.hasPendingReply } || !table.deliveries.isIdle
-    } ?? true
+    await loops.contains { [tables] in
+      tables[$0].sessions.contains { $0.hasPendingReply } || !tables[$0].deliveries.isIdle
+    }
   }
 
-  /// Closes all connections without waiting for their commands, and joins the thread. Call it at
-  /// most once.
-  package func stop() {
-    loop.stop()
-    thread.join()
-  }
+  /// For tests: closes all connections without waiting for their commands, and joins the threads.
+  /// A node serves until its process exits.
+  package func stop() { loops.stop() }
 }
 
-/// Accepts connections and enforces the limits that they share. After its creation, it is confined
-/// to the event loop's thread.
+/// Accepts one loop's connections and enforces their limits. After its creation, it is confined to
+/// that loop's thread.
 final class SessionTable: ListenerHandler, @unchecked Sendable {
   let frontEnd: FrontEnd
   let store: RedisStore
@@ -64,9 +61,9 @@ final class SessionTable: ListenerHandler, @unchecked Sendable {
   let executor: LoopTaskExecutor
   let requiresTLS: Bool
   let limits: RedisLimits
-  let started = SystemClock.instant()
+  let directory: PortDirectory
+  private let seat: PortLoops.Seat
   private var listener: Listener?
-  private(set) var port: UInt16 = 0
   /// The open connections, oldest first.
   private(set) var sessions: [RedisSession] = []
   let buffers: PortBuffers
@@ -74,39 +71,45 @@ final class SessionTable: ListenerHandler, @unchecked Sendable {
   let blocked: BlockedClients
   let deliveries: Deliveries
   let subscriptions: Subscriptions
-  var statistics = PortStatistics()
 
   init(
-    frontEnd: FrontEnd, store: RedisStore, requiresTLS: Bool, redelivers: Bool, limits: RedisLimits
+    _ seat: PortLoops.Seat, _ directory: PortDirectory, frontEnd: FrontEnd, store: RedisStore,
+    requiresTLS: Bool, redelivers: Bool, limits: RedisLimits
   ) {
-    self.redelivers = redelivers
+    (self.seat, self.directory, self.redelivers) = (seat, directory, redelivers)
     blocked = BlockedClients(frontEnd: frontEnd, store: store)
     deliveries = Deliveries(store: store)
-    subscriptions = Subscriptions(frontEnd: frontEnd, store: store)
+    subscriptions = Subscriptions(frontEnd: frontEnd, store: store, counts: directory.subscriptions)
     self.frontEnd = frontEnd
     self.store = store
-    buffers = PortBuffers(frontEnd.budget)
+    buffers = PortBuffers(frontEnd.budget, seat: seat)
     executor = LoopTaskExecutor(loop: store.loop)
     self.requiresTLS = requiresTLS
     self.limits = limits
   }
 
-  func listen(on address: HostPort, tls: TLSContext?, loop: EventLoop) throws(LoopError) -> UInt16 {
+  var port: UInt16 { directory.port.load(ordering: .relaxed) }
+  private var connectionLimit: Int { seat.share(of: limits.connections) }
+
+  func listen(on address: HostPort, tls: TLSContext?) throws(LoopError) -> UInt16 {
     listener = try Listener(
-      loop: loop, on: address, connectionLimit: limits.connections + RedisLimits.refusedConnections,
-      tls: tls, asksForCertificate: false, handler: self)
-    port = listener?.port ?? 0
+      loop: seat.loop, on: address,
+      connectionLimit: connectionLimit + seat.share(of: RedisLimits.refusedConnections), tls: tls,
+      asksForCertificate: false, seat: seat, handler: self)
+    directory.port.store(listener?.port ?? 0, ordering: .relaxed)
     return port
   }
+
+  func countCommand() { directory.commands[seat.index].value.add(1, ordering: .relaxed) }
 
   func listener(_ listener: Listener, didAccept connection: Connection) {
     let session = RedisSession(connection, table: self)
     connection.handler = session
-    guard sessions.count < limits.connections || evictUnauthenticated() else {
-      statistics.rejectedConnections += 1
+    guard sessions.count < connectionLimit || evictUnauthenticated() else {
+      directory.countRejection()
       return session.close(after: .error("ERR max number of clients reached"))
     }
-    statistics.connections += 1
+    directory.add(session.client.listing)
     sessions.append(session)
   }
 
@@ -116,10 +119,13 @@ final class SessionTable: ListenerHandler, @unchecked Sendable {
   private func evictUnauthenticated() -> Bool {
     guard !frontEnd.isAuthenticationOff else { return false }
     let latest = SystemClock.instant().earlier(by: limits.authenticationGrace)
-    let oldest = sessions.first { $0.client.user == nil && $0.client.connected <= latest }
+    let oldest = sessions.first { $0.client.user == nil && $0.client.listing.connected <= latest }
     oldest?.abort()
     return oldest != nil
   }
 
-  func remove(_ session: RedisSession) { sessions.removeAll { $0 === session } }
+  func remove(_ session: RedisSession) {
+    sessions.removeAll { $0 === session }
+    directory.remove(session.client.id)
+  }
 }

@@ -44,7 +44,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     self.table = table
     input = ConnectionInput(connection, order: order)
     client = ClientState(
-      id: connection.id, remote: connection.remoteAddress ?? "", frontEnd: table.frontEnd)
+      remote: connection.remoteAddress ?? "", frontEnd: table.frontEnd, directory: table.directory)
     runner = CommandRunner(client: client, table: table)
     memory = RequestBudget.Reservation(in: table.frontEnd.budget)
     connection.pausesWhenCongested = false
@@ -55,8 +55,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     isBusy && blocking?.isSleeping != true || connection.pendingBytes > 0
   }
   var hasSentAllReplies: Bool { !connection.mayHaveLostOutput && connection.pendingBytes == 0 }
-  var isBlocked: Bool { blocking?.isBlocked == true }
-  var isSubscribed: Bool { runner.subscriber.count > 0 }
+  private var isBlocked: Bool { blocking?.isBlocked == true }
 
   // MARK: Events of the connection
 
@@ -208,7 +207,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
     if (4...5).contains(name.count), name.keyword == "post" || name.keyword == "host:" {
       return abort()
     }
-    table.statistics.commands += 1
+    table.countCommand()
     switch runner.action(for: request.arguments) {
     case .reply(let reply): send(reply)
     case .replies(let replies): for reply in replies { send(reply) }
@@ -240,7 +239,7 @@ final class RedisSession: ConnectionHandler, @unchecked Sendable {
         input.putBack(request)
         break
       }
-      table.statistics.commands += 1
+      table.countCommand()
       batch.commands.append(command)
       batch.bytes += request.arguments.memoryBytes
     }

@@ -23,7 +23,7 @@ struct ServerInfo {
     _ requested: ArraySlice<Bytes>, sizes: [(number: Int, size: DatabaseSize)] = [],
     for user: FrontEndUser
   ) -> RESPValue {
-    let uptime = (SystemClock.instant() - table.started).milliseconds / 1000
+    let uptime = (SystemClock.instant() - table.directory.started).milliseconds / 1000
     let server = [
       "redis_version:\(Self.redisVersion)", "server_name:\(Self.name)", "redis_mode:standalone",
       "tcp_port:\(table.port)", "uptime_in_seconds:\(uptime)", "uptime_in_days:\(uptime / 86_400)",
@@ -40,7 +40,7 @@ struct ServerInfo {
         { (isMonitor ? Self.memory : []) + ["maxmemory:0", "maxmemory_policy:noeviction"] }
       ),
       ("Persistence", { ["loading:0", "aof_enabled:1"] }),
-      ("Stats", { isMonitor ? table.statistics.fields : [] }),
+      ("Stats", { isMonitor ? table.directory.statistics : [] }),
       ("Replication", { ["role:master", "connected_slaves:0"] }),
       ("Cluster", { ["cluster_enabled:0"] }),
       ("Keyspace", { keyspace }),
@@ -52,10 +52,11 @@ struct ServerInfo {
   }
 
   private var clients: [String] {
-    [
-      "connected_clients:\(table.sessions.count)",
-      "blocked_clients:\(table.sessions.count { $0.isBlocked })",
-      "pubsub_clients:\(table.sessions.count { $0.isSubscribed })",
+    let all = table.directory.clients
+    return [
+      "connected_clients:\(all.count)",
+      "blocked_clients:\(all.count { $0.isBlocked })",
+      "pubsub_clients:\(all.count { $0.isSubscribed })",
     ]
   }
 
@@ -92,20 +93,5 @@ struct ServerInfo {
     ]
     let matching = settings.filter { name, _ in patterns.contains { $0.matches(Bytes(name)) } }
     return .map(matching.map { (.text($0.key), .text($0.value)) })
-  }
-}
-
-/// The counters of `INFO stats`, for one port.
-struct PortStatistics {
-  var connections = 0
-  var rejectedConnections = 0
-  var commands = 0
-
-  /// No key is ever evicted.
-  fileprivate var fields: [String] {
-    [
-      "total_connections_received:\(connections)", "total_commands_processed:\(commands)",
-      "rejected_connections:\(rejectedConnections)", "evicted_keys:0",
-    ]
   }
 }

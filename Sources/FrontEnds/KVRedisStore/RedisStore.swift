@@ -12,24 +12,31 @@ internal import KVWire
 ///
 /// A connection must wait for one call before it makes the next. Failures are error replies.
 package actor RedisStore {
+  /// The state that the stores of a port's loops share. A client may use several connections.
+  package struct Shared: Sendable {
+    fileprivate let scans = RequestGate("commands on a whole database", limit: 6)
+    fileprivate let cursors = Locked(ScanCursors())
+
+    package init() {}
+  }
+
   package static var databases: Int { CommandTable.databases }
 
   private let cluster: any ClusterAccess
-  private let scans = RequestGate("commands on a whole database", limit: 6)
+  private let shared: Shared
   private let keyspace: String
   package nonisolated let loop: EventLoop
   private var layouts = [DatabaseLayout?](repeating: nil, count: RedisStore.databases)
   private let creator: KeyspaceCreator
-  private var cursors = ScanCursors()
 
   /// - Parameter keyspace: The keyspace of database 0. Database N is the keyspace `keyspace-N`.
-  package init(frontEnd: FrontEnd, keyspace: String, loop: EventLoop) {
+  package init(frontEnd: FrontEnd, keyspace: String, loop: EventLoop, shared: Shared) {
     let cluster = FrontEndAccess(frontEnd: frontEnd, loop: loop)
-    self.init(cluster, keyspace: keyspace, loop: loop)
+    self.init(cluster, keyspace: keyspace, loop: loop, shared: shared)
   }
 
-  init(_ cluster: any ClusterAccess, keyspace: String, loop: EventLoop) {
-    self.cluster = cluster
+  init(_ cluster: any ClusterAccess, keyspace: String, loop: EventLoop, shared: Shared = Shared()) {
+    (self.cluster, self.shared) = (cluster, shared)
     self.keyspace = keyspace
     self.loop = loop
     creator = KeyspaceCreator(cluster, loop: loop)
@@ -147,7 +154,7 @@ package actor RedisStore {
     }
     do {
       try await awaitTurnToScan(for: caller)
-      defer { scans.leave() }
+      defer { shared.scans.leave() }
       if case .flushAll = command { return try await flushAll(for: caller) }
       return try await withDatabase(of: caller) { database throws(StoreError) in
         try await run(command, in: database)
@@ -159,7 +166,9 @@ package actor RedisStore {
 
   private func awaitTurnToScan(for caller: Caller) async throws(StoreError) {
     let timeout = try admit(caller).remainingTime
-    do { try await scans.enter(within: timeout) } catch { throw StoreError(withoutEffect: error) }
+    do { try await shared.scans.enter(within: timeout) } catch {
+      throw StoreError(withoutEffect: error)
+    }
   }
 
   private func run(_ command: DatabaseCommand, in database: Database)
@@ -169,17 +178,19 @@ package actor RedisStore {
     switch command {
     case .scan(let cursor, let pattern, let count, let type):
       let (user, id) = (database.requests.caller.user.name, database.layout.keyspace.id)
-      guard let start = cursor == 0 ? Bytes() : cursors.use(cursor, user: user, keyspace: id) else {
-        return CommandError.invalidCursor.reply
-      }
+      let start: Bytes? =
+        cursor == 0 ? Bytes() : shared.cursors.withLock { $0.use(cursor, user: user, keyspace: id) }
+      guard let start else { return CommandError.invalidCursor.reply }
       var page = try await scanner.scan(from: start, matching: pattern, count: count)
       if let type, database.layout.isExecuted {
         page.keys = try await ExecutedCalls(database: database).filter(page.keys, type: type)
       } else if type ?? "string" != "string" {
         page = ([], nil)
       }
-      let next = page.next.map {
-        cursors.add(.init(user: user, keyspace: id, next: $0), after: cursor)
+      let next = page.next.map { key in
+        shared.cursors.withLock {
+          $0.add(.init(user: user, keyspace: id, next: key), after: cursor)
+        }
       }
       return .array([.bulk(Bytes(String(next ?? 0))), .array(page.keys.map(RESPValue.bulk))])
     case .keys(let pattern):

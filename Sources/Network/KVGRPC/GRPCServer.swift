@@ -1,9 +1,8 @@
-internal import KVBase
 package import KVHTTP
 package import KVLoop
 package import KVTLS
 
-/// Serves gRPC and HTTP/1.1 on one port, with an event loop and a thread of its own, until the
+/// Serves gRPC and HTTP/1.1 on one port, with event loops and threads of its own, until the
 /// process exits.
 package final class GRPCServer: Sendable {
   /// See `HTTPLimits.borrow`.
@@ -12,41 +11,39 @@ package final class GRPCServer: Sendable {
   /// The address that the server listens on, with the chosen port if port 0 was requested.
   package let address: HostPort
   package let usage: GRPCUsage
-  package let loop: EventLoop
-  private let acceptor: SharedPortAcceptor?
+  package let loops: PortLoops
+  private let acceptors: [SharedPortAcceptor]
 
   /// Blocks until the server listens on the numeric `address`.
   ///
   /// With `tls`, the port also accepts TLS, and verifies the certificate of a client that has one.
+  /// Each of the `services` gets a loop. They must share their `usage`.
   package init(
     on address: HostPort, tls: TLSContext?, requiresTLS: Bool, budget: RequestBudget,
-    makeLoan: @escaping @Sendable () -> Loan,
-    service: any GRPCService & HTTPService
+    makeLoan: () -> Loan, services: [any GRPCService & HTTPService]
   ) throws {
-    let (loop, usage) = (try EventLoop(), service.usage)
-    let created = Locked<SharedPortAcceptor?>(nil)
-    let (thread, bound) = loop.start(name: "kv-grpc") {
+    (loops, usage) = (try PortLoops(count: services.count), services[0].usage)
+    let acceptors = try zip(loops.seats, services).map { seat, service in
       let port = GRPCPort(
-        service: service, executor: LoopTaskExecutor(loop: loop), usage: usage,
+        service: service, executor: LoopTaskExecutor(loop: seat.loop), usage: service.usage,
         requiresTLS: requiresTLS)
-      let acceptor = try SharedPortAcceptor(
-        port, httpService: service, budget: budget, makeLoan: makeLoan)
-      created.withLock { $0 = acceptor }
-      return try acceptor.listen(on: address, tls: tls)
+      return try SharedPortAcceptor(
+        port, seat, httpService: service, budget: budget, makeLoan: makeLoan)
     }
-    if case .failure = bound {
-      loop.stop()
-      thread.join()
+    self.acceptors = acceptors
+    let port = try loops.start(name: "kv-grpc") {
+      try acceptors[$0.index].listen(on: address, tls: tls)
     }
-    self.address = HostPort(host: address.host, port: try bound.get())
-    (self.loop, self.usage, acceptor) = (loop, usage, created.withLock { $0 })
+    self.address = HostPort(host: address.host, port: port)
   }
 
   /// Closes the listener, sends GOAWAY, and ends the streaming calls with UNAVAILABLE.
-  package func beginShutdown() { _ = loop.post { self.acceptor?.beginShutdown() } }
+  package func beginShutdown() {
+    for (loop, acceptor) in zip(loops.all, acceptors) { _ = loop.post { acceptor.beginShutdown() } }
+  }
 
   /// Whether a call or a request is in progress, or a response has yet to be sent.
   package func isServing() async -> Bool {
-    await loop.result { self.acceptor?.isServing == true } ?? true
+    await loops.contains { [acceptors] in acceptors[$0].isServing }
   }
 }

@@ -4,12 +4,13 @@ internal import KVLoop
 internal import KVTLS
 
 /// Accepts the connections of a port, and passes each to gRPC or HTTP/1.1 according to its first
-/// bytes. It is confined to the thread of the port's event loop.
+/// bytes. It is confined to the thread of one of the port's loops.
 final class SharedPortAcceptor: ListenerHandler, ConnectionHandler, @unchecked Sendable {
   /// The start of the HTTP/2 preface, whose method is reserved for this purpose.
   private static let preface: Bytes = "PRI "
 
   private let port: GRPCPort
+  private let seat: PortLoops.Seat
   private let http: HTTPAcceptor
   private let buffers: PortBuffers
   private let borrow: GRPCServer.Loan
@@ -18,14 +19,13 @@ final class SharedPortAcceptor: ListenerHandler, ConnectionHandler, @unchecked S
   private var sessions: [UInt64: GRPCConnection] = [:]
 
   init(
-    _ port: GRPCPort, httpService: any HTTPService, budget: RequestBudget,
+    _ port: GRPCPort, _ seat: PortLoops.Seat, httpService: any HTTPService, budget: RequestBudget,
     makeLoan: () -> GRPCServer.Loan
   ) throws {
-    var limits = GRPCLimits.http
-    limits.borrow = makeLoan()
+    let limits = GRPCLimits.http.share(for: seat, borrow: makeLoan())
     borrow = makeLoan()
-    self.port = port
-    buffers = PortBuffers(budget)
+    (self.port, self.seat) = (port, seat)
+    buffers = PortBuffers(budget, seat: seat)
     http = try HTTPAcceptor(
       httpService, loop: port.executor.loop, requiresTLS: port.requiresTLS, limits: limits,
       buffers: buffers)
@@ -35,8 +35,8 @@ final class SharedPortAcceptor: ListenerHandler, ConnectionHandler, @unchecked S
     let loop = port.executor.loop
     // gRPC clients offer only h2, so a client that offers both is an HTTP client.
     let listener = try Listener(
-      loop: loop, on: address, connectionLimit: GRPCLimits.reservedConnections, tls: tls,
-      protocols: ["http/1.1", "h2"], handler: self)
+      loop: loop, on: address, connectionLimit: reserved, tls: tls,
+      protocols: ["http/1.1", "h2"], seat: seat, handler: self)
     self.listener = listener
     let timer = LoopTimer(loop: loop) { [weak self] in
       self?.closeUndecided(olderThan: GRPCLimits.receiveTimeout)
@@ -44,6 +44,8 @@ final class SharedPortAcceptor: ListenerHandler, ConnectionHandler, @unchecked S
     timer.start(after: .seconds(1), every: .seconds(1))
     return listener.port
   }
+
+  private var reserved: Int { seat.share(of: GRPCLimits.reservedConnections) }
 
   var isServing: Bool { http.isServing || sessions.values.contains { $0.isServing } }
 
@@ -61,7 +63,7 @@ final class SharedPortAcceptor: ListenerHandler, ConnectionHandler, @unchecked S
   /// Borrows exactly the descriptors for the current connections and `extra` more.
   @discardableResult private func reserve(extra: Int = 0) -> Bool {
     let count = undecided.count + sessions.count + extra
-    return count <= GRPCLimits.connections && borrow(max(0, count - GRPCLimits.reservedConnections))
+    return count <= seat.share(of: GRPCLimits.connections) && borrow(max(0, count - reserved))
   }
 
   private func forget(_ id: UInt64) {

@@ -43,10 +43,12 @@ package final class HTTPAcceptor: ListenerHandler, @unchecked Sendable {
     startSession(on: connection)
   }
 
-  func listen(on address: HostPort, tls: TLSContext?, loop: EventLoop) throws(LoopError) -> UInt16 {
+  func listen(on address: HostPort, tls: TLSContext?, seat: PortLoops.Seat) throws(LoopError)
+    -> UInt16
+  {
     let listener = try Listener(
-      loop: loop, on: address, connectionLimit: connectionLimit, tls: tls,
-      asksForCertificate: false, handler: self)
+      loop: seat.loop, on: address, connectionLimit: connectionLimit, tls: tls,
+      asksForCertificate: false, seat: seat, handler: self)
     self.listener = listener
     return listener.port
   }
@@ -59,8 +61,11 @@ package final class HTTPAcceptor: ListenerHandler, @unchecked Sendable {
     listener.take()?.close()
     for session in sessions + streams { session.close() }
     sessions = []
-    daemon.stop()
+    stopDaemon()
   }
+
+  /// Any thread may call this if the acceptor's loop does not run.
+  func stopDaemon() { daemon.stop() }
 
   package func listener(_ listener: Listener, didAccept connection: Connection) {
     startSession(on: connection)

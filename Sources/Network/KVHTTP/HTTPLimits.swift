@@ -1,4 +1,5 @@
 package import KVBase
+package import KVLoop
 
 /// The limits of an HTTP server. The variables can be lowered for tests.
 package struct HTTPLimits: Sendable {
@@ -53,6 +54,22 @@ package struct HTTPLimits: Sendable {
   static var idleStreamBytes: Int { 2 << 10 }
 
   package init() {}
+
+  /// The limits of one of the server's loops, which needs a loan of its own.
+  package func share(for seat: PortLoops.Seat, borrow: @escaping @Sendable (Int) -> Bool)
+    -> HTTPLimits
+  {
+    var share = self
+    share.connections = seat.share(of: connections)
+    share.handlersPerRoute = seat.share(of: handlersPerRoute)
+    share.serviceRequests = seat.share(of: serviceRequests)
+    share.extraRequests = seat.share(of: extraRequests)
+    share.streams = seat.share(of: streams)
+    share.extraStreams = seat.share(of: extraStreams)
+    share.bufferedBytes = seat.share(of: bufferedBytes)
+    share.borrow = borrow
+    return share
+  }
 
   /// The file descriptors that a server reserves. A connection has a TCP socket and a socket pair.
   /// The remainder is for the listener, the event loop and the library.

@@ -2,12 +2,12 @@ package import KVLoop
 
 /// Serves requests of any method for all paths that it claims. An exact route takes precedence.
 ///
-/// The server calls every method on its event loop's thread, so none of them may block.
+/// The server calls every method on the threads of its event loops, so none of them may block.
 package protocol HTTPService: Sendable {
   /// Whether the service is responsible for `path`, which is still percent-encoded.
   func serves(_ path: String) -> Bool
 
-  /// Decides on a request before its body is read. `loop` is the server's event loop.
+  /// Decides on a request before its body is read. `loop` is that of its connection.
   func admit(_ request: HTTPRequest, on loop: EventLoop) -> HTTPAdmission
 
   /// Formats a refusal by the server itself: status 400 for plaintext on a port that requires TLS

@@ -87,9 +87,9 @@ package final class Connection: LoopHandle, @unchecked Sendable {
     super.init(loop: loop)
   }
 
-  /// Accepts the pending connection of `listener`. Returns `nil` if accepting fails, for example
-  /// because the peer has gone away.
-  init?(acceptedBy listener: Listener) {
+  /// Accepts the pending connection of `listener`, or takes a `PassedSocket`. Returns `nil` if that
+  /// fails, for example because the peer has gone away. The caller then still owns the socket.
+  init?(acceptedBy listener: Listener, socket: Int32? = nil) {
     let loop = listener.loop
     loop.connectionsMade += 1
     id = loop.connectionsMade
@@ -99,7 +99,10 @@ package final class Connection: LoopHandle, @unchecked Sendable {
     guard unsafe adopt(uv_tcp_t.self, start: { unsafe uv_tcp_init(loop.raw, $0) }) == 0 else {
       return nil
     }
-    let status = unsafe uv_accept(listener.rawAs(uv_stream_t.self), rawAs(uv_stream_t.self))
+    let status =
+      if let socket { unsafe uv_tcp_open(rawAs(uv_tcp_t.self), socket) } else {
+        unsafe uv_accept(listener.rawAs(uv_stream_t.self), rawAs(uv_stream_t.self))
+      }
     guard status == 0 else {
       state = .closing(.failed(LoopError(code: status, attempt: "accept a connection")))
       releaseRaw()

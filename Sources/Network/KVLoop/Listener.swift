@@ -1,4 +1,5 @@
 internal import CLibUV
+internal import Glibc
 package import KVBase
 package import KVTLS
 
@@ -34,6 +35,7 @@ package final class Listener: LoopHandle, @unchecked Sendable {
   package private(set) var connections = 0
   package private(set) var refused: UInt64 = 0
   let tls: InboundTLS?
+  private let seat: PortLoops.Seat?
   private var pause: LoopTimer?
   private var isPaused = false
   /// Whether a connection arrived during the pause and libuv is holding it.
@@ -45,9 +47,11 @@ package final class Listener: LoopHandle, @unchecked Sendable {
   /// - Parameter asksForCertificate: Whether TLS clients are asked for a certificate. They may
   ///   always omit it.
   /// - Parameter protocols: The names for ALPN, with the preferred one first.
+  /// - Parameter seat: The position of `loop` among the port's loops. Only the first one listens.
   package init(
     loop: EventLoop, on address: HostPort, connectionLimit: Int, tls: TLSContext? = nil,
-    asksForCertificate: Bool = true, protocols: [String] = [], handler: any ListenerHandler
+    asksForCertificate: Bool = true, protocols: [String] = [], seat: PortLoops.Seat? = nil,
+    handler: any ListenerHandler
   ) throws(LoopError) {
     let attempt = "listen on \(address)"
     guard !loop.isStopping else { throw LoopError(.loopStopped, attempt: attempt) }
@@ -62,7 +66,12 @@ package final class Listener: LoopHandle, @unchecked Sendable {
     self.tls = tls.map { InboundTLS(context: $0, role: role) }
     self.handler = handler
     self.connectionLimit = connectionLimit
+    self.seat = seat
     super.init(loop: loop)
+    if let seat, seat.index > 0 {
+      seat.port.set(self, at: seat.index)
+      return
+    }
     var status = unsafe adopt(uv_tcp_t.self) { unsafe uv_tcp_init(loop.raw, $0) }
     guard status == 0 else { throw LoopError(code: status, attempt: attempt) }
     status = unsafe socketAddress.withSockaddr {
@@ -79,6 +88,7 @@ package final class Listener: LoopHandle, @unchecked Sendable {
       throw LoopError(code: status, attempt: attempt)
     }
     pause = LoopTimer(loop: loop) { [weak self] in self?.pauseEnded() }
+    seat?.port.set(self, at: 0)
   }
 
   /// The port that the listener is bound to.
@@ -100,13 +110,20 @@ package final class Listener: LoopHandle, @unchecked Sendable {
     loop.checkCurrent()
     pause?.close()
     pause = nil
+    if let seat { seat.port.set(nil, at: seat.index) }
+    if unsafe raw == nil { handler = nil }
     releaseRaw()
   }
 
   override func loopIsStopping() { close() }
   override func didRelease() { handler = nil }
 
-  func connectionDidClose() { connections -= 1 }
+  func connectionDidClose() {
+    connections -= 1
+    releaseSeat()
+  }
+
+  private func releaseSeat() { if let seat { seat.port.release(at: seat.index) } }
 
   private static func didReceiveConnection(
     _ stream: UnsafeMutablePointer<uv_stream_t>?, _ status: Int32
@@ -124,12 +141,24 @@ package final class Listener: LoopHandle, @unchecked Sendable {
   }
 
   private func accept() {
-    guard connections < connectionLimit || handler?.listenerMakeRoom(self) == true else {
-      Connection(acceptedBy: self)?.close()
+    guard let other = seat?.port.assign(), other !== self else { return admit(socket: nil) }
+    guard let socket = PassedSocket.accept(from: self) else { return other.releaseSeat() }
+    guard !other.loop.post({ other.admit(socket: socket) }) else { return }
+    Glibc.close(socket)
+    other.releaseSeat()
+  }
+
+  /// Takes the pending connection, or one that the port's first listener has passed on.
+  private func admit(socket: Int32?) {
+    let hasRoom = connections < connectionLimit || handler?.listenerMakeRoom(self) == true
+    let connection = loop.isStopping ? nil : Connection(acceptedBy: self, socket: socket)
+    guard hasRoom, let connection else {
+      if let connection { connection.close() } else if let socket { Glibc.close(socket) }
+      releaseSeat()
+      guard !hasRoom else { return }
       return refuse(
         LoopError(.tooManyFiles, attempt: "accept more than \(connectionLimit) connections"))
     }
-    guard let connection = Connection(acceptedBy: self) else { return }
     connections += 1
     connection.listener = self
     handler?.listener(self, didAccept: connection)
@@ -139,9 +168,17 @@ package final class Listener: LoopHandle, @unchecked Sendable {
 
   private func refuse(_ error: LoopError) {
     refused += 1
+    if let first = seat?.port.first, first !== self {
+      _ = first.loop.post { first.beginPause() }
+    } else {
+      beginPause()
+    }
+    handler?.listener(self, didRefuse: error)
+  }
+
+  private func beginPause() {
     isPaused = true
     pause?.start(after: .milliseconds(LoopLimits.refusalPauseMilliseconds))
-    handler?.listener(self, didRefuse: error)
   }
 
   private func pauseEnded() {

@@ -6,7 +6,7 @@ internal import Synchronization
 ///
 /// The connections that have held the most bytes for the longest time are closed first, so a client
 /// that sends and reads promptly outlasts a stalled one. A port cannot close the connections of
-/// another port. It may therefore always use a third of the limit.
+/// another port. It may therefore always use a third of the limit, which its loops share equally.
 package final class PortBuffers {
   /// The buffers of one connection. Its owner must call `end`.
   package final class Share {
@@ -45,16 +45,20 @@ package final class PortBuffers {
   }
 
   private let budget: RequestBudget
+  private let reservedBytes: Int
   private var bytes = 0
   /// The shares that have a charge.
   private var shares: [ObjectIdentifier: Share] = [:]
 
-  package init(_ budget: RequestBudget) { self.budget = budget }
+  package init(_ budget: RequestBudget, seat: PortLoops.Seat? = nil) {
+    self.budget = budget
+    reservedBytes = seat?.share(of: budget.bufferLimit / 3) ?? budget.bufferLimit / 3
+  }
 
   private var excessBytes: Int {
     min(
       budget.buffered.load(ordering: .relaxed) - budget.bufferLimit,
-      bytes - budget.bufferLimit / 3)
+      bytes - reservedBytes)
   }
 
   private func charge(_ change: Int, to share: Share, isEmpty: Bool) {

@@ -23,15 +23,20 @@ package struct APEngine: Sendable {
   private var clockMonitor = ClockMonitor()
   private let hintBounds: HintBounds
   private var sagaWrites = SagaWrites()
+  private let workers: WorkerLayout
+  package var otherWorkers: [APSummary] = []
 
   package init(_ recovered: [APStatus], _ configuration: NodeConfiguration, random: SeededRandom) {
     let limits = configuration.replicaLimits
+    let workers = configuration.workers
     hintBounds = HintBounds(
-      bytes: configuration.hintKeepBytes, ageMilliseconds: limits.hintAgeMilliseconds)
-    self.recovered = recovered
-    self.random = random
+      bytes: workers.share(of: configuration.hintKeepBytes),
+      ageMilliseconds: limits.hintAgeMilliseconds)
+    self.recovered = recovered.filter { workers.owns($0.partition) }
+    (self.workers, self.random) = (workers, random)
+    // Any partition may have the ceiling for any other, because the workers can have changed.
     let clocks = NodeClocks(recovered: recovered, purgeHold: configuration.purgeHold)
-    shared = APSharedState(clocks: clocks, limits: limits, random: &self.random)
+    shared = APSharedState(clocks: clocks, limits: limits, workers: workers, random: &self.random)
   }
 
   package var isDrained: Bool {
@@ -45,7 +50,9 @@ package struct APEngine: Sendable {
     shared.clocks.isAlone = map.members.allSatisfy { $0.node == own }
     active.wakeAll()
     while replicas.count < map.partitions { replicas.append(nil) }
-    for at in 0..<map.partitions { place(PartitionID(UInt16(at)), by: map, own: own) }
+    for partition in map.partitionIDs where workers.owns(partition) {
+      place(partition, by: map, own: own)
+    }
 
     for gone in shared.keyspaces.update(from: map) {
       for at in replicas.indices where replicas[at] != nil { append(.dropKeyspace(gone), at: at) }
@@ -303,7 +310,25 @@ package struct APEngine: Sendable {
 
   package var clockAlarms: [Alarm] { ClockMonitor.alarms(of: shared.clocks) }
 
-  package var report: APReport { APReport(summaries, clocks: shared.clocks) }
+  package var report: APReport { APReport(including(summaries), clocks: shared.clocks) }
+
+  package var summary: APSummary { APSummary(replicas: summaries) }
+
+  /// It is `mutating` only so that a caller in another module does not copy the engine first.
+  package mutating func isScrubbing(now: Instant) -> Bool { shared.scrub.isHeld(now: now) }
+
+  /// At least as late as every timestamp that the worker has assigned or accepted. Unlike version
+  /// time, it keeps no trace of a wall clock that was wrong while no replica used it. The getter is
+  /// `mutating` because the compiler would otherwise copy the engine for it.
+  package var latestTimestamp: HybridTime { mutating get { shared.clocks.hybrid.time } }
+
+  package mutating func otherWorkerReached(_ time: HybridTime) {
+    shared.clocks.otherWorkersTime = max(shared.clocks.otherWorkersTime, time)
+  }
+
+  private func including(_ own: [ReplicaSummary]) -> [ReplicaSummary] {
+    own + otherWorkers.flatMap(\.replicas)
+  }
 
   private var summaries: [ReplicaSummary] {
     let time = shared.clocks.versionTime
@@ -319,8 +344,9 @@ package struct APEngine: Sendable {
 
     // Measurements that are never renewed would report skew forever after a clock is corrected.
     if !shared.keyspaces.areUsed || shared.clocks.isAlone { shared.clocks.forgetMeasurements() }
-    clockMonitor.observe(shared.clocks, into: &outputs.events)
+    if workers.isHost { clockMonitor.observe(shared.clocks, into: &outputs.events) }
     shared.fragments.tick(now: now.instant)
+    shared.scrub.share = status.bulkShare
     if shared.keyspaces.areUsed {
       if monitor.isDue(now: now.instant) { runChecks(given: status, into: &outputs) }
       let isQueryDue = clockQueries.isDue(
@@ -372,7 +398,8 @@ package struct APEngine: Sendable {
       // If hinted handoff is disabled, dropping hints is routine and needs no warning.
       if hintBounds.bytes > 0 { outputs.events.append(.note(.warning, excess.message)) }
     }
-    if !hinted.isEmpty { summaries = self.summaries }
+    guard workers.isHost else { return }
+    summaries = including(hinted.isEmpty ? summaries : self.summaries)
 
     let now = shared.now.instant
     let progress = summaries.max { $0.lag < $1.lag }.map {

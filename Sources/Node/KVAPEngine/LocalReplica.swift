@@ -209,7 +209,7 @@ struct LocalReplica: Sendable {
   /// Whether the apply backlog exceeds its memory limit. If so, the replica accepts no more writes.
   @inline(__always)
   func isBacklogFull(using shared: borrowing APSharedState, given status: NodeStatus) -> Bool {
-    log.backlogBytes > shared.usage.backlogLimit(perReplica: status.backlogLimit)
+    log.backlogBytes > shared.usage.backlogLimit(given: status)
   }
 
   /// Validates an update from a coordinator and appends it to the log. Returns the response if it

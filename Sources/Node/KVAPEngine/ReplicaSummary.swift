@@ -23,6 +23,11 @@ struct ReplicaSummary: Sendable {
   }
 }
 
+/// The ap replicas of a worker, which the host's worker includes in its reports and warnings.
+package struct APSummary: Sendable {
+  let replicas: [ReplicaSummary]
+}
+
 extension APReport {
   init(_ replicas: [ReplicaSummary], clocks: NodeClocks) {
     self.init()

@@ -32,7 +32,7 @@ package struct CPEngine: Sendable {
     settings.stampOffset = copy.next()
     (raftSettings, idle) = (settings, IdleGroups(settings))
     for orphan in recovery.orphanedStates { table.note(orphan.generation, of: orphan.group) }
-    for recovered in recovery.groups {
+    for recovered in recovery.groups where configuration.workers.owns(recovered.group) {
       add(recovered, id: recovered.identity(on: configuration.node), now: now)
     }
   }
@@ -100,6 +100,13 @@ package struct CPEngine: Sendable {
     return table[slot].reads.watchStatus(of: table[slot].replica, now: now)
   }
 
+  /// Returns the status of every partition's replica for watches, without the effect of `watch`.
+  package func watchStatuses(now: Instant) -> [(group: GroupID, replica: WatchedReplica)] {
+    table.live.map {
+      (table[$0].group, table[$0].reads.watchStatus(of: table[$0].replica, now: now))
+    }
+  }
+
   /// Discards the waiting reads of a closed client connection.
   package mutating func clientDisconnected(_ connection: ConnectionID, in turn: inout CPTurn) {
     guard turn.shared.readBudget.isHeld(by: connection) else { return }
@@ -130,23 +137,37 @@ package struct CPEngine: Sendable {
     from reader: inout ByteReader, between envelope: PeerEnvelope, in turn: inout CPTurn,
     _ outputs: inout NodeOutputs
   ) throws(WireError) {
-    let heartbeat = try HeartbeatMessage(from: &reader, between: envelope)
-    if let heartbeat, let slot = table.slot(of: heartbeat.group) {
-      switch table[slot].heartbeat(heartbeat, in: &turn, &outputs) {
-      case .done(let nextTick): return timers.rearm(slot, nextTick)
-      // The response has only caused messages, so the replica's term and indexes are unchanged.
-      case .needsTurn:
-        _ = touch(slot)
-        return
-      case .notHandled: break
-      }
+    guard let heartbeat = try HeartbeatMessage(from: &reader, between: envelope) else {
+      return try deliver(try PeerMessage(from: &reader, between: envelope), in: &turn, &outputs)
     }
-    let message: PeerMessage
-    if let heartbeat {
-      message = heartbeat.peerMessage
-    } else {
-      message = try PeerMessage(from: &reader, between: envelope)
+    try receive(heartbeat, in: &turn, &outputs)
+  }
+
+  /// Handles a message that the host's worker has decoded.
+  package mutating func receive(
+    _ message: PeerMessage, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) throws(WireError) {
+    guard let heartbeat = HeartbeatMessage(message) else {
+      return try deliver(message, in: &turn, &outputs)
     }
+    try receive(heartbeat, in: &turn, &outputs)
+  }
+
+  @inline(__always) private mutating func receive(
+    _ heartbeat: HeartbeatMessage, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) throws(WireError) {
+    guard let slot = table.slot(of: heartbeat.group) else { return }
+    switch table[slot].heartbeat(heartbeat, in: &turn, &outputs) {
+    case .done(let nextTick): timers.rearm(slot, nextTick)
+    // The response has only caused messages, so the replica's term and indexes are unchanged.
+    case .needsTurn: _ = touch(slot)
+    case .notHandled: try deliver(heartbeat.peerMessage, in: &turn, &outputs)
+    }
+  }
+
+  private mutating func deliver(
+    _ message: PeerMessage, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) throws(WireError) {
     guard let slot = touch(table.slot(of: message.group)) else { return }
     try table[slot].message(message, in: &turn, &outputs)
   }

@@ -18,19 +18,20 @@ package struct CPSharedState: Sendable {
 
   init(_ configuration: NodeConfiguration, firstTransfer: UInt64) {
     linearizableReads = configuration.linearizableReads
-    uncommitted = UncommittedBytes(limit: configuration.memory.uncommittedBytes)
+    let memory = configuration.memory.share(for: configuration.workers)
+    uncommitted = UncommittedBytes(limit: memory.uncommittedBytes)
     applyBudget = ApplyBudget(configuration.replicaLimits)
-    readBudget = ReadBudget(configuration.memory)
-    snapshots = SnapshotBudget(firstTransfer: firstTransfer)
+    readBudget = ReadBudget(memory)
+    snapshots = SnapshotBudget(firstTransfer: firstTransfer, workers: configuration.workers)
   }
 
   /// Whether the entries that are proposed but not yet applied have reached the node's limit.
   package var isUncommittedFull: Bool { uncommitted.isFull }
 
-  /// Returns the client of an open read, if it reads saga records.
-  package func sagaReader(_ number: UInt64) -> ConnectionID? {
-    reads.client(of: number, reading: .sagas)
-  }
+  /// Returns the caller of an open read, if it reads saga records.
+  package func sagaReader(_ number: UInt64) -> Caller? { reads.caller(of: number, reading: .sagas) }
+
+  package var hasSnapshotTransfers: Bool { snapshots.hasTransfers }
 
   /// Allows `bytes` of snapshot data to be sent until the next refill.
   package mutating func refillSnapshotBudget(_ bytes: Int) { snapshots.refill(bytes) }

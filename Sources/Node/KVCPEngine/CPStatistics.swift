@@ -38,12 +38,25 @@ package struct CPStatistics: Sendable {
     stuckSagas += sagas.stuck
     let commit = leader.replica.raft.commitIndex.rawValue
     for follower in leader.replica.raft.progress {
-      let entries = commit - min(commit, follower.match.rawValue)
-      if let at = followerLag.firstIndex(where: { $0.node == follower.replica.node }) {
-        followerLag[at].entries += entries
-      } else {
-        followerLag.append((follower.replica.node, entries))
-      }
+      addLag(commit - min(commit, follower.match.rawValue), of: follower.replica.node)
     }
+  }
+
+  private mutating func addLag(_ entries: UInt64, of node: NodeID) {
+    if let at = followerLag.firstIndex(where: { $0.node == node }) {
+      followerLag[at].entries += entries
+    } else {
+      followerLag.append((node, entries))
+    }
+  }
+
+  /// Adds the figures of another worker.
+  package mutating func add(_ other: CPStatistics) {
+    completedSagas += other.completedSagas
+    compensatedSagas += other.compensatedSagas
+    resolvedSagas += other.resolvedSagas
+    runningSagas += other.runningSagas
+    stuckSagas += other.stuckSagas
+    for (node, entries) in other.followerLag { addLag(entries, of: node) }
   }
 }

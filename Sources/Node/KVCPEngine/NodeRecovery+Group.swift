@@ -1,7 +1,7 @@
-internal import KVBase
+package import KVBase
 internal import KVCommand
 internal import KVLog
-internal import KVNodeContract
+package import KVNodeContract
 internal import KVState
 
 extension NodeRecovery.Group {
@@ -28,7 +28,7 @@ extension NodeRecovery.Group {
   /// The latest configuration alone is not enough. A new replica catches up through entries from
   /// before it was added, and those may list an earlier replica on the same node. During that time,
   /// the configuration at the start of the log lists the new replica (see `LogRetention`).
-  func identity(on node: NodeID) -> ReplicaID {
+  package func identity(on node: NodeID) -> ReplicaID {
     log.configurations.flatMap(\.configuration.members).filter { $0.node == node }.max()
       ?? ReplicaID(node: node)
   }

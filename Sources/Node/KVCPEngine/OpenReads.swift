@@ -55,10 +55,10 @@ struct OpenReads: Sendable {
     return UInt64(slots[Int(at)].uses) << 32 | UInt64(at)
   }
 
-  /// Returns the client of an open read, if it reads the given keyspace.
-  func client(of number: UInt64, reading keyspace: KeyspaceID) -> ConnectionID? {
+  /// Returns the caller of an open read, if it reads the given keyspace.
+  func caller(of number: UInt64, reading keyspace: KeyspaceID) -> Caller? {
     guard let at = position(of: number), slots[at].read?.keyspace == keyspace else { return nil }
-    return slots[at].read?.caller.connection
+    return slots[at].read?.caller
   }
 
   private func position(of number: UInt64) -> Int? {

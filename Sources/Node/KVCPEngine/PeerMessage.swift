@@ -55,6 +55,13 @@ extension PeerMessage {
 
   package var envelope: PeerEnvelope { PeerEnvelope(service: .raft, from: from, to: to) }
 
+  /// Returns the group of the next message. The reader is a copy, so nothing is consumed.
+  package static func group(ofNextIn reader: ByteReader) throws(WireError) -> GroupID {
+    var reader = reader
+    _ = try reader.read(UInt8.self)
+    return GroupID(try reader.read(UInt32.self))
+  }
+
   package func encode(into writer: inout ByteWriter) {
     if let heartbeat = HeartbeatMessage(self) { return heartbeat.encode(into: &writer) }
     writer.append(kind.rawValue)

@@ -53,10 +53,10 @@ struct ReadBudget: Sendable {
     return bytes
   }
 
-  /// Charges a read. Returns false if that would exceed the node's or the connection's limit. The
-  /// connection's limit does not apply if the connection has no other pending read.
+  /// Charges a read. Returns false if that would exceed the node's or the connection's limit. A
+  /// limit does not apply if no other read counts against it.
   mutating func reserve(_ cost: Int, for connection: ConnectionID) -> Bool {
-    guard bytes + cost <= limits.heldReadBytes else { return false }
+    guard bytes + cost <= limits.heldReadBytes || bytes == 0 else { return false }
     let limit = limits.connectionReadBytes
     func charge(_ held: inout Int) -> Bool {
       let fits = held == 0 || held + cost <= limit || CPEngineFault.heldReadsUnbounded.isPlanted

@@ -6,7 +6,7 @@ internal import KVState
 /// are in memory. Otherwise the entry and the later entries of its replica wait until a background
 /// job has read those records (`ParkedApply`, `ParkedAPApply`). Entries that do not fit in the
 /// current batch wait in the same way.
-final class ApplyScheduler<IO: NodeIO> {
+final class ApplyScheduler<IO: WorkerIO> {
   private let runner: CoreRunner<IO>
   private let machines: StateMachines<IO.Store>
   private let apStates: APStates<IO.Store>

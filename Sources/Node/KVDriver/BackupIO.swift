@@ -9,7 +9,7 @@ internal import KVWire
 /// A view keeps the store from freeing overwritten records, so an attempt's views are released when
 /// its client has sent no request for `DriverLimits.backupLease`. At the limit on attempts, a new
 /// one replaces the oldest that no client has read or renewed. If there is none, it gets no views.
-final class BackupIO<IO: NodeIO> {
+final class BackupIO<IO: WorkerIO> {
   private typealias View = IO.Store.View
 
   private final class Attempt {

@@ -35,11 +35,12 @@ final class CommitMarker<IO: NodeIO> {
     guard now >= nextSave else { return }
     nextSave = now + interval
     var current = empty
-    let applied = machines.publishedIndexes()
-    // An applied index determines its term, so an idle node need not look up any mark.
-    let isUnchanged = saved?.marks.elementsEqual(applied) { ($0.group, $0.index) == $1 }
-    guard isUnchanged != true else { return }
-    current.marks = applied.compactMap { mark(of: $0.group) }
+    current.marks = machines.publishedEntries().compactMap { group, index, term in
+      // A replica with an unconfirmed tail gets no mark, because the next process would conclude
+      // from a recent mark that the replica has recovered its state.
+      guard tails[group]?.isReplayed(byIndex: index, term: term) ?? true else { return nil }
+      return CommitMarks.Mark(group: group, index: index, term: term)
+    }
     guard current != saved else { return }
     // Only one save runs at a time.
     nextSave = .distantFuture
@@ -49,14 +50,5 @@ final class CommitMarker<IO: NodeIO> {
       saved = isSaved ? current : nil
       nextSave = now + interval
     }
-  }
-
-  /// A replica with an unconfirmed tail gets no mark, because the next process would conclude from
-  /// a recent mark that the replica has recovered its state.
-  private func mark(of group: GroupID) -> CommitMarks.Mark? {
-    guard let status = machines.status(of: group),
-      tails[group]?.isReplayed(byIndex: status.appliedIndex, term: status.appliedTerm) ?? true
-    else { return nil }
-    return CommitMarks.Mark(group: group, index: status.appliedIndex, term: status.appliedTerm)
   }
 }

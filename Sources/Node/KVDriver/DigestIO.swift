@@ -5,7 +5,7 @@ internal import KVState
 
 /// Holds the views of the store from which state digests are computed, at most one per group, and
 /// reads them in the background when the core asks for it.
-final class DigestIO<IO: NodeIO> {
+final class DigestIO<IO: WorkerIO> {
   private let runner: CoreRunner<IO>
   private let machines: StateMachines<IO.Store>
   private var digesters: [GroupID: StateDigester<IO.Store.View>] = [:]

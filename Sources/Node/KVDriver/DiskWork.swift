@@ -5,25 +5,12 @@ internal import KVNodeCore
 internal import KVState
 
 /// Starts the background jobs that need no admission control, because the core has only a few of
-/// them in flight: log reads, flushes of the state, and writes of the data directory's small files.
+/// them in flight: flushes of the state, and writes of the data directory's small files.
 struct DiskWork<IO: NodeIO> {
   let runner: CoreRunner<IO>
   let configuration: NodeConfiguration
   let stores: NodeStores<IO.Store, IO.Log>
   let files: IO.Files
-
-  func read(_ read: NodeOutputs.LogRead) {
-    runner.inBackground(.logRead) { [log = stores.log] () throws(StorageError) -> [LogEntry]? in
-      do throws(StorageError) {
-        return try log.read(
-          read.group, from: read.from, through: read.through, maxBytes: read.maxBytes)
-      } catch .compacted {
-        return nil
-      }
-    } then: { [runner] entries in
-      runner.step(.logRead(read.number, entries))
-    }
-  }
 
   func flushState() {
     // Before the flush, note how much of the log the ap replicas have applied. Only that part may

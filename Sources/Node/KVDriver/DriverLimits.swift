@@ -1,4 +1,5 @@
 package import KVBase
+package import KVNodeContract
 internal import KVState
 
 /// The limits that the driver enforces. The simulator lowers them, so that its small workloads
@@ -37,4 +38,16 @@ package struct DriverLimits: Sendable {
   package var backupLease = TimeAmount.seconds(30)
 
   package init() {}
+
+  package func share(for workers: WorkerLayout) -> DriverLimits {
+    var share = self
+    share.turnReplyBytes = workers.share(of: turnReplyBytes)
+    share.recordReads = workers.share(of: recordReads)
+    share.pageReads = workers.share(of: pageReads)
+    share.apReadBytes = workers.share(of: apReadBytes)
+    // A group's lookup needs a part for each read thread.
+    let oneGroup = StateLimits.readThreads * ApplyLookups.partBytes
+    share.lookupBytes = max(workers.share(of: lookupBytes), min(lookupBytes, oneGroup))
+    return share
+  }
 }

@@ -17,32 +17,23 @@ internal import KVWire
 ///
 /// | part | job |
 /// | --- | --- |
-/// | `ReadScheduler` | admits reads and serves them from memory or in the background |
-/// | `ApplyScheduler` | applies entries and looks up the records that they wait for |
-/// | `RedisScheduler` | executes Redis calls, on the event loop or in the background |
-/// | `SnapshotIO` | reads and installs snapshots |
-/// | `DigestIO` | computes the digests with which replicas are compared |
-/// | `BackupIO` | keeps and reads the views of backups |
+/// | `StateWork` | executes the outputs for the replicas of the host's worker |
 /// | `UsageIO` | reports the load and the sizes of keyspaces |
-/// | `WriteGate` | holds back work on the state store while it ingests a snapshot |
-/// | `DiskWork` | reads the log, flushes the state and writes the small files |
+/// | `DiskWork` | flushes the state and writes the small files |
 /// | `CommitMarker` | saves how far each group has been applied |
 /// | `RequestTracker` | counts and times client requests |
 ///
 /// After a storage error the memory may be ahead of the disk, so the driver stops at once.
 package final class NodeDriver<IO: NodeIO> {
-  let runner: CoreRunner<IO>
-  private let machines: StateMachines<IO.Store>
-  private let reads: ReadScheduler<IO>
-  let applies: ApplyScheduler<IO>
-  private let redis: RedisScheduler<IO>
-  private let snapshots: SnapshotIO<IO>
-  private let digests: DigestIO<IO>
-  private let backups: BackupIO<IO>
+  let runner: NodeRunner<IO>
+  let state: StateWork<IO>
   private let usage: UsageIO<IO>
   private let disk: DiskWork<IO>
-  private let gate: WriteGate<IO.Store>
+  private let flush: () -> Void
   private let commits: CommitMarker<IO>
+  /// For each worker after the host's, a function that passes on its messages in order. They must
+  /// be set before the first input.
+  package var workers: [(WorkerMessage) -> Void] = []
   private let turnLength: TimeAmount
   /// No access to the tracker can start another, and the run-time checks for that would add much
   /// to its cost per request.
@@ -65,18 +56,11 @@ package final class NodeDriver<IO: NodeIO> {
   ) {
     let core = NodeCore(
       configuration: configuration, recovery: recovery, random: random, now: io.now)
-    runner = CoreRunner(core, io: io)
-    machines = stores.machines
-    gate = WriteGate(stores.machines.store)
-    reads = ReadScheduler(runner, stores.machines, stores.apStates, gate, limits: limits)
-    digests = DigestIO(runner, stores.machines)
-    backups = BackupIO(runner, stores.machines, gate, limits: limits)
-    applies = ApplyScheduler(
-      runner, stores.machines, stores.apStates, gate, digests, backups, limits: limits)
-    redis = RedisScheduler(runner, stores.machines, jobs)
+    runner = NodeRunner(core, io: io)
+    state = StateWork(runner, stores, limits: limits.share(for: configuration.workers), jobs: jobs)
     usage = UsageIO(runner, stores.machines)
-    snapshots = SnapshotIO(runner, stores.machines, gate)
     disk = DiskWork(runner: runner, configuration: configuration, stores: stores, files: files)
+    flush = disk.flushState
     commits = CommitMarker(
       runner, stores.machines, files: files, configuration, recovery, limits: limits)
     turnLength = limits.turnLength
@@ -85,16 +69,13 @@ package final class NodeDriver<IO: NodeIO> {
 
   /// Starts any background work that the ap replicas need after log replay.
   package func start() {
-    orStop { () throws(StorageError) in try applies.apply(ap: []) }
+    orStop { () throws(StorageError) in try state.applies.apply(ap: []) }
   }
 
   /// Stops all work without calling `NodeIO.stop`. Later calls to the driver have no effect.
   package func halt() {
     hasStopped = true
-    snapshots.closeAll()
-    digests.closeAll()
-    backups.closeAll()
-    gate.discard()
+    state.halt()
   }
 
   /// Gives access to the core, for its status and for calls other than `step`.
@@ -104,7 +85,7 @@ package final class NodeDriver<IO: NodeIO> {
   }
 
   /// Whether any read is waiting or running. Simulations use it to find leaks.
-  package var hasReads: Bool { !reads.queue.isIdle }
+  package var hasReads: Bool { !state.reads.queue.isIdle }
 
   /// Unlike `withCore`, this does not cause another call of `finishTurn`.
   package var map: ClusterMap { runner.core.map }
@@ -115,12 +96,17 @@ package final class NodeDriver<IO: NodeIO> {
   // MARK: Inputs
 
   package func step(_ input: NodeInput) {
-    guard !hasStopped else { return }
+    guard !hasStopped else {
+      // A saved feed is valid only if it ends with the last entry that the workers have applied.
+      if case .report(let report) = input { runner.core.receive(last: report) }
+      return
+    }
     let now = runner.io.now
     runner.step(input, now: now)
     if case .persisted(let last, _) = input {
       requests.writesDurable(through: last, at: now.instant)
     }
+    if case .report(let report) = input { requests.add(report.stages) }
     if case .closed(let connection, _, _) = input { drained(connection) }
   }
 
@@ -131,15 +117,11 @@ package final class NodeDriver<IO: NodeIO> {
     (gauges.followsSleep, hasSlept) = (hasSlept, false)
     // A client that reads none of its replies would otherwise hold its reads forever.
     let io = runner.io
-    for connection in reads.queue.stalled(now: io.now.instant, io.hasProgressed) {
+    for connection in state.reads.queue.stalled(now: io.now.instant, io.hasProgressed) {
       _ = io.execute(.close(connection))
       step(.closed(connection, isRefused: false))
     }
-    // Retry deferred reads on every tick. The reads that blocked them may have ended without
-    // triggering a retry.
-    orStop(gate.resume)
-    orStop(resumeReads)
-    backups.expire(now: io.now.instant)
+    orStop { () throws(StorageError) in try state.tick(now: io.now.instant) }
     commits.saveIfDue(now: io.now.instant)
     step(.tick(gauges))
   }
@@ -147,21 +129,17 @@ package final class NodeDriver<IO: NodeIO> {
   /// Reports that a connection is no longer congested.
   package func drained(_ connection: ConnectionID) {
     endCongestion(of: connection)
-    orStop(resumeReads)
+    orStop(state.resumeReads)
   }
 
   private func endCongestion(of connection: ConnectionID) {
-    reads.queue.release(connection)
-    runner.core.watches.setCongested(connection, false)
-    if runner.core.hasReadyPolls { runner.needsTurn = true }
+    state.reads.queue.release(connection)
+    runner.core.setCongested(connection, false)
+    if runner.core.hasReadyPolls || !workers.isEmpty { runner.needsTurn = true }
   }
 
-  /// During an ingestion the reads stay deferred, and a later tick retries them.
-  private func resumeReads() throws(StorageError) { _ = try gate.runNow(reads.resume) }
-
   package func complete(_ job: BackgroundJob) {
-    orStop(gate.resume)
-    orStop(job.finish)
+    orStop { () throws(StorageError) in try state.complete(job) }
   }
 
   /// Called when the connection limit is reached and another connection arrives. Returns true if an
@@ -197,6 +175,9 @@ package final class NodeDriver<IO: NodeIO> {
       noteWork(&executing, now: now.instant)
       requests.observe(&executing, now: now.instant)
       orStop { () throws(StorageError) in try execute(&executing, now: now) }
+      for at in workers.indices where !hasStopped {
+        if let message = runner.core.takeMessage(for: at + 1) { workers[at](message) }
+      }
     }
     return true
   }
@@ -221,20 +202,8 @@ package final class NodeDriver<IO: NodeIO> {
     // Log the events before any step that can fail, because they may explain the failure.
     for event in outputs.events { io.log(event, at: now) }
     for record in outputs.audits { io.audit(record, at: now) }
-    let isDone = try gate.runNow { () throws(StorageError) in try useState(&outputs) }
-    if !isDone, let held = outputs.takeStateWork() {
-      try gate.run { [unowned self] () throws(StorageError) in
-        var held = held
-        try useState(&held)
-        if held.flushState { disk.flushState() }
-      }
-    }
-    for read in outputs.logReads { disk.read(read) }
-    for operation in outputs.digests { digests.execute(operation) }
-    for operation in outputs.backups { try backups.execute(operation) }
+    try state.execute(&outputs, flush: flush)
     for request in outputs.usage { usage.execute(request, now: now.instant) }
-    for (group, through) in outputs.compactions { io.enqueue(.compact(group, through: through)) }
-    for group in outputs.rewrites { io.enqueue(.rewrite(group)) }
     if outputs.recyclesLog { io.enqueue(.recycle) }
     if outputs.flushState { disk.flushState() }
     if let identity = outputs.identity { disk.save(identity) }
@@ -242,19 +211,6 @@ package final class NodeDriver<IO: NodeIO> {
     if let number = outputs.incarnation { disk.save(incarnation: number) }
     if let history = outputs.history { disk.save(history) }
     if let reason = outputs.fatal { stop(.requestedByCore(reason)) }
-  }
-
-  /// Reads wait together with the writes, because they may depend on a new or switched replica.
-  /// `outputs` is `inout` only for speed, because the calling closure would otherwise copy it.
-  private func useState(_ outputs: inout NodeOutputs) throws(StorageError) {
-    try changeReplicas(outputs)
-    if !outputs.applies.isEmpty { try applies.apply(outputs.applies) }
-    if !outputs.apApplies.isEmpty { try applies.apply(ap: outputs.apApplies) }
-    try reads.resume()
-    for read in outputs.reads { try reads.begin(.group(read)) }
-    for scans in outputs.sharedScans { try reads.begin(.groups(scans)) }
-    for read in outputs.apReads { try reads.begin(.partition(read)) }
-    for job in outputs.redisJobs { try redis.run(job) }
   }
 
   private func send(_ outputs: inout NodeOutputs, through io: IO, now: Instant) {
@@ -269,13 +225,15 @@ package final class NodeDriver<IO: NodeIO> {
     }
     outputs.peerFrames.forEach { connection, writer, range in
       // A peer that consumes nothing for too long is disconnected, like a client.
-      if io.send(writer, range, on: connection) { reads.queue.congested(connection, now: now) }
+      if io.send(writer, range, on: connection) {
+        state.reads.queue.congested(connection, now: now)
+      }
     }
     for at in outputs.replies.indices {
       let caller = outputs.replies[at].caller
       guard Self.send(&outputs.replies[at].reply, to: caller, through: io) else { continue }
-      reads.queue.congested(caller.connection, now: now)
-      runner.core.watches.setCongested(caller.connection, true)
+      state.reads.queue.congested(caller.connection, now: now)
+      runner.core.setCongested(caller.connection, true)
     }
     for action in outputs.connections { execute(action) }
     for datagram in outputs.datagrams { io.send(datagram) }
@@ -295,21 +253,6 @@ package final class NodeDriver<IO: NodeIO> {
       if !isValid { runner.step(.closed(connection, isRefused: false)) }
     case .close(let connection), .closeWhenSent(let connection): endCongestion(of: connection)
     }
-  }
-
-  /// Runs removals before creations, so that a group that is removed and added again in one
-  /// iteration starts empty.
-  private func changeReplicas(_ outputs: borrowing NodeOutputs) throws(StorageError) {
-    for group in outputs.removals {
-      snapshots.discardLoader(of: group)
-      try machines.remove(group)
-    }
-    for creation in outputs.creations {
-      _ = try machines.create(
-        creation.group, generation: creation.generation, configuration: creation.configuration,
-        meta: creation.map)
-    }
-    for operation in outputs.snapshots { try snapshots.execute(operation) }
   }
 
   private func orStop(_ body: () throws(StorageError) -> Void) {

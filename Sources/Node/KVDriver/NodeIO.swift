@@ -4,23 +4,28 @@ package import KVNodeContract
 package import KVState
 package import KVWire
 
-/// The I/O that a `NodeDriver` needs besides its stores. The server implements it with sockets and
-/// threads, the simulator with scheduled events, and tests with arrays. An implementation makes no
-/// decisions about the order or the admission of work.
-package protocol NodeIO: NodeTransport, BackgroundExecutor, DriverObserver {
+/// The I/O that every worker needs besides its stores. The server implements it with threads, the
+/// simulator with scheduled events, and tests with arrays. An implementation makes no decisions
+/// about the order or the admission of work.
+package protocol WorkerIO: BackgroundExecutor, DriverObserver {
   associatedtype Store: StateStore
   associatedtype Log: LogStore
-  associatedtype Files: DirectoryFiles
 
   var now: Now { get }
   /// Queues work for the log thread, which executes it with a `LogWriter`. After each sync, the
-  /// event loop must pass `NodeInput.persisted` to the driver.
+  /// host's event loop must pass `NodeInput.persisted` to its driver.
   func enqueue(_ work: LogWriter.Work)
+  /// Ends the process. The driver calls this at most once and does no further work.
+  func stop(_ reason: StopReason)
+}
+
+/// The I/O of the host's event loop.
+package protocol NodeIO: WorkerIO, NodeTransport {
+  associatedtype Files: DirectoryFiles
+
   func log(_ event: NodeEvent, at now: Now)
   /// Appends a record to the audit log.
   func audit(_ record: AuditRecord, at now: Now)
-  /// Ends the process. The driver calls this at most once and does no further work.
-  func stop(_ reason: StopReason)
 }
 
 package enum StopReason: Sendable {

@@ -30,6 +30,13 @@ package struct NodeStores<Store: StateStore, Log: LogStore> {
     self.apStates = apStates
   }
 
+  /// After `recover`, moves the replicas of a worker other than the host's to new stores.
+  package func split(for worker: WorkerLayout) -> NodeStores {
+    NodeStores(
+      log: log, machines: machines.split(taking: worker.owns),
+      apStates: apStates.split(taking: worker.owns))
+  }
+
   /// Opens the state of every replica that the log knows, deletes all other state, and replays the
   /// log: all of it into the ap replicas, and up to the commit marks into the cp replicas. The
   /// history in `configuration` must not include the start of this process yet.

@@ -9,7 +9,7 @@ internal import KVState
 /// memory, and otherwise by a background job. It waits in a `ReadQueue` while a resource is
 /// exhausted. Call `begin` and `resume` only through the `WriteGate`, because a read can take the
 /// lock that an ingestion holds.
-final class ReadScheduler<IO: NodeIO> {
+final class ReadScheduler<IO: WorkerIO> {
   private let runner: CoreRunner<IO>
   private let machines: StateMachines<IO.Store>
   private let apStates: APStates<IO.Store>
@@ -38,11 +38,11 @@ final class ReadScheduler<IO: NodeIO> {
     }
   }
 
-  private var hasRoomForAPRead: Bool { runner.core.heldReadBytes < limits.apReadBytes }
+  private var hasRoomForAPRead: Bool { runner.heldReadBytes < limits.apReadBytes }
 
   /// Starts a read if there is room for its reply, and defers it otherwise.
   func begin(_ read: ReadQueue.Read) throws(StorageError) {
-    guard runner.outputs.replyBytes < limits.turnReplyBytes else {
+    guard runner.outputs.replyBytes + runner.unsentBytes < limits.turnReplyBytes else {
       return queue.holdForNextTurn(read)
     }
     guard !queue.holdIfCongested(read) else { return }

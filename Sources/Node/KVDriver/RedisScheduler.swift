@@ -7,7 +7,7 @@ internal import KVState
 /// Runs the core's Redis jobs. A job first runs on the event loop. If it needs a record from disk,
 /// runs a script or takes long, it runs again in the background. Call `run` only through the
 /// `WriteGate`.
-final class RedisScheduler<IO: NodeIO> {
+final class RedisScheduler<IO: WorkerIO> {
   private let runner: CoreRunner<IO>
   private let machines: StateMachines<IO.Store>
   private let jobs: JobRunner
@@ -30,7 +30,7 @@ final class RedisScheduler<IO: NodeIO> {
   private static func finish(_ job: RedisJob, _ outcome: RedisJob.Outcome, _ runner: CoreRunner<IO>)
   {
     let now = runner.io.now
-    RedisLoad.count(job, outcome, into: &runner.core.load, now: now.instant)
+    runner.withLoad { RedisLoad.count(job, outcome, into: &$0, now: now.instant) }
     runner.step(.executed(job.number, job.group, outcome), now: now)
   }
 

@@ -4,7 +4,7 @@ internal import KVNodeCore
 internal import KVState
 
 /// Reads snapshots for other nodes and installs snapshots received from them.
-final class SnapshotIO<IO: NodeIO> {
+final class SnapshotIO<IO: WorkerIO> {
   private let runner: CoreRunner<IO>
   private let machines: StateMachines<IO.Store>
   private let gate: WriteGate<IO.Store>

@@ -55,11 +55,11 @@ final class UsageIO<IO: NodeIO> {
 
   private func reportLoad() {
     guard let request = loadRequests.first,
-      case .load(let sampler, let time, let certificateExpiry) = request.subject
+      case .load(let sampler, let others, let time, let certificateExpiry) = request.subject
     else { return }
     let (caller, rights) = (request.caller, request.rights)
     runner.inBackground(.pageRead) {
-      sampler.report(now: time, rights)
+      sampler.report(with: others, now: time, rights)
     } then: { [self] (report: UsageReport) in
       var report = report
       if rights.mayMonitor { report.certificateExpiry = certificateExpiry }

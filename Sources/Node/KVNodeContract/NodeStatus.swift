@@ -9,7 +9,11 @@ package struct NodeStatus: Sendable {
   package let electionTimeout: TimeAmount
   /// The apply backlog limit of one replica, in bytes; see `NodeLimits.backlogBytes`.
   package let backlogLimit: Int
+  package let workers: WorkerLayout
+  /// This worker's shares of the node's limits.
   package let memory: MemoryLimits
+  package let sharedBacklogLimit: Int
+  package var bulkShare = BulkShare()
 
   package var peers = PeerTable()
   /// The version in the cluster map.
@@ -35,13 +39,16 @@ package struct NodeStatus: Sendable {
     node = configuration.node
     electionTimeout = configuration.raft.electionTimeout
     backlogLimit = configuration.backlogBytes
-    memory = configuration.memory
+    workers = configuration.workers
+    memory = configuration.memory.share(for: workers)
+    sharedBacklogLimit = workers.share(of: NodeLimits.nodeBacklogBytes)
   }
 
   /// Sets `isLogFull` from the size of the log records that are not durable yet.
   package mutating func update(undurableBytes bytes: Int) {
     isLogFull =
-      bytes >= memory.undurableBytes || disk.isFull && bytes >= DiskStatus.undurableBytesWhenFull
+      bytes >= memory.undurableBytes
+      || disk.isFull && bytes >= workers.share(of: DiskStatus.undurableBytesWhenFull)
   }
 
   /// Returns the error for an overloaded component. `what` names the component, such as "state

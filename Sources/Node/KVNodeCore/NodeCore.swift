@@ -18,7 +18,8 @@ package import KVWire
 /// log writes and maintenance. The `WorkerCore` owns the per-worker state: the request router and
 /// the engines. The parts do not reference each other. This type routes each input to the right
 /// part, passes the host's decisions to the worker as `WorkerInput`s, and passes the worker's
-/// status to the host. Every HELLO and every request first passes the `AccessGate`.
+/// status to the host. Every HELLO and every request first passes the `AccessGate`. If the
+/// node has further workers, `OtherWorkers` connects them to these parts.
 ///
 /// The driver calls `step` with each input and the current time. At the end of every event loop
 /// iteration (a "turn") it calls `finishTurn`, executes the outputs, and clears them. It delivers
@@ -28,6 +29,7 @@ package import KVWire
 package struct NodeCore: Sendable {
   private var host: Host
   private var worker: WorkerCore
+  private var others: OtherWorkers
   private var gate: AccessGate
   private let node: NodeID
   private let directoryID: UInt64
@@ -45,7 +47,8 @@ package struct NodeCore: Sendable {
     directoryID = configuration.directoryID
     software = configuration.software
     startedAt = now.instant
-    let map = recovery.groups.first { $0.group == .meta }?.status.meta ?? .empty
+    let map = recovery.map
+    others = OtherWorkers(configuration.workers, now: now.instant)
     worker = WorkerCore(
       configuration, recovery: recovery, map: map, random: random.fork(), now: now.instant)
     host = Host(configuration, recovery: recovery, map: map, random: random, now: now.instant)
@@ -79,19 +82,17 @@ package struct NodeCore: Sendable {
     case .persisted(let number, let end):
       host.logIsDurable(to: end, now: now.instant, &outputs)
       while let done = host.nextPersisted(through: number, now: now.instant) {
-        worker.persisted(done.completions, bytes: done.bytes, end: end, now: now, &outputs)
+        if others.exist {
+          others.persisted(done.completions, end: end, &worker, now: now, &outputs)
+        } else {
+          worker.persisted(done.completions, bytes: done.bytes, end: end, now: now, &outputs)
+        }
       }
-    case .apApplied(let results): worker.apApplied(results, now: now, &outputs)
-    case .apRead(let number, let answer):
-      worker.apReadDone(number, answer, now: now, &outputs)
     case .applied(let results): applied(results, now: now, &outputs)
     case .readDone(let number, let result): readDone(number, result, now: now, &outputs)
-    case .executed(let job, let group, let outcome):
-      worker.executed(job, of: group, outcome, now: now, &outputs)
-    case .logRead(let number, let entries): worker.logRead(number, entries, now: now, &outputs)
-    case .snapshot(let transfer, let step):
-      worker.snapshotStep(transfer, step, now: now, &outputs)
-    case .digested(let group, let index, let step): worker.digested(group, index, step, &outputs)
+    case .apApplied, .apRead, .executed, .logRead, .snapshot, .digested:
+      worker.complete(input, now: now, &outputs)
+    case .report(let report): receive(report, now: now, &outputs)
     case .stateFlushed(let groups): host.stateFlushed(groups, &workerInputs)
     case .datagram where !gate.acceptsDatagrams: break
     case .datagram(let payload): host.receive(datagram: payload, now: now, &workerInputs, &outputs)
@@ -103,6 +104,7 @@ package struct NodeCore: Sendable {
     }
     while let client = host.nextEndedClient() {
       worker.clientDisconnected(client)
+      if others.exist { others.clientDisconnected(client, &worker) }
       gate.remove(client)
       outputs.endedClients.append(client)
     }
@@ -119,7 +121,19 @@ package struct NodeCore: Sendable {
       gauges, meta: worker.metaStatus(now: now.instant), now: now, &workerInputs, &outputs)
     if NodeCoreFault.gossipDecidesOwnership.isPlanted { disownMembersDown(now: now.instant) }
     deliverWorkerInputs(now: now, &outputs)
+    if others.exist { others.tick(&worker, isRunning: host.isAdmitted, now: now.instant, &outputs) }
     if host.isAdmitted { worker.tick(now: now, &outputs) }
+  }
+
+  @inline(never) private mutating func receive(
+    _ report: WorkerReport, now: Now, _ outputs: inout NodeOutputs
+  ) {
+    others.receive(report, &worker, now: now, &outputs) { reply, caller, hasSagas, outputs in
+      ReadReplies.screen(&reply, to: caller, hasSagas: hasSagas, &gate, &host, now: now, &outputs)
+    }
+    for (connection, error) in report.violations {
+      host.unreadable(connection, error, now: now.instant, &workerInputs, &outputs)
+    }
   }
 
   private mutating func receive(
@@ -137,11 +151,15 @@ package struct NodeCore: Sendable {
     case .request:
       let caller = Caller(connection: connection, stream: frame.stream)
       do throws(Failure) {
-        serve(try Request(framePayload: frame.payload), from: caller, now: now, &outputs)
+        let request = try Request(framePayload: frame.payload)
+        serve(request, bytes: frame.payload.count, from: caller, now: now, &outputs)
       } catch {
         outputs.reject(caller, error, now: now.instant)
       }
-    case .cancel: worker.cancel(Caller(connection: connection, stream: frame.stream), &outputs)
+    case .cancel:
+      let caller = Caller(connection: connection, stream: frame.stream)
+      worker.cancel(caller, &outputs)
+      worker.outboxes.offerToAll(.cancel(caller))
     case .gossip:
       do throws(WireError) {
         try host.receive(gossip: frame.payload, by: .link, now: now, &workerInputs, &outputs)
@@ -151,7 +169,7 @@ package struct NodeCore: Sendable {
     case .peer(let node):
       guard host.isAdmitted else { return }
       do throws(WireError) {
-        try worker.peerFrame(from: node, frame.payload, now: now, &outputs)
+        try worker.peerFrame(from: node, frame.payload, on: connection, now: now, &outputs)
       } catch {
         host.unreadable(connection, error, now: now.instant, &workerInputs, &outputs)
       }
@@ -160,11 +178,12 @@ package struct NodeCore: Sendable {
 
   // MARK: Requests
 
+  /// `bytes` is the size of the encoded request.
   private mutating func serve(
-    _ request: Request, from caller: Caller, now: Now, _ outputs: inout NodeOutputs
+    _ request: Request, bytes: Int = 0, from caller: Caller, now: Now, _ outputs: inout NodeOutputs
   ) {
     guard gate.mustCheck(request, from: caller, now: now) else {
-      return route(request, from: caller, now: now, &outputs)
+      return route(request, bytes: bytes, from: caller, now: now, &outputs)
     }
     var request = request
     if let failure = gate.authorize(&request, from: caller, now: now, &outputs) {
@@ -172,13 +191,13 @@ package struct NodeCore: Sendable {
       return outputs.fail(caller, failure)
     }
     let replies = outputs.replies.count
-    route(request, from: caller, now: now, &outputs)
+    route(request, bytes: bytes, from: caller, now: now, &outputs)
     let isAnswered = outputs.replies.count > replies && outputs.replies.last?.caller == caller
     gate.started(request, from: caller, isAnswered: isAnswered, now: now, &outputs)
   }
 
   private mutating func route(
-    _ request: Request, from caller: Caller, now: Now, _ outputs: inout NodeOutputs
+    _ request: Request, bytes: Int, from caller: Caller, now: Now, _ outputs: inout NodeOutputs
   ) {
     if worker.hasPinnedKeyspaces, case let version = host.newestVersion(of: caller.connection),
       version < .newest, let failure = OlderClients.refusal(of: request, from: version, host.map)
@@ -186,6 +205,15 @@ package struct NodeCore: Sendable {
       outputs.arrivals.append(RequestArrival(request, from: caller, at: now.instant))
       return outputs.fail(caller, failure)
     }
+    guard others.exist else { return serveOnHost(request, from: caller, now: now, &outputs) }
+    let own = others.forward(
+      request, bytes: bytes, from: caller, &worker, now: now.instant, &outputs)
+    if let own { serveOnHost(own, from: caller, now: now, &outputs) }
+  }
+
+  private mutating func serveOnHost(
+    _ request: Request, from caller: Caller, now: Now, _ outputs: inout NodeOutputs
+  ) {
     guard let query = worker.request(request, caller: caller, now: now, &outputs) else { return }
     var reply: Reply
     switch query {
@@ -193,7 +221,7 @@ package struct NodeCore: Sendable {
     case .status: reply = .status(report(now: now))
     case .health: reply = .health(health)
     case .upgrade(let action):
-      reply = .upgrade(host.upgrade(action, replicasAt: worker.cp.lowestVersion, &outputs))
+      reply = .upgrade(host.upgrade(action, replicasAt: replicas.lowestVersion, &outputs))
     case .compact(let id): reply = .compaction(compactions.request(id, host.gauges.compactions))
     case .access(let query): reply = .access(gate.report(query, for: caller.connection))
     case .usage(let query): return outputs.usage.append(usage(query, for: caller, now: now.instant))
@@ -208,10 +236,11 @@ package struct NodeCore: Sendable {
     let subject: UsageRequest.Subject
     switch query {
     case .load:
-      subject = .load(worker.load, at: now, certificateExpiry: host.gauges.certificateExpiry)
+      let expiry = host.gauges.certificateExpiry
+      subject = .load(worker.load, others.summaries.map(\.load), at: now, certificateExpiry: expiry)
     case .sizes:
-      let all = host.map.partitionIDs
-      subject = .sizes(host.map.keyspaces, all.filter { worker.cp.leads(GroupID(partition: $0)) })
+      let led = replicas.groups.filter { $0.role == .leader }.compactMap(\.group.partition)
+      subject = .sizes(host.map.keyspaces, led.sorted())
     }
     return UsageRequest(subject, for: caller, gate.usageRights(of: caller.connection))
   }
@@ -233,24 +262,24 @@ package struct NodeCore: Sendable {
     _ number: UInt64, _ found: AppliedRead?, now: Now, _ outputs: inout NodeOutputs
   ) {
     let earlier = outputs.replies.count
-    defer { if case .page? = found?.result { adaptReplies(from: earlier, &outputs) } }
-    guard let client = worker.turn.shared.sagaReader(number), var found else {
-      return worker.readDone(number, found, now: now, &outputs)
-    }
-    let denial = gate.authorize(sagaRecords: found.result, for: client, now: now, &outputs)
-    if host.newestVersion(of: client) == .first {
-      found.result.replaceValues(with: SagaRecord.inFirstFormat)
-    }
+    let hasSagas = worker.sagaReader(number) != nil
     worker.readDone(number, found, now: now, &outputs)
-    // The engine has appended exactly one reply, because saga records have no deadlines.
-    if let denial { outputs.fail(outputs.replies.removeLast().caller, denial) }
+    // A read has one reply, unless it has to run again.
+    var isPage = false
+    if case .page? = found?.result { isPage = true }
+    guard hasSagas || isPage, outputs.replies.count > earlier else { return }
+    var (caller, reply) = outputs.replies.removeLast()
+    ReadReplies.screen(&reply, to: caller, hasSagas: hasSagas, &gate, &host, now: now, &outputs)
+    outputs.replies.append((caller, reply))
   }
 
   // MARK: Between the host and the worker
 
   private mutating func deliverWorkerInputs(now: Now, _ outputs: inout NodeOutputs) {
     guard !workerInputs.isEmpty else { return }
-    for workerInput in workerInputs { worker.step(workerInput, now: now, &outputs) }
+    for input in workerInputs where !others.exist || others.forward(input, &worker) {
+      worker.step(input, now: now, &outputs)
+    }
     workerInputs.removeAll(keepingCapacity: true)
   }
 
@@ -266,15 +295,37 @@ package struct NodeCore: Sendable {
   package mutating func finishTurn(now: Now, into outputs: inout NodeOutputs) {
     worker.finishTurn(now: now, &outputs)
     updateMap(now: now, &outputs)
-    while host.mayWrite, let batch = worker.takeLogBatch() {
-      host.write(batch, now: now.instant, &outputs)
+    if others.exist {
+      others.finishTurn(&worker, &host, now: now.instant, &outputs)
+    } else {
+      while host.mayWrite, let batch = worker.takeLogBatch() {
+        host.write(batch, now: now.instant, &outputs)
+      }
     }
     // Check the flag first, because `isDrained` copies the worker.
-    let isDrained = worker.turn.status.isShuttingDown && worker.isDrained
+    let isDrained = worker.turn.status.isShuttingDown && worker.isDrained && others.areDrained
     host.dismissClientsIfDue(&gate, areReplicasDrained: isDrained, now: now.instant, &outputs)
     worker.watchRouter.endPollsOfDismissedClients(&outputs)
     worker.sharedScans.finishTurn(&outputs)
+    if others.exist { others.joinOwnReplies(&worker, &outputs) }
     gate.finishTurn(&outputs)
+  }
+
+  /// Returns the next message for another worker. The driver must call this for each of them after
+  /// it has executed the outputs of `finishTurn`.
+  package mutating func takeMessage(for other: Int) -> WorkerMessage? {
+    worker.outboxes.takeMessage(for: other)
+  }
+
+  /// Passes the changes of a worker to the watches alone, after the node has stopped.
+  package mutating func receive(last report: WorkerReport) {
+    for result in report.applied { worker.watchRouter.watches.applied(result) }
+  }
+
+  /// A congested connection gets no results of reads or watches.
+  package mutating func setCongested(_ connection: ConnectionID, _ isCongested: Bool) {
+    worker.watchRouter.watches.setCongested(connection, isCongested)
+    if others.exist { others.setCongested(connection, isCongested, &worker.outboxes) }
   }
 
   /// Called when the connection limit is reached and another connection arrives. Returns true if an
@@ -286,16 +337,21 @@ package struct NodeCore: Sendable {
   // MARK: Status
 
   /// Whether the node has finished all work after `shutdown` and can exit.
-  package var isDrained: Bool { worker.isDrained && host.haveClientsLeft }
+  package var isDrained: Bool { worker.isDrained && others.areDrained && host.haveClientsLeft }
 
   /// Whether the node runs its replicas as a member of a bootstrapped cluster. It may still lack a
   /// quorum.
-  package var canServe: Bool { host.isAdmitted && host.holdsPartitions && host.map.isBootstrapped }
+  package var canServe: Bool {
+    host.isAdmitted && host.holdsPartitions && host.map.isBootstrapped && others.areKnown
+  }
 
   /// The number of groups whose quorums cannot count on this node because its replica is behind.
   package func laggingVoters(now: Instant) -> Int {
-    worker.cp.laggingVoters(in: host.map, worker.turn.status.peers, now: now)
+    others.summaries.reduce(worker.laggingVoters(now: now)) { $0 + $1.laggingVoters }
   }
+
+  /// The time since which one of the other workers has not responded, if there are any.
+  package var workersReportedAt: Instant? { others.reportedAt }
 
   /// The number of groups that still have to replace a voter on a lost disk of this node. A group
   /// that has lost its majority with that disk is left out, because its move never finishes.
@@ -325,19 +381,21 @@ package struct NodeCore: Sendable {
   /// `NodeOutputs.fatal` is a normal exit and not an error.
   package var hasLeft: Bool { host.hasLeft }
 
+  private var replicas: NodeReplicas { NodeReplicas(own: worker.cp, others: others.summaries) }
+
   var clusterView: ClusterView {
-    ClusterView(map: host.map, leaders: worker.cp.leaders(of: host.map.replicaSets.count))
+    ClusterView(map: host.map, leaders: replicas.leaders(of: host.map.replicaSets.count))
   }
 
   /// Clients derive readiness from `groupsWithLeader` and ignore `waitsFor`, so a node that cannot
   /// serve data reports no leaders.
   var health: HealthReport {
-    let isRestoring = host.map.restore != nil
+    let (isRestoring, counts) = (host.map.restore != nil, replicas.counts)
     return HealthReport(
       node: node,
-      groupsWithLeader: host.holdsPartitions && !isRestoring
-        ? UInt32(worker.cp.groupsWithLeader) : 0,
-      groups: UInt32(worker.cp.groupCount), isShuttingDown: host.isShuttingDown,
+      groupsWithLeader: host.holdsPartitions && !isRestoring && others.areKnown
+        ? UInt32(counts.withLeader) : 0,
+      groups: UInt32(counts.all), isShuttingDown: host.isShuttingDown,
       waitsFor: isRestoring ? RestoreRefusal.inProgress.text : host.waitsFor,
       alarms: host.diskAlarms + host.gauges.compactions.alarms + worker.ap.clockAlarms
         + host.gauges.alarms + [divergenceAlarm, stallAlarm].compactMap { $0 })
@@ -355,20 +413,22 @@ package struct NodeCore: Sendable {
       logBytes: UInt64(max(0, host.gauges.logRetainedBytes)),
       stateBytes: UInt64(max(0, host.gauges.disk.stateBytes)),
       clientConnections: UInt32(clamping: host.clientCount), load: host.gauges.load,
-      groups: worker.cp.groupReports,
+      groups: replicas.groups,
       peers: host.peerReports(now: now.instant), waitsFor: host.waitsFor,
       apReport: worker.ap.report,
       replicas: ReplicaReport(
         partitionBytes: host.gauges.disk.partitionBytes, freeBytes: host.gauges.disk.freeBytes,
-        receivedBytes: worker.turn.receiveBudget.receivedBytes,
+        receivedBytes: others.summaries.reduce(worker.turn.receiveBudget.receivedBytes) {
+          $0 + $1.receivedBytes
+        },
         bytesPerSecond: UInt64(host.transferBytesPerSecond)
       ))
-    report.stuckSagas = UInt32(clamping: (statistics ?? worker.cp.statistics).stuckSagas)
+    report.stuckSagas = UInt32(clamping: (statistics ?? replicas.statistics).stuckSagas)
     return report
   }
 
   package func measurements(now: Now) -> NodeMeasurements {
-    let statistics = worker.cp.statistics
+    let statistics = replicas.statistics
     return NodeMeasurements(
       report: report(now: now, statistics: statistics), health: health, gauges: host.gauges,
       map: host.map,
@@ -380,7 +440,7 @@ package struct NodeCore: Sendable {
   /// `DriverLimits.apReadBytes`, the driver defers the reads that have `ReadingClient.isHeld` set.
   package var heldReadBytes: Int { mutating get { worker.ap.heldReadBytes } }
 
-  /// The driver reports congested connections to the watches, and saves and loads their feed.
+  /// The driver saves and loads the feed of the watches.
   package var watches: Watches {
     _read { yield worker.watchRouter.watches }
     _modify { yield &worker.watchRouter.watches }
@@ -413,7 +473,9 @@ package struct NodeCore: Sendable {
   package var peerEtcdURLs: [(NodeID, EtcdURL)] { host.etcdURLs }
 
   /// The alarm about replicas whose state has diverged, if any.
-  package var divergenceAlarm: Alarm? { worker.verifier.alarm }
+  package var divergenceAlarm: Alarm? {
+    worker.verifier.alarm(with: others.summaries.flatMap(\.divergences))
+  }
 
   // MARK: Simulations and checks
 

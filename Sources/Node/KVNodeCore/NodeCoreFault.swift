@@ -17,3 +17,17 @@ package enum NodeCoreFault: String, PlantedFault {
   /// A scan of several partitions reports a partition that the node cannot serve as empty.
   case refusedPartitionEmpty
 }
+
+/// The planted faults of `OtherWorkers`, which unit tests catch.
+package enum WorkerFault: String, PlantedFault {
+  /// Each worker's first replicas are created in a log write of their own.
+  case replicasMadeApart
+  /// The host passes requests to a worker however many are already waiting for it.
+  case workerQueueUnbounded
+  /// The partitions of a stalled worker keep accepting watches.
+  case stalledWorkerWatched
+  /// The saga records that another worker has read are sent without authorization.
+  case workerSagasUnchecked
+  /// A node responds to a clock query with the clock of its first worker alone.
+  case clockOfOneWorker
+}

@@ -52,6 +52,8 @@ package enum NodeInput: Sendable {
   indirect case digested(GroupID, LogIndex, DigestStep)
   /// Response to `NodeOutputs.flushState`; see `NodeConfiguration.flushed`.
   case stateFlushed([FlushedGroup])
+  /// The results of another worker.
+  indirect case report(WorkerReport)
   /// A datagram arrived at the node's address.
   case datagram(Bytes)
   /// Response to `NodeOutputs.incarnation`: the gossip incarnation number is durable.

@@ -17,7 +17,10 @@ struct DescriptorBudget {
   let clients: Int
 
   /// Throws if `limit` leaves no room for clients. `reserved` descriptors are left unused.
-  init(limit: Int, _ node: NodeConfiguration, reserved: Int = 0) throws(Server.StartError) {
+  /// The front ends' own clients, `pooled`, may take at most half of the clients' descriptors.
+  init(limit: Int, _ node: NodeConfiguration, reserved: Int = 0, pooled: Int = 0) throws(Server
+    .StartError)
+  {
     // Every retained log segment is open.
     let logBytes = max(node.logKeepBytes, NodeLimits.transferLogBytes)
     let segments = [logBytes, node.flushBytes].reduce(0) {
@@ -26,19 +29,25 @@ struct DescriptorBudget {
     // A node has one connection to each peer, and one from it.
     let fixed = Self.others + reserved + segments + 2 * ServerLimits.connectionsForNodes
     let spare = limit - fixed
-    tables = min(RocksOptions().maximumOpenFiles, max(Self.fewestTables, spare / 2))
-    clients = spare - tables
-    guard clients >= Self.fewestClients else {
+    func tables(beside clients: Int) -> Int {
+      min(RocksOptions().maximumOpenFiles, max(Self.fewestTables, clients))
+    }
+    self.tables = tables(beside: spare / 2)
+    clients = spare - self.tables
+    let fewest = max(Self.fewestClients, 2 * pooled)
+    guard clients >= fewest else {
       throw Server.StartError(
         "the limit of open files is \(limit), but the node needs at least "
-          + "\(fixed + Self.fewestTables + Self.fewestClients): raise it with 'ulimit -n'")
+          + "\(fixed + tables(beside: fewest) + fewest): raise it with 'ulimit -n'"
+          + (pooled > 0 ? ", or use fewer --workers" : ""))
     }
   }
 
   /// Divides the highest limit that the process may have.
   init(_ configuration: ServerConfiguration) throws(Server.StartError) {
     try self.init(
-      limit: Self.raiseLimit(), configuration.node, reserved: configuration.reservedDescriptors)
+      limit: Self.raiseLimit(), configuration.node, reserved: configuration.reservedDescriptors,
+      pooled: configuration.pooledClients)
   }
 
   /// Raises the soft limit of open files to the hard limit, and returns the resulting limit.

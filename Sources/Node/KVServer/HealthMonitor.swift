@@ -39,6 +39,7 @@ final class HealthMonitor: Sendable {
     /// See the properties of `NodeCore`.
     var refillingVoters = 0
     var laggingVoters = 0
+    var workersReportedAt: Instant?
   }
 
   private struct State {
@@ -74,8 +75,9 @@ final class HealthMonitor: Sendable {
     func notReady(_ code: String, _ message: String) {
       health.notReady.append(.init(code: code, message: message))
     }
+    let loopRanAt = state.sampledAt.map { min($0, state.sample.workersReportedAt ?? $0) }
     let stalls = [
-      (state.sampledAt, "loop_stalled", "the event loop has not run"),
+      (loopRanAt, "loop_stalled", "the event loop has not run"),
       (state.logBusySince, "disk_stalled", "no log write has completed"),
     ]
     for case (let since?, let code, let text) in stalls

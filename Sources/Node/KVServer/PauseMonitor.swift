@@ -28,7 +28,7 @@ struct PauseMonitor {
   /// The totals are sampled at this interval, so up to this much earlier time counts as well.
   private static let sampleInterval = TimeAmount.milliseconds(100)
 
-  /// The port that the loop serves, or `nil` for the node's own loop.
+  /// The port or worker that the loop serves, or `nil` for the node's own loop.
   var port: String?
   /// The part of each gap that is not a pause.
   var tickInterval = TimeAmount.zero
@@ -49,6 +49,8 @@ struct PauseMonitor {
       timer.start(after: .zero, every: sampleInterval)
     }
   }
+
+  mutating func resume(now: Instant) { lastTick = now }
 
   /// Returns the line to log if the previous tick was long ago.
   mutating func tick(

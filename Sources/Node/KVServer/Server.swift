@@ -150,9 +150,11 @@ package final class Server: Sendable {
   /// Returns the node's requests in each recent second, or `nil` if the event loop is blocked.
   package func activity() async -> JSON? { await collector.activity() }
 
-  /// Logs the long pauses of a port's event loop, as the node does for its own.
-  package func monitorPauses(of loop: EventLoop, port: String) {
-    PauseMonitor.start(on: loop, of: port) { [worker] in worker.report($0) }
+  /// Logs the long pauses of a port's event loops, as the node does for its own.
+  package func monitorPauses(of loops: PortLoops, port: String) {
+    for loop in loops.all {
+      PauseMonitor.start(on: loop, of: port) { [worker] in worker.report($0) }
+    }
   }
 
   /// Logs a final line before the process exits.

@@ -20,6 +20,8 @@ package struct ServerConfiguration: Sendable {
   package var http: String?
   /// File descriptors that the process needs for other purposes, such as the HTTP port.
   package var reservedDescriptors = 0
+  /// The connections that front ends with several loops can keep open to the node's own port.
+  package var pooledClients = 0
   /// The node's port shares this budget with the front ends.
   package let budget = RequestBudget()
   package let clientDescriptors = ClientDescriptors()

@@ -44,6 +44,8 @@ actor Worker {
   private var volumeMeter: VolumeMeter
   private var sampler: StoreSampler
   private var loadMeter = LoadMeter()
+  /// The utilization of the busiest worker.
+  private var load: UInt16 = 0
   private var pauses = PauseMonitor()
   private var warnings: SecurityWarnings
   private var certificateExpiry: UInt64 = 0
@@ -54,6 +56,7 @@ actor Worker {
   /// The epoch of the cluster map from which `accessPolicy` was derived.
   private var policyEpoch: Epoch?
 
+  private var otherWorkers: [WorkerThread] = []
   private var listener: Listener?
   private var timer: LoopTimer?
   /// Triggers another event loop iteration for the remaining work if the previous one hit its time
@@ -120,10 +123,36 @@ actor Worker {
     timer.start(after: interval, every: interval)
     self.timer = timer
     nextTurn = LoopTimer(loop: loop) {}
+    startOtherWorkers()
     driver.start()
     checkAlarms()
     sampleHealth()
     publishPolicy()
+  }
+
+  private func startOtherWorkers() {
+    guard let logThread = io.logThread else { return }
+    let (loop, reports) = (loop, reports)
+    let deliver = Unchecked<([WorkerReport]) -> Void> { [driver] in
+      for report in $0 { driver.step(.report(report)) }
+    }
+    let shared = WorkerThread.Shared(
+      log: logThread, threads: io.threads, jobs: Unchecked(JobRunner(scripts: lua)),
+      report: { reports.append($0) },
+      // A report must not be lost, and the loop stops only after the workers.
+      send: { sent in loop.postEventually { deliver.value(sent) } },
+      fail: { [weak self] reason in
+        loop.postEventually { [self] in self?.assumeIsolated { $0.stop(for: reason) } }
+      })
+    let all = NodeStores(
+      log: stores.log, machines: stores.machines.value, apStates: stores.apStates.value)
+    var node = configuration.node
+    for index in 1..<node.workers.count {
+      node.workers = WorkerLayout(count: node.workers.count, index: index)
+      let part = all.split(for: node.workers)
+      otherWorkers.append(WorkerThread(node, stores.recovery, stores: part, shared))
+    }
+    driver.workers = otherWorkers.map { $0.send }
   }
 
   /// Writes a line to the node's log output. Can be called from any thread.
@@ -171,6 +200,7 @@ actor Worker {
       measureState()
       checkAlarms()
       loadMeter.measure(now: now)
+      load = otherWorkers.reduce(loadMeter.load) { max($0, $1.load) }
     }
     if sampler.tick() {
       let segmentsStarted = sampler.log.segmentsStarted
@@ -183,7 +213,7 @@ actor Worker {
       logRetainedBytes: log.retainedBytes, logWrittenBytes: UInt64(log.bytesWritten),
       disk: space.usage, volumes: volumeMeter.volumes,
       isUnderPressure: sampler.isUnderPressure,
-      load: loadMeter.load, compactions: compactions.status)
+      load: load, compactions: compactions.status)
     gauges.alarms = warnings.alarms
     gauges.certificateExpiry = certificateExpiry
     driver.tick(gauges)
@@ -200,7 +230,7 @@ actor Worker {
       HealthMonitor.Sample(
         canServe: core.canServe, waitsFor: core.waitsFor, memberState: core.map.member(node)?.state,
         isRestoring: core.map.restore != nil, refillingVoters: core.refillingVoters,
-        laggingVoters: core.laggingVoters(now: now))
+        laggingVoters: core.laggingVoters(now: now), workersReportedAt: core.workersReportedAt)
     }
     healthMonitor.record(sample, now: now)
     let urls = driver.withCore { core, _ in core.peerEtcdURLs }
@@ -303,7 +333,7 @@ actor Worker {
   private func compactIfDue() {
     let job = compactions.next(
       requested: driver.withCore { core, _ in core.requestedCompaction }, space.usage,
-      load: loadMeter.load, isChangingMembers: map.isChangingMembers, now: SystemClock.instant())
+      load: load, isChangingMembers: map.isChangingMembers, now: SystemClock.instant())
     guard let job, !hasStopped else { return }
     inBackground(io.threads.compactions) { [compactor, path = stores.directory.path] in
       var compactor = compactor
@@ -359,11 +389,15 @@ actor Worker {
     let (machines, directory) = (stores.machines, stores.directory)
     let history = driver.withCore { core, _ in core.history }
     let feedFile = FeedFile(directory.path, configuration.node)
-    let feed = problem == nil ? driver.withCore { core, _ in feedFile.contents(core) } : nil
+    let readFeed = Unchecked { [driver] in driver.withCore { core, _ in feedFile.contents(core) } }
     // Use a separate thread, because joining threads blocks and the event loop must keep running to
     // close its connections.
-    _ = NamedThread(name: "kv-stop") { [loop, reports, spans, auditLog, lua, onStop] in
+    _ = NamedThread(name: "kv-stop") {
+      [loop, reports, spans, auditLog, lua, otherWorkers, onStop] in
       machines.value.store.cancelCompactions()
+      for worker in otherWorkers { worker.stop() }
+      // This follows the last reports of the workers on the loop.
+      let feed = problem == nil ? loop.resultBlocking { readFeed.value() } : nil
       logThread?.stop()
       threads.stop()
       lua.stop()

@@ -43,7 +43,8 @@ package struct Watches: Sendable {
     feed.restart(include(partition), at: applied, term: term, history: history)
   }
 
-  private mutating func include(_ partition: PartitionID) -> Int {
+  /// Must precede a poll of the partition, unless `update` does.
+  @discardableResult package mutating func include(_ partition: PartitionID) -> Int {
     let at = Int(partition.rawValue)
     while replicas.count <= at {
       feed.include(replicas.count)

@@ -32,6 +32,9 @@ struct RunLimits {
     drawCPLimits()
     drawDriverLimits()
     drawMemoryBounds()
+    if profile.workers != [1] {
+      draws.lower("queuedBytes", &memory.queuedBytes, to: 65536...262_144, oneIn: 4)
+    }
     if profile.workload.hasSagas { drawSagaLimits() }
     if profile.workload.hasTransactions || profile.hasHistory {
       draws.lower("watchHistoryBytes", &watchHistoryBytes, to: 1024...16384)
@@ -102,11 +105,14 @@ struct RunLimits {
     if draws.text != before { checksMemory = true }
   }
 
+  /// The lowest limit on the proposals of a worker.
+  static let proposalBytes = 192
+
   /// Each bound leaves room for only two or three requests of the workload.
   private mutating func tightenMemoryBounds() {
     raft.tailBytes = 1 << 10
     raft.uncommittedBytes = 256
-    memory.uncommittedBytes = 192
+    memory.uncommittedBytes = Self.proposalBytes
     memory.undurableBytes = 512
     memory.heldReadBytes = 800
     memory.connectionReadBytes = 400

@@ -202,6 +202,7 @@ package final class Simulation {
     case .network(let event):
       if let arrival = world.arrival(of: event) { receive(arrival) }
     case .turn(let life): running(life)?.scheduledTurn()
+    case .workerTurn(let life, let index): running(life)?.process.workers[index - 1].runTurn()
     case .tick(let life): running(life)?.tick()
     case .syncDone(let life): running(life)?.syncDone()
     case .jobRuns(let life, let job, let end): running(life)?.run(job, endsAt: end)

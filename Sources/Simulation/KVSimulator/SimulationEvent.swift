@@ -8,6 +8,7 @@ import KVNodeCore
 enum SimulationEvent {
   case network(SimulatedNetwork.Event)
   case turn(SimulatedNode.Life)
+  case workerTurn(SimulatedNode.Life, Int)
   case tick(SimulatedNode.Life)
   case syncDone(SimulatedNode.Life)
   case jobRuns(SimulatedNode.Life, BackgroundJob, endsAt: UInt64)

@@ -8,7 +8,7 @@ extension SimulationProfile {
     "ap-backup", "access", "transactions", "transactions-members", "cluster-restored",
     "cluster-snapshot", "cluster-backup", "cluster-recovered", "keyspace-restored", "history",
     "history-full", "redis", "redis-queue", "redis-clocks", "redis-members", "redis-full",
-    "scans", "idle", "replication",
+    "scans", "idle", "workers", "ap-workers", "replication",
     "ap-replication", "replication-members", "ap-replication-members", SagaRulesRun.profile,
   ]
 
@@ -68,6 +68,8 @@ extension SimulationProfile {
     case "aborts": .aborts
     case "ap-aborts": .apAborts
     case "scans": cp.scanning(as: name)
+    case "workers": sagas.runningTransactions(as: name).changingWorkers(as: name)
+    case "ap-workers": ap.changingWorkers(as: name)
     case "idle": stale.idling(as: name)
     case "replication": cp.changingReplication(as: name)
     case "ap-replication": ap.changingReplication(as: name)
@@ -127,6 +129,12 @@ extension SimulationProfile {
   private func scanning(as name: String) -> SimulationProfile {
     var profile = self
     (profile.name, profile.partitions, profile.workload.hasScans) = (name, 8, true)
+    return profile
+  }
+
+  private func changingWorkers(as name: String) -> SimulationProfile {
+    var profile = self
+    (profile.name, profile.workers) = (name, [1, 2, 3, 4])
     return profile
   }
 
@@ -205,6 +213,8 @@ extension SimulationProfile {
     case "aborts": "replica moves are aborted or paused during membership changes"
     case "ap-aborts": "aborted and paused replica moves in an ap keyspace with siblings"
     case "scans": "scans read several cp partitions of a node at once, under all faults"
+    case "workers": "transactions, watches and sagas; each start has one to four workers"
+    case "ap-workers": "an ap keyspace; each start has one to four workers"
     case "idle": "requests are so rare that the nodes become quiescent between them"
     case "replication": "the replication factor goes from 1 to 3, 5 and 3, under all faults"
     case "ap-replication": "an ap keyspace; the replication factor goes from 1 to 3, 5 and 3"

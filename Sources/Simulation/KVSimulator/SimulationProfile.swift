@@ -6,6 +6,8 @@ import KVNodeCore
 package struct SimulationProfile: Sendable {
   package var name: String
   package var nodes = 3
+  /// Each start of a node has one of these numbers of workers.
+  package var workers = [1]
   /// Whether nodes join, leave and are replaced. Unless `onlyChange` is set, the first three nodes
   /// bootstrap the cluster and the others join later.
   package var changesMembers = false

@@ -2,11 +2,11 @@ internal import Glibc
 internal import KVBase
 internal import Synchronization
 
-/// Keeps ingestions and the event loop's writes apart, without ever blocking the event loop. Each
+/// Keeps ingestions and the workers' writes apart, without ever blocking a worker. Each
 /// side announces itself before it checks for the other, so at least one of them sees the other.
 final class IngestionGate: Sendable {
   private let ingestions = Atomic<Int>(0)
-  private let isWriting = Atomic<Bool>(false)
+  private let writers = Atomic<Int>(0)
   /// The number of running calls of `runOutsideIngestions`.
   private let callers = Atomic<Int>(0)
   /// Holds at most one entry for each view that was open during the ingestion.
@@ -15,13 +15,13 @@ final class IngestionGate: Sendable {
   var isIngesting: Bool { ingestions.load(ordering: .sequentiallyConsistent) > 0 }
 
   func beginWrites() -> Bool {
-    isWriting.store(true, ordering: .sequentiallyConsistent)
+    writers.add(1, ordering: .sequentiallyConsistent)
     guard isIngesting else { return true }
     endWrites()
     return false
   }
 
-  func endWrites() { isWriting.store(false, ordering: .releasing) }
+  func endWrites() { writers.subtract(1, ordering: .releasing) }
 
   /// Runs `work` at once, or on the ingesting thread when the last ingestion ends. Any thread may
   /// call this method.
@@ -39,7 +39,7 @@ final class IngestionGate: Sendable {
   /// Waits until the current writes have ended.
   func beginIngestion() {
     ingestions.add(1, ordering: .sequentiallyConsistent)
-    while isWriting.load(ordering: .sequentiallyConsistent) { usleep(100) }
+    while writers.load(ordering: .sequentiallyConsistent) > 0 { usleep(100) }
     while callers.load(ordering: .sequentiallyConsistent) > 0 { usleep(100) }
   }
 

@@ -78,7 +78,7 @@ extension OptionsHandle {
     unsafe rocksdb_options_set_table_cache_numshardbits(raw, 2)
     unsafe rocksdb_options_set_max_file_opening_threads(raw, 1)
     unsafe rocksdb_options_set_skip_stats_update_on_db_open(raw, 1)
-    // Only one thread writes, so the memtable needs no support for concurrent writers.
+    // `RocksWriter` orders the writes, so the memtable needs no support for concurrent writers.
     unsafe rocksdb_options_set_allow_concurrent_memtable_write(raw, 0)
     unsafe rocksdb_options_set_enable_write_thread_adaptive_yield(raw, 0)
     // Write files back to disk incrementally instead of all at once at the end.

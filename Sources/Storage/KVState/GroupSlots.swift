@@ -43,6 +43,14 @@ struct GroupSlots<Value> {
     values.append(value)
   }
 
+  /// Removes and returns the matching groups.
+  mutating func split(taking isTaken: (GroupID) -> Bool) -> GroupSlots {
+    var part = GroupSlots()
+    for (group, value) in zip(groups, values) where isTaken(group) { part.set(group, to: value) }
+    for group in part.groups { remove(group) }
+    return part
+  }
+
   /// Removes the group. The last element of the array moves into the gap, so its slot changes.
   mutating func remove(_ group: GroupID) {
     guard let slot = slot(of: group) else { return }

@@ -75,7 +75,7 @@ extension StateMachines {
   /// Bytes of the group's incoming snapshot that went to the bulk loader. The store's size
   /// estimates do not include them yet.
   package func loadedBytes(of group: GroupID) -> Int {
-    max(0, (installs[group]?.bytes ?? 0) - batchedSnapshotBytes)
+    max(0, installedBytes.withLock { $0[group] ?? 0 } - batchedSnapshotBytes)
   }
 
   /// For tests: accepts a snapshot chunk and writes it at once, which the driver does in two steps.

@@ -50,7 +50,16 @@ package final class StateMachines<Store: StateStore> {
   package let limits: ReplicaLimits
 
   @safe @exclusivity(unchecked) var groups = GroupSlots<GroupState>()
-  var installs: [GroupID: Installation<Store.Loader>] = [:]
+  var installs: [GroupID: Installation<Store.Loader>] = [:] {
+    didSet {
+      installedBytes.withLock { bytes in
+        for group in oldValue.keys.sorted() { bytes[group] = nil }
+        for group in installs.keys.sorted() { bytes[group] = installs[group]?.bytes }
+      }
+    }
+  }
+  /// The sizes of `installs`, for other threads.
+  let installedBytes: Locked<[GroupID: Int]>
   /// How many bytes of an incoming snapshot are written with ordinary write batches. The rest is
   /// bulk-loaded (`StateLoader`). The threshold keeps a small snapshot from creating its own SST
   /// file.
@@ -58,16 +67,33 @@ package final class StateMachines<Store: StateStore> {
   /// The groups that may have had data in the store at startup. `create` skips the cleanup of old
   /// data for other groups, unless they are open. `nil` means that any group may have had data.
   var groupsAtStart: [GroupID]?
-  let published = Locked(GroupSlots<PublishedGroup>())
-  let counts = CountCache()
+  let published: Locked<GroupSlots<PublishedGroup>>
+  let counts: CountCache
   @safe @exclusivity(unchecked) var applier: BatchApplier
   /// The store key of the current `readInMemory`.
   @safe @exclusivity(unchecked) var readKey = ByteWriter()
 
-  package init(store: Store, limits: ReplicaLimits = ReplicaLimits()) {
+  package convenience init(store: Store, limits: ReplicaLimits = ReplicaLimits()) {
+    self.init(store: store, limits: limits, sharing: nil)
+  }
+
+  private init(store: Store, limits: ReplicaLimits, sharing other: StateMachines?) {
     self.store = store
     self.limits = limits
     applier = BatchApplier(limits)
+    published = other?.published ?? Locked(GroupSlots())
+    installedBytes = other?.installedBytes ?? Locked([:])
+    counts = other?.counts ?? CountCache()
+  }
+
+  /// After recovery, moves some groups to a new object for another apply thread. The methods that
+  /// any thread may call cover the groups of both objects.
+  package func split(taking isTaken: (GroupID) -> Bool) -> StateMachines {
+    let part = StateMachines(store: store, limits: limits, sharing: self)
+    part.groups = groups.split(taking: isTaken)
+    (part.groupsAtStart, part.batchedSnapshotBytes) = (groupsAtStart, batchedSnapshotBytes)
+    part.applier.replayedThrough = applier.replayedThrough
+    return part
   }
 
   /// Applies entries of several groups, reading from disk if necessary. Returns one result per
@@ -176,9 +202,14 @@ package final class StateMachines<Store: StateStore> {
   /// Returns the index up to which each group has been applied and written to the store. A flush
   /// that starts now makes at least this much durable.
   package func publishedIndexes() -> [(group: GroupID, index: LogIndex)] {
+    publishedEntries().map { ($0.group, $0.index) }
+  }
+
+  package func publishedEntries() -> [(group: GroupID, index: LogIndex, term: Term)] {
     published.withLock { published in
       published.groups.indices.map {
-        (group: published.groups[$0], index: published[slot: $0].appliedIndex)
+        let progress = published[slot: $0].progress
+        return (group: published.groups[$0], index: progress.index, term: progress.term)
       }
     }.sorted { $0.group < $1.group }
   }

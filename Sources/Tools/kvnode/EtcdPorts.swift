@@ -22,8 +22,9 @@ struct EtcdPorts: Sendable {
         let server = try GRPCServer(
           on: Listener.numericAddress(of: address), tls: configuration.tls,
           requiresTLS: mode == .require, budget: frontEnd.budget,
-          makeLoan: { configuration.clientDescriptors.makeLoan() },
-          service: EtcdService(frontEnd: frontEnd, keyspace: keyspace))
+          makeLoan: configuration.clientDescriptors.makeLoan,
+          services: EtcdService.make(
+            configuration.node.workers.count, frontEnd: frontEnd, keyspace: keyspace))
         let url = Self.url(HostPort(host: address.host, port: server.address.port), configuration)
         all.append((server, EtcdURL(keyspace: keyspace, url: url)))
       } catch {

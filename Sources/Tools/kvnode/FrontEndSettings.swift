@@ -86,10 +86,15 @@ struct FrontEndSettings {
   var isEnabled: Bool { servesHTTPAPI || redis != nil || !etcd.isEmpty }
 
   /// The file descriptors that the front ends need in addition to those of `--http`.
-  var descriptors: Int {
+  func descriptors(loops: Int) -> Int {
     let http = HTTPLimits()
     let api = http.descriptors(hasService: servesHTTPAPI) - http.descriptors(hasService: false)
     let ports = (redis == nil ? 0 : RedisLimits().descriptors) + etcd.count * GRPCLimits.descriptors
-    return api + ports + (isEnabled ? FrontEnd.descriptors : 0)
+    // A further loop needs a few for itself, for its libraries and for a passed connection.
+    let further = 16 * (loops - 1) * ((servesHTTPAPI ? 1 : 0) + (redis == nil ? 0 : 1) + etcd.count)
+    return api + ports + further + (isEnabled ? FrontEnd.descriptors * loops : 0)
   }
+
+  /// With one loop, the node must start with every limit that earlier releases accepted.
+  func pooledClients(loops: Int) -> Int { isEnabled && loops > 1 ? FrontEnd.clients * loops : 0 }
 }

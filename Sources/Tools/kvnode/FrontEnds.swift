@@ -41,7 +41,7 @@ final class FrontEnds: Sendable {
     servesHTTPAPI = settings.servesHTTPAPI
     let files = settings.isEnabled ? configuration.tlsFiles : nil
     callerTLS = try files.map { try TLSContext(TLSFiles(authority: $0.authority)) }
-    frontEnd = FrontEnd(budget: configuration.budget)
+    frontEnd = FrontEnd(budget: configuration.budget, loops: configuration.node.workers.count)
     etcd = try EtcdPorts(settings.etcd, frontEnd, configuration)
     http = HTTPPort(frontEnd, etcd: etcd)
     for (server, url) in etcd.all {
@@ -64,7 +64,8 @@ final class FrontEnds: Sendable {
       let server = try RedisServer(
         on: Listener.numericAddress(of: address), frontEnd: frontEnd,
         keyspace: settings.redisKeyspace,
-        tls: configuration.tls, requiresTLS: mode == .require, redelivers: settings.redisRedelivers)
+        tls: configuration.tls, requiresTLS: mode == .require, redelivers: settings.redisRedelivers,
+        loops: configuration.node.workers.count)
       redis.withLock { $0 = server }
       log("serving the Redis protocol \(mode == .off ? "" : "with TLS ")on \(server.address)")
       warnOfPlaintext("the Redis port", server.address)
@@ -102,10 +103,10 @@ final class FrontEnds: Sendable {
     node.etcdURLs = { ownURLs + server.peerEtcdURLs }
     frontEnd.nodeStarted(node)
     for (port, _) in etcd.all {
-      server.monitorPauses(of: port.loop, port: "the etcd port \(port.address.port)")
+      server.monitorPauses(of: port.loops, port: "the etcd port \(port.address.port)")
     }
     if let port = redis.withLock({ $0 }) {
-      server.monitorPauses(of: port.loop, port: "the Redis port")
+      server.monitorPauses(of: port.loops, port: "the Redis port")
     }
     http.nodeStarted(server, configuration, endpoint: endpoint, overrides: overrides)
     if servesHTTPAPI || !etcd.all.isEmpty { Task { try await monitorMajority(of: server) } }

@@ -104,12 +104,11 @@ final class HTTPPort: Sendable {
         await self.response(to: $0, route, mode: mode, servesAPI: servesAPI)
       }
     }
-    var limits = HTTPLimits()
-    limits.borrow = configuration.clientDescriptors.makeLoan()
     let server = try HTTPServer(
       on: address, routes: routes, service: servesAPI ? HTTPAPI(frontEnd: frontEnd) : nil,
-      tls: configuration.tls, requiresTLS: mode == .require, limits: limits, budget: frontEnd.budget
-    )
+      tls: configuration.tls, requiresTLS: mode == .require, budget: frontEnd.budget,
+      loops: servesAPI ? configuration.node.workers.count : 1,
+      makeLoan: configuration.clientDescriptors.makeLoan)
     log("serving \(mode == .off ? "HTTP" : "HTTPS") on \(server.address)")
     http.withLock { $0 = server }
     return server.address
@@ -122,7 +121,7 @@ final class HTTPPort: Sendable {
     _ server: Server, _ configuration: ServerConfiguration, endpoint: String, overrides: [String]
   ) {
     if let port = http.withLock({ $0 }) {
-      server.monitorPauses(of: port.loop, port: "the HTTP port")
+      server.monitorPauses(of: port.loops, port: "the HTTP port")
     }
     let overview = ClusterOverview(endpoint: endpoint, overrides: overrides)
     node.withLock {

@@ -88,6 +88,10 @@ enum NodeFlags {
       "record-cache", value: "BYTES", default: "32MiB",
       "size of the cache for recently read records, at most 4GiB; 0 disables it"),
     Flag(
+      "workers", value: "N", default: "1",
+      "event loops that share the node's partitions, and loops of each front end, at most 16; can"
+        + " change at any restart"),
+    Flag(
       "upgrade-hold",
       "keep the cluster version from rising until 'kvctl upgrade finalize', so that the older build"
         + " can still be started. The hold is stored in the data directory"),

@@ -153,6 +153,8 @@ enum NodeMain {
     frontEnds.nodeStarted(server)
     service.ready("listening on \(server.address)")
     log("listening on \(server.address), data in \(configuration.dataDirectory)")
+    let workers = configuration.node.workers.count
+    if workers > 1 { log("running \(workers) workers") }
     var requests = StopRequests()
     stopped.wait {
       server.reopenFiles()

@@ -44,6 +44,8 @@ enum NodeSettings {
     let members = checked { try Self.members(settings, peers ?? [], id: id, listen: listen) }
     var node = NodeConfiguration(node: NodeID(id ?? 1), members: members ?? [], directoryID: 0)
     node.holdsUpgrade = settings.isOn("upgrade-hold")
+    let workers = checked { try settings.integer("workers", in: 1...WorkerLayout.limit) }
+    node.workers = WorkerLayout(count: workers ?? 1)
     node.peerAddresses = checked { try peerAddresses(settings, id: id) } ?? []
     // Without `--peers`, advertise no address, because other nodes may not be able to reach the
     // listen address. They can never reach a wildcard address.
@@ -78,7 +80,8 @@ enum NodeSettings {
     if configuration.http != nil { configuration.reservedDescriptors += HTTPPort.descriptors }
     if let frontEnds = checked({ try FrontEndSettings(settings) }) {
       _ = checked { try frontEnds.check(listen: listen, http: configuration.http) }
-      configuration.reservedDescriptors += frontEnds.descriptors
+      configuration.reservedDescriptors += frontEnds.descriptors(loops: node.workers.count)
+      configuration.pooledClients = frontEnds.pooledClients(loops: node.workers.count)
     }
     configuration.cacheBytes = checked { try settings.bytes("cache", in: 1 << 20...Int.max) }
     configuration.recordCacheBytes = checked { try settings.bytes("record-cache", in: 0...4 << 30) }

@@ -63,6 +63,79 @@ import Testing
     #expect(response.kind == (fault == nil ? .refusal : .confirmation))
   }
 
+  @Test(arguments: [nil, WorkerFault.replicasMadeApart])
+  func aCrashLeavesSomeOfTheFirstReplicas(fault: WorkerFault?) throws {
+    let cluster = try TestCluster(nodes: 1, partitions: 8, down: 0..<1) {
+      $0.workers = WorkerLayout(count: 3)
+    }
+    cluster.nodes[0].workers[1].isStalled = true
+    try FaultPlanting.with(fault: fault) {
+      try cluster.setUp(0)
+      try cluster.run(milliseconds: 1_500)
+    }
+    try cluster.restart(0, losingPower: true)
+    try cluster.run(milliseconds: 1_500)
+    #expect((cluster.nodes[0].replicas.count == 9) == (fault == nil))
+  }
+
+  @Test(arguments: [nil, WorkerFault.workerQueueUnbounded])
+  func aStalledWorkerCollectsRequests(fault: WorkerFault?) throws {
+    let cluster = try TestCluster.withWorkers(2, nodes: 1) { $0.memory.queuedBytes = 128 << 10 }
+    let (stalled, served) = (try cluster.key(ofWorker: 1), try cluster.key(ofWorker: 0))
+    cluster.nodes[0].workers[0].isStalled = true
+    let streams = try FaultPlanting.with(fault: fault) {
+      try QuorumTests.send(cluster, (0..<100).map { _ in cluster.get(stalled) }, at: 0)
+    }
+    let refusals = QuorumTests.replies(cluster, streams, at: 0).compactMap(\.refusal)
+    #expect(refusals.count == (fault == nil ? 68 : 0) && refusals.allSatisfy(\.notStarted))
+    try cluster.store(served)
+    // Ticks and maintenance stop at twice the limit.
+    try cluster.run(milliseconds: 5_000)
+    #expect(cluster.nodes[0].workers[0].messages.flatMap(\.items).count <= 100)
+  }
+
+  @Test(arguments: [nil, WorkerFault.stalledWorkerWatched])
+  func aWatchWaitsOnAStalledWorker(fault: WorkerFault?) throws {
+    let cluster = try TestCluster.withWorkers(2)
+    cluster.nodes[0].workers[0].isStalled = true
+    try FaultPlanting.with(fault: fault) { try cluster.run(milliseconds: 1_100) }
+    let parts = try FaultPlanting.with(fault: fault) {
+      try cluster.poll([cluster.key(ofWorker: 1)])
+    }
+    #expect(parts?.map(\.status) == (fault == nil ? [.unavailable] : nil))
+  }
+
+  @Test(arguments: [nil, WorkerFault.workerSagasUnchecked])
+  func aSagaOfOtherKeysIsRead(fault: WorkerFault?) throws {
+    let cluster = try TestCluster.secured(workers: 2)
+    let admin = try cluster.admin()
+    try admin.addUser("part", Grant(.read, nil, prefix: "a/"))
+    _ = try admin.ask(cluster.mutation(AuthorizationTests.saga("s", ["c/1"])))
+    let part = try TestConnection(cluster, token: "token-part")
+    let reply = try FaultPlanting.with(fault: fault) {
+      try #require(try part.ask(Request(.read(.get(keyspace: .sagas, key: "s")))))
+    }
+    #expect(reply.refusal?.code == (fault == nil ? .permissionDenied : nil))
+  }
+
+  /// The two quorums share only the third node, and the first write's coordinator is ahead.
+  @Test(arguments: [nil, WorkerFault.clockOfOneWorker])
+  func aLaterQuorumWriteLoses(fault: WorkerFault?) throws {
+    let cluster = try TestCluster.withWorkers(2)
+    let carts = try QuorumTests.keyspace(cluster, "carts", APSettings())
+    let key = try cluster.key(ofWorker: 1)
+    cluster.nodes[0].wallAhead = 200
+    try FaultPlanting.with(fault: fault) {
+      for (node, value) in [(0, Bytes("first")), (1, Bytes("second"))] {
+        cluster.loses = { from, to, _ in from == 1 - node || to == 1 - node }
+        _ = try QuorumTests.receipt(
+          QuorumTests.put(cluster, carts, value, at: node, .quorum, key: key))
+      }
+    }
+    let reply = try QuorumTests.get(cluster, carts, at: 2, .quorum, key: key)
+    #expect(try QuorumTests.values(reply) == [fault == nil ? "second" : "first"])
+  }
+
   private static let freshGet = Request(
     .read(.get(keyspace: .default, key: "k")), consistency: .stale, maximumAge: .milliseconds(130))
 }

@@ -126,7 +126,7 @@ import Testing
     try cluster.deliver()
     try cluster.run(milliseconds: 30)
     leader.holdsApplies = false
-    try leader.driver.applies.apply(leader.heldApplies)
+    try leader.driver.state.applies.apply(leader.heldApplies)
     try leader.endTurn(cluster.now)
     #expect(
       stages.all == [

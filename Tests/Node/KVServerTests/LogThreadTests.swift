@@ -37,19 +37,17 @@ import Testing
   @Test(arguments: [false, true])
   func theBatchPolicyIsUsedOnlyUnderLoad(isChosenByOperator: Bool) {
     let idlePolicy: Int32 = 5
-    let small = [persist(1, kibibytes: 0)]
-    let large = Array(repeating: small[0], count: LogScheduling.loadedRecords)
     let policies = Locked<[Int32]>([])
     NamedThread(name: "test") {
       var parameters = sched_param()
       _ = unsafe sched_setscheduler(0, isChosenByOperator ? idlePolicy : SCHED_OTHER, &parameters)
-      var scheduling = LogScheduling()
-      for work in [small, large, small] {
-        for _ in 0..<LogScheduling.windowBatches { scheduling.count(work) }
+      var scheduling = BatchScheduling()
+      for items in [1, BatchScheduling.loadedItems, 1] {
+        for _ in 0..<BatchScheduling.windowBatches { scheduling.count(items: items) }
         policies.withLock { $0.append(sched_getscheduler(0)) }
       }
     }.join()
-    let adjusted = [SCHED_OTHER, LogScheduling.batchPolicy, SCHED_OTHER]
+    let adjusted = [SCHED_OTHER, BatchScheduling.batchPolicy, SCHED_OTHER]
     let kept = [Int32](repeating: idlePolicy, count: 3)
     #expect(policies.withLock { $0 } == (isChosenByOperator ? kept : adjusted))
   }

@@ -10,13 +10,20 @@ final class OpenStreams {
   private var calls: [ObjectIdentifier: (call: EtcdCall, client: ObjectIdentifier)] = [:]
   private var callsByClient: [ObjectIdentifier: Int] = [:]
   private var timer: LoopTimer?
+  private let clientLimit: Int
   /// The number of watchers on all streams.
   var watchers = 0
-  let permits = PagePermits()
+  let permits: PagePermits
+
+  /// `loops` is the number of loops that share the port's limits.
+  init(loops: Int) {
+    clientLimit = EtcdLimits.streamClients / loops
+    permits = PagePermits(limit: EtcdLimits.largePages / loops)
+  }
 
   func add(_ call: EtcdCall, client: Client) throws(EtcdError) {
     let id = ObjectIdentifier(client)
-    guard callsByClient[id] != nil || callsByClient.count < EtcdLimits.streamClients else {
+    guard callsByClient[id] != nil || callsByClient.count < clientLimit else {
       throw .tooManyRequests
     }
     callsByClient[id, default: 0] += 1

@@ -7,19 +7,26 @@ internal import KVFrontEnd
 internal import KVWire
 
 /// The keyspace of a port, and the identity under which etcd's clients see it.
-final class ServedKeyspace: @unchecked Sendable {
+final class ServedKeyspace: Sendable {
+  private struct State {
+    var clusterID: UInt64?
+    var id: KeyspaceID?
+    var floor: Int64 = 0
+    var latest = ResponseHeader()
+  }
+
   let name: String
   private let frontEnd: FrontEnd
-  private var clusterID: UInt64?
-  private var id: KeyspaceID?
-  private var floor: Int64 = 0
-  /// Has the highest revision and term so far. Patroni distrusts a member whose term falls.
-  private(set) var latest = ResponseHeader()
+  /// The port's loops share it, because a client may use several connections.
+  private let state = Locked(State())
 
   init(name: String, frontEnd: FrontEnd) { (self.name, self.frontEnd) = (name, frontEnd) }
 
+  /// Has the highest revision and term so far. Patroni distrusts a member whose term falls.
+  var latest: ResponseHeader { state.withLock { $0.latest } }
+
   /// Whether `open` has succeeded.
-  var isOpen: Bool { clusterID != nil }
+  var isOpen: Bool { state.withLock { $0.clusterID != nil } }
 
   /// The header of a response that has read nothing.
   var identity: ResponseHeader {
@@ -44,22 +51,30 @@ final class ServedKeyspace: @unchecked Sendable {
       case let outcome: throw EtcdError(outcome)
       }
     }
-    clusterID = map.clusterID
+    state.withLock { $0.clusterID = map.clusterID }
   }
 
   func header(for reply: HistoryReply, _ receipt: KVWire.Receipt) -> ResponseHeader {
-    if reply.keyspace != id {
-      var writer = ByteWriter()
-      writer.append(clusterID ?? 0)
-      writer.append(reply.keyspace.rawValue)
-      (id, latest, floor) = (reply.keyspace, identity, 0)
-      latest.cluster = writer.checksum(from: 0)
+    var header = state.withLock { state in
+      if reply.keyspace != state.id {
+        var writer = ByteWriter()
+        writer.append(state.clusterID ?? 0)
+        writer.append(reply.keyspace.rawValue)
+        (state.id, state.latest, state.floor) = (reply.keyspace, ResponseHeader(), 0)
+        state.latest.cluster = writer.checksum(from: 0)
+        state.latest.member = UInt64(frontEnd.nodeID.rawValue)
+      }
+      // An import into an unwritten keyspace can lower its revision.
+      if state.latest.revision == state.floor, reply.floor < state.floor {
+        (state.latest.revision, state.floor) = (0, 0)
+      }
+      state.latest.revision = max(state.latest.revision, reply.revision)
+      state.floor = max(state.floor, reply.floor)
+      state.latest.term = max(state.latest.term, receipt.term.rawValue)
+      return state.latest
     }
-    // An import into an unwritten keyspace can lower its revision.
-    if latest.revision == floor, reply.floor < floor { (latest.revision, floor) = (0, 0) }
-    (latest.revision, floor) = (max(latest.revision, reply.revision), max(floor, reply.floor))
-    latest.term = max(latest.term, receipt.term.rawValue)
-    return header(at: reply.revision)
+    header.revision = reply.revision
+    return header
   }
 
   func header(at revision: Int64) -> ResponseHeader {

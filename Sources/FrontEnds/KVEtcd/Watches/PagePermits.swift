@@ -7,8 +7,11 @@ final class PagePermits {
   /// After its deadline, a holder counts as stalled, and is left to the request budget.
   private var holders: [ObjectIdentifier: (pages: Int, deadline: Instant)] = [:]
   private var waiters: [WatchDelivery] = []
+  private let limit: Int
 
-  private var hasRoom: Bool { holders.values.reduce(0) { $0 + $1.pages } < EtcdLimits.largePages }
+  init(limit: Int) { self.limit = limit }
+
+  private var hasRoom: Bool { holders.values.reduce(0) { $0 + $1.pages } < limit }
 
   /// Returns whether the stream has a permit.
   func acquire(for stream: WatchDelivery, pages: Int = 1) -> Bool {

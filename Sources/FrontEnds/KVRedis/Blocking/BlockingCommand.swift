@@ -15,14 +15,17 @@ final class BlockingCommand {
   private let table: SessionTable
   private let waiter: BlockedClients.Waiter
   private let end: Instant?
+  private let client: ClientState
   /// Whether an attempt has found nothing, so that the client counts as blocked.
-  private(set) var isBlocked = false
+  private(set) var isBlocked = false {
+    didSet { if isBlocked != oldValue { client.isBlocked = isBlocked } }
+  }
 
   init(
     _ command: StoreCommand, _ wait: CommandSpec.Wait, of client: ClientState, user: FrontEndUser,
     table: SessionTable
   ) {
-    (self.command, self.wait, self.table) = (command, wait, table)
+    (self.command, self.wait, self.client, self.table) = (command, wait, client, table)
     waiter = table.blocked.add(
       keys: wait.keys, database: client.database, user: user, onlyReads: !command.spec.isWrite)
     end = wait.milliseconds.map { SystemClock.instant() + .milliseconds(min($0, 1 << 40)) }
@@ -39,7 +42,10 @@ final class BlockingCommand {
     willSleep: () -> Void
   ) async -> (reply: RESPValue, delivery: Delivery?) {
     var hasPopped = false
-    defer { table.blocked.remove(waiter, hasPopped: hasPopped) }
+    defer {
+      table.blocked.remove(waiter, hasPopped: hasPopped)
+      if isBlocked { client.isBlocked = false }
+    }
     while true {
       let caller: Caller
       do { caller = try nextCaller() } catch { return (error.reply, nil) }

@@ -6,11 +6,12 @@ internal import KVRedisStore
 /// The channels and patterns of one connection.
 final class Subscriber {
   private let all: Subscriptions
-  private var channels: [Bytes: Subscription] = [:]
-  private var patterns: [Bytes: Subscription] = [:]
+  private let client: ClientState
+  private var channels: [Bytes: Subscription] = [:] { didSet { client.isSubscribed = count > 0 } }
+  private var patterns: [Bytes: Subscription] = [:] { didSet { client.isSubscribed = count > 0 } }
   private var isClosed = false
 
-  init(_ all: Subscriptions) { self.all = all }
+  init(_ all: Subscriptions, of client: ClientState) { (self.all, self.client) = (all, client) }
 
   var count: Int { channels.count + patterns.count }
 

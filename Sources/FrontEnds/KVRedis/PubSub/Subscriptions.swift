@@ -27,7 +27,7 @@ final class Subscription {
   }
 }
 
-/// The subscriptions of a port. Those of one user in one database share a feed of all messages that
+/// The subscriptions of a loop. Those of one user in one database share a feed of all messages that
 /// the user's grant covers, so a subscription costs one read and no watch of its own.
 final class Subscriptions {
   final class Stream {
@@ -47,10 +47,12 @@ final class Subscriptions {
   private let frontEnd: FrontEnd
   private let store: RedisStore
   private var streams: [KeyFeed.Scope: Stream] = [:]
-  private var totals = (count: 0, patternBytes: 0, bytes: 0)
+  private let counts: Locked<SubscriptionCounts>
   private var timer: LoopTimer?
 
-  init(frontEnd: FrontEnd, store: RedisStore) { (self.frontEnd, self.store) = (frontEnd, store) }
+  init(frontEnd: FrontEnd, store: RedisStore, counts: Locked<SubscriptionCounts>) {
+    (self.frontEnd, self.store, self.counts) = (frontEnd, store, counts)
+  }
 
   // MARK: Subscribing
 
@@ -77,11 +79,9 @@ final class Subscriptions {
     guard streams.allSatisfy({ $0.feed?.hasStarted == true }) else {
       throw CommandError("TRYAGAIN the cluster cannot serve the subscription now")
     }
-    let bytes = names.reduce(0) { $0 + $1.count }
-    guard totals.count + names.count <= RedisLimits.subscriptions,
-      totals.patternBytes + (arePatterns ? bytes : 0) <= RedisLimits.patternBytes,
-      totals.bytes + bytes <= RedisLimits.subscriptionBytes
-    else { throw CommandError("ERR too many subscriptions on this node") }
+    guard counts.withLock({ $0.hasRoom(for: names, arePatterns: arePatterns) }) else {
+      throw CommandError("ERR too many subscriptions on this node")
+    }
     return zip(names, streams).map {
       Subscription($0.detached(), isPattern: arePatterns, in: $1, of: session, start: start)
     }
@@ -126,9 +126,10 @@ final class Subscriptions {
   }
 
   private func count(_ subscription: Subscription, by sign: Int) {
-    totals.count += sign
-    totals.bytes += sign * subscription.name.count
-    if subscription.pattern != nil { totals.patternBytes += sign * subscription.name.count }
+    let (name, pattern, scope) = (
+      subscription.name, subscription.pattern, subscription.stream.scope
+    )
+    counts.withLock { $0.count(name, pattern, in: scope, by: sign) }
   }
 
   private func sweep() {
@@ -167,39 +168,5 @@ final class Subscriptions {
   private func matching(_ channel: Bytes, in stream: Stream) -> [Subscription] {
     (stream.channels[channel] ?? [])
       + stream.patterns.filter { $0.pattern?.matches(channel) == true }
-  }
-
-  // MARK: Counts
-
-  /// The number of this node's subscriptions that a message on the channel reaches.
-  func receivers(of channel: Bytes, database: Int) -> Int {
-    streams.values.reduce(0) {
-      $0 + ($1.scope.database == database ? matching(channel, in: $1).count : 0)
-    }
-  }
-
-  /// Answers `PUBSUB` for this node. A user sees only its own subscriptions, unless it may monitor.
-  func describe(_ command: Subcommand, database: Int, for user: FrontEndUser) throws(CommandError)
-    -> RESPValue
-  {
-    let visible = streams.values.filter {
-      $0.scope.database == database && (user.mayMonitor || $0.scope.token == user.token)
-    }
-    switch command.name {
-    case "channels":
-      try command.require(0...1)
-      let pattern = command.operands.first.map(GlobPattern.init)
-      let names = Set(visible.flatMap(\.channels.keys)).filter { pattern?.matches($0) != false }
-      return .array(names.sorted().map(RESPValue.bulk))
-    case "numsub":
-      return .array(
-        command.operands.flatMap { name in
-          [.bulk(name), .count(visible.reduce(0) { $0 + ($1.channels[name]?.count ?? 0) })]
-        })
-    case "numpat":
-      try command.require(0...0)
-      return .count(Set(visible.flatMap(\.patterns).map(\.name)).count)
-    default: return try command.help(["CHANNELS", "NUMSUB", "NUMPAT"])
-    }
   }
 }

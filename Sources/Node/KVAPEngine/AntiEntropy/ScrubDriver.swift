@@ -1,6 +1,7 @@
 internal import KVBase
 internal import KVCommand
 internal import KVLeaderless
+internal import KVNodeContract
 internal import KVWire
 
 /// Scrubs one keyspace of a partition: compares all of its records across replicas. Anti-entropy
@@ -80,6 +81,7 @@ struct ScrubDriver: Sendable {
   private var progressedAt = Instant.zero
   /// The earliest time at which the scrub may continue without exceeding its rate limit.
   private var dueAt = Instant.zero
+  var share = BulkShare()
 
   var isIdle: Bool { if case .idle = phase { true } else { false } }
 
@@ -314,14 +316,15 @@ struct ScrubDriver: Sendable {
     guard replica != own else { return }
     let bytes = UInt64(list.encodedSize)
     step.bytes += bytes
-    dueAt =
-      dueAt + TimeAmount(nanoseconds: bytes * 1_000_000_000 / APLimits.scrubBytesPerSecond)
+    dueAt = dueAt + time(for: bytes, at: APLimits.scrubBytesPerSecond)
   }
 
   private mutating func charge(records: UInt64, now: Instant) {
     // Time in which the scrub was idle does not allow a later burst above the rate limit.
-    dueAt =
-      max(dueAt, now)
-      + TimeAmount(nanoseconds: records * 1_000_000_000 / APLimits.scrubRecordsPerSecond)
+    dueAt = max(dueAt, now) + time(for: records, at: APLimits.scrubRecordsPerSecond)
+  }
+
+  private func time(for amount: UInt64, at rate: UInt64) -> TimeAmount {
+    TimeAmount(nanoseconds: amount * 1_000_000_000 / UInt64(share.of(Int(rate))))
   }
 }

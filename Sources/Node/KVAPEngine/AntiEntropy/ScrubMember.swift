@@ -80,6 +80,7 @@ struct ScrubMember: Sendable {
   ) -> [ReplicaAction] {
     // Derive the request ID from the hybrid clock, so that IDs keep increasing across restarts.
     let number = shared.clocks.read().rawValue & Transfer.numberMask
+    driver.share = shared.scrub.share
     let requested = driver.begin(number, command, own: own, replicas, now: shared.now.instant)
     return translate(requested, using: &shared)
   }

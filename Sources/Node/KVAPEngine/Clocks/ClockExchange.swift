@@ -24,7 +24,8 @@ enum ClockExchange {
     switch message.body {
     case .request(let round):
       let response = ClockMessage.Body.response(
-        round: round, shared.clocks.versionTime, physical: shared.clocks.rawNow.wallMilliseconds)
+        round: round, max(shared.clocks.versionTime, shared.clocks.otherWorkersTime),
+        physical: shared.clocks.rawNow.wallMilliseconds)
       send(response, to: peer, given: status, into: &outputs)
       return false
     case .response(let round, let time, let physical):

@@ -21,6 +21,11 @@ package struct ClockMessage: PeerEncodable, Hashable, Sendable {
     self.body = body
   }
 
+  /// The worker that must get this message. The host's worker responds to all requests.
+  package var worker: Int {
+    if case .response(let round, _, _) = body { ClockRounds.worker(of: round) } else { 0 }
+  }
+
   package var envelope: PeerEnvelope { PeerEnvelope(service: .clock, from: from, to: to) }
 
   /// Encoding: u8 kind (1: request, 2: response), u64 round. A response continues with u64 hybrid

@@ -22,7 +22,12 @@ struct ClockRounds: Sendable {
   private var isRequested = false
   private var responses: [Response] = []
 
-  init(_ random: inout SeededRandom) { lastRound = random.next() >> 16 }
+  /// The highest byte of a round's number is the worker that must get the responses.
+  init(_ random: inout SeededRandom, worker: Int = 0) {
+    lastRound = UInt64(worker) << 56 | random.next() >> 16
+  }
+
+  static func worker(of round: UInt64) -> Int { Int(round >> 56) }
 
   /// Requests a round of clock queries and returns its number. The round starts after this call, so
   /// its clock readings are taken after the call too.

@@ -19,6 +19,9 @@ struct NodeClocks: Sendable {
   private(set) var wallClockSteps = WallClockSteps()
   /// Whether this is the only node in the cluster.
   var isAlone = false
+  /// The latest timestamp that another worker has reported. Each report precedes that worker's
+  /// messages and replies, so this covers every timestamp that has left the node.
+  var otherWorkersTime = HybridTime.zero
   private var expiry: ExpiryClock
   private var validator: ClockValidator
   private var lastAssigned = HybridTime.zero

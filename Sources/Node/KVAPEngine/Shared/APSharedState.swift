@@ -17,13 +17,17 @@ struct APSharedState: Sendable {
   var fragments = MessageFragments()
   var keyspaces = APKeyspaces()
 
-  init(clocks: NodeClocks, limits: ReplicaLimits, random: inout SeededRandom) {
+  init(
+    clocks: NodeClocks, limits: ReplicaLimits, workers: WorkerLayout = WorkerLayout(),
+    random: inout SeededRandom
+  ) {
     self.limits = limits
     self.clocks = clocks
     queries = StateQueries(&random)
-    clockRounds = ClockRounds(&random)
-    inFlight = UpdatesInFlight(limit: limits.outstandingUpdateBytes)
+    clockRounds = ClockRounds(&random, worker: workers.index)
+    inFlight = UpdatesInFlight(limit: workers.share(of: limits.outstandingUpdateBytes))
     fragments.size = limits.fragmentBytes
+    fragments.bytesPerMillisecond = workers.share(of: fragments.bytesPerMillisecond)
   }
 
   /// The time of the current input. See `NodeClocks.now`.

@@ -13,7 +13,7 @@ struct MessageFragments: Sendable {
 
   /// Fragmented messages to one node are limited to this rate, with bursts of `burst`. A few
   /// concurrent reads of an oversized record could otherwise overflow the connection's output.
-  private static let bytesPerMillisecond = 32 << 10
+  var bytesPerMillisecond = 32 << 10
   private static let burst = TimeAmount.milliseconds(500)
 
   /// See `ReplicaLimits.fragmentBytes`.
@@ -28,7 +28,7 @@ struct MessageFragments: Sendable {
     guard start - now <= Self.burst else { return [] }
     var writer = ByteWriter()
     message.encode(into: &writer)
-    paidAt[message.to.node] = start + .milliseconds(UInt64(writer.count / Self.bytesPerMillisecond))
+    paidAt[message.to.node] = start + .milliseconds(UInt64(writer.count / bytesPerMillisecond))
     return Fragment.split(writer.take(), size: size).map { fragment in
       var part = message
       part.body = .fragment(fragment)

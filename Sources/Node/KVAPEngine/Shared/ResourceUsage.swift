@@ -43,10 +43,10 @@ struct ResourceUsage: Sendable {
     unappliedBytes.release(part.unappliedBytes.value)
   }
 
-  /// Returns the apply backlog limit for one replica, in bytes. This is `limit`, or less if the
+  /// Returns the apply backlog limit for one replica, in bytes. It is lower than usual if the
   /// combined backlog of all local replicas is too large.
-  func backlogLimit(perReplica limit: Int) -> Int {
-    guard unappliedBytes.value > NodeLimits.nodeBacklogBytes else { return limit }
-    return min(NodeLimits.smallBacklogBytes, limit)
+  func backlogLimit(given status: NodeStatus) -> Int {
+    guard unappliedBytes.value > status.sharedBacklogLimit else { return status.backlogLimit }
+    return min(NodeLimits.smallBacklogBytes, status.backlogLimit)
   }
 }

@@ -230,7 +230,7 @@ struct RaftGroup: Sendable {
   ) -> ClusterMap? {
     defer { execute(in: &turn, &outputs) }
     switch completion {
-    case .removed, .partition: break
+    case .removed, .partition, .batch: break
     case .created:
       held.replicaIsDurable()
       held.release(from: replica.identity, in: &turn, &outputs)

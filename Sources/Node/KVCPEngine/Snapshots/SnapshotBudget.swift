@@ -6,15 +6,22 @@ internal import KVNodeContract
 struct SnapshotBudget: Sendable {
   private enum Use: Sendable { case incoming, outgoing, paused }
 
+  private let limits: (outgoing: Int, paused: Int)
   private var nextTransfer: UInt64
   private var bytesLeft = 0
   /// The replica that owns each transfer.
   private var owners: [(id: TransferID, replica: ReplicaHandle, use: Use)] = []
 
   /// `firstTransfer` must be random, so that IDs from before a restart of this node are not reused.
-  init(firstTransfer: UInt64) { nextTransfer = firstTransfer }
+  init(firstTransfer: UInt64, workers: WorkerLayout = WorkerLayout()) {
+    nextTransfer = firstTransfer
+    limits = (
+      workers.share(of: CPLimits.outgoingSnapshots), workers.share(of: CPLimits.pausedSnapshots)
+    )
+  }
 
-  var maySend: Bool { owners.count { $0.use == .outgoing } < CPLimits.outgoingSnapshots }
+  var hasTransfers: Bool { owners.contains { $0.use != .paused } }
+  var maySend: Bool { owners.count { $0.use == .outgoing } < limits.outgoing }
 
   mutating func open(_ replica: ReplicaHandle, isOutgoing: Bool) -> TransferID {
     nextTransfer += 1
@@ -26,7 +33,7 @@ struct SnapshotBudget: Sendable {
 
   /// Marks a transfer as paused. Returns false if the limit on paused transfers has been reached.
   mutating func tryPause(_ id: TransferID) -> Bool {
-    guard owners.count(where: { $0.use == .paused }) < CPLimits.pausedSnapshots else {
+    guard owners.count(where: { $0.use == .paused }) < limits.paused else {
       return false
     }
     setUse(of: id, to: .paused)

@@ -1,5 +1,6 @@
 package import KVBase
 internal import KVNodeContract
+internal import KVNodeCore
 internal import KVState
 internal import KVWire
 
@@ -74,6 +75,12 @@ struct RequestTracker {
     for at in outputs.reads.indices { inFlight.readReleased(outputs.reads[at].caller, at: now) }
     for scans in outputs.sharedScans { inFlight.readReleased(scans[0].caller, at: now) }
     if !outputs.endedClients.isEmpty { endRequests(of: &outputs.endedClients, now: now) }
+  }
+
+  /// Adds the stages that another worker has started.
+  mutating func add(_ stages: StageTimes) {
+    for (group, time) in stages.applies { clock.applyStarted(group, at: time) }
+    for (caller, time) in stages.reads { inFlight.readReleased(caller, at: time) }
   }
 
   mutating func writesDurable(through number: UInt64, at now: Instant) {

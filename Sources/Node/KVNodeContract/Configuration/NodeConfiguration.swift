@@ -105,6 +105,7 @@ package struct NodeConfiguration: Sendable {
   package var replicaLimits = ReplicaLimits()
   package var memory = MemoryLimits()
   package var security = SecuritySettings()
+  package var workers = WorkerLayout()
 
   package init(node: NodeID, members: [Member], directoryID: UInt64) {
     self.node = node

@@ -25,6 +25,16 @@ package struct PeerFrames: Sendable {
       message.encode(after: &envelope, into: &writer)
     }
 
+    /// Appends encoded messages, of which the first has a full header.
+    mutating func append(_ frame: ByteWriter, _ range: Range<Int>) {
+      let size = writer.count - (boundaries.last ?? 0)
+      if size > 0, size + range.count > NodeLimits.peerFrameBytes {
+        boundaries.append(writer.count)
+      }
+      writer.append(from: frame, range)
+      envelope = nil
+    }
+
     mutating func removeAll() {
       writer.removeAll()
       boundaries.empty()
@@ -34,12 +44,17 @@ package struct PeerFrames: Sendable {
 
   private var lanes: [Lane] = []
 
-  init() {}
+  package init() {}
 
   package var isEmpty: Bool { lanes.allSatisfy { $0.writer.count == 0 } }
 
   package mutating func append(_ message: some PeerEncodable, on connection: ConnectionID) {
     lanes[lane(of: connection)].append(message)
+  }
+
+  /// Appends the messages of another worker. They stay consecutive, as fragments must.
+  package mutating func append(contentsOf other: PeerFrames) {
+    other.forEach { connection, frame, range in lanes[lane(of: connection)].append(frame, range) }
   }
 
   /// Returns the index of the connection's output buffer, reusing an empty buffer if possible. A

@@ -62,6 +62,13 @@ package struct PeerTable: Sendable {
     for at in peers.indices where peers[at].node == node { peers[at].lastContact = now }
   }
 
+  package mutating func recordContacts(of host: PeerTable) {
+    for at in peers.indices {
+      guard let known = host.peers.first(where: { $0.node == peers[at].node }) else { continue }
+      peers[at].lastContact = max(peers[at].lastContact, known.lastContact)
+    }
+  }
+
   /// Returns whether a majority of `voters` is reachable. A voter counts if it is on this node, or
   /// on a connected node whose last contact was after `time`. Lost replicas do not count.
   package func reachesMajority(of voters: [ReplicaID], own: NodeID, after time: Instant) -> Bool {

@@ -22,10 +22,13 @@ package struct LogBatch: Sendable {
       case removed(GroupID)
       /// The log entries of a partition's ap replica are durable.
       case partition(PartitionID, sequence: UInt64)
+      /// A worker's batch of this size is durable. Only a merged batch has this completion.
+      case batch(bytes: Int)
     }
 
     package var replica: ReplicaHandle
     package var kind: Kind
+    package fileprivate(set) var worker: UInt8 = 0
 
     package init(replica: ReplicaHandle, kind: Kind) {
       self.replica = replica
@@ -52,6 +55,18 @@ package struct LogBatch: Sendable {
   package mutating func append(_ completion: Completion) {
     completions.append(completion)
     recordsBefore.append(records.count)
+  }
+
+  /// Merges a worker's batch into this one. Each completion keeps its place among the records,
+  /// because an ap replica counts the log up to its completion as applied.
+  package mutating func append(_ batch: LogBatch, of worker: Int) {
+    let (earlier, first) = (records.count, completions.count)
+    records += batch.records
+    bytes += batch.bytes
+    completions += batch.completions
+    for count in batch.recordsBefore { recordsBefore.append(earlier + count) }
+    append(Completion(replica: .none, kind: .batch(bytes: batch.bytes)))
+    for at in first..<completions.count { completions[at].worker = UInt8(worker) }
   }
 
   /// Removes and returns the first records together with their completions, or returns `nil` if

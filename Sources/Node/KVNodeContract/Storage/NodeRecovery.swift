@@ -1,4 +1,5 @@
 package import KVBase
+package import KVCommand
 package import KVLog
 package import KVState
 
@@ -51,6 +52,9 @@ package struct NodeRecovery: Sendable {
     let highest = groups.map { $0.log.lastIndex.rawValue + $0.status.versionBase }.max() ?? 0
     return GroupProgress.versionFloor(after: highest, wallMilliseconds: wallMilliseconds)
   }
+
+  package var meta: Group? { groups.first { $0.group == .meta } }
+  package var map: ClusterMap { meta?.status.meta ?? .empty }
 
   /// Whether the node holds no replica, because it is new or its disk was lost.
   package var isBlank: Bool { groups.isEmpty }

@@ -91,10 +91,13 @@ package struct LoadSampler: Sendable {
   }
 
   /// Sums the samples that the caller may see. It takes too long for the event loop.
-  package func report(now: Instant, _ rights: UsageRights) -> UsageReport {
+  /// `others` are the samplers of the other workers, which have started at about the same time.
+  package func report(with others: [LoadSampler] = [], now: Instant, _ rights: UsageRights)
+    -> UsageReport
+  {
     let first = period(at: now) - min(period(at: now), UInt64(Self.periodCount - 1))
     var all = LoadTable()
-    for period in periods where period.number >= first {
+    for period in periods + others.flatMap(\.periods) where period.number >= first {
       for sample in period.samples {
         let (reads, writes) = sample.isWrite ? (0, period.weight) : (period.weight, 0)
         all.add(sample.load, reads: reads, writes: writes, samples: 1)

@@ -4,7 +4,8 @@ package import KVCommand
 /// A client's request for a `UsageReport`. The driver computes the report and replies.
 package struct UsageRequest: Sendable {
   package enum Subject: Sendable {
-    case load(LoadSampler, at: Instant, certificateExpiry: UInt64)
+    /// The samples of the host's worker, and those of the others.
+    case load(LoadSampler, [LoadSampler], at: Instant, certificateExpiry: UInt64)
     /// The sizes of the keyspaces in the partitions that the node leads.
     case sizes([KeyspaceDescriptor], [PartitionID])
   }

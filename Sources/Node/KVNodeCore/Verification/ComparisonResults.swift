@@ -78,7 +78,11 @@ struct ComparisonResults: Sendable {
     divergences.removeAll { $0.group == group }
   }
 
-  var alarm: Alarm? { divergences.isEmpty ? nil : Alarm(.divergence, Self.describe(divergences)) }
+  /// `others` are the divergences of the other workers.
+  func alarm(with others: [StateComparison] = []) -> Alarm? {
+    let all = divergences + others
+    return all.isEmpty ? nil : Alarm(.divergence, Self.describe(all))
+  }
 
   private static func describe(_ all: [StateComparison]) -> String {
     let shown = all.prefix(VerificationLimits.groupsInAlarm)

@@ -2,7 +2,7 @@ internal import KVBase
 internal import KVNodeContract
 internal import KVState
 
-/// Schedules the digests of this node's replicas: one group at a time, at a limited rate.
+/// Schedules the digests of a worker's replicas: one group at a time, at a limited rate.
 ///
 /// Applying a digest entry only takes a view of the state. The view is read once a leader asks for
 /// its digest, and is released when the leader stops asking. Entries that are replayed after a
@@ -38,6 +38,8 @@ struct DigestQueue: Sendable {
   private var stepBytes = 0
   private var droppedKeyspaces = 0
   private var urgentUntil = Instant.zero
+
+  var share = BulkShare()
 
   var isEmpty: Bool { views.isEmpty }
 
@@ -95,7 +97,7 @@ struct DigestQueue: Sendable {
     let rate =
       views.contains(where: \.isUrgent)
       ? VerificationLimits.urgentBytesPerSecond : VerificationLimits.backgroundBytesPerSecond
-    var perTick = rate * Int(NodeConfiguration.tickInterval.milliseconds) / 1000
+    var perTick = share.of(rate) * Int(NodeConfiguration.tickInterval.milliseconds) / 1000
     if let transferBytes { perTick = min(perTick, transferBytes * VerificationLimits.moveSpeedup) }
     credit = min(credit + perTick, perTick)
     stepBytes = min(perTick * VerificationLimits.ticksPerStep, VerificationLimits.stepBytes)

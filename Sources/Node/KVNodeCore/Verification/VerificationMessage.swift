@@ -24,6 +24,13 @@ package struct VerificationMessage: PeerEncodable, Hashable, Sendable {
   package var to: ReplicaID
   package var body: Body
 
+  var group: GroupID {
+    switch body {
+    case .query(let group, _, _), .response(let group, _, _): group
+    case .concluded(let comparison): comparison.group
+    }
+  }
+
   package var envelope: PeerEnvelope { PeerEnvelope(service: .verification, from: from, to: to) }
 
   /// Encoding: u8 kind. Kinds 1 to 4 continue with u32 group and u64 index, and then with u8

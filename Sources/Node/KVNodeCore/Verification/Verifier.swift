@@ -10,7 +10,7 @@ internal import KVWire
 /// A group's leader proposes a digest entry, at which every replica takes a view of its state. The
 /// leader then collects the digests of those views (`ComparisonRound`, `DigestQueue`) and sends the
 /// result to the replicas (`ComparisonResults`). An operator, a replica move or the background
-/// schedule requests a comparison. A node leads one comparison at a time, and abandons it if it
+/// schedule requests a comparison. A worker leads one comparison at a time, and abandons it if it
 /// loses the group's leadership. All three repeat their requests at the next leader.
 struct Verifier: Sendable {
   private let interval: TimeAmount?
@@ -30,7 +30,10 @@ struct Verifier: Sendable {
 
   init(interval: TimeAmount?) { self.interval = interval }
 
-  var alarm: Alarm? { results.alarm }
+  var divergences: [StateComparison] { results.divergences }
+  var isReading: Bool { !digests.isEmpty }
+
+  func alarm(with others: [StateComparison]) -> Alarm? { results.alarm(with: others) }
 
   // MARK: Requests
 
@@ -136,6 +139,7 @@ struct Verifier: Sendable {
     digests.setDroppedKeyspaces(map.dropped.count, now: now.instant)
     guard !digests.isEmpty else { return }
     let isMoving = map.replicaSets.contains { $0.move != nil }
+    digests.share = turn.status.bulkShare
     digests.tick(transferBytes: isMoving ? transferBytesPerTick : nil, now: now.instant, &outputs)
   }
 

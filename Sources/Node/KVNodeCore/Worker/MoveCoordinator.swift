@@ -11,6 +11,8 @@ struct MoveCoordinator: Sendable {
   private var ledger = MoveLedger()
   /// Whether the cp replicas match the map. A new map or another change of the replicas resets it.
   var isReconciled = false
+  /// Reports that the host's worker must send, because only it knows the meta group's leader.
+  var mail: [MoveReport] = []
 
   /// Creates and removes this node's cp replicas to match the cluster map. A replica that a move
   /// adds starts empty and is filled by the group's leader. A replica that is no longer in the
@@ -24,6 +26,7 @@ struct MoveCoordinator: Sendable {
     let node = turn.status.node
     for at in map.replicaSets.indices {
       let group = GroupID(UInt32(at))
+      guard turn.status.workers.owns(group) else { continue }
       if let id = cp.replica(of: group) {
         guard group != .meta, !map.replicaSets[at].includes(id) else { continue }
         cp.removeReplica(group, in: &turn, &outputs)
@@ -48,14 +51,8 @@ struct MoveCoordinator: Sendable {
   ) {
     let now = turn.now
     func send(_ fact: MoveReport.Fact, of group: GroupID, _ move: ReplicaMove, from: ReplicaID) {
-      guard let leader = cp.leader(of: .meta) else { return }
-      let report = MoveReport(
-        from: from, to: ReplicaID(node: leader), group: group, number: move.number, fact)
-      if cp.leads(.meta) {
-        receive(report, &cp, in: &turn)
-      } else if let connection = turn.status.peers.connection(to: leader) {
-        outputs.peerFrames.append(report, on: connection)
-      }
+      let report = MoveReport(from: from, to: from, group: group, number: move.number, fact)
+      self.send(report, &cp, in: &turn, &outputs)
     }
     for at in map.replicaSets.indices where map.replicaSets[at].move?.stage == .ready {
       let group = GroupID(UInt32(at))
@@ -75,6 +72,21 @@ struct MoveCoordinator: Sendable {
     }
     guard cp.leads(.meta) else { return }
     for command in ledger.next(map) { cp.propose(.meta(command), to: .meta, in: &turn) }
+  }
+
+  /// Addresses a report to the meta group's leader.
+  mutating func send(
+    _ report: MoveReport, _ cp: inout CPEngine, in turn: inout CPTurn, _ outputs: inout NodeOutputs
+  ) {
+    guard turn.status.workers.isHost else { return mail.append(report) }
+    guard let leader = cp.leader(of: .meta) else { return }
+    var report = report
+    report.to = ReplicaID(node: leader)
+    if cp.leads(.meta) {
+      receive(report, &cp, in: &turn)
+    } else if let connection = turn.status.peers.connection(to: leader) {
+      outputs.peerFrames.append(report, on: connection)
+    }
   }
 
   mutating func receive(_ report: MoveReport, _ cp: inout CPEngine, in turn: inout CPTurn) {

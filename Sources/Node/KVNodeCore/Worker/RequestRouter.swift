@@ -30,6 +30,39 @@ struct RequestRouter: Sendable {
     case notServing
   }
 
+  /// The replicas that a request concerns, which determine its workers.
+  enum Scope {
+    case host
+    case group(GroupID)
+    /// A scan of a group and of other partitions, or a request for all replicas.
+    case several(GroupID?)
+
+    /// Also completes `arrival`, as `WorkerCore` does for the requests that it serves.
+    init(_ route: Route, _ arrival: inout RequestArrival) {
+      switch route {
+      case .engine(let group, let request):
+        (arrival.mode, arrival.group, arrival.level) = (.cp, group, arrival.level ?? .linearizable)
+        if case .read(.scan(let scan), let limits) = request, scan.isShared(at: limits.level) {
+          self = .several(group)
+        } else {
+          self = .group(group)
+        }
+      case .partition(let partition, let request):
+        let group = GroupID(partition: partition)
+        (arrival.mode, arrival.group, arrival.level) = (.ap, group, request.level)
+        self = .group(group)
+      case .verify(let group), .restore(let group, _): self = .group(group)
+      case .backup(let backup):
+        if case .read(let group, _, _) = backup.action {
+          self = .group(group)
+        } else {
+          self = .several(nil)
+        }
+      default: self = .host
+      }
+    }
+  }
+
   private let node: NodeID
   /// The timeout for reads that specify no deadline.
   private let readTimeout: TimeAmount

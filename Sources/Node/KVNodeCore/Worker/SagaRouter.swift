@@ -8,13 +8,15 @@ internal import KVSaga
 internal import KVWire
 
 /// Routes a saga entry to the log of a group that this node leads, to a local ap replica, or to
-/// another node.
+/// another worker or node.
 struct SagaRouter: Sendable {
   /// If several nodes could handle a saga message, the choice of node changes at this interval.
   private static let rotationInterval = TimeAmount.seconds(3)
 
   /// Saga entries to deliver at the end of this event loop iteration.
   var outbox: [SagaOutboxEntry] = []
+  /// Entries for the groups of other workers.
+  var mail: [SagaEnvelope] = []
   var waiters = SagaWaiters()
   private var deferred = DeferredSagaEntries()
 
@@ -90,6 +92,7 @@ struct SagaRouter: Sendable {
     _ post: SagaEnvelope, _ entry: SagaEntry, _ map: ClusterMap, _ cp: inout CPEngine,
     _ ap: inout APEngine, in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) {
+    guard turn.status.workers.owns(post.group) else { return mail.append(post) }
     // A step must not time out only because a restore has not unlocked its participant yet.
     if map.restore != nil, case .timedOut = entry { return }
     // Rotate among the candidate nodes every few seconds, because a reachable node may still be

@@ -46,9 +46,8 @@ struct SharedScans: Sendable {
     let read = CPRequest.read(ReadCommand.scan(single).detached(), request.constraints)
     let replies = outputs.replies.count
     guard cp.request(read, of: group, from: caller, in: &turn, &outputs) else { return false }
-    // A session's index belongs to one group, and saga records are authorized one page at a time.
-    guard outputs.replies.count == replies, request.constraints.level != .session,
-      !single.keyspace.isInternal, self[caller] == nil
+    guard outputs.replies.count == replies, request.scan.isShared(at: request.constraints.level),
+      self[caller] == nil
     else { return true }
     var scan = Scan(waiting: 1)
     for other in request.scan.otherPartitions.map(GroupID.init(partition:)) where other != group {
@@ -147,5 +146,13 @@ struct SharedScans: Sendable {
     else { return false }
     if changed.last != caller { changed.append(caller) }
     return true
+  }
+}
+
+extension ScanCommand {
+  /// Whether the other partitions are served too. A session's index belongs to one group, and saga
+  /// records are authorized one page at a time.
+  func isShared(at level: Consistency) -> Bool {
+    !otherPartitions.isEmpty && level != .session && !keyspace.isInternal
   }
 }

@@ -5,13 +5,16 @@ internal import KVNodeContract
 internal import KVWatch
 internal import KVWire
 
-/// Connects `Watches` to the cp engine and the cluster map.
+/// Connects `Watches` to the cp engine and the cluster map. Only the host's worker serves watches.
+/// It gets the changes and the status of the other workers' replicas from their reports.
 struct WatchRouter: Sendable {
   var watches: Watches
   /// The number of dropped keyspaces whose polls have been failed.
   private var droppedCount = 0
   /// When each keyspace last had a poll for its changes. Used only for lookups.
   private var lastPolls: [KeyspaceID: Instant] = [:]
+  /// The partitions in each other worker's last summary. Used only for lookups.
+  private var reported: [Int: [PartitionID]] = [:]
 
   init(_ configuration: NodeConfiguration, recovery: NodeRecovery) {
     watches = Watches(historyBytes: configuration.watchHistoryBytes, recovery: recovery)
@@ -47,9 +50,25 @@ struct WatchRouter: Sendable {
   private mutating func refresh(
     _ partition: PartitionID, now: Instant, _ status: NodeStatus, _ cp: inout CPEngine
   ) {
+    guard status.workers.owns(partition) else {
+      watches.include(partition)
+      if status.isShuttingDown { watches.update(partition, nil) }
+      return
+    }
     var replica = cp.watch(GroupID(partition: partition), now: now)
     if status.isShuttingDown { replica?.isAvailable = false }
     watches.update(partition, replica)
+  }
+
+  /// Replaces the status of all replicas of another worker.
+  mutating func update(_ replicas: [(group: GroupID, replica: WatchedReplica)], of worker: Int) {
+    let partitions = replicas.compactMap(\.group.partition)
+    if let earlier = reported.updateValue(partitions, forKey: worker), earlier != partitions {
+      for gone in earlier where !partitions.contains(gone) { watches.update(gone, nil) }
+    }
+    for (partition, status) in zip(partitions, replicas) {
+      watches.update(partition, status.replica)
+    }
   }
 
   mutating func finishTurn(

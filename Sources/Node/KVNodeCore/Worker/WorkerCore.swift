@@ -40,6 +40,12 @@ struct WorkerCore: Sendable {
   /// The requests that were cancelled in this turn. They are looked up together, because a lookup
   /// visits every waiting read. Nothing may depend on the order of the set.
   private var cancelled: Set<Caller> = []
+  /// Only the host's worker uses these.
+  var outboxes: Outboxes
+  /// The move that added this data directory, which is the ordinal of its meta group replica.
+  var addedBy: UInt32
+  /// The total of `turn.receiveBudget`, and when it last grew.
+  private var received = (bytes: UInt64(0), at: Instant?.none)
 
   init(
     _ configuration: NodeConfiguration, recovery: NodeRecovery, map: ClusterMap,
@@ -47,9 +53,12 @@ struct WorkerCore: Sendable {
   ) {
     var random = random
     versionFloor = configuration.versionFloor
-    load = LoadSampler(seed: configuration.directoryID, now: now)
+    load = LoadSampler(
+      seed: configuration.directoryID &+ UInt64(configuration.workers.index), now: now)
     turn = CPTurn(
       configuration, firstTransfer: random.next() >> 1, now: Now(instant: now, wallMilliseconds: 0))
+    outboxes = Outboxes(turn.status)
+    addedBy = recovery.meta?.identity(on: configuration.node).ordinal ?? 0
     watchRouter = WatchRouter(configuration, recovery: recovery)
     verifier = Verifier(interval: configuration.verifyInterval)
     ap = APEngine(recovery.partitions, configuration, random: random.fork())
@@ -67,10 +76,11 @@ struct WorkerCore: Sendable {
   /// Returns a query if the request is about the node as a whole, and `nil` if it has been replied
   /// to or passed to an engine.
   @inline(never) mutating func request(
-    _ request: Request, caller: Caller, now: Now, _ outputs: inout NodeOutputs
+    _ request: Request, caller: Caller, arrivedAt: Instant? = nil, now: Now,
+    _ outputs: inout NodeOutputs
   ) -> NodeQuery? {
     turn.now = now
-    var arrival = RequestArrival(request, from: caller, at: now.instant)
+    var arrival = RequestArrival(request, from: caller, at: arrivedAt ?? now.instant)
     defer { outputs.arrivals.append(arrival) }
     let replies = outputs.replies.count
     let query = dispatch(request, caller: caller, &arrival, now: now, &outputs)
@@ -86,7 +96,7 @@ struct WorkerCore: Sendable {
     // A client may reuse the stream of a request that was answered before its cancellation arrived.
     if !cancelled.isEmpty { cancelled.remove(caller) }
     let isShuttingDown = turn.status.isShuttingDown
-    switch router.route(request, now: now.instant) {
+    switch router.route(request, now: arrival.time) {
     case .map: return .map
     case .status: return .status
     case .health: return .health
@@ -164,8 +174,17 @@ struct WorkerCore: Sendable {
     if !hasReplica { outputs.fail(caller, router.notReplica(of: group)) }
   }
 
+  /// Prepares a request for another worker, and returns the replicas that it concerns.
+  func scope(of request: inout Request, _ arrival: inout RequestArrival) -> RequestRouter.Scope {
+    if case .redis(var call) = request.body {
+      call.isWatchedNatively = watchRouter.isWatched(call.keyspace, now: arrival.time)
+      request.body = .redis(call)
+    }
+    return RequestRouter.Scope(router.route(request, now: arrival.time), &arrival)
+  }
+
   private mutating func noteNativeWatchers(in request: inout CPRequest, now: Instant) {
-    guard case .redis(var redis) = request else { return }
+    guard case .redis(var redis) = request, turn.status.workers.isHost else { return }
     redis.call.isWatchedNatively = watchRouter.isWatched(redis.call.keyspace, now: now)
     request = .redis(redis)
   }
@@ -196,7 +215,8 @@ struct WorkerCore: Sendable {
   /// Handles the payload of a PEER frame. An error closes the connection on which the frame
   /// arrived.
   mutating func peerFrame(
-    from peer: NodeID, _ payload: Bytes, now: Now, _ outputs: inout NodeOutputs
+    from peer: NodeID, _ payload: Bytes, on connection: ConnectionID? = nil, now: Now,
+    _ outputs: inout NodeOutputs
   ) throws(WireError) {
     turn.now = now
     turn.status.peers.recordContact(peer, now: now.instant)
@@ -208,26 +228,54 @@ struct WorkerCore: Sendable {
       guard envelope.from.node == peer else {
         throw .invalid("peer message: the sender ID does not match the connection's node")
       }
-      guard envelope.service != .raft else {
+      let workers = turn.status.workers
+      if envelope.service == .raft, try isOwn(nextIn: reader) {
         try cp.receive(from: &reader, between: envelope, in: &turn, &outputs)
         continue
       }
-      switch try PeerPayload(from: &reader, between: envelope) {
-      case .group: preconditionFailure("the cp engine decodes its own messages")
-      case .partition(let message):
-        ap.message(message, now: now, turn.status, &turn.receiveBudget, &outputs)
-      case .clock(let message): ap.message(message, now: now, turn.status, &outputs)
-      case .saga(let post):
-        let entry = try SagaEntry(decoding: post.entry)
-        sagas.deliver(post, entry, router.map, &cp, &ap, in: &turn, &outputs)
-      case .move(let report): moves.receive(report, &cp, in: &turn)
-      case .verification(let message):
-        verifier.receive(message, now: now.instant, turn.status, cp, &outputs)
-      case .heartbeat(let message): cp.receive(message, in: &turn, &outputs)
-      case .disk(let notice):
-        turn.status.disk.noticed(peer, isFull: notice.isFull, now: now.instant)
+      let start = reader.offset
+      let message = try PeerPayload(from: &reader, between: envelope)
+      let owner = workers.count == 1 ? 0 : message.worker(in: workers)
+      if owner ?? 0 == 0 { try receive(message, now: now, &outputs) }
+      if owner != 0 {
+        outboxes.forward(message, bytes: reader.offset - start, on: connection, workers)
       }
     }
+  }
+
+  @inline(__always) private func isOwn(nextIn reader: ByteReader) throws(WireError) -> Bool {
+    guard turn.status.workers.count > 1 else { return true }
+    return turn.status.workers.owns(try PeerMessage.group(ofNextIn: reader))
+  }
+
+  @inline(__always) mutating func receive(
+    _ payload: PeerPayload, now: Now, _ outputs: inout NodeOutputs
+  ) throws(WireError) {
+    turn.now = now
+    switch payload {
+    case .group(let message): try cp.receive(message, in: &turn, &outputs)
+    case .partition(let message):
+      ap.message(message, now: now, turn.status, &turn.receiveBudget, &outputs)
+    case .clock(let message): ap.message(message, now: now, turn.status, &outputs)
+    case .saga(let post):
+      let entry = try SagaEntry(decoding: post.entry)
+      sagas.deliver(post, entry, router.map, &cp, &ap, in: &turn, &outputs)
+    case .move(let report): moves.receive(report, &cp, in: &turn)
+    case .verification(let message):
+      verifier.receive(message, now: now.instant, turn.status, cp, &outputs)
+    case .heartbeat(let message): cp.receive(message, in: &turn, &outputs)
+    case .disk(let notice):
+      turn.status.disk.noticed(notice.from, isFull: notice.isFull, now: now.instant)
+    }
+  }
+
+  /// Handles a message from another worker on the host's worker. A saga entry for a third worker
+  /// returns to the mail.
+  mutating func receive(mail payload: PeerPayload, now: Now, _ outputs: inout NodeOutputs) {
+    turn.now = now
+    if case .move(let report) = payload { return moves.send(report, &cp, in: &turn, &outputs) }
+    // The sender has just encoded the saga entry, so it is valid.
+    try? receive(payload, now: now, &outputs)
   }
 
   /// Reports that a log batch is durable. `end` is the log position after the batch.
@@ -257,7 +305,7 @@ struct WorkerCore: Sendable {
       if result.endsAtDigestEntry {
         verifier.viewTaken(of: result.group, at: result.index, now: now.instant)
       }
-      watchRouter.watches.applied(result)
+      if turn.status.workers.isHost { watchRouter.watches.applied(result) }
       if let map = cp.applied(result, in: &turn, &sagas.outbox, &outputs) {
         appliedMap = map
       }
@@ -265,14 +313,22 @@ struct WorkerCore: Sendable {
     }
   }
 
-  mutating func apApplied(_ results: [APStatus], now: Now, _ outputs: inout NodeOutputs) {
-    ap.applied(results, now: now, turn.status, &outputs)
-  }
-
-  mutating func apReadDone(
-    _ number: UInt64, _ answer: APQueryResponse, now: Now, _ outputs: inout NodeOutputs
+  /// Handles the results of state work that need no more than this.
+  @inline(__always) mutating func complete(
+    _ input: NodeInput, now: Now, _ outputs: inout NodeOutputs
   ) {
-    ap.queryCompleted(number, answer, now: now, turn.status, &outputs)
+    turn.now = now
+    switch input {
+    case .apApplied(let results): ap.applied(results, now: now, turn.status, &outputs)
+    case .apRead(let number, let answer):
+      ap.queryCompleted(number, answer, now: now, turn.status, &outputs)
+    case .executed(let job, let group, let outcome):
+      cp.executed(job, of: group, outcome, in: &turn, &outputs)
+    case .logRead(let number, let entries): logRead(number, entries, now: now, &outputs)
+    case .snapshot(let transfer, let step): snapshotStep(transfer, step, now: now, &outputs)
+    case .digested(let group, let index, let step): verifier.digested(group, index, step, &outputs)
+    default: preconditionFailure("a worker got an input for the host")
+    }
   }
 
   mutating func readDone(
@@ -280,14 +336,6 @@ struct WorkerCore: Sendable {
   ) {
     turn.now = now
     cp.readDone(number, found, in: &turn, &outputs)
-  }
-
-  mutating func executed(
-    _ job: UInt64, of group: GroupID, _ outcome: RedisJob.Outcome, now: Now,
-    _ outputs: inout NodeOutputs
-  ) {
-    turn.now = now
-    cp.executed(job, of: group, outcome, in: &turn, &outputs)
   }
 
   mutating func logRead(
@@ -305,13 +353,15 @@ struct WorkerCore: Sendable {
     logChanged()
   }
 
-  mutating func digested(
-    _ group: GroupID, _ index: LogIndex, _ step: DigestStep, _ outputs: inout NodeOutputs
-  ) {
-    verifier.digested(group, index, step, &outputs)
-  }
-
   // MARK: Inputs from the host
+
+  mutating func setBulkShare(_ share: BulkShare) { turn.status.bulkShare = share }
+
+  /// Takes the host's contacts with peers, and makes watched replicas apply entries without delay.
+  mutating func refresh(contacts: PeerTable, watched: [PartitionID], now: Instant) {
+    turn.status.peers.recordContacts(of: contacts)
+    for partition in watched { _ = cp.watch(GroupID(partition: partition), now: now) }
+  }
 
   mutating func step(_ input: WorkerInput, now: Now, _ outputs: inout NodeOutputs) {
     turn.now = now
@@ -324,6 +374,7 @@ struct WorkerCore: Sendable {
         let identity = ReplicaIdentity(group: group, id: id)
         cp.createReplica(identity, among: set, under: router.map, in: &turn, &outputs)
         moves.isReconciled = false
+        if group == .meta { addedBy = id.ordinal }
       }
       if set.voters.first == id { cp.campaignIfNew(group, now: now.instant) }
     case .map(let map): update(map)
@@ -345,12 +396,14 @@ struct WorkerCore: Sendable {
       turn.status.disk.reserveBytes = bytes
     case .peersWithoutReserve(let nodes): turn.status.disk.peersWithoutReserve = nodes
     case .pressure(let isUnderPressure): turn.status.isUnderPressure = isUnderPressure
-    case .budget(let bytes):
+    case .budget(let total):
+      let bytes = turn.status.bulkShare.of(total)
       turn.shared.refillSnapshotBudget(bytes)
       verifier.transferBytesPerTick = bytes
       turn.receiveBudget.refill(bytes)
       turn.status.receiveBudget = turn.receiveBudget
-    case .balance(let transfers): cp.balance(transfers, in: &turn, &outputs)
+    case .balance(let transfers):
+      cp.balance(turn.status.workers.share(of: transfers), in: &turn, &outputs)
     case .transferAllLeadership: cp.perform(.transferLeadership, in: &turn, &outputs)
     case .checkProgress: cp.perform(.checkProgress, in: &turn, &outputs)
     case .shedLeadership: cp.perform(.shedLeadership, in: &turn, &outputs)
@@ -397,7 +450,6 @@ struct WorkerCore: Sendable {
     // A node with a replaced disk replays old cluster maps. Ignore their ap placements until the
     // map includes the move that added this data directory. The replicas that older maps place on
     // this node were on the previous disk, and empty replicas must not serve in their place.
-    let addedBy = cp.replica(of: .meta)?.ordinal ?? 0
     if map.isBootstrapped, map.lastMove >= addedBy { ap.update(map, own: turn.status.node) }
   }
 
@@ -406,7 +458,7 @@ struct WorkerCore: Sendable {
   mutating func tick(now: Now, _ outputs: inout NodeOutputs) {
     turn.now = now
     turn.status.disk.expireNotices(now: now.instant)
-    diskNotifier.tick(now: now.instant, turn.status, &outputs)
+    if turn.status.workers.isHost { diskNotifier.tick(now: now.instant, turn.status, &outputs) }
     cp.tick(in: &turn, &sagas.outbox, &outputs)
     sagas.waiters.tick(&cp, in: &turn, &outputs)
     ap.tick(now: now, turn.status, &outputs)
@@ -444,6 +496,13 @@ struct WorkerCore: Sendable {
     logChanged()
   }
 
+  /// Removes and returns the messages for other workers.
+  mutating func takeMail() -> [PeerPayload] {
+    guard !sagas.mail.isEmpty || !moves.mail.isEmpty else { return [] }
+    defer { (sagas.mail, moves.mail) = ([], []) }
+    return sagas.mail.map(PeerPayload.saga) + moves.mail.map(PeerPayload.move)
+  }
+
   var hasAppliedMap: Bool { if case .some = appliedMap { true } else { false } }
 
   /// Returns the latest cluster map if one was applied since the previous call.
@@ -460,6 +519,20 @@ struct WorkerCore: Sendable {
   // MARK: Status
 
   mutating func metaStatus(now: Instant) -> MetaStatus { cp.metaStatus(now: now) }
+
+  func sagaReader(_ read: UInt64) -> Caller? { turn.shared.sagaReader(read) }
+
+  func laggingVoters(now: Instant) -> Int {
+    cp.laggingVoters(in: router.map, turn.status.peers, now: now)
+  }
+
+  /// Whether the worker needs a large `BulkShare`.
+  mutating func hasBulkWork(now: Instant) -> Bool {
+    let bytes = turn.receiveBudget.receivedBytes
+    if bytes != received.bytes { received = (bytes, now) }
+    return turn.shared.hasSnapshotTransfers || verifier.isReading || ap.isScrubbing(now: now)
+      || received.at.map { now - $0 < .seconds(2) } == true
+  }
 
   mutating func nextTickIfIdle() -> Instant? { cp.nextTickIfIdle }
 

@@ -60,7 +60,7 @@ struct NodeMetrics: Sendable {
       Set(Self.alarmKinds + raised).sorted { $0.name < $1.name }
         .map { ($0.name, raised.contains($0) ? 1 : 0) })
     writer.single(
-      "event_loop_utilization_ratio", .gauge, "CPU use of the event loop in the last second.",
+      "event_loop_utilization_ratio", .gauge, "CPU use of the busiest worker in the last second.",
       Double(report.load) / 1e3)
     writer.single(
       "client_connections", .gauge, "Open client connections.", report.clientConnections)

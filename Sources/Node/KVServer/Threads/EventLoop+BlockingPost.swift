@@ -13,4 +13,14 @@ extension EventLoop {
     }
     return false
   }
+
+  /// Like `postBlocking`, but never gives up. The caller must know that the loop has not stopped.
+  func postEventually(_ body: @escaping @Sendable () -> Void) { while !postBlocking(body) {} }
+
+  /// Blocks until `body` has run on the loop, which must not have stopped.
+  func resultBlocking<Value: Sendable>(of body: @escaping @Sendable () -> Value?) -> Value? {
+    let result = BlockingQueue<Value?>()
+    postEventually { result.append(body()) }
+    return result.takeAll()?.first ?? nil
+  }
 }

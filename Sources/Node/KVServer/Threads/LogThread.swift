@@ -4,6 +4,7 @@ internal import KVFiles
 internal import KVLog
 internal import KVLoop
 internal import KVMetrics
+internal import KVNodeContract
 
 /// The thread that writes the log. The work that the event loop queues during one sync is combined
 /// into the next write and shares one sync (group commit).
@@ -43,9 +44,11 @@ final class LogThread: Sendable {
     _ syncs: Locked<LatencyHistogram>,
     _ done: @Sendable (Outcome) -> Void
   ) {
-    var scheduling = LogScheduling()
+    var scheduling = BatchScheduling()
     while let work = queue.takeAll() {
-      scheduling.count(work)
+      var records = 0
+      for case .persist(let persist) in work { records += persist.records.count }
+      scheduling.count(items: records)
       monitor.recordLog(busySince: SystemClock.instant())
       defer { monitor.recordLog(busySince: nil) }
       do throws(StorageError) {

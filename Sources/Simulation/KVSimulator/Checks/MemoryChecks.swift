@@ -13,10 +13,11 @@ package enum MemoryBound: CaseIterable, Sendable {
   case connectionReads, nodeReads, waitingWrites
 }
 
-/// Checks that one process stays within its memory bounds. It relies on none of the core's
-/// counters.
+/// Checks that one worker stays within its share of the memory bounds. It relies on none of the
+/// core's counters.
 struct MemoryChecks {
   private let index: Int
+  private let worker: WorkerLayout
   private let limits: MemoryLimits
   private let raft: RaftSettings
   private let world: World
@@ -25,9 +26,9 @@ struct MemoryChecks {
   /// Whether `undurable` has been at its limit since the previous event loop iteration ended.
   private var isLogFull = false
 
-  init(_ node: SimulatedNode) {
-    index = node.index
-    limits = node.configuration.memory
+  init(_ node: SimulatedNode, _ memory: MemoryLimits, _ worker: WorkerLayout) {
+    (index, self.worker) = (node.index, worker)
+    limits = memory.share(for: worker)
     raft = node.configuration.raft
     world = node.world
   }
@@ -70,13 +71,23 @@ struct MemoryChecks {
   /// The log may exceed its bound by the entries that arrive in the event loop iteration that
   /// reaches it, and by the node's own records. It must then accept no entry of another leader.
   mutating func submitted(_ persist: NodeOutputs.Persist) {
-    undurable.append((persist.number, persist.bytes))
+    let records = worker.count == 1 ? persist.records : persist.records.filter(isOwn)
+    undurable.append((persist.number, records.reduce(0) { $0 + LogRecordCodec.encodedSize($1) }))
     guard isLogFull else { return }
-    for case .entries(let group, let entries) in persist.records {
+    for case .entries(let group, let entries) in records {
       let leaders = world.observer.raft.groups[Int(group.rawValue)].leaders
       if entries.contains(where: { leaders[$0.term.rawValue] ?? index != index }) {
         violate("accepts entries of \(group), although its undurable log is at the limit")
       }
+    }
+  }
+
+  private func isOwn(_ record: LogRecord) -> Bool {
+    switch record {
+    case .hardState(let group, _), .entries(let group, _), .reset(let group, _, _, _, _),
+      .removed(let group):
+      worker.owns(group)
+    case .data(_, let partition, _): worker.owns(partition)
     }
   }
 
@@ -113,7 +124,7 @@ struct MemoryChecks {
     // The node's limit does not delay the commands that maintain the cluster map.
     let proposed = held.groups.filter { $0.group != .meta }.flatMap(\.entries.proposed)
     check(.nodeProposals, proposed, bound(limits.uncommittedBytes), .lastItem)
-    check(.nodeReads, held.reads.map(\.bytes), limits.heldReadBytes, .none)
+    check(.nodeReads, held.reads.map(\.bytes), limits.heldReadBytes, .onlyItem)
     for read in held.reads {
       let sizes = held.reads.filter { $0.connection == read.connection }.map(\.bytes)
       check(.connectionReads, sizes, limits.connectionReadBytes, .onlyItem)
@@ -122,7 +133,7 @@ struct MemoryChecks {
   }
 
   /// The item that may take a total beyond its limit.
-  private enum Overshoot { case none, onlyItem, lastItem }
+  private enum Overshoot { case onlyItem, lastItem }
 
   /// A bound counts as reached if the node would reject another item like the largest one.
   private func check(_ bound: MemoryBound, _ sizes: [Int], _ limit: Int, _ overshoot: Overshoot) {
@@ -130,7 +141,6 @@ struct MemoryChecks {
     let total = sizes.reduce(0, +)
     let (isAllowed, isReached) =
       switch overshoot {
-      case .none: (total <= limit, total + largest > limit)
       case .onlyItem: (total <= limit || sizes.count == 1, total + largest > limit)
       case .lastItem: (total - largest < limit, total >= limit)
       }

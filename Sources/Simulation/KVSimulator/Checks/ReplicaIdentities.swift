@@ -9,7 +9,7 @@ struct ReplicaIdentities: Sendable {
   /// The current replica on each node.
   private(set) var present: [ReplicaID?]
   /// The most recently removed replica of each node.
-  private var gone: [ReplicaID?]
+  private(set) var gone: [ReplicaID?]
   /// The logs of replicas whose disks were lost. These replicas still count toward the majority for
   /// entries that they had stored.
   private(set) var lost: [ReplicaView] = []

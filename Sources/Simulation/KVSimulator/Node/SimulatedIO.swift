@@ -21,19 +21,27 @@ final class SimulatedIO: NodeIO {
   /// The snapshot jobs that have not run yet, each with the group whose snapshot it opens, if any.
   private var snapshotJobs: [(job: BackgroundJob, opens: GroupID?)] = []
   private var congested: [ConnectionID] = []
-  private var bounds: DriverBounds
-  var memory: MemoryChecks
+  /// Indexed by worker.
+  private var bounds: [DriverBounds]
+  var memory: [MemoryChecks]
+  /// The worker of each job, unless it is the host's. Used only for lookups.
+  private var jobOwners: [ObjectIdentifier: Int] = [:]
 
-  init(_ node: SimulatedNode) {
+  init(_ node: SimulatedNode, _ configuration: NodeConfiguration) {
+    let workers = configuration.workers
     self.node = node
     world = node.world
-    bounds = DriverBounds(node.limits)
-    memory = MemoryChecks(node)
+    bounds = Array(repeating: DriverBounds(node.limits.share(for: workers)), count: workers.count)
+    memory = (0..<workers.count).map {
+      MemoryChecks(node, configuration.memory, WorkerLayout(count: workers.count, index: $0))
+    }
   }
 
   var now: Now { node.now(world.time) }
   func enqueue(_ work: LogWriter.Work) {
-    if case .persist(let persist) = work { memory.submitted(persist) }
+    if case .persist(let persist) = work {
+      for at in memory.indices { memory[at].submitted(persist) }
+    }
     node.log.append(work)
   }
   /// The checks have already seen the event, in `SimulatedNode.willExecute`.
@@ -54,12 +62,14 @@ final class SimulatedIO: NodeIO {
   }
 
   func didApply(_ requests: [ApplyRequest], _ results: [ApplyResult]) throws(StorageError) {
-    if results.contains(where: { !$0.results.isEmpty }) { memory.applied(.cp, node.state.machines) }
+    if results.contains(where: { !$0.results.isEmpty }) {
+      memory[0].applied(.cp, node.state.machines)
+    }
     try node.didApply(requests, results)
   }
 
   func didApply(_ requests: [APApplyRequest], _ results: [APStatus]) throws(StorageError) {
-    memory.applied(.ap, node.state.machines)
+    memory[0].applied(.ap, node.state.machines)
     try node.didApply(requests, results)
   }
 
@@ -74,10 +84,15 @@ final class SimulatedIO: NodeIO {
 
   // MARK: Background jobs
 
+  func submit(_ job: BackgroundJob) { submit(job, of: 0) }
+
   /// Runs the job at a random moment between its start and its end. The event loop can therefore
   /// act both before the job has had its effect and before the job's result arrives.
-  func submit(_ job: BackgroundJob) {
-    if let problem = bounds.started(job.kind) { world.violate(.memory, "\(node.id) \(problem)") }
+  func submit(_ job: BackgroundJob, of worker: Int) {
+    if worker > 0 { jobOwners[ObjectIdentifier(job)] = worker }
+    if let problem = bounds[worker].started(job.kind) {
+      world.violate(.memory, "\(node.id) \(problem)")
+    }
     let start: UInt64
     let end: UInt64
     switch job.kind {
@@ -112,7 +127,14 @@ final class SimulatedIO: NodeIO {
     snapshotJobs.firstIndex { $0.job === job }.flatMap { snapshotJobs.remove(at: $0).opens }
   }
 
-  func ended(_ job: BackgroundJob) { bounds.ended(job.kind) }
+  func owner(of job: BackgroundJob) -> Int {
+    jobOwners.isEmpty ? 0 : jobOwners[ObjectIdentifier(job)] ?? 0
+  }
+
+  func ended(_ job: BackgroundJob) {
+    bounds[owner(of: job)].ended(job.kind)
+    jobOwners[ObjectIdentifier(job)] = nil
+  }
 
   // MARK: Transport
 

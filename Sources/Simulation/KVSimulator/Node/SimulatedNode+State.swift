@@ -1,4 +1,5 @@
 import KVBase
+import KVCPEngine
 import KVCommand
 import KVLeaderless
 import KVLog
@@ -42,7 +43,7 @@ extension SimulatedNode {
   func checkState(
     of group: GroupID, isRead: Bool
   ) throws(StorageError) {
-    guard let snapshot = try state.machines.stateSnapshot(of: group) else { return }
+    guard let snapshot = try state.machines(of: group).stateSnapshot(of: group) else { return }
     world.observer.states.compare(snapshot, group, "\(id)", world.observer.effects)
     if world.options.profile.workload.hasTransactions {
       world.observer.transactions.compare(snapshot, group, on: id)
@@ -52,7 +53,7 @@ extension SimulatedNode {
     }
     if isRead {
       world.observer.states.compare(
-        snapshot, stored: try state.machines.storedSnapshot(of: group), group, "\(id)")
+        snapshot, stored: try state.machines(of: group).storedSnapshot(of: group), group, "\(id)")
     }
     world.collectFindings()
   }
@@ -74,7 +75,7 @@ extension SimulatedNode {
   /// a key. `nil` if there is neither.
   var sagaInProgress: String? {
     for (group, _) in state.machines.publishedIndexes() {
-      if let found = state.machines.sagaInProgress(of: group) {
+      if let found = state.machines(of: group).sagaInProgress(of: group) {
         return "leftover saga state in group \(group): \(found)"
       }
     }
@@ -96,7 +97,7 @@ extension SimulatedNode {
           let set = node.process.map?.replicaSet(of: group)
           guard set?.replica(on: node.id) != nil else { continue }
           seen.append(group)
-          if let snapshot = try node.state.machines.stateSnapshot(of: group) {
+          if let snapshot = try node.state.machines(of: group).stateSnapshot(of: group) {
             try checks.add(snapshot, upgradedAt: world.observer.effects.upgrades[group])
           }
         }
@@ -121,7 +122,14 @@ extension SimulatedNode {
 
   /// Checks that every vote and acknowledgement in the outgoing peer frames is already durable.
   func checkDurability(of carried: NodeOutputs) {
-    let readsAll = world.options.profile.apSettings != nil || world.options.profile.changesMembers
+    // With workers, a leader can send entries while the host holds back all log writes.
+    let readsAll =
+      world.options.profile.apSettings != nil || world.options.profile.changesMembers
+      || !process.workers.isEmpty
+    var removed: [GroupID] = []
+    for persist in carried.persists {
+      for case .removed(let group) in persist.records { removed.append(group) }
+    }
     guard !carried.peerFrames.isEmpty, readsAll || world.observer.raft.awaitsDisk(index) else {
       return
     }
@@ -134,7 +142,8 @@ extension SimulatedNode {
         }
         switch payload {
         case .group(let message):
-          world.observer.raft.sends(message, from: index)
+          world.observer.raft.sends(
+            message, from: index, isRemoved: removed.contains(message.group))
           world.observer.votes.sent(message)
         case .partition(let message): world.observer.apLogs.sends(message, from: index)
         case .verification(let message): world.observer.verification.sent(message)
@@ -152,15 +161,19 @@ extension SimulatedNode {
     for event in carried.events { world.observe(event, by: index) }
     checkVerification(carried.events)
     world.collectFindings()
-    for case .role(let group, .leader, let term, _) in carried.events {
-      world.observer.elapsed.elected(in: group, term: term, at: world.time)
-    }
+    observeElections(carried.events)
     guard world.options.profile.changesMembers else { return }
     world.observer.moveSteps.written(carried.persists, by: index, at: world.time)
     for case .role(let group, .leader, let term, _) in carried.events {
       let problem = world.observer.votes.problem(
         withLeader: index, of: group, in: term, world.observer.raft)
       if let problem { world.violate(.electionQuorum, problem) }
+    }
+  }
+
+  func observeElections(_ events: [NodeEvent]) {
+    for case .role(let group, .leader, let term, _) in events {
+      world.observer.elapsed.elected(in: group, term: term, at: world.time)
     }
   }
 

@@ -28,7 +28,10 @@ extension SimulatedNode {
   /// Delivers an input to the event loop. Usually it is processed at once. Sometimes processing is
   /// deferred, so that several inputs are handled in one iteration.
   func receive(_ input: consuming LoopInput) {
-    guard isRunning else { return }
+    guard let io = process.running?.io else { return }
+    if case .completed(let job) = input, case let owner = io.owner(of: job), owner > 0 {
+      return process.workers[owner - 1].receive(.completed(job))
+    }
     process.turns.append(input)
     if process.turns.isScheduled || process.isPaused || random.next() & 3 == 0 {
       scheduleTurn()
@@ -82,6 +85,7 @@ extension SimulatedNode {
     let hasWork = !process.turns.isEmpty
     startLogWork()
     scheduleTurn()
+    for worker in process.workers { worker.scheduleTurn() }
     return hasWork
   }
 
@@ -126,9 +130,9 @@ extension SimulatedNode {
     process.turns.end(inputs)
     AccessMonitor(self)?.observeTable()
     startLogWork()
-    io.memory.turnEnded()
+    for at in io.memory.indices { io.memory[at].turnEnded() }
     if world.limits.checksMemory, let held = process.withCore({ $0.heldItems() }) {
-      io.memory.check(held)
+      io.memory[0].check(held)
     }
     guard process.countTurn() % Self.turnsPerInvariantCheck == 0 else { return }
     // Skip the core's own assertions if a bug is planted: the external checks must find it.
@@ -159,7 +163,7 @@ extension SimulatedNode {
       driver.drained(connection)
     case .core(let input):
       if case .persisted(let number, _) = input {
-        io.memory.persisted(through: number)
+        for at in io.memory.indices { io.memory[at].persisted(through: number) }
         world.observer.raft.persisted(number, by: id)
         world.observer.apLogs.persisted(number, by: index)
         world.observer.moveSteps.persisted(number, by: index, at: world.time)
@@ -171,10 +175,10 @@ extension SimulatedNode {
   }
 
   /// One time in eight, the driver finds no record in memory and has to read it in the background.
-  private func chooseCacheMisses() { state.machines.store.missesMemory = random.chance(1, in: 8) }
+  func chooseCacheMisses() { state.machines.store.missesMemory = random.chance(1, in: 8) }
 
   /// Starts the log thread's queued work if the thread is idle and the process is not paused.
-  private func startLogWork() {
+  func startLogWork() {
     guard !process.isPaused else { return }
     do {
       let sync = try FaultPlanting.with(plant) {
@@ -191,19 +195,33 @@ extension SimulatedNode {
 
   // MARK: Observing the driver
 
-  func willExecute(_ outputs: inout NodeOutputs, now: Now) throws(StorageError) {
+  func countRound() throws(StorageError) {
     rounds += 1
     guard rounds < Self.maximumRounds else {
       world.violate(.liveness, "livelock: node \(id) still has outputs after \(rounds) loop passes")
       throw .misuse("the event loop iteration does not end")
     }
+  }
+
+  func willExecute(_ outputs: inout NodeOutputs, now: Now) throws(StorageError) {
+    try countRound()
     guard copies.restored == nil else { return dropDiskRequests(&outputs) }
     if !outputs.persists.isEmpty || !outputs.events.isEmpty { observe(outputs) }
     observeAPWrites(outputs, now: now)
     checkWipedNodeIsInactive(outputs)
     checkDurability(of: outputs)
-    world.observer.counts.compactions += UInt64(outputs.compactions.count)
     learnedClusterID = outputs.identity?.clusterID ?? learnedClusterID
+    willUseState(&outputs, state.machines) {
+      process.withCore { $0.measurements(now: now).report.groups } ?? []
+    }
+  }
+
+  /// `groups` returns the status of the worker's replicas.
+  func willUseState(
+    _ outputs: inout NodeOutputs, _ machines: StateMachines<MemoryState>,
+    groups: () -> [NodeReport.Group]
+  ) {
+    world.observer.counts.compactions += UInt64(outputs.compactions.count)
     for at in outputs.snapshots.indices {
       guard case .read(let transfer, let cursor, let bytes) = outputs.snapshots[at] else {
         continue
@@ -217,15 +235,16 @@ extension SimulatedNode {
       outputs.digests[at] = .read(group, index, maxBytes: min(bytes, 128 << self.index))
     }
     chooseCacheMisses()
-    for job in outputs.redisJobs { willRun(job, now: now) }
+    for job in outputs.redisJobs { willRun(job, machines, groups()) }
   }
 
   /// Sends half of the jobs to the background, because most of the executor's rules concern those.
-  private func willRun(_ job: RedisJob, now: Now) {
+  private func willRun(
+    _ job: RedisJob, _ machines: StateMachines<MemoryState>, _ groups: [NodeReport.Group]
+  ) {
     state.machines.store.missesMemory = random.chance(1, in: 2)
-    let groups = process.withCore { $0.measurements(now: now).report.groups } ?? []
     // The driver derives the same time, because applies do not change it within a term.
-    guard let context = try? state.machines.begin(job, isInline: true)?.context else { return }
+    guard let context = try? machines.begin(job, isInline: true)?.context else { return }
     for replica in groups where replica.group == job.group && replica.role == .leader {
       world.observer.redis.started(job, at: context.elapsedMilliseconds, on: replica)
     }
@@ -272,7 +291,7 @@ extension SimulatedNode {
     world.observer.counts.entriesApplied = after
     if let entry = world.options.powerLossAtEntry, before < entry, entry <= after {
       // Halt at once, so that nothing that follows from these entries leaves the node.
-      process.running?.driver.halt()
+      process.halt()
       world.schedule(.powerLoss(life), at: world.time)
     }
   }

@@ -157,7 +157,15 @@ final class SimulatedNode {
         )
       }
       recordStart(recovery)
-      run(configurationAtStart(recovery, world.options), recovery, on: state)
+      var current = configurationAtStart(recovery, world.options)
+      let counts = world.options.profile.workers
+      let choice = counts.count > 1 ? Int(random.below(UInt64(counts.count))) : 0
+      current.workers = WorkerLayout(count: counts[choice])
+      // No limit delays a new leader's internal command, so each worker needs room for a few.
+      while current.memory.share(for: current.workers).uncommittedBytes < RunLimits.proposalBytes {
+        current.memory.uncommittedBytes += RunLimits.proposalBytes
+      }
+      run(current, recovery, on: state)
     } catch {
       world.violate(.nodeStopped, "\(id) failed to start: \(error)")
       process.holdDown()
@@ -173,16 +181,24 @@ final class SimulatedNode {
 
   /// Creates the driver of a new process.
   func run(_ configuration: NodeConfiguration, _ recovery: NodeRecovery, on state: SimulatedState) {
-    let io = SimulatedIO(self)
+    let io = SimulatedIO(self, configuration)
     let driver = NodeDriver(
       configuration: configuration, recovery: recovery, stores: state.stores(with: log.store),
       files: SimulatedFiles(node: self), io: io, random: random.fork(), limits: limits)
     // Simulated snapshots are small. Lower the threshold so that they exercise both write batches
     // and file ingestion.
     state.machines.batchedSnapshotBytes = world.options.profile.snapshotChunkBytes
-    process.run(driver, io)
+    let workers = (1..<configuration.workers.count).map { index in
+      var own = configuration
+      own.workers = WorkerLayout(count: configuration.workers.count, index: index)
+      let stores = self.state.split(for: own.workers, log: log.store)
+      return SimulatedWorker(self, host: io, own, recovery, stores)
+    }
+    driver.workers = workers.map { worker in { worker.receive(.message($0)) } }
+    process.run(driver, io, workers)
     world.transports.processStarted(index)
     driver.start()
+    for worker in workers { worker.driver?.start() }
   }
 
   /// Proposes an operator's command to the meta group.

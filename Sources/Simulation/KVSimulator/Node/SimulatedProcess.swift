@@ -7,6 +7,8 @@ import KVNodeCore
 struct SimulatedProcess {
   /// The node's driver and its I/O, or `nil` while the process is not running.
   private(set) var running: (driver: NodeDriver<SimulatedIO>, io: SimulatedIO)?
+  /// The workers after the host's.
+  private(set) var workers: [SimulatedWorker] = []
   /// Number of times that the process has been started.
   private(set) var life: UInt32 = 0
   private(set) var isPaused = false
@@ -25,14 +27,21 @@ struct SimulatedProcess {
 
   mutating func beginLife() { life += 1 }
 
-  mutating func run(_ driver: NodeDriver<SimulatedIO>, _ io: SimulatedIO) {
-    running = (driver, io)
+  mutating func run(
+    _ driver: NodeDriver<SimulatedIO>, _ io: SimulatedIO, _ workers: [SimulatedWorker]
+  ) {
+    (running, self.workers) = ((driver, io), workers)
     pendingClears = [:]
   }
 
-  mutating func end() {
+  func halt() {
     running?.driver.halt()
-    running = nil
+    for worker in workers { worker.driver?.halt() }
+  }
+
+  mutating func end() {
+    halt()
+    (running, workers) = (nil, [])
     isPaused = false
     turns.removeAll()
   }
@@ -49,7 +58,12 @@ struct SimulatedProcess {
 
   /// Describes resources that are still held, which is a leak if the node is idle.
   var leftOver: String? {
-    running?.driver.hasReads == true ? "reads in the driver" : withCore { $0.heldAPResources }
+    let others = workers.compactMap(\.driver)
+    if running?.driver.hasReads == true || others.contains(where: \.hasReads) {
+      return "reads in the driver"
+    }
+    return withCore { $0.heldAPResources }
+      ?? others.compactMap { $0.withCore { $0.heldAPResources } }.first
   }
 
   /// Increments and returns the number of event loop iterations.

@@ -96,7 +96,7 @@ struct RedisRunner {
   private func leaderState(_ world: World) -> (snapshot: StateSnapshot, group: GroupID)? {
     guard let group = world.observer.redis.keyspace?.group,
       let leader = world.leader(of: Int(group.rawValue)),
-      let snapshot = try? nodes[leader.node].state.machines.stateSnapshot(of: group)
+      let snapshot = try? nodes[leader.node].state.machines(of: group).stateSnapshot(of: group)
     else { return nil }
     return (snapshot, group)
   }

@@ -19,8 +19,9 @@ struct SimulatedBackup {
   init?(of nodes: [SimulatedNode], _ map: ClusterMap, _ world: World) throws {
     manifest = BackupManifest(createdMilliseconds: 0, map: map.forBackup)
     for at in manifest.partitions.indices {
+      let group = GroupID(UInt32(at + 1))
       guard let leader = world.leader(of: at + 1),
-        let view = try nodes[leader.node].state.machines.beginBackup(of: GroupID(UInt32(at + 1)))
+        let view = try nodes[leader.node].state.machines(of: group).beginBackup(of: group)
       else { return nil }
       var state = ByteReader(view.state)
       manifest.partitions[at].cp = try GroupMetaFormat.progress(from: &state)

@@ -34,12 +34,30 @@ package final class APStates<Store: StateStore> {
   private let steps = Locked<[PartitionID: APBackgroundTask]>([:])
   /// Whether the store is known to have no partition other than the open ones.
   private var areAllOpen = false
-  let published = Locked(PublishedAPStates())
+  let published: Locked<PublishedAPStates>
+  /// See `releasePositions`.
+  private let ends: Locked<GroupSlots<LogPosition>>
 
-  package init(store: Store, limits: ReplicaLimits = ReplicaLimits()) {
+  package convenience init(store: Store, limits: ReplicaLimits = ReplicaLimits()) {
+    self.init(store: store, limits: limits, sharing: nil)
+  }
+
+  private init(store: Store, limits: ReplicaLimits, sharing other: APStates?) {
     self.store = store
     self.limits = limits
     applier = APApplier(limits)
+    published = other?.published ?? Locked(PublishedAPStates())
+    ends = other?.ends ?? Locked(GroupSlots())
+  }
+
+  /// See `StateMachines.split`.
+  package func split(taking isTaken: (GroupID) -> Bool) -> APStates {
+    let part = APStates(store: store, limits: limits, sharing: self)
+    part.states = states.split(taking: isTaken)
+    // `scheduleTasks` skips the partitions of the other object.
+    (part.mayNeedTask, part.areAllOpen) = (mayNeedTask, areAllOpen)
+    part.applier.maxRecentKeys = applier.maxRecentKeys
+    return part
   }
 
   /// Loads a partition from the store at node startup. The status is all zeros if the store has no
@@ -51,7 +69,7 @@ package final class APStates<Store: StateStore> {
     states.set(GroupID(partition: partition), to: state)
     publish(state, isChanging: false)
     mayNeedTask.append(partition)
-    applier.maxRecentKeys = max(1, limits.recentKeys / states.groups.count)
+    applier.maxRecentKeys = max(1, limits.recentKeys / published.withLock { $0.count })
     return state.status
   }
 
@@ -211,6 +229,11 @@ package final class APStates<Store: StateStore> {
     if hasRows { try applier.write(to: store) }
     applier.end()
     for slot in changed { publish(states[slot: slot], isChanging: false) }
+    ends.withLock { ends in
+      for slot in slots {
+        if let end = states[slot: slot].end { ends.set(states.groups[slot], to: end) }
+      }
+    }
     return results
   }
 
@@ -233,11 +256,12 @@ package final class APStates<Store: StateStore> {
 
   /// Returns the log position up to which each partition's entries are applied. Omits partitions
   /// that have not completed a request. Capture the positions before flushing the store. After the
-  /// flush, the log before them can be discarded. Call on the apply thread.
+  /// flush, the log before them can be discarded.
   package func releasePositions() -> [(PartitionID, LogPosition)] {
-    states.groups.indices.compactMap { slot in
-      let partition = states[slot: slot].partition
-      return states[slot: slot].end.map { (partition, $0) }
+    ends.withLock { ends in
+      ends.groups.indices.compactMap { slot in
+        ends.groups[slot].partition.map { ($0, ends[slot: slot]) }
+      }
     }.sorted { $0.0 < $1.0 }
   }
 
@@ -319,6 +343,8 @@ struct PublishedAPState: Sendable {
 struct PublishedAPStates: Sendable {
   /// Indexed by partition.
   private var states: [PublishedAPState?] = []
+
+  var count: Int { states.count { $0 != nil } }
 
   subscript(partition: PartitionID) -> PublishedAPState? {
     get { Int(partition.rawValue) < states.count ? states[Int(partition.rawValue)] : nil }

@@ -51,7 +51,7 @@ package protocol StateLoader: AnyObject {
 ///
 /// `KVRocks.RocksStore` is the real implementation and `MemoryState` is the in-memory one. The
 /// tests run `StateStoreContract` against both. Other threads may read, scan and use views while
-/// one thread writes.
+/// workers write. No two workers write the same key.
 package protocol StateStore: AnyObject {
   typealias Batch = MemoryBatch
   associatedtype View: StateView
@@ -61,7 +61,7 @@ package protocol StateStore: AnyObject {
   /// Applies the batch atomically. Does not modify the batch.
   func write(_ batch: inout Batch) throws(StorageError)
   /// Returns false while a loader is ingesting, because `write` would then wait for file I/O.
-  /// Otherwise no ingestion starts until `endWrites`. Only one thread may call these two methods.
+  /// Otherwise no ingestion starts until `endWrites`. Each worker calls these two methods.
   func beginWrites() -> Bool
   func endWrites()
   /// Returns false only if the store has no key with `from` ≤ key < `to`. With the `memory` tier,

@@ -30,7 +30,7 @@ import Testing
     return Request(.mutate(command, encoded: writer.take()), group: GroupID(1))
   }
 
-  private static func saga(_ id: Bytes, _ keys: [Bytes]) -> CommandBody {
+  static func saga(_ id: Bytes, _ keys: [Bytes]) -> CommandBody {
     let steps = keys.map { SagaOperation(.default, $0, .put(value: "v"), role: .compensatable) }
     let plan = SagaPlan(createdMilliseconds: 1_700_000_000_000, title: "", steps: steps)
     return .mutate(keyspace: .sagas, key: id, .put(value: SagaRequest.start(plan).encoded))
@@ -293,8 +293,8 @@ import Testing
     }
   }
 
-  @Test func aSagaRecordNeedsReadPermissionOnAllItsKeys() throws {
-    let cluster = try TestCluster.secured()
+  @Test(arguments: [1, 2]) func aSagaRecordNeedsReadPermissionOnAllItsKeys(workers: Int) throws {
+    let cluster = try TestCluster.secured(workers: workers)
     let admin = try cluster.admin()
     try admin.addUser("all", Grant(.read, nil))
     try admin.addUser("part", Grant(.read, nil, prefix: "a/"), Grant(.write, nil, prefix: "a/"))

@@ -122,7 +122,7 @@ import Testing
       try cluster.run(milliseconds: 10)
     }
     let held = HeldMemory.of(
-      node.core, node.stuckWrites, node.driver.applies.lookups, node.lookedUp)
+      node.core, node.stuckWrites, node.driver.state.applies.lookups, node.lookedUp)
     #expect(
       held <= Self.bound, "\(held >> 20) MiB are held, and \(Self.bound >> 20) are the limit")
     // It was put under load.

@@ -33,6 +33,8 @@ final class TestNode {
   let quorums: APStates<MemoryState>
   var quorumHolds = QuorumHolds()
   private var started: NodeDriver<TestNode>?
+  /// The workers after the host's.
+  private(set) var workers: [TestWorker] = []
   private(set) var now: Now
   private var logWork: [LogWriter.Work] = []
   private var jobs: [BackgroundJob] = []
@@ -105,13 +107,16 @@ final class TestNode {
     quorums = APStates(store: state, limits: ReplicaLimits { $0.recentKeys = recentKeys })
     self.now = now
     let stores = NodeStores(log: log, machines: machines, apStates: quorums)
+    let recovery = try stores.recover(configuration)
     started = NodeDriver(
-      configuration: configuration, recovery: try stores.recover(configuration), stores: stores,
+      configuration: configuration, recovery: recovery, stores: stores,
       files: TestFiles(node: self), io: self,
       random: SeededRandom(seed: UInt64(configuration.node.rawValue)),
       reporting: RequestReporting(slowThreshold: .milliseconds(10), sampleRatio: nil, seed: 0) {
         [unowned self] finished, _, _, clock in onSlowRequest?(finished, clock)
       })
+    workers = (1..<configuration.workers.count).map { TestWorker($0, of: self, recovery, stores) }
+    driver.workers = workers.map { worker in { worker.messages.append($0) } }
     driver.start()
   }
 
@@ -147,6 +152,7 @@ final class TestNode {
         precondition(driver.runner.outputs.isEmpty, "the turn ended with unexecuted outputs")
       }
       if let error = failure.take() { throw error }
+      if workers.contains(where: { $0.run() }) { continue }
       if logWork.isEmpty, jobs.isEmpty { return checkInvariants() }
       try writeLog()
       let due = jobs

@@ -33,7 +33,7 @@ import Testing
     let split = record(voters: [7, nil, nil], learner: 8)
     #expect(split.matching.isEmpty && split.differing.count == 2)
     record(voters: [7, nil, nil], learner: 7)
-    #expect(results.alarm != nil)
+    #expect(results.alarm() != nil)
   }
 
   @Test mutating func aQuorumThatAgreesVerifiesTheLearner() {
@@ -58,7 +58,7 @@ import Testing
       #expect(results.backedOff(in: group, now: before) == [learner])
       #expect(results.backedOff(in: group, now: after).isEmpty)
     }
-    #expect(results.alarm?.message.contains("kvctl moves abort") == true)
+    #expect(results.alarm()?.message.contains("kvctl moves abort") == true)
   }
 
   @Test mutating func theHistoryKeepsAnUnresolvedDivergence() {

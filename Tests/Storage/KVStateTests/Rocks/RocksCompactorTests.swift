@@ -391,6 +391,21 @@ import Testing
     #expect(try found != .absent && store.get(key(7), tier: .memory) == found)
   }
 
+  @Test func anIngestionWaitsForTheWritesOfEveryWorker() throws {
+    let (gate, hasBegun) = (IngestionGate(), Locked(false))
+    #expect(gate.beginWrites() && gate.beginWrites())
+    gate.endWrites()
+    Thread.detachNewThread {
+      gate.beginIngestion()
+      hasBegun.withLock { $0 = true }
+    }
+    while !gate.isIngesting { usleep(100) }
+    usleep(20_000)
+    #expect(!hasBegun.withLock { $0 })
+    gate.endWrites()
+    while !hasBegun.withLock({ $0 }) { usleep(100) }
+  }
+
   @Test func noWritesBeginDuringAnIngestion() throws {
     let store = try open()
     store.gate.beginIngestion()

@@ -41,8 +41,9 @@ struct APLogChecks {
     var joinedAt: UInt64 = 0
   }
 
-  /// Identifies an update sent to a node.
+  /// Identifies an update sent to a node. Two workers can assign the same version.
   private struct Sent: Hashable {
+    var partition: PartitionID
     var version: Version
     var to: NodeID
   }
@@ -171,7 +172,7 @@ struct APLogChecks {
           ))
       }
       check(latest, keyed.name, limit: limit, name)
-      check(coordinatorOf: keyed, replica, by: node, name)
+      check(coordinatorOf: keyed, in: partition, by: node)
     case .merge(let records, let floor):
       if floor > replica.stable, !replica.isFilling {
         findings.append(
@@ -217,10 +218,11 @@ struct APLogChecks {
   }
 
   private mutating func check(
-    coordinatorOf keyed: KeyedRecord, _ replica: Replica, by node: Int, _ name: String
+    coordinatorOf keyed: KeyedRecord, in partition: PartitionID, by node: Int
   ) {
+    let (replica, name) = (nodes[node].replicas[Int(partition.rawValue)], name(node, partition))
     guard let version = keyed.record.assignedVersion,
-      let sent = sent[Sent(version: version, to: NodeID(UInt32(node + 1)))],
+      let sent = sent[Sent(partition: partition, version: version, to: NodeID(UInt32(node + 1)))],
       sent.epoch < replica.joined, sent.at > replica.joinedAt
     else { return }
     findings.append(
@@ -292,7 +294,9 @@ struct APLogChecks {
   mutating func sends(_ message: APMessage, from node: Int) {
     if case .update(_, let keyed, _, _) = message.body, let version = keyed.record.assignedVersion {
       moment += 1
-      sent[Sent(version: version, to: message.to.node)] = (message.epoch, moment)
+      sent[Sent(partition: message.partition, version: version, to: message.to.node)] = (
+        message.epoch, moment
+      )
     }
     if let claim = durability.sends(message, from: node) {
       findings.append(

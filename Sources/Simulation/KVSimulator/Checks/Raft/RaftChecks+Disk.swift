@@ -30,10 +30,12 @@ extension RaftChecks {
   }
 
   /// Checks an outgoing Raft message. A granted vote, its term, and the entries that an append
-  /// response acknowledges must be durable on the sender's disk.
-  mutating func sends(_ message: PeerMessage, from node: Int) {
+  /// response acknowledges must be durable on the sender's disk. `isRemoved` is whether the same
+  /// iteration has removed the node's replica, which may have sent the message before that.
+  mutating func sends(_ message: PeerMessage, from node: Int, isRemoved: Bool = false) {
     let group = Int(message.group.rawValue)
     guard group < groups.count else { return }
+    if isRemoved, message.from == groups[group].identities.gone[node] { return }
     if let id = groups[group].identities.present[node], message.from != id {
       report(
         .admission,
