@@ -72,7 +72,7 @@ def test_the_redis_port_is_one_server(cluster):
 
 
 @pytest.mark.parametrize(
-    "offset, path, threads", [(HTTP, "/readyz", "kv-http"), (ETCD, "/version", "kv-grpc")]
+    "offset, path, threads", [(HTTP, "/livez", "kv-http"), (ETCD, "/version", "kv-grpc")]
 )
 def test_two_connections_are_served_by_two_loops(cluster, offset, path, threads):
     client = HTTPClient(cluster.port(1, offset))
@@ -92,8 +92,9 @@ def test_data_survives_changes_of_the_workers(cluster, tmp_path):
     kvctl.run("keyspace", "create", "orders")
 
     def load() -> None:
-        for keyspace in ("carts", "orders"):
-            flags = ["--keyspace", keyspace, "--keys", 500, "--seconds", 0.5, "--warmup", 0]
+        for keyspace, mode in (("carts", "ap"), ("orders", "cp")):
+            flags = ["--keyspace", keyspace, "--mode", mode, "--keys", 500]
+            flags += ["--seconds", 0.5, "--warmup", 0]
             assert cluster.kvbench("--op", "mixed", *flags)["failed"] == 0
 
     def contents() -> list[str]:
