@@ -27,4 +27,17 @@ import Testing
     write(2, on: NodeID(2), isElected: true)
     #expect(checks.removeFindings().isEmpty)
   }
+
+  @Test func theAppliedPartOfAWriteIsNoBacklog() {
+    let entries = (1...3 as ClosedRange<UInt64>).map {
+      LogEntry(
+        index: LogIndex($0), term: Term(1), kind: .command, logTimeMilliseconds: 1, payload: Bytes()
+      )
+    }
+    var received = ReceivedEntries()
+    received.wrote(entries)
+    received.applied(through: 2)
+    #expect(received.bytes(committedThrough: 2) == 0)
+    #expect(received.bytes(committedThrough: 3) == entries[2].encodedSize)
+  }
 }

@@ -43,6 +43,13 @@ import Testing
     #expect(commit(nil, at: 2, on: [1, 4]) == [.durableMajority])
   }
 
+  @Test mutating func aWorkerLeavesItBeforeTheHostWritesTheEntry() {
+    #expect(commit(.init(voters: new, outgoing: old), at: 1, on: [1, 2, 3, 4]) == [])
+    checks.groups[1].replicas[0].workerConfigurationIndex = 4
+    #expect(commit(nil, at: 2, on: [1, 4]) == [])
+    #expect(commit(nil, at: 3, on: [1]) == [.durableMajority])
+  }
+
   /// `sim --profile saga-members --seconds 30`, seed 58.
   @Test(arguments: [3, 4] as [UInt32])
   mutating func aDeposedLeadersConfigurationDoesNotCount(second: UInt32) {

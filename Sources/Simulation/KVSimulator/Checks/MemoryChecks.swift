@@ -121,8 +121,11 @@ struct MemoryChecks {
         world.observer.counts.boundsReached.insert(.entryCache)
       }
     }
-    // The node's limit does not delay the commands that maintain the cluster map.
-    let proposed = held.groups.filter { $0.group != .meta }.flatMap(\.entries.proposed)
+    // The node's limit delays neither the commands that maintain the cluster map, nor the version
+    // entry with which a leader starts.
+    let proposed = held.groups
+      .filter { $0.group != .meta && $0.entries.proposed != [Self.versionEntryBytes] }
+      .flatMap(\.entries.proposed)
     check(.nodeProposals, proposed, bound(limits.uncommittedBytes), .lastItem)
     check(.nodeReads, held.reads.map(\.bytes), limits.heldReadBytes, .onlyItem)
     for read in held.reads {
@@ -131,6 +134,12 @@ struct MemoryChecks {
     }
     check(.waitingWrites, held.waitingWrites, limits.waitingWriteBytes, .lastItem)
   }
+
+  private static let versionEntryBytes: Int = {
+    var writer = ByteWriter()
+    Command(session: .none, body: .version(.second)).encode(into: &writer)
+    return LogEntry.headerSize + writer.take().count
+  }()
 
   /// The item that may take a total beyond its limit.
   private enum Overshoot { case onlyItem, lastItem }

@@ -161,7 +161,7 @@ final class SimulatedNode {
       let counts = world.options.profile.workers
       let choice = counts.count > 1 ? Int(random.below(UInt64(counts.count))) : 0
       current.workers = WorkerLayout(count: counts[choice])
-      // No limit delays a new leader's internal command, so each worker needs room for a few.
+      // Each worker needs room for a few requests.
       while current.memory.share(for: current.workers).uncommittedBytes < RunLimits.proposalBytes {
         current.memory.uncommittedBytes += RunLimits.proposalBytes
       }

@@ -102,6 +102,10 @@ final class SimulatedWorker: WorkerIO {
   func willExecute(_ outputs: inout NodeOutputs, now _: Now) throws(StorageError) {
     try node.countRound()
     node.observeElections(outputs.events)
+    for case .configuration(let group, let index, _) in outputs.events {
+      world.observer.raft.groups[Int(group.rawValue)].replicas[node.index]
+        .workerConfigurationIndex = index.rawValue
+    }
     // The worker applies the entries after a snapshot before the host learns of it.
     let installs = outputs.events.filter(\.isSnapshotInstalled)
     outputs.events.removeAll(where: \.isSnapshotInstalled)

@@ -43,9 +43,10 @@ struct ConfigurationLedger: Sendable {
   func voters(committing index: UInt64, by leader: ReplicaView? = nil) -> [[Int]]? {
     guard let last = committed.last(where: { $0.index <= index }) else { return nil }
     var sets = [last.configuration.voters]
-    if last.configuration.isJoint,
-      last.index == index || leader.flatMap(inForce) == last.configuration
-    {
+    func isLatest(at leader: ReplicaView) -> Bool {
+      leader.workerConfigurationIndex <= last.index && inForce(at: leader) == last.configuration
+    }
+    if last.configuration.isJoint, last.index == index || leader.map(isLatest) == true {
       sets.append(last.configuration.outgoing)
     }
     return sets.map { $0.map { Int($0.node.rawValue) - 1 } }
