@@ -63,6 +63,8 @@ package struct ByteWriter: Sendable {
   package mutating func append(
     fixed count: Int, _ fill: (UnsafeMutableRawBufferPointer) -> Void
   ) {
+    // An empty append would write to the storage that the empty arrays of all threads share.
+    guard count > 0 else { return }
     bytes.append(addingCapacity: count) { added in
       unsafe added.withUnsafeMutableBufferPointer { buffer, filled in
         unsafe fill(UnsafeMutableRawBufferPointer(start: buffer.baseAddress, count: count))
