@@ -20,7 +20,6 @@ package struct WorkerMessage: Sendable {
   }
 
   var items: [Item] = []
-  package var itemCount: Int { items.count }
   /// The part of the queue's limit that the items use.
   var cost = 0
   /// The connections that have become congested, or have stopped being so.

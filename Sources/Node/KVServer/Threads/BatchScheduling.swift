@@ -1,6 +1,6 @@
 internal import Glibc
 
-/// Chooses the scheduling policy of the log thread or a worker from the size of its batches.
+/// Chooses the scheduling policy of the log thread from the size of its batches.
 ///
 /// By default, Linux lets a thread that wakes up preempt the running one. If all cores are busy,
 /// the thread then interrupts the event loop for its first few items. Under `SCHED_BATCH` it waits
@@ -26,13 +26,17 @@ struct BatchScheduling {
     guard batches == Self.windowBatches else { return }
     let hasChanged = isLoaded != (items >= Self.loadedItems * batches)
     (batches, items) = (0, 0)
-    // A policy that the operator has chosen is never replaced.
-    guard hasChanged, sched_getscheduler(0) == (isLoaded ? Self.batchPolicy : SCHED_OTHER) else {
-      return
-    }
-    isLoaded.toggle()
+    if hasChanged, Self.change(toBatch: !isLoaded) { isLoaded.toggle() }
+  }
+
+  /// Changes the calling thread's policy. Returns false if the operator has chosen another one.
+  @discardableResult
+  static func change(toBatch: Bool) -> Bool {
+    let (old, new) = toBatch ? (SCHED_OTHER, batchPolicy) : (batchPolicy, SCHED_OTHER)
+    guard sched_getscheduler(0) == old else { return false }
     // Neither direction needs privileges. If a sandbox refuses the call, only speed is lost.
     var parameters = sched_param()
-    _ = unsafe sched_setscheduler(0, isLoaded ? Self.batchPolicy : SCHED_OTHER, &parameters)
+    _ = unsafe sched_setscheduler(0, new, &parameters)
+    return true
   }
 }

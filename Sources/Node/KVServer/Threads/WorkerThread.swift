@@ -66,7 +66,9 @@ final class WorkerThread: Sendable {
   private static func run(
     _ driver: WorkerDriver<ThreadIO>, _ io: ThreadIO, _ meter: Locked<LoadMeter>, name: Int
   ) {
-    var (pauses, scheduling) = (PauseMonitor(), BatchScheduling())
+    // A worker that preempts the host never gets the large batches that would indicate load.
+    BatchScheduling.change(toBatch: true)
+    var pauses = PauseMonitor()
     pauses.port = "worker \(name)"
     var nextMeasurement = Instant.zero
     driver.start()
@@ -74,12 +76,9 @@ final class WorkerThread: Sendable {
       // The time without inputs is not a pause.
       pauses.resume(now: SystemClock.instant())
       defer { io.sendReports() }
-      var items = 0
       for input in inputs {
         switch input {
-        case .message(let message):
-          items += message.itemCount
-          driver.receive(message)
+        case .message(let message): driver.receive(message)
         case .completed(let job): driver.complete(job.value)
         case .resume: break
         case .halt:
@@ -88,7 +87,6 @@ final class WorkerThread: Sendable {
         }
       }
       if !driver.endTurn() { io.queue.append(.resume) }
-      scheduling.count(items: items)
       let now = SystemClock.instant()
       if let line = pauses.tick(now: now) { io.shared.report(line) }
       guard now >= nextMeasurement else { continue }
