@@ -145,7 +145,7 @@ enum NodeMain {
     let running = Locked<Server?>(nil)
     do {
       server = try Server(configuration, log: log) { problem in
-        // ThreadSanitizer reports a thread that nobody has joined.
+        // ThreadSanitizer reports an unjoined thread as a leak.
         if problem == nil { running.withLock { $0 }?.join() }
         (problem == nil ? ExitCode.ok : .other).exitImmediately()
       }

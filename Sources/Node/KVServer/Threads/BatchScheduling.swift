@@ -4,8 +4,8 @@ internal import Glibc
 ///
 /// By default, Linux lets a thread that wakes up preempt the running one. If all cores are busy,
 /// the thread then interrupts the event loop for its first few items. Under `SCHED_BATCH` it waits
-/// until a core is free, and finds more items to share a sync or a message. That delay does not pay
-/// with few concurrent requests, so the policy is used only under load.
+/// until a core is free, and finds more items to share a sync. That delay does not pay with few
+/// concurrent requests, so the log thread uses the policy only under load. Workers always use it.
 struct BatchScheduling {
   /// The policy is chosen again after this many batches.
   static let windowBatches = 32

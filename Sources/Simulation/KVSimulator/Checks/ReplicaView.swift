@@ -47,7 +47,8 @@ struct ReplicaView: Sendable {
   /// The commit index that the node reports. It can exceed the end of a leader's own log, because a
   /// majority of followers may store an entry before the leader writes it.
   var commitClaimed: UInt64 = 0
-  /// The index of the latest configuration on a worker, whose log records reach the host later.
+  /// The end of a worker's log when it last adopted a configuration that is not joint. The worker's
+  /// records reach the host, and this view, later.
   var workerConfigurationIndex: UInt64 = 0
   /// Entries received from a leader and not applied yet.
   var backlog = ReceivedEntries()

@@ -102,7 +102,7 @@ final class SimulatedWorker: WorkerIO {
   func willExecute(_ outputs: inout NodeOutputs, now _: Now) throws(StorageError) {
     try node.countRound()
     node.observeElections(outputs.events)
-    for case .configuration(let group, let index, _) in outputs.events {
+    for case .configuration(let group, let index, let new) in outputs.events where !new.isJoint {
       world.observer.raft.groups[Int(group.rawValue)].replicas[node.index]
         .workerConfigurationIndex = index.rawValue
     }
