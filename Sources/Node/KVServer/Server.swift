@@ -17,7 +17,6 @@ package import KVWire
 /// A running node with its event loop, threads and stores.
 package final class Server: Sendable {
   private let loop: EventLoop
-  private let loopThread: NamedThread
   private let worker: Worker
   private let collector: MetricsCollector
   /// Reads the certificate files, which may block. `nil` on a node without certificates.
@@ -66,15 +65,20 @@ package final class Server: Sendable {
     try opened.recordOrigin(&configuration, log: log)
     let notices = StartNotices(configuration, opened)
     loop = try EventLoop()
-    worker = try Worker(
-      loop: loop, configuration: configuration, stores: opened, log: log, onStop: onStop)
+    let loopThread = Locked<NamedThread?>(nil)
+    let joinLoop: @Sendable () -> Void = { loopThread.withLock { $0.take() }?.join() }
+    worker = try Worker(loop: loop, configuration: configuration, stores: opened, log: log) {
+      // After a failure, the caller must be able to exit even if the loop hangs.
+      if $0 == nil { joinLoop() }
+      onStop($0)
+    }
     collector = MetricsCollector(worker, configuration.node, store: opened.machines.value.store)
     reloader = configuration.tls.map { [certificates = worker.certificates, worker] _ in
       WriterThread(name: "kv-reload", limit: 1) { [weak worker] _ in
         for line in certificates.reload() { worker?.report(line) }
       }
     }
-    loopThread = loop.start(name: "kv-loop")
+    loopThread.withLock { [loop] in $0 = loop.start(name: "kv-loop") }
     let started = Started()
     let worker = worker
     _ = loop.post {
@@ -89,7 +93,7 @@ package final class Server: Sendable {
     }
     if let problem = started.wait() {
       loop.stop()
-      loopThread.join()
+      joinLoop()
       throw StartError(problem)
     }
     for notice in notices.all { log(notice) }
@@ -159,9 +163,6 @@ package final class Server: Sendable {
 
   /// Logs a final line before the process exits.
   package func report(last line: String) { worker.report(last: line) }
-
-  /// Blocks until the event loop thread has exited.
-  package func join() { loopThread.join() }
 }
 
 /// The data directory and stores, which are opened before the node starts serving.

@@ -142,18 +142,14 @@ enum NodeMain {
     }
     service.starting("opening the data directory")
     let server: Server
-    let running = Locked<Server?>(nil)
     do {
       server = try Server(configuration, log: log) { problem in
-        // ThreadSanitizer reports an unjoined thread as a leak.
-        if problem == nil { running.withLock { $0 }?.join() }
         (problem == nil ? ExitCode.ok : .other).exitImmediately()
       }
     } catch {
       log("error: can't start: \((error as? StorageError)?.withRemedy ?? "\(error)")")
       ExitCode.other.exit()
     }
-    running.withLock { $0 = server }
     frontEnds.nodeStarted(server)
     service.ready("listening on \(server.address)")
     log("listening on \(server.address), data in \(configuration.dataDirectory)")

@@ -23,7 +23,6 @@ import Testing
     defer {
       server.beginShutdown()
       isStopped.wait()
-      server.join()
     }
     var clusterID: UInt64 = 0
     for _ in 0..<10_000 where clusterID == 0 {

@@ -187,7 +187,6 @@ import Testing
     #expect(!page.contains(#"kv_tls_handshake_failures_total{direction="inbound"} 0"#))
     server.beginShutdown()
     for await _ in stopped {}
-    server.join()
   }
 
   @Test func weakProtectionIsReported() {

@@ -1,3 +1,4 @@
+import Dispatch
 import KVBase
 import KVWire
 import TestSupport
@@ -23,10 +24,11 @@ final class NodeSocket {
     var configuration = DataDirectoryTests.configuration(temporary.path + "/n1", partitions: 1)
     configuration.listen = "127.0.0.1:\(port)"
     configuration.tracing.slowThreshold = .zero
-    let server = try Server(configuration, log: log, onStop: { _ in })
+    let isStopped = DispatchSemaphore(value: 0)
+    let server = try Server(configuration, log: log, onStop: { _ in isStopped.signal() })
     defer {
       server.beginShutdown()
-      server.join()
+      isStopped.wait()
       withExtendedLifetime(temporary) {}
     }
     try body(port)

@@ -30,7 +30,6 @@ import Testing
     }
     server.beginShutdown()
     for await _ in stopped {}
-    server.join()
     #expect(await server.metrics().contains("kv_event_loop_responsive 0\n"))
     withExtendedLifetime((temporary, collector)) {}
     return page

@@ -149,7 +149,6 @@ import Testing
       log: { line in lines.withLock { $0.append(line) } }, onStop: { _ in isStopped.signal() })
     server.beginShutdown()
     isStopped.wait()
-    server.join()
     #expect(lines.withLock { $0 }.contains { $0.hasPrefix("creating a single-node cluster") })
   }
 }
