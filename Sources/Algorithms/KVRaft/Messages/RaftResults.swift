@@ -5,18 +5,18 @@ extension RaftCore {
   /// Bytes that the leader has proposed but not yet applied.
   package var unappliedBytes: Int { leadership.unappliedBytes }
 
-  /// The sizes of the unapplied commands that this replica proposed as the current leader, and the
-  /// total size of the applied entries in its cache. For simulations.
-  package var heldEntries: (proposed: [Int], cached: Int) {
+  /// The unapplied commands that this replica proposed as the current leader, and the total size of
+  /// the applied entries in its cache. For simulations.
+  package var heldEntries: (proposed: [Bytes], cached: Int) {
     let (applied, tail) = (appliedIndex, persistent.log.tail)
     let ownTerm = role == .leader ? term : nil
-    var (proposed, cached) = ([Int](), 0)
+    var (proposed, cached) = ([Bytes](), 0)
     // A simulation asks after every event loop iteration, so no entry is copied.
     for at in tail.indices {
       if tail[at].index <= applied {
         cached += tail[at].encodedSize
       } else if tail[at].term == ownTerm, tail[at].kind == .command {
-        proposed.append(tail[at].encodedSize)
+        proposed.append(tail[at].payload)
       }
     }
     return (proposed, cached)

@@ -36,7 +36,7 @@ package struct MemoryLimits: Sendable {
 /// from the counters that enforce the limits, so that a simulation can detect a wrong counter.
 package struct HeldItems: Sendable {
   /// See `RaftCore.heldEntries`.
-  package var groups: [(group: GroupID, entries: (proposed: [Int], cached: Int))] = []
+  package var groups: [(group: GroupID, entries: (proposed: [Bytes], cached: Int))] = []
   package var reads: [(connection: ConnectionID, bytes: Int)] = []
   package var waitingWrites: [Int] = []
 

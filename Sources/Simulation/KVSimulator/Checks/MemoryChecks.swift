@@ -112,7 +112,7 @@ struct MemoryChecks {
       limit + (usesReserve ? CPLimits.reservedBytes(above: limit) : 0)
     }
     for (_, (proposed, cached)) in held.groups {
-      check(.groupProposals, proposed, bound(raft.uncommittedBytes), .onlyItem)
+      check(.groupProposals, proposed.map(Self.entryBytes), bound(raft.uncommittedBytes), .onlyItem)
       if cached > raft.tailBytes {
         violate("caches \(cached) bytes of applied entries, but the limit is \(raft.tailBytes)")
       }
@@ -121,11 +121,10 @@ struct MemoryChecks {
         world.observer.counts.boundsReached.insert(.entryCache)
       }
     }
-    // The node's limit delays neither the commands that maintain the cluster map, nor the version
-    // entry with which a leader starts.
-    let proposed = held.groups
-      .filter { $0.group != .meta && $0.entries.proposed != [Self.versionEntryBytes] }
-      .flatMap(\.entries.proposed)
+    // The node's limit delays neither the commands that maintain the cluster map, nor those with
+    // which a leader starts.
+    let proposed = held.groups.filter { $0.group != .meta }.flatMap(\.entries.proposed)
+      .filter { !Self.startsLeadership($0) }.map(Self.entryBytes)
     check(.nodeProposals, proposed, bound(limits.uncommittedBytes), .lastItem)
     check(.nodeReads, held.reads.map(\.bytes), limits.heldReadBytes, .onlyItem)
     for read in held.reads {
@@ -135,11 +134,14 @@ struct MemoryChecks {
     check(.waitingWrites, held.waitingWrites, limits.waitingWriteBytes, .lastItem)
   }
 
-  private static let versionEntryBytes: Int = {
-    var writer = ByteWriter()
-    Command(session: .none, body: .version(.second)).encode(into: &writer)
-    return LogEntry.headerSize + writer.take().count
-  }()
+  private static func entryBytes(of command: Bytes) -> Int { LogEntry.headerSize + command.count }
+
+  private static func startsLeadership(_ command: Bytes) -> Bool {
+    switch (try? Command(decoding: command))?.body {
+    case .version?, .raiseVersions?, .raiseRevisions?, .openHistory?: true
+    default: false
+    }
+  }
 
   /// The item that may take a total beyond its limit.
   private enum Overshoot { case onlyItem, lastItem }
