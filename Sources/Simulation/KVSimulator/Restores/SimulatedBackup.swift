@@ -29,7 +29,8 @@ struct SimulatedBackup {
       var start: KeyName?
       repeat {
         let (page, next) = try view.page(from: start)
-        rows[at] += page.rows
+        // As in `VerifiedBackup`: the group may not yet have deleted a dropped keyspace.
+        rows[at] += page.rows.filter { !map.dropped.contains($0.owner) }
         start = next
       } while start != nil
     }
