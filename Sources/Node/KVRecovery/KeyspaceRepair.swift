@@ -18,7 +18,8 @@ package struct KeyspaceRepair: Sendable {
     fileprivate func fits(_ descriptor: KeyspaceDescriptor) -> Bool {
       policy == (descriptor.mode == .ap ? descriptor.apSettings.conflict : nil)
         && descriptor.pinnedPartition.map { $0 == partition } ?? !isPinned
-        && descriptor.history == history
+        // After a start from a copy, the head's first revision can exceed the descriptor's.
+        && descriptor.history?.retentionSeconds == history?.retentionSeconds
     }
   }
 

@@ -106,7 +106,14 @@ enum RestoreRoute {
     {
       version = RestoredRows.requiredVersion(of: page)
     }
-    return .restore(group, .entry(writer.take(), version))
+    let raised: [KeyspaceDescriptor] =
+      switch entry.step {
+      case .activate: map.keyspaces
+      case .seal: map.staged.map { [$0.descriptor] } ?? []
+      default: []
+      }
+    let histories = raised.filter { $0.hasHistory && $0.pinnedPartition == group.partition }
+    return .restore(group, .entry(writer.take(), version, histories: histories))
   }
 
   /// Rejects a step that would let clients write to the internal keyspaces, or would drop them.
@@ -177,7 +184,8 @@ enum RestoreRoute {
 /// A validated step of a restore.
 enum RoutedRestore: Sendable {
   /// An encoded command for the group's log, and the version that the group must have applied.
-  case entry(Bytes, ClusterVersion)
+  /// The command raises the revisions of `histories`, which the backup may not have opened.
+  case entry(Bytes, ClusterVersion, histories: [KeyspaceDescriptor])
   case ap(APRestoreStep)
 
   /// Passes the step to its engine. Returns false if this node has no replica of the group.
@@ -186,12 +194,16 @@ enum RoutedRestore: Sendable {
     in turn: inout CPTurn, _ outputs: inout NodeOutputs
   ) -> Bool {
     switch self {
-    case .entry(let command, let version):
+    case .entry(let command, let version, let histories):
       guard !cp.leads(group) || cp.version(of: group) >= version else {
         let message =
           "a restore needs cluster version \(version), which \(Refusals.name(of: group)) has not "
           + "reached; see 'kvctl upgrade'"
         outputs.fail(caller, Failure(.unavailable, .starting, notStarted: true, message))
+        return true
+      }
+      guard histories.allSatisfy({ cp.openHistory(of: $0, in: &turn) }) else {
+        outputs.fail(caller, RequestRouter.historyNotOpen)
         return true
       }
       return cp.request(.mutate(command), of: group, from: caller, in: &turn, &outputs)

@@ -193,7 +193,7 @@ struct WorkerCore: Sendable {
     guard arrival.isWrite,
       let keyspace = router.histories.first(where: { $0.id == arrival.keyspace })
     else { return true }
-    return cp.openHistory(of: keyspace, now: turn.now)
+    return cp.openHistory(of: keyspace, in: &turn)
   }
 
   var hasPinnedKeyspaces: Bool { router.hasPinnedKeyspaces }
@@ -417,8 +417,8 @@ struct WorkerCore: Sendable {
     case .maintainKeyspaces:
       guard router.map.restore == nil, !turn.status.isShuttingDown else { return }
       if !router.map.dropped.isEmpty { cp.dropRecords(of: router.map.dropped, now: now) }
-      // A restore can raise the revision of an unwritten keyspace only if its history is open.
-      for keyspace in router.histories { _ = cp.openHistory(of: keyspace, now: now) }
+      // Until it is open, reads of an unwritten keyspace miss the revision that a copy has raised.
+      for keyspace in router.histories { _ = cp.openHistory(of: keyspace, in: &turn) }
     case .propose(let command): cp.propose(command, to: .meta, in: &turn)
     case .flushed(let groups): cp.compact(groups, in: &turn, &outputs)
     case .shutdown:
