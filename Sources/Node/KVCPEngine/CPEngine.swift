@@ -123,21 +123,13 @@ package struct CPEngine: Sendable {
   }
 
   /// Must precede each write to a history keyspace. Returns false if the write has to wait.
-  package mutating func openHistory(of keyspace: KeyspaceDescriptor, in turn: inout CPTurn) -> Bool
-  {
-    guard var settings = keyspace.history, let partition = keyspace.pinnedPartition,
+  package mutating func openHistory(of keyspace: KeyspaceDescriptor, now: Now) -> Bool {
+    guard let settings = keyspace.history, let partition = keyspace.pinnedPartition,
       let slot = table.slot(of: GroupID(partition: partition)),
       table[slot].mustOpenHistory(of: keyspace.id)
     else { return true }
     _ = touch(slot)
-    if turn.status.copiedAt > 0 {
-      // The discarded history may have written to a keyspace that the copy has not opened.
-      let raised = HistorySettings.revision(atMicroseconds: turn.status.copiedAt)
-      settings = HistorySettings(
-        retentionSeconds: settings.retentionSeconds,
-        firstRevision: max(settings.firstRevision, raised))
-    }
-    return table[slot].openHistory(of: keyspace.id, settings, now: turn.now)
+    return table[slot].openHistory(of: keyspace.id, settings, now: now)
   }
 
   /// Decodes and handles a message from another replica. An error is a protocol violation.

@@ -32,7 +32,9 @@ package struct FaultPlan: Hashable, Sendable {
       let longest = min(profile.longestFaultNanoseconds, end - time)
       var length = 20_000_000 + random.below(max(1, longest))
       if kind == .wipe || kind == .restore { length = min(max(length, shortestWipe), end - time) }
-      if kind == .muteNewLeaders, !profile.factors.isEmpty {
+      let hasFewElections =
+        !profile.factors.isEmpty || profile.changesMembers && profile.partitions == 1
+      if kind == .muteNewLeaders, hasFewElections {
         length = min(max(length, shortestWaitForElection), end - time)
       }
       plan.faults.append(
@@ -47,7 +49,7 @@ package struct FaultPlan: Hashable, Sendable {
   /// only once its peers have responded.
   private static let shortestWipe: UInt64 = 1_200_000_000
   /// `muteNewLeaders` needs an election, and the faults that cause one are rare while a profile
-  /// changes the replication factor.
+  /// changes the replication factor, or moves its only partition.
   private static let shortestWaitForElection: UInt64 = 3_000_000_000
 
   private static func fault(
