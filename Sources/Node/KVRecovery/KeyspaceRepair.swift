@@ -18,8 +18,9 @@ package struct KeyspaceRepair: Sendable {
     fileprivate func fits(_ descriptor: KeyspaceDescriptor) -> Bool {
       policy == (descriptor.mode == .ap ? descriptor.apSettings.conflict : nil)
         && descriptor.pinnedPartition.map { $0 == partition } ?? !isPinned
-        // After a start from a copy, the head's first revision can exceed the descriptor's.
         && descriptor.history?.retentionSeconds == history?.retentionSeconds
+        // After a start from a copy, the head's first revision can exceed the descriptor's.
+        && descriptor.history?.firstRevision ?? 0 <= history?.firstRevision ?? 0
     }
   }
 

@@ -105,6 +105,18 @@ private func replicas(_ nodes: [UInt32]) -> [ReplicaID] {
     #expect(KeyspaceRepair(repair.map, holdings: holdings, dropped: [], mentioned: []).added == [])
   }
 
+  @Test(arguments: [Int64(4), 5, 6])
+  func aHeadMayStartAboveItsDescriptorButNotBelow(_ first: Int64) {
+    var map = map
+    map.keyspaces[0].pinnedPartition = PartitionID(0)
+    map.keyspaces[0].history = HistorySettings(retentionSeconds: 0, firstRevision: 5)
+    let head = KeyspaceRepair.Holding(
+      keyspace: .default, partition: PartitionID(0), isPinned: true,
+      history: HistorySettings(retentionSeconds: 0, firstRevision: first))
+    let repair = KeyspaceRepair(map, holdings: [head], dropped: [], mentioned: [])
+    #expect(repair.added.isEmpty == (first >= 5))
+  }
+
   @Test func aDropInOnePartitionAppliesToAll() {
     let ids = [KeyspaceID.default, KeyspaceID(2)]
     let repair = KeyspaceRepair(

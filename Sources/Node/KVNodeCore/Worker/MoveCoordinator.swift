@@ -9,10 +9,13 @@ internal import KVNodeContract
 /// it proposes the next stage of each move.
 struct MoveCoordinator: Sendable {
   private var ledger = MoveLedger()
-  /// Whether the cp replicas match the map. A new map or another change of the replicas resets it.
-  var isReconciled = false
+  /// Whether the cp replicas match the map.
+  private var isReconciled = false
   /// Reports that the host's worker must send, because only it knows the meta group's leader.
   var mail: [MoveReport] = []
+
+  /// Call after a change of the map or of the cp replicas, so that `reconcile` compares them again.
+  mutating func invalidate() { isReconciled = false }
 
   /// Creates and removes this node's cp replicas to match the cluster map. A replica that a move
   /// adds starts empty and is filled by the group's leader. A replica that is no longer in the

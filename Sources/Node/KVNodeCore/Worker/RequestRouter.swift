@@ -74,14 +74,15 @@ struct RequestRouter: Sendable {
   /// The cp keyspaces whose gets and mutations need no further checks against the cluster map.
   private var plainKeyspaces: [KeyspaceID] = []
   private(set) var hasPinnedKeyspaces = false
-  private(set) var histories: [KeyspaceDescriptor] = []
+  private(set) var histories: HistoryKeyspaces
   /// Whether the node has been admitted to participate in the cluster.
   private(set) var isAdmitted = false
   private var isFenced = false
   /// The reason that the node is not serving yet, for error messages.
   private var waitReason = "the node has just started"
 
-  init(node: NodeID, readTimeout: TimeAmount, map: ClusterMap) {
+  init(node: NodeID, readTimeout: TimeAmount, map: ClusterMap, copiedAt: UInt64) {
+    histories = HistoryKeyspaces(copiedAt: copiedAt)
     self.node = node
     self.readTimeout = readTimeout
     self.map = map
@@ -92,10 +93,12 @@ struct RequestRouter: Sendable {
     epochs = map.replicaSets.map(\.epoch)
     partitions = map.partitions
     hasPinnedKeyspaces = map.keyspaces.contains { $0.pinnedPartition != nil }
-    histories = map.keyspaces.filter(\.hasHistory)
+    histories.update(map)
     let candidates = map.isBootstrapped && map.restore == nil ? map.keyspaces : []
     plainKeyspaces = candidates.filter { $0.mode == .cp && $0.pinnedPartition == nil }.map(\.id)
   }
+
+  mutating func mapConfirmed() { histories.confirm(map) }
 
   mutating func admitted() { isAdmitted = true }
   mutating func fenced() { isFenced = true }
@@ -261,7 +264,7 @@ struct RequestRouter: Sendable {
   }
 
   private func route(history id: KeyspaceID, as request: CPRequest) -> Route {
-    guard let partition = histories.first(where: { $0.id == id })?.pinnedPartition else {
+    guard let partition = histories[id]?.pinnedPartition else {
       let message = (map.keyspace(id) ?? .sagas).noHistoryMessage
       return .refused(problem(withKeyspace: id) ?? Refusals.wrongMode(message))
     }
@@ -314,7 +317,7 @@ struct RequestRouter: Sendable {
       return problem(using: "transactions", in: transaction.keyspace).map(Route.refused)
         ?? route(transaction, as: .read(command, constraints(of: request, now: now)))
     case .history(let keyspace, let history, _):
-      let read = ReadCommand.history(keyspace, history, map.keyspace(keyspace)?.history)
+      let read = ReadCommand.history(keyspace, history, histories[keyspace]?.history)
       return route(history: keyspace, as: .read(read, constraints(of: request, now: now)))
     case .pending(let plain):
       let route = route(plain, request, now: now)

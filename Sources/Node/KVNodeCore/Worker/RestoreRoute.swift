@@ -202,7 +202,7 @@ enum RoutedRestore: Sendable {
         outputs.fail(caller, Failure(.unavailable, .starting, notStarted: true, message))
         return true
       }
-      guard histories.allSatisfy({ cp.openHistory(of: $0, in: &turn) }) else {
+      guard histories.allSatisfy({ cp.openHistory(of: $0, now: turn.now) }) else {
         outputs.fail(caller, RequestRouter.historyNotOpen)
         return true
       }

@@ -67,7 +67,8 @@ struct WorkerCore: Sendable {
       partitions: map.isBootstrapped ? map.partitions : configuration.partitions, random: random,
       now: now)
     router = RequestRouter(
-      node: configuration.node, readTimeout: configuration.raft.electionTimeout * 4, map: map)
+      node: configuration.node, readTimeout: configuration.raft.electionTimeout * 4, map: map,
+      copiedAt: versionFloor)
     update(map)
   }
 
@@ -142,7 +143,7 @@ struct WorkerCore: Sendable {
         outputs.fail(caller, failure)
       } else if version != .first, cp.leads(group), cp.version(of: group) < version {
         outputs.fail(caller, Refusals.notApplied(version, in: group))
-      } else if !router.histories.isEmpty, !openHistory(for: arrival) {
+      } else if !router.histories.all.isEmpty, !openHistory(for: arrival) {
         outputs.fail(caller, RequestRouter.historyNotOpen)
       } else if sagas.waiters.hold(cpRequest, of: group, caller: caller, now: now.instant, cp) {
         return nil
@@ -190,10 +191,8 @@ struct WorkerCore: Sendable {
   }
 
   @inline(never) private mutating func openHistory(for arrival: RequestArrival) -> Bool {
-    guard arrival.isWrite,
-      let keyspace = router.histories.first(where: { $0.id == arrival.keyspace })
-    else { return true }
-    return cp.openHistory(of: keyspace, in: &turn)
+    guard arrival.isWrite, let keyspace = router.histories[arrival.keyspace] else { return true }
+    return cp.openHistory(of: keyspace, now: turn.now)
   }
 
   var hasPinnedKeyspaces: Bool { router.hasPinnedKeyspaces }
@@ -373,7 +372,7 @@ struct WorkerCore: Sendable {
       if cp.replica(of: group) == nil {
         let identity = ReplicaIdentity(group: group, id: id)
         cp.createReplica(identity, among: set, under: router.map, in: &turn, &outputs)
-        moves.isReconciled = false
+        moves.invalidate()
         if group == .meta { addedBy = id.ordinal }
       }
       if set.voters.first == id { cp.campaignIfNew(group, now: now.instant) }
@@ -409,6 +408,7 @@ struct WorkerCore: Sendable {
     case .shedLeadership: cp.perform(.shedLeadership, in: &turn, &outputs)
     case .reconcileWithMap(let isCurrent):
       guard router.map.isBootstrapped, !turn.status.isShuttingDown else { return }
+      if isCurrent { router.mapConfirmed() }
       if isCurrent || NodeCoreFault.staleMapObeyed.isPlanted {
         moves.reconcile(router.map, &cp, in: &turn, &outputs)
         ap.clearMovedPartitions(router.map, own: turn.status.node)
@@ -417,8 +417,8 @@ struct WorkerCore: Sendable {
     case .maintainKeyspaces:
       guard router.map.restore == nil, !turn.status.isShuttingDown else { return }
       if !router.map.dropped.isEmpty { cp.dropRecords(of: router.map.dropped, now: now) }
-      // Until it is open, reads of an unwritten keyspace miss the revision that a copy has raised.
-      for keyspace in router.histories { _ = cp.openHistory(of: keyspace, in: &turn) }
+      // A head gives an unwritten keyspace the same revision on every replica.
+      for keyspace in router.histories.all { _ = cp.openHistory(of: keyspace, now: now) }
     case .propose(let command): cp.propose(command, to: .meta, in: &turn)
     case .flushed(let groups): cp.compact(groups, in: &turn, &outputs)
     case .shutdown:
@@ -431,19 +431,19 @@ struct WorkerCore: Sendable {
   /// For tests, which remove a replica at a chosen moment without a change to the cluster map.
   mutating func removeReplica(_ group: GroupID, _ outputs: inout NodeOutputs) {
     cp.removeReplica(group, in: &turn, &outputs)
-    moves.isReconciled = false
+    moves.invalidate()
   }
 
   private mutating func update(_ map: ClusterMap) {
     router.update(map)
-    moves.isReconciled = false
+    moves.invalidate()
     turn.status.peers.members = map.members
     turn.status.clusterVersion = map.version
     if map.version >= .third {
       turn.status.versionFloor = max(versionFloor, map.formerKeyspaces.versionFloor)
       turn.status.copiedAt = versionFloor
     }
-    turn.status.historyKeyspaces = router.histories.map(\.id)
+    turn.status.historyKeyspaces = router.histories.all.map(\.id)
     turn.status.isRestoring = map.restore != nil
     turn.status.disk.droppedKeyspaces = map.dropped.count
     cp.setPreferredLeaders(map, turn.status)

@@ -121,10 +121,10 @@ struct MemoryChecks {
         world.observer.counts.boundsReached.insert(.entryCache)
       }
     }
-    // The node's limit delays neither the commands that maintain the cluster map, nor those with
-    // which a leader starts.
+    // The node's limit delays neither the commands that maintain the cluster map, nor those that
+    // a leader must propose before a client's write.
     let proposed = held.groups.filter { $0.group != .meta }.flatMap(\.entries.proposed)
-      .filter { !Self.startsLeadership($0) }.map(Self.entryBytes)
+      .filter { !Self.bypassesNodeLimit($0) }.map(Self.entryBytes)
     check(.nodeProposals, proposed, bound(limits.uncommittedBytes), .lastItem)
     check(.nodeReads, held.reads.map(\.bytes), limits.heldReadBytes, .onlyItem)
     for read in held.reads {
@@ -136,7 +136,7 @@ struct MemoryChecks {
 
   private static func entryBytes(of command: Bytes) -> Int { LogEntry.headerSize + command.count }
 
-  private static func startsLeadership(_ command: Bytes) -> Bool {
+  private static func bypassesNodeLimit(_ command: Bytes) -> Bool {
     switch (try? Command(decoding: command))?.body {
     case .version?, .raiseVersions?, .raiseRevisions?, .openHistory?: true
     default: false

@@ -1,6 +1,7 @@
 import KVBase
 import KVCommand
 import KVNodeContract
+import KVState
 import KVWire
 import Testing
 
@@ -32,11 +33,21 @@ import Testing
     }
   }
 
-  private func expectRaisedRevision() throws {
+  private func create(_ name: String) throws {
+    let create = cluster.mutation(.meta(.createHistoryKeyspace(name: name, retentionSeconds: 0)))
+    try #require(try cluster.ask(0, create)?.commandResult != nil)
+  }
+
+  private func put(into id: KeyspaceID) throws -> HistoryReply {
     let put = RevisionOperation.put(key: "k", value: "v", lease: 0, returnsPrevious: false)
-    let request = cluster.mutation(.history(keyspace.id, .operation(put)))
+    let request = cluster.mutation(.history(id, .operation(put)))
     guard case .history(let reply)? = try cluster.ask(0, request, timeout: 100)?.commandResult
     else { throw WireError.invalid("the put has failed") }
+    return reply
+  }
+
+  private func expectRaisedRevision() throws {
+    let reply = try put(into: keyspace.id)
     #expect(reply.floor == HistorySettings.revision(atMicroseconds: restoredAt))
     #expect(reply.revision == reply.floor + 1)
   }
@@ -58,11 +69,18 @@ import Testing
     try expectRaisedRevision()
   }
 
-  @Test func aStartFromACopyRaisesItsRevision() throws {
-    let create = cluster.mutation(.meta(.createHistoryKeyspace(name: "h", retentionSeconds: 0)))
-    try #require(try cluster.ask(0, create)?.commandResult != nil)
+  @Test func aStartFromACopyRaisesItsRevisionButNotThatOfALaterKeyspace() throws {
+    try create("h")
+    let state = try #require(try cluster.nodes[0].machines.stateSnapshot(of: GroupID(1)))
+    try #require(try state.records().isEmpty)
     try cluster.restart(0) { $0.versionFloor = restoredAt }
     try cluster.run(milliseconds: 1_500)
     try expectRaisedRevision()
+
+    try create("later")
+    let later = try #require(cluster.nodes[0].core.map.keyspace(named: "later"))
+    let first = try #require(later.history?.firstRevision)
+    try #require(first < HistorySettings.revision(atMicroseconds: restoredAt))
+    #expect(try put(into: later.id).revision == first + 1)
   }
 }
