@@ -66,7 +66,7 @@ package struct UpgradeListing: ClusterListing {
     guard isUpgrading else {
       return ["The cluster version is \(version), the newest that the responding nodes support."]
         + (isHeld
-          ? ["The hold applies to the next upgrade. It allows no rollback of this one."] : [])
+          ? ["The hold applies to the next upgrade. It cannot lower the cluster version."] : [])
     }
     let next =
       obstacle.map { "It can't rise to \(newest) yet: \($0)." }
