@@ -19,6 +19,8 @@ extension JSONCursor {
 
   @usableFromInline
   func text(_ slice: ArraySlice<UInt8>, from start: Int) throws(JSONError) -> String {
+    // The validating initializer is not specialized, and looks up generic metadata on every call.
+    if slice.allSatisfy({ $0 < 0x80 }) { return String(decoding: slice, as: UTF8.self) }
     guard let text = String(validating: slice, as: UTF8.self) else {
       throw JSONError(at: start, text: "string is not valid UTF-8")
     }
@@ -128,8 +130,8 @@ extension JSONCursor {
 
   /// Reads an integer. A number with a fraction or an exponent is rejected.
   @inlinable
-  package mutating func integer(_ what: String) throws(JSONError) -> Integer {
-    guard let first = peek() else { throw unexpected(what) }
+  package mutating func integer(_ what: @autoclosure () -> String) throws(JSONError) -> Integer {
+    guard let first = peek() else { throw unexpected(what()) }
     let start = at
     let isNegative = first == UInt8(ascii: "-")
     if isNegative { at += 1 }
@@ -144,10 +146,10 @@ extension JSONCursor {
       number = sum
       at += 1
     }
-    guard at > digits, at - digits == 1 || bytes[digits] != 0x30 else { throw unexpected(what) }
+    guard at > digits, at - digits == 1 || bytes[digits] != 0x30 else { throw unexpected(what()) }
     if isAtFraction {
       throw JSONError(
-        at: start, text: "expected \(what), found a number with a fraction or exponent")
+        at: start, text: "expected \(what()), found a number with a fraction or exponent")
     }
     return Integer(isNegative: isNegative, magnitude: number)
   }
