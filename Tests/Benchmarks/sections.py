@@ -333,7 +333,7 @@ SECTIONS = {
     "throughput": Section(throughput, rounds=5, seconds=3),
     "bounds": Section(bounds, rounds=3, seconds=2, is_published=False),
     "valkey": Section(valkey, rounds=3, seconds=2),
-    "ycsb": Section(ycsb, rounds=3, seconds=2),
+    "ycsb": Section(ycsb, rounds=5, seconds=2),
     "latency": Section(latency, rounds=3, seconds=2),
     "cache": Section(cache, rounds=3, seconds=2),
     "scaling": Section(scaling, rounds=3, seconds=2),
