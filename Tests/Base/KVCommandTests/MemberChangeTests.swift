@@ -55,6 +55,19 @@ import Testing
     #expect(map.replicaSets[1].move?.leaving == [])
   }
 
+  /// A node holds one replica of a group, so it could never create a second new one. Earlier
+  /// cluster versions keep their rule, because all members must apply an entry alike.
+  @Test(arguments: [(ClusterVersion.second, UInt32(3)), (.third, 1)])
+  func aMoveBackTakesTheReplicaThatReplacedALostOne(_ version: ClusterVersion, ordinal: UInt32) {
+    var map = Self.map()
+    map.raise(to: version)
+    #expect(map.apply(.replaceMember(NodeID(2), directoryID: 2)) == .done)
+    for voters in [[1, 2, 3], [1, 3], [1, 2, 3]] as [[UInt32]] {
+      _ = map.apply(.move(GroupID(1), voters: voters.map { NodeID($0) }, learners: []))
+    }
+    #expect(map.replicaSets[1].move?.voters[1] == ReplicaID(node: NodeID(2), ordinal: ordinal))
+  }
+
   /// What replicas of ap records have to agree on comes first.
   @Test func aMoveGoesThroughItsStages() {
     var map = Self.map()

@@ -16,13 +16,14 @@ extension ClusterMap {
     func replica(_ node: NodeID) -> ReplicaID {
       // Reuse the node's replica unless it was declared lost. A replica that an unfinished move
       // added and a later move dropped is reused too, because it may still exist.
-      let present =
-        set.move?.replica(on: node) ?? set.replica(on: node)
-        ?? set.move?.leaving.last { $0.node == node }
-      guard let present, let member = member(node), !member.hasLost(present) else {
-        return ReplicaID(node: node, ordinal: lastMove)
-      }
-      return present
+      let known = [
+        set.move?.replica(on: node), set.replica(on: node),
+        set.move?.leaving.last { $0.node == node },
+      ].compactMap { $0 }
+      // Before version 3, a lost replica hides its replacement, and the move cannot end.
+      let usable = known.prefix(version >= .third ? known.count : 1)
+      return usable.first { member(node)?.hasLost($0) == false }
+        ?? ReplicaID(node: node, ordinal: lastMove)
     }
     var move = ReplicaMove(
       number: lastMove, voters: voters.map(replica), learners: learners.map(replica))
