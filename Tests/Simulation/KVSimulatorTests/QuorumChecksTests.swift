@@ -57,6 +57,25 @@ import Testing
     return .merge([record], floor: time(floor))
   }
 
+  @Test(arguments: [false, true])
+  func anOldCoordinatorIsRejectedOnceTheJoinIsApplied(_ isApplied: Bool) throws {
+    let entry = update(20, of: 2)
+    guard case .update(let record, _, _) = entry else { throw WireError.invalid("no update") }
+    let message = APMessage(
+      partition: Self.partition, from: ReplicaID(node: NodeID(2)), to: ReplicaID(node: NodeID(1)),
+      epoch: Epoch(1), stable: .zero, clock: .zero,
+      body: .update(operation: 1, record, floor: .zero, isPeriodic: false))
+    var status = APStatus(partition: Self.partition)
+    status.joined = Epoch(isApplied ? 2 : 1)
+    let found = findings([]) { checks in
+      checks.applied([.join(Epoch(2))], Self.partition, by: 0)
+      checks.finishedApply(status, by: 0)
+      checks.sends(message, from: 1)
+      self.write([entry], 2, &checks)
+    }
+    #expect(found.contains(.admission) == isApplied)
+  }
+
   @Test func versionsRiseBetweenCeilings() {
     #expect(findings([update(20), update(30)]) == [])
     #expect(findings([update(20), update(20, key: "o2")]) == [.versions])

@@ -16,6 +16,7 @@ extension SimulatedNode {
         process.pendingClears[request.partition] = batch.sequence
       }
     }
+    for status in results { world.observer.apLogs.finishedApply(status, by: index) }
     try check(results)
   }
 

@@ -39,6 +39,8 @@ struct APLogChecks {
     var joined = Epoch(0)
     /// When the replica joined its current epoch, as a value of this checker's event counter.
     var joinedAt: UInt64 = 0
+    /// The epoch of a join whose apply has begun. It may wait behind a lookup.
+    var joining: Epoch?
   }
 
   /// Identifies an update sent to a node. Two workers can assign the same version.
@@ -277,9 +279,7 @@ struct APLogChecks {
 
   mutating func applied(_ entries: [APEntry], _ partition: PartitionID, by node: Int) {
     for case .join(let epoch) in entries {
-      moment += 1
-      nodes[node].replicas[Int(partition.rawValue)].joined = epoch
-      nodes[node].replicas[Int(partition.rawValue)].joinedAt = moment
+      nodes[node].replicas[Int(partition.rawValue)].joining = epoch
     }
     for case .update(let keyed, _, _) in entries {
       let at = Int(partition.rawValue)
@@ -287,6 +287,16 @@ struct APLogChecks {
       let time = keyed.record.assignedVersion?.time
       nodes[node].inFlight.removeAll { $0.partition == partition && $0.time == time }
     }
+  }
+
+  /// A replica has joined an epoch once the result of an apply shows it.
+  mutating func finishedApply(_ status: APStatus, by node: Int) {
+    let at = Int(status.partition.rawValue)
+    guard let epoch = nodes[node].replicas[at].joining, status.joined >= epoch else { return }
+    moment += 1
+    nodes[node].replicas[at].joining = nil
+    nodes[node].replicas[at].joined = epoch
+    nodes[node].replicas[at].joinedAt = moment
   }
 
   // MARK: Outgoing messages
