@@ -5,7 +5,8 @@ package struct HistorySettings: Hashable, Sendable {
   /// How long a replaced record is kept, or 0 for no limit.
   package let retentionSeconds: UInt32
   /// The revision before the first write. It is above 1 if clients may hold revisions of an earlier
-  /// keyspace of the same name. It is then also the first floor, so that their watches fail.
+  /// keyspace of the same name, or revisions that a start from a copy has discarded. It is then
+  /// also the first floor, so that their watches fail.
   package let firstRevision: Int64
 
   package init(retentionSeconds: UInt32, firstRevision: Int64 = 1) {

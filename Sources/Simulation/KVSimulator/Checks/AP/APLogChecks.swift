@@ -39,7 +39,7 @@ struct APLogChecks {
     var joined = Epoch(0)
     /// When the replica joined its current epoch, as a value of this checker's event counter.
     var joinedAt: UInt64 = 0
-    /// The epoch of a join whose apply has begun. It may wait behind a lookup.
+    /// The epoch of a `join` entry that the store has received. An earlier lookup can delay it.
     var joining: Epoch?
   }
 
