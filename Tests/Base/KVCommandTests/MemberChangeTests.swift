@@ -68,6 +68,24 @@ import Testing
     #expect(map.replicaSets[1].move?.voters[1] == ReplicaID(node: NodeID(2), ordinal: ordinal))
   }
 
+  /// The lost replica came from an unfinished move, so both are among those that leave.
+  @Test(arguments: [(ClusterVersion.second, UInt32(5)), (.third, 3)])
+  func aMoveBackSkipsALostReplicaThatIsLeaving(_ version: ClusterVersion, ordinal: UInt32) {
+    var map = Self.map(4)
+    map.raise(to: version)
+    func move(to voters: UInt32...) {
+      _ = map.apply(.move(GroupID(1), voters: voters.map { NodeID($0) }, learners: []))
+    }
+    move(to: 1, 2, 3)
+    _ = map.apply(.completeMove(GroupID(1), number: 1))
+    move(to: 1, 2, 4)
+    #expect(map.apply(.replaceMember(NodeID(4), directoryID: 4)) == .done)
+    move(to: 1, 2, 4)
+    move(to: 1, 2, 3)
+    move(to: 1, 2, 4)
+    #expect(map.replicaSets[1].move?.voters[2] == ReplicaID(node: NodeID(4), ordinal: ordinal))
+  }
+
   /// What replicas of ap records have to agree on comes first.
   @Test func aMoveGoesThroughItsStages() {
     var map = Self.map()

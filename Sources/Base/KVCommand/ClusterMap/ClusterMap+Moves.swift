@@ -16,10 +16,8 @@ extension ClusterMap {
     func replica(_ node: NodeID) -> ReplicaID {
       // Reuse the node's replica unless it was declared lost. A replica that an unfinished move
       // added and a later move dropped is reused too, because it may still exist.
-      let known = [
-        set.move?.replica(on: node), set.replica(on: node),
-        set.move?.leaving.last { $0.node == node },
-      ].compactMap { $0 }
+      let leaving = (set.move?.leaving ?? []).reversed().filter { $0.node == node }
+      let known = [set.move?.replica(on: node), set.replica(on: node)].compactMap { $0 } + leaving
       // Before version 3, a lost replica hides its replacement, and the move cannot end.
       let usable = known.prefix(version >= .third ? known.count : 1)
       return usable.first { member(node)?.hasLost($0) == false }
