@@ -124,8 +124,12 @@ struct MemoryChecks {
     // The node's limit delays neither the commands that maintain the cluster map, nor those that
     // a leader must propose before a client's write.
     let proposed = held.groups.filter { $0.group != .meta }.flatMap(\.entries.proposed)
-      .filter { !Self.bypassesNodeLimit($0) }.map(Self.entryBytes)
-    check(.nodeProposals, proposed, bound(limits.uncommittedBytes), .lastItem)
+    let limit = bound(limits.uncommittedBytes)
+    // Decoding is slow, and cannot change the result below the limit.
+    if proposed.reduce(0, { $0 + Self.entryBytes(of: $1) }) >= limit {
+      let sizes = proposed.filter { !Self.bypassesNodeLimit($0) }.map(Self.entryBytes)
+      check(.nodeProposals, sizes, limit, .lastItem)
+    }
     check(.nodeReads, held.reads.map(\.bytes), limits.heldReadBytes, .onlyItem)
     for read in held.reads {
       let sizes = held.reads.filter { $0.connection == read.connection }.map(\.bytes)
