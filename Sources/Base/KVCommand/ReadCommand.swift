@@ -12,7 +12,8 @@ package enum ReadCommand: Hashable, Sendable {
   /// Runs a transaction that only reads, on one view of the state.
   indirect case transaction(Transaction)
   /// Runs a request that only reads. The settings are not encoded. The serving node takes them from
-  /// its map, because the group's state has them only once the history is open.
+  /// its map, because the group's state has them only once the history is open. Without them, the
+  /// read is refused until then.
   indirect case history(KeyspaceID, HistoryRequest, HistorySettings? = nil)
 
   package var keyspace: KeyspaceID {

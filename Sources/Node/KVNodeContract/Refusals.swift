@@ -40,6 +40,10 @@ package enum Refusals {
     .unavailable, .starting, notStarted: true, RestoreRefusal.inProgress.text,
     retryAfter: .milliseconds(200))
 
+  package static let historyNotOpen = Failure(
+    .unavailable, .starting, notStarted: true,
+    "the leader has not opened the history keyspace yet; retry", retryAfter: .milliseconds(20))
+
   package static let cancelled = Failure(
     .cancelled, .none, notStarted: true, "the read was cancelled by the client")
 }

@@ -18,6 +18,14 @@ package enum NodeCoreFault: String, PlantedFault {
   case refusedPartitionEmpty
 }
 
+/// The planted faults of history keyspaces that have no head yet, which unit tests catch.
+package enum UnwrittenHistoryFault: String, PlantedFault {
+  /// A restore raises only the revisions of keyspaces that have a head in the backup.
+  case restoreSkipsUnwritten
+  /// A start from a copy raises only the revisions of keyspaces that have a head in the copy.
+  case copySkipsUnwritten
+}
+
 /// The planted faults of `OtherWorkers`, which unit tests catch.
 package enum WorkerFault: String, PlantedFault {
   /// Each worker's first replicas are created in a log write of their own.

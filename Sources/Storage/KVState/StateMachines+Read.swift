@@ -10,6 +10,9 @@ package struct AppliedRead: Sendable {
   package var deadlines: [(key: Bytes, deadline: UInt64)] = []
   /// Whether the pages of other groups wait for this result, so that the read must not run again.
   package var isShared = false
+  /// Whether the read had neither a history keyspace's head nor its settings. Its revision is then
+  /// a guess.
+  package var lacksHead = false
 
   /// Returns the keys for the `CommandBody.expire` entry that a linearizable read must wait for,
   /// before it reads again. `elapsedMilliseconds` must not exceed the time of that entry. Keys that

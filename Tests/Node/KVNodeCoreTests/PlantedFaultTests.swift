@@ -136,6 +136,30 @@ import Testing
     #expect(try QuorumTests.values(reply) == [fault == nil ? "second" : "first"])
   }
 
+  @Test(arguments: [nil, UnwrittenHistoryFault.restoreSkipsUnwritten], [false, true])
+  func revisionsRepeatAfterARestore(fault: UnwrittenHistoryFault?, ofCluster: Bool) throws {
+    try expectRepeatedRevisions(with: fault) {
+      try ofCluster ? $0.restoreCluster() : $0.restoreKeyspace()
+    }
+  }
+
+  @Test(arguments: [nil, UnwrittenHistoryFault.copySkipsUnwritten])
+  func revisionsRepeatAfterACopy(fault: UnwrittenHistoryFault?) throws {
+    try expectRepeatedRevisions(with: fault) { try $0.startFromCopy() }
+  }
+
+  private func expectRepeatedRevisions(
+    with fault: UnwrittenHistoryFault?, after event: (UnwrittenHistoryTests) throws -> Void
+  ) throws {
+    let history = try UnwrittenHistoryTests()
+    let reply = try FaultPlanting.with(fault: fault) {
+      try event(history)
+      return try history.firstPut()
+    }
+    let raised = HistorySettings.revision(atMicroseconds: history.restoredAt)
+    #expect((reply.revision <= raised) == (fault != nil))
+  }
+
   private static let freshGet = Request(
     .read(.get(keyspace: .default, key: "k")), consistency: .stale, maximumAge: .milliseconds(130))
 }

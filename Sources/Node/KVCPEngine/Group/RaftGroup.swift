@@ -132,6 +132,9 @@ struct RaftGroup: Sendable {
     guard !replica.applying.isLoading(read.keyspace, at: found.index) else {
       return read.fail(Refusals.restoreInProgress, &turn.shared.readBudget, &outputs)
     }
+    guard !found.lacksHead else {
+      return read.fail(Refusals.historyNotOpen, &turn.shared.readBudget, &outputs)
+    }
     var (read, found) = (read, found)
     // The read may have seen later entries, whose mark can differ.
     if found.index > replica.appliedIndex || read.receipt.history != replica.applying.history {

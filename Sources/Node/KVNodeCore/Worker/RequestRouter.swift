@@ -317,7 +317,10 @@ struct RequestRouter: Sendable {
       return problem(using: "transactions", in: transaction.keyspace).map(Route.refused)
         ?? route(transaction, as: .read(command, constraints(of: request, now: now)))
     case .history(let keyspace, let history, _):
-      let read = ReadCommand.history(keyspace, history, histories[keyspace]?.history)
+      // If this node has raised the first revision, another leader may have chosen another one.
+      let settings = map.keyspace(keyspace)?.history
+      let isAgreed = histories[keyspace]?.history == settings
+      let read = ReadCommand.history(keyspace, history, isAgreed ? settings : nil)
       return route(history: keyspace, as: .read(read, constraints(of: request, now: now)))
     case .pending(let plain):
       let route = route(plain, request, now: now)
@@ -416,13 +419,6 @@ struct RequestRouter: Sendable {
   /// The client library checks the version itself, so this node's map is the older one.
   static func needs(_ version: ClusterVersion) -> Failure {
     Failure(.unavailable, .mapBehind, notStarted: true, TransactionRefusal.needs(version).text)
-  }
-
-  static var historyNotOpen: Failure {
-    Failure(
-      .unavailable, .starting, notStarted: true,
-      "the leader cannot accept writes to the history keyspace yet; retry",
-      retryAfter: .milliseconds(20))
   }
 
   static var internalCommand: Failure {

@@ -108,6 +108,7 @@ enum RestoreRoute {
     }
     let raised: [KeyspaceDescriptor] =
       switch entry.step {
+      case _ where UnwrittenHistoryFault.restoreSkipsUnwritten.isPlanted: []
       case .activate: map.keyspaces
       case .seal: map.staged.map { [$0.descriptor] } ?? []
       default: []
@@ -203,7 +204,7 @@ enum RoutedRestore: Sendable {
         return true
       }
       guard histories.allSatisfy({ cp.openHistory(of: $0, now: turn.now) }) else {
-        outputs.fail(caller, RequestRouter.historyNotOpen)
+        outputs.fail(caller, Refusals.historyNotOpen)
         return true
       }
       return cp.request(.mutate(command), of: group, from: caller, in: &turn, &outputs)

@@ -144,7 +144,7 @@ struct WorkerCore: Sendable {
       } else if version != .first, cp.leads(group), cp.version(of: group) < version {
         outputs.fail(caller, Refusals.notApplied(version, in: group))
       } else if !router.histories.all.isEmpty, !openHistory(for: arrival) {
-        outputs.fail(caller, RequestRouter.historyNotOpen)
+        outputs.fail(caller, Refusals.historyNotOpen)
       } else if sagas.waiters.hold(cpRequest, of: group, caller: caller, now: now.instant, cp) {
         return nil
       } else if arrival.operation == .scan, case .read(.scan(let scan), let limits) = cpRequest {

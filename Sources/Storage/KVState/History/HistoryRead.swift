@@ -30,9 +30,8 @@ struct HistoryRead<Store: StateStore> {
     var head = settings.map { HistoryHead(keyspace, $0) } ?? HistoryHead(keyspace)
     var context = progress.readContext
     let (key, first) = (source.stateKey, HistoryRow.head.key(keyspace))
-    if let row = try source.record(.history, first) {
-      head = try source.decode(row.value, HistoryHead.init(from:))
-    }
+    let row = try source.record(.history, first)
+    if let row { head = try source.decode(row.value, HistoryHead.init(from:)) }
     context.counts = counts
     if case .size = request {
       let (records, end) = (key.records(of: keyspace), HistoryRow.change.end(keyspace))
@@ -41,6 +40,8 @@ struct HistoryRead<Store: StateStore> {
         + store.approximateBytes(from: key.record(.history, first), to: key.record(.history, end))
     }
     let effects = try HistoryJob.run(request, head, context, on: &source)
-    return AppliedRead(.transaction(effects.result), at: progress.index)
+    var read = AppliedRead(.transaction(effects.result), at: progress.index)
+    read.lacksHead = row == nil && settings == nil
+    return read
   }
 }

@@ -13,7 +13,7 @@ import Testing
   private let cluster: TestCluster
   private let attempt: Epoch
   private var keyspace = KeyspaceDescriptor(id: KeyspaceID(2), name: "h", mode: .cp)
-  private let restoredAt: UInt64 = 1_800_000_000_000_000
+  let restoredAt: UInt64 = 1_800_000_000_000_000
 
   init() throws {
     cluster = try TestCluster(nodes: 1, partitions: 1)
@@ -46,13 +46,20 @@ import Testing
     return reply
   }
 
+  private func hasHead() throws -> Bool {
+    let state = try #require(try cluster.nodes[0].machines.stateSnapshot(of: GroupID(1)))
+    return try !state.records().isEmpty
+  }
+
+  func firstPut() throws -> HistoryReply { try put(into: keyspace.id) }
+
   private func expectRaisedRevision() throws {
-    let reply = try put(into: keyspace.id)
+    let reply = try firstPut()
     #expect(reply.floor == HistorySettings.revision(atMicroseconds: restoredAt))
     #expect(reply.revision == reply.floor + 1)
   }
 
-  @Test func aRestoreOfTheClusterRaisesItsRevision() throws {
+  func restoreCluster() throws {
     let keyspaces = cluster.nodes[0].core.map.keyspaces + [keyspace]
     let activation = RestoreEntry.Activation(
       versionBase: restoredAt, logTimeMilliseconds: 1, elapsedMilliseconds: 0, dropped: [])
@@ -60,21 +67,50 @@ import Testing
       .start(backup: 9, versionBase: restoredAt), .lock,
       .install(keyspaces, dropped: [], next: KeyspaceID(3)), .resume, .activate(activation), .finish
     )
+  }
+
+  func restoreKeyspace() throws {
+    let id = keyspace.id
+    try send(.stage(keyspace), .open(id), .seal(id, version: restoredAt), .publish(id))
+  }
+
+  private func restartFromCopy() throws {
+    try create("h")
+    try #require(try !hasHead())
+    try cluster.restart(0) { $0.versionFloor = restoredAt }
+  }
+
+  func startFromCopy() throws {
+    try restartFromCopy()
+    try cluster.run(milliseconds: 1_500)
+  }
+
+  @Test func aRestoreOfTheClusterRaisesItsRevision() throws {
+    try restoreCluster()
     try expectRaisedRevision()
   }
 
   @Test func aRestoreOfTheKeyspaceRaisesItsRevision() throws {
-    let id = keyspace.id
-    try send(.stage(keyspace), .open(id), .seal(id, version: restoredAt), .publish(id))
+    try restoreKeyspace()
     try expectRaisedRevision()
   }
 
+  /// Another leader may open the keyspace at a lower revision than this node would.
+  @Test func aNodeThatStartedFromACopyServesNoReadBeforeTheHeadExists() throws {
+    try restartFromCopy()
+    var replies: [(reply: Reply?, hasHead: Bool)] = []
+    for _ in 0..<150 {
+      try cluster.run(milliseconds: 10)
+      let read = Request(.read(.history(keyspace.id, .head)))
+      replies.append((try cluster.ask(0, read), try hasHead()))
+    }
+    #expect(replies.contains { $0.reply?.refusal?.message.contains("has not opened") == true })
+    #expect(replies.allSatisfy { $0.hasHead || $0.reply == nil || $0.reply?.refusal != nil })
+    #expect(try #require(replies.last?.reply).refusal == nil)
+  }
+
   @Test func aStartFromACopyRaisesItsRevisionButNotThatOfALaterKeyspace() throws {
-    try create("h")
-    let state = try #require(try cluster.nodes[0].machines.stateSnapshot(of: GroupID(1)))
-    try #require(try state.records().isEmpty)
-    try cluster.restart(0) { $0.versionFloor = restoredAt }
-    try cluster.run(milliseconds: 1_500)
+    try startFromCopy()
     try expectRaisedRevision()
 
     try create("later")
