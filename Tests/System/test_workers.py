@@ -86,6 +86,13 @@ def test_two_connections_are_served_by_two_loops(cluster, offset, path, threads)
             assert read_reply(connection).status == 200
 
 
+def test_a_get_of_many_keys_spans_the_workers(cluster):
+    keys = [f"key{number}" for number in range(32)]
+    for key in keys:
+        cluster.kvctl.run("put", key, key.upper())
+    assert cluster.kvctl.run("get", *keys).split() == [w for k in keys for w in (k, k.upper())]
+
+
 def test_data_survives_changes_of_the_workers(cluster, tmp_path):
     kvctl = cluster.kvctl
     kvctl.run("keyspace", "create", "carts", "--mode", "ap")

@@ -7,7 +7,7 @@ internal import KVState
 /// Runs a `PartitionWorker`, as `NodeDriver` runs the host and its worker. One thread owns the
 /// driver. It passes in the host's messages and the completed jobs, and then calls `endTurn`.
 package final class WorkerDriver<IO: WorkerIO> {
-  private let runner: WorkerRunner<IO>
+  let runner: WorkerRunner<IO>
   private let state: StateWork<IO>
   private let limits: DriverLimits
   private let send: (WorkerReport) -> Void

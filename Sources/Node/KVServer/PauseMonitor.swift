@@ -50,7 +50,8 @@ struct PauseMonitor {
     }
   }
 
-  mutating func resume(now: Instant) { lastTick = now }
+  /// For a loop without ticks, whose pause can start only when an input arrives.
+  mutating func resume(at arrival: Instant) { lastTick = max(lastTick ?? arrival, arrival) }
 
   /// Returns the line to log if the previous tick was long ago.
   mutating func tick(

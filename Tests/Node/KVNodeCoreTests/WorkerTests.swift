@@ -1,7 +1,6 @@
 import KVBase
 import KVCPEngine
 import KVCommand
-import KVDriver
 import KVLeaderless
 import KVLog
 import KVPlacement
@@ -10,6 +9,7 @@ import KVWatch
 import KVWire
 import Testing
 
+@testable import KVDriver
 @testable import KVHost
 @testable import KVNodeContract
 @testable import KVNodeCore
@@ -52,6 +52,22 @@ import Testing
     }
     let refused = cluster.nodes[0].replies.count { $0.reply.refusal?.reason == .overloaded }
     #expect((32...64).contains(400 - refused))
+  }
+
+  @Test func everyMemoryLimitIsDivided() {
+    func values(_ limits: MemoryLimits) -> [Int?] {
+      Mirror(reflecting: limits).children.map { $0.value as? Int }
+    }
+    let share = MemoryLimits().share(for: WorkerLayout(count: 2))
+    #expect(values(share) == values(MemoryLimits()).map { ($0 ?? 0) / 2 })
+  }
+
+  @Test func idleWorkersGetEqualPartsOfTheNodesBulkRate() throws {
+    let cluster = try TestCluster.withWorkers(4, nodes: 1)
+    let shares = cluster.nodes[0].workers.map {
+      $0.driver?.runner.core.worker.turn.status.bulkShare.of(1_200)
+    }
+    #expect(shares == [300, 300, 300])
   }
 
   @Test func aBusyWorkerGetsMostOfTheNodesBulkRate() {
@@ -109,6 +125,51 @@ import Testing
     #expect(QuorumTests.replies(cluster, stream, at: old).first?.refusal?.reason == .notLeader)
   }
 
+  @Test func aStalledWorkerIsLoggedOnce() throws {
+    let cluster = try TestCluster.withWorkers(3, nodes: 1)
+    let node = cluster.nodes[0]
+    for _ in 0..<2 {
+      node.warnings = []
+      node.workers[1].isStalled = true
+      try cluster.run(milliseconds: 3_000)
+      node.workers[1].isStalled = false
+      try cluster.run(milliseconds: 200)
+      #expect(node.warnings == ["worker 2 has not responded for over 1 s, so its partitions wait"])
+    }
+  }
+
+  @Test func aWorkerGetsItsRequestsInOrder() throws {
+    let cluster = try TestCluster.withWorkers(2, nodes: 1)
+    let key = try cluster.key(ofWorker: 1)
+    cluster.nodes[0].workers[0].isStalled = true
+    // Each of the five messages has four puts.
+    let streams = try (0..<5).flatMap { message in
+      try QuorumTests.send(
+        cluster, (0..<4).map { cluster.put(key, Bytes("\(message).\($0)")) }, at: 0)
+    }
+    cluster.nodes[0].workers[0].isStalled = false
+    try cluster.run(milliseconds: 50)
+    #expect(cluster.nodes[0].replies.suffix(20).map(\.stream) == streams)
+    #expect(try value(cluster, key, at: 0) == "4.3")
+  }
+
+  @Test(arguments: [1, 2]) func aPinnedKeyspaceWaitsOnlyForItsOwnWorker(stalled: Int) throws {
+    let cluster = try TestCluster.withWorkers(3, nodes: 1)
+    _ = try cluster.ask(0, cluster.mutation(.meta(.createPinnedKeyspace(name: "p"))), timeout: 100)
+    let (node, keys) = (cluster.nodes[0], try groups.map(cluster.key(in:)))
+    let pinned = try #require(node.core.map.keyspace(named: "p"))
+    let owner = node.configuration.workers.owner(
+      of: GroupID(partition: try #require(pinned.pinnedPartition)))
+    node.workers[stalled - 1].isStalled = true
+    let puts = keys.map {
+      cluster.mutation(.mutate(keyspace: pinned.id, key: $0, .put(value: "v")))
+    }
+    let streams = try QuorumTests.send(cluster, puts, at: 0)
+    try cluster.run(milliseconds: 50)
+    let refusals = QuorumTests.replies(cluster, streams, at: 0).map(\.refusal)
+    #expect(refusals == Array(repeating: nil, count: owner == stalled ? 0 : 8))
+  }
+
   @Test func aNodeIsNotDrainedWhileAWorkerHasItsRequest() throws {
     let cluster = try TestCluster.withWorkers(2, nodes: 1)
     let node = cluster.nodes[0]
@@ -129,9 +190,13 @@ import Testing
     try admin.addUser("ann", Grant(.read, nil))
     let ann = try TestConnection(cluster, token: "token-ann")
     cluster.nodes[0].workers[0].isStalled = true
-    #expect(try ann.ask(cluster.get("k")) == nil)
+    let stream = try ann.send(cluster.get("k"))
     try admin.change(.removeUser("ann"))
     #expect(cluster.nodes[0].sentAway.count == 1)
+    try cluster.run(milliseconds: HostLimits.revocationDelay.milliseconds + 20)
+    cluster.nodes[0].workers[0].isStalled = false
+    try cluster.run(milliseconds: 50)
+    #expect(ann.isClosed && ann.reply(to: stream) == nil)
   }
 
   /// The scan's pages become one reply in the same iteration in which the saga's record is read.
@@ -184,6 +249,19 @@ import Testing
         #expect(try QuorumTests.values(reply) == [text])
       }
     }
+  }
+
+  @Test func everyWorkerStartsAboveTheTimestampsOfTheEarlierWorkers() throws {
+    let cluster = try TestCluster.withWorkers(2, nodes: 1)
+    let carts = try QuorumTests.keyspace(cluster, "carts", APSettings())
+    func version(of key: Bytes) throws -> Version {
+      try QuorumTests.receipt(QuorumTests.put(cluster, carts, "v", at: 0, .one, key: key)).version
+    }
+    cluster.nodes[0].wallAhead = 10_000
+    let first = try version(of: cluster.key(ofWorker: 1))
+    try cluster.restart(0, losingPower: true) { $0.workers = WorkerLayout(count: 4) }
+    try cluster.run(milliseconds: 2_000)
+    for group in groups { #expect(try version(of: cluster.key(in: group)) > first) }
   }
 
   /// An ap replica releases the log up to the end of the write that has its completion.

@@ -32,6 +32,16 @@ import Testing
     #expect(lines.count == 2 && lines[1].hasSuffix("; 2 earlier pauses were not logged"))
   }
 
+  /// The first input arrives during the previous pause, and the second after a time without any.
+  @Test func aWorkersPauseStartsWhenAnInputIsWaiting() {
+    var monitor = PauseMonitor()
+    #expect(tick(&monitor, at: 1_000) == nil)
+    monitor.resume(at: .zero)
+    #expect(tick(&monitor, at: 1_100) == nil)
+    monitor.resume(at: .zero + .seconds(5))
+    #expect(tick(&monitor, at: 5_300)?.contains("paused for 300 ms") == true)
+  }
+
   @Test func aBlockedLoopOfAPortIsLogged() async throws {
     let (loop, lines) = (try EventLoop(), Locked<[String]>([]))
     let thread = loop.start(name: "test")

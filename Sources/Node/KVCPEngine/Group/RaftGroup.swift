@@ -426,6 +426,7 @@ struct RaftGroup: Sendable {
 
   /// Fails all waiting requests when the replica is removed. Its proposals may still take effect.
   mutating func close(in turn: inout CPTurn, _ outputs: inout NodeOutputs) {
+    if isLeader { outputs.events.append(duties.stepDowns.event(.removed, in: group)) }
     backlog.close(in: &turn)
     writes.failAll(with: Refusals.leadershipLost(replica.raft, turn.status), into: &outputs)
     reads.close(with: Refusals.removed(group, turn.status.node), in: &turn, &outputs)

@@ -47,7 +47,10 @@ struct StepDownLog: Sendable {
     if raft.term > term {
       cause = transfer.flatMap { now < $0.until ? $0.cause : nil } ?? .laterTerm
     }
-    let name = Refusals.name(of: raft.group)
-    return .note(.info, "stepped down in \(name), term \(term): \((decided ?? cause).rawValue)")
+    return event(decided ?? cause, in: raft.group)
+  }
+
+  func event(_ cause: StepDownCause, in group: GroupID) -> NodeEvent {
+    .note(.info, "stepped down in \(Refusals.name(of: group)), term \(term): \(cause.rawValue)")
   }
 }

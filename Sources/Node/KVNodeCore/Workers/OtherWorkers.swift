@@ -14,6 +14,8 @@ struct OtherWorkers: Sendable {
   private struct Status: Sendable {
     var summary: WorkerSummary?
     var reportedAt: Instant
+    /// The host's ticks since the worker has counted as stalled.
+    var stalledTicks = 0
     var isDrained = false
     /// The messages that the worker must still handle before the host may write to the log.
     var awaitedMessages = 0
@@ -21,6 +23,8 @@ struct OtherWorkers: Sendable {
 
   /// The time without a report after which a worker's partitions serve no watches.
   private static var stallLimit: TimeAmount { .seconds(1) }
+  /// A pause of the host also makes a report old, so the worker gets these ticks to respond.
+  private static var ticksBeforeWarning: Int { 25 }
   /// The weight in `BulkShare` of a worker with bulk work. That of any other worker is 1.
   private static var busyWeight: Int { 32 }
 
@@ -127,10 +131,14 @@ struct OtherWorkers: Sendable {
     let watched = own.watchRouter.watches.watchedPartitions
     own.setBulkShare(BulkShare(weights[0], of: total))
     for worker in own.outboxes.workers {
-      if now - statuses[worker].reportedAt > Self.stallLimit,
-        !WorkerFault.stalledWorkerWatched.isPlanted
-      {
+      let isStalled = now - statuses[worker].reportedAt > Self.stallLimit
+      if isStalled, !WorkerFault.stalledWorkerWatched.isPlanted {
         own.watchRouter.update([], of: worker)
+      }
+      statuses[worker].stalledTicks = isStalled ? statuses[worker].stalledTicks + 1 : 0
+      if statuses[worker].stalledTicks == Self.ticksBeforeWarning {
+        let text = "worker \(worker) has not responded for over 1 s, so its partitions wait"
+        outputs.events.append(.note(.warning, text))
       }
       guard isRunning else {
         if own.outboxes.messagesOutstanding(worker) == 0 { statuses[worker].reportedAt = now }

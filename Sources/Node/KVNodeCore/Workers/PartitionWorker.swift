@@ -10,7 +10,7 @@ package import KVWire
 /// to the log's end. The host's messages drive it, and it returns such outputs in a `WorkerReport`.
 /// The remaining outputs concern the state store, and its driver executes them.
 package struct PartitionWorker: Sendable {
-  private var worker: WorkerCore
+  private(set) var worker: WorkerCore
   private var report: WorkerReport
   /// A tick runs after all waiting messages, which may hold the heartbeats that its timers await.
   private var isTickDue = false

@@ -11,11 +11,13 @@ internal import KVRocks
 /// for its queue. The core and the driver bound that queue's length.
 final class WorkerThread: Sendable {
   fileprivate enum Input: Sendable {
-    case message(WorkerMessage)
+    case message(WorkerMessage, sentAt: Instant)
     case completed(Unchecked<BackgroundJob>)
     /// The previous iteration has reached its time limit.
     case resume
     case halt
+
+    var sentAt: Instant? { if case .message(_, let time) = self { time } else { nil } }
   }
 
   /// The parts of the process that all workers use. Each may be called from any thread.
@@ -55,7 +57,9 @@ final class WorkerThread: Sendable {
     }
   }
 
-  func send(_ message: WorkerMessage) { queue.append(.message(message)) }
+  func send(_ message: WorkerMessage) {
+    queue.append(.message(message, sentAt: SystemClock.instant()))
+  }
 
   /// Waits until the worker has handled and reported its earlier inputs.
   func stop() {
@@ -73,12 +77,12 @@ final class WorkerThread: Sendable {
     var nextMeasurement = Instant.zero
     driver.start()
     while let inputs = io.queue.takeAll() {
-      // The time without inputs is not a pause.
-      pauses.resume(now: SystemClock.instant())
+      // The time without inputs is not a pause, but the wait for a CPU after the first one is.
+      pauses.resume(at: inputs.lazy.compactMap(\.sentAt).first ?? SystemClock.instant())
       defer { io.sendReports() }
       for input in inputs {
         switch input {
-        case .message(let message): driver.receive(message)
+        case .message(let message, _): driver.receive(message)
         case .completed(let job): driver.complete(job.value)
         case .resume: break
         case .halt:

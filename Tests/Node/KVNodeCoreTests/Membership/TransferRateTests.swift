@@ -96,8 +96,9 @@ import Testing
   }
 
   /// The follower has a part of the image, up to which this one is read and not sent.
-  @Test func whatIsReadAndNotSentIsPartOfTheBudget() throws {
+  @Test(arguments: [1, 4]) func whatIsReadAndNotSentIsPartOfTheBudget(workers: Int) throws {
     var bench = WorkerBench()
+    bench.worker.setBulkShare(BulkShare(1, of: workers))
     let transfer = try bench.openImage()
     let report = try #require(bench.report)
     bench.step(transfer, .opened(WorkerBench.status(through: report.applied, term: report.term)))
@@ -108,7 +109,7 @@ import Testing
     let chunk = Bytes([UInt8](repeating: 1, count: NodeLimits.snapshotChunkBytes))
     var readInTicks: [Int] = []
     for _ in 0..<5 {
-      bench.give(.budget(2 * chunk.count))
+      bench.give(.budget(2 * workers * chunk.count))
       bench.tick()
       var reads = 0
       while bench.endTurn().asked.snapshots.contains(where: {

@@ -1,6 +1,8 @@
 import KVBase
-import KVNodeCore
+import KVNodeContract
 import Testing
+
+@testable import KVNodeCore
 
 @Suite struct StepDownLogTests {
   private let cluster: TestCluster
@@ -38,6 +40,18 @@ import Testing
   @Test func anOverloadedLeaderNamesItsStore() throws {
     cluster.nodes[leader].isUnderPressure = true
     #expect(try causes(after: 900) == ["transferred, because the state store is overloaded"])
+  }
+
+  @Test func aLeaderWhoseReplicaIsRemovedNamesThat() {
+    var bench = WorkerBench()
+    bench.give(.addReplica(GroupID(1), WorkerBench.own, WorkerBench.alone))
+    bench.lead()
+    bench.remove(GroupID(1))
+    let notes = bench.endTurn().asked.events.compactMap { event -> String? in
+      if case .note(_, let text) = event { text } else { nil }
+    }
+    #expect(
+      notes.contains("stepped down in partition 0, term 1: this replica is no longer a voter"))
   }
 
   @Test func theNextLeaderNamesTheReturnToThePreferredOne() throws {
