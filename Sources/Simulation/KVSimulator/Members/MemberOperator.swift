@@ -107,8 +107,10 @@ struct MemberOperator {
       return
     }
     if let onlyChange { return make(onlyChange, map, world) }
-    guard !map.isChangingMembers, states.allSatisfy({ $0 == .member || $0 == .outside }),
-      !removed.isRunning,
+    // A change of the replication factor can wait for the absent founder forever.
+    let isOverdue = absentFounder != nil && world.time >= world.loadEnds
+    guard !map.isChangingMembers || isOverdue,
+      states.allSatisfy({ $0 == .member || $0 == .outside }), !removed.isRunning,
       world.time > 2_000_000_000
     else { return }
     begin(map, world)
