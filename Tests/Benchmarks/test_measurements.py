@@ -42,7 +42,7 @@ def test_overload(programs, capsys):
 
 
 @pytest.mark.valkey
-@pytest.mark.last_release
+@pytest.mark.release("b4924f01")
 @pytest.mark.debian("golang-go", "golang-etcd-server-dev")
 def test_redis_port(programs, old_programs, valkey, etcdload, capsys, monkeypatch):
     monkeypatch.setattr(etcd_api, "SECONDS", 0.3)

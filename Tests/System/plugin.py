@@ -13,7 +13,7 @@ from System.builds import PROGRAMS, build_commit, executable
 from System.processes import CACHE, ENVIRONMENT, Failure, Nodes
 
 # The commits of the releases, newest first. The short form upgrades only from the first.
-RELEASES = ("b4924f01", "1ddabd9", "e36daf3")
+RELEASES = ("898219cf", "b4924f01", "1ddabd9", "e36daf3")
 PORTS_PER_MODULE = 100
 INTERRUPTS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
@@ -63,8 +63,9 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     option = metafunc.config.option
     if "old_programs" in metafunc.fixturenames:
-        is_one = option.short or metafunc.definition.get_closest_marker("last_release")
-        releases = [option.old] if option.old else RELEASES[: 1 if is_one else None]
+        mark = metafunc.definition.get_closest_marker("release")
+        known = mark.args if mark else RELEASES[: 1 if option.short else None]
+        releases = [option.old] if option.old else known
         metafunc.parametrize("old_programs", releases, indirect=True)
 
 

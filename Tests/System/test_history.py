@@ -241,7 +241,7 @@ def test_values_above_the_native_limit(cluster):
     assert code and "value too large" in errors, errors
 
 
-@pytest.mark.last_release
+@pytest.mark.release("b4924f01")
 def test_upgrade_hold_and_old_client(single, old_programs):
     old = single.kvctl.using(programs=old_programs)
     single.start_node(1, programs=old_programs)

@@ -131,7 +131,7 @@ def test_a_restore_keeps_the_keys(programs, port, saved, name):
         assert post(new.http(), "counters/default/m", "key").status == 422
 
 
-@pytest.mark.last_release
+@pytest.mark.release("b4924f01")
 def test_a_held_upgrade_refuses_keys(programs, port, saved, old_programs):
     with Cluster(old_programs, port + 55, size=1, partitions=2) as old:
         old.start_all()

@@ -258,7 +258,7 @@ def test_store_that_is_busy_at_first(source, mock):
     expect(0, "created", backup(source, mock, "create", MOCK_URL))
 
 
-@pytest.mark.last_release
+@pytest.mark.release("b4924f01")
 def test_time_of_the_last_backup(programs, old_programs, port, proxy):
     def recorded() -> int:
         return int(cluster.http().metric("kv_last_backup_time_seconds"))

@@ -6,9 +6,9 @@ refuse a data directory and be unable to join. A release that cannot drain a nod
 with all nodes and clients stopped. Another check raises the version of new nodes under load.
 
 The clients of both builds run at every stage, and none of their calls may fail. The same holds for
-HTTP and Redis clients if the release has those ports. The histories of a cp keyspace and of an ap
-keyspace at quorum must be linearizable. The accounts must match the saga transfers, a counter must
-match the client sessions that added to it, and 'kvctl verify' must pass.
+HTTP, Redis and etcd clients if the release has those ports. The histories of a cp keyspace and of
+an ap keyspace at quorum must be linearizable. The accounts must match the saga transfers, a counter
+must match the client sessions that added to it, and 'kvctl verify' must pass.
 
 After a failure, the nodes' log and the histories are copied to .build-bench/failed-upgrade.
 """
@@ -60,13 +60,17 @@ def offers(programs: Path, command: str) -> bool:
 
 
 class FrontEnds:
-    """HTTP and Redis clients behind a load balancer, which avoids a node that is being drained."""
+    """Clients of the ports behind a load balancer, which avoids a node that is being drained."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
         self.serving = set(cluster.ids)
         self.lock = threading.Lock()
         self.counts: Counter[str] = Counter()
+        self.protocols = {"HTTP": self.http, "Redis": self.redis} if cluster.has_redis else {}
+        # The release that added the etcd port also added Redis collections.
+        if cluster.has_etcd:
+            self.protocols |= {"etcd": self.etcd, "Redis list": self.redis_list}
 
     @contextmanager
     def avoiding(self, node: int) -> Iterator[None]:
@@ -81,7 +85,7 @@ class FrontEnds:
         with self.lock:
             for node in self.serving:
                 self.counts[protocol] += 1
-                found = self.http(node) if protocol == "HTTP" else self.redis(node)
+                found = self.protocols[protocol](node)
                 assert found == [self.counts[protocol]] * 2, f"node {node}"
 
     def http(self, node: int) -> list[int]:
@@ -94,6 +98,17 @@ class FrontEnds:
     def redis(self, node: int) -> list[int]:
         with self.cluster.redis(node) as client:
             return [int(reply) for reply in client.pipeline("incr counter", "get counter")]
+
+    def redis_list(self, node: int) -> list[int]:
+        with self.cluster.redis(node) as client:
+            return client.pipeline("rpush list element", "llen list")
+
+    def etcd(self, node: int) -> list[int]:
+        """The version of a key counts its puts, and each put has a revision of its own."""
+        client = self.cluster.gateway(node)
+        revision = client.call("kv/put", key=b"counter")["header"]["revision"]
+        reads = (client.call("kv/range", key=b"counter", revision=at) for at in (revision, 0))
+        return [int(read["kvs"][0]["version"]) for read in reads]
 
 
 class Workload:
@@ -135,7 +150,7 @@ class Workload:
                 calls[f"{age} {mode} kvbench"] = partial(self.bench, programs, mode)
             if has_sagas:
                 calls[f"{age} saga"] = partial(self.transfer, programs)
-        for protocol in ("HTTP", "Redis") if self.cluster.has_redis else ():
+        for protocol in self.front_ends.protocols:
             calls[protocol] = partial(self.front_ends.count, protocol)
         stopped = threading.Event()
 
@@ -435,9 +450,12 @@ def kept_after_failure(cluster: Cluster) -> Iterator[Cluster]:
 
 
 def test_upgrade(programs, port, is_short, old_programs):
-    has_ports = "--redis" in run(old_programs / "kvnode", "--help")
+    usage = run(old_programs / "kvnode", "--help")
+    has_ports, has_etcd = "--redis" in usage, "--etcd" in usage
     flags = ["--http-api"] if has_ports else []
-    cluster = Cluster(programs, port, has_http=has_ports, has_redis=has_ports, flags=flags)
+    cluster = Cluster(
+        programs, port, has_http=has_ports, has_redis=has_ports, has_etcd=has_etcd, flags=flags
+    )
     with kept_after_failure(cluster):
         Upgrade(cluster, old_programs, is_short).run()
 

@@ -222,7 +222,7 @@ def test_grants_hide_keys(programs):
 
 
 @pytest.mark.full
-@pytest.mark.last_release
+@pytest.mark.release("b4924f01")
 def test_an_earlier_release_has_unknown_sizes(programs, old_programs):
     with Cluster(old_programs, size=1) as cluster:
         kvctl = cluster.start_all().kvctl.using(programs=programs)

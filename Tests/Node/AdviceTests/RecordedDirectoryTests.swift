@@ -49,7 +49,7 @@ import Testing
   private func expectAllData(_ release: RecordedRelease) throws {
     #expect(
       try release.ask("keyspace ls").map(RecordedRelease.withoutSizes)
-        == release.expected("keyspaces"))
+        == release.expected("keyspaces").map(RecordedRelease.withoutSizes))
     try expectRecords(release, in: Self.cpKeyspaces, at: "linearizable")
     try expectRecords(release, in: Self.apKeyspaces, at: "all")
     let lasting = try release.expected("lww.export").filter { !$0.contains("/expiring") }

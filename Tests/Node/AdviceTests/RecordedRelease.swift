@@ -8,7 +8,7 @@ import Testing
 /// Hints, saga steps and values with a time to live expire. The nodes' wall clocks are therefore
 /// set relative to the time of the recording, so that a test has the same result on every date.
 final class RecordedRelease {
-  static let names = ["1ddabd9", "b4924f01"]
+  static let names = ["1ddabd9", "b4924f01", "898219cf"]
 
   let nodes: RealNodes
   private let files: String
@@ -33,7 +33,7 @@ final class RecordedRelease {
     try Self.lines(URL(filePath: "\(nodes.folder)/expected/\(name)"))
   }
 
-  /// Removes the estimates from a line of `keyspace ls`, because earlier releases have none.
+  /// Removes the estimates from a line of `keyspace ls`, because they change with the files.
   static func withoutSizes(_ line: String) -> String {
     line.replacing(#/,"keys":\w+,"bytes":\w+/#, with: "")
   }
