@@ -1,9 +1,13 @@
 import Testing
 
-/// Compares the manual with the code that it describes, and limits its length.
+/// Compares the manual with the code that it describes, and keeps it about the present.
 @Suite struct ManualContentTests {
-  /// The maximum number of words in `docs`, without the generated pages.
-  private static let wordLimit = 98_500
+  /// The pages and folders that may name a release or a numbered cluster version.
+  private static let pagesAboutReleases = [
+    "CHANGELOG.md", "Tests/Releases/", "docs/benchmarks.md", "docs/internals/adding-a-mutation.md",
+    "docs/internals/cluster-version.md", "docs/operating/upgrades.md", "docs/reference/commands/",
+    "docs/reference/protocol.md", "docs/testing/overview.md",
+  ]
 
   @Test func theTableOfModulesIsComplete() throws {
     let files = try Repository.files {
@@ -24,12 +28,53 @@ import Testing
     #expect(try names(inSection: "Threads") == threads)
   }
 
-  @Test func theManualIsShort() throws {
-    let pages = try Repository.files {
-      $0.isPage && $0.path.hasPrefix("docs/") && !$0.bytes.starts(with: "<!-- Generated".utf8)
+  @Test func theManualDescribesThePresent() throws {
+    let releases = try releaseNames()
+    let pages = try Repository.files { file in
+      file.isPage && !Self.pagesAboutReleases.contains { file.path.hasPrefix($0) }
     }
-    let words = pages.map { $0.bytes.split { $0 <= UInt8(ascii: " ") }.count }.reduce(0, +)
-    #expect(words <= Self.wordLimit)
+    #expect(pages.flatMap { releaseNotes(in: $0, releases: releases) } == [])
+  }
+
+  @Test(arguments: [
+    ("0.3.0 cannot.", 1), ("Build e36daf3 wrote it.", 1), ("At cluster\n  version 1, no.", 1),
+    ("It needs [cluster version](upgrades.md) 2.", 1), ("Cluster version 3 adds it.", 1),
+    ("The cluster version rises.", 0), ("Use 10.3.0.7 or 10.0.3.0.", 0), ("It has version 7.", 0),
+  ])
+  func aNoteOnAReleaseIsFound(_ text: String, _ count: Int) throws {
+    let page = SourceFile(path: "a.md", text: text)
+    let releases = try releaseNames()
+    #expect(releaseNotes(in: page, releases: releases).count == count)
+  }
+
+  /// The numbers and abbreviated commits in the changelog's table of releases.
+  private func releaseNames() throws -> [String] {
+    let changelog = try Repository.files { $0.path == "CHANGELOG.md" }[0]
+    var names: [String] = []
+    for line in changelog.proseLines {
+      guard let row = line.text.prefixMatch(of: /\| (\d+\.\d+\.\d+) \| ([0-9a-f]{7})?/) else {
+        continue
+      }
+      names.append(String(row.1))
+      if let commit = row.2 { names.append(String(commit)) }
+    }
+    return names
+  }
+
+  private func releaseNotes(in page: SourceFile, releases: [String]) -> [Finding] {
+    let bytes = page.bytes
+    // After a digit or a dot, the text is the end of an address or of another program's version.
+    let named = releases.flatMap { bytes.offsets(of: $0) }.filter { offset in
+      offset == 0 || !"0123456789.".utf8.contains(bytes[offset - 1])
+    }
+    let numberedVersion = /luster\s+version(?:\]\([^)]*\))?\s+\d/
+    let numbered = bytes.offsets(of: "luster").filter { offset in
+      let text = String(decoding: bytes[offset...].prefix(120), as: UTF8.self)
+      return text.prefixMatch(of: numberedVersion) != nil
+    }
+    return (named + numbered).map {
+      page.finding(page.line(at: $0), "move this note to docs/operating/upgrades.md")
+    }
   }
 
   /// The backticked names in the first column of the tables in a section of the architecture page.
